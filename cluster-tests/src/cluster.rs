@@ -533,7 +533,7 @@ impl Member {
 }
 
 /// A page of a server on this machine, its head included.
-fn get(address: SocketAddr, path: &str) -> std::io::Result<String> {
+pub fn get(address: SocketAddr, path: &str) -> std::io::Result<String> {
     let mut stream = TcpStream::connect_timeout(&address, HTTP)?;
     stream.set_read_timeout(Some(HTTP))?;
     stream.write_all(format!("GET {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n").as_bytes())?;

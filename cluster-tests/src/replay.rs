@@ -11,6 +11,7 @@ use ticketrail_core::query::Clock;
 use ticketrail_storage::dir::{DataDir, Store};
 use ticketrail_storage::disk::DiskOptions;
 use ticketrail_storage::log::{Payload, RaftLog as _};
+use ticketrail_storage::rocks::SavedState;
 use ticketrail_storage::state::StateStore;
 
 /// Breaches that an error names.
@@ -54,6 +55,13 @@ pub fn held(data_dir: &Path) -> anyhow::Result<Held> {
 pub fn check_dir(data_dir: &Path) -> anyhow::Result<Replay> {
     let store = open(data_dir)?;
     replay::check(&*store.log, &*store.state)
+}
+
+/// Compares the state in a backup with the log of a stopped node, which must be whole. Returns how many records both have.
+pub fn check_backup(backup: &Path, data_dir: &Path) -> anyhow::Result<usize> {
+    let saved = SavedState::open(&backup.join("state")).with_context(|| format!("open {}", backup.display()))?;
+    let store = open(data_dir)?;
+    saved.read(|copy| replay::check_copy(&*store.log, copy))
 }
 
 /// Compares the states of stopped replicas, record by record: those that stopped earlier are first given the entries that

@@ -106,6 +106,15 @@ groups:
           description: Then clients refuse this node, or the nodes refuse each other when they connect again.
           runbook_url: https://github.com/ticketrail/ticketrail/blob/main/docs/runbooks/certificate-expires.md
 
+      - alert: TicketrailFileInvalid
+        expr: min by (job, instance, setting) (ticketrail_file_valid) == 0
+        for: 10m
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ $labels.instance }} can't use the file in its setting {{ $labels.setting }}"
+          description: It goes on with the last valid contents. But it won't start again before the file is repaired.
+          runbook_url: https://github.com/ticketrail/ticketrail/blob/main/docs/runbooks/file-invalid.md
+
       - alert: TicketrailVersionsDiffer
         expr: count by (job) (group by (job, version) (ticketrail_build_info)) > 1
         for: 2h
@@ -171,6 +180,19 @@ groups:
           summary: "groups of {{ $labels.queue }} that stand still behind a dead letter: {{ $value }}"
           description: All later messages of these groups wait, such as all orders of one customer.
           runbook_url: https://github.com/ticketrail/ticketrail/blob/main/docs/runbooks/groups-blocked.md
+
+      # The messages of a group go one after the other. Those that wait for their turn are not ready, so they are never "late".
+      - alert: TicketrailHotGroup
+        expr: |
+          max by (job, namespace, queue) (ticketrail_queue_messages{state="blocked", queue!="_other"}) > 100
+          and max by (job, namespace, queue) (ticketrail_queue_messages{state="blocked"})
+            > 10 * max by (job, namespace, queue) (ticketrail_queue_messages{state="ready"})
+        for: 15m
+        labels: { severity: ticket }
+        annotations:
+          summary: "messages of {{ $labels.queue }} that wait behind others of their group: {{ $value }}"
+          description: More workers do not help, since a group is worked on by one at a time. One group may have nearly all messages.
+          runbook_url: https://github.com/ticketrail/ticketrail/blob/main/docs/runbooks/hot-group.md
 
       - alert: TicketrailDependencyDown
         expr: max by (job, namespace, dependency) (ticketrail_dependency_open) == 1

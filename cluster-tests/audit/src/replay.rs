@@ -68,30 +68,44 @@ pub struct Replica<'a, L, S> {
 pub fn agree<L: RaftLog, S: StateStore>(replicas: &[Replica<'_, L, S>]) -> anyhow::Result<Agreement> {
     let at = |replica: &Replica<'_, L, S>| replica.state.applied().last.map_or(0, |id| id.index);
     let furthest = replicas.iter().max_by_key(|replica| at(replica)).context("expected a replica")?;
-    let (clock, wanted) = (furthest.state.read(clock)?, all(furthest.state)?);
+    let (clock, wanted) = (furthest.state.read(clock)?, furthest.state.read(records)?);
     let mut caught_up = 0;
     for replica in replicas {
-        let mut view = all(replica.state)?;
+        let mut view = replica.state.read(records)?;
         let walked = walk(&mut view, furthest.log, at(replica) + 1, at(furthest), |_| Ok(()))
             .with_context(|| format!("catch up {}", replica.name))?;
         caught_up += walked.entries;
-        let differs = view.iter().zip(wanted.iter()).find(|(mine, theirs)| mine != theirs);
-        ensure!(
-            differs.is_none() && view.len() == wanted.len(),
-            "expected {} to hold the {} records of the others, but it holds {}, of which the first to differ is {differs:?}",
-            replica.name,
-            wanted.len(),
-            view.len()
-        );
+        same(&view, &wanted).with_context(|| format!("compare {} with the others", replica.name))?;
     }
     invariants::check_all(&wanted).map_err(anyhow::Error::msg)?;
     Ok(Agreement { clock, records: wanted.len(), caught_up })
 }
 
-/// Copies the content of a store into memory.
-fn all(state: &impl StateStore) -> anyhow::Result<MemView> {
-    let records = state.read(|view| view.scan(b"", b"\xff\xff", usize::MAX))?;
+/// Checks that a copy of a state has exactly the records that `log` makes up to its position. The log must have all entries from the
+/// first one. Returns their number.
+pub fn check_copy(log: &impl RaftLog, copy: &dyn View) -> anyhow::Result<usize> {
+    ensure_whole(log)?;
     let mut view = MemView::new();
+    walk(&mut view, log, 0, clock(copy)?.index, |_| Ok(()))?;
+    same(&records(copy)?, &view)?;
+    Ok(view.len())
+}
+
+fn same(view: &MemView, wanted: &MemView) -> anyhow::Result<()> {
+    let differs = view.iter().zip(wanted.iter()).find(|(mine, theirs)| mine != theirs);
+    ensure!(
+        differs.is_none() && view.len() == wanted.len(),
+        "expected {} records, but there are {}, of which the first to differ is {differs:?}",
+        wanted.len(),
+        view.len()
+    );
+    Ok(())
+}
+
+/// Copies a state into memory.
+fn records(state: &dyn View) -> anyhow::Result<MemView> {
+    let mut view = MemView::new();
+    let records = state.scan(b"", b"\xff\xff", usize::MAX)?;
     view.commit(&records.into_iter().map(|(key, value)| Write::Put { key, value }).collect());
     Ok(view)
 }

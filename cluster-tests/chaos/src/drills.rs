@@ -1,6 +1,7 @@
 //! The drills, one in each file: the fault, what must hold, and what is measured.
 
 mod backlog;
+mod backups;
 mod bad_links;
 mod black_hole;
 mod clocks;
@@ -81,6 +82,7 @@ pub static ALL: &[Drill] = &[
     herds::DRILL,
     power_in_turn::DRILL,
     lost_majority::DRILL,
+    backups::DRILL,
     sagas::KILL_LEADER,
     sagas::KILL_ALL,
     sagas::ISOLATED_LEADER,

@@ -74,6 +74,11 @@ fn drill_29_lost_majority() -> anyhow::Result<()> {
 }
 
 #[test]
+fn drill_37_backups() -> anyhow::Result<()> {
+    drill("backups")
+}
+
+#[test]
 fn drill_31_schedules() -> anyhow::Result<()> {
     drill("schedules")
 }

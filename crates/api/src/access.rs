@@ -84,13 +84,13 @@ impl Access {
         Some(Account { identity, taken })
     }
 
-    /// Refuses a caller that no identity is known for, before its request is read.
+    /// The name of a caller's identity, before its request is read.
     ///
     /// # Errors
     /// `UNAUTHENTICATED`, with what is missing.
-    pub fn check(&self, headers: &HeaderMap, certificate: Option<&CertificateNames>) -> Result<(), Status> {
-        self.client(headers, certificate)?;
-        Ok(())
+    pub fn check(&self, headers: &HeaderMap, certificate: Option<&CertificateNames>) -> Result<String, Status> {
+        let (_, identity) = self.client(headers, certificate)?;
+        Ok(identity.name.clone())
     }
 
     /// Refuses a caller that may not read the metrics.

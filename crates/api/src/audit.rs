@@ -1,5 +1,7 @@
 //! Changes by operators: who, what and why. Each goes into the audit log of the cluster, with a note on its request, and into the
-//! log of this node, with a line. Both say the same, by [`Deed`].
+//! log of this node, with a line. Both say the same, by [`Deed`]. `details` writes settings.
+
+mod details;
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -9,11 +11,12 @@ use std::time::Duration;
 use ticketrail_core::command::{
     AuditNote, ByHand, CancelRedrive, CancelSaga, CloseQueue, CompleteStep, CreateQueue, CreateTopic, DeadLetterFilter,
     DeleteDependency, DeleteNamespace, DeleteQueue, DeleteSaga, DeleteSchedule, DeleteTopic, DependencyRef,
-    DependencySettings, NotedChange, OnFull, Pause, PauseQueue, PauseSchedule, PurgeQueue, PutDependency, PutSaga,
-    PutSchedule, QueueRef, QueueSettings, RecordChange, ReleaseSingleton, RetryStep, SagaChange, SagaVerb, ScheduleRef,
-    SetBreaker, SetNamespace, SingletonRef, StartRedrive, StepResult, Subscribe, TopicRef, TriggerSchedule,
-    Unsubscribe, UpdateQueue,
+    NotedChange, OnFull, Pause, PauseQueue, PauseSchedule, PurgeQueue, PutDependency, PutSaga, PutSchedule, QueueRef,
+    QueueSettings, RecordChange, ReleaseSingleton, RetryStep, SagaChange, SagaVerb, ScheduleRef, SetBreaker,
+    SetNamespace, SingletonRef, StartRedrive, StepResult, Subscribe, TopicRef, TriggerSchedule, Unsubscribe,
+    UpdateQueue,
 };
+use ticketrail_core::query::DeadReason;
 use ticketrail_core::{Answered, Command, limits};
 use ticketrail_node::call::Call;
 use ticketrail_node::{Backup, Handle, MemberChange};
@@ -22,6 +25,7 @@ use tonic::{Code, Request};
 
 use crate::call::{self, Changed};
 use crate::client::{CallerIdentity, ChangeReason};
+use crate::convert::field::timestamp_of_ms;
 use crate::status::Refusal;
 
 /// The caller, as far as this server knows: its identity, if it had to prove one, and the address of the connection. And why it
@@ -98,10 +102,16 @@ impl Asker {
 /// Proposes a change, with a note of its caller for the audit log, and writes a line about it.
 pub(crate) async fn propose(
     handle: &Handle,
-    command: Command,
+    mut command: Command,
     request_id: Option<v1::RequestId>,
     Asker { caller, timeout }: Asker,
 ) -> Result<Changed, Refusal> {
+    if let (Some(own), Some(reason)) = (own_reason(&mut command), &caller.reason)
+        && own.is_empty()
+    {
+        // The caller has said why in the headers alone. What is paused shows it, too.
+        reason.as_ref().clone_into(own);
+    }
     let deed = Deed::of(&command);
     let note = caller.note(deed.iter().map(|deed| deed.noted(None)).collect());
     let result = call::propose_noted(handle, command, request_id, timeout, note).await;
@@ -111,11 +121,24 @@ pub(crate) async fn propose(
     result
 }
 
-/// How long a change of the membership waits until the audit log has it. The cluster may just be choosing a leader.
+/// The reason that a command has itself, and that later readers of its target see.
+fn own_reason(command: &mut Command) -> Option<&mut String> {
+    let (Command::PauseQueue(PauseQueue { pause: Some(Pause { reason, .. }), .. })
+    | Command::PauseSchedule(PauseSchedule { pause: Some(Pause { reason, .. }), .. })
+    | Command::SetBreaker(SetBreaker { by: Some(ByHand { reason, .. }), .. })
+    | Command::StartRedrive(StartRedrive { reason, .. })
+    | Command::ReleaseSingleton(ReleaseSingleton { reason, epoch: 0, .. })) = command
+    else {
+        return None;
+    };
+    Some(reason)
+}
+
+/// How long a change of the membership, or a backup, waits until the audit log has it. The cluster may just be choosing a leader.
 const RECORD_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Records a change of the members in the audit log: no command of the log makes such a change. The change has been made already, so
-/// the call succeeds even if this fails.
+/// Records a change of the members, or a backup, in the audit log: no command of the log makes them. The call succeeds even if this
+/// fails: the change has been made already, and a cluster in trouble needs a backup most.
 pub(crate) async fn record(handle: &Handle, deed: &Deed, caller: &Caller) {
     if !handle.keeps_audit() {
         return;
@@ -168,10 +191,10 @@ impl Deed {
             |action, namespace: &String, details| Self::new(action, namespace.clone(), String::new(), details);
         match command {
             Command::CreateQueue(CreateQueue { queue, settings }) => {
-                of_queue("create queue", queue, said(settings.as_ref()))
+                of_queue("create queue", queue, details::of_queue(settings.as_ref()))
             }
             Command::UpdateQueue(UpdateQueue { queue, settings }) => {
-                of_queue("update queue", queue, said(settings.as_ref()))
+                of_queue("update queue", queue, details::of_queue(settings.as_ref()))
             }
             Command::DeleteQueue(DeleteQueue { queue }) => of_queue("delete queue", queue, String::new()),
             Command::PurgeQueue(PurgeQueue { queue }) => of_queue("purge queue", queue, String::new()),
@@ -183,21 +206,22 @@ impl Deed {
             Command::CloseQueue(CloseQueue { queue, closed: false }) => of_queue("reopen queue", queue, String::new()),
             Command::SetNamespace(SetNamespace { namespace, defaults, auto_create }) => {
                 let auto_create = auto_create.map(|on| format!("auto_create={on} ")).unwrap_or_default();
-                let details = format!("{auto_create}{}", said(defaults.as_ref()));
+                let details = format!("{auto_create}{}", details::of_queue(defaults.as_ref()));
                 Some(of_namespace("set namespace", namespace, details.trim_end().to_owned()))
             }
             Command::DeleteNamespace(DeleteNamespace { namespace }) => {
                 Some(of_namespace("delete namespace", namespace, String::new()))
             }
             Command::CreateTopic(CreateTopic { topic, dedup_window_ms }) => {
-                let details = dedup_window_ms.map(|window| format!("dedup_window_ms={window}")).unwrap_or_default();
-                of_topic("create topic", topic, details)
+                let settings = QueueSettings { dedup_window_ms: *dedup_window_ms, ..QueueSettings::default() };
+                of_topic("create topic", topic, details::of_queue(Some(&settings)))
             }
             Command::DeleteTopic(DeleteTopic { topic }) => of_topic("delete topic", topic, String::new()),
             Command::Subscribe(Subscribe { topic, queue, filter, on_full, auto_create: _ }) => {
-                let filter = filter.as_ref().map(|filter| format!(" {filter:?}")).unwrap_or_default();
-                let on_full = OnFull::try_from(*on_full).unwrap_or_default();
-                of_topic("subscribe queue", topic, format!("queue={queue:?} on_full={on_full:?}{filter}"))
+                let filter = filter.as_ref().map(details::of_filter).unwrap_or_default();
+                let on_full = details::name(OnFull::try_from(*on_full).unwrap_or_default());
+                let details = format!("queue={queue:?} on_full={on_full} {filter}");
+                of_topic("subscribe queue", topic, details.trim_end().to_owned())
             }
             Command::Unsubscribe(Unsubscribe { topic, queue }) => {
                 of_topic("unsubscribe queue", topic, format!("queue={queue:?}"))
@@ -218,16 +242,19 @@ impl Deed {
                 let action = if *discard { "discard dead letters" } else { "redrive dead letters" };
                 let DeadLetterFilter { reasons, code, tags, dead_until_ms, dead_from_ms, ids, group, source } =
                     filter.clone().unwrap_or_default();
+                let reasons = reasons.iter().filter_map(|reason| DeadReason::try_from(*reason).ok());
+                let reasons: Vec<_> = reasons.map(details::name).collect();
+                let tags: Vec<_> = tags.iter().map(|(tag, value)| format!("{tag}={value}")).collect();
                 let said = [
                     (rate != &0, format!(" rate={rate}")),
                     (!destination.is_empty(), format!(" to={destination:?}")),
                     (!code.is_empty(), format!(" code={code:?}")),
-                    (!reasons.is_empty(), format!(" reasons={reasons:?}")),
-                    (!tags.is_empty(), format!(" tags={tags:?}")),
+                    (!reasons.is_empty(), format!(" {}", details::list("reasons", &reasons))),
+                    (!tags.is_empty(), format!(" {}", details::list("tags", &tags))),
                     (!group.is_empty(), format!(" group={group:?}")),
                     (!source.is_empty(), format!(" source={source:?}")),
-                    (dead_from_ms != 0, format!(" from_ms={dead_from_ms}")),
-                    (dead_until_ms != 0, format!(" until_ms={dead_until_ms}")),
+                    (dead_from_ms != 0, format!(" from={}", timestamp_of_ms(dead_from_ms))),
+                    (dead_until_ms != 0, format!(" until={}", timestamp_of_ms(dead_until_ms))),
                     (!ids.is_empty(), format!(" messages={}", ids.len())),
                 ];
                 let said: String = said.into_iter().filter(|(is_set, _)| *is_set).map(|(_, text)| text).collect();
@@ -254,7 +281,7 @@ impl Deed {
             Command::PutDependency(PutDependency { dependency, settings }) => of_dependency(
                 "put dependency",
                 dependency,
-                settings.as_ref().map(said_of_dependency).unwrap_or_default(),
+                settings.as_ref().map(details::of_dependency).unwrap_or_default(),
             ),
             Command::DeleteDependency(DeleteDependency { dependency }) => {
                 of_dependency("delete dependency", dependency, String::new())
@@ -348,7 +375,7 @@ impl Deed {
     /// The description of a backup.
     pub(crate) fn of_backup(backup: &Backup) -> Self {
         let details = format!("term={} index={}", backup.last.term, backup.last.index);
-        Self::new("back up", String::new(), String::new(), details)
+        Self::new("make backup", String::new(), String::new(), details)
     }
 
     /// Writes the line once the result is known. A refused change writes none, because nothing happened.
@@ -402,29 +429,6 @@ fn cut(mut text: String, most: usize) -> String {
     text
 }
 
-/// Writes the settings that are set. The pattern names all settings, so that the compiler complains when a new one is missing.
-macro_rules! said {
-    ($settings:ident $value:ident $($name:ident)*) => {{
-        let $settings { $($name),* } = $value;
-        let said = [$($name.as_ref().map(|value| format!("{}={value:?}", stringify!($name)))),*];
-        said.into_iter().flatten().collect::<Vec<_>>().join(" ")
-    }};
-}
-
-/// The settings that are set, as `name=value`.
-fn said(settings: Option<&QueueSettings>) -> String {
-    let Some(settings) = settings else { return String::new() };
-    said!(QueueSettings settings max_depth max_bytes lease_ms max_attempts failure_window_ms backoff_base_ms
-        backoff_cap_ms dead_letter_queue max_wait_ms expected_rate_milli on_group_failure shed ttl_ms outcome_retention_ms owner runbook_url age_slo_ms
-        dedup_window_ms on_expired on_exhausted dependencies max_leased dispatch_rate_milli dispatch_burst max_hold_ms)
-}
-
-/// The settings of a dependency that a change sets.
-fn said_of_dependency(settings: &DependencySettings) -> String {
-    said!(DependencySettings settings max_leased rate_milli burst breaker_signals breaker_window_ms breaker_pause_ms
-        breaker_pause_cap_ms breaker_probes)
-}
-
 #[cfg(test)]
 mod tests {
     use ticketrail_core::command::{EventFilter, SagaKey};
@@ -455,8 +459,7 @@ mod tests {
         };
         let deed = Deed::of(&Command::Subscribe(subscribe)).expect("an operator's work");
         assert_eq!((deed.action, &*deed.namespace, &*deed.name), ("subscribe queue", "shop", "order-events"));
-        assert!(deed.details.starts_with("queue=\"mail\" on_full=Shed"), "{}", deed.details);
-        assert!(deed.details.contains("order.placed"), "{}", deed.details);
+        assert_eq!(deed.details, "queue=\"mail\" on_full=shed types=\"order.placed\"");
     }
 
     #[test]

@@ -10,6 +10,7 @@
 mod activity;
 mod trigger;
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use ticketrail_core::{Answer, Query};
@@ -41,13 +42,15 @@ pub struct ScalerApi {
     node: Handle,
     access: Option<Access>,
     closing: watch::Receiver<bool>,
+    /// Each open stream has a clone of it.
+    streams: Arc<()>,
 }
 
 impl ScalerApi {
     /// The service for `node`. With `access`, callers must prove who they are, and see only the queues that the rules allow. Streams end
     /// when `closing` becomes true.
     pub fn new(node: Handle, access: Option<Access>, closing: watch::Receiver<bool>) -> Self {
-        Self { node, access, closing }
+        Self { node, access, closing, streams: Arc::default() }
     }
 
     /// Identifies the caller, then reads the trigger. A token in the headers counts before one in the trigger, and a certificate last.
@@ -103,7 +106,7 @@ impl ExternalScaler for ScalerApi {
         let (node, trigger) = self.asked(metadata, &extensions, Some(scaled))?;
         // It waits as a receive does, so it counts as one.
         let waiting = share.receive().ok_or_else(Refusal::too_many_receives)?;
-        Ok(Response::new(activity::serve(node, trigger, self.closing.clone(), waiting)))
+        Ok(Response::new(activity::serve(node, trigger, self.closing.clone(), self.streams.clone(), waiting)))
     }
 
     async fn get_metric_spec(

@@ -222,7 +222,9 @@ impl Refusal {
 
     /// The client has stopped reading a backup.
     pub(crate) fn unread_backup(after: Duration) -> Self {
-        let text = format!("expected each part of the backup to be read within {after:?}, but one was not; begin anew");
+        let text = format!(
+            "expected the next part of the backup to be read within {after:.1?}, but it was not; begin anew, on a faster disk or line"
+        );
         Self::new(Code::DeadlineExceeded, reason::TIMEOUT, text)
     }
 

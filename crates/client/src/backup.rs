@@ -6,7 +6,7 @@ use bytes::Bytes;
 use ticketrail_proto::v1;
 use ticketrail_proto::v1::backup_response::Piece;
 use ticketrail_proto::v1::cluster_service_client::ClusterServiceClient;
-use tonic::Streaming;
+use tonic::{Status, Streaming};
 
 use crate::call::service;
 use crate::retry::Ended;
@@ -14,6 +14,8 @@ use crate::{Admin, Error, wire};
 
 /// How long the server may take for one chunk. It keeps to a highest speed, so it may pause for less than a second.
 const IDLE: Duration = Duration::from_secs(30);
+/// What is wrong if it takes longer.
+const SILENT: &str = "the server sent no more of the backup";
 
 /// A backup on its way. [`next`](Backup::next) gives its files piece by piece. To drop it ends it.
 ///
@@ -83,9 +85,16 @@ impl Admin {
     /// for every read.
     pub async fn back_up(&self, stale_ok: bool) -> Result<Backup, Error> {
         let make = || v1::BackupRequest { stale_ok };
-        let send = async |channel, request| service!(ClusterServiceClient, channel).backup(request).await;
-        let mut pieces = self.client().reading().read(make, send).await?;
-        let Some(Piece::Start(start)) = hear(&mut pieces).await? else {
+        let why = self.client().changing();
+        let send = async |channel, request| {
+            let mut pieces = service!(ClusterServiceClient, channel).backup(why.explain(request)).await?;
+            // A node that cannot begin says so in the stream. As part of the attempt, this is tried again.
+            let first = tokio::time::timeout(IDLE, pieces.get_mut().message()).await;
+            let first = first.map_err(|_| Status::unavailable(SILENT))??;
+            Ok(pieces.map(|pieces| (first, pieces)))
+        };
+        let (first, pieces) = self.client().reading().read(make, send).await?;
+        let Some(Piece::Start(start)) = first.and_then(|response| response.piece) else {
             return Err(broken("the start of a backup", "something else"));
         };
         let files = start.files.into_iter().map(|file| BackupFile { name: file.name, size: file.size });
@@ -170,7 +179,7 @@ async fn hear(pieces: &mut Streaming<v1::BackupResponse>) -> Result<Option<Piece
             Ended::Refused(refusal) => return Err(refusal.into()),
             Ended::NotSent(text) | Ended::Unknown(text) => text,
         },
-        Err(_) => "the server sent no more of the backup".to_owned(),
+        Err(_) => SILENT.to_owned(),
     };
     Err(Error::Unavailable { last, waited: IDLE, reason: None })
 }

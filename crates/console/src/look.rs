@@ -25,6 +25,7 @@ use crate::link;
 use crate::page::{self, Page, Tab};
 use crate::problem::Problem;
 use crate::pulse::Reading;
+use crate::text::finished;
 
 /// The time between two refreshes of a page.
 const REFRESH: Duration = Duration::from_secs(2);
@@ -115,7 +116,7 @@ impl Look {
     pub(crate) async fn answer(&self, status: StatusCode, page: &Page, done: Option<Verb>, asked: &str) -> Response {
         let reading = self.reading().await;
         let notice = done.map(Verb::done);
-        (status, Html(page::document(self, &reading, page, notice, asked).into_string())).into_response()
+        (status, Html(finished(page::document(self, &reading, page, notice, asked)))).into_response()
     }
 
     /// A problem, as a page with its frame.
@@ -194,7 +195,7 @@ where
             let parts = [("live", live), ("trouble", Some(trouble)), ("health", Some(health)), ("dead", Some(dead))];
             let mut changed = serde_json::Map::new();
             for ((id, part), sent) in parts.into_iter().zip(&mut state.sent) {
-                let Some(part) = part.map(Markup::into_string) else { continue };
+                let Some(part) = part.map(finished) else { continue };
                 let mut hasher = DefaultHasher::new();
                 part.hash(&mut hasher);
                 if std::mem::replace(sent, hasher.finish()) != hasher.finish() {

@@ -7,6 +7,25 @@ use maud::{Markup, html};
 /// Longer texts of users are folded: their full length opens with a click, or with the Enter key.
 const FOLD_AT: usize = 120;
 
+/// The text of a page, without characters that nobody sees but that turn the direction of the text round them: with them, a user's
+/// text could seem to be that of the page. They are shown as in a program: `\u{202e}`.
+pub(crate) fn finished(page: Markup) -> String {
+    let page = page.into_string();
+    let is_mark =
+        |c: &char| matches!(c, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
+    if !page.chars().any(|c| is_mark(&c)) {
+        return page;
+    }
+    page.chars().fold(String::with_capacity(page.len() + 8), |mut shown, c| {
+        if is_mark(&c) {
+            shown.extend(c.escape_unicode())
+        } else {
+            shown.push(c)
+        }
+        shown
+    })
+}
+
 /// `1,234,567`.
 pub(crate) fn number(number: u64) -> String {
     let digits = number.to_string();
@@ -164,6 +183,15 @@ pub(crate) fn why(code: &str, text: &str) -> Markup {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn text_of_users_cannot_turn_the_page_round() {
+        let page = |text: &str| finished(html! { p title=(text) { (text) } });
+        let turned = page("refund \u{202e}00001 €\u{202c}");
+        let shown = "refund \\u{202e}00001 €\\u{202c}";
+        assert_eq!(turned, format!("<p title=\"{shown}\">{shown}</p>"));
+        assert_eq!(page("שלום, 1 €"), "<p title=\"שלום, 1 €\">שלום, 1 €</p>");
+    }
 
     #[test]
     fn numbers_are_short_and_exact_enough() {

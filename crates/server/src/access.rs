@@ -4,16 +4,15 @@ use anyhow::{Context as _, anyhow};
 use ticketrail_api::{Access, Rules};
 
 use crate::config::Config;
-use crate::reload;
+use crate::reload::Files;
 
 /// The rules of the access file. `None`: there is none, and every client may do everything.
-pub(crate) async fn open(config: &Config) -> anyhow::Result<Option<Access>> {
+pub(crate) async fn open(config: &Config, files: &Files) -> anyhow::Result<Option<Access>> {
     if config.access_file.as_os_str().is_empty() {
         return Ok(None);
     }
-    let rules = reload::follow("the access file (access_file)", vec![config.access_file.clone()], |files| {
-        parse(&files.concat())
-    });
+    let what = "the access file (access_file)";
+    let rules = files.follow("access_file", what, vec![config.access_file.clone()], |files| parse(&files.concat()));
     Ok(Some(Access::new(rules.await?)))
 }
 

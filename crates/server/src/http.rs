@@ -106,8 +106,7 @@ impl Http {
         let address = listener.local_addr().context("tell the address that HTTP is listened on")?;
         let certificates = Certificates { clients: guards.tls.clone(), peers: credentials.clone() };
         let (dir, low) = (config.data_dir.clone(), config.disk_low_bytes.0);
-        let metrics =
-            Arc::new(Metrics::new(calls.clone(), ports.clone(), guards.access.clone(), certificates, dir, low));
+        let metrics = Arc::new(Metrics::new(calls.clone(), ports.clone(), guards, certificates, dir, low));
         let names = names(config);
         let access = guards.access.clone();
         let seen = Seen { phase: board.subscribe(), metrics, access, json: json.clone(), names: names.clone() };

@@ -10,6 +10,7 @@
 mod bytes_as_text;
 mod error;
 mod openapi;
+mod places;
 
 use std::convert::Infallible;
 use std::pin::Pin;
@@ -36,6 +37,7 @@ use tonic::{Code, Status};
 use tower::util::BoxCloneService;
 
 use self::error::Failure;
+use self::places::Places;
 use crate::connections::Whence;
 use crate::traces;
 
@@ -68,7 +70,7 @@ pub(crate) struct Json {
     pool: DescriptorPool,
     grpc: Mutex<Option<Grpc>>,
     /// Calls at one time. The other half of the port's connections is for probes.
-    calls: Semaphore,
+    calls: Places,
     large: Semaphore,
     translated: Semaphore,
     access: Option<Access>,
@@ -83,7 +85,7 @@ impl Json {
         Ok(Self {
             pool,
             grpc: Mutex::default(),
-            calls: Semaphore::new(calls),
+            calls: Places::new(calls),
             large: Semaphore::new(LARGE_AT_ONCE),
             translated: Semaphore::new(TRANSLATED_AT_ONCE),
             access,
@@ -124,13 +126,20 @@ impl Json {
         request: axum::extract::Request,
     ) -> Result<(&'static str, Bytes), Failure> {
         let (mut head, body) = request.into_parts();
-        let certificate = head.extensions.get::<Whence>().and_then(|whence| whence.certificate.as_ref());
-        let known = self.access.as_ref().map_or(Ok(()), |access| access.check(&head.headers, certificate));
+        let whence = head.extensions.get::<Whence>();
+        let caller = match &self.access {
+            Some(access) => access.check(&head.headers, whence.and_then(|whence| whence.certificate.as_ref())),
+            None => {
+                let address = whence.and_then(|whence| whence.tcp.remote_addr());
+                Ok(address.map(|address| address.ip().to_string()).unwrap_or_default())
+            }
+        };
         // Before anything is refused: the connection closes after an answer that comes too early, and a client that still sends does
         // not see it.
-        let body = self.read(&head.headers, body, known).await?;
-        let _call = self.calls.try_acquire().map_err(|_| {
-            let text = "expected fewer calls at one time on this port; try again, or use gRPC, which has more room";
+        let (body, caller) = self.read(&head.headers, body, caller).await?;
+        let _call = self.calls.take(caller).ok_or_else(|| {
+            let text =
+                "expected fewer of your calls at one time on this port; try again, or use gRPC, which has more room";
             Failure::new(Code::ResourceExhausted, text)
         })?;
         if method.is_client_streaming() || method.is_server_streaming() {
@@ -195,23 +204,23 @@ impl Json {
         }
     }
 
-    /// Reads a request. Only a few large ones are in memory at one time, and none of callers that are not `known`.
+    /// Reads a request, and returns it with its caller. Only a few large ones are in memory at one time, and none of unknown callers.
     async fn read(
         &self,
         headers: &HeaderMap,
         body: axum::body::Body,
-        known: Result<(), Status>,
-    ) -> Result<Bytes, Failure> {
+        caller: Result<String, Status>,
+    ) -> Result<(Bytes, String), Failure> {
         let length = headers.get(header::CONTENT_LENGTH).and_then(|value| value.to_str().ok()?.parse::<usize>().ok());
         let is_small = length.is_some_and(|length| length <= SMALL);
         if !is_small {
-            known.clone()?;
+            caller.clone()?;
         }
         // It is never closed.
         let _turn = if is_small { None } else { self.large.acquire().await.ok() };
         let most = if is_small { SMALL } else { MESSAGE_BYTES };
         match timeout(SEND_TIMEOUT, axum::body::to_bytes(body, most)).await {
-            Ok(Ok(body)) => Ok(known.map(|()| body)?),
+            Ok(Ok(body)) => Ok((body, caller?)),
             Ok(Err(error)) => {
                 let text = format!("expected at most {MESSAGE_BYTES} bytes, but: {error}");
                 Err(Failure::new(Code::InvalidArgument, text))

@@ -11,6 +11,7 @@
 //! - `traces`: spans for the collector, if there is one;
 //! - `connections`: connections of each port, and why they were closed;
 //! - `certificates`: when they expire;
+//! - `files`: whether what was changed in them counts;
 //! - `machine`: this process and its disk;
 //! - `page`: the text format.
 
@@ -18,6 +19,7 @@ pub(crate) mod calls;
 pub(crate) mod certificates;
 mod connections;
 mod dependencies;
+mod files;
 mod log_sync;
 mod machine;
 mod members;
@@ -44,12 +46,15 @@ use self::page::Family;
 use self::queues::Queues;
 use crate::connections::Ports;
 use crate::phase::Phase;
+use crate::reload::Files;
+use crate::run::Guards;
 
 /// The sources of all metrics.
 pub(crate) struct Metrics {
     calls: Arc<Calls>,
     ports: Ports,
     access: Option<Access>,
+    files: Files,
     certificates: Certificates,
     queues: Queues,
     data_dir: PathBuf,
@@ -61,12 +66,13 @@ impl Metrics {
     pub(crate) fn new(
         calls: Arc<Calls>,
         ports: Ports,
-        access: Option<Access>,
+        guards: &Guards,
         certificates: Certificates,
         data_dir: PathBuf,
         disk_low_bytes: u64,
     ) -> Self {
-        Self { calls, ports, access, certificates, queues: Queues::default(), data_dir, disk_low_bytes }
+        let (access, files) = (guards.access.clone(), guards.files.clone());
+        Self { calls, ports, access, files, certificates, queues: Queues::default(), data_dir, disk_low_bytes }
     }
 
     /// The page with the current values.
@@ -87,6 +93,7 @@ impl Metrics {
         families.extend(self.calls.spans().map(traces::family));
         families.extend(connections::families(&self.ports));
         families.push(self.certificates.family());
+        families.push(files::family(&self.files));
         let (dir, low) = (self.data_dir.clone(), self.disk_low_bytes);
         let machine = tokio::task::spawn_blocking(move || machine::families(&dir, low)).await;
         families.extend(machine.context("look at this process and its disk")?);

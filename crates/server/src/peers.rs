@@ -17,7 +17,8 @@ use tonic::transport::Server;
 use crate::config::{Config, JoinAs};
 use crate::connections::{Connection, Connections, Incoming};
 use crate::listen::{self, Port};
-use crate::{reload, tls};
+use crate::reload::Files;
+use crate::tls;
 
 /// The flow-control window of one stream of entries or snapshot, in bytes.
 const STREAM_WINDOW: u32 = 4 << 20;
@@ -28,7 +29,7 @@ const CONNECTION_WINDOW: u32 = 16 << 20;
 const SECRET_BYTES: u64 = 4_096;
 
 /// What this node proves to its peers, and wants to have proven by them.
-pub(crate) async fn credentials(config: &Config) -> anyhow::Result<Credentials> {
+pub(crate) async fn credentials(config: &Config, followed: &Files) -> anyhow::Result<Credentials> {
     let secret = secret(config)?;
     if !config.has_peer_certificate() {
         return Ok(secret.into());
@@ -39,7 +40,7 @@ pub(crate) async fn credentials(config: &Config) -> anyhow::Result<Credentials> 
         files.push(config.tls_client_ca_file.clone());
     }
     let what = "the certificate for peers (peer_tls_cert_file, peer_tls_key_file, peer_tls_ca_file)";
-    let newest = reload::follow(what, files, |files| match files {
+    let newest = followed.follow("peer_tls_cert_file", what, files, |files| match files {
         [own, key, authorities] => certificate(own, key, authorities),
         [own, key, authorities, clients] => {
             tls::check_apart(clients, authorities)?;
@@ -178,13 +179,13 @@ mod tests {
         let path = dir.path();
         authority(path, "nodes");
         certificate(path, "nodes", "node", "DNS:a");
-        let credentials = credentials(&certified(path)).await.expect("credentials");
+        let credentials = credentials(&certified(path), &Files::default()).await.expect("credentials");
         let newest = || credentials.certificate().expect("a certificate");
         let first = newest();
         // A certificate of another authority, which peers would refuse.
         authority(path, "others");
         certificate(path, "others", "node", "DNS:a");
-        pass_async(reload::LOOK_AGAIN * 2).await;
+        pass_async(crate::reload::LOOK_AGAIN * 2).await;
         assert!(Arc::ptr_eq(&first, &newest()));
         certificate(path, "nodes", "node", "DNS:a");
         until("the renewed certificate", || !Arc::ptr_eq(&first, &newest())).await;
@@ -205,7 +206,8 @@ mod tests {
                 tls_client_ca_file: path.join(format!("{clients}.pem")),
                 ..certified(path)
             };
-            let refusals = [credentials(&config).await.err(), tls::open(&config).await.err()];
+            let files = Files::default();
+            let refusals = [credentials(&config, &files).await.err(), tls::open(&config, &files).await.err()];
             for refusal in refusals {
                 assert_eq!(refusal.is_some(), is_refused, "{clients}: {refusal:?}");
                 let text = refusal.map(|refusal| format!("{refusal:#}")).unwrap_or_default();

@@ -24,6 +24,7 @@ use crate::health::Health;
 use crate::http::Http;
 use crate::listen::Port;
 use crate::phase::Running;
+use crate::reload::Files;
 use crate::storage::ReadyFile;
 use crate::tls::{Protocol, Tls};
 use crate::traces::{Export, Traces};
@@ -38,6 +39,8 @@ const HANG_UP: Duration = Duration::from_secs(3);
 pub(crate) struct Guards {
     pub(crate) access: Option<Access>,
     pub(crate) tls: Option<Tls>,
+    /// The files that all this comes from.
+    pub(crate) files: Files,
 }
 
 /// Runs one server until `shutdown` ends, then stops it gracefully within 20 s: it reports "not ready", ends long polls
@@ -47,8 +50,9 @@ pub(crate) struct Guards {
 /// node fails. Everything that was acknowledged is on disk, so start it again.
 pub async fn run(config: Config, shutdown: impl Future<Output = ()>) -> anyhow::Result<()> {
     config.check()?;
-    let credentials = peers::credentials(&config).await?;
-    let guards = Guards { access: access::open(&config).await?, tls: tls::open(&config).await? };
+    let files = Files::default();
+    let credentials = peers::credentials(&config, &files).await?;
+    let guards = Guards { access: access::open(&config, &files).await?, tls: tls::open(&config, &files).await?, files };
     let ports = Ports::open(&config)?;
     let ready = ReadyFile::prepare(&config.ready_file);
     let listener = listen::listen(config.listen, Port::Clients).await?;
@@ -205,7 +209,7 @@ struct Serving {
 
 async fn serve(
     config: &Config,
-    Guards { access, tls }: Guards,
+    Guards { access, tls, files: _ }: Guards,
     node: &Node,
     incoming: Incoming,
     http: &Http,

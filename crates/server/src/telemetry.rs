@@ -9,9 +9,10 @@ use tracing_subscriber::util::{SubscriberInitExt as _, TryInitError};
 use crate::config::{Config, LogFormat};
 
 /// Operators do not need what libraries log below a warning. openraft's warnings are off too, because it repeats them
-/// several times a second while a peer is gone; the node reports that once. h2's are off because any client can trigger
+/// several times a second while a peer is gone; the node reports that once. So does it if Raft has stopped, which is no error if
+/// the node was asked to. h2's are off because any client can trigger
 /// them. Audit lines are logged at every level.
-const QUIET: &str = "audit=info,openraft=error,h2=error,hyper=warn,hyper_util=warn,tonic=warn,tower=warn";
+const QUIET: &str = "audit=info,openraft=error,openraft::raft::raft_inner=off,h2=error,hyper=warn,hyper_util=warn,tonic=warn,tower=warn";
 
 const LEVELS: [&str; 6] = ["off", "error", "warn", "info", "debug", "trace"];
 

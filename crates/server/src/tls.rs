@@ -23,7 +23,7 @@ use tonic::transport::server::Connected;
 
 use crate::config::Config;
 use crate::connections::{Connection, Ending, Whence};
-use crate::reload;
+use crate::reload::Files;
 
 /// How long a handshake may take.
 const HANDSHAKE: Duration = Duration::from_secs(10);
@@ -57,7 +57,7 @@ struct Shown {
 }
 
 /// The certificate and the key of the configuration. `None`: clients are not encrypted.
-pub(crate) async fn open(config: &Config) -> anyhow::Result<Option<Tls>> {
+pub(crate) async fn open(config: &Config, followed: &Files) -> anyhow::Result<Option<Tls>> {
     if config.tls_cert_file.as_os_str().is_empty() {
         return Ok(None);
     }
@@ -69,7 +69,7 @@ pub(crate) async fn open(config: &Config) -> anyhow::Result<Option<Tls>> {
         }
     }
     let what = "the certificate (tls_cert_file, tls_key_file, tls_client_ca_file)";
-    let configs = reload::follow(what, files, |files| match files {
+    let configs = followed.follow("tls_cert_file", what, files, |files| match files {
         [certificate, key] => shown(certificate, key, None),
         [certificate, key, clients] => shown(certificate, key, Some(clients)),
         [certificate, key, clients, peers] => {

@@ -139,6 +139,19 @@ tests:
         exp_samples:
           - { labels: '{alertname="TicketrailCertificateExpires", instance="a", job="rail", port="peers"}', value: 1 }
 
+  - name: the access file of a has a mistake, which is mended after 15 minutes
+    interval: 1m
+    input_series:
+      - { series: 'ticketrail_file_valid{job="rail", instance="a", setting="access_file"}', values: 1x4 0x15 1x10 }
+      - { series: 'ticketrail_file_valid{job="rail", instance="a", setting="tls_cert_file"}', values: 1x30 }
+    promql_expr_test:
+      - { expr: *firing, eval_time: 10m }
+      - expr: *firing
+        eval_time: 18m
+        exp_samples:
+          - { labels: '{alertname="TicketrailFileInvalid", instance="a", job="rail", setting="access_file"}', value: 1 }
+      - { expr: *firing, eval_time: 25m }
+
   - name: an upgrade is left half done
     interval: 5m
     input_series:

@@ -61,6 +61,22 @@ tests:
           - { labels: '{alertname="TicketrailDeadLetters", queue="orders.dlq"}', value: 1 }
       - { expr: ALERTS, eval_time: 6m }
 
+  - name: one customer has ordered 150 times; elsewhere there are as many groups as messages that wait, and few wait
+    interval: 1m
+    input_series:
+      - { series: 'ticketrail_queue_messages{queue="orders", state="ready"}', values: 0x25 }
+      - { series: 'ticketrail_queue_messages{queue="orders", state="blocked"}', values: 149-1x25 }
+      - { series: 'ticketrail_queue_messages{queue="bills", state="ready"}', values: 150x25 }
+      - { series: 'ticketrail_queue_messages{queue="bills", state="blocked"}', values: 150x25 }
+      - { series: 'ticketrail_queue_messages{queue="mail", state="ready"}', values: 0x25 }
+      - { series: 'ticketrail_queue_messages{queue="mail", state="blocked"}', values: 9x25 }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="TicketrailHotGroup", alertstate="firing"})', eval_time: 14m }
+      - expr: sum without (alertstate, severity) (ALERTS{alertname="TicketrailHotGroup", alertstate="firing"})
+        eval_time: 16m
+        exp_samples:
+          - { labels: '{alertname="TicketrailHotGroup", queue="orders"}', value: 1 }
+
   - name: two groups wait behind dead letters
     interval: 1m
     input_series:

@@ -216,6 +216,8 @@ pub(super) struct Taken {
 #[derive(Debug, Default)]
 struct Counters {
     requests: Rate,
+    /// Sessions that are opened and closed. A program that sends one message does both: they must not take the place of the message.
+    sessions: Rate,
     bytes: Rate,
     calls: u64,
     refused: BTreeMap<Quota, u64>,
@@ -252,28 +254,29 @@ struct Load {
     /// It ends or keeps something that the client has already. If it had to wait behind all other requests, leases would end, and the
     /// work would be done twice. So it may take a second burst.
     is_urgent: bool,
+    is_session: bool,
 }
 
 impl Load {
     /// `None`: the request takes nothing.
     fn of_command(command: &Command) -> Option<Self> {
         if let Command::Commit(commit) = command {
-            return Some(Self { bytes: sent_bytes(commit), is_urgent: !commit.settle.is_empty() });
+            let is_urgent = !commit.settle.is_empty();
+            return Some(Self { bytes: sent_bytes(commit), is_urgent, is_session: false });
         }
-        let is_urgent = matches!(
-            command,
-            Command::RenewSingleton(_)
-                | Command::ReleaseSingleton(_)
-                | Command::OpenSession(_)
-                | Command::CloseSession(_)
-        );
+        let is_urgent = matches!(command, Command::RenewSingleton(_) | Command::ReleaseSingleton(_));
+        let is_session = matches!(command, Command::OpenSession(_) | Command::CloseSession(_));
         // The node records a change only after it has happened.
-        (!matches!(command, Command::RecordChange(_))).then_some(Self { bytes: 0, is_urgent })
+        (!matches!(command, Command::RecordChange(_))).then_some(Self { bytes: 0, is_urgent, is_session })
     }
 
     /// `None`: the server asks this itself, to answer a request that was counted.
     fn of_query(query: &Query) -> Option<Self> {
-        (!matches!(query, Query::Clock | Query::Namespace(_))).then_some(Self { bytes: 0, is_urgent: false })
+        (!matches!(query, Query::Clock | Query::Namespace(_))).then_some(Self {
+            bytes: 0,
+            is_urgent: false,
+            is_session: false,
+        })
     }
 }
 
@@ -306,12 +309,13 @@ impl Account {
         Load::of_query(query).map_or(Ok(()), |load| self.take(load, now))
     }
 
-    fn take(&self, Load { bytes, is_urgent }: Load, now: Instant) -> Result<(), OverQuota> {
+    fn take(&self, Load { bytes, is_urgent, is_session }: Load, now: Instant) -> Result<(), OverQuota> {
         let burst = if is_urgent { BURST * 2 } else { BURST };
         let Identity { name, quotas, .. } = &*self.identity;
         let mut counters = self.taken.counters.lock();
         let requests = quotas.get(Quota::Requests);
-        if let Some((limit, wait)) = requests.zip(counters.requests.wait(burst, now)) {
+        let of_kind = if is_session { counters.sessions } else { counters.requests };
+        if let Some((limit, wait)) = requests.zip(of_kind.wait(burst, now)) {
             let what = format!("at most {limit} requests a second of {name:?}, but this is one more");
             let over = quotas.refusal(name, (Quota::Requests, limit), &what, "wait", Some(wait));
             return Err(counters.refuse(Quota::Requests, over, now));
@@ -325,7 +329,8 @@ impl Account {
         }
         // Only now, so that a refused request takes nothing.
         if let Some(limit) = requests {
-            counters.requests.take(Rate::time_for(1, limit), now);
+            let of_kind = if is_session { &mut counters.sessions } else { &mut counters.requests };
+            of_kind.take(Rate::time_for(1, limit), now);
         }
         if let Some(limit) = of_bytes {
             counters.bytes.take(Rate::time_for(bytes, limit), now);

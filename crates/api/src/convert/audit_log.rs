@@ -28,7 +28,7 @@ pub(crate) fn query(wire: v1::ListAuditRecordsRequest) -> Result<(Query, bool), 
     let filter = AuditFilter {
         namespace: if all_namespaces { String::new() } else { field::namespace(namespace)? },
         who: field::text("who", who, limits::NOTE_BYTES)?,
-        action: field::text("action", action, limits::NOTE_BYTES)?,
+        action: field::text("action", action, limits::NOTE_BYTES)?.to_lowercase(),
         target: field::text("target", target, limits::NOTE_BYTES)?,
         since: Timestamp(since.map_or(Ok(0), |since| field::timestamp_ms("since", &since))?),
     };

@@ -1,5 +1,6 @@
 //! `StreamIsActive`: whether a queue has work, at once and each time that this changes.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::stream::unfold;
@@ -17,6 +18,9 @@ use crate::transport::Receiving;
 
 /// How often the queue is looked at. A worker takes longer to start.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
+/// The time between two looks of all streams together. With thousands of streams, each looks less often, so that they cost others
+/// nothing.
+const LOOKS_APART: Duration = Duration::from_millis(2);
 /// How long one look may take. An election takes about a second.
 const LOOK_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -27,6 +31,8 @@ struct Watching {
     /// What KEDA was told last.
     told: Option<bool>,
     ended: bool,
+    /// Each stream has a clone of it.
+    streams: Arc<()>,
     _waiting: Receiving,
 }
 
@@ -35,9 +41,11 @@ pub(super) fn serve(
     node: Handle,
     trigger: Trigger,
     closing: watch::Receiver<bool>,
+    streams: Arc<()>,
     waiting: Receiving,
 ) -> Outgoing<IsActiveResponse> {
-    let watching = Watching { node, trigger, closing: Closing(closing), told: None, ended: false, _waiting: waiting };
+    let closing = Closing(closing);
+    let watching = Watching { node, trigger, closing, told: None, ended: false, streams, _waiting: waiting };
     Box::pin(unfold(watching, Watching::next))
 }
 
@@ -47,7 +55,7 @@ impl Watching {
         if self.ended {
             return None;
         }
-        let mut wait = if self.told.is_none() { Duration::ZERO } else { LOOK_EVERY };
+        let mut wait = if self.told.is_none() { Duration::ZERO } else { rest(Arc::strong_count(&self.streams)) };
         let refusal = loop {
             tokio::select! {
                 biased;
@@ -63,9 +71,24 @@ impl Watching {
                 }
                 Err(refusal) => break refusal,
             }
-            wait = LOOK_EVERY;
+            wait = rest(Arc::strong_count(&self.streams));
         };
         self.ended = true;
         Some((Err(refusal.into()), self))
+    }
+}
+
+/// How long each of so many streams waits between two looks.
+fn rest(streams: usize) -> Duration {
+    LOOKS_APART.saturating_mul(streams.try_into().unwrap_or(u32::MAX)).max(LOOK_EVERY)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn many_streams_look_no_more_often_than_a_few_hundred() {
+        assert_eq!([rest(1), rest(500), rest(9_000)], [1, 1, 18].map(Duration::from_secs));
     }
 }

@@ -38,10 +38,17 @@ pub(super) fn lost(lost: &SingletonLost) -> Refusal {
         current if current == *epoch => "its lease is over".to_owned(),
         current => format!("the current one is {current}"),
     };
-    let text = format!(
-        "expected a holder of singleton {name:?}, but epoch {epoch} has lost it: {found}; stop this work, and acquire the \
-         singleton again"
-    );
+    let text = if *epoch > *current && *current > 0 {
+        format!(
+            "expected an epoch that singleton {name:?} has given, but {epoch} is none: {found}; take the epoch from the answer to your \
+             AcquireSingleton, or acquire the singleton first"
+        )
+    } else {
+        format!(
+            "expected a holder of singleton {name:?}, but epoch {epoch} has lost it: {found}; stop this work, and acquire the \
+             singleton again"
+        )
+    };
     Refusal::new(Code::FailedPrecondition, reason::SINGLETON_LOST, text)
         .of_singleton(singleton)
         .with("epoch", epoch)

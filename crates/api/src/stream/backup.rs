@@ -15,7 +15,7 @@ use tokio::sync::{mpsc, watch};
 use tonic::Status;
 
 use super::{Closing, Outgoing};
-use crate::audit::{Caller, Deed};
+use crate::audit::{self, Caller, Deed};
 use crate::convert::field::{hex, timestamp_of_ms};
 use crate::status::Refusal;
 
@@ -23,6 +23,9 @@ use crate::status::Refusal;
 const CHUNKS: usize = 2;
 /// How long the client may take for one chunk. It writes them to a disk, which may be slow.
 const IDLE: Duration = Duration::from_secs(60);
+/// The lowest speed of a client, in bytes per second, once it has used up [`IDLE`]. A slower one would keep others from their backups
+/// for hours.
+const SLOWEST: f64 = 256.0 * 1024.0;
 
 type Sender = mpsc::Sender<Result<v1::BackupResponse, Status>>;
 
@@ -66,16 +69,24 @@ async fn send(handle: &Handle, freshness: Freshness, caller: &Caller, sender: &S
         Err(error) => return End::Failed(error.into()),
     };
     // Who has a backup has all messages.
-    Deed::of_backup(&backup).log(caller, Ok(None));
+    let deed = Deed::of_backup(&backup);
+    if let Freshness::Linearizable = freshness {
+        audit::record(handle, &deed, caller).await;
+    }
+    deed.log(caller, Ok(None));
     let mut piece = Piece::Start(start(&handle.status().cluster_id, &backup));
+    let (mut sent, mut waited) = (0, Duration::ZERO);
     loop {
-        match sender.send_timeout(Ok(v1::BackupResponse { piece: Some(piece) }), IDLE).await {
-            Ok(()) => {}
+        let begun = handle.now();
+        let patience = patience(sent, waited);
+        match sender.send_timeout(Ok(v1::BackupResponse { piece: Some(piece) }), patience).await {
+            Ok(()) => waited += handle.now() - begun,
             Err(SendTimeoutError::Closed(_)) => return End::Left,
-            Err(SendTimeoutError::Timeout(_)) => return End::Failed(Refusal::unread_backup(IDLE)),
+            Err(SendTimeoutError::Timeout(_)) => return End::Failed(Refusal::unread_backup(patience)),
         }
         piece = match backup.next().await {
             Ok(Some(BackupChunk { file, offset, data })) => {
+                sent += data.len();
                 let (file, crc32) = (u32::try_from(file).unwrap_or(u32::MAX), crc32fast::hash(&data));
                 Piece::Chunk(v1::BackupChunk { file, offset, data, crc32 })
             }
@@ -83,6 +94,11 @@ async fn send(handle: &Handle, freshness: Freshness, caller: &Caller, sender: &S
             Err(error) => return End::Failed(error.into()),
         };
     }
+}
+
+/// How long the client may take for the next chunk, after it was waited for so long while it read `sent` bytes.
+fn patience(sent: usize, waited: Duration) -> Duration {
+    (IDLE + Duration::from_secs_f64(sent as f64 / SLOWEST)).saturating_sub(waited).min(IDLE)
 }
 
 fn start(cluster: &[u8], backup: &Backup) -> v1::BackupStart {
@@ -95,5 +111,18 @@ fn start(cluster: &[u8], backup: &Backup) -> v1::BackupStart {
         index: backup.last.index,
         cluster_time: Some(timestamp_of_ms(backup.time.0)),
         files: files.collect(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_client_that_reads_a_chunk_a_minute_is_cut_off() {
+        assert_eq!(patience(0, Duration::ZERO), IDLE);
+        assert_eq!(patience(1 << 20, IDLE), Duration::from_secs(4));
+        // One with a slow line may go on for as long as it takes.
+        assert_eq!(patience(300 << 20, Duration::from_secs(1_200)), IDLE);
     }
 }

@@ -16,7 +16,8 @@ pub struct AuditFilter {
     pub who: String,
     /// An action with this text in its name, such as `purge`; empty: any.
     pub action: String,
-    /// This queue, topic, schedule, dependency, singleton, member, definition of sagas, or id of a saga; empty: any.
+    /// This queue, topic, schedule, dependency, singleton, member, definition of sagas, or id of a saga; empty: any. A name may have
+    /// its namespace in front, as in `default/orders`.
     pub target: String,
     /// At or after this cluster time.
     pub since: Timestamp,
@@ -35,10 +36,11 @@ pub struct AuditPage {
 impl AuditFilter {
     fn admits(&self, record: &AuditRecord) -> bool {
         let is = |asked: &str, known: [&str; 2]| asked.is_empty() || known.contains(&asked);
+        let is_whole_name = self.target.split_once('/') == Some((record.namespace.as_str(), record.target.as_str()));
         (self.namespace.is_empty() || self.namespace == record.namespace)
             && is(&self.who, [&record.identity, &record.address])
             && record.action.contains(&self.action)
-            && is(&self.target, [&record.target, &record.saga_id])
+            && (is_whole_name || is(&self.target, [&record.target, &record.saga_id]))
     }
 }
 

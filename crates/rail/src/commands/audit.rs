@@ -37,7 +37,7 @@ struct Ls {
     /// Only changes with this text in their action
     #[arg(long, value_name = "TEXT")]
     action: Option<String>,
-    /// Only changes of this queue, topic, schedule, dependency, singleton, member, saga or definition
+    /// Only changes of this queue, topic, schedule, dependency, singleton, member, saga or definition; with -A also as NAMESPACE/NAME
     #[arg(long, value_name = "NAME")]
     target: Option<String>,
     /// Only changes within this time
@@ -96,7 +96,8 @@ async fn list(client: &Client, ls: &Ls, format: Format) -> Result<Exit, Failure>
     if more {
         output::say(format!("these are the newest {}: --limit shows more", lines.len()));
     } else if lines.is_empty() {
-        output::say("no such changes: `rail audit ls -A` shows those of all namespaces");
+        let elsewhere = if ls.all_namespaces { "" } else { ": `rail audit ls -A` shows those of all namespaces" };
+        output::say(format!("no such changes{elsewhere}"));
     }
     Ok(Exit::Ok)
 }

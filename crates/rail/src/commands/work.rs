@@ -241,7 +241,12 @@ fn named_exit(text: &str) -> Result<(i32, String), String> {
 fn judge(status: ExitStatus, codes: &[(i32, String)], said: String) -> Result<(), TaskError> {
     let name = |exit: i32| {
         let named = codes.iter().rev().find(|(known, _)| *known == exit);
-        named.map_or_else(|| format!("EXIT_{exit}"), |(_, code)| code.clone())
+        match (named, exit) {
+            (Some((_, code)), _) => code.clone(),
+            // So a shell says that signal N has ended its last command: 128 + N.
+            (None, 129..=159) => format!("SIGNAL_{}", exit - 128),
+            (None, _) => format!("EXIT_{exit}"),
+        }
     };
     match (status.code(), status.signal()) {
         (Some(0), _) => Ok(()),
@@ -391,5 +396,6 @@ mod tests {
         assert_eq!(ended(127), Err(TaskError::retry("EXIT_127", "why")));
         let killed = judge(ExitStatus::from_raw(9), &codes, String::new());
         assert_eq!(killed, Err(TaskError::retry("SIGNAL_9", "")));
+        assert_eq!(ended(137), Err(TaskError::retry("SIGNAL_9", "why")));
     }
 }

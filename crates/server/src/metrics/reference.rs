@@ -14,6 +14,7 @@ use super::page::Family;
 use super::{connections, log_sync, machine, members, queues, quotas, raft, traces};
 use crate::config::Config;
 use crate::connections::Ports;
+use crate::reload::Files;
 use crate::traces::Counts;
 
 /// Every family, with at least one sample, which says what labels there are.
@@ -44,6 +45,9 @@ fn families() -> Vec<Family> {
     families.push(traces::family(&Counts::default()));
     families.extend(connections::families(&ports));
     families.push(Certificates { clients: None, peers: Secret::default().into() }.family());
+    let files = Files::default();
+    files.set("", true);
+    families.push(super::files::family(&files));
     families.extend(machine::families(Path::new("."), 0));
     families
 }

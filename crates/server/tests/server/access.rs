@@ -193,6 +193,15 @@ async fn a_token_that_is_taken_back_stops_working_on_open_streams_too() {
 
     // A file that is not valid changes nothing.
     std::fs::write(&path, "identities = 7").expect("a file");
+    let says = async |valid: u8| {
+        let line = format!("\nticketrail_file_valid{{setting=\"access_file\"}} {valid}\n");
+        let head = "authorization: Bearer chief\r\n";
+        until_async(&line, async || {
+            http::ask_with(&server.http(), "GET", "/metrics", head, "").await.body.contains(&line)
+        })
+        .await;
+    };
+    says(0).await;
     assert!(queues.enqueue(with("shop", enqueue("orders", vec![message("x")]))).await.is_ok());
     std::fs::write(&path, file().replace(HASHES[0].1, &"0".repeat(64))).expect("a file");
     let refused = |status: &Status| [Code::Unauthenticated, Code::PermissionDenied].contains(&status.code());
@@ -200,6 +209,7 @@ async fn a_token_that_is_taken_back_stops_working_on_open_streams_too() {
         queues.enqueue(with("shop", enqueue("orders", vec![message("x")]))).await.is_err_and(|status| refused(&status))
     })
     .await;
+    says(1).await;
     requests.send(produce(2)).await.expect("a stream");
     let ended = answers.message().await;
     let item = ended.as_ref().ok().and_then(|answer| answer.as_ref()).map(|answer| format!("{answer:?}"));

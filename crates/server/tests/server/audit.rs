@@ -73,8 +73,16 @@ async fn the_log_tells_who_has_changed_what_and_why() {
     let first = call.clone().await.expect("a page");
     let rest = call.after(first.next.expect("a next page")).await.expect("a page");
     assert_eq!([first.records, rest.records].concat(), all[..3]);
+    let whole_name = chief.admin().audit_log().all_namespaces().target("default/orders").await.expect("a page");
+    assert_eq!(whole_name.records, all);
     let other = chief.in_namespace("other").admin().audit_log().await.expect("a page");
     assert_eq!(other.records, []);
+
+    // A reason that stands in the header alone is that of the pause, too.
+    let path = "/ticketrail.v1.AdminService/PauseQueue";
+    assert_eq!(http::ask_with(&server.http(), "POST", path, head, body).await.status, 200);
+    let paused = chief.admin().queue("orders").await.expect("a queue").pause.expect("a pause");
+    assert_eq!(paused.reason, "100% sure");
 
     // It needs `view` for the whole namespace.
     assert!(denied(client(&server, "kitchen").admin().audit_log().await));

@@ -1,5 +1,6 @@
 //! Encrypted connections, and clients that prove who they are with a certificate.
 
+use std::net::TcpListener;
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
@@ -7,6 +8,7 @@ use std::time::Duration;
 use ticketrail_certificates::{authority, certificate};
 use ticketrail_client::{Client, ClientBuilder, Error, Reason};
 use ticketrail_server::Config;
+use tokio::sync::oneshot;
 
 use crate::harness::*;
 
@@ -91,6 +93,38 @@ async fn a_renewed_certificate_counts_without_a_restart() {
     .await;
     open.queue("orders").send("third").await.expect("an open connection goes on");
     server.stop().await;
+}
+
+#[tokio::test]
+async fn a_server_that_waits_for_its_cluster_says_so_encrypted() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let path = dir.path();
+    authority(path, "ours");
+    certificate(path, "ours", "server", "DNS:localhost");
+    let free = || TcpListener::bind("127.0.0.1:0").and_then(|port| port.local_addr()).expect("a free port");
+    let (listen, peer_listen, missing) = (free(), free(), free());
+    let config = Config {
+        tls_cert_file: path.join("server.pem"),
+        tls_key_file: path.join("server.key"),
+        listen,
+        peer_listen,
+        name: "b".to_owned(),
+        peers: format!("a={missing},b={peer_listen}").parse().expect("a list"),
+        ..config(path)
+    };
+    let (stop, stopped) = oneshot::channel::<()>();
+    let server = tokio::spawn(ticketrail_server::run(config, async {
+        let _ = stopped.await;
+    }));
+    let client = Client::builder().address(format!("localhost:{}", listen.port())).timeout(Duration::from_secs(1));
+    let client = client.tls_authority(read(path, "ours.pem")).connect().expect("a client");
+    until_async("an answer", async || {
+        let refused = client.queue("orders").send("x").await.expect_err("there is no cluster");
+        refused.reason() == Some(&Reason::NotInitialized)
+    })
+    .await;
+    stop.send(()).expect("a running server");
+    server.await.expect("no panic").expect("an orderly stop");
 }
 
 /// What `curl` prints: the body, then the status and the address that it was sent to.

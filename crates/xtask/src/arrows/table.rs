@@ -276,7 +276,7 @@ pub(super) const IN_TESTS: &[(&str, &[&str])] = &[
     ("ticketrail-pages", &["ticketrail-proto", "ticketrail-server", "ticketrail"]),
     // The page of errors: each reason has its meaning there, and `rail` says what to do.
     ("ticketrail-proto", &["ticketrail"]),
-    ("ticketrail-postgres", &["ticketrail-client", "ticketrail-outbox"]),
+    ("ticketrail-postgres", &["ticketrail-client", "ticketrail-outbox", "ticketrail-cluster-tests"]),
     // The server's tests of tokens and certificates: the SDK must send what the server wants.
     ("ticketrail-client", &["ticketrail-server"]),
     // The core's tests use its model of a queue, which has no code in common with `core`.
