@@ -1,14 +1,7 @@
 //! Golden scripts: one behaviour each, reading like a transcript. `UPDATE_GOLDENFILES=1` writes the answers anew; read
 //! them before committing. The naive model explains every reply here too, and each log is replayed at its end.
 
-mod harness;
-mod model;
-#[cfg(feature = "planted")]
-mod planting;
-mod transcript;
-mod words;
-
-use transcript::ScriptRunner;
+use crate::transcript::ScriptRunner;
 
 macro_rules! scripts {
     ($($name:ident)*) => {
@@ -16,7 +9,7 @@ macro_rules! scripts {
             #[test]
             fn $name() -> std::io::Result<()> {
                 #[cfg(feature = "planted")]
-                planting::plant_named();
+                crate::planting::plant_named();
                 goldenscript::run(&mut ScriptRunner::default(), concat!("tests/golden/", stringify!($name)))
             }
         )*
@@ -155,10 +148,10 @@ mod planted {
     #[test]
     fn each_bug_is_caught() -> std::io::Result<()> {
         let caught = [
-            (Bug::OneOverBound, "bounds_depth"),
-            (Bug::RedriveTwice, "redrive_takes_none_twice"),
-            (Bug::CauseKept, "redrive_counts_causes"),
-            (Bug::AcceptOldEpoch, "singletons_fence_requests"),
+            (Bug::OneOverBound, "golden::bounds_depth"),
+            (Bug::RedriveTwice, "golden::redrive_takes_none_twice"),
+            (Bug::CauseKept, "golden::redrive_counts_causes"),
+            (Bug::AcceptOldEpoch, "golden::singletons_fence_requests"),
         ];
         crate::planting::are_caught(Bug::OF_SCRIPTS, &caught)
     }

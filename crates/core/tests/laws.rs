@@ -2,24 +2,14 @@
 //! entry, the log replayed gives the same state, a batch is its requests one by one, a refusal leaves no trace, and no
 //! message stays overdue. `TICKETRAIL_CASES` raises the number of stories.
 
-mod coverage;
-mod finds;
-mod group_order;
-mod harness;
-mod model;
-mod partners;
-mod situations;
-mod story;
-mod tombstones;
-
 use std::collections::BTreeMap;
 
-use harness::{Machine, Replies, conserved, equal};
+use crate::harness::{Machine, Replies, conserved, equal};
+use crate::situations::enqueues;
+use crate::story::{Act, Memory, Scene, commit, held_story, keyed_story, plain_act, scene, story, turn_clock};
 use proptest::prelude::*;
 use proptest::strategy::ValueTree;
 use proptest::test_runner::{Config, FileFailurePersistence};
-use situations::enqueues;
-use story::{Act, Memory, Scene, commit, held_story, keyed_story, plain_act, scene, story, turn_clock};
 use ticketrail_core::command::{Command, Commit, Target, Tick};
 use ticketrail_core::query::{Clock, Delivery, MessageState};
 use ticketrail_core::reply::{
@@ -74,7 +64,7 @@ fn play(machine: &mut Machine, memory: &mut Memory, scene: &Scene) -> Result<(Re
     Ok((replies, deliveries))
 }
 
-fn told(whole: &[Scene]) -> Result<(Machine, Memory), String> {
+pub(crate) fn told(whole: &[Scene]) -> Result<(Machine, Memory), String> {
     let mut machine = Machine::new()?;
     let mut memory = Memory::default();
     for (number, scene) in whole.iter().enumerate() {
@@ -115,10 +105,10 @@ proptest! {
         for (number, scene) in whole.iter().enumerate() {
             play(&mut machine, &mut memory, scene).map_err(TestCaseError::fail)?;
             if number % 8 == 7 {
-                finds::compare_finds(&machine, limit).map_err(TestCaseError::fail)?;
+                crate::finds::compare_finds(&machine, limit).map_err(TestCaseError::fail)?;
             }
         }
-        finds::compare_finds(&machine, ticketrail_core::limits::FIND_HITS).map_err(TestCaseError::fail)?;
+        crate::finds::compare_finds(&machine, ticketrail_core::limits::FIND_HITS).map_err(TestCaseError::fail)?;
     }
 
     /// What limits and breakers let through is explained, and no slot leaks, whatever becomes of the queues.
@@ -134,7 +124,7 @@ proptest! {
     #[test]
     fn each_group_is_received_in_line_order(whole in story(50)) {
         let mut machine = Machine::new().map_err(TestCaseError::fail)?;
-        let (mut memory, mut lines) = (Memory::default(), group_order::GroupOrder::default());
+        let (mut memory, mut lines) = (Memory::default(), crate::group_order::GroupOrder::default());
         for scene in &whole {
             let (replies, deliveries) = play(&mut machine, &mut memory, scene).map_err(TestCaseError::fail)?;
             lines.observe(&machine, &replies, &deliveries).map_err(TestCaseError::fail)?;
@@ -180,13 +170,13 @@ fn stories_meet_all_that_may_happen() -> Result<(), String> {
         let (mut machine, mut memory) = (Machine::new()?, Memory::default());
         for scene in &whole {
             let (replies, _) = play(&mut machine, &mut memory, scene)?;
-            coverage::count(&machine, &replies, &mut seen);
+            crate::coverage::count(&machine, &replies, &mut seen);
         }
-        if !coverage::ALL.iter().any(|name| is_unmet(&seen, name)) {
+        if !crate::coverage::ALL.iter().any(|name| is_unmet(&seen, name)) {
             return Ok(());
         }
     }
-    let unmet: Vec<_> = coverage::ALL.iter().filter(|name| is_unmet(&seen, name)).collect();
+    let unmet: Vec<_> = crate::coverage::ALL.iter().filter(|name| is_unmet(&seen, name)).collect();
     Err(format!("no story met {unmet:?}, only {seen:?}"))
 }
 
@@ -218,7 +208,7 @@ proptest! {
             let newest = Request::anonymous(Command::UseFormat(UseFormat::newest()));
             machine.propose(vec![newest]).map_err(TestCaseError::fail)?;
         }
-        let queue = Some(story::queue(0));
+        let queue = Some(crate::story::queue(0));
         machine.propose(vec![enqueues("orders", 1, 0)]).map_err(TestCaseError::fail)?;
         let settings = QueueSettings {
             max_wait_ms: Some(max_wait),
@@ -235,7 +225,7 @@ proptest! {
                 requests.push(Command::PauseQueue(PauseQueue { queue: queue.clone(), pause }));
             }
             if finished > 0 {
-                let queues = vec![story::queue(0)];
+                let queues = vec![crate::story::queue(0)];
                 requests.push(Command::Receive(Receive { queues, max: finished, auto_ack: true, ..Receive::default() }));
             }
             let mut requests: Vec<Request> = requests.into_iter().map(Request::anonymous).collect();
@@ -248,7 +238,7 @@ proptest! {
 }
 
 /// Ticks until nothing is due, as the leader does.
-fn tick_until_quiet(machine: &mut Machine) -> Result<(), String> {
+pub(crate) fn tick_until_quiet(machine: &mut Machine) -> Result<(), String> {
     for _ in 0..1_000 {
         machine.propose(vec![Request::anonymous(Command::Tick(Tick {}))])?;
         let again = machine.effects.contains(&Effect::TickAgain);
@@ -353,7 +343,7 @@ fn finish(machine: &mut Machine) -> Result<(), String> {
 }
 
 /// The keys that even an empty entry writes: clocks and digest.
-fn clock_keys(view: &MemView, at: LogPosition, stamp: u64) -> Result<Vec<bytes::Bytes>, String> {
+pub(crate) fn clock_keys(view: &MemView, at: LogPosition, stamp: u64) -> Result<Vec<bytes::Bytes>, String> {
     let outcome = apply(view, at, &Entry::new(Timestamp(stamp), Vec::new())).map_err(|fault| fault.to_string())?;
     outcome
         .writes
@@ -365,14 +355,19 @@ fn clock_keys(view: &MemView, at: LogPosition, stamp: u64) -> Result<Vec<bytes::
         .collect()
 }
 
-fn clock(view: &MemView) -> Result<Clock, String> {
+pub(crate) fn clock(view: &MemView) -> Result<Clock, String> {
     let Answer::Clock(clock) = answer(view, &Query::Clock).map_err(|fault| fault.to_string())? else {
         return Err("expected the clock".into());
     };
     Ok(clock)
 }
 
-fn applied(view: &MemView, at: LogPosition, stamp: u64, requests: Vec<Request>) -> Result<(Outcome, MemView), String> {
+pub(crate) fn applied(
+    view: &MemView,
+    at: LogPosition,
+    stamp: u64,
+    requests: Vec<Request>,
+) -> Result<(Outcome, MemView), String> {
     let outcome = apply(view, at, &Entry::new(Timestamp(stamp), requests)).map_err(|fault| fault.to_string())?;
     let mut after = view.clone();
     after.commit(&outcome.writes);
@@ -380,7 +375,7 @@ fn applied(view: &MemView, at: LogPosition, stamp: u64, requests: Vec<Request>) 
 }
 
 /// What the other keys hold.
-fn without(view: &MemView, keys: &[bytes::Bytes]) -> Vec<(bytes::Bytes, bytes::Bytes)> {
+pub(crate) fn without(view: &MemView, keys: &[bytes::Bytes]) -> Vec<(bytes::Bytes, bytes::Bytes)> {
     view.iter().filter(|(key, _)| !keys.contains(key)).map(|(key, value)| (key.clone(), value.clone())).collect()
 }
 
@@ -484,7 +479,7 @@ proptest! {
         }
         equal("clock", &clock(&batched).map_err(TestCaseError::fail)?.cluster, &clock(&view).map_err(TestCaseError::fail)?.cluster)
             .map_err(TestCaseError::fail)?;
-        for name in (0..6).map(story::queue) {
+        for name in (0..6).map(crate::story::queue) {
             let query = Query::Queue(name.clone());
             prop_assert_eq!(answer(&batched, &query).ok(), answer(&view, &query).ok());
             for state in [MessageState::Ready, MessageState::Delayed, MessageState::Blocked] {
@@ -575,7 +570,7 @@ proptest! {
             scene.acts.iter_mut().for_each(Act::stand_alone);
         }
         let (machine, _) = told(&whole).map_err(TestCaseError::fail)?;
-        let mut tombstones = tombstones::Tombstones::default();
+        let mut tombstones = crate::tombstones::Tombstones::default();
         for (at, entry) in &machine.log {
             let outcome = apply(&tombstones, *at, entry).map_err(|fault| TestCaseError::fail(fault.to_string()))?;
             tombstones.commit(&outcome);

@@ -13,8 +13,7 @@ pub(crate) fn run(workspace: &Workspace, args: &[String]) -> Result<ExitCode, St
         let dir = workspace.target().join("chaos");
         std::fs::create_dir_all(&dir).map_err(|error| format!("expected to make {}, but {error}", dir.display()))?;
         let rail = workspace.build_rail(Profile::Dev)?;
-        // This selects the whole workspace, so that the drills are built with the same features as `rail` and the tests.
-        let chaos = workspace.build("chaos", &["--workspace"])?;
+        let chaos = workspace.build_as_for_tests("chaos", &[])?;
         let mut command = Command::new(chaos);
         command.arg("--rail").arg(rail).arg("--dir").arg(dir);
         Ok(command)

@@ -15,7 +15,6 @@ pub(crate) fn run(workspace: &Workspace, args: &[String]) -> Result<ExitCode, St
     {
         return become_program(Command::new(rail).arg("demo").args(args));
     }
-    // The same selection as for `rail`, so that nothing is compiled twice.
-    let quickcart = workspace.build("quickcart", &["--workspace"])?;
+    let quickcart = workspace.build_as_for_tests("quickcart", &[])?;
     become_program(Command::new(quickcart).arg("demo").arg("--rail").arg(rail).args(args))
 }

@@ -2,6 +2,7 @@
 
 use std::process::{Command, ExitCode};
 
+use crate::sim;
 use crate::workspace::{Workspace, help_or_become};
 
 /// The help text of the program, so that showing it needs no build.
@@ -10,6 +11,9 @@ const USAGE: &str = include_str!("../../../cluster-tests/sim/src/planted.txt");
 /// The bugs that `cargo xtask ci` checks: one in the core, one in snapshots, one in the durability of the log.
 const GATE: [&str; 3] = ["repeat-runs-again", "snapshot-without-sessions", "answer-before-sync"];
 
+/// The arguments that make cargo build the bugs in.
+const WITH_BUGS: [&str; 2] = ["--features", "ticketrail-sim/planted"];
+
 /// Checks a few bugs, and all that the tests of `core` catch. Returns an error if one is not caught.
 pub(crate) fn few(workspace: &Workspace) -> Result<(), String> {
     let mut hunt = hunt(workspace)?;
@@ -17,9 +21,7 @@ pub(crate) fn few(workspace: &Workspace) -> Result<(), String> {
     succeeds(hunt)?;
     // The histories of sagas and of dependencies and the golden scripts in `core` catch these.
     let mut histories = workspace.cargo("test");
-    histories.args(["--package", "ticketrail-core", "--features", "planted"]);
-    histories.args(["sagas", "laws", "golden"].iter().flat_map(|program| ["--test", program]));
-    histories.arg("planted::");
+    histories.args(["--workspace", "--test", "rules"]).args(WITH_BUGS).arg("planted::");
     succeeds(histories)
 }
 
@@ -33,8 +35,7 @@ fn succeeds(mut command: Command) -> Result<(), String> {
 
 /// The command `sim planted`, built with the bugs.
 fn hunt(workspace: &Workspace) -> Result<Command, String> {
-    let sim = workspace.build("sim", &["--package", "ticketrail-sim", "--features", "planted"])?;
-    let mut command = Command::new(sim);
+    let mut command = Command::new(sim::build(workspace, &WITH_BUGS)?);
     command.arg("planted");
     Ok(command)
 }

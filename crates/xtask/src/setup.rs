@@ -260,7 +260,7 @@ fn holds_clang_headers(folder: &Path) -> bool {
 }
 
 /// Whether `target` has a compiled RocksDB from a build with the dev profile.
-fn has_built_rocksdb(target: &Path) -> bool {
+pub(crate) fn has_built_rocksdb(target: &Path) -> bool {
     let Ok(builds) = std::fs::read_dir(target.join("debug/build")) else { return false };
     builds.flatten().any(|build| {
         build.file_name().to_string_lossy().starts_with("librocksdb-sys-")

@@ -4,7 +4,7 @@ use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode, Stdio};
 
-use cargo_metadata::{CargoOpt, Message, Metadata, MetadataCommand};
+use cargo_metadata::{CargoOpt, DependencyKind, Message, Metadata, MetadataCommand};
 
 /// The environment variable that tells tests the path of a built `rail`.
 pub(crate) const RAIL_BIN: &str = "TICKETRAIL_TEST_RAIL_BIN";
@@ -17,6 +17,8 @@ const CCACHE: &str = "/usr/lib/ccache";
 pub(crate) struct Workspace {
     root: PathBuf,
     target: PathBuf,
+    /// The features of our crates that only tests turn on, each as `crate/feature`.
+    test_features: Vec<String>,
 }
 
 /// The profile of a build.
@@ -38,6 +40,7 @@ impl Workspace {
                 .exec()
                 .map_err(|error| format!("expected to read the workspace, but cargo metadata failed: {error}"))?;
         Ok(Workspace {
+            test_features: test_features(&metadata),
             root: metadata.workspace_root.into_std_path_buf(),
             target: metadata.target_directory.into_std_path_buf(),
         })
@@ -85,10 +88,15 @@ impl Workspace {
     /// Builds `rail` and returns its path.
     pub(crate) fn build_rail(&self, profile: Profile) -> Result<PathBuf, String> {
         match profile {
-            // This selects the whole workspace, so that the tests find everything built with the same features.
-            Profile::Dev => self.build("rail", &["--workspace"]),
+            Profile::Dev => self.build_as_for_tests("rail", &[]),
             Profile::Release => self.build("rail", &["--package", "ticketrail", "--release"]),
         }
+    }
+
+    /// Builds the program `name` with the features that `cargo test --workspace` uses, so that no crate is compiled twice.
+    /// Returns its path. `args` are further arguments for cargo.
+    pub(crate) fn build_as_for_tests(&self, name: &str, args: &[&str]) -> Result<PathBuf, String> {
+        self.build(name, &[&["--workspace", "--features", &self.test_features.join(",")], args].concat())
     }
 
     /// Builds the program `name` and returns its path. `args` select the packages and the profile.
@@ -97,6 +105,13 @@ impl Workspace {
         command.args(["--bin", name, "--message-format", "json-render-diagnostics"]).args(args);
         built(&mut command, name)
     }
+}
+
+/// The features that our crates ask of each other under `[dev-dependencies]`.
+fn test_features(metadata: &Metadata) -> Vec<String> {
+    let dependencies = metadata.packages.iter().flat_map(|package| &package.dependencies);
+    let ours = dependencies.filter(|of| of.kind == DependencyKind::Development && of.path.is_some());
+    ours.flat_map(|of| of.features.iter().map(|feature| format!("{}/{feature}", of.name))).collect()
 }
 
 /// Runs cargo, and returns the path of the program or test program `name` that it built. `command` must ask for messages in JSON.

@@ -13,7 +13,7 @@ use ticketrail_core::command::{
 };
 use ticketrail_core::reply::{Answered, Committed, EnqueueOutcome, EnqueueResult, Received};
 
-use crate::leader::{Leader, enqueue, message, orders, refuse};
+use crate::admission::leader::{Leader, enqueue, message, orders, refuse};
 
 /// One message of a producer.
 #[derive(Debug, Clone)]

@@ -8,7 +8,7 @@ use ticketrail_core::command::{Ack, Command, Commit, QueueSettings, Receive, Set
 use ticketrail_core::reply::{Answered, Committed, EnqueueOutcome, Full};
 use ticketrail_core::{Rejection, Reply};
 
-use crate::leader::{Leader, enqueue, message, orders, refuse};
+use crate::admission::leader::{Leader, enqueue, message, orders, refuse};
 
 /// How far time goes from one round to the next.
 const ROUND_MS: u64 = 100;

@@ -69,7 +69,7 @@ struct Story {
 impl Story {
     fn new(settings: DependencySettings, messages: usize) -> Result<Self, String> {
         #[cfg(feature = "planted")]
-        planted::plant_named();
+        crate::planting::plant_named();
         let mut machine = Machine::new()?;
         machine.propose(bound(settings, QueueSettings::default()))?;
         machine.propose(vec![enqueue((0..messages).map(|number| format!("p-{number}")))])?;

@@ -9,8 +9,8 @@ use ticketrail_core::limits;
 use ticketrail_core::query::{MessageInfo, SagaEventKind, SagaPhase};
 use ticketrail_core::reply::Answered;
 
-use crate::story::commit;
-use crate::world::{World, key, queue};
+use crate::sagas::story::commit;
+use crate::sagas::world::{World, key, queue};
 
 type Done = Result<(), String>;
 

@@ -9,9 +9,9 @@ use ticketrail_core::query::{
 };
 use ticketrail_core::{Answer, Effect, Place, Query, Space};
 
-use crate::definition::REVIEW_QUEUE;
-use crate::model::{Awaits, Now, Saga};
-use crate::world::{World, queue};
+use crate::sagas::definition::REVIEW_QUEUE;
+use crate::sagas::model::{Awaits, Now, Saga};
+use crate::sagas::world::{World, queue};
 
 /// Says how two things differ.
 pub(crate) fn equal<T: PartialEq + Debug>(what: &str, expected: &T, actual: &T) -> Result<(), String> {

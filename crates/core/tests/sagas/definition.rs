@@ -211,12 +211,12 @@ impl Mistake {
         let line = pick % count;
         let names: Vec<String> = definition.steps.iter().map(|step| step.name.clone()).collect();
         let is_before_pivot = |definition: &SagaDefinition, line: usize| {
-            let saga = crate::model_of(definition);
-            saga.place(&definition.steps[line].name) == crate::model::Where::BeforePivot
+            let saga = crate::sagas::model_of(definition);
+            saga.place(&definition.steps[line].name) == crate::sagas::model::Where::BeforePivot
         };
         match self {
             Mistake::Circle => {
-                let saga = crate::model_of(definition);
+                let saga = crate::sagas::model_of(definition);
                 let behind = saga.behind(&names[line]).into_iter().next()?;
                 let mut after = saga.comes_after(&names[line]);
                 after.insert(behind);

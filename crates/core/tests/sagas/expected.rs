@@ -6,9 +6,9 @@ use ticketrail_core::command::{SagaChange, SagaDefinition, SagaKey, SagaVerb, St
 use ticketrail_core::query::SagaPhase;
 use ticketrail_core::reply::{SagaCancelled, SagaOutcome, SagaStarted, StepCompleted};
 
-use crate::model::{Now, Refusal, Saga, Told};
-use crate::tell;
-use crate::world::World;
+use crate::sagas::model::{Now, Refusal, Saga, Told};
+use crate::sagas::tell;
+use crate::sagas::world::World;
 
 impl World {
     pub(crate) fn change_unheard(&mut self, change: &SagaChange) -> Result<(), String> {

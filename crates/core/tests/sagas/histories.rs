@@ -11,8 +11,8 @@ use ticketrail_core::query::{SagaPhase, SagaStepState};
 use ticketrail_core::reply::{Answered, SagaOutcome, SettleOutcome, StepCompleted};
 use ticketrail_core::{Rejection, limits};
 
-use crate::story::{ack, commit, live_tokens};
-use crate::world::{World, key, queue};
+use crate::sagas::story::{ack, commit, live_tokens};
+use crate::sagas::world::{World, key, queue};
 
 type Done = Result<(), String>;
 

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use ticketrail_core::command::{SagaDefinition, SagaKey, Verdict};
 use ticketrail_core::query::{SagaInfo, SagaPhase, SagaStepState};
 
-use crate::model::{Saga, Where};
+use crate::sagas::model::{Saga, Where};
 
 /// The histories of all sagas.
 #[derive(Debug, Default, Clone)]
@@ -87,7 +87,7 @@ impl History {
     }
 
     fn graph(&self) -> Saga {
-        crate::model_of(&self.definition)
+        crate::sagas::model_of(&self.definition)
     }
 
     fn shown(&self) -> impl DoubleEndedIterator<Item = (SagaPhase, BTreeMap<String, SagaStepState>)> {

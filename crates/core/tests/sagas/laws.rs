@@ -10,9 +10,9 @@ use ticketrail_core::{
     Answer, Entry, LogPosition, MemView, Query, Rejection, Request, Timestamp, Write, WriteSet, answer, apply,
 };
 
-use crate::cases;
-use crate::story::{act, finish, story};
-use crate::world::{World, replayed};
+use crate::sagas::cases;
+use crate::sagas::story::{act, finish, story};
+use crate::sagas::world::{World, replayed};
 
 proptest! {
     #![proptest_config(cases(60))]

@@ -7,7 +7,7 @@ use ticketrail_core::command::{
 use ticketrail_core::query::SagaFilter;
 use ticketrail_core::{Answer, Entry, LogPosition, MemView, Query, Request, Timestamp, answer, apply, limits};
 
-use crate::world::key;
+use crate::sagas::world::key;
 
 /// The state after these commands, none of which is refused.
 fn applied(commands: Vec<Command>) -> MemView {

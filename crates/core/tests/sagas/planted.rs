@@ -6,12 +6,12 @@ use crate::planting;
 
 /// Each bug of the sagas, with a test that catches it.
 const CAUGHT: [(Bug, &str); 6] = [
-    (Bug::CancelAfterEnd, "histories::what_has_ended_is_over"),
-    (Bug::UndoUnordered, "histories::an_order_is_undone_in_reverse"),
-    (Bug::UnknownNotUndone, "histories::a_step_beside_a_failing_one_is_in_backoff"),
-    (Bug::PivotCancelled, "histories::the_pivots_worker_dies_and_the_shopper_cancels"),
-    (Bug::PurgeUnheard, "histories::the_queue_of_a_leased_step_is_deleted"),
-    (Bug::AckMovesLater, "histories::an_order_is_undone_in_reverse"),
+    (Bug::CancelAfterEnd, "sagas::histories::what_has_ended_is_over"),
+    (Bug::UndoUnordered, "sagas::histories::an_order_is_undone_in_reverse"),
+    (Bug::UnknownNotUndone, "sagas::histories::a_step_beside_a_failing_one_is_in_backoff"),
+    (Bug::PivotCancelled, "sagas::histories::the_pivots_worker_dies_and_the_shopper_cancels"),
+    (Bug::PurgeUnheard, "sagas::histories::the_queue_of_a_leased_step_is_deleted"),
+    (Bug::AckMovesLater, "sagas::histories::an_order_is_undone_in_reverse"),
 ];
 
 #[test]

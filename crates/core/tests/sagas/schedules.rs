@@ -9,10 +9,10 @@ use ticketrail_core::query::{RunOutcome, SagaFilter, SagaPhase, ScheduleInfo};
 use ticketrail_core::reply::Answered;
 use ticketrail_core::{Answer, Query, Rejection, Timestamp};
 
-use crate::story::commit;
-use crate::tell;
+use crate::sagas::story::commit;
+use crate::sagas::tell;
+use crate::sagas::world::{World, key, queue};
 use crate::words::MORNING;
-use crate::world::{World, key, queue};
 
 type Done = Result<(), String>;
 

@@ -16,10 +16,10 @@ use ticketrail_core::command::{
 };
 use ticketrail_core::query::{SagaFilter, SagaPhase, SagaStepInfo};
 
-use crate::story::commit;
-use crate::tell;
+use crate::sagas::story::commit;
+use crate::sagas::tell;
+use crate::sagas::world::{World, key, queue};
 use crate::words::{at, millis, need, span};
-use crate::world::{World, key, queue};
 
 type Said = Result<String, Box<dyn Error>>;
 

@@ -12,9 +12,9 @@ use ticketrail_core::query::SagaPhase;
 use ticketrail_core::reply::{Answered, CancelOutcome, PlaceRecord};
 use ticketrail_core::{Effect, Rejection};
 
-use crate::definition::{Plan, QUEUES, UNDO_QUEUES, plan};
-use crate::model::{Awaits, Saga};
-use crate::world::{World, key, queue};
+use crate::sagas::definition::{Plan, QUEUES, UNDO_QUEUES, plan};
+use crate::sagas::model::{Awaits, Saga};
+use crate::sagas::world::{World, key, queue};
 
 /// A definition, the one that replaces it, the queues' settings, and what happens.
 #[derive(Debug, Clone)]

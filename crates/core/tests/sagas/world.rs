@@ -15,10 +15,10 @@ use ticketrail_core::{
     invariants, limits, next_due,
 };
 
-use crate::compare;
-use crate::judge::Ledger;
-use crate::model::{Budget, Lease, Now, Saga, Timer, Unacked};
-use crate::tell;
+use crate::sagas::compare;
+use crate::sagas::judge::Ledger;
+use crate::sagas::model::{Budget, Lease, Now, Saga, Timer, Unacked};
+use crate::sagas::tell;
 use crate::words::MORNING;
 
 /// Settings of a queue, and how many messages it has.

@@ -4,8 +4,9 @@ use ticketrail_core::command::{Command, Commit, Tick};
 use ticketrail_core::{Effect, Rejection, Request};
 
 use crate::harness::{Machine, equal, init};
+use crate::laws::{applied, clock, clock_keys, tick_until_quiet, told, without};
 use crate::story::{Act, Memory};
-use crate::{applied, clock, clock_keys, model, story, tick_until_quiet, told, without};
+use crate::{model, story};
 
 /// An entry without requests moves the clocks and nothing else.
 #[test]

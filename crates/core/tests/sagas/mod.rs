@@ -13,15 +13,10 @@ mod lists;
 mod model;
 #[cfg(feature = "planted")]
 mod planted;
-#[cfg(feature = "planted")]
-#[path = "../planting/mod.rs"]
-mod planting;
 mod schedules;
 mod script;
 mod story;
 mod tell;
-#[path = "../words/mod.rs"]
-mod words;
 mod world;
 
 use definition::{MISTAKES, plan};

@@ -1,0 +1,27 @@
+//! The tests of the state machine. They are one program, so that the model and the harness are compiled once.
+//! `cargo test -p ticketrail-core golden::` runs the tests of one module.
+
+// Tests.
+mod admission;
+mod audit;
+mod bounded;
+mod fair;
+mod golden;
+mod laws;
+mod partners;
+mod restore;
+mod sagas;
+mod situations;
+
+// What the tests share.
+mod coverage;
+mod finds;
+mod group_order;
+mod harness;
+mod model;
+#[cfg(feature = "planted")]
+mod planting;
+mod story;
+mod tombstones;
+mod transcript;
+mod words;
