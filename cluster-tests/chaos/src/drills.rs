@@ -24,6 +24,7 @@ mod saga_workers;
 mod sagas;
 mod schedules;
 mod slow_disk;
+mod stateful_set;
 mod stopped_leader;
 mod stopped_worker;
 mod sync_error;
@@ -83,6 +84,7 @@ pub static ALL: &[Drill] = &[
     power_in_turn::DRILL,
     lost_majority::DRILL,
     backups::DRILL,
+    stateful_set::DRILL,
     sagas::KILL_LEADER,
     sagas::KILL_ALL,
     sagas::ISOLATED_LEADER,

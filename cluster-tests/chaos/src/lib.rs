@@ -6,7 +6,7 @@
 //!   it, and cleans up; [`leftovers`]: the files of a run, and those of runs that were killed;
 //! - [`inside`]: the process that runs one drill. It is pid 1 of its namespace, so no process outlives it;
 //! - [`switch`]: the network between the nodes; [`cut`]: firewall rules with counters; [`proxy`]: slow links;
-//!   [`volume`]: the disk of a node; [`cgroup`]: limits for a node;
+//!   [`volume`]: the disk of a node; [`cgroup`]: limits for a node; [`names`]: host names whose addresses change;
 //! - [`world`]: the cluster with its network and disks;
 //! - [`scene`]: what a drill works with: the cluster, the load, random choices; [`nemesis`]: the record of its faults;
 //! - [`load`]: the load, [`traffic`] on queues or sagas;
@@ -30,6 +30,7 @@ pub mod inside;
 pub mod judgement;
 pub mod leftovers;
 pub mod load;
+pub mod names;
 pub mod nemesis;
 pub mod outside;
 pub mod program;

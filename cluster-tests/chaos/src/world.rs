@@ -1,11 +1,13 @@
 //! A cluster with its own network and disks.
 
+use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, ensure};
 use ticketrail_cluster_tests::cluster::{Cluster, Leader, Place};
 
 use crate::cut::{self, Rule};
+use crate::names::Names;
 use crate::switch::{Host, Switch, client_address, link_address};
 use crate::volume::{Disk, Volume};
 
@@ -18,12 +20,23 @@ pub struct Setup {
     pub disk: Disk,
     /// Further flags for each node.
     pub args: &'static [&'static str],
-    /// Whether the nodes reach each other through proxies.
-    pub proxied: bool,
+    /// How the nodes reach each other.
+    pub peer_route: PeerRoute,
+}
+
+/// How nodes reach each other.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum PeerRoute {
+    /// At their own addresses.
+    Direct,
+    /// Through proxies, which the drill must start.
+    ByProxy,
+    /// By host names, whose addresses can change. The nodes must listen for peers on all addresses.
+    ByName,
 }
 
 /// The setup of most drills.
-pub const USUAL: Setup = Setup { nodes: 3, disk: Disk::Plain, args: &[], proxied: false };
+pub const USUAL: Setup = Setup { nodes: 3, disk: Disk::Plain, args: &[], peer_route: PeerRoute::Direct };
 
 /// Flags that keep the whole log, so that it can be replayed from its first entry.
 pub const WHOLE_LOG: &[&str] = &["--log-retention-bytes", "64GiB", "--log-retention-age", "7d"];
@@ -35,6 +48,7 @@ pub struct World {
     hosts: Vec<Host>,
     volumes: Vec<Volume>,
     switch: Switch,
+    names: Option<Names>,
     home: PathBuf,
     disk: Disk,
     /// Whether the nodes keep their whole log, so that it can be replayed from its first entry.
@@ -53,13 +67,14 @@ impl World {
             hosts: Vec::new(),
             volumes: Vec::new(),
             switch,
+            names: (setup.peer_route == PeerRoute::ByName).then(|| Names::make(home)).transpose()?,
             home: home.to_owned(),
             disk: setup.disk,
             keeps_log: !setup.args.contains(&"--log-retention-bytes"),
         };
         let places: Vec<Place> = (b'a'..=b'z')
             .take(setup.nodes)
-            .map(|name| world.place(&char::from(name).to_string(), setup.proxied))
+            .map(|name| world.place(&char::from(name).to_string(), setup.peer_route == PeerRoute::ByProxy))
             .collect::<anyhow::Result<_>>()?;
         let log = if world.keeps_log { WHOLE_LOG } else { &[] };
         let args: Vec<&str> = log.iter().chain(setup.args).copied().collect();
@@ -73,12 +88,19 @@ impl World {
         let host = self.switch.host(number, name).with_context(|| format!("make a network for {name}"))?;
         let home = self.home.join(name);
         self.volumes.push(Volume::make(&home.join("data"), self.disk).with_context(|| format!("a disk for {name}"))?);
+        let advertised = match &mut self.names {
+            Some(names) => {
+                names.assign(&host)?;
+                Some(host.name.clone())
+            }
+            None => proxied.then(|| link_address(number).to_string()),
+        };
         let place = Place {
             name: name.to_owned(),
             home,
             host: host.address,
             through: host.through(),
-            advertised: proxied.then(|| format!("{}:50001", link_address(number))),
+            advertised: advertised.map(|host| format!("{host}:50001")),
         };
         self.hosts.push(host);
         Ok(place)
@@ -91,6 +113,15 @@ impl World {
     pub fn add(&mut self, name: &str) -> anyhow::Result<usize> {
         let place = self.place(name, false)?;
         self.cluster.add_placed(place)
+    }
+
+    /// Gives the host name of a node a new address, and returns it.
+    ///
+    /// # Errors
+    /// If the nodes do not reach each other by name.
+    pub fn move_name(&mut self, at: usize) -> anyhow::Result<Ipv4Addr> {
+        let host = self.host(at)?.clone();
+        self.names.as_mut().context("expected nodes with host names")?.assign(&host)
     }
 
     /// The directory for the files of this drill.

@@ -79,6 +79,11 @@ fn drill_37_backups() -> anyhow::Result<()> {
 }
 
 #[test]
+fn drill_38_stateful_set() -> anyhow::Result<()> {
+    drill("stateful-set")
+}
+
+#[test]
 fn drill_31_schedules() -> anyhow::Result<()> {
     drill("schedules")
 }

@@ -10,7 +10,7 @@ use crate::scene::Scene;
 use crate::switch::link_address;
 use crate::tools::Tool;
 use crate::volume::Disk;
-use crate::world::Setup;
+use crate::world::{PeerRoute, Setup};
 use ticketrail_poll::pass;
 
 use super::Drill;
@@ -21,7 +21,7 @@ pub(super) const DRILL: Drill = Drill {
     broken: "Links between nodes lose 5 and 30 of a hundred packets, take 100±50 ms each way, or go down and up every 2 s.",
     holds: "Writes go on at a loss of 30 %; at 5 % no leader steps down.",
     tools: &[Tool::Nft],
-    setup: Setup { nodes: 3, disk: Disk::Plain, args: &[], proxied: true },
+    setup: Setup { nodes: 3, disk: Disk::Plain, args: &[], peer_route: PeerRoute::ByProxy },
     run,
 };
 

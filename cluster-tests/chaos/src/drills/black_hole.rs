@@ -10,7 +10,7 @@ use crate::scene::Scene;
 use crate::tools::Tool;
 use crate::traffic::usual;
 use crate::volume::Disk;
-use crate::world::Setup;
+use crate::world::{Setup, USUAL};
 
 use super::Drill;
 
@@ -33,7 +33,7 @@ pub(super) const DRILL: Drill = Drill {
             "--flush-age",
             "1s",
         ],
-        proxied: false,
+        ..USUAL
     },
     run,
 };

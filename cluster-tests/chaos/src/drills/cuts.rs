@@ -9,7 +9,7 @@ use crate::cut::{Rule, Way};
 use crate::scene::Scene;
 use crate::tools::Tool;
 use crate::volume::Disk;
-use crate::world::Setup;
+use crate::world::{Setup, USUAL};
 use ticketrail_poll::pass;
 
 use super::Drill;
@@ -21,7 +21,7 @@ pub(super) const DRILL: Drill = Drill {
              each reaches a majority, but not all; a leader with one follower.",
     holds: "A majority that reach each other have a leader within 5 s and writes go on, and terms do not rise faster than by ten a minute.",
     tools: &[Tool::Nft],
-    setup: Setup { nodes: 5, disk: Disk::Plain, args: &[], proxied: false },
+    setup: Setup { nodes: 5, disk: Disk::Plain, args: &[], ..USUAL },
     run,
 };
 

@@ -8,7 +8,7 @@ use ticketrail_cluster_tests::replay;
 use crate::damage::{Harm, Part, hurt};
 use crate::scene::Scene;
 use crate::volume::Disk;
-use crate::world::Setup;
+use crate::world::{Setup, USUAL};
 use ticketrail_poll::{DEADLINE, poll};
 
 use super::Drill;
@@ -22,12 +22,7 @@ pub(super) const DRILL: Drill = Drill {
             same; a refused disk is emptied and filled again by the others within 60 s.",
     tools: &[],
     // These settings make the node write tables soon and often.
-    setup: Setup {
-        nodes: 3,
-        disk: Disk::Plain,
-        args: &["--flush-bytes", "256KiB", "--flush-age", "1s"],
-        proxied: false,
-    },
+    setup: Setup { nodes: 3, disk: Disk::Plain, args: &["--flush-bytes", "256KiB", "--flush-age", "1s"], ..USUAL },
     run,
 };
 

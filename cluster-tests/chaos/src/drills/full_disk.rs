@@ -10,7 +10,7 @@ use tokio::runtime::Runtime;
 use crate::scene::Scene;
 use crate::tools::Tool;
 use crate::volume::Disk;
-use crate::world::Setup;
+use crate::world::{Setup, USUAL};
 use ticketrail_poll::{DEADLINE, pass, poll};
 
 use super::Drill;
@@ -27,7 +27,7 @@ pub(super) const DRILL: Drill = Drill {
         nodes: 3,
         disk: Disk::Memory(640),
         args: &["--disk-low-bytes", "192MiB", "--disk-critical-bytes", "16MiB", "--ballast-bytes", "16MiB"],
-        proxied: false,
+        ..USUAL
     },
     run,
 };

@@ -9,7 +9,7 @@ use ticketrail_disk::Crash;
 
 use crate::scene::Scene;
 use crate::volume::Disk;
-use crate::world::Setup;
+use crate::world::{Setup, USUAL};
 use ticketrail_poll::{pass, poll};
 
 use super::Drill;
@@ -21,7 +21,7 @@ pub(super) const DRILL: Drill = Drill {
              stopped with SIGSTOP: a majority with the node that has forgotten must know all.",
     holds: "Nothing is lost, replicas agree, and no term has two leaders.",
     tools: &[],
-    setup: Setup { nodes: 3, disk: Disk::Lossy, args: &[], proxied: false },
+    setup: Setup { nodes: 3, disk: Disk::Lossy, args: &[], ..USUAL },
     run,
 };
 

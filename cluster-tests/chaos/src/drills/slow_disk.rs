@@ -8,7 +8,7 @@ use crate::cgroup::Cgroup;
 use crate::scene::Scene;
 use crate::tools::Tool;
 use crate::volume::Disk;
-use crate::world::{Setup, World};
+use crate::world::{Setup, USUAL, World};
 use ticketrail_poll::{pass, poll};
 
 use super::Drill;
@@ -24,7 +24,7 @@ pub(super) const DRILL: Drill = Drill {
         nodes: 3,
         disk: Disk::Own(640),
         args: &["--disk-low-bytes", "96MiB", "--disk-critical-bytes", "16MiB"],
-        proxied: false,
+        ..USUAL
     },
     run,
 };

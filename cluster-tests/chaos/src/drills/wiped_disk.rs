@@ -38,7 +38,8 @@ fn run(scene: &mut Scene) -> anyhow::Result<()> {
     scene.finish()
 }
 
-fn wipe(scene: &mut Scene, at: usize) -> anyhow::Result<()> {
+/// Kills a node, empties its disk, and waits until it has a vote again.
+pub(super) fn wipe(scene: &mut Scene, at: usize) -> anyhow::Result<()> {
     pass(scene.dice.between(Duration::ZERO, scene.sized(Duration::ZERO, Duration::from_secs(5))));
     let name = scene.world.name(at).to_owned();
     let leader = scene.world.cluster.leader()?;
