@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use parking_lot::Mutex;
-use ticketrail_storage::home::MemHome;
 use ticketrail_storage::mem::{MemLog, MemState};
+use ticketrail_storage::metadata::MemMetadata;
 
 use crate::rng::Rng;
 use crate::trap::Gate;
@@ -16,7 +16,7 @@ use ticketrail_poll::pass_async;
 #[derive(Clone, Default)]
 pub struct Contents {
     /// The identity of the disk.
-    pub home: MemHome,
+    pub metadata: MemMetadata,
     /// The Raft log.
     pub log: Arc<MemLog>,
     /// The applied state.

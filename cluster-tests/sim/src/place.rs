@@ -108,8 +108,8 @@ impl Place {
 
     /// Its Raft id, if its disk has one.
     pub fn id(&self) -> Option<u64> {
-        use ticketrail_storage::home::Home as _;
-        self.disk.contents().home.identity().map(|identity| identity.node)
+        use ticketrail_storage::metadata::NodeMetadata as _;
+        self.disk.contents().metadata.identity().map(|identity| identity.node)
     }
 
     /// Why the process has ended, if it has ended since the last call.
@@ -240,7 +240,7 @@ impl Place {
             work: BlockingWork::Inline,
             ..PeeringConfig::alone()
         };
-        Ok(Peering::new(config, Box::new(contents.home.clone()))?)
+        Ok(Peering::new(config, Box::new(contents.metadata.clone()))?)
     }
 
     async fn serve_peers(&self, peering: &Peering) -> turmoil::Result {

@@ -22,6 +22,23 @@ fn memory(cluster: &mut Cluster) -> anyhow::Result<Vec<u64>> {
     cluster.nodes.iter_mut().map(ticketrail_cluster_tests::cluster::Node::anonymous_mib).collect()
 }
 
+/// Waits until all nodes have taken the digest of their state at the same entry, and compares the digests.
+fn until_digests_agree(cluster: &Cluster) -> anyhow::Result<()> {
+    let samples = cluster.until("digests of the same entry", |cluster| {
+        let samples = cluster.nodes.iter().map(|node| {
+            let figures = node.figures()?;
+            figures.get("ticketrail_state_digest_index").zip(figures.get("ticketrail_state_digest"))
+        });
+        let samples: Option<Vec<_>> = samples.collect();
+        Ok(samples.filter(|samples| samples.iter().all(|(index, _)| *index == samples[0].0)))
+    })?;
+    ensure!(
+        samples.iter().all(|sample| *sample == samples[0] && sample.1 != 0),
+        "expected one digest, but {samples:?}"
+    );
+    Ok(())
+}
+
 #[test]
 fn a_backlog_is_not_kept_in_memory_and_not_read_at_a_restart() -> anyhow::Result<()> {
     let _alone = turns::alone();
@@ -33,6 +50,7 @@ fn a_backlog_is_not_kept_in_memory_and_not_read_at_a_restart() -> anyhow::Result
     let full = memory(&mut cluster)?;
     let ready = load::queue_stats(&addresses, "backlog")?.ready;
     ensure!(ready == messages, "expected {messages} waiting, but {ready}");
+    until_digests_agree(&cluster)?;
 
     cluster.kill_all()?;
     let begun = Instant::now();

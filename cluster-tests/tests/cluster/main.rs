@@ -9,6 +9,7 @@ mod disks;
 mod failover;
 mod figures;
 mod incident;
+mod logs;
 mod members;
 mod pods;
 mod power;

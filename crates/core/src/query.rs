@@ -22,7 +22,7 @@ use crate::ids::{MessageId, Place, QueueId};
 pub use crate::queue::cause::{CauseInfo, EXPIRED, LEASE_EXPIRED, NO_CODE, OTHER};
 pub use crate::queue::limit::{DeliveryLimit, LimitKind, QueueLimits};
 pub use crate::queue::redrive::RedriveState;
-pub use crate::queue::redrive::fate::Stayed;
+pub use crate::queue::redrive::decision::Stayed;
 pub use crate::queue::redrive::info::{RedriveCount, RedriveInfo, RedrivePage};
 use crate::rejection::Rejection;
 use crate::reply::{First, Handle};

@@ -37,7 +37,7 @@ use ticketrail_proto::raft::forward_service_server::ForwardServiceServer;
 use ticketrail_proto::raft::member_service_client::MemberServiceClient;
 use ticketrail_proto::raft::member_service_server::MemberServiceServer;
 use ticketrail_proto::raft::raft_service_server::RaftServiceServer;
-use ticketrail_storage::home::{Home, Recovery, Seen};
+use ticketrail_storage::metadata::{NodeMetadata, Recovery, Seen};
 use ticketrail_storage::{ClusterId, Identity, OpenError};
 use tokio::sync::{Notify, watch};
 use tokio::time::timeout;
@@ -131,7 +131,7 @@ struct Inner {
     config: PeeringConfig,
     /// A random number that identifies this start of the process.
     boot: u64,
-    home: Arc<Mutex<Box<dyn Home>>>,
+    metadata: Arc<Mutex<Box<dyn NodeMetadata>>>,
     seen: Mutex<BTreeMap<u64, Seen>>,
     /// Nodes that have proved who and where they are: for each, the start and the address that were confirmed.
     confirmed: Mutex<BTreeMap<u64, (u64, String)>>,
@@ -169,13 +169,13 @@ impl Peering {
     /// Reads what is kept beside the stores.
     ///
     /// Fails if that cannot be read, or if there are no random bytes.
-    pub fn new(config: PeeringConfig, home: Box<dyn Home>) -> Result<Self, BootstrapError> {
-        let (seen, recoveries) = (home.seen()?, home.recoveries()?);
+    pub fn new(config: PeeringConfig, metadata: Box<dyn NodeMetadata>) -> Result<Self, BootstrapError> {
+        let (seen, recoveries) = (metadata.seen()?, metadata.recoveries()?);
         let boot = u64::from_be_bytes(config.random.bytes()?);
         Ok(Self(Arc::new(Inner {
             config,
             boot,
-            home: Arc::new(Mutex::new(home)),
+            metadata: Arc::new(Mutex::new(metadata)),
             seen: Mutex::new(seen),
             confirmed: Mutex::default(),
             recoveries: Mutex::new(recoveries),
@@ -238,7 +238,7 @@ impl Peering {
     }
 
     pub(crate) fn identity(&self) -> Option<Identity> {
-        self.0.home.lock().identity()
+        self.0.metadata.lock().identity()
     }
 
     fn wire_identity(&self) -> Option<pb::Identity> {
@@ -263,7 +263,7 @@ impl Peering {
             return Ok(());
         }
         self.0.recoveries.lock().clone_from(&told);
-        self.keep(move |home| home.set_recoveries(&told)).await
+        self.keep(move |metadata| metadata.set_recoveries(&told)).await
     }
 
     fn wire_member(&self) -> pb::MemberInfo {
@@ -273,10 +273,10 @@ impl Peering {
     /// Changes what is kept beside the stores.
     async fn keep<T: Send + 'static>(
         &self,
-        change: impl FnOnce(&mut dyn Home) -> Result<T, OpenError> + Send + 'static,
+        change: impl FnOnce(&mut dyn NodeMetadata) -> Result<T, OpenError> + Send + 'static,
     ) -> Result<T, OpenError> {
-        let home = self.0.home.clone();
-        self.0.config.work.run(move || change(&mut **home.lock())).await
+        let metadata = self.0.metadata.clone();
+        self.0.config.work.run(move || change(&mut **metadata.lock())).await
     }
 
     fn client(&self, address: &str) -> Result<MemberServiceClient<Channel>, String> {

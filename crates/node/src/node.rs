@@ -7,8 +7,8 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use ticketrail_core::GroupId;
 use ticketrail_proto::raft as pb;
-use ticketrail_storage::home::{Home as _, MemHome};
 use ticketrail_storage::log::RaftLog;
+use ticketrail_storage::metadata::{MemMetadata, NodeMetadata as _};
 use ticketrail_storage::state::{AnyState, StateStore};
 use ticketrail_storage::{ClusterId, Identity};
 use tokio::sync::{Semaphore, watch};
@@ -275,15 +275,15 @@ fn place(config: &NodeConfig) -> Result<(Peering, Identity), StartError> {
     let peering = match &config.peering {
         Some(peering) => peering.clone(),
         None => {
-            let mut home = MemHome::default();
-            home.set_identity(identity).map_err(BootstrapError::from)?;
+            let mut metadata = MemMetadata::default();
+            metadata.set_identity(identity).map_err(BootstrapError::from)?;
             let alone = PeeringConfig {
                 clock: config.clock.clone(),
                 random: config.random.clone(),
                 work: config.work,
                 ..PeeringConfig::alone()
             };
-            Peering::new(alone, Box::new(home))?
+            Peering::new(alone, Box::new(metadata))?
         }
     };
     let identity = peering.identity().unwrap_or(identity);

@@ -6,6 +6,7 @@
 //!   cannot be true.
 //! - `snapshot`, `send`, `receive`: take, send and receive snapshots.
 //! - `apply_hints`: what `apply` reports to the leader's tasks: leases, timers, queues with new messages.
+//! - `digest`: samples by which replicas are compared.
 //! - `recover`: makes a group with a single voter from the stores of one node, or from a backup.
 //! - `codec`, `wire`: convert openraft's types for the disk and for the network. `types`, `leader_id`: the types that
 //!   openraft works with. `runtime`: what it runs on.
@@ -13,6 +14,7 @@
 pub(crate) mod apply_hints;
 mod codec;
 pub(crate) mod consensus;
+pub(crate) mod digest;
 mod leader_id;
 mod log;
 pub(crate) mod log_retention;

@@ -16,14 +16,19 @@ pub(crate) async fn open(config: &Config, files: &Files) -> anyhow::Result<Optio
     Ok(Some(Access::new(rules.await?)))
 }
 
-/// Leaves out the line that the parser's errors quote: it may have a token in place of its hash.
+/// Leaves out the line and the string that the parser's errors quote: they may have a token in place of its hash.
 fn parse(text: &[u8]) -> anyhow::Result<Rules> {
     let text = std::str::from_utf8(text).context("expected text in UTF-8")?;
     toml::from_str(text).map_err(|error| {
         let line = error.span().and_then(|span| text.get(..span.start)).map(|before| before.matches('\n').count() + 1);
+        let quoted = error.message().strip_prefix("invalid type: string ");
+        let message = match quoted.and_then(|rest| rest.rsplit_once(", expected ")) {
+            Some((_, expected)) => format!("expected {expected}, but got a string"),
+            None => error.message().to_owned(),
+        };
         match line {
-            Some(line) => anyhow!("line {line}: {}", error.message()),
-            None => anyhow!("{}", error.message()),
+            Some(line) => anyhow!("line {line}: {message}"),
+            None => anyhow!("{message}"),
         }
     })
 }
@@ -37,6 +42,8 @@ mod tests {
         let error =
             parse(b"[identities.shop]\nallow = []\ntokens = [\"my-secret\"]\n").expect_err("no hash").to_string();
         assert!(error.starts_with("line 3: expected the hash of a token") && !error.contains("my-secret"), "{error}");
+        let error = parse(b"[identities.shop]\ntokens = \"my-secret\"\n").expect_err("no list").to_string();
+        assert_eq!(error, "line 2: expected a sequence, but got a string");
         assert!(parse(b"").is_err_and(|error| error.to_string().contains("nobody could do anything")));
     }
 }

@@ -144,7 +144,7 @@ pub fn restore(
         return Err(BackupError::Taken(format!("expected an empty data directory, but {path} belongs to {identity}")));
     }
     let new = live.begin_exchange()?;
-    let identity = recovery::name_restored(&mut new.home()).map_err(failed)?;
+    let identity = recovery::name_restored(&mut new.metadata()).map_err(failed)?;
     let new = new.open_store(UNGUARDED)?;
     let mut incoming = new.state.begin_incoming(&files).map_err(failed)?;
     for (number, file) in files.iter().enumerate() {

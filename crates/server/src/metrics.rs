@@ -3,6 +3,7 @@
 //! - `queues`: messages and counters of each queue, from the leader only, and refusals, from each node;
 //! - `dependencies`: their breakers and leases, from the leader only;
 //! - `sagas`: how many are on their way, finished or stuck, from the leader only;
+//! - `schedules`: their runs, from the leader only;
 //! - `members`: which of them are alive and how far they are behind, from the leader only;
 //! - `raft`: the node's role, its log, and what waits for the log;
 //! - `log_sync`: the synced writes of the log;
@@ -30,6 +31,7 @@ mod raft;
 #[cfg(test)]
 mod reference;
 mod sagas;
+mod schedules;
 mod traces;
 
 use std::path::PathBuf;

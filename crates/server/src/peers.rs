@@ -9,7 +9,7 @@ use std::sync::Arc;
 use anyhow::Context as _;
 use futures::TryStreamExt as _;
 use ticketrail_node::{Certificate, Connector, Credentials, Member, Peering, PeeringConfig, Secret, proven};
-use ticketrail_storage::home::FileHome;
+use ticketrail_storage::metadata::FileMetadata;
 use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 use tonic::transport::Server;
@@ -76,7 +76,7 @@ fn secret(config: &Config) -> anyhow::Result<Secret> {
 pub(crate) fn peering(
     config: &Config,
     credentials: Credentials,
-    home: FileHome,
+    metadata: FileMetadata,
     client_port: u16,
 ) -> anyhow::Result<Peering> {
     let member = if config.peers.0.is_empty() {
@@ -96,7 +96,7 @@ pub(crate) fn peering(
         connector: Connector::tcp(credentials),
         ..PeeringConfig::alone()
     };
-    Ok(Peering::new(config, Box::new(home))?)
+    Ok(Peering::new(config, Box::new(metadata))?)
 }
 
 /// Serves peers on `port` until `stop` ends, if there are any. They must prove one of the `credentials`.

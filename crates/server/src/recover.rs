@@ -6,8 +6,8 @@ use std::time::{Duration, SystemTime};
 use ticketrail_node::recovery::{self, Holdings};
 use ticketrail_storage::dir::{DataDir, Store};
 use ticketrail_storage::disk::DiskOptions;
-use ticketrail_storage::home::{Home as _, Recovery};
 use ticketrail_storage::log::LogId;
+use ticketrail_storage::metadata::{NodeMetadata as _, Recovery};
 use ticketrail_storage::{Identity, OpenError};
 
 /// No limits for free space: nothing is served here.
@@ -114,7 +114,7 @@ impl StoppedNode {
         }
         let dir = DataDir::open(path)?;
         let identity = dir.identity().ok_or_else(|| not_found("is empty"))?;
-        let recoveries = dir.home().recoveries()?;
+        let recoveries = dir.metadata().recoveries()?;
         let store = dir.open_store(UNGUARDED)?;
         let holdings =
             recovery::holdings(&*store.log, &store.state).map_err(|error| RecoverError::Failed(error.into()))?;
@@ -149,7 +149,7 @@ impl StoppedNode {
         let Self { store, identity, recoveries, holdings } = self;
         let failed = |error: recovery::NotRecovered| RecoverError::Failed(error.into());
         let new = store.dir().begin_exchange()?;
-        let named = recovery::name(&identity, &recoveries, &holdings, &mut new.home()).map_err(failed)?;
+        let named = recovery::name(&identity, &recoveries, &holdings, &mut new.metadata()).map_err(failed)?;
         let new = new.open_store(UNGUARDED)?;
         let (old_state, new_state) = (store.state.clone(), new.state.clone());
         recovery::make(identity.node, (store.log.clone(), old_state), (new.log.clone(), new_state)).map_err(failed)?;

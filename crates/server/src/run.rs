@@ -12,7 +12,7 @@ use ticketrail_api::Access;
 use ticketrail_node::{Disk, Handle, Node, NodeConfig, Peering, Role};
 use ticketrail_storage::Identity;
 use ticketrail_storage::dir::DataDir;
-use ticketrail_storage::home::Home as _;
+use ticketrail_storage::metadata::NodeMetadata as _;
 use tokio::net::TcpListener;
 use tokio::sync::{oneshot, watch};
 use tokio::task::{AbortHandle, JoinHandle, JoinSet};
@@ -65,7 +65,7 @@ pub async fn run(config: Config, shutdown: impl Future<Output = ()>) -> anyhow::
         let config = config.clone();
         tokio::task::spawn_blocking(move || storage::lock(&config)).await.context("open the data directory")??
     };
-    let peering = peers::peering(&config, credentials.clone(), dir.home(), address.port())?;
+    let peering = peers::peering(&config, credentials.clone(), dir.metadata(), address.port())?;
     let mut peer_tasks = JoinSet::new();
     let (hang_up, hung_up) = oneshot::channel::<()>();
     let stop_peers = async {
@@ -104,7 +104,7 @@ pub async fn run(config: Config, shutdown: impl Future<Output = ()>) -> anyhow::
     };
     drop(found);
     let listener = TcpListener::from_std(listener).context("listen for clients")?;
-    if let Some(recovery) = dir.home().recoveries()?.last() {
+    if let Some(recovery) = dir.metadata().recoveries()?.last() {
         let (from, node, at_ms) = (recovery.from, recovery.node, recovery.at_ms);
         tracing::info!(cluster = %identity.cluster, %from, node, at_ms, "this cluster was recovered from one disk of an earlier one");
     }

@@ -21,10 +21,10 @@ use crate::disk::{DiskGuard, DiskOptions, FileSystem};
 use crate::error::{OpenError, TREAT_AS_LOST};
 use crate::exchange;
 use crate::files;
-use crate::home::{FileHome, Home as _};
 use crate::identity::Identity;
 use crate::lock::DirLock;
 use crate::log::{LogId, LogState, RaftLog};
+use crate::metadata::{FileMetadata, NodeMetadata as _};
 use crate::rocks::{LogOptions, RocksLog, RocksState, StateOptions};
 use crate::state::{Applied, StateStore};
 
@@ -32,7 +32,7 @@ use crate::state::{Applied, StateStore};
 #[derive(Debug)]
 pub struct DataDir {
     path: PathBuf,
-    home: FileHome,
+    metadata: FileMetadata,
     lock: Arc<DirLock>,
 }
 
@@ -58,9 +58,9 @@ impl DataDir {
         let lock = DirLock::acquire(&path.join("LOCK"))?;
         exchange::settle(path)?;
         let identity_path = path.join("IDENTITY");
-        let home = FileHome::open(path)?;
-        let identity = home.identity();
-        let dir = DataDir { path: path.to_path_buf(), home, lock: Arc::new(lock) };
+        let metadata = FileMetadata::open(path)?;
+        let identity = metadata.identity();
+        let dir = DataDir { path: path.to_path_buf(), metadata, lock: Arc::new(lock) };
         let data = [dir.watermark(), dir.raft(), dir.sm()].into_iter().find(|path| path.exists());
         match (identity, data) {
             (None, Some(data)) => {
@@ -73,12 +73,12 @@ impl DataDir {
 
     /// The node that the directory belongs to. `None`: the directory is empty.
     pub fn identity(&self) -> Option<Identity> {
-        self.home.identity()
+        self.metadata.identity()
     }
 
     /// The small files beside the stores. They are shared with this directory.
-    pub fn home(&self) -> FileHome {
-        self.home.clone()
+    pub fn metadata(&self) -> FileMetadata {
+        self.metadata.clone()
     }
 
     /// Its path.
@@ -90,7 +90,7 @@ impl DataDir {
     ///
     /// `OpenError::Foreign` if the directory already has another one.
     pub fn found(&mut self, identity: Identity) -> Result<(), OpenError> {
-        self.home.set_identity(identity)
+        self.metadata.set_identity(identity)
     }
 
     /// An empty data directory inside this one, for new content that is to replace the present one.
@@ -105,8 +105,8 @@ impl DataDir {
         drop(new);
         exchange::commit(&self.path)?;
         exchange::settle(&self.path)?;
-        let DataDir { path, home: _, lock } = self;
-        Ok(DataDir { home: FileHome::open(&path)?, path, lock })
+        let DataDir { path, metadata: _, lock } = self;
+        Ok(DataDir { metadata: FileMetadata::open(&path)?, path, lock })
     }
 
     /// Opens the stores, or creates them.

@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 
 use crate::error::OpenError;
 use crate::files;
-use crate::home::{FileHome, Home as _};
+use crate::metadata::{FileMetadata, NodeMetadata as _};
 
 /// The directory in which the new content is made.
 const MAKING: &str = "recovering";
@@ -71,8 +71,8 @@ pub(crate) fn settle(dir: &Path) -> Result<(), OpenError> {
 /// of a backup.
 fn before(dir: &Path) -> Result<Option<PathBuf>, OpenError> {
     let made = dir.join(MADE);
-    let home = if made.join("RECOVERED").exists() { made } else { dir.to_path_buf() };
-    let recoveries = FileHome::open(&home)?.recoveries()?;
+    let newest_dir = if made.join("RECOVERED").exists() { made } else { dir.to_path_buf() };
+    let recoveries = FileMetadata::open(&newest_dir)?.recoveries()?;
     Ok(recoveries.last().map(|newest| dir.join(format!("before-{}", newest.from))))
 }
 
@@ -95,8 +95,8 @@ fn next_move(dir: &Path, before: Option<&Path>) -> Result<Option<(PathBuf, PathB
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::home::Recovery;
     use crate::identity::{ClusterId, Identity};
+    use crate::metadata::Recovery;
 
     fn identity(cluster: u8) -> Identity {
         Identity { cluster: ClusterId([cluster; 16]), node: 3, incarnation: 1, was_member: true }
@@ -126,7 +126,7 @@ mod tests {
         let new = begin(dir.path()).unwrap();
         fill(&new, 2);
         let recovery = Recovery { from: ClusterId([1; 16]), node: 3, at_ms: 7, last: None };
-        FileHome::open(&new).unwrap().set_recoveries(&[recovery]).unwrap();
+        FileMetadata::open(&new).unwrap().set_recoveries(&[recovery]).unwrap();
         dir
     }
 
@@ -163,7 +163,7 @@ mod tests {
             let dir = dir.path();
             let new = begin(dir).unwrap();
             fill(&new, 2);
-            FileHome::open(&new).unwrap().set_recoveries(&[]).unwrap();
+            FileMetadata::open(&new).unwrap().set_recoveries(&[]).unwrap();
             commit(dir).unwrap();
             for _ in 0..crash_after {
                 let (from, to) = next_move(dir, None).unwrap().unwrap();

@@ -3,8 +3,8 @@
 use std::fmt;
 use std::path::Path;
 
+use crate::checksummed::{self, Kind};
 use crate::error::OpenError;
-use crate::sealed::{self, Kind};
 
 const KIND: Kind = Kind {
     name: "ticketrail-identity",
@@ -65,16 +65,16 @@ impl Identity {
             format!("incarnation = {}", self.incarnation),
             format!("was_member = {}", self.was_member),
         ];
-        sealed::write(&KIND, path, &lines).map_err(|error| OpenError::io("write", path, &error))
+        checksummed::write(&KIND, path, &lines).map_err(|error| OpenError::io("write", path, &error))
     }
 
     /// Reads the identity in the file `path`. `None`: there is no such file.
     pub fn read(path: &Path) -> Result<Option<Identity>, OpenError> {
-        let Some(lines) = sealed::read(&KIND, path)? else { return Ok(None) };
-        let cluster = sealed::field(&KIND, path, &lines, 0, "cluster")?;
-        let node = sealed::field(&KIND, path, &lines, 1, "node")?;
-        let incarnation = sealed::field(&KIND, path, &lines, 2, "incarnation")?;
-        let was_member = sealed::field(&KIND, path, &lines, 3, "was_member")?;
+        let Some(lines) = checksummed::read(&KIND, path)? else { return Ok(None) };
+        let cluster = checksummed::field(&KIND, path, &lines, 0, "cluster")?;
+        let node = checksummed::field(&KIND, path, &lines, 1, "node")?;
+        let incarnation = checksummed::field(&KIND, path, &lines, 2, "incarnation")?;
+        let was_member = checksummed::field(&KIND, path, &lines, 3, "was_member")?;
         let identity = ClusterId::parse(cluster).and_then(|cluster| {
             let (node, incarnation) = (node.parse().ok()?, incarnation.parse().ok()?);
             Some(Identity { cluster, node, incarnation, was_member: was_member.parse().ok()? })
@@ -154,7 +154,7 @@ mod tests {
         assert!(truncated.to_string().contains("truncated"), "{truncated}");
 
         let lines = ["cluster = 00".to_string()];
-        sealed::write(&Kind { format: 9, ..KIND }, &path, &lines).unwrap();
+        checksummed::write(&Kind { format: 9, ..KIND }, &path, &lines).unwrap();
         let newer = Identity::read(&path).unwrap_err();
         assert_eq!(newer, OpenError::Newer { path: path.clone(), found: 9, known: 1 });
         assert!(newer.to_string().contains("run the version"), "{newer}");

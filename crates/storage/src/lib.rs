@@ -5,25 +5,25 @@
 //! - [`mem`] and `rocks` (feature `rocksdb`): both of them, in memory and on RocksDB.
 //! - [`identity`]: the cluster and node that a data directory belongs to. [`lock`]: makes sure that only one process uses
 //!   it. [`watermark`]: what the log must hold. [`disk`]: how much space is left.
-//! - [`home`]: the small files beside the stores.
+//! - [`metadata`]: the small files beside the stores.
 //! - [`histogram`]: counts values without a lock.
 //! - `dir` (feature `rocksdb`): a data directory as a whole. `exchange`: replaces its content.
 //! - [`error`]: why a directory is refused, and what to do.
 //!
 //! The stores in memory also model what survives a power failure and what does not.
 
+mod checksummed;
 pub mod disk;
 pub mod error;
 #[cfg(feature = "rocksdb")]
 mod exchange;
 mod files;
 pub mod histogram;
-pub mod home;
 pub mod identity;
 pub mod lock;
 pub mod log;
 pub mod mem;
-mod sealed;
+pub mod metadata;
 pub mod state;
 pub mod watermark;
 

@@ -8,9 +8,9 @@ use std::path::Path;
 
 use ticketrail_core::GroupId;
 
+use crate::checksummed::{self, Kind};
 use crate::error::OpenError;
 use crate::log::{LeaderId, LogId, Vote};
-use crate::sealed::{self, Kind};
 
 const KIND: Kind = Kind {
     name: "ticketrail-watermark",
@@ -34,12 +34,12 @@ pub type Watermarks = BTreeMap<GroupId, Watermark>;
 /// Writes `marks` to the file `path`, and syncs it.
 pub fn write(path: &Path, marks: &Watermarks) -> io::Result<()> {
     let lines: Vec<String> = marks.iter().map(|(group, mark)| format!("group {} = {mark}", group.0)).collect();
-    sealed::write(&KIND, path, &lines)
+    checksummed::write(&KIND, path, &lines)
 }
 
 /// Reads the watermarks in the file `path`. `None`: there is no such file.
 pub fn read(path: &Path) -> Result<Option<Watermarks>, OpenError> {
-    let Some(lines) = sealed::read(&KIND, path)? else { return Ok(None) };
+    let Some(lines) = checksummed::read(&KIND, path)? else { return Ok(None) };
     let mut marks = Watermarks::new();
     for line in &lines {
         let Some((group, mark)) = parse(line) else {
@@ -122,7 +122,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("WATERMARK");
         for line in ["group 1 = vote 1.1.2 last -", "group x = vote - last -", "group 1 = vote - last 1.1", "hello"] {
-            sealed::write(&KIND, &path, &[line.to_string()]).unwrap();
+            checksummed::write(&KIND, &path, &[line.to_string()]).unwrap();
             assert!(matches!(read(&path), Err(OpenError::Corrupt { .. })), "{line}");
         }
         fs::write(&path, "").unwrap();

@@ -1,4 +1,4 @@
-//! Why no worker gets a message. It is worked out when somebody asks, and never stored.
+//! Why no worker gets a message. It is worked out for each query, and never stored.
 
 use crate::command::Pause;
 use crate::fault::Fault;

@@ -73,7 +73,7 @@ mod tests {
         let rate = DispatchRate::new(Some(300), Some(2)).unwrap();
         let mut credit = rate.at(None, 1_000).less(2);
         assert_eq!((credit.messages(), rate.wait_ms(credit)), (0, 3_334));
-        // A message comes each 3,333 1/3 ms, however often somebody looks.
+        // A message comes each 3,333 1/3 ms, however often the credit is read.
         let mut leased = Vec::new();
         for now in 1_000..=11_000 {
             credit = rate.at(Some(credit), now);

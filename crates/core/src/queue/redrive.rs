@@ -1,7 +1,7 @@
 //! Redrive: takes dead letters back to their queues, or discards them, a bounded number with each tick. `run` goes on with a redrive,
-//! and `fate` says what becomes of one dead letter.
+//! and `decision` says what becomes of one dead letter.
 
-pub(crate) mod fate;
+pub(crate) mod decision;
 pub(crate) mod info;
 pub(crate) mod run;
 
@@ -17,7 +17,7 @@ use crate::keys::{self, Builder, Key, Tag};
 use crate::limits;
 use crate::query::DeadReason;
 use crate::queue::enqueue::most;
-use crate::queue::redrive::fate::Stayed;
+use crate::queue::redrive::decision::Stayed;
 use crate::queue::{find, index, message};
 use crate::records::MessageRecord;
 use crate::rejection::{RedriveRef, Rejection, invalid};

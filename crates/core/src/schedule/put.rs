@@ -30,7 +30,7 @@ pub struct PutSchedule {
     #[prost(bool, tag = "4")]
     pub auto_create: bool,
     /// From when `@every` counts if the settings name no start, on cluster time; 0: the expression needs none. A schedule
-    /// that has this expression already goes on counting: whoever stores it at each deployment must not put off its runs.
+    /// that has this expression already goes on counting: a program that stores it at each deployment must not put off its runs.
     #[prost(uint64, tag = "5")]
     pub start_ms: u64,
 }

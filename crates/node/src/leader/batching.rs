@@ -81,7 +81,7 @@ impl ProposedEntry {
 impl Proposer {
     pub(crate) async fn run(mut self, mut stop: watch::Receiver<bool>) {
         let mut in_flight = FuturesUnordered::new();
-        let (mut elections, mut standings) = (true, true);
+        let (mut watches_lead, mut watches_status) = (true, true);
         let mut paused_until: Option<Instant> = None;
         loop {
             let lead = self.lead.borrow_and_update().clone();
@@ -113,8 +113,8 @@ impl Proposer {
                 }
                 () = self.queue.filled(), if in_flight.len() < IN_FLIGHT => {}
                 // These fail once openraft has stopped. After that they are no longer polled.
-                changed = self.lead.changed(), if elections => elections = changed.is_ok(),
-                changed = self.raft_status.changed(), if standings => standings = changed.is_ok(),
+                changed = self.lead.changed(), if watches_lead => watches_lead = changed.is_ok(),
+                changed = self.raft_status.changed(), if watches_status => watches_status = changed.is_ok(),
             }
         }
         drop(in_flight);

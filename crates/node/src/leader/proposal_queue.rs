@@ -150,15 +150,15 @@ pub(crate) struct ProposalQueue {
 
 #[derive(Debug, Default)]
 struct Inner {
-    serving: RequestLane,
-    entering: RequestLane,
+    serving: RequestClass,
+    entering: RequestClass,
     /// Whether the next entry begins with `entering`, because the last one had no room for it.
     owes_entering: bool,
 }
 
 /// The waiting requests of one class. Callers take turns, so a caller that sends at full speed does not delay the others.
 #[derive(Debug, Default)]
-struct RequestLane {
+struct RequestClass {
     /// Groups that were put back. They go before all others.
     first: VecDeque<RequestGroup>,
     /// Each caller's groups, in the order in which they came.
@@ -184,7 +184,7 @@ const ENTERING_SHARE: usize = 4;
 
 impl Inner {
     /// The class of a group. Its first request decides.
-    fn lane(&mut self, unit: &RequestGroup) -> &mut RequestLane {
+    fn class(&mut self, unit: &RequestGroup) -> &mut RequestClass {
         let first = unit.first().and_then(|pending| pending.request.command.as_ref());
         let enters = first.is_some_and(only_enqueues);
         if enters { &mut self.entering } else { &mut self.serving }
@@ -195,7 +195,7 @@ impl Inner {
     }
 }
 
-impl RequestLane {
+impl RequestClass {
     fn is_empty(&self) -> bool {
         self.first.is_empty() && self.turns.is_empty()
     }
@@ -323,12 +323,12 @@ impl ProposalQueue {
     ) -> Result<(), usize> {
         let mut inner = self.inner.lock();
         let mut unit = vec![pending];
-        let lane = inner.lane(&unit);
-        if !lane.has_room(&unit, self.max_bytes) {
+        let class = inner.class(&unit);
+        if !class.has_room(&unit, self.max_bytes) {
             return Err(inner.bytes());
         }
         unit.extend(served());
-        lane.push_back(unit);
+        class.push_back(unit);
         drop(inner);
         self.filled.notify_one();
         Ok(())
@@ -338,7 +338,7 @@ impl ProposalQueue {
     /// waited for messages, which have a limit of their own.
     pub(crate) fn push_own(&self, unit: RequestGroup) {
         let mut inner = self.inner.lock();
-        inner.lane(&unit).push_back(unit);
+        inner.class(&unit).push_back(unit);
         drop(inner);
         self.filled.notify_one();
     }
@@ -347,7 +347,7 @@ impl ProposalQueue {
     pub(crate) fn push_front(&self, units: Vec<RequestGroup>) {
         let mut inner = self.inner.lock();
         for unit in units.into_iter().rev() {
-            inner.lane(&unit).push_front(unit);
+            inner.class(&unit).push_front(unit);
         }
         drop(inner);
         self.filled.notify_one();
@@ -555,7 +555,7 @@ mod tests {
     }
 
     #[test]
-    fn a_settlement_is_taken_while_newcomers_have_filled_their_lane() {
+    fn a_settlement_is_taken_while_enqueues_have_filled_their_class() {
         let queue = ProposalQueue::new(1_000);
         let (first, _first) = enqueue(2_000);
         assert!(queue.push(first, Vec::new).is_ok());

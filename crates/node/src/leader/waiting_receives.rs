@@ -47,7 +47,7 @@ pub(crate) struct WaitingReceives {
 #[derive(Default)]
 struct Inner {
     /// All waiting receives, by their number in the order of arrival.
-    parked: BTreeMap<u64, WaitingReceive>,
+    by_arrival: BTreeMap<u64, WaitingReceive>,
     queues: HashMap<QueueRef, BTreeSet<u64>>,
     /// Those that are refused if none of their queues exists, by arrival. There are few: most wait for their queue to appear.
     strict: BTreeSet<u64>,
@@ -103,39 +103,43 @@ impl WaitingReceives {
 
     /// Registers a receive to wait, behind all others of its queue. `before` is its earlier position if it has waited here
     /// before: it gets that back. Otherwise it may get the place that another one has left, see [`limited`].
-    pub(crate) fn park(self: &Arc<Self>, parked: WaitingReceive, before: Option<u64>) -> Result<Ticket, Unavailable> {
+    pub(crate) fn register(
+        self: &Arc<Self>,
+        waiter: WaitingReceive,
+        before: Option<u64>,
+    ) -> Result<Ticket, Unavailable> {
         let mut inner = self.inner.lock();
         if let Some(why) = &inner.closed {
             return Err(why.clone());
         }
-        let before = before.or_else(|| inner.lines.take_kept(&parked.receive.queues, parked.wait));
+        let before = before.or_else(|| inner.lines.take_kept(&waiter.receive.queues, waiter.wait));
         let arrival = before.unwrap_or_else(|| {
             inner.arrivals += 1;
             inner.arrivals
         });
         // This must come before the state is read. Then messages that become ready after that read wake this receive.
-        self.hints.parked();
-        for queue in &parked.receive.queues {
+        self.hints.add_waiting_receive();
+        for queue in &waiter.receive.queues {
             inner.queues.entry(queue.clone()).or_default().insert(arrival);
         }
-        if !parked.auto_create {
+        if !waiter.auto_create {
             inner.strict.insert(arrival);
         }
-        inner.parked.insert(arrival, parked);
+        inner.by_arrival.insert(arrival, waiter);
         Ok(Ticket { waiting_receives: self.clone(), arrival })
     }
 
     /// Whether a receive still waits, although too many do. One that found messages at once needs no place here.
     pub(crate) fn is_one_too_many(&self, ticket: &Ticket) -> bool {
         let inner = self.inner.lock();
-        inner.parked.len() > self.limit && inner.parked.contains_key(&ticket.arrival)
+        inner.by_arrival.len() > self.limit && inner.by_arrival.contains_key(&ticket.arrival)
     }
 
     /// Whether a receive waits because of a limit, and not too many do. Then messages are ready for it, and its turn comes.
     pub(crate) fn is_held_back(&self, ticket: &Ticket) -> bool {
         let inner = self.inner.lock();
-        let parked = inner.parked.get(&ticket.arrival).filter(|_| inner.parked.len() <= self.limit);
-        parked.is_some_and(|parked| inner.lines.in_line(&parked.receive.queues).is_some())
+        let waiter = inner.by_arrival.get(&ticket.arrival).filter(|_| inner.by_arrival.len() <= self.limit);
+        waiter.is_some_and(|waiter| inner.lines.in_line(&waiter.receive.queues).is_some())
     }
 
     /// Proposes waiting receives of a queue: as many as its ready messages and those in flight can serve.
@@ -154,15 +158,15 @@ impl WaitingReceives {
         let in_flight = self.in_flight.demand(queue);
         let available = ready.saturating_add(in_flight.ready).saturating_sub(in_flight.requested);
         let served = self.take(&mut inner, queue, available);
-        let strangers = if info.is_none() { self.take_strict(&mut inner, queue) } else { Vec::new() };
+        let without_queue = if info.is_none() { self.take_strict(&mut inner, queue) } else { Vec::new() };
         drop(inner);
         for pending in served {
             self.queue.push_own(vec![pending]);
         }
-        for parked in strangers {
-            let rejection = Rejection::QueueNotFound(parked.receive.queues.first().unwrap_or(queue).clone());
+        for waiter in without_queue {
+            let rejection = Rejection::QueueNotFound(waiter.receive.queues.first().unwrap_or(queue).clone());
             // The caller may have gone. Then it needs no answer.
-            let _ = parked.asked.reply.send(RequestOutcome::Rejected(rejection));
+            let _ = waiter.asked.reply.send(RequestOutcome::Rejected(rejection));
         }
     }
 
@@ -174,11 +178,11 @@ impl WaitingReceives {
     /// Proposes a receive at once, whether or not there are messages. An earlier attempt of it may have been proposed.
     pub(crate) fn propose_now(&self, ticket: &Ticket) {
         let mut inner = self.inner.lock();
-        let Some(parked) = self.remove(&mut inner, ticket.arrival) else { return };
+        let Some(waiter) = self.remove(&mut inner, ticket.arrival) else { return };
         drop(inner);
-        let asked_for = u64::from(parked.receive.max);
-        let queue = parked.receive.queues.first().cloned().unwrap_or_default();
-        let mut pending = self.propose(parked, &queue, asked_for, BTreeSet::new());
+        let asked_for = u64::from(waiter.receive.max);
+        let queue = waiter.receive.queues.first().cloned().unwrap_or_default();
+        let mut pending = self.propose(waiter, &queue, asked_for, BTreeSet::new());
         pending.repeat = true;
         self.queue.push_own(vec![pending]);
     }
@@ -186,10 +190,10 @@ impl WaitingReceives {
     fn take(&self, inner: &mut Inner, queue: &QueueRef, mut available: u64) -> Vec<PendingRequest> {
         let mut taken = Vec::new();
         while available > 0 {
-            let Some(parked) = inner.first(queue).and_then(|first| self.remove(inner, first)) else { break };
-            let asked_for = u64::from(parked.receive.max);
+            let Some(waiter) = inner.first(queue).and_then(|first| self.remove(inner, first)) else { break };
+            let asked_for = u64::from(waiter.receive.max);
             available = available.saturating_sub(asked_for);
-            taken.push(self.propose(parked, queue, asked_for, BTreeSet::new()));
+            taken.push(self.propose(waiter, queue, asked_for, BTreeSet::new()));
         }
         taken
     }
@@ -197,15 +201,15 @@ impl WaitingReceives {
     /// Proposes a receive that may get `asked_for` messages, which count as leases of these `dependencies`.
     fn propose(
         &self,
-        parked: WaitingReceive,
+        waiter: WaitingReceive,
         queue: &QueueRef,
         asked_for: u64,
         dependencies: BTreeSet<u64>,
     ) -> PendingRequest {
         // This is set only once, because each wait has a cell of its own.
-        let _ = parked.proposed_at.set(self.clock.now());
-        let command = Command::Receive(parked.receive);
-        let (request, slot) = match parked.id {
+        let _ = waiter.proposed_at.set(self.clock.now());
+        let command = Command::Receive(waiter.receive);
+        let (request, slot) = match waiter.id {
             ReceiveId::Caller(id) => (Request { id: Some(id), ..Request::anonymous(command) }, None),
             ReceiveId::Node(slot) => {
                 (Request { id: Some(slot.assign(self.clock.now())), ..Request::anonymous(command) }, Some(slot))
@@ -214,7 +218,7 @@ impl WaitingReceives {
         let demand = Demand { requested: asked_for, ..Demand::default() };
         let reservation = self.in_flight.reservation(vec![(queue.clone(), demand)], Vec::new(), request.id);
         let reservation = reservation.with_leases(dependencies, asked_for);
-        PendingRequest::new(request, false, parked.asked, slot, Some(reservation))
+        PendingRequest::new(request, false, waiter.asked, slot, Some(reservation))
     }
 
     /// Takes the receives that must be rejected because none of their queues exists. Receives that may wait for a new queue
@@ -224,7 +228,7 @@ impl WaitingReceives {
         let strict: Vec<u64> = inner.strict.intersection(arrivals).copied().collect();
         let mut taken = Vec::new();
         for arrival in strict {
-            let others = inner.parked.get(&arrival).map_or(&[][..], |parked| &parked.receive.queues);
+            let others = inner.by_arrival.get(&arrival).map_or(&[][..], |waiter| &waiter.receive.queues);
             let any_is_there =
                 others.iter().filter(|other| *other != queue).any(|other| match self.state.queue(other) {
                     Ok(info) => info.is_some(),
@@ -243,7 +247,7 @@ impl WaitingReceives {
     fn remove(&self, inner: &mut Inner, arrival: u64) -> Option<WaitingReceive> {
         let removed = inner.remove(arrival);
         if removed.is_some() {
-            self.hints.unparked();
+            self.hints.remove_waiting_receive();
         }
         removed
     }
@@ -269,12 +273,12 @@ impl WaitingReceives {
         inner.queues.clear();
         inner.strict.clear();
         inner.lines = Lines::default();
-        let all = std::mem::take(&mut inner.parked);
+        let all = std::mem::take(&mut inner.by_arrival);
         drop(inner);
-        for parked in all.into_values() {
-            self.hints.unparked();
+        for waiter in all.into_values() {
+            self.hints.remove_waiting_receive();
             // The caller may have gone. Then it needs no answer.
-            let _ = parked.asked.reply.send(RequestOutcome::Unavailable(why.clone()));
+            let _ = waiter.asked.reply.send(RequestOutcome::Unavailable(why.clone()));
         }
     }
 
@@ -291,7 +295,7 @@ impl WaitingReceives {
 
     /// How many receives wait for messages, in all queues.
     pub(crate) fn count(&self) -> usize {
-        self.inner.lock().parked.len()
+        self.inner.lock().by_arrival.len()
     }
 
     /// The task that proposes waiting receives when messages become ready.
@@ -344,7 +348,7 @@ impl Inner {
     }
 
     fn remove(&mut self, arrival: u64) -> Option<WaitingReceive> {
-        let removed = self.parked.remove(&arrival)?;
+        let removed = self.by_arrival.remove(&arrival)?;
         self.strict.remove(&arrival);
         for queue in &removed.receive.queues {
             if let Some(waiting) = self.queues.get_mut(queue) {
@@ -374,8 +378,8 @@ impl Ticket {
     pub(crate) fn give_up(&self) -> bool {
         let WaitingReceives { inner, clock, .. } = &*self.waiting_receives;
         let mut inner = inner.lock();
-        let Some(parked) = self.waiting_receives.remove(&mut inner, self.arrival) else { return false };
-        inner.lines.keep(&parked.receive.queues, parked.wait, self.arrival, clock.now());
+        let Some(waiter) = self.waiting_receives.remove(&mut inner, self.arrival) else { return false };
+        inner.lines.keep(&waiter.receive.queues, waiter.wait, self.arrival, clock.now());
         true
     }
 }

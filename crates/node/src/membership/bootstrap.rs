@@ -33,7 +33,7 @@ const TELL_EVERY: u32 = 50;
 pub enum BootstrapError {
     /// The files beside the stores cannot be read or written.
     #[error(transparent)]
-    Home(#[from] OpenError),
+    NodeMetadata(#[from] OpenError),
     /// There are no random bytes.
     #[error(transparent)]
     Random(#[from] RandomError),
@@ -95,9 +95,9 @@ impl Peering {
 
     async fn start_again(&self, identity: Identity) -> Result<Identity, BootstrapError> {
         let identity = Identity { incarnation: identity.incarnation + 1, ..identity };
-        self.keep(move |home| {
-            home.set_identity(identity)?;
-            home.set_founding(None)
+        self.keep(move |metadata| {
+            metadata.set_identity(identity)?;
+            metadata.set_founding(None)
         })
         .await?;
         Ok(identity)
@@ -106,7 +106,7 @@ impl Peering {
     async fn found_alone(&self) -> Result<Round, BootstrapError> {
         let identity =
             Identity { cluster: ClusterId(self.config().random.bytes()?), node: 1, incarnation: 0, was_member: false };
-        self.keep(move |home| home.set_identity(identity)).await?;
+        self.keep(move |metadata| metadata.set_identity(identity)).await?;
         tracing::info!(%identity, "founded a cluster of one node");
         Ok(Round::Settled)
     }
@@ -114,9 +114,9 @@ impl Peering {
     async fn try_found(&self, may_found: &mut bool) -> Result<Round, BootstrapError> {
         let drawn = ClusterId(self.config().random.bytes()?);
         let cluster = self
-            .keep(move |home| match home.founding()? {
+            .keep(move |metadata| match metadata.founding()? {
                 Some(cluster) => Ok(cluster),
-                None => home.set_founding(Some(drawn)).map(|()| drawn),
+                None => metadata.set_founding(Some(drawn)).map(|()| drawn),
             })
             .await?;
         // A promise cannot be taken back. If the founder then gave up, an empty node that has promised would be shut out of
@@ -128,7 +128,7 @@ impl Peering {
         if let Some(veto) = promises.veto {
             tracing::info!(veto, "does not found a cluster, and asks to be let in");
             *may_found = false;
-            self.keep(|home| home.set_founding(None)).await?;
+            self.keep(|metadata| metadata.set_founding(None)).await?;
             return Ok(Round::NotYet(veto));
         }
         if promises.granted.len() < self.config().peers.len() {
@@ -145,7 +145,7 @@ impl Peering {
             )));
         }
         let identity = Identity { cluster, node: self.founding_id(), incarnation: 0, was_member: false };
-        self.keep(move |home| home.set_identity(identity)).await?;
+        self.keep(move |metadata| metadata.set_identity(identity)).await?;
         tracing::info!(%identity, voters = promises.granted.len(), "founds a cluster");
         Ok(Round::Settled)
     }
@@ -239,9 +239,9 @@ impl Peering {
     /// Gives the disk an identity, unless it has got one in the meantime. Returns whether it did.
     pub(super) async fn give(&self, identity: Identity) -> Result<bool, OpenError> {
         let given = self
-            .keep(move |home| match home.identity() {
+            .keep(move |metadata| match metadata.identity() {
                 Some(_) => Ok(false),
-                None => home.set_identity(identity).map(|()| true),
+                None => metadata.set_identity(identity).map(|()| true),
             })
             .await?;
         self.0.settled.notify_waiters();

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ticketrail_storage::home::Recovery;
+use ticketrail_storage::metadata::Recovery;
 use tokio::sync::watch;
 use tokio::time::timeout;
 

@@ -32,7 +32,7 @@ use futures::future::join_all;
 use ticketrail_core::limits;
 use ticketrail_proto::raft as pb;
 use ticketrail_proto::raft::member_service_client::MemberServiceClient;
-use ticketrail_storage::home::Recovery;
+use ticketrail_storage::metadata::Recovery;
 use ticketrail_storage::{Identity, OpenError};
 use tokio::sync::watch;
 use tokio::time::timeout;
@@ -142,8 +142,8 @@ impl IdentityCheck {
 
     async fn remember_membership(&self) -> Result<(), OpenError> {
         self.peering
-            .keep(|home| match home.identity() {
-                Some(identity) => home.set_identity(Identity { was_member: true, ..identity }),
+            .keep(|metadata| match metadata.identity() {
+                Some(identity) => metadata.set_identity(Identity { was_member: true, ..identity }),
                 None => Ok(()),
             })
             .await

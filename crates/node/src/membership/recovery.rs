@@ -9,8 +9,8 @@ use std::sync::Arc;
 
 use ticketrail_core::command::Pause;
 use ticketrail_core::limits;
-use ticketrail_storage::home::{Home, Recovery};
 use ticketrail_storage::log::RaftLog;
+use ticketrail_storage::metadata::{NodeMetadata, Recovery};
 use ticketrail_storage::state::{AnyState, StateStore};
 use ticketrail_storage::{ClusterId, Identity, OpenError};
 
@@ -31,7 +31,7 @@ pub enum NotRecovered {
     Holdings(#[from] RecoverError),
     /// The files beside the stores cannot be read or written.
     #[error(transparent)]
-    Home(#[from] OpenError),
+    NodeMetadata(#[from] OpenError),
     /// There are no random bytes for a new id.
     #[error(transparent)]
     Random(#[from] RandomError),
@@ -42,13 +42,13 @@ pub fn holdings(log: &dyn RaftLog, state: &Arc<impl StateStore>) -> Result<Holdi
     raft::holdings(log, &AnyState::new(state.clone()))
 }
 
-/// Draws a new identity for the node `old`, and stores it in the empty home `new` together with the history of
+/// Draws a new identity for the node `old`, and stores it in the empty metadata `new` together with the history of
 /// recoveries. Call this before [`make`].
 pub fn name(
     old: &Identity,
     earlier: &[Recovery],
     found: &Holdings,
-    new: &mut dyn Home,
+    new: &mut dyn NodeMetadata,
 ) -> Result<Identity, NotRecovered> {
     let cluster = ClusterId(Random::system().bytes()?);
     let recovery = Recovery { from: old.cluster, node: old.node, at_ms: Clock::system().wall_ms(), last: found.last };
@@ -62,9 +62,9 @@ pub fn name(
     Ok(identity)
 }
 
-/// Draws an identity for the first node of a cluster that is restored from a backup, and stores it in the empty home
+/// Draws an identity for the first node of a cluster that is restored from a backup, and stores it in the empty metadata
 /// `new`. Call this before [`restore`].
-pub fn name_restored(new: &mut dyn Home) -> Result<Identity, NotRecovered> {
+pub fn name_restored(new: &mut dyn NodeMetadata) -> Result<Identity, NotRecovered> {
     let cluster = ClusterId(Random::system().bytes()?);
     let identity = Identity { cluster, node: RESTORED, incarnation: 0, was_member: true };
     new.set_identity(identity)?;

@@ -37,7 +37,7 @@ pub(crate) struct MembershipRequests {
 
 impl MembershipRequests {
     /// Records a request of the node `id`, or forgets it if it is fulfilled.
-    pub(super) fn say(&self, id: u64, request: MembershipRequest, members: &Members, now: Instant) {
+    pub(super) fn record(&self, id: u64, request: MembershipRequest, members: &Members, now: Instant) {
         let mut said = self.said.lock();
         if request.is_fulfilled(id, members) {
             said.remove(&id);
@@ -110,7 +110,7 @@ mod tests {
     #[test]
     fn a_newcomer_wants_something_until_it_has_its_vote() {
         let (requests, now) = (MembershipRequests::default(), crate::system::clock::monotonic());
-        requests.say(187, request(false), &members(&[], &[]), now);
+        requests.record(187, request(false), &members(&[], &[]), now);
         assert_eq!(requests.open(&members(&[], &[]), now), [(187, request(false))]);
         assert_eq!(requests.open(&members(&[], &[187]), now), [(187, request(true))], "it has no vote yet");
         assert_eq!(requests.open(&members(&[187], &[]), now), []);
@@ -122,7 +122,7 @@ mod tests {
     #[test]
     fn what_is_not_said_again_is_over() {
         let (requests, now) = (MembershipRequests::default(), crate::system::clock::monotonic());
-        requests.say(187, request(false), &members(&[], &[]), now);
+        requests.record(187, request(false), &members(&[], &[]), now);
         assert!(requests.is_said_by(187, now + SAID));
         let later = now + SAID + Duration::from_millis(1);
         assert!(!requests.is_said_by(187, later));
@@ -132,7 +132,7 @@ mod tests {
     #[test]
     fn a_member_that_was_removed_is_not_let_in_again() {
         let (requests, now) = (MembershipRequests::default(), crate::system::clock::monotonic());
-        requests.say(187, request(false), &members(&[], &[]), now);
+        requests.record(187, request(false), &members(&[], &[]), now);
         assert_eq!(requests.open(&members(&[], &[187]), now).len(), 1);
         assert_eq!(requests.open(&members(&[], &[]), now), []);
     }
@@ -144,9 +144,9 @@ mod tests {
             member: Member { peer_address: "elsewhere:50001".into(), ..member("rail-1") },
             ..request(true)
         };
-        requests.say(187, moved.clone(), &members(&[187], &[]), now);
+        requests.record(187, moved.clone(), &members(&[187], &[]), now);
         assert_eq!(requests.open(&members(&[187], &[]), now), [(187, moved)]);
-        requests.say(187, request(true), &members(&[187], &[]), now);
+        requests.record(187, request(true), &members(&[187], &[]), now);
         assert_eq!(requests.open(&members(&[187], &[]), now), []);
     }
 }

@@ -2,7 +2,7 @@
 
 use ticketrail_proto::raft as pb;
 use ticketrail_proto::raft::member_service_server::MemberService;
-use ticketrail_storage::home::Seen;
+use ticketrail_storage::metadata::Seen;
 use ticketrail_storage::{ClusterId, Identity, OpenError};
 use tonic::{Request, Response, Status};
 
@@ -139,16 +139,16 @@ impl Peering {
             seen.insert(node, now);
             seen.clone()
         };
-        self.keep(move |home| home.set_seen(&noted)).await.map_err(|error| kept(&error))?;
+        self.keep(move |metadata| metadata.set_seen(&noted)).await.map_err(|error| kept(&error))?;
         Ok(None)
     }
 
     /// Records, at the leader, what a node asks for.
-    fn wish(&self, node: &RunningNode, asked: &pb::HelloRequest, theirs: &pb::Identity) -> Result<(), Status> {
+    fn note_request(&self, node: &RunningNode, asked: &pb::HelloRequest, theirs: &pb::Identity) -> Result<(), Status> {
         let member = from_wire(asked.member.clone())?;
-        let wish = MembershipRequest { member, wants_vote: asked.wants_vote, was_member: asked.was_member };
+        let request = MembershipRequest { member, wants_vote: asked.wants_vote, was_member: asked.was_member };
         let members = node.members.borrow().clone();
-        node.requests.say(theirs.node, wish, &members, node.clock_now());
+        node.requests.record(theirs.node, request, &members, node.clock_now());
         Ok(())
     }
 
@@ -175,7 +175,7 @@ impl MemberService for Peering {
                         node.peers.addresses.said(theirs.node, &member.peer_address, &node.members.borrow());
                     }
                     if node.leads() {
-                        self.wish(node, &asked, theirs)?;
+                        self.note_request(node, &asked, theirs)?;
                     }
                 }
                 (None, Err(_)) => {}
@@ -211,7 +211,7 @@ impl MemberService for Peering {
             return Err(Status::invalid_argument("expected a cluster id of 16 bytes"));
         };
         let identity = Identity { cluster, node: asked.node, incarnation: 0, was_member: false };
-        let founding = self.keep(|home| home.founding()).await.map_err(|error| kept(&error))?;
+        let founding = self.keep(|metadata| metadata.founding()).await.map_err(|error| kept(&error))?;
         if founding.is_some() && self.identity().is_none() {
             return veto(format!("{name} is about to found a cluster itself: all nodes must have one list of peers"));
         }

@@ -395,7 +395,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn whoever_shows_no_certificate_is_refused() {
+    async fn a_peer_without_a_certificate_is_refused() {
         let dir = made();
         let certificate = || load(dir.path(), "b", &["ours"], Clock::system()).expect("a certificate");
         let (secret, listener) = (Secret::new(&[b'x'; 32]).expect("a secret"), only(certificate()));

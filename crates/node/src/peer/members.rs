@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ticketrail_storage::home::Recovery;
 use ticketrail_storage::log::LogId;
+use ticketrail_storage::metadata::Recovery;
 
 /// A member: its name and addresses.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]

@@ -9,6 +9,7 @@ use ticketrail_core::command::{DependencyRef, Failure};
 use ticketrail_core::{BreakerChange, Effect, QueueId};
 use tokio::sync::{Notify, watch};
 
+use crate::raft::digest::DigestSampler;
 use crate::system::clock::{Instant, monotonic};
 
 /// A running lease. Leases are ordered by when they end.
@@ -27,13 +28,15 @@ pub(crate) struct ApplyHints {
     /// When this replica last applied entries or installed a snapshot. Kept on leaders and followers.
     reached: watch::Sender<Instant>,
     listening: AtomicBool,
-    parked: AtomicUsize,
+    waiting_count: AtomicUsize,
     board: Mutex<Board>,
     scheduler: Notify,
     schedules: Notify,
     waiting_receives: Notify,
     /// Notifies each time a singleton may have been acquired or released. Kept on leaders and followers.
     singletons: watch::Sender<()>,
+    /// Kept on leaders and followers.
+    pub(crate) digest: DigestSampler,
 }
 
 #[derive(Debug, Default)]
@@ -78,12 +81,13 @@ impl Default for ApplyHints {
         Self {
             reached: watch::Sender::new(monotonic()),
             listening: AtomicBool::default(),
-            parked: AtomicUsize::default(),
+            waiting_count: AtomicUsize::default(),
             board: Mutex::default(),
             scheduler: Notify::default(),
             schedules: Notify::default(),
             waiting_receives: Notify::default(),
             singletons: watch::Sender::default(),
+            digest: DigestSampler::default(),
         }
     }
 }
@@ -129,7 +133,7 @@ impl ApplyHints {
         if effects.is_empty() || !self.listening.load(Ordering::SeqCst) {
             return;
         }
-        let anyone_parked = self.parked.load(Ordering::SeqCst) > 0;
+        let any_receive_waits = self.waiting_count.load(Ordering::SeqCst) > 0;
         let mut board = self.board.lock();
         let mut scheduler = false;
         let mut waiting_receives = false;
@@ -137,13 +141,13 @@ impl ApplyHints {
         for effect in effects {
             match effect {
                 Effect::Wake(queue) => {
-                    if anyone_parked {
+                    if any_receive_waits {
                         board.woken.queues.insert(queue);
                         waiting_receives = true;
                     }
                 }
                 Effect::Room(dependency) => {
-                    if anyone_parked {
+                    if any_receive_waits {
                         board.woken.dependencies.insert(dependency);
                         waiting_receives = true;
                     }
@@ -230,13 +234,13 @@ impl ApplyHints {
     }
 
     /// Counts a waiting receive. Call this before reading the state, so that no new message is missed.
-    pub(crate) fn parked(&self) {
-        self.parked.fetch_add(1, Ordering::SeqCst);
+    pub(crate) fn add_waiting_receive(&self) {
+        self.waiting_count.fetch_add(1, Ordering::SeqCst);
     }
 
     /// Stops counting a receive that no longer waits.
-    pub(crate) fn unparked(&self) {
-        self.parked.fetch_sub(1, Ordering::SeqCst);
+    pub(crate) fn remove_waiting_receive(&self) {
+        self.waiting_count.fetch_sub(1, Ordering::SeqCst);
     }
 
     /// Waits until something has changed for waiting receives, and takes it.

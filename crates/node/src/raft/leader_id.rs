@@ -105,7 +105,7 @@ mod tests {
         assert!(!grants(Vote::new(2, 3), Vote::new(2, 1)), "a second vote in one term makes a second leader");
         assert!(!grants(Vote::new(2, 3), Vote::new_committed(2, 1)));
         assert!(grants(Vote::new(2, 1), Vote::new(2, 1)));
-        assert!(grants(Vote::new_committed(2, 1), Vote::new(2, 3)), "whoever lost the election follows who won it");
+        assert!(grants(Vote::new_committed(2, 1), Vote::new(2, 3)), "the loser of the election follows the winner");
         assert!(grants(Vote::new(3, 1), Vote::new_committed(2, 3)));
     }
 

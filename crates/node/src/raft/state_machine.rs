@@ -128,6 +128,7 @@ impl Applier {
                 let entry = ticketrail_core::Entry::from_bytes(proposal.0).map_err(Unreadable)?;
                 let outcome = self.store.read(|view| ticketrail_core::apply(view, position, &entry))?;
                 self.store.commit(&outcome.writes, &Applied { last, membership: membership.clone() })?;
+                self.hints.digest.applied(entry.proposed_at_ms, &self.store)?;
                 self.hints.applied(outcome.effects);
                 Ok(Replies(outcome.replies))
             }

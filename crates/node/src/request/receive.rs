@@ -207,7 +207,7 @@ impl Shared {
             let receive = receiving.call.receive.clone();
             let queues = receive.queues.clone();
             let proposed_at = Arc::new(OnceLock::new());
-            let parked = WaitingReceive {
+            let waiter = WaitingReceive {
                 receive,
                 id: identity,
                 auto_create: receiving.call.auto_create,
@@ -215,7 +215,7 @@ impl Shared {
                 asked,
                 proposed_at: proposed_at.clone(),
             };
-            let ticket = match self.waiting_receives.park(parked, receiving.arrival) {
+            let ticket = match self.waiting_receives.register(waiter, receiving.arrival) {
                 Ok(ticket) => ticket,
                 Err(why) => return Attempt::Over(CallError::Unavailable(why)),
             };

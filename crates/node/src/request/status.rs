@@ -4,6 +4,7 @@ use std::sync::atomic::Ordering;
 
 use crate::peer::members::ClusterView;
 use crate::raft::consensus::Role;
+use crate::raft::digest::StateDigest;
 use crate::request::shared::Shared;
 
 /// Who leads, judged by the nodes that this one has heard from. The status, the membership, the metrics and the probes
@@ -110,6 +111,8 @@ pub struct NodeStatus {
     pub snapshots_sent: u64,
     /// Snapshots installed since the start.
     pub snapshots_installed: u64,
+    /// The digest of the state at the first entry of the last minute that has one. `None`: no entry was applied since the start.
+    pub digest: Option<StateDigest>,
 }
 
 impl Shared {
@@ -181,6 +184,7 @@ impl Shared {
             leases_watched: self.hints.leases(),
             snapshots_sent: self.snapshots.sent.load(Ordering::Relaxed),
             snapshots_installed: self.snapshots.installed.load(Ordering::Relaxed),
+            digest: self.hints.digest.newest(),
         }
     }
 }

@@ -103,7 +103,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_lane_does_its_jobs_in_order_before_it_is_gone() {
+    fn a_worker_does_its_jobs_in_order_before_it_is_gone() {
         for work in [BlockingWork::Threads, BlockingWork::Inline] {
             let seen = Arc::new(Mutex::new(Vec::new()));
             let sink = seen.clone();

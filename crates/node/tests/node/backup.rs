@@ -13,7 +13,7 @@ use crate::rig::{call, enqueue, enqueued, receive, settle};
 /// The disk of the first node of a new cluster, made from a backup that `handle` gives.
 async fn restored(handle: &Handle) -> Contents {
     let mut new = Contents::default();
-    recovery::name_restored(&mut new.home).expect("an identity");
+    recovery::name_restored(&mut new.metadata).expect("an identity");
     let mut backup = handle.back_up(Freshness::Linearizable).await.expect("a backup");
     assert!(matches!(handle.back_up(Freshness::StaleOk).await, Err(BackupError::Busy)), "one at a time");
     let mut incoming = new.state.begin_incoming(&backup.files).expect("a place for it");

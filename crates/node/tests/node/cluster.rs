@@ -12,9 +12,9 @@ use ticketrail_node::{
     Connector, Disk, Member, Node, NodeConfig, NodeStatus, Peering, PeeringConfig, Secret, StartError, proven,
 };
 use ticketrail_storage::Identity;
-use ticketrail_storage::home::{Home as _, MemHome};
 use ticketrail_storage::log::RaftLog as _;
 use ticketrail_storage::mem::{MemLog, MemState};
+use ticketrail_storage::metadata::{MemMetadata, NodeMetadata as _};
 use ticketrail_storage::state::StateStore as _;
 use tokio::net::TcpListener;
 use tokio::runtime::{Builder, Runtime};
@@ -44,7 +44,7 @@ pub(crate) struct Place {
 /// The contents of a node's disk.
 #[derive(Clone, Default)]
 pub(crate) struct Contents {
-    pub(crate) home: MemHome,
+    pub(crate) metadata: MemMetadata,
     pub(crate) log: Arc<MemLog>,
     pub(crate) state: Arc<MemState>,
 }
@@ -52,13 +52,13 @@ pub(crate) struct Contents {
 impl Contents {
     /// Copies what a power failure would leave on the disk.
     pub(crate) fn copy(&self) -> Self {
-        let home = MemHome::default();
-        let mut copied = home.clone();
-        if let Some(identity) = self.home.identity() {
-            copied.set_identity(identity).expect("an empty home");
+        let metadata = MemMetadata::default();
+        let mut copied = metadata.clone();
+        if let Some(identity) = self.metadata.identity() {
+            copied.set_identity(identity).expect("empty metadata");
         }
-        copied.set_seen(&self.home.seen().expect("in memory")).expect("in memory");
-        Self { home, log: Arc::new(self.log.crash()), state: Arc::new(self.state.crash()) }
+        copied.set_seen(&self.metadata.seen().expect("in memory")).expect("in memory");
+        Self { metadata, log: Arc::new(self.log.crash()), state: Arc::new(self.state.crash()) }
     }
 
     /// The index of the last entry of its log.
@@ -67,7 +67,7 @@ impl Contents {
     }
 
     pub(crate) fn identity(&self) -> Identity {
-        self.home.identity().expect("an identity")
+        self.metadata.identity().expect("an identity")
     }
 }
 
@@ -282,7 +282,7 @@ async fn start_node(
     address: String,
     config: NodeConfig,
 ) -> Result<Node, StartError> {
-    let peering = Peering::new(peering, Box::new(contents.home.clone()))?;
+    let peering = Peering::new(peering, Box::new(contents.metadata.clone()))?;
     let incoming = TcpIncoming::from(bound(&address).await).with_nodelay(Some(true));
     let incoming = proven(incoming, secret(), |_| "a peer".to_owned());
     let router = Server::builder().tcp_nodelay(true).add_routes(peering.routes());

@@ -3,7 +3,7 @@
 use ticketrail_core::command::UseFormat;
 use ticketrail_node::call::Freshness;
 use ticketrail_node::{ChangeError, MemberChange, NodeConfig, StartError};
-use ticketrail_storage::home::Home as _;
+use ticketrail_storage::metadata::NodeMetadata as _;
 use ticketrail_storage::{ClusterId, Identity};
 
 use crate::cluster::{Cluster, Contents, entry_format};
@@ -308,7 +308,7 @@ async fn a_foreign_disk_is_refused() {
     let identity = cluster.places[at].disk.identity();
     let foreign = Identity { cluster: ClusterId([7; 16]), was_member: false, ..identity };
     cluster.wipe(at);
-    cluster.places[at].disk.home.set_identity(foreign).expect("an empty home");
+    cluster.places[at].disk.metadata.set_identity(foreign).expect("empty metadata");
     let reason = refusal(&cluster, at).await;
     assert!(reason.contains("expected a disk of cluster") && reason.contains("0707"), "{reason}");
 }
@@ -374,8 +374,8 @@ async fn a_disk_that_lost_its_log_is_refused() {
     let at = (cluster.leader().await + 1) % 3;
     until("it to know that it is a member", || cluster.places[at].disk.identity().was_member).await;
     cluster.kill(at);
-    let home = cluster.places[at].disk.home.clone();
-    cluster.places[at].disk = Contents { home, ..Contents::default() };
+    let metadata = cluster.places[at].disk.metadata.clone();
+    cluster.places[at].disk = Contents { metadata, ..Contents::default() };
     let refused = cluster.try_start(at).await.err();
     assert!(matches!(&refused, Some(StartError::Disk(why)) if why.contains("has lost it")), "{refused:?}");
 }

@@ -8,7 +8,7 @@ use crate::rig::{Rig, SOON, body, call, enqueue, queue, receive};
 use ticketrail_poll::until;
 
 #[tokio::test]
-async fn an_enqueue_wakes_a_parked_receive_in_its_own_entry() {
+async fn an_enqueue_wakes_a_waiting_receive_in_its_own_entry() {
     let rig = Rig::start().await;
     rig.enqueue("orders", "earlier").await;
     assert_eq!(rig.receive("orders", 0).await.len(), 1);
@@ -39,7 +39,7 @@ async fn an_empty_poll_never_reaches_the_log() {
 }
 
 #[tokio::test]
-async fn one_batch_serves_as_many_parked_receives_as_it_has_messages() {
+async fn one_batch_serves_as_many_waiting_receives_as_it_has_messages() {
     let rig = Rig::start().await;
     let mut polls = tokio::task::JoinSet::new();
     for _ in 0..50 {
@@ -109,7 +109,7 @@ async fn a_paused_queue_keeps_its_receives_parked() {
 }
 
 #[tokio::test]
-async fn a_parked_receiver_that_goes_leaves_no_trace() {
+async fn a_waiting_receiver_that_goes_leaves_no_trace() {
     let rig = Rig::start().await;
     let handle = rig.handle.clone();
     let poll = tokio::spawn(async move { handle.receive(receive("orders", 1, 20_000)).await });

@@ -5,8 +5,8 @@ use std::time::Duration;
 use ticketrail_core::{GroupId, limits};
 use ticketrail_node::call::Call;
 use ticketrail_node::recovery;
-use ticketrail_storage::home::Home as _;
 use ticketrail_storage::log::RaftLog as _;
+use ticketrail_storage::metadata::NodeMetadata as _;
 
 use crate::cluster::{Cluster, Contents};
 use crate::rig::{SOON, call, enqueue, enqueued, queue};
@@ -17,8 +17,8 @@ impl Contents {
     fn recover(&self) -> Self {
         let mut new = Self::default();
         let holdings = recovery::holdings(&*self.log, &self.state).expect("a whole disk");
-        let earlier = self.home.recoveries().expect("in memory");
-        let identity = recovery::name(&self.identity(), &earlier, &holdings, &mut new.home).expect("an identity");
+        let earlier = self.metadata.recoveries().expect("in memory");
+        let identity = recovery::name(&self.identity(), &earlier, &holdings, &mut new.metadata).expect("an identity");
         recovery::make(identity.node, (self.log.clone(), self.state.clone()), (new.log.clone(), new.state.clone()))
             .expect("a cluster of one");
         new
@@ -69,7 +69,7 @@ async fn one_disk_goes_on_and_the_others_join_anew() {
     cluster.places[2].disk = old[2].recover();
     let (before, after) = (old[2].identity(), cluster.places[2].disk.identity());
     assert_ne!(before.cluster, after.cluster);
-    assert_eq!(old[2].home.identity(), Some(before), "the old disk stays as it was");
+    assert_eq!(old[2].metadata.identity(), Some(before), "the old disk stays as it was");
     cluster.start(2).await;
     assert_eq!(cluster.ready("orders").await, 3);
     let handle = cluster.running[&2].node.handle();
@@ -95,7 +95,7 @@ async fn one_disk_goes_on_and_the_others_join_anew() {
     assert_eq!(cluster.ready("orders").await, 5);
 
     // A node that joined later must know of the recovery too, because the recovered node may be gone one day.
-    until("it to be told", || cluster.places[1].disk.home.recoveries().is_ok_and(|known| known.len() == 1)).await;
+    until("it to be told", || cluster.places[1].disk.metadata.recoveries().is_ok_and(|known| known.len() == 1)).await;
     cluster.kill(0);
     cluster.places[0].disk = old[0].copy();
     let reason = cluster.refused(0).await;

@@ -18,7 +18,8 @@ use tokio::sync::Mutex;
 
 use super::page::{Family, Labels};
 use super::sagas::Sagas;
-use super::{dependencies, sagas};
+use super::schedules::Runs;
+use super::{dependencies, sagas, schedules};
 
 /// The most queues with their own series.
 const SERIES: usize = 500;
@@ -46,6 +47,8 @@ struct Figures {
     dependencies: Vec<DependencyInfo>,
     /// The sagas of their namespaces.
     sagas: Vec<Sagas>,
+    /// The schedules of their namespaces.
+    schedules: Vec<Runs>,
     /// The sum of the other queues.
     other: Option<Stats>,
     queues: usize,
@@ -93,6 +96,7 @@ async fn read(node: &Handle) -> anyhow::Result<Figures> {
         }
     }
     figures.dependencies = dependencies::read(node, named).await?;
+    figures.schedules = schedules::read(node, &namespaces).await?;
     figures.sagas = sagas::read(node, namespaces).await?;
     figures.waiting = figures.own.iter().map(|queue| node.waiting(&queue.name)).collect();
     Ok(figures)
@@ -178,7 +182,7 @@ macro_rules! of_each_queue {
     };
 }
 
-const COUNTERS: [Counter; 10] = [
+const COUNTERS: [Counter; 12] = [
     ("ticketrail_messages_enqueued", of_each_queue!("Messages enqueued."), |stats| stats.enqueued),
     (
         "ticketrail_messages_delivered",
@@ -206,6 +210,14 @@ const COUNTERS: [Counter; 10] = [
     ),
     ("ticketrail_messages_expired", of_each_queue!("Messages dropped because their time to live ran out."), |stats| {
         stats.expired_dropped
+    }),
+    (
+        "ticketrail_messages_deduplicated",
+        of_each_queue!("Enqueues that were left out because their dedup id was known."),
+        |stats| stats.duplicates,
+    ),
+    ("ticketrail_messages_redriven", of_each_queue!("Messages that came back from a dead-letter queue."), |stats| {
+        stats.redriven
     }),
     ("ticketrail_messages_purged", of_each_queue!("Messages purged."), |stats| stats.purged),
     ("ticketrail_leases_expired", of_each_queue!("Leases that ran out."), |stats| stats.lease_expired),
@@ -314,10 +326,11 @@ fn families(figures: &Figures) -> Vec<Family> {
     families.extend(counters);
     families.extend(dependencies::families(&figures.dependencies));
     families.extend(sagas::families(&figures.sagas));
+    families.push(schedules::family(&figures.schedules));
     families
 }
 
-/// The metrics that a leader reports of one queue, one dependency and one definition of sagas, for the reference.
+/// The metrics that a leader reports of one queue, one dependency, one schedule and one definition of sagas, for the reference.
 #[cfg(test)]
 pub(super) fn of_one_queue() -> Vec<Family> {
     use ticketrail_core::command::{DependencyRef, DependencySettings};
@@ -351,6 +364,7 @@ pub(super) fn of_one_queue() -> Vec<Family> {
         waiting: vec![0],
         dependencies: vec![dependency],
         sagas: vec![Sagas::default()],
+        schedules: vec![Runs::default()],
         ..Figures::default()
     })
 }

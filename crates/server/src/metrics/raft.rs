@@ -87,6 +87,17 @@ pub(super) fn families(status: &NodeStatus, first_term: u64) -> Vec<Family> {
             "Time since the leader last checked which schedules are due; absent where the node does not lead.",
             status.schedules_idle_ms.map(seconds),
         ),
+        of_group(
+            "ticketrail_state_digest",
+            "32 bits of the hash of all writes up to ticketrail_state_digest_index. Nodes with the same index must have the same.",
+            // Prometheus stores floating-point numbers, which cannot hold all 64 bits.
+            status.digest.map(|sample| sample.digest >> 32),
+        ),
+        of_group(
+            "ticketrail_state_digest_index",
+            "The log entry at which the digest was taken: the first one of a minute, or the first one since the node started.",
+            status.digest.map(|sample| sample.index),
+        ),
         Family::counter("ticketrail_snapshots_sent", "Snapshots sent to other nodes.", status.snapshots_sent),
         Family::counter("ticketrail_snapshots_installed", "Snapshots installed here.", status.snapshots_installed),
         Family::gauge("ticketrail_disk_low", "1 while the disk is so full that enqueues are refused.", status.disk_low),

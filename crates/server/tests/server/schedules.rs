@@ -77,6 +77,11 @@ async fn a_schedule_is_changed_paused_triggered_and_deleted() {
     client.resume_schedule(resume).await.expect("resumed");
     let info = show(&mut client, "nightly").await;
     assert_eq!((info.pause, info.next_runs.len(), info.started), (None, 5, 1));
+    let metrics = crate::http::ask_with(&server.http(), "GET", "/metrics", "", "").await.body;
+    for (result, count) in [("started", 1), ("missed", 0)] {
+        let labels = format!(r#"namespace="default",schedule="nightly",result="{result}""#);
+        assert!(metrics.contains(&format!("\nticketrail_schedule_runs_total{{{labels}}} {count}\n")), "{metrics}");
+    }
 
     let delete = || v1::DeleteScheduleRequest { schedule: "nightly".into(), ..Default::default() };
     client.delete_schedule(delete()).await.expect("deleted");

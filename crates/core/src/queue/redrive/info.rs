@@ -9,7 +9,7 @@ use crate::ids::QueueId;
 use crate::keys::{self, Tag};
 use crate::limits;
 use crate::query::size::Page;
-use crate::queue::redrive::fate::{self, Fate, Stayed};
+use crate::queue::redrive::decision::{self, Decision, Stayed};
 use crate::queue::redrive::{RedriveRecord, RedriveState, plan, run};
 use crate::records::decode;
 use crate::state::Txn;
@@ -134,9 +134,9 @@ pub(crate) fn count(txn: &mut Txn<'_>, task: &StartRedrive, from: u64) -> Result
         RedriveCount { last, next: Some(part.next).filter(|next| *next <= last), ..RedriveCount::default() };
     for (place, message) in part.messages {
         let Some(found) = run::matching(txn, task, place, &message)? else { continue };
-        match fate::of(txn, task, &found)? {
-            Fate::Goes(_) | Fate::Discarded => count.goes = count.goes.saturating_add(1),
-            Fate::Stays(why) => count.stays.count(why),
+        match decision::of(txn, task, &found)? {
+            Decision::Goes(_) | Decision::Discarded => count.goes = count.goes.saturating_add(1),
+            Decision::Stays(why) => count.stays.count(why),
         }
     }
     Ok(count)

@@ -7,7 +7,7 @@ use crate::planted::{Bug, is_planted};
 use crate::queue::dead_letter::{Past, put_moved};
 use crate::queue::lanes::fresh_place;
 use crate::queue::message::{self, StoredMessage};
-use crate::queue::redrive::fate::{self, Fate, Obstacle};
+use crate::queue::redrive::decision::{self, Decision, Obstacle};
 use crate::queue::redrive::{RedriveRecord, RedriveState};
 use crate::queue::transition::{Cause, apply_transition};
 use crate::queue::{bounds, cause, dedup, finish, group, index};
@@ -77,10 +77,10 @@ fn go_on(txn: &mut Txn<'_>, queue: QueueId, redrive: &mut RedriveRecord) -> Resu
             return Ok(soon);
         }
         if let Some(found) = matching(txn, &redrive.task, place, &message)? {
-            let fate = fate::of(txn, &redrive.task, &found)?;
-            match fate {
-                Fate::Stays(why) => redrive.stayed.count(why),
-                Fate::Goes(to) if redrive.has_failed_again(&found.message) => {
+            let decision = decision::of(txn, &redrive.task, &found)?;
+            match decision {
+                Decision::Stays(why) => redrive.stayed.count(why),
+                Decision::Goes(to) if redrive.has_failed_again(&found.message) => {
                     // Those that had come back already are on their way here, and must be before this one.
                     if group::is_moving(txn, to, &found.message.group)? {
                         return Ok(soon);
@@ -88,15 +88,15 @@ fn go_on(txn: &mut Txn<'_>, queue: QueueId, redrive: &mut RedriveRecord) -> Resu
                     redrive.stayed.count(Obstacle::GroupFailed);
                     put_last(txn, found)?;
                 }
-                Fate::Goes(to) if is_full(txn, &found, to)? => {
+                Decision::Goes(to) if is_full(txn, &found, to)? => {
                     redrive.waits_for = Some(txn.existing_queue(to)?.config.name.clone());
                     return Ok(Some(now.saturating_add(limits::REDRIVE_PAUSE_MS)));
                 }
-                Fate::Goes(_) | Fate::Discarded => {
+                Decision::Goes(_) | Decision::Discarded => {
                     if let Some(due) = redrive.use_rate(now) {
                         return Ok(Some(due));
                     }
-                    if let Fate::Goes(to) = fate {
+                    if let Decision::Goes(to) = decision {
                         take_back(txn, found, to)?;
                     } else {
                         finish::run(txn, &found, Cause::Cancelled)?;

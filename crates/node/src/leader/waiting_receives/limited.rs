@@ -268,11 +268,11 @@ impl WaitingReceives {
             }
             room = room.min(free);
         }
-        let Some(parked) = self.remove(inner, first) else { return Turn::Idle };
-        let asked_for = u64::from(parked.receive.max).min(room);
+        let Some(waiter) = self.remove(inner, first) else { return Turn::Idle };
+        let asked_for = u64::from(waiter.receive.max).min(room);
         let dependencies: BTreeSet<u64> =
             found.limits.iter().map(|limit| limit.dependency_id).filter(|id| *id != 0).collect();
-        served.push(self.propose(parked, queue, asked_for, dependencies));
+        served.push(self.propose(waiter, queue, asked_for, dependencies));
         Turn::Served
     }
 }

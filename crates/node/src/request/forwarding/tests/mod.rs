@@ -184,11 +184,11 @@ async fn a_node_without_a_hint_is_not_asked_in_a_busy_loop() {
 }
 
 #[tokio::test]
-async fn a_poll_is_parked_at_the_leader_and_served() {
+async fn a_poll_waits_at_the_leader_and_is_served() {
     let (_net, leader, follower) = pair(node(1)).await;
     let handle = follower.handle.clone();
     let poll = tokio::spawn(async move { handle.receive(receive("orders", 20_000)).await });
-    until("a parked receive", || leader.handle.status().waiting_receives == 1).await;
+    until("a waiter receive", || leader.handle.status().waiting_receives == 1).await;
     assert_eq!(follower.handle.status().forwarded_receives, 1);
     call(&leader.handle, enqueue("orders", "one")).await.expect("an enqueue");
     let got = poll.await.expect("no panic").expect("a delivery");
@@ -201,13 +201,13 @@ async fn a_poll_is_parked_at_the_leader_and_served() {
 }
 
 #[tokio::test]
-async fn a_parked_receiver_that_goes_leaves_no_trace() {
+async fn a_waiting_receiver_that_goes_leaves_no_trace() {
     let (_net, leader, follower) = pair(node(1)).await;
     let handle = follower.handle.clone();
     let poll = tokio::spawn(async move { handle.receive(receive("orders", 20_000)).await });
-    until("a parked receive", || leader.handle.status().waiting_receives == 1).await;
+    until("a waiter receive", || leader.handle.status().waiting_receives == 1).await;
     poll.abort();
-    until("no parked receive", || leader.handle.status().waiting_receives == 0).await;
+    until("no waiter receive", || leader.handle.status().waiting_receives == 0).await;
     until("nothing on its way", || follower.handle.status().forwarded_receives == 0).await;
     call(&follower.handle, enqueue("orders", "one")).await.expect("an enqueue");
     let got = follower.handle.receive(receive("orders", 0)).await.expect("a delivery");
@@ -251,7 +251,7 @@ async fn a_grant_whose_answer_is_lost_is_the_repeats() {
     net.hold_answers(&address(1), true);
     let handle = follower.handle.clone();
     let poll = tokio::spawn(async move { handle.receive(receive("orders", 20_000)).await });
-    until("a parked receive", || leader.handle.status().waiting_receives == 1).await;
+    until("a waiter receive", || leader.handle.status().waiting_receives == 1).await;
     call(&leader.handle, enqueue("orders", "one")).await.expect("an enqueue");
     until("a lease", || leased(&leader) == 1).await;
     net.cut(&address(1));
@@ -334,9 +334,9 @@ async fn the_polls_of_a_follower_that_is_lost_are_taken_out() {
     let (net, leader, follower) = pair(node(1)).await;
     let handle = follower.handle.clone();
     let poll = tokio::spawn(async move { handle.receive(receive("orders", 20_000)).await });
-    until("a parked receive", || leader.handle.status().waiting_receives == 1).await;
+    until("a waiter receive", || leader.handle.status().waiting_receives == 1).await;
     net.close(&address(1));
-    until("no parked receive", || leader.handle.status().waiting_receives == 0).await;
+    until("no waiter receive", || leader.handle.status().waiting_receives == 0).await;
     poll.abort();
     follower.stop().await;
     leader.stop().await;
@@ -350,14 +350,14 @@ async fn a_poll_is_held_over_a_change_of_leader() {
         tokio::spawn(async move { handle.receive(receive("orders", 30_000)).await })
     };
     let polls = [poll(&follower.handle), poll(&follower.handle)];
-    until("parked receives", || leader.handle.status().waiting_receives == 2).await;
+    until("waiter receives", || leader.handle.status().waiting_receives == 2).await;
     let (log, state) = leader.crash(&net).await;
     follower.follows(None, 2);
     let leader = Leader::start_on(&net, node(1), log, state).await;
     let term = leader.handle.status().term;
     assert!(term > 1);
     follower.follows(Some(1), term);
-    until("parked receives", || leader.handle.status().waiting_receives == 2).await;
+    until("waiter receives", || leader.handle.status().waiting_receives == 2).await;
     call(&leader.handle, enqueue("orders", "one")).await.expect("an enqueue");
     call(&leader.handle, enqueue("orders", "two")).await.expect("an enqueue");
     let mut got = Vec::new();
@@ -377,13 +377,13 @@ async fn a_leader_that_shuts_down_gives_the_polls_back_undoubted() {
     let (net, leader, follower) = pair(node(1)).await;
     let handle = follower.handle.clone();
     let poll = tokio::spawn(async move { handle.receive(receive("orders", 30_000)).await });
-    until("a parked receive", || leader.handle.status().waiting_receives == 1).await;
+    until("a waiter receive", || leader.handle.status().waiting_receives == 1).await;
     let (log, state) = (leader.log.clone(), leader.state.clone());
     leader.stop().await;
     net.close(&address(1));
     let leader = Leader::start_on(&net, node(1), log, state).await;
     follower.follows(Some(1), leader.handle.status().term);
-    until("a parked receive", || leader.handle.status().waiting_receives == 1).await;
+    until("a waiter receive", || leader.handle.status().waiting_receives == 1).await;
     call(&follower.handle, enqueue("orders", "one")).await.expect("an enqueue");
     assert_eq!(bodies(&poll.await.expect("no panic").expect("a delivery")), [b"one"]);
     follower.stop().await;
@@ -454,11 +454,11 @@ async fn a_line_that_falls_silent_is_opened_again() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_quiet_line_with_parked_polls_is_not_taken_for_dead() {
+async fn a_quiet_line_with_waiting_polls_is_not_taken_for_dead() {
     let (net, leader, follower) = pair(simulated()).await;
     let handle = follower.handle.clone();
     let poll = tokio::spawn(async move { handle.receive(receive("orders", 30_000)).await });
-    until("a parked receive", || leader.handle.status().waiting_receives == 1).await;
+    until("a waiter receive", || leader.handle.status().waiting_receives == 1).await;
     let before = leader.handle.status().applied_index;
     pass_async(Duration::from_secs(20)).await;
     assert_eq!(net.connections(&address(1)), 1);
@@ -493,7 +493,7 @@ async fn more_than_may_be_on_its_way_is_refused() {
         let handle = follower.handle.clone();
         polls.spawn(async move { handle.receive(receive("others", 20_000)).await });
     }
-    until("parked receives", || leader.handle.status().waiting_receives == 2).await;
+    until("waiter receives", || leader.handle.status().waiting_receives == 2).await;
     let refused = follower.handle.receive(receive("others", 20_000)).await;
     assert!(matches!(refused, Err(CallError::Overloaded { .. })), "{refused:?}");
     polls.shutdown().await;
@@ -520,7 +520,7 @@ async fn a_session_that_has_ended_is_replaced() {
 }
 
 #[tokio::test]
-async fn a_session_that_somebody_else_has_used_is_replaced() {
+async fn a_session_that_another_caller_has_used_is_replaced() {
     let (_net, leader, follower) = pair(node(1)).await;
     for shared in [&leader.handle.shared, &follower.shared] {
         let handle = Handle::new(shared.clone());
@@ -546,13 +546,13 @@ async fn a_node_that_shuts_down_ends_its_polls_and_takes_nothing_more() {
     let (_net, leader, follower) = pair(node(1)).await;
     let handle = follower.handle.clone();
     let poll = tokio::spawn(async move { handle.receive(receive("orders", 30_000)).await });
-    until("a parked receive", || leader.handle.status().waiting_receives == 1).await;
+    until("a waiter receive", || leader.handle.status().waiting_receives == 1).await;
     follower.drain();
     let draining = CallError::Unavailable(Unavailable::Draining);
     assert_eq!(poll.await.expect("no panic"), Err(draining.clone()));
     assert_eq!(call(&follower.handle, enqueue("orders", "one")).await, Err(draining.clone()));
     assert_eq!(follower.handle.receive(receive("orders", 0)).await, Err(draining));
-    until("no parked receive", || leader.handle.status().waiting_receives == 0).await;
+    until("no waiter receive", || leader.handle.status().waiting_receives == 0).await;
     assert!(!follower.handle.status().serving);
     follower.stop().await;
     leader.stop().await;

@@ -13,9 +13,9 @@ use ticketrail_core::command::{Commit, Content, Enqueue, QueueRef, Receive};
 use ticketrail_core::query::QueueInfo;
 use ticketrail_core::{Answer, Command, Fault, GroupId, Query, Timestamp};
 use ticketrail_proto::raft::forward_service_server::ForwardServiceServer;
-use ticketrail_storage::home::MemHome;
 use ticketrail_storage::log::{LeaderId, LogId};
 use ticketrail_storage::mem::{MemLog, MemState};
+use ticketrail_storage::metadata::MemMetadata;
 use ticketrail_storage::state::{AnyCheckpoint, AnyState, StateError};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -221,7 +221,7 @@ fn shared(net: &Net, config: NodeConfig, raft_status: watch::Receiver<RaftStatus
         lead: watch::channel(None).1,
         cut_off: watch::channel(false).1,
         draining: AtomicBool::new(false),
-        peering: Peering::new(PeeringConfig::alone(), Box::new(MemHome::default())).expect("a home in memory"),
+        peering: Peering::new(PeeringConfig::alone(), Box::new(MemMetadata::default())).expect("metadata in memory"),
         snapshots: SnapshotCounts::default(),
         backups: Arc::new(tokio::sync::Semaphore::new(1)),
         config,

@@ -28,7 +28,7 @@ pub(crate) struct Kind {
 
 /// Writes `lines` to `path` with a first line and a checksum, and syncs the file.
 pub(crate) fn write(kind: &Kind, path: &Path, lines: &[String]) -> io::Result<()> {
-    files::replace(path, seal(kind, lines).as_bytes())
+    files::replace(path, encode(kind, lines).as_bytes())
 }
 
 /// Reads the lines between the first line and the checksum. `None`: there is no such file.
@@ -38,10 +38,10 @@ pub(crate) fn read(kind: &Kind, path: &Path) -> Result<Option<Vec<String>>, Open
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
         Err(error) => return Err(OpenError::io("read", path, &error)),
     };
-    unseal(kind, path, &bytes).map(Some)
+    decode(kind, path, &bytes).map(Some)
 }
 
-fn seal(kind: &Kind, lines: &[String]) -> String {
+fn encode(kind: &Kind, lines: &[String]) -> String {
     let mut text = format!("{} {}\n", kind.name, kind.format);
     for line in lines {
         text.push_str(line);
@@ -53,7 +53,7 @@ fn seal(kind: &Kind, lines: &[String]) -> String {
     text
 }
 
-fn unseal(kind: &Kind, path: &Path, bytes: &[u8]) -> Result<Vec<String>, OpenError> {
+fn decode(kind: &Kind, path: &Path, bytes: &[u8]) -> Result<Vec<String>, OpenError> {
     let corrupt = |reason: String| OpenError::corrupt(path, reason, kind.way_out);
     let Ok(text) = std::str::from_utf8(bytes) else {
         return Err(corrupt("it is no text".into()));
@@ -65,16 +65,16 @@ fn unseal(kind: &Kind, path: &Path, bytes: &[u8]) -> Result<Vec<String>, OpenErr
     let Some(format) = head.strip_prefix(kind.name).and_then(|rest| rest.strip_prefix(' ')) else {
         return Err(corrupt(format!("its first line is {head:?} instead of \"{} …\"", kind.name)));
     };
-    let Some((body, seal)) = text.strip_suffix('\n').and_then(|text| text.rsplit_once('\n')) else {
+    let Some((body, checksum)) = text.strip_suffix('\n').and_then(|text| text.rsplit_once('\n')) else {
         return Err(corrupt("it is truncated".into()));
     };
-    let Some(seal) = seal.strip_prefix("crc32 = ") else {
+    let Some(checksum) = checksum.strip_prefix("crc32 = ") else {
         return Err(corrupt("it is truncated: its last line is no checksum".into()));
     };
     let body = &text[..=body.len()];
     let crc = format!("{:08x}", crc32fast::hash(body.as_bytes()));
-    if seal != crc {
-        return Err(corrupt(format!("its checksum is {crc} instead of {seal}")));
+    if checksum != crc {
+        return Err(corrupt(format!("its checksum is {crc} instead of {checksum}")));
     }
     match format.parse::<u32>() {
         Ok(found) if found > kind.format => {
@@ -109,16 +109,16 @@ mod tests {
     #[test]
     fn every_flipped_bit_and_every_truncation_is_refused() {
         let path = Path::new("F");
-        let whole = seal(&KIND, &["a = 1".into(), "b = 2".into()]).into_bytes();
-        assert_eq!(unseal(&KIND, path, &whole), Ok(vec!["a = 1".to_string(), "b = 2".to_string()]));
+        let whole = encode(&KIND, &["a = 1".into(), "b = 2".into()]).into_bytes();
+        assert_eq!(decode(&KIND, path, &whole), Ok(vec!["a = 1".to_string(), "b = 2".to_string()]));
         for cut in 0..whole.len() {
-            assert!(unseal(&KIND, path, &whole[..cut]).is_err(), "cut at {cut}");
+            assert!(decode(&KIND, path, &whole[..cut]).is_err(), "cut at {cut}");
         }
         for at in 0..whole.len() {
             for bit in 0..8 {
                 let mut bad = whole.clone();
                 bad[at] ^= 1 << bit;
-                assert!(unseal(&KIND, path, &bad).is_err(), "bit {bit} of byte {at}");
+                assert!(decode(&KIND, path, &bad).is_err(), "bit {bit} of byte {at}");
             }
         }
     }
@@ -126,14 +126,14 @@ mod tests {
     #[test]
     fn formats() {
         let path = Path::new("F");
-        let newer = seal(&Kind { format: 3, ..KIND }, &[]);
+        let newer = encode(&Kind { format: 3, ..KIND }, &[]);
         assert_eq!(
-            unseal(&KIND, path, newer.as_bytes()),
+            decode(&KIND, path, newer.as_bytes()),
             Err(OpenError::Newer { path: "F".into(), found: 3, known: 2 })
         );
-        let older = seal(&Kind { format: 1, ..KIND }, &[]);
-        assert_eq!(unseal(&KIND, path, older.as_bytes()), Ok(vec![]));
-        let other = seal(&Kind { name: "something", ..KIND }, &[]);
-        assert!(unseal(&KIND, path, other.as_bytes()).is_err());
+        let older = encode(&Kind { format: 1, ..KIND }, &[]);
+        assert_eq!(decode(&KIND, path, older.as_bytes()), Ok(vec![]));
+        let other = encode(&Kind { name: "something", ..KIND }, &[]);
+        assert!(decode(&KIND, path, other.as_bytes()).is_err());
     }
 }

@@ -7,10 +7,10 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
+use crate::checksummed::{self, Kind};
 use crate::error::OpenError;
 use crate::identity::{ClusterId, Identity};
 use crate::log::{LeaderId, LogId};
-use crate::sealed::{self, Kind};
 
 const PEERS: Kind = Kind {
     name: "ticketrail-peers",
@@ -53,7 +53,7 @@ pub struct Seen {
 }
 
 /// What a node keeps beside its stores. Each change is synced before its call returns. These calls block.
-pub trait Home: Send + 'static {
+pub trait NodeMetadata: Send + 'static {
     /// The identity of the disk. `None`: the disk is empty.
     fn identity(&self) -> Option<Identity>;
 
@@ -90,18 +90,18 @@ fn foreign(path: PathBuf, expected: &Identity, found: &Identity) -> OpenError {
 
 /// The small files in a data directory. Clones use the same directory.
 #[derive(Debug, Clone)]
-pub struct FileHome {
+pub struct FileMetadata {
     dir: PathBuf,
     identity: Arc<Mutex<Option<Identity>>>,
 }
 
-impl FileHome {
+impl FileMetadata {
     /// Opens the files in the directory `dir`.
     ///
     /// Refuses an identity that cannot be trusted.
-    pub fn open(dir: &Path) -> Result<FileHome, OpenError> {
+    pub fn open(dir: &Path) -> Result<FileMetadata, OpenError> {
         let identity = Identity::read(&dir.join("IDENTITY"))?;
-        Ok(FileHome { dir: dir.to_path_buf(), identity: Arc::new(Mutex::new(identity)) })
+        Ok(FileMetadata { dir: dir.to_path_buf(), identity: Arc::new(Mutex::new(identity)) })
     }
 
     fn peers(&self) -> PathBuf {
@@ -113,7 +113,7 @@ impl FileHome {
     }
 }
 
-impl Home for FileHome {
+impl NodeMetadata for FileMetadata {
     fn identity(&self) -> Option<Identity> {
         *self.identity.lock()
     }
@@ -133,8 +133,8 @@ impl Home for FileHome {
 
     fn founding(&self) -> Result<Option<ClusterId>, OpenError> {
         let path = self.founding_path();
-        let Some(lines) = sealed::read(&FOUNDING, &path)? else { return Ok(None) };
-        let cluster = sealed::field(&FOUNDING, &path, &lines, 0, "cluster")?;
+        let Some(lines) = checksummed::read(&FOUNDING, &path)? else { return Ok(None) };
+        let cluster = checksummed::field(&FOUNDING, &path, &lines, 0, "cluster")?;
         match ClusterId::parse(cluster) {
             Some(cluster) => Ok(Some(cluster)),
             None => Err(OpenError::corrupt(&path, "its cluster makes no sense", FOUNDING.way_out)),
@@ -144,7 +144,7 @@ impl Home for FileHome {
     fn set_founding(&mut self, cluster: Option<ClusterId>) -> Result<(), OpenError> {
         let path = self.founding_path();
         let done = match cluster {
-            Some(cluster) => sealed::write(&FOUNDING, &path, &[format!("cluster = {cluster}")]),
+            Some(cluster) => checksummed::write(&FOUNDING, &path, &[format!("cluster = {cluster}")]),
             None => match std::fs::remove_file(&path) {
                 Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(()),
                 Err(error) => Err(error),
@@ -156,7 +156,7 @@ impl Home for FileHome {
 
     fn seen(&self) -> Result<BTreeMap<u64, Seen>, OpenError> {
         let path = self.peers();
-        let Some(lines) = sealed::read(&PEERS, &path)? else { return Ok(BTreeMap::new()) };
+        let Some(lines) = checksummed::read(&PEERS, &path)? else { return Ok(BTreeMap::new()) };
         let parse = |line: &String| {
             let mut words = line.split_whitespace();
             let mut number = || words.next()?.parse().ok();
@@ -171,12 +171,12 @@ impl Home for FileHome {
         let path = self.peers();
         let line = |(node, seen): (&u64, &Seen)| format!("{node} {} {}", seen.incarnation, seen.boot);
         let lines: Vec<String> = seen.iter().map(line).collect();
-        sealed::write(&PEERS, &path, &lines).map_err(|error| OpenError::io("write", &path, &error))
+        checksummed::write(&PEERS, &path, &lines).map_err(|error| OpenError::io("write", &path, &error))
     }
 
     fn recoveries(&self) -> Result<Vec<Recovery>, OpenError> {
         let path = self.dir.join("RECOVERED");
-        let Some(lines) = sealed::read(&RECOVERED, &path)? else { return Ok(Vec::new()) };
+        let Some(lines) = checksummed::read(&RECOVERED, &path)? else { return Ok(Vec::new()) };
         let recoveries: Option<_> = lines.iter().map(|line| Recovery::parse(line)).collect();
         recoveries.ok_or_else(|| OpenError::corrupt(&path, "one of its lines makes no sense", RECOVERED.way_out))
     }
@@ -184,7 +184,7 @@ impl Home for FileHome {
     fn set_recoveries(&mut self, recoveries: &[Recovery]) -> Result<(), OpenError> {
         let path = self.dir.join("RECOVERED");
         let lines: Vec<String> = recoveries.iter().map(Recovery::line).collect();
-        sealed::write(&RECOVERED, &path, &lines).map_err(|error| OpenError::io("write", &path, &error))
+        checksummed::write(&RECOVERED, &path, &lines).map_err(|error| OpenError::io("write", &path, &error))
     }
 }
 
@@ -214,9 +214,9 @@ impl Recovery {
     }
 }
 
-/// A home in memory. Clones share its content, so a simulated node finds it again after a crash.
+/// Metadata in memory. Clones share its content, so a simulated node finds it again after a crash.
 #[derive(Debug, Clone, Default)]
-pub struct MemHome(Arc<Mutex<InMemory>>);
+pub struct MemMetadata(Arc<Mutex<InMemory>>);
 
 #[derive(Debug, Default)]
 struct InMemory {
@@ -226,7 +226,7 @@ struct InMemory {
     recoveries: Vec<Recovery>,
 }
 
-impl Home for MemHome {
+impl NodeMetadata for MemMetadata {
     fn identity(&self) -> Option<Identity> {
         self.0.lock().identity
     }
@@ -276,34 +276,34 @@ mod tests {
         Identity { cluster: ClusterId([7; 16]), node, incarnation, was_member: false }
     }
 
-    fn keeps(open: impl Fn() -> Box<dyn Home>) {
-        let mut home = open();
-        assert_eq!((home.identity(), home.founding(), home.seen()), (None, Ok(None), Ok(BTreeMap::new())));
-        home.set_founding(Some(ClusterId([7; 16]))).unwrap();
+    fn keeps(open: impl Fn() -> Box<dyn NodeMetadata>) {
+        let mut metadata = open();
+        assert_eq!((metadata.identity(), metadata.founding(), metadata.seen()), (None, Ok(None), Ok(BTreeMap::new())));
+        metadata.set_founding(Some(ClusterId([7; 16]))).unwrap();
         assert_eq!(open().founding(), Ok(Some(ClusterId([7; 16]))));
-        home.set_identity(identity(2, 1)).unwrap();
-        home.set_identity(identity(2, 2)).unwrap();
-        home.set_founding(None).unwrap();
-        home.set_founding(None).unwrap();
+        metadata.set_identity(identity(2, 1)).unwrap();
+        metadata.set_identity(identity(2, 2)).unwrap();
+        metadata.set_founding(None).unwrap();
+        metadata.set_founding(None).unwrap();
         let seen = BTreeMap::from([(1, Seen { incarnation: 3, boot: u64::MAX }), (104, Seen::default())]);
-        home.set_seen(&seen).unwrap();
-        assert_eq!(home.recoveries(), Ok(vec![]));
+        metadata.set_seen(&seen).unwrap();
+        assert_eq!(metadata.recoveries(), Ok(vec![]));
         let last = Some(LogId { leader: LeaderId { term: 12, node: 1 }, index: 5_311 });
         let first = Recovery { from: ClusterId([9; 16]), node: 3, at_ms: 1_800_000_000_000, last };
         let recoveries = [first, Recovery { last: None, ..first }];
-        home.set_recoveries(&recoveries).unwrap();
+        metadata.set_recoveries(&recoveries).unwrap();
         let again = open();
         assert_eq!(again.recoveries(), Ok(recoveries.to_vec()));
         assert_eq!((again.identity(), again.founding(), again.seen()), (Some(identity(2, 2)), Ok(None), Ok(seen)));
-        assert!(matches!(home.set_identity(identity(3, 2)), Err(OpenError::Foreign { .. })));
+        assert!(matches!(metadata.set_identity(identity(3, 2)), Err(OpenError::Foreign { .. })));
         assert_eq!(open().identity(), Some(identity(2, 2)));
     }
 
     #[test]
     fn what_is_kept_is_found_again() {
         let dir = tempfile::tempdir().unwrap();
-        keeps(|| Box::new(FileHome::open(dir.path()).unwrap()));
-        let memory = MemHome::default();
+        keeps(|| Box::new(FileMetadata::open(dir.path()).unwrap()));
+        let memory = MemMetadata::default();
         keeps(|| Box::new(memory.clone()));
     }
 
@@ -311,12 +311,12 @@ mod tests {
     fn damaged_files_are_refused_by_name() {
         let dir = tempfile::tempdir().unwrap();
         for (name, read) in [
-            ("PEERS", (|home| home.seen().unwrap_err()) as fn(FileHome) -> OpenError),
-            ("FOUNDING", |home| home.founding().unwrap_err()),
-            ("RECOVERED", |home| home.recoveries().unwrap_err()),
+            ("PEERS", (|metadata| metadata.seen().unwrap_err()) as fn(FileMetadata) -> OpenError),
+            ("FOUNDING", |metadata| metadata.founding().unwrap_err()),
+            ("RECOVERED", |metadata| metadata.recoveries().unwrap_err()),
         ] {
             std::fs::write(dir.path().join(name), "nonsense\n").unwrap();
-            let error = read(FileHome::open(dir.path()).unwrap());
+            let error = read(FileMetadata::open(dir.path()).unwrap());
             assert!(error.to_string().contains(name), "{error}");
         }
     }

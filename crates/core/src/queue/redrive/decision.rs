@@ -13,7 +13,7 @@ use crate::{keys, limits};
 
 /// What becomes of a dead letter.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Fate {
+pub(crate) enum Decision {
     /// It goes to this queue.
     Goes(QueueId),
     /// It is deleted.
@@ -88,36 +88,36 @@ impl Stayed {
 }
 
 /// Decides on a dead letter that matches the filter. Whether its queue is full is not asked here: the redrive waits for that.
-pub(crate) fn of(txn: &mut Txn<'_>, task: &StartRedrive, found: &StoredMessage) -> Result<Fate, Fault> {
+pub(crate) fn of(txn: &mut Txn<'_>, task: &StartRedrive, found: &StoredMessage) -> Result<Decision, Fault> {
     let message = &found.message;
     let missing = || broken("a dead letter", &keys::message(found.place), "it is none");
     let dead = message.dead_letter.as_ref().ok_or_else(missing)?;
     if found.status == MessageState::Leased {
-        return Ok(Fate::Stays(Obstacle::Leased));
+        return Ok(Decision::Stays(Obstacle::Leased));
     }
     if task.discard {
-        return Ok(Fate::Discarded);
+        return Ok(Decision::Discarded);
     }
     let most = if task.max_redrives == 0 { limits::REDRIVES_OF_MESSAGE } else { task.max_redrives };
     if message.redrives >= most {
-        return Ok(Fate::Stays(Obstacle::RedrivenTooOften));
+        return Ok(Decision::Stays(Obstacle::RedrivenTooOften));
     }
     let to = match task.destination.as_str() {
         "" => dead.source.clone(),
         name => QueueRef { namespace: dead.source.namespace.clone(), name: name.to_owned() },
     };
-    let Some(queue) = txn.queue_id(&to)? else { return Ok(Fate::Stays(Obstacle::QueueMissing)) };
+    let Some(queue) = txn.queue_id(&to)? else { return Ok(Decision::Stays(Obstacle::QueueMissing)) };
     let config = &txn.existing_queue(queue)?.config;
     if config.closed {
-        return Ok(Fate::Stays(Obstacle::QueueClosed));
+        return Ok(Decision::Stays(Obstacle::QueueClosed));
     }
     if dead.blocks != queue.0 && config.settings.max_bytes.is_some_and(|most| most > 0 && message.size > most) {
-        return Ok(Fate::Stays(Obstacle::TooLarge));
+        return Ok(Decision::Stays(Obstacle::TooLarge));
     }
     if !message.dedup_id.is_empty() && dedup::is_taken(txn, &message.dedup_id, message.origin_or(found.place), queue)? {
-        return Ok(Fate::Stays(Obstacle::Superseded));
+        return Ok(Decision::Stays(Obstacle::Superseded));
     }
-    Ok(Fate::Goes(queue))
+    Ok(Decision::Goes(queue))
 }
 
 impl DeadLetterFilter {
