@@ -16,6 +16,8 @@ pub struct Alert {
     pub query: String,
     /// `page` or `ticket`.
     pub severity: String,
+    /// The team that is told: `platform` or `application`.
+    pub owner: String,
     /// What is said to the person on call, by name.
     pub annotations: BTreeMap<String, String>,
 }
@@ -35,6 +37,7 @@ pub fn alerts(deploy: &Path) -> anyhow::Result<Vec<Alert>> {
             name: text(&rule["alert"]),
             query: text(&rule["expr"]),
             severity: text(&rule["labels"]["severity"]),
+            owner: text(&rule["labels"]["owner"]),
             annotations: serde_json::from_value(rule["annotations"].clone()).context("annotations")?,
         })
     };

@@ -4,13 +4,14 @@
 # `max by (job, ...)` takes its word, whichever node leads.
 #
 # severity: page wakes a person, ticket can wait until the morning.
+# owner: platform is the team that runs the cluster, application is the team whose programs use it.
 groups:
   - name: ticketrail-cluster
     rules:
       - alert: TicketrailNoLeader
         expr: max by (job) (ticketrail_raft_has_leader) == 0
         for: 1m
-        labels: { severity: page }
+        labels: { severity: page, owner: platform }
         annotations:
           summary: "{{ $labels.job }} has no leader: it takes no messages and delivers none"
           description: A majority of the nodes does not run, or the nodes do not reach each other. What was acknowledged is safe.
@@ -20,7 +21,7 @@ groups:
       - alert: TicketrailNoMetrics
         expr: group by (job) (last_over_time(ticketrail_build_info[1d])) unless group by (job) (ticketrail_build_info)
         for: 3m
-        labels: { severity: page }
+        labels: { severity: page, owner: platform }
         annotations:
           summary: "no node of {{ $labels.job }} answers Prometheus"
           description: All nodes are down, or Prometheus does not reach them. No other alert sees this cluster meanwhile.
@@ -29,7 +30,7 @@ groups:
       - alert: TicketrailNodeDown
         expr: max by (job, member) (ticketrail_member_alive) == 0
         for: 5m
-        labels: { severity: page }
+        labels: { severity: page, owner: platform }
         annotations:
           summary: "node {{ $labels.member }} of {{ $labels.job }} is down"
           description: The others go on. A cluster of three stops when it loses one more.
@@ -40,7 +41,7 @@ groups:
           max by (job, member) (ticketrail_member_behind_entries) > 2000
           and max by (job, member) (ticketrail_member_alive) == 1
         for: 10m
-        labels: { severity: ticket }
+        labels: { severity: ticket, owner: platform }
         annotations:
           summary: "node {{ $labels.member }} of {{ $labels.job }} is {{ $value }} log entries behind"
           description: It is alive, but does not catch up. It serves no calls, and can't take over from the leader.
@@ -49,7 +50,7 @@ groups:
       # A restart of all three nodes changes the leader two or three times.
       - alert: TicketrailLeaderChanges
         expr: max by (job) (increase(ticketrail_raft_elections_total[15m])) > 5
-        labels: { severity: ticket }
+        labels: { severity: ticket, owner: platform }
         annotations:
           summary: "{{ $labels.job }} had {{ $value | humanize }} elections in 15 minutes"
           description: Each one stops the cluster for about a second. Look for a slow disk, a busy machine or a bad network.
@@ -58,7 +59,7 @@ groups:
       - alert: TicketrailDiskFull
         expr: max by (job, instance) (ticketrail_disk_low) == 1
         for: 1m
-        labels: { severity: page }
+        labels: { severity: page, owner: platform }
         annotations:
           summary: "the disk of {{ $labels.instance }} is nearly full"
           description: The cluster refuses new messages once its leader or a majority has no room. Deliveries and acks go on.
@@ -69,7 +70,7 @@ groups:
           predict_linear(ticketrail_disk_free_bytes[6h], 24 * 3600) < ticketrail_disk_low_watermark_bytes
           and ticketrail_disk_free_bytes < 0.5 * ticketrail_disk_size_bytes
         for: 1h
-        labels: { severity: ticket }
+        labels: { severity: ticket, owner: platform }
         annotations:
           summary: "the disk of {{ $labels.instance }} will be full within a day"
           description: If it goes on as in the last six hours, the cluster will refuse new messages.
@@ -80,7 +81,7 @@ groups:
           histogram_quantile(0.99,
             sum by (job, instance, le) (rate(ticketrail_log_sync_duration_seconds_bucket[5m]))) > 0.1
         for: 10m
-        labels: { severity: ticket }
+        labels: { severity: ticket, owner: platform }
         annotations:
           summary: "the disk of {{ $labels.instance }} takes {{ $value | humanizeDuration }} for a synced write"
           description: Each send and each ack waits for such a write on a majority of the nodes.
@@ -90,7 +91,7 @@ groups:
       - alert: TicketrailClockWrong
         expr: abs(ticketrail_clock_offset_seconds) > 2
         for: 5m
-        labels: { severity: ticket }
+        labels: { severity: ticket, owner: platform }
         annotations:
           summary: "the clock of {{ $labels.instance }} is wrong by {{ $value | humanizeDuration }}"
           description: The node gives up its leadership. If most clocks are wrong, delays and schedules run at wrong times.
@@ -100,7 +101,7 @@ groups:
       - alert: TicketrailCertificateExpires
         expr: min by (job, instance, port) (ticketrail_certificate_expiry_timestamp_seconds) - time() < 7 * 24 * 3600
         for: 1h
-        labels: { severity: ticket }
+        labels: { severity: ticket, owner: platform }
         annotations:
           summary: "the certificate of {{ $labels.instance }} for {{ $labels.port }} expires in {{ $value | humanizeDuration }}"
           description: Then clients refuse this node, or the nodes refuse each other when they connect again.
@@ -109,16 +110,29 @@ groups:
       - alert: TicketrailFileInvalid
         expr: min by (job, instance, setting) (ticketrail_file_valid) == 0
         for: 10m
-        labels: { severity: ticket }
+        labels: { severity: ticket, owner: platform }
         annotations:
           summary: "{{ $labels.instance }} can't use the file in its setting {{ $labels.setting }}"
           description: It goes on with the last valid contents. But it won't start again before the file is repaired.
           runbook_url: https://github.com/ticketrail/ticketrail/blob/main/docs/runbooks/file-invalid.md
 
+      # Digests can be compared only while all nodes tell of the same entry, so one such moment counts for ten minutes.
+      - alert: TicketrailStatesDiffer
+        expr: |
+          group by (job) (max_over_time((
+            max by (job) (ticketrail_state_digest) != min by (job) (ticketrail_state_digest)
+            and max by (job) (ticketrail_state_digest_index) == min by (job) (ticketrail_state_digest_index)
+          )[10m:15s]))
+        labels: { severity: page, owner: platform }
+        annotations:
+          summary: "the nodes of {{ $labels.job }} have made different data of the same log"
+          description: This is a bug, or broken hardware. Messages may come or go when the leader changes.
+          runbook_url: https://github.com/ticketrail/ticketrail/blob/main/docs/runbooks/states-differ.md
+
       - alert: TicketrailVersionsDiffer
         expr: count by (job) (group by (job, version) (ticketrail_build_info)) > 1
         for: 2h
-        labels: { severity: ticket }
+        labels: { severity: ticket, owner: platform }
         annotations:
           summary: "the nodes of {{ $labels.job }} have run {{ $value }} versions for two hours"
           description: An upgrade was not finished. What only the new version knows is refused meanwhile.
@@ -134,7 +148,7 @@ groups:
             or 900 + 0 * max by (job, namespace, queue) (ticketrail_queue_oldest_ready_age_seconds)
           )
         for: 1m
-        labels: { severity: page }
+        labels: { severity: page, owner: application }
         annotations:
           summary: "a message in {{ $labels.queue }} has waited for {{ $value | humanizeDuration }}"
           description: The workers of namespace {{ $labels.namespace }} are too slow or too few, or something holds them up.
@@ -147,7 +161,7 @@ groups:
           unless max by (job, namespace, queue) (increase(ticketrail_messages_delivered_total[5m])) > 0
           unless max by (job, namespace, queue) (ticketrail_queue_paused) == 1
         for: 5m
-        labels: { severity: page }
+        labels: { severity: page, owner: application }
         annotations:
           summary: "no worker takes messages from {{ $labels.queue }}; ready: {{ $value }}"
           description: The workers of namespace {{ $labels.namespace }} are down, or the breaker of a dependency is open.
@@ -156,7 +170,7 @@ groups:
       - alert: TicketrailQueueFull
         expr: sum by (job, namespace, queue) (increase(ticketrail_refusals_total{reason="QUEUE_FULL"}[5m])) > 0
         for: 2m
-        labels: { severity: page }
+        labels: { severity: page, owner: application }
         annotations:
           summary: "{{ $labels.queue }} is full and refuses messages"
           description: Producers of namespace {{ $labels.namespace }} are told to come back later.
@@ -166,7 +180,7 @@ groups:
       - alert: TicketrailDeadLetters
         expr: max by (job, namespace, queue) (ticketrail_queue_messages{state="ready", queue=~".+[.]dlq"}) > 0
         for: 1m
-        labels: { severity: ticket }
+        labels: { severity: ticket, owner: application }
         annotations:
           summary: "dead letters in {{ $labels.queue }}: {{ $value }}"
           description: Workers have given these messages up. Nothing happens to them until a person decides.
@@ -175,7 +189,7 @@ groups:
       - alert: TicketrailGroupsBlocked
         expr: max by (job, namespace, queue) (ticketrail_queue_groups_blocked) > 0
         for: 5m
-        labels: { severity: page }
+        labels: { severity: page, owner: application }
         annotations:
           summary: "groups of {{ $labels.queue }} that stand still behind a dead letter: {{ $value }}"
           description: All later messages of these groups wait, such as all orders of one customer.
@@ -188,16 +202,25 @@ groups:
           and max by (job, namespace, queue) (ticketrail_queue_messages{state="blocked"})
             > 10 * max by (job, namespace, queue) (ticketrail_queue_messages{state="ready"})
         for: 15m
-        labels: { severity: ticket }
+        labels: { severity: ticket, owner: application }
         annotations:
           summary: "messages of {{ $labels.queue }} that wait behind others of their group: {{ $value }}"
           description: More workers do not help, since a group is worked on by one at a time. One group may have nearly all messages.
           runbook_url: https://github.com/ticketrail/ticketrail/blob/main/docs/runbooks/hot-group.md
 
+      - alert: TicketrailScheduleMissed
+        expr: |
+          increase((max by (job, namespace, schedule) (ticketrail_schedule_runs_total{result="missed"}))[1h:1m]) > 0
+        labels: { severity: ticket, owner: application }
+        annotations:
+          summary: "the schedule {{ $labels.schedule }} has missed a run in the last hour"
+          description: Its target in namespace {{ $labels.namespace }} has refused the run, or the cluster was down at that time.
+          runbook_url: https://github.com/ticketrail/ticketrail/blob/main/docs/runbooks/schedule-missed.md
+
       - alert: TicketrailDependencyDown
         expr: max by (job, namespace, dependency) (ticketrail_dependency_open) == 1
         for: 10m
-        labels: { severity: page }
+        labels: { severity: page, owner: application }
         annotations:
           summary: "{{ $labels.dependency }} has been unavailable for ten minutes"
           description: Workers say so, and its queues wait. No attempt of a message is lost.
@@ -208,7 +231,7 @@ groups:
       - alert: TicketrailSagasStuck
         expr: max by (job, namespace, saga) (ticketrail_sagas_stuck) > 0
         for: 1m
-        labels: { severity: ticket }
+        labels: { severity: ticket, owner: application }
         annotations:
           summary: "sagas of {{ $labels.saga }} that need a person: {{ $value }}"
           description: A step or its undo has failed for good. Money or stock may be held until a person decides.
@@ -217,7 +240,7 @@ groups:
       - alert: TicketrailSagasStalled
         expr: max by (job) (ticketrail_sagas_stalled) > 0
         for: 1m
-        labels: { severity: ticket }
+        labels: { severity: ticket, owner: platform }
         annotations:
           summary: "sagas of {{ $labels.job }} that nothing moves: {{ $value }}"
           description: They wait for no message, timer or person. This is a bug of Ticketrail.
@@ -229,7 +252,7 @@ groups:
       - alert: TicketrailOutboxLate
         expr: max by (job) (ticketrail_outbox_lag_seconds) > 60
         for: 1m
-        labels: { severity: page }
+        labels: { severity: page, owner: application }
         annotations:
           summary: "a row of the outbox {{ $labels.job }} has waited for {{ $value | humanizeDuration }}"
           description: Orders are stored, but the services behind them do not hear of them yet. Nothing is lost.
@@ -241,7 +264,7 @@ groups:
           sum by (job) (ticketrail_outbox_shards) == 0
           or group by (job) (last_over_time(ticketrail_outbox_shards[1d])) unless group by (job) (ticketrail_outbox_shards)
         for: 2m
-        labels: { severity: page }
+        labels: { severity: page, owner: application }
         annotations:
           summary: "no relay works on the outbox {{ $labels.job }}"
           description: New rows wait in PostgreSQL until a relay works again. Nothing is lost.
@@ -250,7 +273,7 @@ groups:
       - alert: TicketrailOutboxRefused
         expr: max by (job) (ticketrail_outbox_refused_rows) > 0
         for: 1m
-        labels: { severity: ticket }
+        labels: { severity: ticket, owner: application }
         annotations:
           summary: "rows of the outbox {{ $labels.job }} that were refused for good: {{ $value }}"
           description: Ticketrail can't take them as they are, so their events never arrive.

@@ -49,13 +49,14 @@ fn each_alert_tells_the_person_on_call_what_to_do() -> anyhow::Result<()> {
     for alert in alerts(&folder())? {
         let name = &alert.name;
         ensure!(["page", "ticket"].contains(&alert.severity.as_str()), "{name}: {}", alert.severity);
+        let owner = alert.owner.as_str();
+        ensure!(["platform", "application"].contains(&owner), "expected an owner of {name}, but got {owner:?}");
         let told = |part: &str| alert.annotations.get(part).with_context(|| format!("expected a {part} of {name}"));
         let page = told("runbook_url")?.strip_prefix(RUNBOOKS).context("expected a link to a runbook")?;
         let text = fs::read_to_string(pages.join(page)).with_context(|| format!("expected the page of {name}"))?;
-        ensure!(
-            text.contains(name) && index.contains(&format!("[{name}]({page})")),
-            "expected {name} in {page} and the index"
-        );
+        ensure!(text.contains(name), "expected {name} in {page}");
+        let row = format!("| [{name}]({page}) | {} | {owner} |", alert.severity);
+        ensure!(index.contains(&row), "expected the index to have {row}");
         // Prometheus leaves out a label that is not there. Those of a node are on all its metrics.
         let texts = format!("{}{}", told("summary")?, told("description")?);
         for label in texts.split("$labels.").skip(1).filter_map(|rest| rest.split(' ').next()) {
@@ -90,7 +91,8 @@ fn each_panel_answers_a_question() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Makes a server tell of everything: a message that waits, one that holds up its group, a refusal, a dependency, a saga.
+/// Makes a server tell of everything: a message that waits, one that holds up its group, a refusal, a dependency, a schedule,
+/// a saga.
 async fn bring_traffic(address: &str) -> anyhow::Result<()> {
     let policy = RetryPolicy { wait_for_room: false, ..RetryPolicy::default() };
     let client = Client::builder().address(address).retry(policy).connect()?;
@@ -110,6 +112,7 @@ async fn bring_traffic(address: &str) -> anyhow::Result<()> {
     soup.retry("BURNT", "once more", Some(Duration::from_secs(3_600))).await?;
     orders.send("tea").await?;
     ensure!(orders.send("cake").await.is_err(), "expected a full queue");
+    client.schedule("report").put("@yearly").enqueue("orders", "report").await?;
     client
         .admin()
         .put_saga_definition(

@@ -9,7 +9,7 @@ tests:
       - { series: 'ticketrail_raft_has_leader{job="rail", instance="a"}', values: 1x4 stale }
       - { series: 'ticketrail_raft_has_leader{job="rail", instance="b"}', values: 1x4 0x10 }
     promql_expr_test:
-      - { expr: &firing 'sum without (alertstate, severity) (ALERTS{alertstate="firing"})', eval_time: 5m }
+      - { expr: &firing 'sum without (alertstate, owner, severity) (ALERTS{alertstate="firing"})', eval_time: 5m }
       - { expr: *firing, eval_time: 6m, exp_samples: [{ labels: '{alertname="TicketrailNoLeader", job="rail"}', value: 1 }] }
 
   - name: a node that is cut off knows no leader, but the others do
@@ -164,3 +164,14 @@ tests:
         eval_time: 3h
         exp_samples:
           - { labels: '{alertname="TicketrailVersionsDiffer", job="rail"}', value: 1 }
+
+  - name: b is behind in minute 1, which is no fault; in minute 3 it has another digest at the same entry
+    interval: 1m
+    input_series:
+      - { series: 'ticketrail_state_digest_index{job="rail", instance="a"}', values: 10 20 30 40 50 }
+      - { series: 'ticketrail_state_digest_index{job="rail", instance="b"}', values: 10 10 30 40 40 }
+      - { series: 'ticketrail_state_digest{job="rail", instance="a"}', values: 71 72 73 74 75 }
+      - { series: 'ticketrail_state_digest{job="rail", instance="b"}', values: 71 71 73 99 99 }
+    promql_expr_test:
+      - { expr: *firing, eval_time: 2m }
+      - { expr: *firing, eval_time: 4m, exp_samples: [{ labels: '{alertname="TicketrailStatesDiffer", job="rail"}', value: 1 }] }

@@ -8,7 +8,7 @@ tests:
       - { series: 'ticketrail_outbox_lag_seconds{job="shop", instance="a"}', values: 0 0+60x5 0x5 }
       - { series: 'ticketrail_outbox_lag_seconds{job="shop", instance="b"}', values: 0 0+60x5 0x5 }
     promql_expr_test:
-      - { expr: &firing 'sum without (alertstate, severity) (ALERTS{alertstate="firing"})', eval_time: 3m }
+      - { expr: &firing 'sum without (alertstate, owner, severity) (ALERTS{alertstate="firing"})', eval_time: 3m }
       - { expr: *firing, eval_time: 4m, exp_samples: [{ labels: '{alertname="TicketrailOutboxLate", job="shop"}', value: 1 }] }
       - { expr: ALERTS, eval_time: 7m }
 

@@ -11,7 +11,7 @@ tests:
       - { series: 'ticketrail_queue_oldest_ready_age_seconds{queue="bills"}', values: 360+60x10 }
       - { series: 'ticketrail_queue_oldest_ready_age_seconds{queue="mail.dlq"}', values: 1e6x10 }
     promql_expr_test:
-      - { expr: &firing 'sum without (alertstate, severity) (ALERTS{alertstate="firing"})', eval_time: 3m }
+      - { expr: &firing 'sum without (alertstate, owner, severity) (ALERTS{alertstate="firing"})', eval_time: 3m }
       - expr: *firing
         eval_time: 4m
         exp_samples:
@@ -72,7 +72,7 @@ tests:
       - { series: 'ticketrail_queue_messages{queue="mail", state="blocked"}', values: 9x25 }
     promql_expr_test:
       - { expr: 'count(ALERTS{alertname="TicketrailHotGroup", alertstate="firing"})', eval_time: 14m }
-      - expr: sum without (alertstate, severity) (ALERTS{alertname="TicketrailHotGroup", alertstate="firing"})
+      - expr: sum without (alertstate, owner, severity) (ALERTS{alertname="TicketrailHotGroup", alertstate="firing"})
         eval_time: 16m
         exp_samples:
           - { labels: '{alertname="TicketrailHotGroup", queue="orders"}', value: 1 }
@@ -100,3 +100,13 @@ tests:
         eval_time: 10m
         exp_samples:
           - { labels: '{alertname="TicketrailDependencyDown", dependency="payment-gateway"}', value: 1 }
+
+  - name: a run is missed while there is no leader, and the next leader tells of it; an old miss does not count
+    interval: 1m
+    input_series:
+      - { series: 'ticketrail_schedule_runs_total{instance="a", schedule="report", result="missed"}', values: 3x4 stale }
+      - { series: 'ticketrail_schedule_runs_total{instance="b", schedule="report", result="missed"}', values: _x8 4x80 }
+    promql_expr_test:
+      - { expr: *firing, eval_time: 4m }
+      - { expr: *firing, eval_time: 10m, exp_samples: [{ labels: '{alertname="TicketrailScheduleMissed", schedule="report"}', value: 1 }] }
+      - { expr: *firing, eval_time: 80m }

@@ -8,7 +8,7 @@ tests:
       - { series: 'ticketrail_sagas_stuck{saga="order"}', values: 0 1x5 }
       - { series: 'ticketrail_sagas_stuck{saga="refund"}', values: 0x6 }
     promql_expr_test:
-      - { expr: &firing 'sum without (alertstate, severity) (ALERTS{alertstate="firing"})', eval_time: 1m }
+      - { expr: &firing 'sum without (alertstate, owner, severity) (ALERTS{alertstate="firing"})', eval_time: 1m }
       - { expr: *firing, eval_time: 2m, exp_samples: [{ labels: '{alertname="TicketrailSagasStuck", saga="order"}', value: 1 }] }
 
   - name: the search for stalled sagas has found one
