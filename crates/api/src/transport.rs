@@ -31,7 +31,7 @@ use crate::{leases, status};
 
 use self::decoded_size::{DecodedSize, Types};
 use self::incoming::WholeMessages;
-use self::inflate::Inflated;
+use self::inflate::{Inflated, Inflater};
 pub(crate) use self::memory::{Held, Outbox, Receiving};
 pub use self::memory::{Memory, Share};
 
@@ -60,6 +60,7 @@ const PATIENT: &str = "kubemq";
 pub struct TransportLayer {
     memory: Memory,
     methods: Arc<Methods>,
+    inflater: Arc<Inflater>,
 }
 
 impl TransportLayer {
@@ -89,7 +90,7 @@ impl TransportLayer {
                 }
             }
         }
-        Ok(Self { memory, methods: Arc::new(methods) })
+        Ok(Self { memory, methods: Arc::new(methods), inflater: Arc::default() })
     }
 }
 
@@ -140,7 +141,7 @@ where
         let (streams, reads, is_patient) = (streaming.contains(path), reading.contains(path), patient.contains(path));
         let size = || requests.get(path).map(|number| DecodedSize::new(types.clone(), *number));
         let is_compressed = request.headers().get("grpc-encoding").is_some_and(|encoding| encoding == "gzip");
-        let (size, inflated) = (size(), is_compressed.then(size));
+        let (size, inflated) = (size(), is_compressed.then(|| (size(), self.layer.inflater.clone())));
         // `self.inner` was polled until it was ready, so this call uses it, and the next call gets the clone.
         let next = self.inner.clone();
         let mut inner = std::mem::replace(&mut self.inner, next);
@@ -157,7 +158,7 @@ where
                 messages.begun().await;
             }
             let body = match inflated {
-                Some(size) => Body::new(Inflated::new(messages, size)),
+                Some((size, inflater)) => Body::new(Inflated::new(messages, size, inflater)),
                 None => Body::new(messages),
             };
             let mut response = inner.call(http::Request::from_parts(head, body)).await?;

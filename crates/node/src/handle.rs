@@ -112,7 +112,7 @@ impl Handle {
     pub async fn call(&self, call: Call) -> Result<Done, CallError> {
         let _turns = self.may(&call.command, Patience { repeat: call.repeat, timeout: call.timeout }).await?;
         let when_done = self.observe(&call.command);
-        let done = self.shared.call(Call { id: self.counted(call.id), ..call }).await;
+        let done = self.shared.call_for(self.share, Call { id: self.counted(call.id), ..call }).await;
         if let Some(when_done) = when_done {
             when_done(done.as_ref().map(Outcome::Done));
         }

@@ -377,6 +377,9 @@ fn unavailable(reason: Option<&Reason>, last: &str) -> &'static str {
         None if last.contains("certificate") => {
             "name the authority of the server's certificate with --tls-ca FILE, and the server as its certificate does"
         }
+        None if last.contains("InvalidContentType") => {
+            "that server has no certificate: use http:// in --address, without --tls-ca and TICKETRAIL_TLS_CA"
+        }
         None if last.contains("protocol error") => {
             "a server with a certificate wants https:// in --address, one without wants http://"
         }

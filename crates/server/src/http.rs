@@ -96,7 +96,8 @@ impl Http {
         let ready = ReadyFile::prepare(&config.http_ready_file);
         let (board, calls) = (Board::new(), grpc::calls(traces)?);
         let json = Arc::new(
-            Json::new(ports.http.most / 2, guards.access.clone()).context("read the descriptions of the services")?,
+            Json::new(ports.http.most / 2, guards.access.clone(), calls.clone())
+                .context("read the descriptions of the services")?,
         );
         let local = Local::default();
         let Some(address) = config.http_listen.0 else {
@@ -363,7 +364,7 @@ async fn call(State(seen): State<Seen>, request: Request) -> Response {
     }
     match seen.json.method(request.uri().path()) {
         Some(method) => seen.json.call(&method, request).await,
-        None => unknown(request.uri()),
+        None => seen.json.no_method(request.uri().path()).unwrap_or_else(|| unknown(request.uri())),
     }
 }
 

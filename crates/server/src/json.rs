@@ -9,12 +9,13 @@
 
 mod bytes_as_text;
 mod error;
+mod hints;
 mod openapi;
 mod places;
 
 use std::convert::Infallible;
 use std::pin::Pin;
-use std::sync::OnceLock;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use axum::http::{HeaderMap, Method, StatusCode, header};
@@ -39,6 +40,7 @@ use tower::util::BoxCloneService;
 use self::error::Failure;
 use self::places::Places;
 use crate::connections::Whence;
+use crate::metrics::calls::Calls;
 use crate::traces;
 
 /// The services behind this, as gRPC calls them.
@@ -74,13 +76,19 @@ pub(crate) struct Json {
     large: Semaphore,
     translated: Semaphore,
     access: Option<Access>,
+    /// Counts the calls of unknown callers, which do not reach the services.
+    counted: Arc<Calls>,
     /// The description of all calls, once it was asked for.
     openapi: OnceLock<Bytes>,
 }
 
 impl Json {
     /// `calls` may be in progress at one time. With `access`, requests of strangers are not translated.
-    pub(crate) fn new(calls: usize, access: Option<Access>) -> Result<Self, prost_reflect::DescriptorError> {
+    pub(crate) fn new(
+        calls: usize,
+        access: Option<Access>,
+        counted: Arc<Calls>,
+    ) -> Result<Self, prost_reflect::DescriptorError> {
         let pool = DescriptorPool::decode(FILE_DESCRIPTOR_SET)?;
         Ok(Self {
             pool,
@@ -89,6 +97,7 @@ impl Json {
             large: Semaphore::new(LARGE_AT_ONCE),
             translated: Semaphore::new(TRANSLATED_AT_ONCE),
             access,
+            counted,
             openapi: OnceLock::new(),
         })
     }
@@ -109,6 +118,12 @@ impl Json {
         let (service, method) = path.strip_prefix('/')?.split_once('/')?;
         let service = self.pool.get_service_by_name(service).filter(|_| service.starts_with(PACKAGE))?;
         service.methods().find(|known| known.name() == method)
+    }
+
+    /// The answer for a path that names no method. `None`: it looks like no call at all.
+    pub(crate) fn no_method(&self, path: &str) -> Option<Response> {
+        let text = format!("expected a call that exists, but got {path}; try {}", hints::calls_like(&self.pool, path)?);
+        Some(Failure::new(Code::Unimplemented, text).with_status(StatusCode::NOT_FOUND).into_response())
     }
 
     /// Carries out a call.
@@ -134,6 +149,9 @@ impl Json {
                 Ok(address.map(|address| address.ip().to_string()).unwrap_or_default())
             }
         };
+        if let Err(refused) = &caller {
+            self.counted.refused(head.uri.path(), refused.code());
+        }
         // Before anything is refused: the connection closes after an answer that comes too early, and a client that still sends does
         // not see it.
         let (body, caller) = self.read(&head.headers, body, caller).await?;
@@ -261,12 +279,13 @@ fn values(body: &[u8]) -> usize {
 
 fn to_message(method: &MethodDescriptor, body: &[u8], is_text: bool) -> Result<DynamicMessage, Failure> {
     let asked = method.input();
-    let wrong = |at: &str, error: serde_json::Error| {
+    let wrong = |at: &str, names: Option<String>, error: serde_json::Error| {
         let (name, error) = (asked.full_name(), error.to_string());
         let hint = match error.as_str() {
             duration if duration.contains("duration") => "a duration is text such as \"1.5s\"",
+            bytes if is_text && bytes.contains("base64") => "with ?text, bytes are one string: put JSON in quotes, too",
             bytes if bytes.contains("base64") => "bytes are in base64, or plain text with ?text at the end of the path",
-            _ => "/openapi.json has all names and types",
+            _ => names.as_deref().unwrap_or("/openapi.json has all names and types"),
         };
         Failure::new(Code::InvalidArgument, format!("expected {name} as JSON, but{at}: {error}; {hint}"))
     };
@@ -277,14 +296,17 @@ fn to_message(method: &MethodDescriptor, body: &[u8], is_text: bool) -> Result<D
     }
     let mut value = match body {
         [] => Value::Object(Default::default()),
-        body => serde_json::from_slice(body).map_err(|error| wrong("", error))?,
+        body => serde_json::from_slice(body).map_err(|error| wrong("", None, error))?,
     };
     if is_text {
         bytes_as_text::read(&asked, &mut value);
     }
     let mut track = serde_path_to_error::Track::new();
     let message = DynamicMessage::deserialize(asked.clone(), serde_path_to_error::Deserializer::new(value, &mut track));
-    message.map_err(|error| wrong(&format!(" at {}", track.path()), error))
+    message.map_err(|error| {
+        let path = track.path();
+        wrong(&format!(" at {path}"), hints::names_at(&asked, &path), error)
+    })
 }
 
 fn to_json(method: &MethodDescriptor, answer: &[u8], is_text: bool) -> Result<Vec<u8>, Failure> {

@@ -22,8 +22,9 @@ function carryOut(order) {
 }
 
 async function settle(worker, message) {
-  const order = JSON.parse(Buffer.from(message.message.body));
+  const order = { id: message.message.id }; // until the body is read, which can fail too
   try {
+    Object.assign(order, JSON.parse(Buffer.from(message.message.body)));
     carryOut(order);
     await message.ack();
     console.log(`${worker}: ${order.id} is done`);

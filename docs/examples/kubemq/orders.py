@@ -39,8 +39,9 @@ def work(address, worker):
         options = {"max_messages": 5, "wait_timeout_in_seconds": 2, "metadata": {"visibility_seconds": "120"}}
         while orders := client.receive_queue_messages(channel="orders", **options).messages:
             for message in orders:
-                order = json.loads(message.body)
+                order = {"id": message.id}  # until the body is read, which can fail too
                 try:
+                    order |= json.loads(message.body)
                     carry_out(order)
                     message.ack()
                     print(f"{worker}: {order['id']} is done")

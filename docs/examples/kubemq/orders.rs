@@ -32,7 +32,7 @@ fn id_of(order: &Value) -> &str {
 
 /// The work itself. The same order may come twice, so this must recognise its id.
 fn carry_out(order: &Value) -> Result<(), String> {
-    if order["items"] == 0 { Err("there is nothing in it".to_owned()) } else { Ok(()) }
+    if order["items"].as_u64().unwrap_or(0) == 0 { Err("there is nothing in it".to_owned()) } else { Ok(()) }
 }
 
 /// Works until no order has come for two seconds.
@@ -46,7 +46,8 @@ async fn work(client: &KubemqClient, worker: &str) -> Result<(), Box<dyn Error>>
             return Ok(receiver.close().await?);
         }
         for got in orders {
-            let order: Value = serde_json::from_slice(&got.message.body)?;
+            // A body that is not JSON is an order without items.
+            let order: Value = serde_json::from_slice(&got.message.body).unwrap_or_default();
             let id = id_of(&order);
             match carry_out(&order) {
                 Ok(()) => {

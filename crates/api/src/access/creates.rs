@@ -101,12 +101,18 @@ pub(super) fn of_command(command: &Command) -> Vec<Creates> {
     }
 }
 
-/// The queues of messages that a commit sends.
+/// The queues of messages that a commit sends, and the dead-letter queues that these messages name. Nothing can stop such a queue
+/// from being created later, so it must fit now.
 fn of_commit(commit: &Commit) -> Option<Creates> {
-    let names = |QueueRef { namespace, name }: &QueueRef| (namespace.clone(), name.clone());
-    (commit.auto_create && !commit.enqueue.is_empty()).then(|| Creates {
-        kind: Kind::Queue,
-        names: commit.queues.iter().map(names).collect(),
-        auto_create: true,
-    })
+    let named = commit.enqueue.iter().filter(|part| !part.dead_letter_queue.is_empty()).filter_map(|part| {
+        let queue = commit.queues.get(usize::try_from(part.queue).ok()?)?;
+        Some((queue.namespace.clone(), part.dead_letter_queue.clone()))
+    });
+    let mut names: Vec<_> = named.collect();
+    names.dedup();
+    let auto_create = names.is_empty();
+    if commit.auto_create && !commit.enqueue.is_empty() {
+        names.extend(commit.queues.iter().map(|QueueRef { namespace, name }| (namespace.clone(), name.clone())));
+    }
+    (!names.is_empty()).then_some(Creates { kind: Kind::Queue, names, auto_create })
 }

@@ -46,7 +46,7 @@ impl fmt::Display for Need<'_> {
         match (self.namespace, self.name) {
             (Some(namespace), Some(name)) => write!(f, "{name:?} in the namespace {namespace:?}"),
             (Some(namespace), None) => write!(f, "all names in the namespace {namespace:?}"),
-            (None, _) => f.write_str("everything"),
+            (None, _) => f.write_str("everything (namespace = \"*\")"),
         }
     }
 }
@@ -226,7 +226,12 @@ pub(super) fn of_query(query: &Query) -> Result<Vec<Need<'_>>, Denied> {
         Query::AuditRecords { filter, .. } if filter.namespace.is_empty() => one(Need::everywhere(View)),
         Query::AuditRecords { filter, .. } => one(Need::in_namespace(View, &filter.namespace)),
         Query::Queue(queue) | Query::Causes(queue) => one(queue.needs(View)),
-        Query::CountRedrive { task, .. } => Ok(task.queue.iter().map(|queue| queue.needs(View)).collect()),
+        Query::CountRedrive { task, .. } => {
+            // A count would confirm a guess at the contents of a message.
+            let by_content =
+                task.filter.as_ref().is_some_and(|filter| !filter.tags.is_empty() || !filter.group.is_empty());
+            Ok(task.queue.iter().map(|queue| queue.needs(if by_content { Read } else { View })).collect())
+        }
         Query::Peek { queue, .. } | Query::GetByDedupId { queue, .. } | Query::OutcomeByDedupId { queue, .. } => {
             one(queue.needs(Read))
         }

@@ -2,11 +2,15 @@
 
 use std::io::Read as _;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
-use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
+use bytes::{Bytes, BytesMut};
 use flate2::read::GzDecoder;
+use futures::future::BoxFuture;
 use http_body::{Body as HttpBody, Frame};
+use tokio::sync::Semaphore;
+use tokio::task::spawn_blocking;
 use tonic::Status;
 
 use super::decoded_size::{DecodedSize, MOST};
@@ -14,47 +18,97 @@ use super::incoming::{HEAD, WholeMessages};
 use crate::MESSAGE_BYTES;
 use crate::status::Refusal;
 
+/// A message that is at most this large, before and after, is decompressed at once. More would keep other calls waiting.
+const QUICK_BYTES: usize = 64 << 10;
+/// The compressed bytes of all messages that may wait for their turn.
+const WAITING_BYTES: usize = 64 << 20;
+
+/// Decompresses large messages one at a time, on a thread that serves no calls. A server has one.
+#[derive(Debug)]
+pub(super) struct Inflater {
+    waiting: Semaphore,
+    turn: Arc<Semaphore>,
+}
+
+impl Default for Inflater {
+    fn default() -> Self {
+        Self { waiting: Semaphore::new(WAITING_BYTES), turn: Arc::new(Semaphore::new(1)) }
+    }
+}
+
+impl Inflater {
+    /// The message with its header.
+    async fn inflate(self: Arc<Self>, packed: Bytes) -> Result<Bytes, Refusal> {
+        if packed.len() <= QUICK_BYTES
+            && let Some(whole) = unpack(&packed, QUICK_BYTES)?
+        {
+            return Ok(whole);
+        }
+        let bytes = u32::try_from(packed.len()).unwrap_or(u32::MAX);
+        let _waiting = self.waiting.try_acquire_many(bytes).map_err(|_| Refusal::too_many_compressed())?;
+        let turn = self.turn.clone().acquire_owned().await;
+        let unpacked = spawn_blocking(move || {
+            // The thread keeps the turn, also if the client hangs up.
+            let _turn = turn;
+            unpack(&packed, MESSAGE_BYTES)
+        });
+        // The thread fails only while the server stops.
+        let whole = unpacked.await.map_err(|_| Refusal::too_many_compressed())??;
+        whole.ok_or_else(|| Refusal::request_too_large(MESSAGE_BYTES + 1))
+    }
+}
+
+/// The message with its header. `None`: it has more than `most` bytes.
+fn unpack(packed: &[u8], most: usize) -> Result<Option<Bytes>, Refusal> {
+    let mut whole = vec![0; HEAD];
+    let read = GzDecoder::new(packed).take(most as u64 + 1).read_to_end(&mut whole);
+    let read = read.map_err(|error| Refusal::not_compressed(&error))?;
+    Ok(u32::try_from(read).ok().filter(|_| read <= most).map(|length| {
+        whole[1..HEAD].copy_from_slice(&length.to_be_bytes());
+        whole.into()
+    }))
+}
+
 /// The messages of a request, none compressed.
 pub(super) struct Inflated {
     inner: WholeMessages,
     size: Option<DecodedSize>,
+    inflater: Arc<Inflater>,
+    /// The message that is being decompressed.
+    inflating: Option<BoxFuture<'static, Result<Bytes, Refusal>>>,
     /// Messages that have not been passed on. The last one may be incomplete.
     held: BytesMut,
 }
 
 impl Inflated {
-    pub(super) fn new(inner: WholeMessages, size: Option<DecodedSize>) -> Self {
-        Self { inner, size, held: BytesMut::new() }
+    pub(super) fn new(inner: WholeMessages, size: Option<DecodedSize>, inflater: Arc<Inflater>) -> Self {
+        Self { inner, size, inflater, inflating: None, held: BytesMut::new() }
     }
 
-    /// The next message, if it is complete.
-    fn next(&mut self) -> Result<Option<Bytes>, Refusal> {
-        let Some((compressed, length)) = head(&self.held) else { return Ok(None) };
-        if self.held.len() < HEAD + length {
-            return Ok(None);
-        }
-        if compressed == 0 {
-            return Ok(Some(self.held.split_to(HEAD + length).freeze()));
-        }
-        self.held.advance(HEAD);
-        let packed = self.held.split_to(length);
-        let mut message = Vec::new();
-        let most = MESSAGE_BYTES as u64 + 1;
-        let read = GzDecoder::new(&*packed).take(most).read_to_end(&mut message);
-        read.map_err(|error| Refusal::not_compressed(&error))?;
-        let length = u32::try_from(message.len()).ok().filter(|_| message.len() <= MESSAGE_BYTES);
-        let length = length.ok_or_else(|| Refusal::request_too_large(message.len()))?;
+    /// The next message, if it has arrived completely.
+    fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<Result<Option<Bytes>, Refusal>> {
+        let inflating = match &mut self.inflating {
+            Some(inflating) => inflating,
+            none @ None => {
+                let complete = head(&self.held).filter(|(_, length)| self.held.len() >= HEAD + length);
+                let Some((compressed, length)) = complete else { return Poll::Ready(Ok(None)) };
+                let whole = self.held.split_to(HEAD + length).freeze();
+                if compressed == 0 {
+                    return Poll::Ready(Ok(Some(whole)));
+                }
+                none.insert(Box::pin(self.inflater.clone().inflate(whole.slice(HEAD..))))
+            }
+        };
+        let whole = ready!(inflating.as_mut().poll(context));
+        self.inflating = None;
+        let whole = whole?;
         if let Some(size) = &mut self.size {
             size.restart();
-            if size.add(&message) > MOST {
-                return Err(Refusal::too_much_memory(MOST));
+            if size.add(&whole[HEAD..]) > MOST {
+                return Poll::Ready(Err(Refusal::too_much_memory(MOST)));
             }
         }
-        let mut whole = BytesMut::with_capacity(HEAD + message.len());
-        whole.put_u8(0);
-        whole.put_u32(length);
-        whole.put_slice(&message);
-        Ok(Some(whole.freeze()))
+        Poll::Ready(Ok(Some(whole)))
     }
 }
 
@@ -72,7 +126,7 @@ impl HttpBody for Inflated {
     fn poll_frame(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
         let this = self.get_mut();
         loop {
-            match this.next() {
+            match ready!(this.poll_next(context)) {
                 Ok(Some(message)) => return Poll::Ready(Some(Ok(Frame::data(message)))),
                 Ok(None) => {}
                 Err(refusal) => return Poll::Ready(Some(Err(refusal.into()))),
@@ -116,7 +170,8 @@ mod tests {
 
     async fn read(sent: Vec<u8>) -> Result<Vec<u8>, Status> {
         let body = Body::new(Pieces([Bytes::from(sent)].into(), true));
-        let mut body = Inflated::new(WholeMessages::new(body, Memory::default().share(None), None), None);
+        let mut body =
+            Inflated::new(WholeMessages::new(body, Memory::default().share(None), None), None, Arc::default());
         let mut frames = stream::poll_fn(move |context| Pin::new(&mut body).poll_frame(context));
         let mut read = Vec::new();
         while let Some(frame) = frames.next().await {
@@ -130,6 +185,19 @@ mod tests {
         let sent = [framed(1, &gzip(b"first")), framed(0, b"second"), framed(1, &gzip(b""))].concat();
         let wanted = [framed(0, b"first"), framed(0, b"second"), framed(0, b"")].concat();
         assert_eq!(read(sent).await.expect("plain"), wanted);
+    }
+
+    #[tokio::test]
+    async fn a_large_message_waits_for_its_turn_and_a_small_one_does_not() {
+        let (inflater, body) = (Arc::<Inflater>::default(), vec![7; QUICK_BYTES + 1]);
+        let turn = inflater.turn.acquire().await;
+        let mut large = Box::pin(inflater.clone().inflate(gzip(&body).into()));
+        assert!(futures::poll!(&mut large).is_pending());
+        assert_eq!(inflater.clone().inflate(gzip(b"small").into()).await.expect("plain"), framed(0, b"small"));
+        let no_room = inflater.clone().inflate(vec![0; WAITING_BYTES].into()).await;
+        assert_eq!(no_room.expect_err("too much waits").code, Code::ResourceExhausted);
+        drop(turn);
+        assert_eq!(large.await.expect("plain"), framed(0, &body));
     }
 
     #[tokio::test]

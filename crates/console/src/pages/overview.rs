@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use maud::{Markup, html};
 use serde::Deserialize;
-use ticketrail_client::saga::{DefinitionInfo, SagaInfo, SagaPage};
+use ticketrail_client::saga::{DefinitionInfo, SagaInfo, SagaPage, StepState};
 use ticketrail_client::{
     BreakerState, Cause, ClusterMember, DependencyInfo, Error, Pause, Redrive, RedriveState, ScheduleInfo, ScheduleRun,
 };
@@ -55,7 +55,7 @@ pub(crate) async fn show(look: Look, _: Asked) -> Result<Page, Problem> {
         (queue, dead, causes)
     });
     let admin = client.admin();
-    let (stuck, definitions, dependencies, schedules, redrives, causes) = futures::join!(
+    let (mut stuck, definitions, dependencies, schedules, redrives, causes) = futures::join!(
         client.sagas().stuck().page_size(EACH as u32).into_future(),
         admin.saga_definitions(),
         client.dependencies(),
@@ -63,6 +63,9 @@ pub(crate) async fn show(look: Look, _: Asked) -> Result<Page, Problem> {
         client.redrives(),
         futures::future::join_all(causes),
     );
+    if let Ok(page) = &mut stuck {
+        super::saga::add_details(&look, page.sagas.iter_mut().collect()).await;
+    }
     let seen = Seen { reading, stuck, definitions, dependencies, schedules, redrives, causes };
     Ok(Page { title: "Overview".to_owned(), tab: Tab::Overview, live: page(&look, &seen), ..Page::default() })
 }
@@ -106,6 +109,7 @@ fn page(look: &Look, seen: &Seen) -> Markup {
     // Dead letters stand above.
     let dead: BTreeSet<&str> = dead_letter_queues(look, &seen.reading).map(|(queue, _)| queue).collect();
     let mut fullest: Vec<&QueueRow> = rows.iter().copied().filter(|row| !dead.contains(row.name.as_str())).collect();
+    let figures = figures(seen, &fullest);
     fullest.sort_by(|one, other| (other.depth(), &one.name).cmp(&(one.depth(), &other.name)));
     fullest.truncate(QUEUES);
     html! {
@@ -139,7 +143,7 @@ fn page(look: &Look, seen: &Seen) -> Markup {
                 }
             }
         }
-        (figures(seen, &rows))
+        (figures)
         @if rows.is_empty() { (first_steps()) } @else {
             section {
                 h2 {
@@ -295,6 +299,9 @@ fn sagas(look: &Look, seen: &Seen) -> Option<Need> {
             (since(saga.phase_since, look.now))
             @if !saga.status.is_empty() { ", " (clip(&saga.status, 60)) }
             @if !saga.owner.is_empty() { ", for " (clip(&saga.owner, 60)) }
+            @if let Some(step) = saga.steps.iter().find(|step| step.state == StepState::Stuck) {
+                ". At " (step.name) ": " (super::saga::why_stuck(saga, step))
+            }
         }
     };
     let all = seen.definitions.iter().flatten().map(|info| info.stuck).sum::<u64>().max(stuck.len() as u64);

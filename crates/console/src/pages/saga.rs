@@ -33,6 +33,19 @@ pub(crate) fn url(look: &Look, saga: &SagaInfo) -> String {
     look.url("/saga", [("definition", saga.key.definition.as_str()), ("id", &saga.key.id), ("shadow", shadow)])
 }
 
+/// Adds their steps and events to sagas of a list, which has neither. A saga that cannot be read stays as it is.
+pub(super) async fn add_details(look: &Look, sagas: Vec<&mut SagaInfo>) {
+    futures::future::join_all(sagas.into_iter().map(|saga| add_details_of(look, saga)).collect::<Vec<_>>()).await;
+}
+
+async fn add_details_of(look: &Look, saga: &mut SagaInfo) {
+    let sagas = look.client.saga(&saga.key.definition);
+    let sagas = if saga.shadow { sagas.shadow() } else { sagas };
+    if let Ok(whole) = sagas.get(&saga.key.id).await {
+        *saga = whole;
+    }
+}
+
 /// Shows the page.
 pub(crate) async fn show(look: Look, asked: Asked) -> Result<Page, Problem> {
     let sagas = look.client.saga(&asked.definition);
@@ -233,7 +246,7 @@ fn help(look: &Look, saga: &SagaInfo, step: &StepStatus, undo: bool) -> Markup {
 }
 
 /// Why a step needs a person, as the saga's events say.
-fn why_stuck(saga: &SagaInfo, step: &StepStatus) -> Markup {
+pub(super) fn why_stuck(saga: &SagaInfo, step: &StepStatus) -> Markup {
     match saga.events.iter().rfind(|event| event.event_type == "stuck" && event.step == step.name) {
         Some(event) if event.code == "window" => html! {
             "Its time is over. "

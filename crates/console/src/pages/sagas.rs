@@ -69,7 +69,11 @@ pub(crate) async fn show(look: Look, asked: Asked) -> Result<Page, Problem> {
         call = call.older_than(Duration::from_secs(minutes.saturating_mul(60)));
     }
     let admin = look.client.admin();
-    let (page, definitions) = futures::try_join!(call.into_future(), admin.saga_definitions())?;
+    let (mut page, definitions) = futures::try_join!(call.into_future(), admin.saga_definitions())?;
+    let has_stuck = |name: &str| definitions.iter().any(|info| info.stuck > 0 && info.definition.name() == name);
+    let may_be_stuck =
+        page.sagas.iter_mut().filter(|saga| !saga.is_finished() && has_stuck(&saga.key.definition)).collect();
+    super::saga::add_details(&look, may_be_stuck).await;
     let head = html! {
         form.filter action="/sagas" {
             (look.hidden_namespace())

@@ -163,6 +163,23 @@ async fn an_order_number_leads_to_its_message_or_to_all_that_has_it() {
 }
 
 #[tokio::test]
+async fn a_stuck_saga_is_marked_in_its_list_and_the_first_page_says_why() {
+    let site = Site::open().await;
+    let order = Definition::new("order").deadline(Duration::from_secs(900));
+    let order = order.step(Step::queue("hold", "holds").undo("voids")).step(Step::queue("ship", "parcels"));
+    site.client.admin().put_saga_definition(order).await.expect("stored");
+    site.client.saga("order").start("9001", "x").await.expect("started");
+    let next = async |queue| site.client.queue(queue).receive().await.expect("received").deliveries.remove(0);
+    next("holds").await.ack().await.expect("done");
+    next("parcels").await.reject("NO_COURIER", "").await.expect("failed");
+    next("voids").await.reject("CARD_EXPIRED", "").await.expect("stuck");
+    let (_, first) = site.get("/").await;
+    assert!(first.split_once(". At hold: ").is_some_and(|(_, why)| why.contains("CARD_EXPIRED")), "{first}");
+    let (_, list) = site.get("/sagas").await;
+    assert!(list.contains("needs a person</span>"), "{list}");
+}
+
+#[tokio::test]
 async fn who_changed_what_and_why_is_on_a_page() {
     let site = Site::open().await;
     // The cluster keeps an audit log as soon as it knows that all its members can read it.

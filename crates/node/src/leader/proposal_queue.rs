@@ -162,9 +162,9 @@ struct RequestClass {
     /// Groups that were put back. They go before all others.
     first: VecDeque<RequestGroup>,
     /// Each caller's groups, in the order in which they came.
-    callers: BTreeMap<u64, VecDeque<RequestGroup>>,
+    callers: BTreeMap<Caller, VecDeque<RequestGroup>>,
     /// The callers in the order of their turns. The first one has its turn now.
-    turns: VecDeque<u64>,
+    turns: VecDeque<Caller>,
     /// Bytes taken in the current turn.
     turn_bytes: usize,
     bytes: usize,
@@ -173,10 +173,13 @@ struct RequestClass {
 /// After this many bytes a caller's turn ends.
 const TURN_BYTES: usize = 64 << 10;
 
-/// The caller that sent a group, identified by its session.
-fn caller(unit: &RequestGroup) -> u64 {
+/// A session, and the share of an address. The share tells apart the clients that have no session of their own.
+type Caller = (u64, u32);
+
+/// The caller that sent a group.
+fn caller(unit: &RequestGroup) -> Caller {
     let id = unit.first().and_then(|pending| pending.request.id.as_ref());
-    id.map_or(0, |id| if id.session == 0 { id.token_high } else { id.session })
+    id.map_or((0, 0), |id| (id.session, id.share))
 }
 
 /// While enqueues wait, one part in this many of each entry is kept for them.
@@ -552,6 +555,21 @@ mod tests {
         let session = |pending: &PendingRequest| pending.request.id.as_ref().map(|id| id.session);
         let sessions: Vec<_> = queue.take().iter().filter_map(session).take(4).collect();
         assert_eq!(sessions, [1, 1, 2, 3], "the others wait for one turn");
+    }
+
+    #[test]
+    fn callers_without_sessions_of_their_own_take_turns_by_address() {
+        // In no session, and in a node's.
+        for session in [0, 7] {
+            let queue = ProposalQueue::new(1 << 20);
+            for (token_high, share) in (1..).zip([1, 1, 1, 2]) {
+                let (mut pending, _) = enqueue(TURN_BYTES);
+                pending.request.id = Some(RequestId { session, token_high, share, ..RequestId::default() });
+                queue.push(pending, Vec::new).expect("room");
+            }
+            let shares: Vec<_> = queue.take().iter().filter_map(|pending| Some(pending.request.id?.share)).collect();
+            assert_eq!(shares, [1, 2, 1, 1]);
+        }
     }
 
     #[test]

@@ -152,6 +152,13 @@ impl Calls {
         ]
     }
 
+    /// Counts a call that was refused before it reached its service.
+    pub(crate) fn refused(self: &Arc<Self>, path: &str, code: Code) {
+        let mut call = self.begin(path, &HeaderMap::new(), None);
+        call.code = code;
+        drop(call);
+    }
+
     /// Counts a call of an unknown method, for the reference.
     #[cfg(test)]
     pub(super) fn end_one(self: &Arc<Self>) {

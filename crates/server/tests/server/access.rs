@@ -67,6 +67,34 @@ pub(crate) fn denied<T: std::fmt::Debug>(result: Result<T, ticketrail_client::Er
 }
 
 #[tokio::test]
+async fn a_viewer_cannot_count_dead_letters_by_their_tags() {
+    let viewer =
+        "[identities.viewer]\ntokens = [\"sha256:d35ca5051b82ffc326a3b0b6574a9a3161dee16b9478a199ee39cd803ce5b799\"]\n";
+    let server = start_with(&format!("{viewer}allow = [{{ verbs = [\"view\"] }}]")).await;
+    client(&server, "shop").queue("orders").send("x").await.expect("sent");
+    let (path, head) = (
+        "/ticketrail.v1.DeadLetterService/CountRedrive",
+        "authorization: Bearer viewer\r\ncontent-type: application/json\r\n",
+    );
+    for (filter, status) in [("{}", 200), (r#"{"tags": {"card": "4111"}}"#, 403)] {
+        let body = format!(r#"{{"queue": "orders", "filter": {filter}}}"#);
+        let answer = http::ask_with(&server.http(), "POST", path, head, &body).await;
+        assert_eq!(answer.status, status, "{}", answer.body);
+    }
+    server.stop().await;
+}
+
+#[tokio::test]
+async fn a_call_in_json_with_an_unknown_token_is_counted() {
+    let server = start().await;
+    let (path, head) = ("/ticketrail.v1.AdminService/GetQueue", "authorization: Bearer thief\r\n");
+    assert_eq!(http::ask_with(&server.http(), "POST", path, head, "{}").await.status, 401);
+    let page = http::ask_with(&server.http(), "GET", "/metrics", "authorization: Bearer chief\r\n", "").await.body;
+    assert!(page.contains(r#"grpc_method="GetQueue",grpc_code="UNAUTHENTICATED"} 1"#), "{page}");
+    server.stop().await;
+}
+
+#[tokio::test]
 async fn no_call_is_open_to_strangers() {
     let server = start().await;
     let channel = server.channel().await;

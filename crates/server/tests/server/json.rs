@@ -64,6 +64,11 @@ async fn errors_are_those_of_the_connect_protocol() {
         ("QueueService/Enqueue", JSON, "", 400, "queue"),
         ("QueueService/Receive", JSON, r#"{"queue":"orders","wait":"1m"}"#, 400, "at wait: "),
         ("QueueService/Enqueue", JSON, r#"{"queue":"orders","messages":[{"body":"one table"}]}"#, 400, "?text"),
+        ("QueueService/Enqueue?text", JSON, r#"{"messages":[{"body":{"a":1}}]}"#, 400, "in quotes"),
+        ("QueueService/Settle", JSON, r#"{"settlements":[{"nack":{}}]}"#, 400, "leaseToken, ack"),
+        ("SagaService/ListSagas", JSON, r#"{"phase":"running"}"#, 400, "_RUNNING"),
+        ("QueueService/CreateQueue", JSON, "{}", 404, "AdminService/CreateQueue"),
+        ("QueueService/Ack", JSON, "{}", 404, "Settle"),
         ("QueueService/Enqueue", "content-type: text/plain\r\n", "{}", 415, "application/json"),
         ("QueueService/Receive", "content-type: application/json\r\nconnect-timeout-ms: soon\r\n", "{}", 400, "soon"),
     ];

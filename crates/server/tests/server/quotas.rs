@@ -167,6 +167,8 @@ async fn a_commit_whose_last_part_passes_a_quota_does_nothing_and_a_new_file_let
     let server = start_with("[identities.shop.quotas]\nqueues = 1\n").await;
     let shop = client(&server, "shop");
     shop.queue("orders").send("first").await.expect("room");
+    let own_dead_letters = shop.queue("orders").send("x").dead_letter_queue("orders-dead").await;
+    assert_eq!(own_dead_letters.expect_err("a second queue, later").reason(), Some(&Reason::Quota));
     let commit = async || shop.commit().enqueue("orders", "second").enqueue("orders-eu", "third").send().await;
     assert_eq!(commit().await.expect_err("a second queue").reason(), Some(&Reason::Quota));
     let queues = client(&server, "chief").admin().queues().await.expect("a list");
