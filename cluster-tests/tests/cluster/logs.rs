@@ -18,7 +18,7 @@ open_metrics = true
 
 [identities.chief]
 tokens = ["sha256:adf96522a46e4c258f2489bf7aa5161965ef284b501f3ab967de68b65ed473c8"]
-allow = [{ verbs = ["view", "read", "send", "receive", "operate", "configure"] }]
+allow = [{ verbs = ["view", "read", "send", "receive", "operate", "configure"], namespace = "*" }]
 "#;
 /// `chief:planted-token` in base64, as a browser sends it.
 const LOGIN: &str = "Y2hpZWY6cGxhbnRlZC10b2tlbg==";

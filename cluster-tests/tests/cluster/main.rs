@@ -21,3 +21,4 @@ mod secret;
 mod snapshots;
 mod topics;
 mod turns;
+mod upgrade;
