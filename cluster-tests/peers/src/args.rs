@@ -12,7 +12,7 @@ pub(crate) const USAGE: &str = include_str!("usage.txt");
 /// The options of the command line.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Args {
-    /// How often both systems are measured.
+    /// How often each system is measured.
     pub(crate) pairs: usize,
     /// The load.
     pub(crate) load: Load,
@@ -23,8 +23,10 @@ pub(crate) struct Args {
     pub(crate) nats_server: PathBuf,
     /// The directory for the nodes' data.
     pub(crate) dir: PathBuf,
-    /// The only system to measure. `None`: both.
-    pub(crate) only: Option<Side>,
+    /// Another build of `rail`, to compare with.
+    pub(crate) before: Option<PathBuf>,
+    /// The systems to measure. The first is compared with each other one.
+    pub(crate) sides: Vec<Side>,
     /// Whether to print only the help.
     pub(crate) help: bool,
 }
@@ -38,7 +40,8 @@ impl Args {
             rail: "rail".into(),
             nats_server: "nats-server".into(),
             dir: std::env::temp_dir(),
-            only: None,
+            before: None,
+            sides: vec![Side::Ticketrail, Side::NatsAlways, Side::NatsDefault],
             help: false,
         };
         let mut words = words;
@@ -53,23 +56,25 @@ impl Args {
                 "--pairs" => args.pairs = usize::try_from(number(&word, &value)?).unwrap_or(usize::MAX),
                 "--size" => args.load.size = usize::try_from(number(&word, &value)?).unwrap_or(usize::MAX),
                 "--rate" => args.load.rate = u32::try_from(number(&word, &value)?).unwrap_or(u32::MAX),
-                "--only" => args.only = Some(side(&value)?),
+                "--messages" => args.load.messages = u32::try_from(number(&word, &value)?).unwrap_or(u32::MAX),
+                "--sides" => args.sides = value.split(',').map(side).collect::<Result<_, _>>()?,
+                "--before" => args.before = Some(value.into()),
                 "--rail" => args.rail = value.into(),
                 "--nats-server" => args.nats_server = value.into(),
                 "--dir" => args.dir = value.into(),
                 _ => return Err(format!("expected one of the options below, but got {word}")),
             }
         }
+        if args.sides.contains(&Side::Before) != args.before.is_some() {
+            return Err("expected --before FILE together with `before` in --sides, but got only one of them".to_owned());
+        }
         Ok(args)
     }
 }
 
 fn side(text: &str) -> Result<Side, String> {
-    match text {
-        "ours" => Ok(Side::Ours),
-        "theirs" => Ok(Side::Theirs),
-        _ => Err(format!("expected ours or theirs after --only, but got {text:?}")),
-    }
+    let side = Side::ALL.into_iter().find(|side| side.to_string() == text);
+    side.ok_or_else(|| format!("expected names from the list below after --sides, but got {text:?}"))
 }
 
 /// Parses a number from 1 to a million.
@@ -93,7 +98,10 @@ mod tests {
         let args = parse("--pairs 1 --seconds 5 --size 100 --rail /bin/rail --nats-server n --dir d").expect("options");
         assert_eq!((args.pairs, args.load.measured, args.load.size), (1, Duration::from_secs(5), 100));
         assert_eq!((args.rail, args.nats_server, args.dir), ("/bin/rail".into(), "n".into(), "d".into()));
-        assert_eq!(parse("--only theirs").expect("a side").only, Some(Side::Theirs));
+        assert_eq!(
+            parse("--sides ticketrail,before --before old").expect("sides").sides,
+            [Side::Ticketrail, Side::Before]
+        );
         assert!(parse("--help").expect("the help").help);
     }
 
@@ -104,7 +112,8 @@ mod tests {
             ("--pairs 0", "\"0\""),
             ("--pairs x", "\"x\""),
             ("--jump 1", "--jump"),
-            ("--only mine", "mine"),
+            ("--sides mine", "mine"),
+            ("--sides before", "--before"),
         ] {
             let problem = parse(line).expect_err(line);
             assert!(problem.starts_with("expected ") && problem.contains(part), "{problem}");

@@ -4,6 +4,8 @@ use std::path::Path;
 
 use bytes::Bytes;
 
+use crate::process::Process;
+
 /// A new cluster of three nodes with one replicated queue. Dropping it ends its processes.
 pub(crate) trait Broker: Sized {
     /// Its name in messages.
@@ -15,6 +17,9 @@ pub(crate) trait Broker: Sized {
 
     /// Starts three processes of `program` with their data in `dir`, and creates the queue.
     async fn start(dir: &Path, program: &Path) -> anyhow::Result<Self>;
+
+    /// Its processes.
+    fn nodes(&self) -> &[Process];
 
     /// Opens a connection for sending. `number` spreads the connections over the nodes.
     async fn producer(&self, number: usize) -> anyhow::Result<Self::Producer>;

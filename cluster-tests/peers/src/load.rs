@@ -1,10 +1,13 @@
 //! Producers and consumers, and their measurements.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use anyhow::Context as _;
 use bytes::{BufMut as _, Bytes, BytesMut};
 use futures::StreamExt as _;
+use futures::future::try_join_all;
 use futures::stream::FuturesUnordered;
 use hdrhistogram::Histogram;
 use tokio::sync::watch;
@@ -12,9 +15,13 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use crate::broker::{Broker, Consumer, Producer};
+use crate::process::Usage;
 
 /// The longest latency in the histogram, 10 min. The shortest is 1 µs; values have three significant digits.
 const LONGEST_US: u64 = 600_000_000;
+
+/// How long it may take to enqueue or to drain all messages.
+const PATIENCE: Duration = Duration::from_secs(600);
 
 /// The number of clients, their limits, and the duration of the measurement.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -27,6 +34,8 @@ pub(crate) struct Load {
     pub(crate) consumers: usize,
     /// The most messages that each of them has at one time.
     pub(crate) prefetch: usize,
+    /// How many messages are enqueued alone, and then drained.
+    pub(crate) messages: u32,
     /// The size of a body in bytes.
     pub(crate) size: usize,
     /// Messages a second, over all producers, while latencies are measured.
@@ -44,6 +53,7 @@ impl Default for Load {
             unconfirmed: 256,
             consumers: 4,
             prefetch: 256,
+            messages: 300_000,
             size: 1_024,
             rate: 200,
             warm_up: Duration::from_secs(2),
@@ -53,12 +63,18 @@ impl Default for Load {
 }
 
 /// The throughput in messages a second, while producers and consumers work together.
-#[derive(Debug, Clone, Copy, PartialEq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq)]
 pub(crate) struct Both {
     /// Messages confirmed to producers.
     pub(crate) confirmed: f64,
     /// Messages received and acked by consumers.
     pub(crate) consumed: f64,
+    /// Processor time of all nodes for each consumed message, in microseconds.
+    pub(crate) cpu_us: f64,
+    /// Bytes that a node wrote to its disk for each byte of a confirmed body.
+    pub(crate) write_amplification: f64,
+    /// Anonymous memory of the largest node at the end, in MiB.
+    pub(crate) memory_mib: f64,
 }
 
 impl Both {
@@ -69,7 +85,7 @@ impl Both {
 }
 
 /// Latencies in milliseconds, at a rate far below saturation. They count from when each message was due.
-#[derive(Debug, Clone, Copy, PartialEq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq)]
 pub(crate) struct Paced {
     /// Until the message was confirmed: the median, and the 99th percentile.
     pub(crate) confirm_ms: [f64; 2],
@@ -83,15 +99,18 @@ struct Part {
     to: Instant,
     latency_us: Histogram<u64>,
     count: u64,
+    /// All events, also those outside of the measurement.
+    total: u64,
 }
 
 impl Part {
     fn new(from: Instant, to: Instant) -> anyhow::Result<Self> {
         let latency_us = Histogram::new_with_bounds(1, LONGEST_US, 3).context("make a histogram")?;
-        Ok(Self { from, to, latency_us, count: 0 })
+        Ok(Self { from, to, latency_us, count: 0, total: 0 })
     }
 
     fn record(&mut self, now: Instant, latency: Duration) {
+        self.total += 1;
         if self.from <= now && now < self.to {
             self.count += 1;
             self.latency_us.saturating_record(u64::try_from(latency.as_micros()).unwrap_or(u64::MAX));
@@ -100,6 +119,7 @@ impl Part {
 
     fn add(&mut self, other: &Part) -> anyhow::Result<()> {
         self.count += other.count;
+        self.total += other.total;
         self.latency_us.add(&other.latency_us).context("add histograms")
     }
 
@@ -114,8 +134,55 @@ impl Part {
 
 /// Measures throughput. Producers and consumers work as fast as they can.
 pub(crate) async fn both<B: Broker>(broker: &B, load: &Load) -> anyhow::Result<Both> {
+    let before = Usage::of(broker.nodes())?;
     let (sent, received) = run(broker, load, None).await?;
-    Ok(Both { confirmed: sent.a_second(), consumed: received.a_second() })
+    let after = Usage::of(broker.nodes())?;
+    let bodies = sent.total as f64 * (load.size * broker.nodes().len()) as f64;
+    Ok(Both {
+        confirmed: sent.a_second(),
+        consumed: received.a_second(),
+        cpu_us: (after.cpu_seconds - before.cpu_seconds) * 1e6 / received.total as f64,
+        write_amplification: (after.written_bytes - before.written_bytes) / bodies,
+        memory_mib: after.memory_mib,
+    })
+}
+
+/// Enqueues at least `load.messages` without consumers. Returns messages a second.
+pub(crate) async fn enqueue<B: Broker>(broker: &B, load: &Load) -> anyhow::Result<f64> {
+    let producers = producers(broker, load).await?;
+    let most = load.messages.div_ceil(u32::try_from(load.producers)?);
+    let started = Instant::now();
+    let ends = started + PATIENCE;
+    let mut sending = JoinSet::new();
+    for producer in producers {
+        let schedule = Schedule { most, ..Schedule::new(started, ends, None, 0, 1) };
+        sending.spawn(produce(producer, load.clone(), schedule, started, Part::new(started, ends)?));
+    }
+    let sent = sum(sending, started, ends).await?;
+    Ok(sent.total as f64 / started.elapsed().as_secs_f64())
+}
+
+/// Receives and acks `load.messages` that wait. Returns messages a second.
+pub(crate) async fn drain<B: Broker>(broker: &B, load: &Load) -> anyhow::Result<f64> {
+    // A consumer begins to receive as soon as it is connected.
+    let started = Instant::now();
+    let acked = Arc::new(AtomicU32::new(0));
+    let mut receiving = JoinSet::new();
+    for mut consumer in consumers(broker, load).await? {
+        let (acked, messages) = (acked.clone(), load.messages);
+        receiving.spawn(async move {
+            loop {
+                let (_, ack) = consumer.receive().await.context("receive a message")?;
+                consumer.ack(ack).await.context("ack a message")?;
+                if acked.fetch_add(1, Ordering::Relaxed) + 1 >= messages {
+                    return anyhow::Ok(());
+                }
+            }
+        });
+    }
+    let last = tokio::time::timeout(PATIENCE, receiving.join_next()).await.context("wait for the last message")?;
+    last.context("expected a consumer")???;
+    Ok(f64::from(load.messages) / started.elapsed().as_secs_f64())
 }
 
 /// Measures latencies. Producers send at a fixed rate, even if answers are late.
@@ -125,14 +192,7 @@ pub(crate) async fn paced<B: Broker>(broker: &B, load: &Load) -> anyhow::Result<
 }
 
 async fn run<B: Broker>(broker: &B, load: &Load, rate: Option<u32>) -> anyhow::Result<(Part, Part)> {
-    let mut producers = Vec::new();
-    for number in 0..load.producers {
-        producers.push(broker.producer(number).await.context("connect a producer")?);
-    }
-    let mut consumers = Vec::new();
-    for number in 0..load.consumers {
-        consumers.push(broker.consumer(number, load.prefetch).await.context("connect a consumer")?);
-    }
+    let (producers, consumers) = (producers(broker, load).await?, consumers(broker, load).await?);
     let started = Instant::now();
     let from = started + load.warm_up;
     let to = from + load.measured;
@@ -146,17 +206,28 @@ async fn run<B: Broker>(broker: &B, load: &Load, rate: Option<u32>) -> anyhow::R
         let schedule = Schedule::new(started, to, rate, number, load.producers);
         sending.spawn(produce(producer, load.clone(), schedule, started, Part::new(from, to)?));
     }
-    let mut sent = Part::new(from, to)?;
-    while let Some(part) = sending.join_next().await {
-        sent.add(&part.context("a producer")??)?;
-    }
+    let sent = sum(sending, from, to).await?;
     // This fails only if all consumers have ended. Their error is reported below.
     let _ = stop.send(true);
-    let mut received = Part::new(from, to)?;
-    while let Some(part) = receiving.join_next().await {
-        received.add(&part.context("a consumer")??)?;
+    Ok((sent, sum(receiving, from, to).await?))
+}
+
+async fn producers<B: Broker>(broker: &B, load: &Load) -> anyhow::Result<Vec<B::Producer>> {
+    try_join_all((0..load.producers).map(|number| broker.producer(number))).await.context("connect a producer")
+}
+
+async fn consumers<B: Broker>(broker: &B, load: &Load) -> anyhow::Result<Vec<B::Consumer>> {
+    let connecting = (0..load.consumers).map(|number| broker.consumer(number, load.prefetch));
+    try_join_all(connecting).await.context("connect a consumer")
+}
+
+/// Waits for all tasks, and adds up what they have measured.
+async fn sum(mut tasks: JoinSet<anyhow::Result<Part>>, from: Instant, to: Instant) -> anyhow::Result<Part> {
+    let mut sum = Part::new(from, to)?;
+    while let Some(part) = tasks.join_next().await {
+        sum.add(&part??)?;
     }
-    Ok((sent, received))
+    Ok(sum)
 }
 
 /// The times at which the messages of one producer are due.
@@ -166,6 +237,8 @@ struct Schedule {
     /// The time between two messages. `None`: no pause.
     every: Option<Duration>,
     number: u32,
+    /// The most messages.
+    most: u32,
     ends: Instant,
 }
 
@@ -175,13 +248,13 @@ impl Schedule {
         let every = rate.map(|rate| Duration::from_secs(1) * u32::try_from(producers).unwrap_or(1) / rate.max(1));
         let offset =
             every.unwrap_or_default() * u32::try_from(number).unwrap_or(0) / u32::try_from(producers).unwrap_or(1);
-        Self { first: started + offset, every, number: 0, ends }
+        Self { first: started + offset, every, number: 0, most: u32::MAX, ends }
     }
 
     /// When the next message is due. `None`: there are no more.
     fn peek(&self) -> Option<Instant> {
         let due = self.every.map_or_else(Instant::now, |every| self.first + every * self.number);
-        (due < self.ends).then_some(due)
+        (due < self.ends && self.number < self.most).then_some(due)
     }
 
     fn next(&mut self) {
@@ -341,6 +414,10 @@ mod tests {
             Ok(Self(sender, std::sync::Arc::new(tokio::sync::Mutex::new(receiver))))
         }
 
+        fn nodes(&self) -> &[crate::process::Process] {
+            &[]
+        }
+
         async fn producer(&self, _: usize) -> anyhow::Result<Sender> {
             Ok(Sender(self.0.clone()))
         }
@@ -358,6 +435,16 @@ mod tests {
         let (sent, received) = run(&broker, &load, Some(200)).await.expect("a run");
         assert_eq!((sent.count, received.count), (1_000, 1_000));
         assert_eq!((sent.a_second(), received.a_second()), (200.0, 200.0));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_drain_takes_what_was_enqueued_and_fails_if_a_message_is_missing() {
+        let broker = Loopback::start("".as_ref(), "".as_ref()).await.expect("a broker");
+        let load = Load { messages: 800, ..Load::default() };
+        enqueue(&broker, &load).await.expect("room");
+        assert_eq!(broker.1.lock().await.len(), 800);
+        drain(&broker, &load).await.expect("all messages");
+        drain(&broker, &Load { messages: 1, ..load }).await.expect_err("none is left");
     }
 
     /// If there were a timer between two messages, four producers could send at most 4,000 a second.

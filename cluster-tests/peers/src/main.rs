@@ -47,32 +47,36 @@ fn main() -> ExitCode {
 
 fn run(args: &Args) -> anyhow::Result<()> {
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build().context("start a runtime")?;
-    let mut table = Table::default();
+    let mut table = Table { sides: args.sides.clone(), rounds: Vec::new() };
     for pair in 1..=args.pairs {
-        for side in [Side::Ours, Side::Theirs] {
-            if args.only.is_none_or(|only| only == side) {
-                let run = runtime.block_on(async {
-                    match side {
-                        Side::Ours => measure::<rail::Rail>(args, &args.rail).await,
-                        Side::Theirs => theirs(args).await,
+        let mut round = Vec::new();
+        for side in &args.sides {
+            let run = runtime.block_on(async {
+                match side {
+                    Side::Ticketrail => measure::<rail::Rail>(args, &args.rail).await,
+                    Side::Before => {
+                        measure::<rail::Rail>(args, args.before.as_ref().context("expected --before")?).await
                     }
-                })?;
-                eprintln!("pair {pair}, {side}: {run}");
-                table.push(side, run);
-            }
+                    Side::NatsAlways => measure_nats::<true>(args).await,
+                    Side::NatsDefault => measure_nats::<false>(args).await,
+                }
+            })?;
+            eprintln!("pair {pair}, {side}: {run}");
+            round.push(run);
         }
+        table.rounds.push(round);
     }
-    println!("{table}");
+    print!("{table}");
     Ok(())
 }
 
 #[cfg(feature = "nats")]
-async fn theirs(args: &Args) -> anyhow::Result<Run> {
-    measure::<nats::Nats>(args, &args.nats_server).await
+async fn measure_nats<const SYNCS: bool>(args: &Args) -> anyhow::Result<Run> {
+    measure::<nats::Nats<SYNCS>>(args, &args.nats_server).await
 }
 
 #[cfg(not(feature = "nats"))]
-async fn theirs(_: &Args) -> anyhow::Result<Run> {
+async fn measure_nats<const SYNCS: bool>(_: &Args) -> anyhow::Result<Run> {
     anyhow::bail!("expected to be built with the feature `nats`, but it is off; use `cargo xtask bench peers`")
 }
 
@@ -82,7 +86,9 @@ async fn measure<B: Broker>(args: &Args, program: &std::path::Path) -> anyhow::R
     let broker = B::start(dir.path(), program).await.with_context(|| format!("start {}", B::NAME))?;
     // Latencies come first. A backlog from the other measurement would distort them.
     let paced = load::paced(&broker, &args.load).await.with_context(|| format!("pace {}", B::NAME))?;
+    let enqueue = load::enqueue(&broker, &args.load).await.with_context(|| format!("fill {}", B::NAME))?;
+    let drain = load::drain(&broker, &args.load).await.with_context(|| format!("drain {}", B::NAME))?;
     let both = load::both(&broker, &args.load).await.with_context(|| format!("load {}", B::NAME))?;
     drop(broker);
-    Ok(Run { both, paced })
+    Ok(Run { both, enqueue, drain, paced })
 }

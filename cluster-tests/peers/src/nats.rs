@@ -1,4 +1,4 @@
-//! NATS JetStream: a stream with three replicas that sync every write, and a pull consumer on a work queue.
+//! NATS JetStream: a stream with three replicas, and a pull consumer on a work queue.
 
 use std::path::Path;
 use std::process::Command;
@@ -22,13 +22,13 @@ const WORKERS: &str = "workers";
 /// The number of nodes, and of the stream's replicas.
 const NODES: usize = 3;
 
-/// A cluster.
-pub(crate) struct Nats {
+/// A cluster. With `SYNCS`, each write is synced before it is acknowledged.
+pub(crate) struct Nats<const SYNCS: bool> {
     urls: Vec<String>,
-    _nodes: Vec<Process>,
+    nodes: Vec<Process>,
 }
 
-impl Broker for Nats {
+impl<const SYNCS: bool> Broker for Nats<SYNCS> {
     const NAME: &'static str = "NATS JetStream";
     type Producer = Publisher;
     type Consumer = Puller;
@@ -41,7 +41,7 @@ impl Broker for Nats {
             let home = dir.join(format!("nats-{number}"));
             std::fs::create_dir(&home)?;
             let file = home.join("nats.conf");
-            std::fs::write(&file, config(number, *client, *peer, peers, &home.join("data")))?;
+            std::fs::write(&file, config(number, *client, *peer, peers, &home.join("data"), SYNCS))?;
             let mut command = Command::new(program);
             command.arg("--config").arg(&file);
             nodes.push(Process::start(command, &home.join("log"))?);
@@ -54,7 +54,11 @@ impl Broker for Nats {
             make_stream(&urls[0]).await
         })
         .await?;
-        Ok(Self { urls, _nodes: nodes })
+        Ok(Self { urls, nodes })
+    }
+
+    fn nodes(&self) -> &[Process] {
+        &self.nodes
     }
 
     async fn producer(&self, number: usize) -> anyhow::Result<Publisher> {
@@ -69,7 +73,7 @@ impl Broker for Nats {
     }
 }
 
-impl Nats {
+impl<const SYNCS: bool> Nats<SYNCS> {
     /// Opens a connection. Connections go to the nodes in turn.
     async fn connect(&self, number: usize) -> anyhow::Result<jetstream::Context> {
         let url = &self.urls[number % self.urls.len()];
@@ -77,12 +81,13 @@ impl Nats {
     }
 }
 
-/// The configuration of a node. Each write is synced before it is acknowledged.
-fn config(number: usize, client: u16, peer: u16, peers: &[u16], data: &Path) -> String {
+/// The configuration of a node.
+fn config(number: usize, client: u16, peer: u16, peers: &[u16], data: &Path, syncs: bool) -> String {
+    let sync = if syncs { " sync_interval: always," } else { "" };
     let routes: Vec<String> = peers.iter().map(|port| format!("nats://127.0.0.1:{port}")).collect();
     format!(
         "server_name: n{number}\nlisten: 127.0.0.1:{client}\n\
-         jetstream {{ store_dir: {data:?}, sync_interval: always, max_file_store: 20GB }}\n\
+         jetstream {{ store_dir: {data:?},{sync} max_file_store: 20GB }}\n\
          cluster {{ name: peers, listen: 127.0.0.1:{peer}, routes: [{}] }}\n",
         routes.join(", ")
     )
@@ -150,7 +155,7 @@ mod tests {
 
     #[test]
     fn each_node_has_its_own_ports_and_syncs_always() {
-        let text = config(1, 4_001, 5_001, &[5_000, 5_001, 5_002], "/d".as_ref());
+        let text = config(1, 4_001, 5_001, &[5_000, 5_001, 5_002], "/d".as_ref(), true);
         for part in [
             "server_name: n1\n",
             "\nlisten: 127.0.0.1:4001\n",

@@ -39,6 +39,40 @@ impl Process {
     }
 }
 
+/// What some processes have used since their start.
+#[derive(Debug, Clone, Copy, Default, PartialEq)]
+pub(crate) struct Usage {
+    /// Processor time of all of them, in seconds.
+    pub(crate) cpu_seconds: f64,
+    /// Bytes that all of them have written to disk.
+    pub(crate) written_bytes: f64,
+    /// Anonymous memory of the largest one now, in MiB.
+    pub(crate) memory_mib: f64,
+}
+
+impl Usage {
+    /// Reads the files that proc(5) describes.
+    pub(crate) fn of(processes: &[Process]) -> anyhow::Result<Self> {
+        /// Linux tells processor time in hundredths of a second.
+        const TICKS: f64 = 100.0;
+        let mut usage = Self::default();
+        for process in processes {
+            let number = |file: &str, after: &str, word: usize| {
+                let text = std::fs::read_to_string(format!("/proc/{}/{file}", process.child.id()))?;
+                let found = text
+                    .rsplit_once(after)
+                    .and_then(|(_, rest)| rest.split_whitespace().nth(word)?.parse::<f64>().ok());
+                found.with_context(|| format!("expected a number after {after:?} in {text:?}"))
+            };
+            // utime and stime, counted from the end of the program's name.
+            usage.cpu_seconds += (number("stat", ")", 11)? + number("stat", ")", 12)?) / TICKS;
+            usage.written_bytes += number("io", "\nwrite_bytes:", 0)?;
+            usage.memory_mib = usage.memory_mib.max(number("status", "RssAnon:", 0)? / 1_024.0);
+        }
+        Ok(usage)
+    }
+}
+
 impl Drop for Process {
     fn drop(&mut self) {
         // This fails if the process has ended already, which is fine.

@@ -22,7 +22,7 @@ const NODES: usize = 3;
 /// A cluster.
 pub(crate) struct Rail {
     addresses: Vec<String>,
-    _nodes: Vec<Process>,
+    nodes: Vec<Process>,
 }
 
 impl Broker for Rail {
@@ -58,7 +58,11 @@ impl Broker for Rail {
             make_queue(&addresses).await
         })
         .await?;
-        Ok(Self { addresses, _nodes: nodes })
+        Ok(Self { addresses, nodes })
+    }
+
+    fn nodes(&self) -> &[Process] {
+        &self.nodes
     }
 
     async fn producer(&self, number: usize) -> anyhow::Result<Sender> {
@@ -85,7 +89,8 @@ fn connect(addresses: &[String], number: usize) -> anyhow::Result<Client> {
 /// Creates the queue. Fails until every node has applied that.
 async fn make_queue(addresses: &[String]) -> anyhow::Result<()> {
     let quick = |addresses: &[String]| Client::builder().addresses(addresses).timeout(QUICK).connect();
-    match quick(addresses)?.admin().create_queue(QUEUE, QueueSettings::default()).await {
+    let unbounded = QueueSettings { max_depth: Some(0), max_bytes: Some(0), ..QueueSettings::default() };
+    match quick(addresses)?.admin().create_queue(QUEUE, unbounded).await {
         Ok(_) => {}
         Err(error) if error.reason() == Some(&Reason::QueueExists) => {}
         Err(error) => return Err(error.into()),
