@@ -76,9 +76,10 @@ async fn a_viewer_cannot_count_dead_letters_by_their_tags() {
         "/ticketrail.v1.DeadLetterService/CountRedrive",
         "authorization: Bearer viewer\r\ncontent-type: application/json\r\n",
     );
-    for (filter, status) in [("{}", 200), (r#"{"tags": {"card": "4111"}}"#, 403)] {
+    for (filter, status) in [(r#"{"code": "E"}"#, 200), (r#"{"tags": {"card": "4111"}}"#, 403)] {
         let body = format!(r#"{{"queue": "orders", "filter": {filter}}}"#);
-        let answer = http::ask_with(&server.http(), "POST", path, head, &body).await;
+        let head = format!("{head}content-length: {}\r\n", body.len());
+        let answer = http::ask_with(&server.http(), "POST", path, &head, &body).await;
         assert_eq!(answer.status, status, "{}", answer.body);
     }
     server.stop().await;
@@ -88,7 +89,7 @@ async fn a_viewer_cannot_count_dead_letters_by_their_tags() {
 async fn a_call_in_json_with_an_unknown_token_is_counted() {
     let server = start().await;
     let (path, head) = ("/ticketrail.v1.AdminService/GetQueue", "authorization: Bearer thief\r\n");
-    assert_eq!(http::ask_with(&server.http(), "POST", path, head, "{}").await.status, 401);
+    assert_eq!(http::ask_with(&server.http(), "POST", path, head, "").await.status, 401);
     let page = http::ask_with(&server.http(), "GET", "/metrics", "authorization: Bearer chief\r\n", "").await.body;
     assert!(page.contains(r#"grpc_method="GetQueue",grpc_code="UNAUTHENTICATED"} 1"#), "{page}");
     server.stop().await;
