@@ -29,7 +29,13 @@ fn includes(new: &Value, old: &Value) -> bool {
     match (new, old) {
         (Value::Object(_), Value::Object(old)) => old.iter().all(|(field, old)| {
             let renamed = || new.get(RENAMED.iter().find(|(before, _)| before == field)?.1);
-            new.get(field).or_else(renamed).is_some_and(|new| includes(new, old))
+            new.get(field).or_else(renamed).is_some_and(|new| match field.as_str() {
+                // The lease runs on from the moment at which the server leads.
+                "remaining_ms" => {
+                    new.as_i64().zip(old.as_i64()).is_some_and(|(new, old)| (0..60_000).contains(&(old - new)))
+                }
+                _ => includes(new, old),
+            })
         }),
         (Value::Array(new), Value::Array(old)) => {
             new.len() == old.len() && new.iter().zip(old).all(|(new, old)| includes(new, old))
