@@ -16,7 +16,7 @@ pub struct Alert {
     pub query: String,
     /// `page` or `ticket`.
     pub severity: String,
-    /// The team that is told: `platform` or `application`.
+    /// The team that gets the alert: `platform` or `application`.
     pub owner: String,
     /// What is said to the person on call, by name.
     pub annotations: BTreeMap<String, String>,

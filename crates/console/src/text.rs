@@ -7,7 +7,7 @@ use maud::{Markup, html};
 /// Longer texts of users are folded: their full length opens with a click, or with the Enter key.
 const FOLD_AT: usize = 120;
 
-/// The text of a page, without characters that nobody sees but that turn the direction of the text round them: with them, a user's
+/// The text of a page, without invisible characters that change the direction of the text around them: with them, a user's
 /// text could seem to be that of the page. They are shown as in a program: `\u{202e}`.
 pub(crate) fn finished(page: Markup) -> String {
     let page = page.into_string();
