@@ -14,6 +14,7 @@ use tempfile::TempDir;
 
 use crate::faults;
 use crate::ports;
+use crate::replay;
 use crate::server::{Refusal, Server, rail};
 use ticketrail_poll::{DEADLINE, poll};
 
@@ -334,6 +335,21 @@ impl Cluster {
             ensure!(status.success(), "expected a clean stop of {}, but {status}:\n{log}", node.name);
         }
         Ok(())
+    }
+
+    /// Waits until the nodes are level, stops them, and compares their states.
+    pub fn stop_and_compare(&mut self) -> anyhow::Result<replay::Agreement> {
+        self.until_level()?;
+        self.stop_all()?;
+        replay::agree(&self.data_dirs())
+    }
+
+    /// Kills the leader with -9, and starts it again once another node leads.
+    pub fn fail_over(&mut self) -> anyhow::Result<()> {
+        let Leader { at, term } = self.leader()?;
+        self.node_mut(at)?.server.kill_9()?;
+        self.until("another leader", |all| Ok(all.leader_now().filter(|next| next.at != at && next.term > term)))?;
+        self.restart(at)
     }
 
     /// Gives a stopped node a new port for its peers, as a pod has that was scheduled anew.

@@ -3,7 +3,7 @@
 //!
 //! The SDK is under test here: its sessions, its retries and its way to the leader, of which a user must see no error. The
 //! load of `ticketrail-load` is for the server: it speaks the protocol itself, does everything that a queue can do, and
-//! records each call for `check-history`.
+//! records each call for `check-history`. Record 0037 says why they are two.
 
 mod consume;
 mod fill;
@@ -81,6 +81,7 @@ impl Plan {
 /// Load that goes on until it is stopped.
 pub struct Load {
     ledger: Arc<Ledger>,
+    addresses: Vec<String>,
     plan: Plan,
     begun: Instant,
     producers: Vec<JoinHandle<anyhow::Result<()>>>,
@@ -95,6 +96,13 @@ pub(crate) fn client(addresses: &[String]) -> anyhow::Result<Client> {
 
 pub(crate) fn runtime() -> anyhow::Result<Runtime> {
     Ok(tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?)
+}
+
+/// A client that outlasts elections, and the runtime for its calls.
+pub fn connect(addresses: &[String]) -> anyhow::Result<(Runtime, Client)> {
+    let runtime = runtime()?;
+    let client = runtime.block_on(async { client(addresses) })?;
+    Ok((runtime, client))
 }
 
 impl Load {
@@ -125,19 +133,19 @@ impl Load {
             consumers.push(tokio::spawn(consume::polling(ledger.clone(), queue()?, plan.lease)));
         }
         drop(entered);
-        Ok(Self { ledger, plan, begun: Instant::now(), producers, consumers, runtime })
+        Ok(Self { ledger, addresses: addresses.to_vec(), plan, begun: Instant::now(), producers, consumers, runtime })
     }
 
     /// Messages acknowledged so far.
     pub fn acknowledged(&self) -> u64 {
-        self.ledger.acknowledged.load(Ordering::Relaxed)
+        self.ledger.tally().acknowledged()
     }
 
     /// Waits until `more` messages than now are acknowledged.
     pub fn until_more(&self, more: u64) -> anyhow::Result<()> {
         let wanted = self.acknowledged() + more;
         poll(DEADLINE, || Ok((self.acknowledged() >= wanted).then_some(()))).with_context(|| {
-            let (is, wrong) = (self.acknowledged(), self.ledger.wrong());
+            let (is, wrong) = (self.acknowledged(), self.ledger.tally().wrong.clone());
             format!("wait until {wanted} messages are acknowledged, of which there are {is}; wrong so far: {wrong:?}")
         })
     }
@@ -150,18 +158,31 @@ impl Load {
     /// Stops the producers, waits until each message is acknowledged and, where there are consumers, finished; then it
     /// stops these.
     pub fn stop(self) -> anyhow::Result<Tally> {
-        let Self { ledger, plan, begun, producers, consumers, runtime } = self;
+        let Self { ledger, plan, begun, producers, consumers, runtime, .. } = self;
         ledger.stop.store(true, Ordering::Relaxed);
         runtime.block_on(all(producers)).context("produce")?;
-        let seconds = begun.elapsed();
+        ledger.tally().seconds = begun.elapsed();
         if !consumers.is_empty() {
-            let sent = ledger.acknowledged.load(Ordering::Relaxed);
-            until_done(|| Ok((sent, ledger.finished_keys())))
-                .with_context(|| format!("finish {}; wrong so far: {:#?}", plan.queue, ledger.wrong()))?;
+            let sent = ledger.tally().acknowledged();
+            until_done(|| Ok((sent, ledger.tally().finished.len() as u64)))
+                .with_context(|| format!("finish {}; wrong so far: {:#?}", plan.queue, ledger.tally().wrong))?;
         }
         ledger.done.store(true, Ordering::Relaxed);
         runtime.block_on(all(consumers)).context("consume")?;
-        Ok(ledger.tally(seconds))
+        Ok(std::mem::take(&mut *ledger.tally()))
+    }
+
+    /// Stops a load with consumers, and checks it: no client saw an error, each message was finished once, and the
+    /// counters of the queue say the same.
+    pub fn finish(self) -> anyhow::Result<Tally> {
+        let (addresses, queue) = (self.addresses.clone(), self.plan.queue.clone());
+        let tally = self.stop()?;
+        tally.check_no_error()?;
+        let stats = queue_stats(&addresses, &queue)?;
+        tally.check_finished(stats.enqueued)?;
+        let (expected, held) = ((tally.acknowledged(), 0), (stats.acked, stats.depth()));
+        ensure!(held == expected, "expected (acked, left) to be {expected:?}, but they are {held:?}");
+        Ok(tally)
     }
 }
 
@@ -201,8 +222,9 @@ pub fn drain(addresses: &[String], queue: &str) -> anyhow::Result<Drained> {
     ledger.done.store(true, Ordering::Relaxed);
     runtime.block_on(all(consumers)).context("drain")?;
     let after = stats(&runtime, addresses, queue)?;
-    ensure!(ledger.wrong().is_empty(), "wrong while {queue} was drained: {:?}", ledger.wrong());
-    Ok(Drained { ids: ledger.ids(), enqueued: after.enqueued, left: after.depth() })
+    let tally = std::mem::take(&mut *ledger.tally());
+    tally.check_no_error().with_context(|| format!("drain {queue}"))?;
+    Ok(Drained { ids: tally.delivered, enqueued: after.enqueued, left: after.depth() })
 }
 
 /// Makes a queue without a bound and puts `messages` of `bytes` on it, many at a time; returns how long that took.

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Context as _, ensure};
+use anyhow::Context as _;
 use ticketrail_cluster_tests::charges::{self, Seen};
 use ticketrail_cluster_tests::load::{self as sdk, Tally as SdkTally};
 use ticketrail_history::Recorder;
@@ -57,7 +57,6 @@ pub struct Traffic {
     clients: Vec<JoinHandle<()>>,
     sdk: sdk::Load,
     charges: charges::Load,
-    addresses: Vec<String>,
     runtime: Runtime,
 }
 
@@ -95,7 +94,7 @@ impl Traffic {
         drop(entered);
         let sdk = sdk::Load::start(&addresses, load.sdk)?;
         let charges = charges::Load::start(&addresses)?;
-        Ok(Self { recorded, clients, sdk, charges, addresses, runtime })
+        Ok(Self { recorded, clients, sdk, charges, runtime })
     }
 
     /// How many calls that enqueue messages have succeeded so far.
@@ -146,14 +145,10 @@ impl Traffic {
     /// # Errors
     /// If a message or a charge is left, or if a client of the SDK got a wrong answer.
     pub fn drain(self) -> anyhow::Result<Sum> {
-        let Self { recorded, clients, sdk, charges, addresses, runtime } = self;
+        let Self { recorded, clients, sdk, charges, runtime } = self;
         recorded.set(Phase::Drain);
         let charges = charges.finish()?;
-        let told = sdk.stop()?;
-        told.check_no_error()?;
-        let stats = sdk::queue_stats(&addresses, SDK_QUEUE)?;
-        told.check_finished(stats.enqueued)?;
-        ensure!(stats.depth() == 0, "expected an empty queue, but it holds {}", stats.depth());
+        let told = sdk.finish()?;
         poll(DRAINED, || Ok(recorded.is_drained().then_some(()))).with_context(|| {
             format!("wait until each message is finished; all seen: {:?}", recorded.tally().all_seen())
         })?;

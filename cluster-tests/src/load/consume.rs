@@ -23,8 +23,8 @@ fn take(ledger: &Ledger, delivery: &Delivery) -> String {
 fn settled(ledger: &Ledger, key: String, answer: Result<Settled, Error>) {
     match answer {
         Ok(_) => ledger.finish(key),
-        Err(error) if error.reason() == Some(&Reason::LeaseLost) => ledger.lose_lease(),
-        Err(error) => ledger.complain(format!("ack {key}: {error}")),
+        Err(error) if error.reason() == Some(&Reason::LeaseLost) => ledger.tally().leases_lost += 1,
+        Err(error) => ledger.tally().complain(format!("ack {key}: {error}")),
     }
 }
 
@@ -36,7 +36,7 @@ pub(super) async fn streaming(ledger: Arc<Ledger>, queue: Queue, lease: Duration
         let batch = match batch {
             Ok(batch) => batch,
             Err(error) => {
-                ledger.complain(format!("a consumer has ended: {error}"));
+                ledger.tally().complain(format!("a consumer has ended: {error}"));
                 return Ok(());
             }
         };
@@ -55,14 +55,14 @@ pub(super) async fn polling(ledger: Arc<Ledger>, queue: Queue, lease: Duration) 
         let received = match queue.receive().max(8).wait(2 * WAIT).lease(lease).await {
             Ok(received) => received,
             Err(error) => {
-                ledger.complain(format!("receive: {error}"));
+                ledger.tally().complain(format!("receive: {error}"));
                 continue;
             }
         };
         for delivery in received.deliveries {
             // Those before it may have taken longer than its lease: then another consumer may have it.
             if delivery.lease_remaining().is_zero() {
-                ledger.lose_lease();
+                ledger.tally().leases_lost += 1;
                 continue;
             }
             let key = take(&ledger, &delivery);

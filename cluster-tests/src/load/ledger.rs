@@ -1,8 +1,8 @@
 //! What producers and consumers were told, in their own words, and what must be true of it.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Mutex;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::AtomicBool;
+use std::sync::{Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 use anyhow::ensure;
@@ -13,19 +13,8 @@ const TOLD: usize = 8;
 /// What is written down while load runs.
 #[derive(Debug, Default)]
 pub(super) struct Ledger {
-    /// The id of each message whose send was acknowledged, by its key.
-    sent: Mutex<BTreeMap<String, String>>,
-    /// How often each key's ack was answered OK.
-    finished: Mutex<BTreeMap<String, u32>>,
-    /// The ids that each key was delivered under.
-    delivered: Mutex<BTreeMap<String, BTreeSet<String>>>,
-    wrong: Mutex<Vec<String>>,
-    wrongs: AtomicU64,
+    tally: Mutex<Tally>,
     pub(super) meter: Mutex<Meter>,
-    pub(super) acknowledged: AtomicU64,
-    replayed: AtomicU64,
-    redelivered: AtomicU64,
-    leases_lost: AtomicU64,
     /// No more messages.
     pub(super) stop: AtomicBool,
     /// No more deliveries.
@@ -55,70 +44,36 @@ impl Meter {
 }
 
 impl Ledger {
+    /// What is written down so far.
+    pub(super) fn tally(&self) -> MutexGuard<'_, Tally> {
+        self.tally.lock().unwrap()
+    }
+
     pub(super) fn acknowledge(&self, key: String, id: String, replayed: bool) {
         self.meter.lock().unwrap().tick(Instant::now());
-        if let Some(other) = self.sent.lock().unwrap().insert(key.clone(), id) {
-            self.complain(format!("{key} was acknowledged twice, first as {other}"));
+        let mut tally = self.tally();
+        if let Some(other) = tally.sent.insert(key.clone(), id) {
+            tally.complain(format!("{key} was acknowledged twice, first as {other}"));
         }
-        self.acknowledged.fetch_add(1, Ordering::Relaxed);
-        self.replayed.fetch_add(replayed.into(), Ordering::Relaxed);
+        tally.replayed += u64::from(replayed);
     }
 
     pub(super) fn deliver(&self, key: &str, id: &str, receive_count: u32) {
-        if self.finished.lock().unwrap().contains_key(key) {
-            self.complain(format!("{key} was delivered after its ack was answered OK"));
+        let mut tally = self.tally();
+        if tally.finished.contains_key(key) {
+            tally.complain(format!("{key} was delivered after its ack was answered OK"));
         }
-        self.delivered.lock().unwrap().entry(key.to_owned()).or_default().insert(id.to_owned());
-        self.redelivered.fetch_add((receive_count > 1).into(), Ordering::Relaxed);
+        tally.delivered.entry(key.to_owned()).or_default().insert(id.to_owned());
+        tally.redelivered += u64::from(receive_count > 1);
     }
 
     pub(super) fn finish(&self, key: String) {
-        *self.finished.lock().unwrap().entry(key).or_default() += 1;
-    }
-
-    /// An ack came after the end of its lease: the message is delivered anew.
-    pub(super) fn lose_lease(&self) {
-        self.leases_lost.fetch_add(1, Ordering::Relaxed);
-    }
-
-    /// What a user of the SDK should not have seen.
-    pub(super) fn complain(&self, what: String) {
-        self.wrongs.fetch_add(1, Ordering::Relaxed);
-        let mut wrong = self.wrong.lock().unwrap();
-        if wrong.len() < TOLD {
-            wrong.push(what);
-        }
-    }
-
-    pub(super) fn wrong(&self) -> Vec<String> {
-        self.wrong.lock().unwrap().clone()
-    }
-
-    pub(super) fn finished_keys(&self) -> u64 {
-        self.finished.lock().unwrap().len() as u64
-    }
-
-    pub(super) fn ids(&self) -> BTreeMap<String, BTreeSet<String>> {
-        self.delivered.lock().unwrap().clone()
-    }
-
-    pub(super) fn tally(&self, seconds: Duration) -> Tally {
-        Tally {
-            sent: self.sent.lock().unwrap().clone(),
-            finished: self.finished.lock().unwrap().clone(),
-            delivered: self.ids(),
-            wrong: self.wrong(),
-            wrongs: self.wrongs.load(Ordering::Relaxed),
-            replayed: self.replayed.load(Ordering::Relaxed),
-            redelivered: self.redelivered.load(Ordering::Relaxed),
-            leases_lost: self.leases_lost.load(Ordering::Relaxed),
-            seconds,
-        }
+        *self.tally().finished.entry(key).or_default() += 1;
     }
 }
 
 /// What load came to.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Default)]
 pub struct Tally {
     /// The id of each acknowledged message, by its key.
     pub sent: BTreeMap<String, String>,
@@ -152,6 +107,14 @@ pub struct Drained {
 }
 
 impl Tally {
+    /// Notes what a user of the SDK should not have seen.
+    pub(super) fn complain(&mut self, what: String) {
+        self.wrongs += 1;
+        if self.wrong.len() < TOLD {
+            self.wrong.push(what);
+        }
+    }
+
     /// Messages acknowledged.
     pub fn acknowledged(&self) -> u64 {
         self.sent.len() as u64
@@ -170,7 +133,7 @@ impl Tally {
 
     /// Each acknowledged message was delivered, under its own id alone, and finished once; `enqueued`, which the server
     /// counts, is as many.
-    pub fn check_finished(&self, enqueued: u64) -> anyhow::Result<()> {
+    pub(super) fn check_finished(&self, enqueued: u64) -> anyhow::Result<()> {
         self.check_is(&self.delivered)?;
         let twice: Vec<_> = self.finished.iter().filter(|(_, times)| **times != 1).take(TOLD).collect();
         ensure!(twice.is_empty(), "finished twice: {twice:?}");
@@ -208,7 +171,7 @@ mod tests {
     use super::*;
 
     fn tally(ledger: &Ledger) -> Tally {
-        ledger.tally(Duration::from_secs(1))
+        ledger.tally().clone()
     }
 
     #[test]

@@ -49,7 +49,7 @@ pub(super) async fn calling(ledger: Arc<Ledger>, queue: Queue, plan: Plan, name:
         let key = format!("{name}-{number}");
         match queue.send(body(&key, plan.body)).await {
             Ok(sent) => ledger.acknowledge(key, sent.message_id, sent.position.replayed),
-            Err(error) => ledger.complain(format!("send {key}: {error}")),
+            Err(error) => ledger.tally().complain(format!("send {key}: {error}")),
         }
         number += 1;
     }
@@ -67,7 +67,7 @@ pub(super) async fn streaming(ledger: Arc<Ledger>, queue: Queue, plan: Plan, nam
             while let Some((key, confirm)) = waiting.recv().await {
                 match confirm.await {
                     Ok(sent) => ledger.acknowledge(key, sent.message_id, sent.position.replayed),
-                    Err(error) => ledger.complain(format!("send {key}: {error}")),
+                    Err(error) => ledger.tally().complain(format!("send {key}: {error}")),
                 }
             }
         })

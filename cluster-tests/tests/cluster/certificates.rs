@@ -5,7 +5,7 @@ use std::path::Path;
 use anyhow::ensure;
 use ticketrail_certificates::{authority, certificate};
 use ticketrail_cluster_tests::cluster::Cluster;
-use ticketrail_cluster_tests::load::{self, Load, Plan};
+use ticketrail_cluster_tests::load::{Load, Plan};
 use ticketrail_cluster_tests::server::PEER_SECRET;
 
 use crate::turns;
@@ -58,9 +58,7 @@ fn a_cluster_changes_from_the_secret_to_certificates_while_it_serves() -> anyhow
         // The last one that was restarted: by then, all have certificates.
         ensure!(logs(&cluster, 0, "uses the secret")?.is_none(), "expected certificates, but it used the secret");
     }
-    let tally = load.stop()?;
-    tally.check_no_error()?;
-    tally.check_finished(load::queue_stats(&addresses, "orders")?.enqueued)?;
+    load.finish()?;
 
     // Now nothing but a certificate of this authority makes a node.
     let at = cluster.follower()?;

@@ -13,7 +13,6 @@ use anyhow::{Context as _, ensure};
 use ticketrail_client::{Client, Delivery, MessageState, Reason};
 use ticketrail_cluster_tests::cluster::Cluster;
 use ticketrail_cluster_tests::load;
-use ticketrail_cluster_tests::replay;
 use ticketrail_cluster_tests::size::size;
 use ticketrail_poll::poll;
 
@@ -33,11 +32,7 @@ fn an_ack_and_its_children_stand_or_fall_together() -> anyhow::Result<()> {
     let commits: u64 = size("TICKETRAIL_TEST_COMMITS", 1_000)?;
     let kills: u64 = size("TICKETRAIL_TEST_COMMIT_KILLS", 2)?;
     let mut cluster = Cluster::start(&[])?;
-    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
-    let client = {
-        let _entered = runtime.enter();
-        Client::builder().addresses(cluster.addresses()).timeout(PATIENCE).connect()?
-    };
+    let (runtime, client) = load::connect(&cluster.addresses())?;
     runtime.block_on(fill(&client, commits))?;
     let done = Arc::new(AtomicU64::new(0));
     let workers: Vec<_> = (0..WORKERS).map(|_| runtime.spawn(work(client.clone(), commits, done.clone()))).collect();
@@ -45,12 +40,7 @@ fn an_ack_and_its_children_stand_or_fall_together() -> anyhow::Result<()> {
         let wanted = commits * kill / (kills + 1);
         poll(PATIENCE * 10, || Ok((done.load(Ordering::SeqCst) >= wanted).then_some(())))
             .with_context(|| format!("wait for {wanted} commits before kill {kill}"))?;
-        let leader = cluster.leader()?;
-        cluster.node_mut(leader.at)?.server.kill_9()?;
-        cluster.until("another leader", |cluster| {
-            Ok(cluster.leader_now().filter(|next| next.at != leader.at && next.term > leader.term))
-        })?;
-        cluster.restart(leader.at)?;
+        cluster.fail_over()?;
     }
     let mut late = 0;
     for worker in workers {
@@ -64,19 +54,9 @@ fn an_ack_and_its_children_stand_or_fall_together() -> anyhow::Result<()> {
         parents.depth()
     );
     for queue in CHILDREN {
-        let children = runtime.block_on(children(&client, queue))?;
-        let doubled = children.values().filter(|times| **times > 1).count();
-        let lost = (0..commits).filter(|number| !children.contains_key(number)).count();
-        ensure!(
-            lost == 0 && doubled == 0 && children.len() as u64 == commits,
-            "expected one child of each of {commits} on {queue}, but {lost} lack theirs, {doubled} have more than one, and \
-             there are {} numbers",
-            children.len()
-        );
+        runtime.block_on(holds_each_once(&client, queue, commits))?;
     }
-    cluster.until_level()?;
-    cluster.stop_all()?;
-    let agreed = replay::agree(&cluster.data_dirs())?;
+    let agreed = cluster.stop_and_compare()?;
     println!(
         "{commits} commits of an ack and two enqueues, leader killed {kills} times: acked without child 0, child without ack 0, \
          duplicates 0; {late} commits came after their lease; {} records the same on all three",
@@ -129,8 +109,18 @@ async fn commit(client: &Client, delivery: &Delivery) -> anyhow::Result<bool> {
     }
 }
 
+/// Checks that a queue holds each number below `count` once, and nothing else.
+pub(crate) async fn holds_each_once(client: &Client, queue: &str, count: u64) -> anyhow::Result<()> {
+    let found = children(client, queue).await?;
+    let doubled = found.values().filter(|times| **times > 1).count();
+    let lost = (0..count).filter(|number| !found.contains_key(number)).count();
+    let wrong = (lost, doubled, found.range(count..).count());
+    ensure!(wrong == (0, 0, 0), "expected {count} numbers on {queue}, but (lost, doubled, others) are {wrong:?}");
+    Ok(())
+}
+
 /// How often each number stands on a queue.
-pub(crate) async fn children(client: &Client, queue: &str) -> anyhow::Result<BTreeMap<u64, u32>> {
+async fn children(client: &Client, queue: &str) -> anyhow::Result<BTreeMap<u64, u32>> {
     let mut found = BTreeMap::new();
     let mut after = None;
     loop {

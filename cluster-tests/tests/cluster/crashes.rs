@@ -5,7 +5,6 @@
 
 use std::time::{Duration, Instant};
 
-use anyhow::ensure;
 use ticketrail_cluster_tests::cluster::Cluster;
 use ticketrail_cluster_tests::load::{self, Load, Plan};
 use ticketrail_cluster_tests::replay;
@@ -41,18 +40,12 @@ fn all_killed_at_once_again_and_again_lose_nothing() -> anyhow::Result<()> {
     while kept.acknowledged() + worked.acknowledged() < messages {
         kept.until_more(10)?;
     }
-    let (kept, worked) = (kept.stop()?, worked.stop()?);
+    let (kept, worked) = (kept.stop()?, worked.finish()?);
     kept.check_no_error()?;
-    worked.check_no_error()?;
     let drained = load::drain(&addresses, "kept")?;
     kept.check_drained(&drained)?;
-    let stats = load::queue_stats(&addresses, "worked")?;
-    worked.check_finished(stats.enqueued)?;
-    ensure!(stats.depth() == 0, "expected an empty queue, but it holds {}", stats.depth());
 
-    cluster.until_level()?;
-    cluster.stop_all()?;
-    let agreed = replay::agree(&cluster.data_dirs())?;
+    let agreed = cluster.stop_and_compare()?;
     let whole = replay::check_dir(&cluster.node(0)?.server.data_dir())?;
     outages.sort();
     println!(

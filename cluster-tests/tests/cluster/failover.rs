@@ -7,8 +7,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, ensure};
 use ticketrail_cluster_tests::cluster::{Cluster, Leader};
-use ticketrail_cluster_tests::load::{self, Load, Plan};
-use ticketrail_cluster_tests::replay;
+use ticketrail_cluster_tests::load::{Load, Plan};
 use ticketrail_cluster_tests::size::{size, strict};
 use ticketrail_poll::poll;
 
@@ -50,12 +49,8 @@ fn a_killed_leader_is_followed_by_another_one_soon() -> anyhow::Result<()> {
         outages.push(outage);
         cluster.restart(at)?;
     }
-    let tally = load.stop()?;
-    tally.check_no_error()?;
-    tally.check_finished(load::queue_stats(&addresses, "orders")?.enqueued)?;
-    cluster.until_level()?;
-    cluster.stop_all()?;
-    let agreed = replay::agree(&cluster.data_dirs())?;
+    let tally = load.finish()?;
+    let agreed = cluster.stop_and_compare()?;
     outages.sort();
     let longest = outages.last().copied().context("expected an outage")?;
     println!(
@@ -87,9 +82,7 @@ fn no_node_campaigns_while_the_machine_is_saturated() -> anyhow::Result<()> {
     poll(Duration::from_secs(seconds + 1), || Ok((begun.elapsed().as_secs() >= seconds).then_some(())))?;
     let gap = load.longest_gap();
     let after = cluster.leader()?;
-    let tally = load.stop()?;
-    tally.check_no_error()?;
-    tally.check_finished(load::queue_stats(&addresses, "orders")?.enqueued)?;
+    let tally = load.finish()?;
     println!(
         "{seconds} s at full load: {} acknowledged and finished at {:.0}/s, longest gap {} ms; term {} before, {} after: {} \
          elections",

@@ -1,7 +1,9 @@
-//! Clusters of `rail serve` processes: crashes, failover, restarts, members that come and go, disks that must not be used.
+//! `rail serve` processes, alone and in clusters: crashes, failover, restarts, members that come and go, disks that must not be used.
 //!
 //! How large each test is, variables say: see [`ticketrail_cluster_tests::size`].
 
+mod backlog;
+mod bad_luck;
 mod certificates;
 mod commits;
 mod crashes;
@@ -9,10 +11,12 @@ mod disks;
 mod failover;
 mod figures;
 mod incident;
+mod kill_loop;
 mod logs;
 mod members;
 mod pods;
 mod power;
+mod python_participant;
 mod recovery;
 mod redrives;
 mod rolling;

@@ -2,8 +2,7 @@
 
 use anyhow::{Context as _, ensure};
 use ticketrail_cluster_tests::cluster::Cluster;
-use ticketrail_cluster_tests::load::{self, Load, Plan};
-use ticketrail_cluster_tests::replay;
+use ticketrail_cluster_tests::load::{Load, Plan};
 
 use crate::turns;
 
@@ -59,12 +58,8 @@ fn a_fourth_node_joins_by_snapshot_and_an_old_one_leaves() -> anyhow::Result<()>
     cluster.until_members("four members that vote", |members| {
         members.len() == 4 && members.iter().all(|member| member.votes() && member.alive)
     })?;
-    let tally = load.stop()?;
-    tally.check_no_error()?;
-    tally.check_finished(load::queue_stats(&addresses, "orders")?.enqueued)?;
-    cluster.until_level()?;
-    cluster.stop_all()?;
-    let agreed = replay::agree(&cluster.data_dirs())?;
+    let tally = load.finish()?;
+    let agreed = cluster.stop_and_compare()?;
     println!(
         "under {:.0}/s a fourth node joined as {id} by {installed} snapshot, {old} was removed, its disk refused ({}), and came \
          back wiped as {new}; {} acknowledged and finished, lost 0; {} records the same on all four",

@@ -163,9 +163,7 @@ fn lost_volumes_and_new_addresses_need_no_hand() -> anyhow::Result<()> {
         members.iter().any(|member| member.peer_address == new && member.alive && member.votes())
     })?;
     let ids = check_one_cluster(&cluster)?;
-    let tally = load.stop()?;
-    tally.check_no_error()?;
-    tally.check_finished(load::queue_stats(&addresses, "orders")?.enqueued)?;
+    let tally = load.finish()?;
     cluster.until_level()?;
     println!(
         "founded as {founded:?}; volumes lost: {}; b moved from {old} to {new}; members {ids:?}; {} acknowledged and finished \

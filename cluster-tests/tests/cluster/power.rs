@@ -171,16 +171,12 @@ fn power_losses_of_all_nodes_lose_nothing_acknowledged() -> anyhow::Result<()> {
         kept.until_more(100)?;
     }
     kept.until_more(MESSAGES)?;
-    let (kept, worked) = (kept.stop()?, worked.stop()?);
+    let (kept, worked) = (kept.stop()?, worked.finish()?);
     kept.check_no_error()?;
-    worked.check_no_error()?;
     let drained = load::drain(&addresses, "kept")?;
     kept.check_drained(&drained).with_context(|| format!("seed {seed}"))?;
-    worked.check_finished(load::queue_stats(&addresses, "worked")?.enqueued)?;
 
-    rig.cluster.until_level()?;
-    rig.cluster.stop_all()?;
-    let agreed = replay::agree(&rig.cluster.data_dirs())?;
+    let agreed = rig.cluster.stop_and_compare()?;
     // One whose log goes back to its first entry.
     let whole = (0..3).find(|at| !replaced.contains(at));
     let whole = whole.map(|at| replay::check_dir(&rig.cluster.node(at)?.server.data_dir())).transpose()?;

@@ -3,8 +3,7 @@
 use anyhow::{Context as _, ensure};
 use ticketrail_cluster_tests::cluster::Cluster;
 use ticketrail_cluster_tests::faults::copy_dir;
-use ticketrail_cluster_tests::load::{self, Load, Plan};
-use ticketrail_cluster_tests::replay;
+use ticketrail_cluster_tests::load::{Load, Plan};
 
 use crate::turns;
 
@@ -43,12 +42,8 @@ fn one_disk_of_three_goes_on() -> anyhow::Result<()> {
         members.len() == 3 && members.iter().all(|member| member.votes() && member.alive)
     })?;
     load.until_more(50)?;
-    let tally = load.stop()?;
-    tally.check_no_error()?;
-    tally.check_finished(load::queue_stats(&addresses, "orders")?.enqueued)?;
-    cluster.until_level()?;
-    cluster.stop_all()?;
-    let agreed = replay::agree(&cluster.data_dirs())?;
+    let tally = load.finish()?;
+    let agreed = cluster.stop_and_compare()?;
     println!(
         "{} acknowledged and finished, lost 0; {} records the same on all three",
         tally.acknowledged(),

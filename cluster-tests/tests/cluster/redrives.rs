@@ -28,11 +28,7 @@ fn a_redrive_moves_what_was_counted_though_its_leader_is_killed() -> anyhow::Res
     let _alone = turns::alone();
     let messages: u64 = size("TICKETRAIL_TEST_DEAD_LETTERS", 3_000)?;
     let mut cluster = Cluster::start(&[])?;
-    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
-    let client = {
-        let _entered = runtime.enter();
-        Client::builder().addresses(cluster.addresses()).timeout(PATIENCE).connect()?
-    };
+    let (runtime, client) = load::connect(&cluster.addresses())?;
     // Every third one has another cause.
     runtime.block_on(fail(&client, 0..messages))?;
     let wanted: Vec<u64> = (0..messages).filter(|number| is_of_gateway(*number)).collect();

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::ensure;
 use ticketrail_cluster_tests::cluster::Cluster;
-use ticketrail_cluster_tests::load::{self, Load, Plan};
+use ticketrail_cluster_tests::load::{Load, Plan};
 use ticketrail_cluster_tests::size::size;
 
 use crate::turns;
@@ -51,10 +51,8 @@ fn no_client_sees_a_rolling_restart() -> anyhow::Result<()> {
             outages.push(outage);
         }
     }
-    let tally = load.stop()?;
-    tally.check_no_error()?;
+    let tally = load.finish()?;
     ensure!(tally.leases_lost == 0, "expected each ack in time, but {} came too late", tally.leases_lost);
-    tally.check_finished(load::queue_stats(&addresses, "orders")?.enqueued)?;
     println!(
         "{} restarts by SIGTERM under load: {} sends and {} acks, all OK, {} redelivered, lost 0, doubled 0; longest stop {} ms, \
          longest write outage {} ms",

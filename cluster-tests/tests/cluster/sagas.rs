@@ -4,7 +4,6 @@
 //! default. The drills have more faults: `cargo xtask chaos --list`.
 
 use ticketrail_cluster_tests::cluster::Cluster;
-use ticketrail_cluster_tests::replay;
 use ticketrail_cluster_tests::sagas::{Load, Plan, Workers};
 use ticketrail_cluster_tests::size::size;
 
@@ -21,18 +20,11 @@ fn each_saga_is_done_or_undone_although_leaders_die() -> anyhow::Result<()> {
     let load = Load::start(&cluster.addresses(), &dir.path().join("ledger"), &plan)?;
     for _ in 0..kills {
         load.until_more(sagas / (kills + 1))?;
-        let leader = cluster.leader()?;
-        cluster.node_mut(leader.at)?.server.kill_9()?;
-        cluster.until("another leader", |cluster| {
-            Ok(cluster.leader_now().filter(|next| next.at != leader.at && next.term > leader.term))
-        })?;
-        cluster.restart(leader.at)?;
+        cluster.fail_over()?;
     }
     load.until_more(sagas / (kills + 1))?;
     let sum = load.finish()?;
-    cluster.until_level()?;
-    cluster.stop_all()?;
-    let agreed = replay::agree(&cluster.data_dirs())?;
+    let agreed = cluster.stop_and_compare()?;
     println!("leader killed {kills} times; {sum}; {} records the same on all three", agreed.records);
     Ok(())
 }

@@ -14,7 +14,6 @@ use ticketrail_cluster_tests::cluster::Cluster;
 use ticketrail_cluster_tests::size::size;
 use ticketrail_cluster_tests::{load, replay};
 use ticketrail_poll::poll;
-use tokio::runtime::Runtime;
 
 use crate::{commits, turns};
 
@@ -25,15 +24,6 @@ const PATIENCE: Duration = Duration::from_secs(60);
 /// The most subscriptions of a topic.
 const SUBSCRIPTIONS: usize = 64;
 const MIB: u64 = 1 << 20;
-
-fn client(cluster: &Cluster, runtime: &Runtime) -> anyhow::Result<Client> {
-    let _entered = runtime.enter();
-    Ok(Client::builder().addresses(cluster.addresses()).timeout(PATIENCE).connect()?)
-}
-
-fn runtime() -> anyhow::Result<Runtime> {
-    Ok(tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?)
-}
 
 async fn subscribe(client: &Client, queues: &[String]) -> anyhow::Result<()> {
     for queue in queues {
@@ -75,8 +65,7 @@ fn a_slow_subscription_holds_up_nobody() -> anyhow::Result<()> {
     let _turn = turns::together();
     let events: u64 = size("TICKETRAIL_TEST_EVENTS", 600)?;
     let mut cluster = Cluster::start(&[])?;
-    let runtime = runtime()?;
-    let client = client(&cluster, &runtime)?;
+    let (runtime, client) = load::connect(&cluster.addresses())?;
     // Nobody works on the third one, and its bound is passed at once.
     let bounded = QueueSettings { max_depth: Some(10), ..QueueSettings::default() };
     runtime.block_on(client.admin().create_queue("slow", bounded))?;
@@ -110,8 +99,7 @@ fn a_slow_subscription_holds_up_nobody() -> anyhow::Result<()> {
 fn a_large_event_is_stored_once_for_64_subscriptions() -> anyhow::Result<()> {
     let _turn = turns::together();
     let mut cluster = Cluster::start(&[])?;
-    let runtime = runtime()?;
-    let client = client(&cluster, &runtime)?;
+    let (runtime, client) = load::connect(&cluster.addresses())?;
     let queues: Vec<String> = (0..SUBSCRIPTIONS).map(|number| format!("group-{number}")).collect();
     runtime.block_on(subscribe(&client, &queues))?;
     let body = vec![7; usize::try_from(MIB)?];
@@ -141,8 +129,7 @@ fn a_killed_leader_loses_and_doubles_no_event() -> anyhow::Result<()> {
     let events: u64 = size("TICKETRAIL_TEST_EVENTS", 600)?;
     let kills: u64 = size("TICKETRAIL_TEST_EVENT_KILLS", 2)?;
     let mut cluster = Cluster::start(&[])?;
-    let runtime = runtime()?;
-    let client = client(&cluster, &runtime)?;
+    let (runtime, client) = load::connect(&cluster.addresses())?;
     let queues = named(["mail", "audit", "prices"]);
     runtime.block_on(subscribe(&client, &queues))?;
     let done = Arc::new(AtomicU64::new(0));
@@ -152,28 +139,15 @@ fn a_killed_leader_loses_and_doubles_no_event() -> anyhow::Result<()> {
         let wanted = events * kill / (kills + 1);
         poll(PATIENCE * 5, || Ok((done.load(Ordering::SeqCst) >= wanted).then_some(())))
             .with_context(|| format!("wait for {wanted} events before kill {kill}"))?;
-        let leader = cluster.leader()?;
-        cluster.node_mut(leader.at)?.server.kill_9()?;
-        cluster.until("another leader", |cluster| {
-            Ok(cluster.leader_now().filter(|next| next.at != leader.at && next.term > leader.term))
-        })?;
-        cluster.restart(leader.at)?;
+        cluster.fail_over()?;
     }
     for publisher in publishers {
         runtime.block_on(publisher)??;
     }
     for queue in &queues {
-        let copies = runtime.block_on(commits::children(&client, queue))?;
-        let doubled = copies.values().filter(|times| **times > 1).count();
-        let lost = (0..events).filter(|number| !copies.contains_key(number)).count();
-        ensure!(
-            (lost, doubled) == (0, 0),
-            "expected each event once in {queue}, but {lost} are lost, {doubled} doubled"
-        );
+        runtime.block_on(commits::holds_each_once(&client, queue, events))?;
     }
-    cluster.until_level()?;
-    cluster.stop_all()?;
-    let agreed = replay::agree(&cluster.data_dirs())?;
+    let agreed = cluster.stop_and_compare()?;
     println!(
         "{events} events to {} queues, leader killed {kills} times: lost 0, doubled 0; {} records the same on all three",
         queues.len(),

@@ -14,6 +14,8 @@ use std::time::Duration;
 use anyhow::{Context as _, bail};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
+use serde::de::DeserializeOwned;
+use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::process::{Child, ChildStdin, ChildStdout, Command};
 
 /// The most time until a server is ready. RocksDB replays its log first.
@@ -22,6 +24,8 @@ const READY_WITHIN: Duration = Duration::from_secs(30);
 const LOOK_EVERY: Duration = Duration::from_millis(5);
 /// The most time for a graceful stop.
 const STOP_WITHIN: Duration = Duration::from_secs(20);
+/// How long a worker may take to halt in the middle of its work.
+const HALT_WITHIN: Duration = Duration::from_secs(10);
 
 /// Starts a program as a child. What it says goes to `log`.
 pub fn start<S: AsRef<OsStr>>(program: &Path, args: impl IntoIterator<Item = S>, log: File) -> anyhow::Result<Process> {
@@ -51,11 +55,29 @@ pub struct Process {
     pid: Pid,
     /// Closing this makes the child end by itself.
     pub stdin: Option<ChildStdin>,
-    /// The child's output.
-    pub stdout: Option<ChildStdout>,
+    stdout: Option<ChildStdout>,
 }
 
 impl Process {
+    /// Writes a command to the child's stdin.
+    pub async fn tell(&mut self, command: &str) -> anyhow::Result<()> {
+        let stdin = self.stdin.as_mut().context("a child without stdin")?;
+        stdin.write_all(format!("{command}\n").as_bytes()).await?;
+        Ok(stdin.flush().await?)
+    }
+
+    /// Tells a worker with `command` to halt before its next ack, and kills it there. Returns what it said of its work.
+    /// `None`: it did not halt in time and was killed all the same, or it ended before the kill.
+    pub async fn halt_and_kill<T: DeserializeOwned>(&mut self, command: &str) -> anyhow::Result<Option<T>> {
+        self.tell(command).await?;
+        let mut lines = BufReader::new(self.stdout.take().context("a worker without stdout")?).lines();
+        let answer = tokio::time::timeout(HALT_WITHIN, lines.next_line()).await;
+        let killed = self.kill_9().await?;
+        let Ok(line) = answer else { return Ok(None) };
+        let line = line?.context("expected a worker to say that it stopped, but it ended")?;
+        Ok(killed.then_some(serde_json::from_str(&line).context("reading what a stopped worker said")?))
+    }
+
     /// Kills the process with SIGKILL and waits for its end. Returns whether it was that signal that ended it.
     pub async fn kill_9(&mut self) -> anyhow::Result<bool> {
         // ESRCH means that the process has ended already. Its status says how.

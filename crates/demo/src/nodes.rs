@@ -7,6 +7,7 @@ use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::ExitStatus;
 
+use crate::board::Board;
 use crate::child::{self, Server};
 use crate::figures::{self, Figures};
 
@@ -70,22 +71,20 @@ impl Nodes {
         Ok(nodes)
     }
 
-    /// Waits until all nodes are ready.
-    pub async fn serve(&mut self) -> anyhow::Result<()> {
+    /// Waits until all nodes are ready, and shows their addresses.
+    pub async fn serve(&mut self, board: &Board) -> anyhow::Result<()> {
         for node in &mut self.0 {
             node.server.serves().await?;
         }
+        let consoles: Vec<_> = self.0.iter().map(|node| format!("http://{}/", node.http)).collect();
+        board.event(format_args!("three nodes serve as one cluster: {}", self.addresses().join(" ")));
+        board.event(format_args!("watch it in a browser: {}", consoles.join(" ")));
         Ok(())
     }
 
     /// The addresses of the nodes for clients.
     pub fn addresses(&self) -> Vec<String> {
         self.0.iter().map(|node| node.server.address()).collect()
-    }
-
-    /// The addresses of the nodes' consoles for browsers.
-    pub fn consoles(&self) -> Vec<String> {
-        self.0.iter().map(|node| format!("http://{}/", node.http)).collect()
     }
 
     /// The node with the index `place`.

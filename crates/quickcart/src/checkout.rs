@@ -13,13 +13,13 @@ use clap::Args;
 use serde::{Deserialize, Serialize};
 use ticketrail_client::saga::{Phase, Saga};
 use ticketrail_client::{Client, Error, NewMessage};
+use ticketrail_demo::clock::monotonic_ns;
 use ticketrail_demo::ledger::Ledger;
 use ticketrail_demo::orders::{Order, orders};
 use tokio::sync::{Mutex, Semaphore};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
 
-use crate::clock::monotonic_ns;
 use crate::expiry;
 use crate::shop::{SAGA, Shop};
 

@@ -2,11 +2,10 @@
 //! order.
 //!
 //! - [`mod@run`]: the course of the run; [`faults`]: what is broken, and when; [`programs`]: the processes of QuickCart;
-//! - [`watch`] and [`board`]: how many orders are in which state;
+//! - [`watch`]: how many orders are in which state;
 //! - [`audit`], [`report`] and [`timeline`]: the result.
 
 mod audit;
-mod board;
 mod faults;
 mod programs;
 mod report;

@@ -12,10 +12,10 @@ use std::sync::{Arc, Mutex, PoisonError};
 use serde::{Deserialize, Serialize};
 use ticketrail_client::TaskError;
 use ticketrail_client::saga::Call;
+use ticketrail_demo::clock::monotonic_ns;
 use ticketrail_demo::ledger::Ledger;
 use ticketrail_demo::orders::Order;
 
-use crate::clock::monotonic_ns;
 use crate::outside::{Company, Name};
 use crate::shop::Shop;
 

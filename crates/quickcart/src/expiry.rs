@@ -8,10 +8,10 @@ use std::sync::Arc;
 
 use ticketrail_client::saga::{Phase, Saga};
 use ticketrail_client::{Error, Reason, Task, TaskError, stop_signal};
+use ticketrail_demo::clock::monotonic_ns;
 use ticketrail_demo::ledger::Ledger;
 use tokio::sync::Mutex;
 
-use crate::clock::monotonic_ns;
 use crate::desk::{Attempt, ledger_of};
 use crate::shop::Shop;
 

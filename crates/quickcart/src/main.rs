@@ -13,7 +13,6 @@
 //! - [`demo`]: runs all of it, breaks it, and audits the ledgers.
 
 mod checkout;
-mod clock;
 mod courier;
 mod demo;
 mod desk;

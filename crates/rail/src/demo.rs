@@ -4,7 +4,7 @@
 //! - [`mod@run`]: the course of the run; [`faults`]: the faults;
 //! - [`producer`] and [`worker`]: the client processes; [`cut`]: connections that can be cut;
 //! - [`mishaps`]: what goes wrong with an order; [`stage`]: the stages of the pipeline; [`ledger`] and [`charges`]: what the processes record;
-//! - [`tally`] and [`progress`]: the progress of the run; [`audit`] and [`report`]: its result.
+//! - [`tally`]: the progress of the run; [`audit`] and [`report`]: its result.
 
 mod audit;
 mod charges;
@@ -13,7 +13,6 @@ mod faults;
 mod ledger;
 mod mishaps;
 pub(crate) mod producer;
-mod progress;
 mod report;
 mod run;
 mod stage;
@@ -23,8 +22,8 @@ pub(crate) mod worker;
 use std::time::Duration;
 
 use clap::Args;
+use ticketrail_client::stop_signal;
 use ticketrail_demo::orders::ORDERS;
-use tokio::signal::unix::{SignalKind, signal};
 
 use self::run::{Run, Settings};
 use crate::exit::{Exit, Failure};
@@ -65,7 +64,7 @@ pub(crate) async fn run(args: DemoArgs, format: Format) -> Result<Exit, Failure>
     let mut run = Run::new(dir.path(), Settings { orders: args.orders, rate, retention: args.retention })?;
     let result = tokio::select! {
         result = run.play() => Some(result),
-        () = interrupted() => None,
+        () = stop_signal() => None,
     };
     run.end().await;
     let Some(result) = result else {
@@ -86,15 +85,4 @@ pub(crate) async fn run(args: DemoArgs, format: Format) -> Result<Exit, Failure>
     }
     output::card(format, &report)?;
     Ok(exit)
-}
-
-/// Waits for Ctrl-C, or for SIGTERM.
-async fn interrupted() {
-    let (Ok(mut int), Ok(mut term)) = (signal(SignalKind::interrupt()), signal(SignalKind::terminate())) else {
-        return std::future::pending().await;
-    };
-    tokio::select! {
-        _ = int.recv() => {}
-        _ = term.recv() => {}
-    }
 }

@@ -1,25 +1,16 @@
 //! What the demo breaks, and what came of it. A fault without effect proves nothing, so each of them is checked.
 
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
-use anyhow::bail;
-use serde::Serialize;
 use ticketrail_demo::child;
-use ticketrail_demo::nodes::{self, Leader};
+use ticketrail_demo::clock::monotonic_ns;
+use ticketrail_demo::course::{Course as _, FAULT_WITHIN, LeaderKill};
 
 use super::run::Run;
 use crate::Worker;
-use crate::clock::monotonic_ns;
 use crate::desk::Attempt;
 use crate::outside::Name;
 use crate::outside::company::Flaws;
-
-/// If a fault has had no effect after this time, it counts as failed.
-const FAULT_WITHIN: Duration = Duration::from_secs(30);
-/// How long a worker may take until it stops between an effect and its ack.
-const HALT_WITHIN: Duration = Duration::from_secs(10);
-/// If no other node leads after this time, the killed leader is started again anyway.
-const LEADER_WITHIN: Duration = Duration::from_secs(10);
 
 /// The faults in order. Each is due when this percentage of the orders is accepted, but not before the one above is over.
 pub(super) const SCRIPT: [(usize, Fault); 10] = [
@@ -63,33 +54,27 @@ pub(super) struct Faults {
     no_courier_since: Option<Instant>,
 }
 
-/// One kill of the leader with SIGKILL.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub(crate) struct LeaderKill {
-    /// The node that was killed.
-    pub(crate) node: &'static str,
-    /// The node that became the leader.
-    pub(crate) next: &'static str,
-    #[serde(skip)]
-    pub(crate) killed_ns: u64,
-    #[serde(skip)]
-    pub(crate) led_ns: u64,
-    /// The longest time without an accepted order around the kill, in milliseconds.
-    pub(crate) outage_ms: u64,
-}
-
 impl Run {
     /// Causes a fault, and waits until it has had an effect.
     pub(super) async fn strike(&mut self, fault: Fault) -> anyhow::Result<()> {
         match fault {
-            Fault::KillLeader => self.kill_leader().await,
+            Fault::KillLeader => {
+                match self.kill_leader().await? {
+                    Ok(kill) => {
+                        self.board.event(&kill);
+                        self.faults.leader_kills.push(kill);
+                    }
+                    Err(why) => self.invalid.push(why),
+                }
+                Ok(())
+            }
             Fault::KillWorker(worker) => self.kill_worker(worker).await,
             Fault::PauseGateway => self.pause_gateway().await,
             Fault::NoCourier => {
                 let short = self.args.courier_shortage;
                 self.board.event(format_args!("no courier is free for at least {short:?}"));
                 self.faults.no_courier_since = Some(Instant::now());
-                self.programs()?.open(Name::Couriers, Flaws { busy: 1_000, mute: 0 }).await
+                self.programs.open(Name::Couriers, Flaws { busy: 1_000, mute: 0 }).await
             }
             Fault::CouriersBack => {
                 let short = self.args.courier_shortage;
@@ -97,68 +82,16 @@ impl Run {
                     self.tick().await?;
                 }
                 self.board.event("couriers are free again");
-                self.programs()?.open(Name::Couriers, Flaws::default()).await
+                self.programs.open(Name::Couriers, Flaws::default()).await
             }
         }
-    }
-
-    /// The leader, once all running nodes agree on it. `None`: they did not agree in time.
-    async fn leader(&mut self, within: Duration) -> anyhow::Result<Option<Leader>> {
-        let started = Instant::now();
-        while started.elapsed() < within {
-            let nodes = self.nodes()?;
-            let (told, running) = (nodes.ask().await, nodes.running());
-            if let Some(leader) = nodes::leader(&told, running) {
-                return Ok(Some(leader));
-            }
-            self.tick().await?;
-        }
-        Ok(None)
-    }
-
-    /// Kills the leader, and waits until there is a new one and orders are accepted again.
-    async fn kill_leader(&mut self) -> anyhow::Result<()> {
-        let Some(old) = self.leader(FAULT_WITHIN).await? else {
-            self.invalid.push("no leader was there to be killed".to_owned());
-            return Ok(());
-        };
-        let node = self.nodes()?.node(old.place);
-        let name = node.name;
-        let (killed_ns, killed) = (monotonic_ns(), Instant::now());
-        if !node.kill_9().await? {
-            bail!("expected node {name} to be alive when it was killed, but it had ended by itself");
-        }
-        let new = self.leader(LEADER_WITHIN).await?;
-        let led_ns = monotonic_ns();
-        self.nodes()?.node(old.place).relaunch()?;
-        while !self.nodes()?.node(old.place).is_ready() {
-            if killed.elapsed() > FAULT_WITHIN {
-                bail!("expected node {name} to serve again within {FAULT_WITHIN:?}; see its log");
-            }
-            self.tick().await?;
-        }
-        let Some(new) = new.filter(|new| new.figures.term > old.figures.term) else {
-            self.invalid.push(format!("no other node led after leader {name} was killed"));
-            return Ok(());
-        };
-        while self.accepted_ns.last().is_none_or(|last| *last <= led_ns) {
-            if killed.elapsed() > FAULT_WITHIN {
-                self.invalid.push(format!("no order was accepted after leader {name} was killed"));
-                return Ok(());
-            }
-            self.tick().await?;
-        }
-        let next = self.nodes()?.node(new.place).name;
-        self.board.event(format_args!("leader {name} killed with -9, {next} leads"));
-        self.faults.leader_kills.push(LeaderKill { node: name, next, killed_ns, led_ns, outage_ms: 0 });
-        Ok(())
     }
 
     /// Kills a worker between the effect of a call and its ack, again if needed.
     async fn kill_worker(&mut self, worker: Worker) -> anyhow::Result<()> {
         let started = Instant::now();
         while started.elapsed() < FAULT_WITHIN {
-            if let Some(call) = self.programs()?.kill_before_ack(worker, HALT_WITHIN).await? {
+            if let Some(call) = self.programs.kill_before_ack(worker).await? {
                 let Attempt { order, step, .. } = &call;
                 self.board
                     .event(format_args!("worker killed with -9 between the effect of {step} for {order} and its ack"));
@@ -186,6 +119,6 @@ impl Run {
     }
 
     fn gateway(&mut self) -> anyhow::Result<&mut child::Process> {
-        self.programs()?.process(super::programs::Program::Company(Name::Gateway))
+        self.programs.process(super::programs::Program::Company(Name::Gateway))
     }
 }

@@ -2,12 +2,10 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 use anyhow::{Context as _, bail};
 use clap::ValueEnum as _;
 use ticketrail_demo::child::{self, Process};
-use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 
 use crate::Worker;
 use crate::desk::Attempt;
@@ -106,23 +104,10 @@ impl Programs {
 
     /// Makes a worker stop between the effect and the ack of its next call, and kills it there. Returns that call. `None`:
     /// the worker got no call in time; it is killed all the same.
-    pub(crate) async fn kill_before_ack(
-        &mut self,
-        worker: Worker,
-        within: Duration,
-    ) -> anyhow::Result<Option<Attempt>> {
-        let process = self.process(Program::Worker(worker))?;
-        let stdin = process.stdin.as_mut().context("a worker without stdin")?;
-        stdin.write_all(format!("{HALT}\n").as_bytes()).await?;
-        stdin.flush().await?;
-        let mut lines = BufReader::new(process.stdout.take().context("a worker without stdout")?).lines();
-        let line = match tokio::time::timeout(within, lines.next_line()).await {
-            Ok(line) => Some(line?.context("expected a worker to say that it stopped, but it ended")?),
-            Err(_) => None,
-        };
-        process.kill_9().await?;
+    pub(crate) async fn kill_before_ack(&mut self, worker: Worker) -> anyhow::Result<Option<Attempt>> {
+        let call = self.process(Program::Worker(worker))?.halt_and_kill(HALT).await?;
         self.start(Program::Worker(worker), &[])?;
-        line.map(|line| serde_json::from_str(&line).context("reading what a stopped worker said")).transpose()
+        Ok(call)
     }
 
     /// Stops the workers gracefully. Returns what went wrong.

@@ -6,11 +6,12 @@ use std::time::Duration;
 
 use serde::Serialize;
 use ticketrail_client::saga::{SagaEvent, SagaInfo};
+use ticketrail_demo::course::LeaderKill;
 use ticketrail_demo::orders::Order;
 use ticketrail_demo::outage;
 
 use super::audit::{Breaches, End, Evidence, Rule, audit};
-use super::faults::{Fault, Faults, LeaderKill, SCRIPT};
+use super::faults::{Fault, Faults, SCRIPT};
 use super::timeline::{Event, Story, picture, seconds};
 use crate::Worker;
 use crate::checkout::{self, Accepted, Start};
@@ -283,7 +284,7 @@ mod tests {
             breaches,
             findings: Vec::new(),
             effects: vec![FaultEffect { fault: "leader killed -9", count: 1, of: "times", least: 1 }],
-            leader_kills: vec![LeaderKill { node: "a", next: "b", killed_ns: 1, led_ns: 2, outage_ms: 700 }],
+            leader_kills: vec![LeaderKill { node: "a", next: "b", outage_ms: 700, ..LeaderKill::default() }],
             longest_write_outage_ms: 700,
             invalid: invalid.iter().map(|text| (*text).to_owned()).collect(),
             seconds: 9,

@@ -5,10 +5,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use anyhow::{Context as _, bail, ensure};
+use anyhow::{Context as _, ensure};
 use clap::ValueEnum as _;
 use ticketrail_client::saga::{Phase, Saga, SagaInfo};
 use ticketrail_client::{Client, Error, QueueSettings, Reason};
+use ticketrail_demo::board::Board;
+use ticketrail_demo::course::{Course, Stuck};
 use ticketrail_demo::ledger::{self, Tail};
 use ticketrail_demo::nodes::Nodes;
 use ticketrail_demo::orders::{Order, orders};
@@ -16,11 +18,10 @@ use tokio::sync::watch;
 
 use super::DemoArgs;
 use super::audit::{End, Evidence};
-use super::board::{Board, State};
 use super::faults::{Faults, SCRIPT};
 use super::programs::{Program, Programs};
 use super::report::{Material, Report};
-use super::watch::{self as sagas, Seen};
+use super::watch::{self as sagas, STATES, Seen, State};
 use crate::Worker;
 use crate::checkout::{self, Accepted, Start};
 use crate::desk::{Attempt, ledger_of};
@@ -53,33 +54,55 @@ pub(super) struct Run {
     pub(super) args: DemoArgs,
     orders: Vec<Order>,
     pub(super) board: Board,
-    nodes: Option<Nodes>,
-    programs: Option<Programs>,
+    nodes: Nodes,
+    pub(super) programs: Programs,
     checkout: Tail,
     accepted: Vec<Accepted>,
-    /// When orders were accepted, in nanoseconds of the machine's monotonic clock.
-    pub(super) accepted_ns: Vec<u64>,
     seen: watch::Receiver<Seen>,
     pub(super) faults: Faults,
     /// Faults without effect.
     pub(super) invalid: Vec<String>,
 }
 
+impl Course for Run {
+    fn nodes(&mut self) -> &mut Nodes {
+        &mut self.nodes
+    }
+
+    fn accepted_after(&self, ns: u64) -> bool {
+        self.accepted.last().is_some_and(|last| last.at_ns > ns)
+    }
+
+    async fn tick(&mut self) -> anyhow::Result<()> {
+        tokio::time::sleep(READ_EVERY).await;
+        self.accepted.extend(self.checkout.read::<Accepted>()?);
+        let mut standing = self.seen.borrow().standing.clone();
+        // All others are confirmed. Orders that were accepted since the last look would be counted too early.
+        let others: usize = standing.values().sum();
+        let at_look = self.accepted.len().saturating_sub(usize::try_from(self.args.rate()).unwrap_or(0));
+        let confirmed = if self.seen.borrow().open == 0 { self.accepted.len() } else { at_look };
+        standing.insert(State::Confirmed, confirmed.saturating_sub(others));
+        self.board.show(&STATES.map(|(state, ..)| standing.get(&state).copied().unwrap_or(0)));
+        self.nodes.check()?;
+        self.programs.check().map(drop)
+    }
+}
+
 impl Run {
-    /// Prepares a run in `dir`, with the program `rail`.
+    /// Starts the nodes of a run in `dir`, with the program `rail`.
     pub(super) fn new(dir: &Path, rail: &Path, args: &DemoArgs) -> anyhow::Result<Self> {
         let orders = orders(args.orders())?;
+        let nodes = Nodes::launch(rail, dir, &[])?;
         Ok(Self {
             dir: dir.to_owned(),
             rail: rail.to_owned(),
             args: args.clone(),
-            board: Board::new(orders.len()),
+            board: Board::new(orders.len(), &STATES.map(|(_, title, colour)| (title, colour))),
             orders,
-            nodes: None,
-            programs: None,
+            programs: Programs::new(dir, nodes.addresses()),
+            nodes,
             checkout: Tail::new(&dir.join(checkout::LEDGER)),
             accepted: Vec::new(),
-            accepted_ns: Vec::new(),
             seen: watch::channel(Seen::default()).1,
             faults: Faults::default(),
             invalid: Vec::new(),
@@ -95,57 +118,40 @@ impl Run {
             self.strike(fault).await?;
         }
         let unended = self.wait_for_the_end().await?;
-        let mut findings = self.programs()?.stop_workers().await;
+        let mut findings = self.programs.stop_workers().await;
         findings.extend(unended);
         let material = self.collect(findings).await?;
         let report = Report::new(material, started.elapsed());
         self.board.finish();
-        self.nodes()?.stop().await;
+        self.nodes.stop().await;
         Ok(report)
     }
 
     /// Kills all remaining processes.
     pub(super) async fn end(&mut self) {
-        if let Some(programs) = &mut self.programs {
-            programs.end().await;
-        }
-        if let Some(nodes) = &mut self.nodes {
-            nodes.end().await;
-        }
+        self.programs.end().await;
+        self.nodes.end().await;
     }
 
-    pub(super) fn nodes(&mut self) -> anyhow::Result<&mut Nodes> {
-        self.nodes.as_mut().context("the nodes are not started yet")
-    }
-
-    pub(super) fn programs(&mut self) -> anyhow::Result<&mut Programs> {
-        self.programs.as_mut().context("the programs are not started yet")
-    }
-
-    fn client(&mut self) -> anyhow::Result<Client> {
-        let addresses = self.nodes()?.addresses();
-        Ok(Client::builder().addresses(addresses).connect()?)
+    fn client(&self) -> anyhow::Result<Client> {
+        Ok(Client::builder().addresses(self.nodes.addresses()).connect()?)
     }
 
     async fn start(&mut self) -> anyhow::Result<()> {
-        self.nodes = Some(Nodes::launch(&self.rail, &self.dir, &[])?);
-        self.nodes()?.serve().await?;
-        let (addresses, consoles) = (self.nodes()?.addresses(), self.nodes()?.consoles());
-        self.board.event(format_args!("three nodes serve as one cluster: {}", addresses.join(" ")));
-        self.board.event(format_args!("watch it in a browser: {}", consoles.join(" ")));
+        self.nodes.serve(&self.board).await?;
+        let addresses = self.nodes.addresses();
         let client = self.client()?;
         let settings = QueueSettings { lease: Some(LEASE), backoff_cap: Some(BACKOFF_CAP), ..QueueSettings::default() };
         client.admin().set_namespace("default", settings, true).await.context("setting the defaults of queues")?;
         self.define(&addresses).await?;
 
-        self.programs = Some(Programs::new(&self.dir, addresses));
         let mute = self.args.gateway_mute;
         for name in Name::ALL {
             let flaws = Flaws { busy: 0, mute: if name == Name::Gateway { mute } else { 0 } };
-            self.programs()?.open(name, flaws).await?;
+            self.programs.open(name, flaws).await?;
         }
         for worker in Worker::value_variants() {
-            self.programs()?.start(Program::Worker(*worker), &[])?;
+            self.programs.start(Program::Worker(*worker), &[])?;
         }
         let told = [
             ("--orders", self.orders.len().to_string()),
@@ -153,7 +159,7 @@ impl Run {
             ("--expire-after", format!("{}s", EXPIRE_AFTER.as_secs())),
         ];
         let flags: Vec<String> = told.into_iter().flat_map(|(flag, value)| [flag.to_owned(), value]).collect();
-        self.programs()?.start(Program::Checkout, &flags)?;
+        self.programs.start(Program::Checkout, &flags)?;
         self.board.event(format_args!("checkout accepts {} orders, {} a second", self.orders.len(), self.args.rate()));
 
         let (sender, seen) = watch::channel(Seen::default());
@@ -174,47 +180,28 @@ impl Run {
         Ok(())
     }
 
-    /// Reads what is new, shows it, and checks that all processes are alive that should be. Returns whether checkout has
-    /// accepted all orders.
-    pub(super) async fn tick(&mut self) -> anyhow::Result<bool> {
-        tokio::time::sleep(READ_EVERY).await;
-        let new: Vec<Accepted> = self.checkout.read()?;
-        self.accepted_ns.extend(new.iter().map(|accepted| accepted.at_ns));
-        self.accepted.extend(new);
-        let mut standing = self.seen.borrow().standing.clone();
-        // All others are confirmed. Orders that were accepted since the last look would be counted too early.
-        let others: usize = standing.values().sum();
-        let at_look = self.accepted.len().saturating_sub(usize::try_from(self.args.rate()).unwrap_or(0));
-        let confirmed = if self.seen.borrow().open == 0 { self.accepted.len() } else { at_look };
-        standing.insert(State::Confirmed, confirmed.saturating_sub(others));
-        self.board.show(&standing);
-        self.nodes()?.check()?;
-        self.programs()?.check()
-    }
-
     async fn wait_for_percent(&mut self, percent: usize) -> anyhow::Result<()> {
-        let mut stuck = Stuck::new();
+        let mut stuck = Stuck::after(STUCK_AFTER);
         while self.accepted.len() * 100 < self.orders.len() * percent {
             self.tick().await?;
-            if stuck.is(self.accepted.len()) {
-                bail!("expected orders to be accepted, but for {STUCK_AFTER:?} none was; see checkout.log");
-            }
+            stuck.check(self.accepted.len()).context("waiting for checkout; see checkout.log")?;
         }
         Ok(())
     }
 
     /// Waits until each order has ended, or until nothing moves any more. Returns what is wrong then.
     async fn wait_for_the_end(&mut self) -> anyhow::Result<Option<String>> {
-        let mut stuck = Stuck::new();
-        while !self.tick().await? {
-            if stuck.is(self.accepted.len()) {
-                bail!("expected checkout to accept all orders, but for {STUCK_AFTER:?} none came; see checkout.log");
-            }
+        let mut stuck = Stuck::after(STUCK_AFTER);
+        while !self.programs.check()? {
+            self.tick().await?;
+            stuck.check(self.accepted.len()).context("waiting for checkout; see checkout.log")?;
         }
+        // Checkout may have written its last lines since the last tick.
+        self.tick().await?;
         self.board.event("all orders are accepted");
         // The look that is under way may have missed the last order.
         let enough = self.seen.borrow().looks + 2;
-        let mut stuck = Stuck::new();
+        let mut stuck = Stuck::after(STUCK_AFTER);
         loop {
             let (open, looks) = {
                 let seen = self.seen.borrow();
@@ -223,7 +210,7 @@ impl Run {
             if open == 0 && looks >= enough {
                 return Ok(None);
             }
-            if stuck.is(open) {
+            if stuck.check(open).is_err() {
                 return Ok(Some(format!("{open} orders have not come on for {STUCK_AFTER:?}")));
             }
             self.tick().await?;
@@ -299,25 +286,6 @@ async fn in_review(client: &Client) -> anyhow::Result<BTreeSet<String>> {
         next = page.next;
     }
     Ok(found)
-}
-
-/// Detects that nothing moves any more.
-struct Stuck {
-    count: usize,
-    since: Instant,
-}
-
-impl Stuck {
-    fn new() -> Self {
-        Self { count: 0, since: Instant::now() }
-    }
-
-    fn is(&mut self, count: usize) -> bool {
-        if count != self.count {
-            *self = Self { count, since: Instant::now() };
-        }
-        self.since.elapsed() > STUCK_AFTER
-    }
 }
 
 #[cfg(test)]

@@ -1,23 +1,52 @@
 //! Watches the sagas of all orders, as an operator would: by listing them.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use ticketrail_client::Error;
 use ticketrail_client::saga::{ListCall, Phase, Saga, SagaInfo, StepState};
 use tokio::sync::watch;
 
-use super::board::{Standing, State};
-
 /// How often the sagas are listed.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 /// The most sagas in a page.
 const PAGE: u32 = 1_000;
 
+/// The state of an order, as a shopper would ask for it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum State {
+    /// It is accepted, and its CDs are looked for.
+    Placed,
+    /// Its CDs are reserved, and the payment is next.
+    Reserved,
+    /// The money is there. The store has to accept the order, and a courier has to be found.
+    Paid,
+    /// It will come.
+    Confirmed,
+    /// Something failed, and what was done is being undone.
+    Cancelling,
+    /// Nothing is held or charged.
+    Cancelled,
+    /// A person has to help.
+    NeedsReview,
+}
+
+/// All states in the order of the board, each with its title and the colour of its bar.
+pub(crate) const STATES: [(State, &str, &str); 7] = [
+    (State::Placed, "placed", "blue"),
+    (State::Reserved, "in stock", "blue"),
+    (State::Paid, "paid", "blue"),
+    (State::Cancelling, "being undone", "yellow"),
+    (State::Confirmed, "CONFIRMED", "green"),
+    (State::Cancelled, "CANCELLED", "yellow"),
+    (State::NeedsReview, "NEEDS_REVIEW", "red"),
+];
+
 /// What was seen last.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Seen {
     /// How many orders are in which state. Confirmed orders are not among them: there are too many to list again and again.
-    pub(crate) standing: Standing,
+    pub(crate) standing: BTreeMap<State, usize>,
     /// Sagas that go on by themselves.
     pub(crate) open: usize,
     /// How often the sagas were listed.

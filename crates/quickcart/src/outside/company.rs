@@ -10,12 +10,12 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use clap::Args;
+use ticketrail_demo::clock::monotonic_ns;
 use ticketrail_demo::ledger::{self, Ledger};
 use ticketrail_demo::orders::share;
 
 use super::book::{Book, Entry};
 use super::{Answer, Name, Request};
-use crate::clock::monotonic_ns;
 
 /// How long a caller may take for its request. It sends it at once, unless it stands still.
 const PATIENCE: Duration = Duration::from_secs(1);

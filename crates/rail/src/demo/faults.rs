@@ -2,32 +2,22 @@
 
 use std::time::{Duration, Instant};
 
-use anyhow::{Context as _, bail};
+use anyhow::Context as _;
 use serde::Serialize;
-use ticketrail_demo::child::Process;
-use ticketrail_demo::nodes::{self, Leader};
+use ticketrail_demo::course::{Course as _, FAULT_WITHIN, LeaderKill};
+use ticketrail_demo::nodes;
 use ticketrail_demo::outage;
-use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 
 use super::ledger::{self, ProducerLine};
 use super::producer;
 use super::run::Run;
 use super::stage::Stage;
 use super::worker::{PARK, Parked};
-use crate::clock::monotonic_ns;
 
-/// If a fault has had no effect after this time, it counts as failed.
-const FAULT_WITHIN: Duration = Duration::from_secs(30);
-/// The same for a node that is away until the others have purged the log that it needs. The time for which they keep
-/// their log is added.
+/// How soon the other nodes must purge the log that a stopped node needs. The time for which they keep their log is added.
 const AWAY_WITHIN: Duration = Duration::from_secs(30);
-/// A worker is asked to stop between its ledger line and its commit. If it has not stopped after this time, it is
-/// killed, and another worker is asked.
-const PARK_WITHIN: Duration = Duration::from_secs(10);
 /// How long after the installation of a snapshot the node's counter may show it.
 const COUNTED_WITHIN: Duration = Duration::from_secs(2);
-/// If no other node leads after this time, the killed leader is started again anyway.
-const LEADER_WITHIN: Duration = Duration::from_secs(10);
 
 /// The faults in order. Each is due when this percentage of the orders is acknowledged, but not before the previous one is over.
 pub(super) const SCRIPT: [(usize, Fault); 9] = [
@@ -58,9 +48,7 @@ pub(super) enum Fault {
 /// The faults that had an effect so far.
 #[derive(Debug, Default)]
 pub(crate) struct Faults {
-    /// Each kill with two times, in nanoseconds of the machine's monotonic clock: when the leader was killed, and when
-    /// another node was seen to lead.
-    leaders: Vec<([u64; 2], LeaderKill)>,
+    leader_kills: Vec<LeaderKill>,
     /// The orders that killed workers were working on.
     pub(super) victims: Vec<Parked>,
     stopped: Option<Stopped>,
@@ -98,21 +86,6 @@ pub(crate) struct Struck {
     pub(crate) longest_write_outage_ms: u64,
 }
 
-/// One kill of the leader with SIGKILL.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub(crate) struct LeaderKill {
-    /// The node that was killed.
-    pub(crate) node: &'static str,
-    /// The node that became the leader.
-    pub(crate) next: &'static str,
-    /// The term before the kill.
-    pub(crate) old_term: u64,
-    /// The term after the kill.
-    pub(crate) new_term: u64,
-    /// The longest time without an acknowledged order around the kill, in milliseconds.
-    pub(crate) outage_ms: u64,
-}
-
 /// A node that was away until the others had purged the log that it needed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub(crate) struct Absence {
@@ -134,8 +107,8 @@ impl Faults {
     /// The faults that had an effect, with what the producers noticed of them.
     pub(super) fn struck(&self, producers: &[ProducerLine], orders: usize) -> Struck {
         let acknowledged = ledger::acknowledged_ns(producers);
-        let kill = |([killed_ns, led_ns], kill): &([u64; 2], LeaderKill)| LeaderKill {
-            outage_ms: outage::around_ms(&acknowledged, *killed_ns, *led_ns).unwrap_or(0),
+        let kill = |kill: &LeaderKill| LeaderKill {
+            outage_ms: outage::around_ms(&acknowledged, kill.killed_ns, kill.led_ns).unwrap_or(0),
             ..kill.clone()
         };
         let cuts = producers.iter().filter(|line| match line {
@@ -144,7 +117,7 @@ impl Faults {
         });
         let wanted = |is: fn(Fault) -> bool| SCRIPT.into_iter().filter(|(_, fault)| is(*fault)).count();
         Struck {
-            leader_kills: self.leaders.iter().map(kill).collect(),
+            leader_kills: self.leader_kills.iter().map(kill).collect(),
             leader_kills_wanted: wanted(|fault| fault == Fault::KillLeader),
             worker_kills: self.victims.len(),
             worker_kills_wanted: wanted(|fault| matches!(fault, Fault::KillWorker(_))),
@@ -160,87 +133,24 @@ impl Run {
     /// Causes a fault, and waits until it has had an effect.
     pub(super) async fn strike(&mut self, fault: Fault) -> anyhow::Result<()> {
         match fault {
-            Fault::KillLeader => self.kill_leader().await,
+            Fault::KillLeader if self.tally.all_acknowledged() => {
+                self.invalid.push("a kill of the leader found no producer at work".to_owned());
+                Ok(())
+            }
+            Fault::KillLeader => {
+                match self.kill_leader().await? {
+                    Ok(kill) => {
+                        self.board.event(&kill);
+                        self.faults.leader_kills.push(kill);
+                    }
+                    Err(why) => self.invalid.push(why),
+                }
+                Ok(())
+            }
             Fault::KillWorker(stage) => self.kill_worker(stage).await,
             Fault::StopNode => self.stop_node().await,
             Fault::StartNode => self.start_node().await,
         }
-    }
-
-    /// The leader, once all running nodes agree on it. `None`: they did not agree in time.
-    async fn leader(&mut self, within: Duration) -> anyhow::Result<Option<Leader>> {
-        let deadline = Instant::now() + within;
-        while Instant::now() < deadline {
-            let nodes = self.nodes()?;
-            let (told, running) = (nodes.ask().await, nodes.running());
-            if let Some(leader) = nodes::leader(&told, running) {
-                return Ok(Some(leader));
-            }
-            self.tick().await?;
-        }
-        Ok(None)
-    }
-
-    /// Kills the leader, again if needed, until there is a new term in which producers go on.
-    async fn kill_leader(&mut self) -> anyhow::Result<()> {
-        let deadline = Instant::now() + FAULT_WITHIN;
-        loop {
-            self.tally.read()?;
-            if self.tally.all_acknowledged() || Instant::now() > deadline {
-                self.invalid.push("a kill of the leader found no producer at work".to_owned());
-                return Ok(());
-            }
-            let Some(old) = self.leader(FAULT_WITHIN).await? else { continue };
-            let node = self.nodes()?.node(old.place);
-            let name = node.name;
-            let killed_ns = monotonic_ns();
-            let killed = Instant::now();
-            if !node.kill_9().await? {
-                bail!("expected node {name} to be alive when it was killed, but it had ended by itself");
-            }
-            let new = self.leader(LEADER_WITHIN).await?;
-            let (elected, led_ns) = (killed.elapsed(), new.map(|_| monotonic_ns()));
-            self.restart(old.place).await?;
-            let new = match new {
-                Some(new) => Some(new),
-                None => self.leader(LEADER_WITHIN).await?,
-            };
-            // Replies that came earlier may have been on their way when the old leader was killed.
-            let led_ns = led_ns.unwrap_or_else(monotonic_ns);
-            while !self.tally.acknowledged_after(led_ns) && Instant::now() < deadline {
-                self.tick().await?;
-            }
-            let Some(new) = new.filter(|new| new.figures.term > old.figures.term) else {
-                self.invalid.push(format!("no other term began after leader {name} was killed"));
-                return Ok(());
-            };
-            let next = self.nodes()?.node(new.place).name;
-            let (old_term, new_term) = (old.figures.term, new.figures.term);
-            self.progress.event(format_args!(
-                "leader {name} killed with -9 in term {old_term}; {next} leads in term {new_term} after {} ms, \
-                 {name} is back after {} ms",
-                elected.as_millis(),
-                killed.elapsed().as_millis()
-            ));
-            if self.tally.acknowledged_after(led_ns) {
-                let kill = LeaderKill { node: name, next, old_term, new_term, outage_ms: 0 };
-                self.faults.leaders.push(([killed_ns, led_ns], kill));
-                return Ok(());
-            }
-        }
-    }
-
-    /// Starts a node that has ended, and waits until it is ready.
-    async fn restart(&mut self, place: usize) -> anyhow::Result<()> {
-        self.nodes()?.node(place).relaunch()?;
-        let deadline = Instant::now() + FAULT_WITHIN;
-        while !self.nodes()?.node(place).is_ready() {
-            if Instant::now() > deadline {
-                bail!("expected node {} to serve within {FAULT_WITHIN:?}; see its log", self.nodes()?.node(place).name);
-            }
-            self.tick().await?;
-        }
-        Ok(())
     }
 
     /// Stops a follower gracefully.
@@ -250,15 +160,15 @@ impl Run {
             return Ok(());
         };
         let place = (leader.place + 1) % nodes::COUNT;
-        let node = self.nodes()?.node(place);
+        let node = self.nodes.node(place);
         let name = node.name;
         let stopped = node.stop().await;
         self.findings.extend(nodes::not_in_order(name, stopped));
         let since = Instant::now();
         // The stopped node cannot have more entries than the others have now.
-        let told = self.nodes()?.ask().await;
+        let told = self.nodes.ask().await;
         let behind = told.iter().map(|(_, figures)| figures.last_log).max().context("no other node answers")?;
-        self.progress.event(format_args!("node {name} stopped; its log ends before entry {behind} at the latest"));
+        self.board.event(format_args!("node {name} stopped; its log ends before entry {behind} at the latest"));
         self.faults.stopped = Some(Stopped { place, name, since, behind });
         Ok(())
     }
@@ -266,10 +176,9 @@ impl Run {
     /// Starts the stopped node again, once the others have purged the log that it needs. It then has to install a snapshot.
     async fn start_node(&mut self) -> anyhow::Result<()> {
         let Some(Stopped { place, name, since, behind }) = self.faults.stopped.take() else { return Ok(()) };
-        let deadline = since + AWAY_WITHIN + self.retention();
+        let deadline = since + AWAY_WITHIN + self.settings.retention;
         let purged = loop {
-            let nodes = self.nodes()?;
-            let (told, running) = (nodes.ask().await, nodes.running());
+            let (told, running) = (self.nodes.ask().await, self.nodes.running());
             let purged = told.iter().map(|(_, figures)| figures.purged).min().filter(|_| told.len() == running);
             if let Some(purged) = purged.filter(|purged| *purged > behind) {
                 break purged;
@@ -281,17 +190,17 @@ impl Run {
             self.tick().await?;
         };
         let away = since.elapsed();
-        self.progress.event(format_args!(
+        self.board.event(format_args!(
             "node {name} was away for {} ms, and the others have purged their logs up to entry {purged}: it starts again",
             away.as_millis()
         ));
         let started = Instant::now();
-        let there = self.nodes()?.ask().await.iter().map(|(_, figures)| figures.last_log).max().unwrap_or(0);
-        self.restart(place).await?;
+        let there = self.nodes.ask().await.iter().map(|(_, figures)| figures.last_log).max().unwrap_or(0);
+        self.restart(place, started).await?;
         let deadline = Instant::now() + FAULT_WITHIN;
         let mut caught_up = None;
         let figures = loop {
-            let told = self.nodes()?.ask().await;
+            let told = self.nodes.ask().await;
             let found = told.into_iter().find(|(asked, _)| *asked == place).map(|(_, figures)| figures);
             if let Some(figures) = found.filter(|figures| figures.applied >= there) {
                 // The counter shows a snapshot only a moment after its installation.
@@ -310,7 +219,7 @@ impl Run {
         if figures.installed == 0 {
             self.invalid.push(format!("node {name} installed no snapshot"));
         }
-        self.progress.event(format_args!(
+        self.board.event(format_args!(
             "node {name} has caught up after {} ms; snapshots installed: {}",
             back.as_millis(),
             figures.installed
@@ -333,51 +242,22 @@ impl Run {
         loop {
             let place = self.workers.iter().position(|worker| worker.stage == stage);
             let mut worker = self.workers.remove(place.context("no worker at that stage")?);
-            let parked = self.park(&mut worker.process).await;
-            let killed = worker.process.kill_9().await?;
+            let parked = worker.process.halt_and_kill::<Parked>(PARK).await?;
             self.start_worker(stage)?;
             let name = &worker.name;
-            match parked? {
-                Some(parked) if killed => {
-                    let order = &parked.order;
-                    self.progress.event(format_args!(
-                        "{name} killed with -9 between its ledger line for {order} and its commit"
-                    ));
-                    self.faults.victims.push(parked);
-                    return Ok(());
-                }
-                Some(_) | None => {
-                    self.progress
-                        .event(format_args!("{name} did not stop between its ledger line and its commit: once more"));
-                }
+            if let Some(parked) = parked {
+                let order = &parked.order;
+                self.board
+                    .event(format_args!("{name} killed with -9 between its ledger line for {order} and its commit"));
+                self.faults.victims.push(parked);
+                return Ok(());
             }
+            self.board.event(format_args!("{name} did not stop between its ledger line and its commit: once more"));
             if Instant::now() > deadline {
                 self.invalid.push("no worker could be killed between its ledger line and its commit".to_owned());
                 return Ok(());
             }
         }
-    }
-
-    /// Asks a worker to stop between its ledger line and its commit, and waits for its answer. `None`: it did not stop in time.
-    async fn park(&mut self, worker: &mut Process) -> anyhow::Result<Option<Parked>> {
-        let stdin = worker.stdin.as_mut().context("a worker without stdin")?;
-        stdin.write_all(format!("{PARK}\n").as_bytes()).await?;
-        stdin.flush().await?;
-        let stdout = worker.stdout.take().context("a worker without stdout")?;
-        let mut lines = BufReader::new(stdout).lines();
-        let deadline = Instant::now() + PARK_WITHIN;
-        while Instant::now() < deadline {
-            let line = tokio::select! {
-                line = lines.next_line() => line?,
-                tick = self.tick() => {
-                    tick?;
-                    continue;
-                }
-            };
-            let line = line.context("expected a worker to say that it stopped, but it ended")?;
-            return serde_json::from_str(&line).map(Some).context("what a parked worker said");
-        }
-        Ok(None)
     }
 }
 

@@ -163,7 +163,9 @@ impl Card for Report {
 
 #[cfg(test)]
 mod tests {
-    use super::super::faults::{Absence, LeaderKill};
+    use ticketrail_demo::course::LeaderKill;
+
+    use super::super::faults::Absence;
     use super::super::stage::Stage;
     use super::*;
 
@@ -184,7 +186,8 @@ mod tests {
     }
 
     fn struck() -> Struck {
-        let kill = LeaderKill { node: "a", next: "b", old_term: 1, new_term: 2, outage_ms: 700 };
+        let kill =
+            LeaderKill { node: "a", next: "b", old_term: 1, new_term: 2, outage_ms: 700, ..LeaderKill::default() };
         let absence =
             Absence { node: "c", away_ms: 12_345, log_end: 90, purged: 120, snapshots_installed: 1, back_ms: 800 };
         Struck {

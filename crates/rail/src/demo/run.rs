@@ -6,19 +6,19 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, bail};
 use ticketrail_client::{Client, Error, MessageInfo, QueueSettings, Reason};
+use ticketrail_demo::board::Board;
 use ticketrail_demo::child::{self, Process};
+use ticketrail_demo::course::{Course, Stuck};
 use ticketrail_demo::ledger;
 use ticketrail_demo::nodes::Nodes;
 use ticketrail_demo::orders::{Order, orders};
-use tokio::io::AsyncWriteExt as _;
 
 use super::audit::{self, Books, Evidence};
 use super::faults::{Faults, SCRIPT};
 use super::producer::HURRY;
-use super::progress::Progress;
 use super::report::Report;
 use super::stage::Stage;
-use super::tally::Tally;
+use super::tally::{STATES, Tally};
 use super::worker::LEASE;
 use crate::commands::msg::{State, looked_at_some};
 use crate::exit::Exit;
@@ -53,11 +53,11 @@ pub(crate) struct Settings {
 #[derive(Debug)]
 pub(crate) struct Run {
     dir: PathBuf,
-    settings: Settings,
+    pub(super) settings: Settings,
     pub(super) orders: Vec<Order>,
-    pub(super) progress: Progress,
+    pub(super) board: Board,
     pub(super) tally: Tally,
-    pub(super) nodes: Option<Nodes>,
+    pub(super) nodes: Nodes,
     producers: Vec<Process>,
     pub(super) workers: Vec<Worker>,
     workers_started: usize,
@@ -76,17 +76,42 @@ pub(crate) struct Worker {
     pub(super) process: Process,
 }
 
+impl Course for Run {
+    fn nodes(&mut self) -> &mut Nodes {
+        &mut self.nodes
+    }
+
+    fn accepted_after(&self, ns: u64) -> bool {
+        self.tally.acknowledged_after(ns)
+    }
+
+    async fn tick(&mut self) -> anyhow::Result<()> {
+        tokio::time::sleep(READ_EVERY).await;
+        self.tally.read()?;
+        self.board.show(&self.tally.standing());
+        self.nodes.check()?;
+        for worker in &mut self.workers {
+            if let Some(status) = worker.process.ended()? {
+                bail!("expected {} to work, but it ended with {status}; see its log", worker.name);
+            }
+        }
+        Ok(())
+    }
+}
+
 impl Run {
-    /// Prepares a run in `dir`.
+    /// Starts the nodes of a run in `dir`.
     pub(crate) fn new(dir: &Path, settings: Settings) -> anyhow::Result<Self> {
         let orders = orders(settings.orders)?;
+        let retention_age = format!("{}ms", settings.retention.as_millis());
+        let log = ["--log-retention-bytes", RETENTION_BYTES, "--log-retention-age", &retention_age];
         Ok(Self {
             dir: dir.to_owned(),
             settings,
-            progress: Progress::new(orders.len()),
+            board: Board::new(orders.len(), &STATES),
             tally: Tally::new(orders.len()),
             orders,
-            nodes: None,
+            nodes: Nodes::launch(&std::env::current_exe()?, dir, &log)?,
             producers: Vec::new(),
             workers: Vec::new(),
             workers_started: 0,
@@ -104,18 +129,22 @@ impl Run {
             self.wait_for_percent(percent).await?;
             self.strike(fault).await?;
         }
-        self.hurry().await?;
+        // All faults are over, so the producers may send the last orders at full speed.
+        for producer in &mut self.producers {
+            // This fails if the producer has sent all its orders and ended.
+            let _ = producer.tell(HURRY).await;
+        }
         self.wait_for_producers().await?;
         self.wait_for_the_end().await?;
         self.watch_for_late_deliveries().await?;
         self.stop_workers().await?;
         self.wait_for_level().await?;
         let books = self.look().await?;
-        let unordered = self.nodes()?.stop().await;
+        let unordered = self.nodes.stop().await;
         self.findings.extend(unordered);
         self.tally.read()?;
-        self.progress.show(self.tally.standing());
-        self.progress.finish();
+        self.board.show(&self.tally.standing());
+        self.board.finish();
         self.report(books, started)
     }
 
@@ -126,33 +155,16 @@ impl Run {
             // This fails only if the process has ended.
             let _ = process.kill_9().await;
         }
-        if let Some(nodes) = &mut self.nodes {
-            nodes.end().await;
-        }
+        self.nodes.end().await;
     }
 
-    pub(super) fn nodes(&mut self) -> anyhow::Result<&mut Nodes> {
-        self.nodes.as_mut().context("the nodes are not started yet")
-    }
-
-    /// How long the nodes keep log for a node that is away.
-    pub(super) fn retention(&self) -> Duration {
-        self.settings.retention
-    }
-
-    fn client(&mut self) -> anyhow::Result<Client> {
-        let addresses = self.nodes()?.addresses();
-        Ok(Client::builder().addresses(addresses).connect()?)
+    fn client(&self) -> anyhow::Result<Client> {
+        Ok(Client::builder().addresses(self.nodes.addresses()).connect()?)
     }
 
     async fn start(&mut self) -> anyhow::Result<()> {
-        let retention_age = format!("{}ms", self.settings.retention.as_millis());
-        let log = ["--log-retention-bytes", RETENTION_BYTES, "--log-retention-age", &retention_age];
-        self.nodes = Some(Nodes::launch(&std::env::current_exe()?, &self.dir, &log)?);
-        self.nodes()?.serve().await?;
-        let (addresses, consoles) = (self.nodes()?.addresses(), self.nodes()?.consoles());
-        self.progress.event(format_args!("three nodes serve as one cluster: {}", addresses.join(" ")));
-        self.progress.event(format_args!("watch it in a browser: {}", consoles.join(" ")));
+        self.nodes.serve(&self.board).await?;
+        let addresses = self.nodes.addresses();
         let admin = self.client()?.admin();
         for stage in Stage::ALL {
             let settings =
@@ -178,7 +190,7 @@ impl Run {
         }
         let (orders, producers) = (self.orders.len(), PRODUCERS);
         let pipeline = Stage::ALL.map(Stage::queue).join(" → ");
-        self.progress
+        self.board
             .event(format_args!("{producers} producers send {orders} orders: {pipeline}, {WORKERS} workers at each"));
         Ok(())
     }
@@ -190,7 +202,7 @@ impl Run {
         self.tally.follow_worker(stage, &ledger);
         let log = child::log(&self.dir.join(format!("{name}.log")))?;
         let told = [
-            ("--addresses", self.nodes()?.addresses().join(",")),
+            ("--addresses", self.nodes.addresses().join(",")),
             ("--stage", stage.queue().to_owned()),
             ("--ledger", path_text(&ledger)?),
             ("--charges", path_text(&self.charges())?),
@@ -205,46 +217,21 @@ impl Run {
         self.dir.join("charges.jsonl")
     }
 
-    /// Reads the ledgers, and checks that all processes are alive that should be.
-    pub(super) async fn tick(&mut self) -> anyhow::Result<()> {
-        tokio::time::sleep(READ_EVERY).await;
-        self.tally.read()?;
-        self.progress.show(self.tally.standing());
-        self.nodes()?.check()?;
-        for worker in &mut self.workers {
-            if let Some(status) = worker.process.ended()? {
-                bail!("expected {} to work, but it ended with {status}; see its log", worker.name);
-            }
-        }
-        Ok(())
-    }
-
     async fn wait_for_percent(&mut self, percent: usize) -> anyhow::Result<()> {
-        let mut stuck = Stuck::new();
-        while self.tally.standing().acknowledged * 100 < self.orders.len() * percent {
+        let mut stuck = Stuck::after(STUCK_AFTER);
+        while self.tally.acknowledged() * 100 < self.orders.len() * percent {
             self.tick().await?;
-            stuck.check(self.tally.standing().acknowledged)?;
-        }
-        Ok(())
-    }
-
-    /// All faults are over, so the producers may send the last orders at full speed.
-    async fn hurry(&mut self) -> anyhow::Result<()> {
-        for producer in &mut self.producers {
-            let stdin = producer.stdin.as_mut().context("a producer without stdin")?;
-            // This fails if the producer has sent all its orders and ended.
-            let _ = stdin.write_all(format!("{HURRY}\n").as_bytes()).await;
-            let _ = stdin.flush().await;
+            stuck.check(self.tally.acknowledged())?;
         }
         Ok(())
     }
 
     async fn wait_for_producers(&mut self) -> anyhow::Result<()> {
-        let mut stuck = Stuck::new();
+        let mut stuck = Stuck::after(STUCK_AFTER);
         for number in 0..self.producers.len() {
             loop {
                 self.tick().await?;
-                stuck.check(self.tally.standing().acknowledged)?;
+                stuck.check(self.tally.acknowledged())?;
                 let Some(producer) = self.producers.get_mut(number) else { break };
                 let Some(status) = producer.ended()? else { continue };
                 if status.code() == Some(i32::from(Exit::Usage.code())) {
@@ -260,13 +247,11 @@ impl Run {
 
     /// Waits until each order has passed all stages or is dead-lettered, or until no order makes progress.
     async fn wait_for_the_end(&mut self) -> anyhow::Result<()> {
-        let mut stuck = Stuck::new();
+        let mut stuck = Stuck::after(STUCK_AFTER);
         while !self.tally.all_ended() {
             self.tick().await?;
-            let standing = self.tally.standing();
-            let moved = standing.finished.iter().sum::<usize>() + standing.dead_lettered;
-            if stuck.check(moved).is_err() {
-                self.progress.event(format_args!("no order has come on for {STUCK_AFTER:?}: giving up"));
+            if stuck.check(self.tally.standing().iter().sum()).is_err() {
+                self.board.event(format_args!("no order has come on for {STUCK_AFTER:?}: giving up"));
                 return Ok(());
             }
         }
@@ -275,7 +260,7 @@ impl Run {
 
     /// Waits for the length of one more lease. If an order were still leased, it would be delivered again in that time.
     async fn watch_for_late_deliveries(&mut self) -> anyhow::Result<()> {
-        self.progress.event(format_args!("all orders ended; watching one more lease, {LEASE:?}, for late deliveries"));
+        self.board.event(format_args!("all orders ended; watching one more lease, {LEASE:?}, for late deliveries"));
         let until = Instant::now() + LEASE + Duration::from_millis(500);
         while Instant::now() < until {
             self.tick().await?;
@@ -302,8 +287,7 @@ impl Run {
     async fn wait_for_level(&mut self) -> anyhow::Result<()> {
         let deadline = Instant::now() + LEVEL_WITHIN;
         loop {
-            let nodes = self.nodes()?;
-            let (running, told) = (nodes.running(), nodes.ask().await);
+            let (running, told) = (self.nodes.running(), self.nodes.ask().await);
             let last = told.iter().map(|(_, figures)| figures.last_log).max();
             if told.len() == running && told.iter().all(|(_, figures)| Some(figures.applied) == last) {
                 return Ok(());
@@ -376,26 +360,4 @@ fn args<const N: usize>(verb: &str, told: [(&str, String); N]) -> Vec<String> {
 
 fn path_text(path: &Path) -> anyhow::Result<String> {
     path.to_str().map(str::to_owned).with_context(|| format!("expected a path in UTF-8, but it is {}", path.display()))
-}
-
-/// Detects that no order makes progress any more.
-struct Stuck {
-    count: usize,
-    since: Instant,
-}
-
-impl Stuck {
-    fn new() -> Self {
-        Self { count: 0, since: Instant::now() }
-    }
-
-    fn check(&mut self, count: usize) -> anyhow::Result<()> {
-        if count != self.count {
-            *self = Self { count, since: Instant::now() };
-        }
-        if self.since.elapsed() > STUCK_AFTER {
-            bail!("expected orders to come on, but for {STUCK_AFTER:?} none did");
-        }
-        Ok(())
-    }
 }

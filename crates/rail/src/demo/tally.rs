@@ -6,8 +6,17 @@ use std::path::Path;
 use ticketrail_demo::ledger::Tail;
 
 use super::ledger::{AckOutcome, ProducerLine, WorkerLine};
-use super::progress::Standing;
 use super::stage::Stage;
+
+/// The titles and colours of the counts in [`Tally::standing`].
+pub(crate) const STATES: [(&str, &str); 6] = [
+    ("acknowledged", "blue"),
+    ("ordered", "blue"),
+    ("paid", "blue"),
+    ("in stock", "blue"),
+    ("confirmed", "green"),
+    ("dead-lettered", "yellow"),
+];
 
 /// The data from the ledgers so far.
 #[derive(Debug, Default)]
@@ -68,13 +77,16 @@ impl Tally {
         Ok(())
     }
 
-    pub(crate) fn standing(&self) -> Standing {
-        Standing {
-            orders: self.orders,
-            acknowledged: self.acknowledged.len(),
-            finished: Stage::ALL.map(|stage| self.finished.get(&stage).map_or(0, BTreeSet::len)),
-            dead_lettered: self.dead_lettered.len(),
-        }
+    /// How many orders are acknowledged, finished at each stage, and dead-lettered.
+    pub(crate) fn standing(&self) -> [usize; STATES.len()] {
+        let [ordered, paid, stocked, confirmed] =
+            Stage::ALL.map(|stage| self.finished.get(&stage).map_or(0, BTreeSet::len));
+        [self.acknowledged(), ordered, paid, stocked, confirmed, self.dead_lettered.len()]
+    }
+
+    /// Orders acknowledged to a producer.
+    pub(crate) fn acknowledged(&self) -> usize {
+        self.acknowledged.len()
     }
 
     /// Whether an order was acknowledged after this time.
@@ -89,7 +101,8 @@ impl Tally {
 
     /// Whether every order has passed the last stage or is dead-lettered.
     pub(crate) fn all_ended(&self) -> bool {
-        self.standing().ended() >= self.orders
+        let [.., confirmed, dead_lettered] = self.standing();
+        confirmed + dead_lettered >= self.orders
     }
 
     /// Whether a worker has started on a later delivery of this message.
@@ -153,7 +166,6 @@ mod tests {
         assert!(tally.all_ended());
         assert!(tally.acknowledged_after(6) && !tally.acknowledged_after(7));
         assert!(tally.redelivered("m", 1) && !tally.redelivered("m", 2) && !tally.redelivered("q", 1));
-        let standing = Standing { orders: 1, acknowledged: 1, finished: [1, 0, 0, 1], dead_lettered: 0 };
-        assert_eq!(tally.standing(), standing);
+        assert_eq!(tally.standing(), [1, 1, 0, 0, 1, 0]);
     }
 }

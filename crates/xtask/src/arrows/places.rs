@@ -50,6 +50,7 @@ const RULES: &[Rule] = &[
             "crates/console/src/clock.rs",
             "crates/rail/",
             "crates/quickcart/",
+            "crates/demo/",
             "crates/xtask/",
             // It measures the syncs of the log.
             "crates/storage/src/*/committer.rs",

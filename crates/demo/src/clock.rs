@@ -3,7 +3,7 @@
 use nix::time::{ClockId, clock_gettime};
 
 /// Nanoseconds since a fixed moment in the past, such as the start of the machine.
-pub(crate) fn monotonic_ns() -> u64 {
+pub fn monotonic_ns() -> u64 {
     // Every system that this program runs on has this clock. If it did not, the audit would complain about the 0.
     let Ok(now) = clock_gettime(ClockId::CLOCK_MONOTONIC) else { return 0 };
     let (seconds, nanos) = (now.tv_sec(), now.tv_nsec());

@@ -5,21 +5,25 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, ensure};
-use ticketrail_cluster_tests::load::{Load, Plan, queue_stats};
+use ticketrail_cluster_tests::load::{Load, Plan};
 use ticketrail_cluster_tests::replay;
 use ticketrail_cluster_tests::server::Server;
 use ticketrail_cluster_tests::size::size;
+
+use crate::turns;
 
 /// How long a consumer has a message: after a kill, what was on its way to one comes again this much later.
 const LEASE: Duration = Duration::from_secs(2);
 
 #[test]
 fn calls_outlive_kills() -> anyhow::Result<()> {
+    let _alone = turns::alone();
     outlives_kills(Plan { callers: 4, receivers: 3, lease: LEASE, ..Plan::of("calls") }, 50)
 }
 
 #[test]
 fn streams_outlive_kills() -> anyhow::Result<()> {
+    let _alone = turns::alone();
     outlives_kills(Plan { streamers: 3, unconfirmed: 128, consumers: 2, lease: LEASE, ..Plan::of("streams") }, 500)
 }
 
@@ -41,12 +45,8 @@ fn outlives_kills(plan: Plan, between: u64) -> anyhow::Result<()> {
         load.until_more(2).context("wait for the first write")?;
         outages.push(killed.elapsed());
     }
-    let tally = load.stop()?;
-    tally.check_no_error()?;
-    let stats = queue_stats(&addresses, &queue)?;
-    tally.check_finished(stats.enqueued)?;
-    let (sent, held) = (tally.acknowledged(), (stats.acked, stats.depth()));
-    ensure!(held == (sent, 0), "expected (acked, left) to be {:?}, but they are {held:?}", (sent, 0));
+    let tally = load.finish()?;
+    let sent = tally.acknowledged();
     let status = server.stop()?;
     ensure!(status.success(), "expected a clean stop, but {status}:\n{}", server.log());
     let replay = replay::check_dir(&server.data_dir())?;

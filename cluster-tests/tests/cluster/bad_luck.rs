@@ -1,5 +1,7 @@
 //! What goes wrong around one node: a full disk, a directory or a port in use, a client that vanishes, an orderly stop.
 
+#![expect(clippy::await_holding_lock, reason = "each test has a runtime of its own, and takes its turn first")]
+
 use std::fs;
 use std::process::{Command, Stdio};
 use std::time::Duration;
@@ -11,6 +13,8 @@ use ticketrail_cluster_tests::replay;
 use ticketrail_cluster_tests::server::{Server, rail};
 use ticketrail_poll::{DEADLINE, poll_async};
 
+use crate::turns;
+
 fn client(server: &Server, timeout: Duration) -> anyhow::Result<Client> {
     Ok(Client::builder().address(server.url()).timeout(timeout).connect()?)
 }
@@ -18,6 +22,7 @@ fn client(server: &Server, timeout: Duration) -> anyhow::Result<Client> {
 /// A second server on the same directory or port: it ends, says what is in the way, and the first goes on.
 #[tokio::test]
 async fn a_directory_and_a_port_have_one_server() -> anyhow::Result<()> {
+    let _alone = turns::alone();
     let (dir, other) = (tempfile::tempdir()?, tempfile::tempdir()?);
     let mut server = Server::start(dir.path(), &[])?;
     let pid = server.child()?.id().to_string();
@@ -43,6 +48,7 @@ async fn a_directory_and_a_port_have_one_server() -> anyhow::Result<()> {
 /// Below its mark a node refuses enqueues and settles all the same; with room again it recovers by itself.
 #[tokio::test]
 async fn a_disk_that_is_nearly_full_refuses_enqueues_and_recovers() -> anyhow::Result<()> {
+    let _alone = turns::alone();
     if !needs_root() {
         return Ok(());
     }
@@ -76,6 +82,7 @@ async fn a_disk_that_is_nearly_full_refuses_enqueues_and_recovers() -> anyhow::R
 /// there is room.
 #[tokio::test]
 async fn a_disk_without_any_room_loses_nothing() -> anyhow::Result<()> {
+    let _alone = turns::alone();
     if !needs_root() {
         return Ok(());
     }
@@ -122,6 +129,7 @@ async fn a_disk_without_any_room_loses_nothing() -> anyhow::Result<()> {
 /// A client that vanishes in a long poll holds nothing: the next message goes to one that is there.
 #[tokio::test]
 async fn a_client_that_vanishes_in_a_long_poll_holds_nothing() -> anyhow::Result<()> {
+    let _alone = turns::alone();
     let dir = tempfile::tempdir()?;
     let mut server = Server::start(dir.path(), &[])?;
     let mut gone = Command::new(rail()?)

@@ -1,5 +1,7 @@
 //! The worker in plain Python, `docs/examples/participant.py`, takes part in sagas of a real server.
 
+#![expect(clippy::await_holding_lock, reason = "each test has a runtime of its own, and takes its turn first")]
+
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command};
 
@@ -7,6 +9,8 @@ use anyhow::{Context as _, ensure};
 use ticketrail_client::Client;
 use ticketrail_client::saga::{Definition, Phase, Saga, Step};
 use ticketrail_cluster_tests::server::Server;
+
+use crate::turns;
 
 /// Ends with the test.
 struct Worker(Child);
@@ -30,6 +34,7 @@ fn python() -> Option<PathBuf> {
 
 #[tokio::test]
 async fn a_worker_in_plain_python_keeps_the_contract() -> anyhow::Result<()> {
+    let _alone = turns::alone();
     let Some(python) = python() else { return Ok(()) };
     let dir = tempfile::tempdir()?;
     let server = Server::start(dir.path(), &[])?;

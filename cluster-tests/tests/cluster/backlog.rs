@@ -10,6 +10,8 @@ use ticketrail_cluster_tests::load;
 use ticketrail_cluster_tests::server::Server;
 use ticketrail_cluster_tests::size::size;
 
+use crate::turns;
+
 const QUEUE: &str = "backlog";
 const BODY: usize = 1 << 10;
 /// Far more than it takes; the figure is printed.
@@ -17,6 +19,7 @@ const RESTART: Duration = Duration::from_secs(30);
 
 #[test]
 fn a_backlog_is_not_kept_in_memory_and_not_read_at_a_restart() -> anyhow::Result<()> {
+    let _alone = turns::alone();
     let messages: u64 = size("TICKETRAIL_TEST_BACKLOG", 20_000)?;
     let dir = tempfile::tempdir()?;
     let mut server = Server::start(dir.path(), &[])?;
