@@ -2,10 +2,10 @@
 
 use super::ends::End;
 use super::queue::State;
-use super::settings::DELAY;
 use super::timers::Timer;
 use super::{Model, Step};
 use crate::format::{CancelOutcome, NewTime, Refusal, Target, TimeOutcome};
+use crate::rules::limits;
 
 /// Where the message of a target is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -55,10 +55,7 @@ impl Model {
     pub(super) fn reschedule(&mut self, time: &NewTime) -> Step<TimeOutcome> {
         let refused = |refusal: Refusal| Ok(TimeOutcome::No(refusal));
         let now = self.clock.cluster;
-        if time.d > DELAY || time.at.saturating_sub(now) > DELAY {
-            return refused(Refusal::new("INVALID"));
-        }
-        let due = (now + time.d).max(time.at);
+        let Ok(due) = limits::ready_at(now, time.d, time.at) else { return refused(Refusal::new("INVALID")) };
         let (at, sequence) = match self.seek(&time.of) {
             Found::At(at, sequence) => (at, sequence),
             Found::Finished => return refused(Refusal::new("TOO_LATE")),

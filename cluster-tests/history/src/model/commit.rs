@@ -2,7 +2,6 @@
 
 use super::ends::End;
 use super::queue::State;
-use super::settings::{DELAY, LEASES};
 use super::{Model, Pick, Step, agree, cancel};
 use crate::format::{
     Applied, CancelOutcome, EnqueueOutcome, EnqueuePart, NewTime, Refusal, Settle, SettleOutcome, Target, TimeOutcome,
@@ -10,9 +9,8 @@ use crate::format::{
 };
 use crate::rules::bounds;
 use crate::rules::failure::Failed;
+use crate::rules::limits::{DELAY, LEASES};
 
-/// The longest that a lease may run from its grant, in milliseconds.
-const LEASE_MOST: u64 = 43_200_000;
 /// The largest output, in bytes.
 const OUTPUT: u64 = 64 << 10;
 /// Parts or bytes of a request that may be too large for an entry.
@@ -269,7 +267,7 @@ impl Model {
         let lost = SettleOutcome::No(Refusal::new("LEASE_LOST"));
         let Some(message) = queue.messages.get_mut(&sequence) else { return Ok(lost) };
         let State::Leased { token, granted, granted_lease, .. } = message.state else { return Ok(lost) };
-        let end = (now + lease).min(granted_lease + LEASE_MOST);
+        let end = (now + lease).min(granted_lease + LEASES.end());
         message.state = State::Leased { token, granted, granted_lease, end };
         Ok(SettleOutcome::Extended { left: end.saturating_sub(now) })
     }

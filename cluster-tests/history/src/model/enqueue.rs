@@ -1,27 +1,17 @@
 //! Enqueues.
 
 use super::queue::{Dedup, Extra, Message, Queue, State};
-use super::settings::{ATTEMPTS, DAY, DELAY};
 use super::timers::Timer;
 use super::{Model, Step};
 use crate::format::{Applied, EnqueueOutcome, EnqueuePart, First, MessageId, More, Refusal};
 use crate::rules::bounds::Newcomer;
+use crate::rules::limits;
 use crate::rules::rate::Pace;
-
-/// The longest group and dedup id, in bytes.
-const TEXT: usize = 256;
 
 /// Whether what a message says beside its body is within its limits.
 fn is_lawful(more: &More, queue: &str) -> bool {
-    let backoff = |time: Option<u64>| time.is_none_or(|time| (1..=DAY).contains(&time));
-    more.g.len() <= TEXT
-        && more.dd.len() <= TEXT
-        && more.p.is_none_or(|p| p <= 9)
-        && more.ttl <= DELAY
-        && more.tries.is_none_or(|tries| tries <= ATTEMPTS)
-        && backoff(more.base)
-        && backoff(more.cap)
-        && more.base.zip(more.cap).is_none_or(|(base, cap)| base <= cap)
+    limits::check_message(&more.g, more.p.map(u32::from), &more.dd, more.ttl).is_ok()
+        && limits::check_retry(more.tries, more.base, more.cap).is_ok()
         && more.dlq.len() <= 200
         && more.dlq != queue
 }
@@ -47,14 +37,13 @@ impl Model {
     ) -> Step<EnqueueOutcome> {
         let refused = |why: &str| Ok(EnqueueOutcome::No(Refusal::new(why)));
         let (now, m) = (self.clock.cluster, &part.m);
-        let due = (now + m.d).max(m.at);
+        let Ok(due) = limits::ready_at(now, m.d, m.at) else { return refused("INVALID") };
         let nothing = More::default();
         let more = m.more.as_deref().unwrap_or(&nothing);
-        let lawful = is_lawful(more, part.q.name()) && m.d <= DELAY && m.at.saturating_sub(now) <= DELAY;
         let (last_queue, known) = (self.last_queue, self.names.get(&part.q).copied());
         // A message that is sent again after its time is a duplicate all the same.
         let has_expired = more.x != 0 && more.x <= due && !known.is_some_and(|at| self.remembers(at, &more.dd));
-        if !lawful || has_expired {
+        if !is_lawful(more, part.q.name()) || has_expired {
             return refused("INVALID");
         }
         let at = match known {
@@ -87,13 +76,7 @@ impl Model {
             }
             return Ok(EnqueueOutcome::No(refusal));
         }
-        let expires = match (more.ttl, more.x) {
-            (0, 0) if queue.settings.ttl == 0 => 0,
-            (0, 0) => due + queue.settings.ttl,
-            (0, x) => x,
-            (ttl, 0) => due + ttl,
-            (ttl, x) => x.min(due + ttl),
-        };
+        let expires = limits::expires_at(due, more.ttl, more.x, queue.settings.ttl).unwrap_or(0);
         let window = queue.settings.dedup;
         queue.head.stats.enqueued += 1;
         let group = if more.g.is_empty() { None } else { Some(self.group(&more.g)) };

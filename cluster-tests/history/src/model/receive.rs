@@ -2,9 +2,9 @@
 
 use super::ends::End;
 use super::queue::State;
-use super::settings::LEASES;
 use super::{Model, Pick, Step, same, unexpected, wrong};
 use crate::format::{Applied, Grant, QueueName, Refusal, TakenOut, Token};
+use crate::rules::limits::LEASES;
 
 /// Queues of one receive.
 const QUEUES: usize = 16;

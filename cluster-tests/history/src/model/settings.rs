@@ -1,15 +1,7 @@
 //! A queue's settings, none absent.
 
 use crate::format::{OnGroup, QueueName, Remains, Settings};
-
-/// A day in milliseconds.
-pub(crate) const DAY: u64 = 86_400_000;
-/// The shortest and the longest lease in milliseconds.
-pub(crate) const LEASES: std::ops::RangeInclusive<u64> = 1_000..=43_200_000;
-/// The longest delay, time to live and wait in milliseconds.
-pub(crate) const DELAY: u64 = 366 * DAY;
-/// The most attempts.
-pub(crate) const ATTEMPTS: u32 = 100;
+use crate::rules::limits::{self, DELAY, LEASES};
 
 /// A queue's settings, none absent.
 #[derive(Debug, Clone)]
@@ -40,7 +32,7 @@ impl Default for Resolved {
             max_bytes: 0,
             lease: 60_000,
             max_attempts: 20,
-            window: DAY,
+            window: 86_400_000,
             base: 1_000,
             cap: 600_000,
             dead_letters: String::new(),
@@ -89,17 +81,14 @@ impl Resolved {
     /// Whether each of them is within its limits.
     pub(crate) fn in_range(&self) -> bool {
         LEASES.contains(&self.lease)
-            && self.max_attempts <= ATTEMPTS
-            && (1_000..=366 * DAY).contains(&self.window)
-            && (1..=DAY).contains(&self.base)
-            && (self.base..=DAY).contains(&self.cap)
+            && limits::check_retry(Some(self.max_attempts), Some(self.base), Some(self.cap)).is_ok()
+            && limits::FAILURE_WINDOWS.contains(&self.window)
             && self.max_wait <= DELAY
             && self.expected_rate <= 1_000_000_000
-            && self.shed.len() <= 10
-            && self.shed.iter().all(|(above, below)| *above <= 99 && (1..=9).contains(below))
+            && limits::check_shed(self.shed.iter().copied()).is_ok()
             && self.ttl <= DELAY
-            && self.retain <= 7 * DAY
-            && (1_000..=30 * DAY).contains(&self.dedup)
+            && limits::RETENTIONS.contains(&self.retain)
+            && limits::DEDUP_WINDOWS.contains(&self.dedup)
     }
 
     /// Where dead letters go; `None` where the name does not fit.

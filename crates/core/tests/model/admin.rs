@@ -1,20 +1,19 @@
 //! What is done to queues and namespaces: make, change, delete, purge, pause, close.
 
+use std::ops::RangeInclusive;
+
 use ticketrail_core::command::{
     CloseQueue, CreateQueue, DeleteNamespace, DeleteQueue, PauseQueue, PurgeQueue, QueueRef, QueueSettings,
-    SetNamespace, ShedRule, UpdateQueue,
+    SetNamespace, UpdateQueue,
 };
 use ticketrail_core::query::NamespaceInfo;
 use ticketrail_core::reply::{Answered, Empty, QueueChanged, Rejection, Removed};
 use ticketrail_core::{Namespace, QueueName};
+use ticketrail_history::rules::limits::{self, DELAY};
 
 use super::groups::End;
 use super::queue::{Message, Queue, Remembered, defaults, merged};
 use super::{Answer, Model, invalid};
-
-const SECOND: u64 = 1_000;
-const HOUR: u64 = 3_600 * SECOND;
-const DAY: u64 = 24 * HOUR;
 
 impl Model {
     pub(crate) fn queue(&self, name: &QueueRef) -> Option<usize> {
@@ -212,25 +211,19 @@ pub(super) fn check(name: &QueueRef, settings: &QueueSettings) -> Result<(), Rej
 }
 
 fn limits_are_kept(settings: &QueueSettings) -> Result<(), Rejection> {
-    let within = |value: Option<u64>, low, high| value.is_some_and(|value| (low..=high).contains(&value));
-    let base = settings.backoff_base_ms.unwrap_or(1);
-    for (field, value, low, high) in [
-        ("lease_ms", settings.lease_ms, SECOND, 12 * HOUR),
-        ("max_attempts", settings.max_attempts.map(u64::from), 0, 100),
-        ("failure_window_ms", settings.failure_window_ms, SECOND, 366 * DAY),
-        ("backoff_base_ms", settings.backoff_base_ms, 1, DAY),
-        ("backoff_cap_ms", settings.backoff_cap_ms, base, DAY),
-        ("max_wait_ms", settings.max_wait_ms, 0, 366 * DAY),
-        ("expected_rate_milli", settings.expected_rate_milli, 0, 1_000_000_000),
-        ("ttl_ms", settings.ttl_ms, 0, 366 * DAY),
-        ("outcome_retention_ms", settings.outcome_retention_ms, 0, 7 * DAY),
-        ("age_slo_ms", settings.age_slo_ms, 0, 366 * DAY),
-        ("dedup_window_ms", settings.dedup_window_ms, SECOND, 30 * DAY),
-    ] {
-        if !within(value, low, high) {
-            return Err(invalid(field));
-        }
-    }
+    let within = |field, value: Option<u64>, range: RangeInclusive<u64>| {
+        value.filter(|value| range.contains(value)).ok_or_else(|| invalid(field))
+    };
+    within("lease_ms", settings.lease_ms, limits::LEASES)?;
+    limits::check_retry(settings.max_attempts, None, None).map_err(invalid)?;
+    within("failure_window_ms", settings.failure_window_ms, limits::FAILURE_WINDOWS)?;
+    limits::check_retry(None, settings.backoff_base_ms, settings.backoff_cap_ms).map_err(invalid)?;
+    within("max_wait_ms", settings.max_wait_ms, 0..=DELAY)?;
+    within("expected_rate_milli", settings.expected_rate_milli, 0..=1_000_000_000)?;
+    within("ttl_ms", settings.ttl_ms, 0..=DELAY)?;
+    within("outcome_retention_ms", settings.outcome_retention_ms, limits::RETENTIONS)?;
+    within("age_slo_ms", settings.age_slo_ms, 0..=DELAY)?;
+    within("dedup_window_ms", settings.dedup_window_ms, limits::DEDUP_WINDOWS)?;
     for (field, value, last) in [
         ("on_group_failure", settings.on_group_failure, 2),
         ("on_expired", settings.on_expired, 1),
@@ -244,7 +237,7 @@ fn limits_are_kept(settings: &QueueSettings) -> Result<(), Rejection> {
         ("max_leased", settings.max_leased, 1_000_000),
         ("dispatch_rate", settings.dispatch_rate_milli, 1_000_000_000),
         ("dispatch_burst", settings.dispatch_burst, 1_000_000),
-        ("max_hold_ms", settings.max_hold_ms, 366 * DAY),
+        ("max_hold_ms", settings.max_hold_ms, DELAY),
     ] {
         if value.is_some_and(|value| value > high) {
             return Err(invalid(field));
@@ -256,17 +249,7 @@ fn limits_are_kept(settings: &QueueSettings) -> Result<(), Rejection> {
         return Err(invalid("dependencies"));
     }
     let rules = settings.shed.clone().unwrap_or_default().rules;
-    if rules.len() > 10 {
-        return Err(invalid("shed"));
-    }
-    for ShedRule { above_percent, below_priority } in rules {
-        if above_percent > 99 {
-            return Err(invalid("shed.above_percent"));
-        }
-        if !(1..=9).contains(&below_priority) {
-            return Err(invalid("shed.below_priority"));
-        }
-    }
+    limits::check_shed(rules.iter().map(|rule| (rule.above_percent, rule.below_priority))).map_err(invalid)?;
     for (field, text) in [("owner", &settings.owner), ("runbook_url", &settings.runbook_url)] {
         if text.as_ref().is_some_and(|text| text.len() > 512) {
             return Err(invalid(field));

@@ -3,9 +3,9 @@
 use ticketrail_core::Space;
 use ticketrail_core::command::{Reschedule, Target};
 use ticketrail_core::reply::{CancelOutcome, Empty, Enqueued, LeaseLost, Rejection, RescheduleOutcome};
+use ticketrail_history::rules::limits;
 
 use super::admin::name_is_legal;
-use super::enqueue::when;
 use super::groups::End;
 use super::queue::{Due, State};
 use super::{ANY_FIELD, Model, invalid, refused};
@@ -83,7 +83,7 @@ impl Model {
     fn rescheduled(&mut self, reschedule: &Reschedule) -> Result<(Enqueued, String), Rejection> {
         let now = self.clock.cluster;
         let target = reschedule.target.as_ref().ok_or_else(|| invalid(ANY_FIELD))?;
-        let at = when(now, reschedule.delay_ms, reschedule.deliver_at_ms)?;
+        let at = limits::ready_at(now, reschedule.delay_ms, reschedule.deliver_at_ms).map_err(invalid)?;
         let (index, sequence) = match self.find(target)? {
             Found::Nowhere => return Err(Rejection::MessageNotFound(Empty {})),
             Found::Finished => return Err(Rejection::TooLate(LeaseLost { receive_count: None })),

@@ -1,18 +1,16 @@
 //! A message comes to a queue, or is known there already.
 
-use ticketrail_core::command::{Commit, Content, Enqueue, QueueRef, RetryPolicy};
+use ticketrail_core::command::{Commit, Content, Enqueue, QueueRef};
 use ticketrail_core::query::DeadReason;
 use ticketrail_core::reply::{Empty, Enqueued, First, FirstDead, PlaceRecord, Rejection};
 use ticketrail_core::{GroupId, MessageId, Place, QueueId, QueueName, Space};
 use ticketrail_history::rules::bounds::Newcomer;
+use ticketrail_history::rules::limits;
 
 use super::admin::{check, name_is_legal};
 use super::groups::End;
 use super::queue::{Due, Message, PRIORITY, Remembered, State, merged};
 use super::{Model, invalid};
-
-const DAY: u64 = 24 * 3_600_000;
-const FAR: u64 = 366 * DAY;
 
 impl Model {
     /// The queue, and what came of it. `bounded`: a bound may refuse it.
@@ -25,22 +23,10 @@ impl Model {
         let now = self.clock.cluster;
         let content = enqueue.message.clone().ok_or_else(|| invalid("message"))?;
         content_is_legal(&content)?;
-        let available_at = when(now, enqueue.delay_ms, enqueue.deliver_at_ms)?;
-        let priority = enqueue.priority.unwrap_or(PRIORITY.into());
-        if enqueue.group.len() > 256 {
-            return Err(invalid("group"));
-        }
-        if priority > 9 {
-            return Err(invalid("priority"));
-        }
-        if enqueue.dedup_id.len() > 256 {
-            return Err(invalid("dedup_id"));
-        }
-        if enqueue.ttl_ms > FAR {
-            return Err(invalid("ttl"));
-        }
+        let available_at = limits::ready_at(now, enqueue.delay_ms, enqueue.deliver_at_ms).map_err(invalid)?;
+        limits::check_message(&enqueue.group, enqueue.priority, &enqueue.dedup_id, enqueue.ttl_ms).map_err(invalid)?;
         if let Some(retry) = &enqueue.retry {
-            retry_is_legal(retry)?;
+            limits::check_retry(retry.max_attempts, retry.backoff_base_ms, retry.backoff_cap_ms).map_err(invalid)?;
         }
         let own_target = &enqueue.dead_letter_queue;
         if !own_target.is_empty() && QueueName::parse(own_target.clone()).is_err() {
@@ -105,11 +91,8 @@ impl Model {
             Some(_) => queue.counters.over_bound += 1,
             None => {}
         }
-        let ttl = [enqueue.ttl_ms, queue.settings.ttl_ms.unwrap_or(0)];
-        let ttl = if enqueue.ttl_ms == 0 && enqueue.expires_at_ms == 0 { ttl[1] } else { ttl[0] };
-        let by_ttl = (ttl > 0).then_some(available_at + ttl);
-        let by_time = (enqueue.expires_at_ms > 0).then_some(enqueue.expires_at_ms);
-        message.expires_at = by_ttl.into_iter().chain(by_time).min();
+        let queue_ttl = queue.settings.ttl_ms.unwrap_or(0);
+        message.expires_at = limits::expires_at(available_at, enqueue.ttl_ms, enqueue.expires_at_ms, queue_ttl);
         message.group = enqueue.group.clone();
         message.dedup_id = enqueue.dedup_id.clone();
         message.born = (queue.number, sequence);
@@ -208,29 +191,6 @@ impl Model {
             message.id.origin.queue = QueueId(id);
         }
     }
-}
-
-/// When a message is ready: of a delay and a time the later, neither of them far off.
-pub(super) fn when(now: u64, delay_ms: u64, deliver_at_ms: u64) -> Result<u64, Rejection> {
-    if delay_ms > FAR {
-        return Err(invalid("delay"));
-    }
-    let at = (now + delay_ms).max(deliver_at_ms);
-    if at > now + FAR { Err(invalid("deliver_at")) } else { Ok(at) }
-}
-
-fn retry_is_legal(retry: &RetryPolicy) -> Result<(), Rejection> {
-    if retry.max_attempts.is_some_and(|attempts| attempts > 100) {
-        return Err(invalid("max_attempts"));
-    }
-    if retry.backoff_base_ms.is_some_and(|base| !(1..=DAY).contains(&base)) {
-        return Err(invalid("backoff_base_ms"));
-    }
-    let base = retry.backoff_base_ms.unwrap_or(1);
-    if retry.backoff_cap_ms.is_some_and(|cap| !(base..=DAY).contains(&cap)) {
-        return Err(invalid("backoff_cap_ms"));
-    }
-    Ok(())
 }
 
 pub(super) fn content_is_legal(content: &Content) -> Result<(), Rejection> {

@@ -6,14 +6,13 @@ use ticketrail_core::Timestamp;
 use ticketrail_core::command::{QueueRef, Receive};
 use ticketrail_core::query::RetainedOutcome;
 use ticketrail_core::reply::{Answered, DeadLetterRecord, Handle, Received, Rejection, Taken};
+use ticketrail_history::rules::limits::LEASES;
 
 use super::admin::name_is_legal;
 use super::groups::End;
 use super::queue::{Lease, Message, State};
 use super::{ANY_FIELD, Answer, Model, invalid};
 
-const SECOND: u64 = 1_000;
-const HOUR: u64 = 3_600 * SECOND;
 /// Expired messages that one receive ends.
 const LOOKS: u32 = 200;
 
@@ -64,7 +63,7 @@ impl Model {
         if receive.queues.is_empty() || receive.queues.len() > 16 {
             return Err(invalid(ANY_FIELD));
         }
-        if receive.lease_ms != 0 && !(SECOND..=12 * HOUR).contains(&receive.lease_ms) {
+        if receive.lease_ms != 0 && !LEASES.contains(&receive.lease_ms) {
             return Err(invalid("lease"));
         }
         if receive.worker.len() > 256 {

@@ -9,13 +9,13 @@ use ticketrail_core::reply::{
 };
 use ticketrail_core::{LeaseToken, Timestamp};
 use ticketrail_history::rules::failure::{Failed, Next, Policy, Tried};
+use ticketrail_history::rules::limits::{DELAY, LEASES};
 
 use super::dependencies::Heard;
 use super::groups::End;
 use super::queue::{Due, Message, Queue};
 use super::{Model, invalid, refused};
 
-const LEASE_MAX_MS: u64 = 12 * 3_600_000;
 const HISTORY: usize = 16;
 
 /// How an attempt failed.
@@ -104,7 +104,7 @@ impl Model {
                     if extend.lease_ms == 0 { queue.settings.lease_ms.unwrap_or(0) } else { extend.lease_ms };
                 let mut deadline_ms = 0;
                 if let Some(lease) = queue.message_mut(sequence).and_then(Message::lease_mut) {
-                    deadline_ms = (lease_now + lease_ms).min(lease.granted_lease + LEASE_MAX_MS);
+                    deadline_ms = (lease_now + lease_ms).min(lease.granted_lease + LEASES.end());
                     lease.deadline = deadline_ms;
                 }
                 SettleOutcome::Extended(Extended { deadline_ms, remaining_ms: deadline_ms - lease_now })
@@ -344,7 +344,7 @@ fn check(verdict: &Verdict) -> Result<(), Rejection> {
         Verdict::Ack(ack) if ack.output.len() > 64 << 10 => Err(invalid("output")),
         Verdict::Ack(_) | Verdict::Release(_) => Ok(()),
         Verdict::Retry(retry) => {
-            if retry.delay_ms.is_some_and(|delay| delay > 366 * 24 * 3_600_000) {
+            if retry.delay_ms.is_some_and(|delay| delay > DELAY) {
                 return Err(invalid("delay"));
             }
             retry.failure.as_ref().map_or(Ok(()), failure)
@@ -353,7 +353,7 @@ fn check(verdict: &Verdict) -> Result<(), Rejection> {
         Verdict::Unavailable(unavailable) if unavailable.dependency.len() > 200 => Err(invalid("dependency")),
         Verdict::Unavailable(unavailable) => failure(&unavailable.failure),
         Verdict::Extend(extend) => {
-            if extend.lease_ms != 0 && !(1_000..=LEASE_MAX_MS).contains(&extend.lease_ms) {
+            if extend.lease_ms != 0 && !LEASES.contains(&extend.lease_ms) {
                 return Err(invalid("lease"));
             }
             Ok(())

@@ -279,7 +279,7 @@ pub(super) const IN_TESTS: &[(&str, &[&str])] = &[
     ("ticketrail-postgres", &["ticketrail-client", "ticketrail-outbox", "ticketrail-cluster-tests"]),
     // The server's tests of tokens and certificates: the SDK must send what the server wants.
     ("ticketrail-client", &["ticketrail-server"]),
-    // The core's tests use its model of a queue, which has no code in common with `core`.
+    // The core's tests use its rules of a queue, which have no code in common with `core`.
     ("ticketrail-history", &["ticketrail-core"]),
 ];
 
