@@ -18,7 +18,7 @@ use serde::de::DeserializeOwned;
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::process::{Child, ChildStdin, ChildStdout, Command};
 
-/// The most time until a server is ready. RocksDB replays its log first.
+/// The most time until a server is ready. It replays its log first.
 const READY_WITHIN: Duration = Duration::from_secs(30);
 /// How often to look for the ready file.
 const LOOK_EVERY: Duration = Duration::from_millis(5);

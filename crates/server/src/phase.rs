@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use ticketrail_node::Handle;
-use ticketrail_storage::rocks::Syncs;
+use ticketrail_storage::segment::Syncs;
 use tokio::sync::watch;
 
 /// The phase of a server.

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use ticketrail_core::GroupId;
 use ticketrail_storage::log::{LeaderId, LogError, LogId, LogRecord, Payload, RaftLog, Vote};
-use ticketrail_storage::rocks::{LogOptions, RocksLog};
+use ticketrail_storage::segment::{LogOptions, SegmentLog};
 
 const GROUP: GroupId = GroupId(1);
 
@@ -84,8 +84,8 @@ fn measure_votes(dir: &Path, count: u64) -> Result<Vec<Duration>, Box<dyn Error>
     Ok(times)
 }
 
-fn open(dir: &Path) -> Result<RocksLog, Box<dyn Error>> {
-    Ok(RocksLog::open(LogOptions::new(dir.join("raft"), dir.join("WATERMARK")))?)
+fn open(dir: &Path) -> Result<SegmentLog, Box<dyn Error>> {
+    Ok(SegmentLog::open(LogOptions::new(dir.join("raft"), dir.join("WATERMARK")))?)
 }
 
 fn id(index: u64) -> LogId {

@@ -25,7 +25,8 @@ use crate::identity::Identity;
 use crate::lock::DirLock;
 use crate::log::{LogId, LogState, RaftLog};
 use crate::metadata::{FileMetadata, NodeMetadata as _};
-use crate::rocks::{LogOptions, RocksLog, RocksState, StateOptions};
+use crate::rocks::{RocksState, StateOptions, old_log};
+use crate::segment::{LogOptions, SegmentLog};
 use crate::state::{Applied, StateStore};
 
 /// A data directory that only this process uses.
@@ -39,7 +40,7 @@ pub struct DataDir {
 /// The stores of a data directory.
 pub struct Store {
     /// The log of all groups.
-    pub log: Arc<RocksLog>,
+    pub log: Arc<SegmentLog>,
     /// The applied state of the group that replicates all queues.
     pub state: Arc<RocksState>,
     /// Watches the free space on the disk.
@@ -124,11 +125,13 @@ impl DataDir {
         }
         let free = Box::new(FileSystem(self.path.clone()));
         let disk = DiskGuard::open(&self.path.join("ballast"), disk, free)?;
-        let log = RocksLog::open(LogOptions {
+        let options = LogOptions {
             owner: identity,
             lock: Some(self.lock.clone()),
             ..LogOptions::new(self.raft(), self.watermark())
-        })?;
+        };
+        old_log::convert(&options)?;
+        let log = SegmentLog::open(options)?;
         let sm = self.sm();
         files::create_dir(&sm).map_err(|error| OpenError::io("create", &sm, &error))?;
         let group = GroupId::QUEUES;

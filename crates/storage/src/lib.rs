@@ -2,7 +2,8 @@
 //!
 //! - [`log`]: the interface of the Raft log, with the vote and the committed position of each group.
 //! - [`state`]: the interface of the applied state of a group, with its checkpoints.
-//! - [`mem`] and `rocks` (feature `rocksdb`): both of them, in memory and on RocksDB.
+//! - [`mem`]: both of them in memory. `segment`: the log in files. `rocks`: the state on RocksDB. These two come with
+//!   the feature `rocksdb`.
 //! - [`identity`]: the cluster and node that a data directory belongs to. [`lock`]: makes sure that only one process uses
 //!   it. [`watermark`]: what the log must hold. [`disk`]: how much space is left.
 //! - [`metadata`]: the small files beside the stores.
@@ -13,6 +14,8 @@
 //! The stores in memory also model what survives a power failure and what does not.
 
 mod checksummed;
+#[cfg(feature = "rocksdb")]
+mod codec;
 pub mod disk;
 pub mod error;
 #[cfg(feature = "rocksdb")]
@@ -31,6 +34,8 @@ pub mod watermark;
 pub mod dir;
 #[cfg(feature = "rocksdb")]
 pub mod rocks;
+#[cfg(feature = "rocksdb")]
+pub mod segment;
 
 pub use error::OpenError;
 pub use identity::{ClusterId, Identity};

@@ -112,7 +112,7 @@ fn is_traced(pid: u32) -> bool {
     status.lines().any(|line| line.strip_prefix("TracerPid:").is_some_and(|tracer| tracer.trim() != "0"))
 }
 
-/// The current log file. RocksDB numbers its log files.
+/// The current log file. The files are numbered.
 fn newest_log(dir: &Path) -> anyhow::Result<PathBuf> {
     let entries = std::fs::read_dir(dir).with_context(|| format!("list {}", dir.display()))?;
     let logs =

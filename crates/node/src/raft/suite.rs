@@ -43,7 +43,8 @@ async fn openrafts_suite_passes_in_memory() {
 #[cfg(feature = "rocksdb")]
 mod rocksdb {
     use tempfile::TempDir;
-    use ticketrail_storage::rocks::{LogOptions, RocksLog, RocksState, StateOptions};
+    use ticketrail_storage::rocks::{RocksState, StateOptions};
+    use ticketrail_storage::segment::{LogOptions, SegmentLog};
 
     use super::*;
 
@@ -53,7 +54,7 @@ mod rocksdb {
         async fn build(&self) -> Result<(TempDir, LogStorage, StateMachine<Production>), StorageError<Config>> {
             let dir = TempDir::new().expect("a temporary directory");
             let options = LogOptions::new(dir.path().join("raft"), dir.path().join("WATERMARK"));
-            let log = RocksLog::open(options).expect("a new log");
+            let log = SegmentLog::open(options).expect("a new log");
             let options = StateOptions::new(dir.path().join("sm"), GroupId::QUEUES);
             let state = RocksState::open(options).expect("a new state");
             let (log, machine) = adapters(Arc::new(log), Arc::new(state), BlockingWork::Threads);

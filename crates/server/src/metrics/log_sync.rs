@@ -1,6 +1,6 @@
 //! The synced writes of the log.
 
-use ticketrail_storage::rocks::Syncs;
+use ticketrail_storage::segment::Syncs;
 
 use super::page::{Family, Labels};
 

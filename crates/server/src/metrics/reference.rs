@@ -7,7 +7,7 @@ use ticketrail_api::{Quota, QuotaRefusals};
 use ticketrail_core::command::QueueRef;
 use ticketrail_node::{ClusterView, Member, MemberView, NodeStatus, Refused, Secret};
 use ticketrail_pages::{check, wrapped};
-use ticketrail_storage::rocks::Syncs;
+use ticketrail_storage::segment::Syncs;
 
 use super::certificates::Certificates;
 use super::page::Family;

@@ -1,8 +1,6 @@
-//! The stores on RocksDB. Only this folder uses it.
+//! The applied state on RocksDB. Only this folder uses RocksDB.
 
-mod codec;
-mod log;
+pub(crate) mod old_log;
 mod state;
 
-pub use log::{LogOptions, RocksLog, Syncs};
 pub use state::{RocksState, SavedState, StateCheckpoint, StateIncoming, StateOptions};

@@ -10,6 +10,7 @@
 //!
 //! The next start removes everything but the live generation.
 
+mod buffer;
 mod current;
 mod generation;
 mod incoming;
@@ -43,7 +44,7 @@ use crate::state::{Applied, StateError, StateFile, StateStore};
 pub struct RocksState {
     /// The next number for a generation or directory. A process never uses a number twice.
     next: AtomicU64,
-    /// Held during each change of the state: a commit or an install.
+    /// Held during each change of the state: a commit, a write-back or an install.
     writer: Mutex<()>,
     live: RwLock<Live>,
     /// The thread that closes the generation which was live before the last install. Closing takes longer than an install
@@ -152,6 +153,14 @@ impl RocksState {
         (Arc::clone(&live.generation), live.applied.clone(), live.unflushed_bytes)
     }
 
+    /// The same, after RocksDB has got all that was committed.
+    fn write_back(&self) -> Result<(Arc<Generation>, Applied, u64), StateError> {
+        let _writer = self.writer.lock();
+        let (generation, applied, bytes) = self.now();
+        generation.write_back().map_err(|reason| failed("flush", reason))?;
+        Ok((generation, applied, bytes))
+    }
+
     /// Records that `generation` is flushed up to `applied`, which were `bytes`. Does nothing if another generation is live
     /// by now.
     fn note_flushed(&self, generation: &Arc<Generation>, applied: Applied, bytes: u64) -> Applied {
@@ -228,7 +237,7 @@ impl StateStore for RocksState {
     fn commit(&self, writes: &WriteSet, applied: &Applied) -> Result<(), StateError> {
         let _writer = self.writer.lock();
         let generation = Arc::clone(&self.live.read().generation);
-        generation.commit(writes, applied).map_err(|reason| failed("commit", reason))?;
+        generation.commit(writes, applied, self.options.buffer_bytes).map_err(|reason| failed("commit", reason))?;
         let mut live = self.live.write();
         live.applied = applied.clone();
         live.unflushed_bytes = live.unflushed_bytes.saturating_add(writes.bytes() as u64);
@@ -236,7 +245,7 @@ impl StateStore for RocksState {
     }
 
     fn flush(&self) -> Result<Applied, StateError> {
-        let (generation, applied, bytes) = self.now();
+        let (generation, applied, bytes) = self.write_back()?;
         generation.flush().map_err(|reason| failed("flush", reason))?;
         Ok(self.note_flushed(&generation, applied, bytes))
     }
@@ -252,7 +261,7 @@ impl StateStore for RocksState {
     fn checkpoint(&self) -> Result<StateCheckpoint, StateError> {
         const ACTION: &str = "take a checkpoint of";
         let dir = OwnedDir::new(self.options.dir.join(format!("checkpoint-{}", self.number())));
-        let (generation, _, bytes) = self.now();
+        let (generation, _, bytes) = self.write_back()?;
         // This also flushes the state.
         Checkpoint::new(generation.db())
             .and_then(|checkpoint| checkpoint.create_checkpoint(dir.path()))

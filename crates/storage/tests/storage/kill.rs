@@ -9,7 +9,8 @@ use ticketrail_core::WriteSet;
 use ticketrail_storage::dir::{DataDir, Store};
 use ticketrail_storage::disk::DiskOptions;
 use ticketrail_storage::log::{LeaderId, Vote};
-use ticketrail_storage::rocks::{LogOptions, RocksLog, RocksState, StateOptions};
+use ticketrail_storage::rocks::{RocksState, StateOptions};
+use ticketrail_storage::segment::{LogOptions, SegmentLog};
 use ticketrail_storage::state::{Applied, StateStore};
 use ticketrail_storage::{ClusterId, Identity, OpenError};
 
@@ -60,7 +61,7 @@ fn log_options(dir: &Path) -> LogOptions {
     LogOptions {
         // Often written, so that kills meet it.
         watermark_every: Duration::from_millis(2),
-        memtable_bytes: 256 << 10,
+        segment_bytes: 16 << 10,
         tail_bytes: 16 << 10,
         ..LogOptions::new(dir.join("raft"), dir.join("WATERMARK"))
     }
@@ -68,7 +69,7 @@ fn log_options(dir: &Path) -> LogOptions {
 
 /// Goes on with the operations from `START` on; prints the number of each that is durable, until it is killed.
 fn write_a_log(dir: &Path) {
-    let log = RocksLog::open(log_options(dir)).unwrap();
+    let log = SegmentLog::open(log_options(dir)).unwrap();
     let start: u64 = std::env::var(START).unwrap().parse().unwrap();
     let mut model = Model::default();
     for number in 0..start {
@@ -135,7 +136,7 @@ fn the_log_survives_kill_9() {
     for round in 0..kills(15) {
         let child = spawn("kill::the_log_survives_kill_9", LOG_DIR, dir.path(), start);
         let durable = kill_after(child, "done ", 1 + dice.roll(60)).unwrap();
-        let log = RocksLog::open(log_options(dir.path())).unwrap();
+        let log = SegmentLog::open(log_options(dir.path())).unwrap();
         // The log is what it was after some operation, and after no earlier one than it had acknowledged.
         let mut model = Model::default();
         for number in 0..=durable {

@@ -15,4 +15,4 @@ mod directory;
 #[cfg(feature = "rocksdb")]
 mod kill;
 #[cfg(feature = "rocksdb")]
-mod log_rocks;
+mod log_files;

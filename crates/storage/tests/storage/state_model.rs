@@ -37,9 +37,24 @@ fn write() -> impl Strategy<Value = Write> {
     ]
 }
 
+/// Puts or deletes many keys in a row, as a queue does.
+fn neighbours() -> impl Strategy<Value = Vec<Write>> {
+    (prop::sample::select(&b"abm"[..]), any::<u8>(), any::<u8>(), any::<Option<u8>>()).prop_map(
+        |(space, from, count, fill)| {
+            let keys = (0..count).map(|number| Bytes::from(vec![space, from.wrapping_add(number)]));
+            let write = |key| match fill {
+                Some(fill) => Write::Put { key, value: Bytes::from(vec![fill]) },
+                None => Write::Delete { key },
+            };
+            keys.map(write).collect()
+        },
+    )
+}
+
 fn step() -> impl Strategy<Value = Step> {
     prop_oneof![
         8 => prop::collection::vec(write(), 0..6).prop_map(Step::Commit),
+        8 => neighbours().prop_map(Step::Commit),
         1 => Just(Step::Flush),
         1 => Just(Step::Crash),
         1 => Just(Step::Checkpoint),
@@ -124,14 +139,16 @@ proptest! {
 
 #[cfg(feature = "rocksdb")]
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 16, failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: 64, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn rocks_is_the_model(steps in prop::collection::vec(step(), 1..40)) {
+    fn rocks_is_the_model(steps in prop::collection::vec(step(), 1..40), buffer_bytes in 0..200_000_usize) {
         use ticketrail_storage::rocks::{RocksState, StateOptions};
 
         let dir = tempfile::tempdir().unwrap();
-        let open = || RocksState::open(StateOptions::new(dir.path().join("1"), ticketrail_core::GroupId(1))).unwrap();
+        let mut options = StateOptions::new(dir.path().join("1"), ticketrail_core::GroupId(1));
+        options.buffer_bytes = buffer_bytes;
+        let open = || RocksState::open(options.clone()).unwrap();
         // Closing it flushes nothing, so that it is as good as a crash.
         run(open(), |state| { drop(state); open() }, &steps);
     }

@@ -1,25 +1,33 @@
-//! One generation of a state: a RocksDB, and the directory that it may own.
+//! One generation of a state: a RocksDB, the writes that it has not got yet, and the directory that it may own.
 
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use rocksdb::{ColumnFamily, DB, FlushOptions, WriteBatch, WriteOptions};
+use bytes::Bytes;
+use parking_lot::{Mutex, RwLock};
+use rocksdb::{ColumnFamily, DB, FlushOptions, ReadOptions, Snapshot, WriteBatch, WriteOptions};
 use ticketrail_core::{Family, Write, WriteSet};
 
 use super::StateOptions;
+use super::buffer::{self, Change, WriteBuffer};
 use super::options;
 use super::segments::segments;
+use crate::codec;
 use crate::error::{OpenError, TREAT_AS_LOST};
 use crate::files;
-use crate::rocks::codec;
 use crate::state::Applied;
 
 /// The format of the database as a whole.
 const FORMAT: u32 = 1;
 const FORMAT_KEY: &[u8] = b"format";
 const APPLIED_KEY: &[u8] = b"applied";
+/// So many deletions in a row are worth a look whether RocksDB has their keys. For fewer, the look costs more than they do.
+const DELETIONS_IN_A_ROW: usize = 8;
+/// That look ends after so many deleted keys in RocksDB.
+const MOST_SKIPPED: u64 = 128;
 
 /// A directory that is removed when its owner is dropped, unless it is marked to stay.
 #[derive(Debug)]
@@ -56,6 +64,10 @@ impl Drop for OwnedDir {
 pub(super) struct Generation {
     // Declared first, so that the database is closed before its directory is removed.
     db: DB,
+    /// The state is the database with these changes.
+    buffer: RwLock<Arc<WriteBuffer>>,
+    /// How far that state is, also after a commit that has failed half way.
+    applied: Mutex<Applied>,
     pub(super) number: u64,
     pub(super) dir: OwnedDir,
 }
@@ -90,7 +102,7 @@ impl Generation {
             .map_err(|reason| corrupt(dir.path(), reason))?;
         check_format(dir.path(), &db)?;
         let applied = applied(&db).map_err(|reason| corrupt(dir.path(), reason))?;
-        Ok((Generation { db, number, dir }, applied))
+        Ok((Generation { db, buffer: RwLock::default(), applied: Mutex::new(applied.clone()), number, dir }, applied))
     }
 
     /// Opens the database in `dir`, and changes nothing there.
@@ -105,7 +117,10 @@ impl Generation {
         let applied = applied(&db).map_err(|reason| corrupt(dir, reason))?;
         let dir = OwnedDir::new(dir.to_path_buf());
         dir.set_stays(true);
-        Ok((Generation { db, number: 0, dir }, applied))
+        Ok((
+            Generation { db, buffer: RwLock::default(), applied: Mutex::new(applied.clone()), number: 0, dir },
+            applied,
+        ))
     }
 
     pub(super) fn db(&self) -> &DB {
@@ -116,16 +131,100 @@ impl Generation {
         family(&self.db, name(of))
     }
 
-    /// Commits `writes` and `applied` together. A crash may lose them until the next flush.
-    pub(super) fn commit(&self, writes: &WriteSet, applied: &Applied) -> Result<(), String> {
+    /// The state as it is now.
+    pub(super) fn snapshot(&self) -> (Arc<WriteBuffer>, Snapshot<'_>) {
+        // While the lock is held, the database gets no write that is newer than the buffer's.
+        let buffer = self.buffer.read();
+        (Arc::clone(&buffer), self.db.snapshot())
+    }
+
+    /// Commits `writes` and `applied` together. A crash may lose them until the next flush. Only one thread
+    /// at a time may call this or `write_back`.
+    pub(super) fn commit(&self, writes: &WriteSet, applied: &Applied, buffer_bytes: usize) -> Result<(), String> {
+        if writes.iter().any(|write| matches!(write, Write::DeleteRange { .. })) {
+            // Ranges are rare, so the buffer need not know them.
+            self.write_back()?;
+            self.write(writes.iter().cloned(), writes.bytes(), applied)?;
+            *self.applied.lock() = applied.clone();
+            return Ok(());
+        }
+        // A slice of a log entry would keep the whole entry in memory.
+        let own = |bytes: &Bytes| if bytes.is_unique() { bytes.clone() } else { Bytes::copy_from_slice(bytes) };
+        Arc::make_mut(&mut self.buffer.write()).extend(writes.iter().filter_map(|write| match write {
+            Write::Put { key, value } => Some((own(key), Some(own(value)))),
+            Write::Delete { key } => Some((own(key), None)),
+            Write::DeleteRange { .. } => None,
+        }));
+        *self.applied.lock() = applied.clone();
+        let buffer = Arc::clone(&self.buffer.read());
+        // The next entry waits for a write-back, so small ones are better where large ones save nothing.
+        let limit = if buffer.only_grows() { buffer_bytes / 6 } else { buffer_bytes };
+        if buffer.bytes() <= limit {
+            return Ok(());
+        }
+        let needed = self.needed_changes()?;
+        if buffer::size_of_all(&needed) > limit / 4 * 3 {
+            return self.write_changes(needed);
+        }
+        self.replace_buffer(buffer.with_only(&needed));
+        Ok(())
+    }
+
+    /// Gives all committed writes to RocksDB, in one batch with their position. So the database is always at the end of an entry.
+    pub(super) fn write_back(&self) -> Result<(), String> {
+        self.write_changes(self.needed_changes()?)
+    }
+
+    fn write_changes(&self, changes: Vec<Change>) -> Result<(), String> {
+        let bytes = buffer::size_of_all(&changes);
+        let writes = changes.into_iter().map(|(key, value)| match value {
+            Some(value) => Write::Put { key, value },
+            None => Write::Delete { key },
+        });
+        self.write(writes, bytes, &self.applied.lock())?;
+        self.replace_buffer(WriteBuffer::default());
+        Ok(())
+    }
+
+    fn replace_buffer(&self, new: WriteBuffer) {
+        // The old buffer is freed after the lock.
+        let _old = std::mem::replace(&mut *self.buffer.write(), Arc::new(new));
+    }
+
+    /// The changes in the buffer, without most deletions of keys that RocksDB does not have.
+    fn needed_changes(&self) -> Result<Vec<Change>, String> {
+        let buffer = Arc::clone(&self.buffer.read());
+        // The first byte of a key decides its column family.
+        let in_a_row = |a: &Change, b: &Change| a.1.is_none() && b.1.is_none() && a.0.first() == b.0.first();
+        let mut needed = Vec::new();
+        for row in buffer.pages().flat_map(|page| page.chunk_by(in_a_row)) {
+            if row.len() < DELETIONS_IN_A_ROW || self.may_hold(&row[0].0, &row[row.len() - 1].0)? {
+                needed.extend_from_slice(row);
+            }
+        }
+        Ok(needed)
+    }
+
+    /// False if RocksDB certainly has no key from `first` up to and including `last`.
+    fn may_hold(&self, first: &[u8], last: &[u8]) -> Result<bool, String> {
+        let mut options = ReadOptions::default();
+        options.set_iterate_upper_bound([last, &[0]].concat());
+        options.set_max_skippable_internal_keys(MOST_SKIPPED);
+        let mut at = self.db.raw_iterator_cf_opt(self.family(Family::of(first))?, options);
+        at.seek(first);
+        Ok(at.valid() || at.status().is_err())
+    }
+
+    /// Writes about `bytes` bytes and `applied` in one batch.
+    fn write(&self, writes: impl Iterator<Item = Write>, bytes: usize, applied: &Applied) -> Result<(), String> {
         let (data, body) = (self.family(Family::Data)?, self.family(Family::Body)?);
         let of = |key: &[u8]| match Family::of(key) {
             Family::Data => data,
             Family::Body => body,
         };
-        let mut batch = WriteBatch::default();
-        for change in writes.iter() {
-            match change {
+        let mut batch = WriteBatch::with_capacity_bytes(bytes);
+        for change in writes {
+            match &change {
                 Write::Put { key, value } => batch.put_cf(of(key), key, value),
                 Write::Delete { key } => batch.delete_cf(of(key), key),
                 Write::DeleteRange { from, to } => {
@@ -139,7 +238,7 @@ impl Generation {
         write(&self.db, batch)
     }
 
-    /// Syncs everything that was committed.
+    /// Syncs everything that was written back.
     pub(super) fn flush(&self) -> Result<(), String> {
         flush(&self.db)
     }
@@ -223,9 +322,58 @@ fn corrupt(dir: &Path, reason: String) -> OpenError {
 
 #[cfg(test)]
 mod tests {
-    use ticketrail_core::GroupId;
+    use ticketrail_core::{GroupId, View as _};
 
     use super::*;
+    use crate::rocks::state::view::RocksView;
+
+    /// Commits entry `index`: it puts 100 messages, and deletes those of the entry before.
+    fn pass_messages(generation: &Generation, index: u32) {
+        let keys = |index: u32| (0..100).map(move |at| Bytes::from([&b"m"[..], &index.to_be_bytes(), &[at]].concat()));
+        let puts = keys(index).map(|key| Write::Put { key, value: Bytes::from_static(b"order") });
+        let writes = keys(index - 1).map(|key| Write::Delete { key }).chain(puts).collect();
+        generation.commit(&writes, &Applied::default(), 1 << 20).unwrap();
+    }
+
+    fn empty(temp: &Path) -> Generation {
+        let options = StateOptions::new(temp.join("1"), GroupId(1));
+        Generation::create(&options, &options.dir).unwrap();
+        Generation::open(&options, OwnedDir::new(options.dir.clone()), 1).unwrap().0
+    }
+
+    #[test]
+    fn messages_that_end_soon_never_reach_rocksdb() {
+        let temp = tempfile::tempdir().unwrap();
+        let generation = empty(temp.path());
+        (1..=1_000).for_each(|index| pass_messages(&generation, index));
+        generation.write_back().unwrap();
+        let written = generation.db().latest_sequence_number();
+        assert!((100..200).contains(&written), "{written} of 200,000 writes");
+    }
+
+    #[test]
+    fn a_view_shows_the_end_of_one_entry_while_others_are_committed_and_written_back() {
+        let temp = tempfile::tempdir().unwrap();
+        let generation = empty(temp.path());
+        pass_messages(&generation, 1);
+        let all = |view: &RocksView<'_>| view.scan(b"m", b"n", usize::MAX).unwrap();
+        let early = RocksView::new(&generation);
+        let first = all(&early);
+        std::thread::scope(|scope| {
+            let writer = scope.spawn(|| {
+                for index in 2..1_000 {
+                    pass_messages(&generation, index);
+                    if index % 3 == 0 {
+                        generation.write_back().unwrap();
+                    }
+                }
+            });
+            while !writer.is_finished() {
+                assert_eq!(all(&RocksView::new(&generation)).len(), 100);
+            }
+        });
+        assert_eq!(all(&early), first);
+    }
 
     #[test]
     fn a_newer_and_a_foreign_database_are_refused() {

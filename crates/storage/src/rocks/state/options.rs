@@ -26,6 +26,8 @@ pub struct StateOptions {
     pub group: GroupId,
     /// The size of all memtables together, in bytes, including those that are being flushed.
     pub memtable_bytes: usize,
+    /// The size of the write buffer before the memtables, in bytes. A message that ends there never reaches RocksDB.
+    pub buffer_bytes: usize,
     /// The lock of the directory around it. The state keeps it until its databases are closed.
     pub lock: Option<Arc<DirLock>>,
     cache: Cache,
@@ -35,7 +37,7 @@ impl StateOptions {
     /// The settings for production, with a block cache of its own.
     pub fn new(dir: impl Into<PathBuf>, group: GroupId) -> StateOptions {
         let cache = Cache::new_lru_cache(32 << 20);
-        StateOptions { dir: dir.into(), group, memtable_bytes: 64 << 20, lock: None, cache }
+        StateOptions { dir: dir.into(), group, memtable_bytes: 64 << 20, buffer_bytes: 12 << 20, lock: None, cache }
     }
 
     /// The same settings for another group. It shares the block cache.
@@ -46,11 +48,12 @@ impl StateOptions {
 
 impl std::fmt::Debug for StateOptions {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let StateOptions { dir, group, memtable_bytes, lock: _, cache: _ } = self;
+        let StateOptions { dir, group, memtable_bytes, buffer_bytes, lock: _, cache: _ } = self;
         f.debug_struct("StateOptions")
             .field("dir", dir)
             .field("group", group)
             .field("memtable_bytes", memtable_bytes)
+            .field("buffer_bytes", buffer_bytes)
             .finish_non_exhaustive()
     }
 }

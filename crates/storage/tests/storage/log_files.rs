@@ -1,4 +1,4 @@
-//! The log on RocksDB: against the model, its callbacks, and what happens when a write fails.
+//! The log in files: against the model, its callbacks, and what happens when a write fails.
 
 use std::path::Path;
 use std::process::Command;
@@ -10,7 +10,7 @@ use std::time::Duration;
 use proptest::prelude::*;
 use ticketrail_core::GroupId;
 use ticketrail_storage::log::{LogError, RaftLog};
-use ticketrail_storage::rocks::{LogOptions, RocksLog};
+use ticketrail_storage::segment::{LogOptions, SegmentLog};
 
 use crate::log_model::{GROUPS, Step, check_read, op, step};
 use crate::model::{DEADLINE, Model, Op, call, call_durably, done, id, record};
@@ -26,12 +26,16 @@ pub(crate) fn options(dir: &Path) -> LogOptions {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 24, failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: 200, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn rocks_is_the_model_and_a_restart_keeps_all(steps in prop::collection::vec(step(), 1..60)) {
+    fn the_files_are_the_model_and_a_restart_keeps_all(
+        steps in prop::collection::vec(step(), 1..60),
+        segment_bytes in 1..30_000_u64,
+    ) {
+        let options = |dir: &Path| LogOptions { segment_bytes, ..options(dir) };
         let dir = tempfile::tempdir().unwrap();
-        let mut log = RocksLog::open(options(dir.path())).unwrap();
+        let mut log = SegmentLog::open(options(dir.path())).unwrap();
         let (mut model, mut term) = (Model::default(), 1);
         for (number, step) in steps.iter().enumerate() {
             if let Some(op) = op(step, &model, &mut term) {
@@ -42,7 +46,7 @@ proptest! {
             check_read(&log, &model, step);
             if let Step::Crash { .. } = step {
                 drop(log);
-                log = RocksLog::open(options(dir.path())).unwrap();
+                log = SegmentLog::open(options(dir.path())).unwrap();
             }
             if let Err(difference) = model.matches(&log, &GROUPS) {
                 prop_assert!(false, "after step {}, {:?}: {}", number, step, difference);
@@ -50,7 +54,7 @@ proptest! {
         }
         // Once more from the disk alone.
         drop(log);
-        let log = RocksLog::open(options(dir.path())).unwrap();
+        let log = SegmentLog::open(options(dir.path())).unwrap();
         prop_assert_eq!(model.matches(&log, &GROUPS), Ok(()));
     }
 }
@@ -58,7 +62,7 @@ proptest! {
 #[test]
 fn callbacks_come_in_order_and_after_the_sync() {
     let dir = tempfile::tempdir().unwrap();
-    let log = RocksLog::open(options(dir.path())).unwrap();
+    let log = SegmentLog::open(options(dir.path())).unwrap();
     let called = Arc::new(AtomicU64::new(0));
     for index in 0..500 {
         let called = Arc::clone(&called);
@@ -76,7 +80,7 @@ fn callbacks_come_in_order_and_after_the_sync() {
 #[test]
 fn many_threads_and_groups_share_one_stream() {
     let dir = tempfile::tempdir().unwrap();
-    let log = RocksLog::open(options(dir.path())).unwrap();
+    let log = SegmentLog::open(options(dir.path())).unwrap();
     thread::scope(|scope| {
         for group in 0..4 {
             let log = &log;
@@ -95,7 +99,7 @@ fn many_threads_and_groups_share_one_stream() {
         }
     });
     drop(log);
-    let log = RocksLog::open(options(dir.path())).unwrap();
+    let log = SegmentLog::open(options(dir.path())).unwrap();
     for group in 0..4 {
         assert_eq!(log.state(GroupId(group)).last, Some(id(1, 199)));
         assert_eq!(log.state(GroupId(group)).purged, Some(id(1, 159)));
@@ -106,8 +110,8 @@ fn many_threads_and_groups_share_one_stream() {
 #[test]
 fn many_purges_drop_files_and_nothing_else() {
     let dir = tempfile::tempdir().unwrap();
-    let small = || LogOptions { memtable_bytes: 64 << 10, ..options(dir.path()) };
-    let log = RocksLog::open(small()).unwrap();
+    let small = || LogOptions { segment_bytes: 64 << 10, ..options(dir.path()) };
+    let log = SegmentLog::open(small()).unwrap();
     for index in 0..600 {
         call_durably(&log, &Op::Append(GROUPS[0], vec![record(1, index, 4000)]));
         if index % 10 == 9 {
@@ -117,7 +121,9 @@ fn many_purges_drop_files_and_nothing_else() {
     let read = log.read(GROUPS[0], 0..u64::MAX, usize::MAX).unwrap();
     assert_eq!(read.iter().map(|record| record.id.index).collect::<Vec<_>>(), [595, 596, 597, 598, 599]);
     drop(log);
-    let log = RocksLog::open(small()).unwrap();
+    let files = std::fs::read_dir(dir.path().join("raft")).unwrap().count();
+    assert!(files <= 2, "{files} files for five entries");
+    let log = SegmentLog::open(small()).unwrap();
     assert_eq!(log.state(GROUPS[0]).purged, Some(id(1, 594)));
     assert_eq!(log.read(GROUPS[0], 0..u64::MAX, usize::MAX).unwrap(), read);
 }
@@ -125,7 +131,7 @@ fn many_purges_drop_files_and_nothing_else() {
 #[test]
 fn a_gap_poisons() {
     let dir = tempfile::tempdir().unwrap();
-    let log = RocksLog::open(options(dir.path())).unwrap();
+    let log = SegmentLog::open(options(dir.path())).unwrap();
     call_durably(&log, &Op::Append(GROUPS[0], vec![record(1, 5, 5)]));
     let answer = call(&log, &Op::Append(GROUPS[0], vec![record(1, 7, 5)])).unwrap();
     let error = answer.recv_timeout(DEADLINE).unwrap().unwrap_err();
@@ -140,7 +146,7 @@ fn a_gap_poisons() {
 #[test]
 fn the_last_handle_may_go_in_a_callback() {
     let dir = tempfile::tempdir().unwrap();
-    let log = Arc::new(RocksLog::open(options(dir.path())).unwrap());
+    let log = Arc::new(SegmentLog::open(options(dir.path())).unwrap());
     let (done, answer) = done();
     let held = Arc::clone(&log);
     let wrapped = Box::new(move |result| {
@@ -156,7 +162,7 @@ fn the_last_handle_may_go_in_a_callback() {
 const FULL_DISK: &str = "TICKETRAIL_TEST_FULL_DISK";
 
 fn write_until_it_fails(dir: &Path) {
-    let log = RocksLog::open(options(dir)).unwrap();
+    let log = SegmentLog::open(options(dir)).unwrap();
     let mut durable = 0;
     let error = loop {
         let answer = call(&log, &Op::Append(GROUPS[0], vec![record(1, durable, 8000)])).unwrap();
@@ -188,7 +194,7 @@ fn a_failed_write_poisons() {
     let output = Command::new("sh")
         .args(["-c", "trap '' XFSZ; ulimit -f 1000; exec \"$0\" \"$@\""])
         .arg(program)
-        .args(["--exact", "log_rocks::a_failed_write_poisons", "--nocapture"])
+        .args(["--exact", "log_files::a_failed_write_poisons", "--nocapture"])
         .env(FULL_DISK, dir.path())
         .output()
         .unwrap();
@@ -197,7 +203,7 @@ fn a_failed_write_poisons() {
     let durable: u64 = text.lines().find_map(|line| line.strip_prefix("durable=")).unwrap().parse().unwrap();
     assert!(durable > 10);
     // What was acknowledged is there.
-    let log = RocksLog::open(options(dir.path())).unwrap();
+    let log = SegmentLog::open(options(dir.path())).unwrap();
     let read = log.read(GROUPS[0], 0..durable, usize::MAX).unwrap();
     assert_eq!(read.len() as u64, durable);
 }
@@ -205,7 +211,7 @@ fn a_failed_write_poisons() {
 #[test]
 fn synced_writes_are_measured_before_they_are_answered() {
     let dir = tempfile::tempdir().unwrap();
-    let log = RocksLog::open(options(dir.path())).unwrap();
+    let log = SegmentLog::open(options(dir.path())).unwrap();
     let syncs = log.syncs();
     assert_eq!(syncs.micros.read().count(), 0);
     let group = GroupId::QUEUES;

@@ -1,39 +1,28 @@
 //! The one thread that writes the log. Operations that were queued during the last sync form the next batch.
 
-use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::path::PathBuf;
+use std::sync::mpsc::SyncSender;
 use std::time::Instant;
 
-use rocksdb::{WriteBatch, WriteOptions};
 use ticketrail_core::GroupId;
 
 use super::core::{Core, Op};
-use super::keys::{self, Tag};
+use super::files::Writer;
+use super::index::{Append, Batch, Change, Committed, Kind};
+use crate::codec::{StoredPurged, StoredRecord};
 use crate::log::{Done, LogError};
-use crate::rocks::codec;
 
-/// After this many purges of a group, files that hold only purged entries are deleted.
-const PURGES_BEFORE_DROP: u32 = 16;
-
-pub(super) struct Committer<'a> {
+struct Committer<'a> {
     core: &'a Core,
-    purges: BTreeMap<GroupId, Purges>,
-}
-
-/// The purges of one group since files were last deleted.
-#[derive(Default)]
-struct Purges {
-    count: u32,
-    /// The first index that the last written purge has kept.
-    written: u64,
-    /// The first index that the last synced purge has kept. Deleting files bypasses the write-ahead log, so only this index
-    /// is safe to use.
-    synced: u64,
+    writer: Writer,
+    /// Gets the files to delete.
+    unused: SyncSender<PathBuf>,
 }
 
 /// Writes batches until the log is closing and the queue is empty.
-pub(super) fn run(core: &Core) {
-    let mut committer = Committer { core, purges: BTreeMap::new() };
+pub(super) fn run(core: &Core, writer: Writer, unused: SyncSender<PathBuf>) {
+    let mut committer = Committer { core, writer, unused };
     while let Some(ops) = committer.take() {
         let cost = ops.iter().map(Op::cost).sum();
         let result = core.check().and_then(|()| committer.commit(&ops));
@@ -41,14 +30,11 @@ pub(super) fn run(core: &Core) {
         for done in ops.into_iter().filter_map(done) {
             call(core, done, &result);
         }
-        if result.is_ok() {
-            committer.drop_files();
-        }
     }
     // The last operations may be purges or committed positions, which do not ask for a sync. One last sync is worthwhile,
     // but no caller waits for it.
     if core.check().is_ok()
-        && let Err(error) = core.db.flush_wal(true).map_err(|error| error.to_string()).and_then(|()| core.write_marks())
+        && let Err(error) = committer.writer.sync().map_err(|error| error.to_string()).and_then(|()| core.write_marks())
     {
         tracing::warn!(error, "the raft log could not be synced at its end");
     }
@@ -66,6 +52,31 @@ fn done(op: Op) -> Option<Done> {
         Op::Append { done, .. } | Op::Vote { done, .. } => Some(done),
         Op::Committed { .. } | Op::Truncate { .. } | Op::Purge { .. } => None,
     }
+}
+
+/// The operations as they are written.
+fn batch(ops: &[Op]) -> Batch {
+    let mut changes = Vec::new();
+    let mut add = |group: &GroupId, kind| changes.push(Change { group: group.0, kind: Some(kind) });
+    for op in ops {
+        match op {
+            Op::Append { group, records, .. } => {
+                for counted in records {
+                    let record = StoredRecord::of(&counted.record, counted.total);
+                    add(group, Kind::Append(Append { index: counted.record.id.index, record }));
+                }
+            }
+            Op::Vote { group, vote, .. } => add(group, Kind::Vote((*vote).into())),
+            Op::Committed { group, committed } => {
+                add(group, Kind::Committed(Committed { last: committed.map(Into::into) }))
+            }
+            Op::Truncate { group, removed, .. } => add(group, Kind::Truncate(removed.start)),
+            Op::Purge { group, upto, total } => {
+                add(group, Kind::Purge(StoredPurged { last: (*upto).into(), total: *total }))
+            }
+        }
+    }
+    Batch { changes }
 }
 
 impl Committer<'_> {
@@ -101,47 +112,20 @@ impl Committer<'_> {
     }
 
     fn write(&mut self, ops: &[Op]) -> Result<(), String> {
-        let (log, meta) = (self.core.log_family()?, self.core.family(keys::META)?);
-        let mut batch = WriteBatch::default();
-        for op in ops {
-            match op {
-                Op::Append { group, records, .. } => {
-                    for counted in records {
-                        let key = keys::entry(*group, counted.record.id.index);
-                        batch.put_cf(log, key, codec::encode_record(&counted.record, counted.total));
-                    }
-                }
-                Op::Vote { group, vote, .. } => {
-                    batch.put_cf(meta, keys::meta(*group, Tag::Vote), codec::encode_vote(*vote));
-                }
-                Op::Committed { group, committed: Some(committed) } => {
-                    batch.put_cf(meta, keys::meta(*group, Tag::Committed), codec::encode_log_id(*committed));
-                }
-                Op::Committed { group, committed: None } => batch.delete_cf(meta, keys::meta(*group, Tag::Committed)),
-                Op::Truncate { group, removed, .. } => {
-                    if !removed.is_empty() {
-                        let range = (keys::entry(*group, removed.start), keys::entry(*group, removed.end));
-                        batch.delete_range_cf(log, range.0, range.1);
-                    }
-                }
-                Op::Purge { group, upto, total, removed } => {
-                    batch.put_cf(meta, keys::meta(*group, Tag::Purged), codec::encode_purged(*upto, *total));
-                    if !removed.is_empty() {
-                        let range = (keys::entry(*group, removed.start), keys::entry(*group, removed.end));
-                        batch.delete_range_cf(log, range.0, range.1);
-                    }
-                }
-            }
-        }
-        let mut options = WriteOptions::default();
-        let synced = ops.iter().any(Op::wants_sync);
-        options.set_sync(synced);
-        let (bytes, begun) = (batch.size_in_bytes(), Instant::now());
-        self.core.db.write_opt(batch, &options).map_err(|error| format!("a write failed: {error}"))?;
-        if synced {
+        let failed = |error| format!("a write in {} failed: {error}", self.core.options.dir.display());
+        let begun = Instant::now();
+        let bytes = self.writer.write(&batch(ops)).map_err(failed)?;
+        if ops.iter().any(Op::wants_sync) {
+            self.writer.sync().map_err(failed)?;
             self.core.syncs.note(begun.elapsed(), bytes, ops.iter().map(Op::entries).sum());
         }
         self.note(ops);
+        if ops.iter().any(|op| matches!(op, Op::Purge { .. })) {
+            for file in self.writer.take_unused().map_err(failed)? {
+                // If the deleter has ended, the next start deletes the file.
+                let _ = self.unused.send(file);
+            }
+        }
         // The watermark must record a vote before the vote is sent to any other node.
         if ops.iter().any(|op| matches!(op, Op::Vote { .. })) {
             self.core.write_marks()?;
@@ -150,9 +134,8 @@ impl Committer<'_> {
     }
 
     /// Records what is synced now.
-    fn note(&mut self, ops: &[Op]) {
+    fn note(&self, ops: &[Op]) {
         let mut state = self.core.state.lock();
-        let synced = ops.iter().any(Op::wants_sync);
         for op in ops {
             match op {
                 Op::Append { group, records, .. } => {
@@ -170,16 +153,8 @@ impl Committer<'_> {
                         group.cut_written(*cut);
                     }
                 }
-                Op::Purge { group, upto, .. } => {
-                    let purges = self.purges.entry(*group).or_default();
-                    purges.written = upto.index.saturating_add(1);
-                    purges.count += 1;
-                }
-                Op::Committed { .. } => {}
+                Op::Committed { .. } | Op::Purge { .. } => {}
             }
-        }
-        if synced {
-            self.purges.values_mut().for_each(|purges| purges.synced = purges.written);
         }
     }
 
@@ -194,23 +169,5 @@ impl Committer<'_> {
             state.evict(self.core.options.tail_bytes);
         }
         self.core.room.notify_all();
-    }
-
-    /// Deletes files that hold only purged entries. Compaction would do it too, but would read them first.
-    fn drop_files(&mut self) {
-        for (group, purges) in &mut self.purges {
-            if purges.count < PURGES_BEFORE_DROP || purges.synced < purges.written {
-                continue;
-            }
-            purges.count = 0;
-            let range = (keys::entry(*group, 0), keys::entry(*group, purges.synced));
-            let dropped = self
-                .core
-                .log_family()
-                .and_then(|log| self.core.db.delete_file_in_range_cf(log, range.0, range.1).map_err(String::from));
-            if let Err(error) = dropped {
-                tracing::warn!(error, group = group.0, "purged files could not be dropped");
-            }
-        }
     }
 }

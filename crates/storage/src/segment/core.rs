@@ -5,12 +5,11 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use parking_lot::{Condvar, Mutex, MutexGuard};
-use rocksdb::{ColumnFamily, DB};
 use ticketrail_core::GroupId;
 
 use super::LogOptions;
+use super::files::Segments;
 use super::group::{Counted, Group};
-use super::keys;
 use super::syncs::Syncs;
 use crate::log::{Done, LogError, LogId, Vote};
 use crate::watermark::{self, Watermarks};
@@ -24,7 +23,7 @@ pub(super) enum Op {
     Vote { group: GroupId, vote: Vote, done: Done },
     Committed { group: GroupId, committed: Option<LogId> },
     Truncate { group: GroupId, cut: Option<LogId>, removed: std::ops::Range<u64> },
-    Purge { group: GroupId, upto: LogId, total: u64, removed: std::ops::Range<u64> },
+    Purge { group: GroupId, upto: LogId, total: u64 },
 }
 
 impl Op {
@@ -97,8 +96,7 @@ pub(super) struct Marks {
 }
 
 pub(super) struct Core {
-    pub(super) db: DB,
-    /// Behind the database, which is closed before the directory is unlocked.
+    pub(super) segments: Arc<Segments>,
     pub(super) options: LogOptions,
     pub(super) state: Mutex<State>,
     /// Notified when an operation was queued, or when the log is closing.
@@ -112,14 +110,6 @@ pub(super) struct Core {
 }
 
 impl Core {
-    pub(super) fn family(&self, name: &str) -> Result<&ColumnFamily, String> {
-        self.db.cf_handle(name).ok_or_else(|| format!("it has no column family {name:?}"))
-    }
-
-    pub(super) fn log_family(&self) -> Result<&ColumnFamily, String> {
-        self.family(keys::LOG)
-    }
-
     /// Fails with `LogError::Poisoned` after any earlier failure.
     pub(super) fn check(&self) -> Result<(), LogError> {
         self.state.lock().check()

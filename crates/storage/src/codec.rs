@@ -1,4 +1,4 @@
-//! The format of records on disk: one byte for the format, then protobuf. These numbers must never change.
+//! Records on disk, as protobuf. In RocksDB, one byte for the format comes first. These numbers must never change.
 
 use bytes::Bytes;
 use prost::Message;
@@ -13,7 +13,7 @@ const NORMAL: u32 = 2;
 const MEMBERSHIP: u32 = 3;
 
 #[derive(Clone, PartialEq, Message)]
-struct StoredRecord {
+pub(crate) struct StoredRecord {
     #[prost(uint64, tag = "1")]
     term: u64,
     #[prost(uint64, tag = "2")]
@@ -28,8 +28,8 @@ struct StoredRecord {
     total: u64,
 }
 
-#[derive(Clone, PartialEq, Message)]
-struct StoredLogId {
+#[derive(Clone, Copy, PartialEq, Message)]
+pub(crate) struct StoredLogId {
     #[prost(uint64, tag = "1")]
     term: u64,
     #[prost(uint64, tag = "2")]
@@ -38,8 +38,8 @@ struct StoredLogId {
     index: u64,
 }
 
-#[derive(Clone, PartialEq, Message)]
-struct StoredVote {
+#[derive(Clone, Copy, PartialEq, Message)]
+pub(crate) struct StoredVote {
     #[prost(uint64, tag = "1")]
     term: u64,
     #[prost(uint64, tag = "2")]
@@ -48,13 +48,13 @@ struct StoredVote {
     committed: bool,
 }
 
-#[derive(Clone, PartialEq, Message)]
-struct StoredPurged {
-    #[prost(message, optional, tag = "1")]
-    last: Option<StoredLogId>,
+#[derive(Clone, Copy, PartialEq, Message)]
+pub(crate) struct StoredPurged {
+    #[prost(message, required, tag = "1")]
+    pub(crate) last: StoredLogId,
     /// The content bytes of all entries ever appended, up to and including the last purged one.
     #[prost(uint64, tag = "2")]
-    total: u64,
+    pub(crate) total: u64,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -85,7 +85,7 @@ fn encode(message: &impl Message) -> Vec<u8> {
     buffer
 }
 
-fn decode<M: Message + Default>(what: &str, bytes: impl Into<Bytes>) -> Result<M, String> {
+pub(crate) fn decode<M: Message + Default>(what: &str, bytes: impl Into<Bytes>) -> Result<M, String> {
     let mut bytes: Bytes = bytes.into();
     match bytes.first() {
         Some(&FORMAT) => {}
@@ -96,62 +96,46 @@ fn decode<M: Message + Default>(what: &str, bytes: impl Into<Bytes>) -> Result<M
     M::decode(body).map_err(|error| format!("{what} makes no sense: {error}"))
 }
 
-pub(super) fn encode_record(record: &LogRecord, total: u64) -> Vec<u8> {
-    let (kind, payload) = match &record.payload {
-        Payload::Blank => (BLANK, Bytes::new()),
-        Payload::Normal(bytes) => (NORMAL, bytes.clone()),
-        Payload::Membership(bytes) => (MEMBERSHIP, bytes.clone()),
-    };
-    encode(&StoredRecord { term: record.id.leader.term, node: record.id.leader.node, kind, payload, total })
-}
+impl StoredRecord {
+    pub(crate) fn of(record: &LogRecord, total: u64) -> StoredRecord {
+        let (kind, payload) = match &record.payload {
+            Payload::Blank => (BLANK, Bytes::new()),
+            Payload::Normal(bytes) => (NORMAL, bytes.clone()),
+            Payload::Membership(bytes) => (MEMBERSHIP, bytes.clone()),
+        };
+        StoredRecord { term: record.id.leader.term, node: record.id.leader.node, kind, payload, total }
+    }
 
-/// Decodes the record at `index`. Returns it with the total up to and including it.
-pub(super) fn decode_record(index: u64, bytes: impl Into<Bytes>) -> Result<(LogRecord, u64), String> {
-    let stored: StoredRecord = decode(&format!("entry {index}"), bytes)?;
-    let payload = match stored.kind {
-        BLANK => Payload::Blank,
-        NORMAL => Payload::Normal(stored.payload),
-        MEMBERSHIP => Payload::Membership(stored.payload),
-        kind => return Err(format!("entry {index} is of the unknown kind {kind}")),
-    };
-    let leader = LeaderId { term: stored.term, node: stored.node };
-    Ok((LogRecord { id: LogId { leader, index }, payload }, stored.total))
-}
-
-pub(super) fn encode_vote(vote: Vote) -> Vec<u8> {
-    encode(&StoredVote { term: vote.leader.term, node: vote.leader.node, committed: vote.committed })
-}
-
-pub(super) fn decode_vote(bytes: &[u8]) -> Result<Vote, String> {
-    let stored: StoredVote = decode("the vote", bytes.to_vec())?;
-    Ok(Vote { leader: LeaderId { term: stored.term, node: stored.node }, committed: stored.committed })
-}
-
-pub(super) fn encode_log_id(id: LogId) -> Vec<u8> {
-    encode(&StoredLogId::from(id))
-}
-
-pub(super) fn decode_log_id(bytes: &[u8]) -> Result<LogId, String> {
-    decode::<StoredLogId>("the committed position", bytes.to_vec()).map(LogId::from)
-}
-
-pub(super) fn encode_purged(last: LogId, total: u64) -> Vec<u8> {
-    encode(&StoredPurged { last: Some(last.into()), total })
-}
-
-pub(super) fn decode_purged(bytes: &[u8]) -> Result<(LogId, u64), String> {
-    let stored: StoredPurged = decode("the purged position", bytes.to_vec())?;
-    match stored.last {
-        Some(last) => Ok((last.into(), stored.total)),
-        None => Err("the purged position is absent".into()),
+    /// The record as the one at `index`, and the total up to and including it.
+    pub(crate) fn at(self, index: u64) -> Result<(LogRecord, u64), String> {
+        let payload = match self.kind {
+            BLANK => Payload::Blank,
+            NORMAL => Payload::Normal(self.payload),
+            MEMBERSHIP => Payload::Membership(self.payload),
+            kind => return Err(format!("entry {index} is of the unknown kind {kind}")),
+        };
+        let leader = LeaderId { term: self.term, node: self.node };
+        Ok((LogRecord { id: LogId { leader, index }, payload }, self.total))
     }
 }
 
-pub(super) fn encode_applied(applied: &Applied) -> Vec<u8> {
+impl From<Vote> for StoredVote {
+    fn from(vote: Vote) -> Self {
+        StoredVote { term: vote.leader.term, node: vote.leader.node, committed: vote.committed }
+    }
+}
+
+impl From<StoredVote> for Vote {
+    fn from(vote: StoredVote) -> Self {
+        Vote { leader: LeaderId { term: vote.term, node: vote.node }, committed: vote.committed }
+    }
+}
+
+pub(crate) fn encode_applied(applied: &Applied) -> Vec<u8> {
     encode(&StoredApplied { last: applied.last.map(StoredLogId::from), membership: applied.membership.clone() })
 }
 
-pub(super) fn decode_applied(bytes: &[u8]) -> Result<Applied, String> {
+pub(crate) fn decode_applied(bytes: &[u8]) -> Result<Applied, String> {
     let stored: StoredApplied = decode("the applied position", bytes.to_vec())?;
     Ok(Applied { last: stored.last.map(LogId::from), membership: stored.membership })
 }
@@ -162,6 +146,14 @@ mod tests {
 
     fn id(term: u64, index: u64) -> LogId {
         LogId { leader: LeaderId { term, node: 3 }, index }
+    }
+
+    fn encode_record(record: &LogRecord, total: u64) -> Vec<u8> {
+        encode(&StoredRecord::of(record, total))
+    }
+
+    fn decode_record(index: u64, bytes: Vec<u8>) -> Result<(LogRecord, u64), String> {
+        decode::<StoredRecord>("an entry", bytes)?.at(index)
     }
 
     #[test]
@@ -177,11 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn positions_and_votes() {
-        let vote = Vote { leader: LeaderId { term: 4, node: 2 }, committed: true };
-        assert_eq!(decode_vote(&encode_vote(vote)), Ok(vote));
-        assert_eq!(decode_log_id(&encode_log_id(id(1, 2))), Ok(id(1, 2)));
-        assert_eq!(decode_purged(&encode_purged(id(1, 2), 77)), Ok((id(1, 2), 77)));
+    fn applied_positions() {
         let applied = Applied { last: Some(id(2, 2)), membership: Bytes::from_static(b"abc") };
         assert_eq!(decode_applied(&encode_applied(&applied)), Ok(applied));
         assert_eq!(decode_applied(&encode_applied(&Applied::default())), Ok(Applied::default()));
@@ -189,10 +177,10 @@ mod tests {
 
     #[test]
     fn other_formats_are_refused() {
-        let mut bytes = encode_log_id(id(1, 2));
+        let mut bytes = encode_applied(&Applied::default());
         bytes[0] = 2;
-        assert!(decode_log_id(&bytes).unwrap_err().contains("format 2"));
-        assert!(decode_vote(&[]).unwrap_err().contains("empty"));
+        assert!(decode_applied(&bytes).unwrap_err().contains("format 2"));
+        assert!(decode_applied(&[]).unwrap_err().contains("empty"));
         assert!(decode_record(5, vec![1, 24, 9]).unwrap_err().contains("kind 9"));
     }
 }

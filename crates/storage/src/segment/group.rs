@@ -17,6 +17,10 @@ pub(super) struct Counted {
 }
 
 impl Counted {
+    pub(super) fn place(&self) -> Place {
+        Place { id: Some(self.record.id), total: self.total }
+    }
+
     pub(super) fn cost(&self) -> usize {
         self.record.payload.len() + RECORD_OVERHEAD
     }
@@ -166,7 +170,7 @@ impl Group {
             return Located::Here(Place { id: self.last, total: self.last_total });
         }
         match index.checked_sub(self.tail_start()).and_then(|at| self.tail.get(at as usize)) {
-            Some(counted) => Located::Here(Place { id: Some(counted.record.id), total: counted.total }),
+            Some(counted) => Located::Here(counted.place()),
             None => Located::OnDisk,
         }
     }
@@ -200,9 +204,9 @@ impl Group {
         (keep..end, freed)
     }
 
-    /// Removes the entries up to and including `upto`. `total` is the total of content bytes up to it. Returns the removed
-    /// indexes, and the bytes freed in memory.
-    pub(super) fn purge(&mut self, upto: LogId, total: u64) -> (Range<u64>, usize) {
+    /// Removes the entries up to and including `upto`. `total` is the total of content bytes up to it. Returns the bytes
+    /// freed in memory.
+    pub(super) fn purge(&mut self, upto: LogId, total: u64) -> usize {
         let held = self.held();
         let next = upto.index.saturating_add(1);
         self.removals += 1;
@@ -219,7 +223,7 @@ impl Group {
             self.purged_total = total;
             self.first = next;
         }
-        (held.start..next.clamp(held.start, held.end.max(held.start)), freed)
+        freed
     }
 
     /// Whether `purge(upto)` would change anything.

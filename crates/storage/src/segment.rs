@@ -1,48 +1,50 @@
-//! The Raft log on RocksDB. All groups share one database, and one thread writes to it.
+//! The Raft log in segment files. All groups share the files, and one thread writes to them.
 
 mod committer;
 mod core;
+mod files;
+mod frame;
 mod group;
-mod keys;
+mod index;
 mod open;
 mod options;
 mod syncs;
 
 use std::ops::Range;
-use std::sync::Arc;
+use std::path::PathBuf;
+use std::sync::{Arc, mpsc};
 use std::thread::{self, JoinHandle};
 
-use bytes::Bytes;
 use parking_lot::{Condvar, Mutex};
-use rocksdb::ReadOptions;
 use ticketrail_core::GroupId;
 
+pub(crate) use self::files::{Writer, list};
+pub(crate) use self::index::{Append, Batch, Change, Committed, Kind};
 pub use self::options::LogOptions;
 pub use self::syncs::Syncs;
 
 use self::core::{Core, Marks, Op, State};
-use self::group::{Budget, Located, Place, RECORD_OVERHEAD};
-use crate::error::OpenError;
+use self::group::{Budget, Counted, Located, Place, RECORD_OVERHEAD};
+use crate::error::{OpenError, TREAT_AS_LOST};
 use crate::log::{Done, LogError, LogId, LogRecord, LogState, RaftLog, Vote, check_consecutive};
-use crate::rocks::codec;
 
-/// The Raft log of all groups on RocksDB.
+/// The Raft log of all groups in segment files.
 ///
 /// Dropping it first writes all queued operations.
-pub struct RocksLog {
+pub struct SegmentLog {
     core: Arc<Core>,
     threads: Vec<JoinHandle<()>>,
 }
 
-impl RocksLog {
+impl SegmentLog {
     /// Opens the log of `options`, or creates it if there is none.
     ///
     /// Refuses a log that is damaged, of another node, of a newer format, or behind its watermark.
-    pub fn open(options: LogOptions) -> Result<RocksLog, OpenError> {
+    pub fn open(options: LogOptions) -> Result<SegmentLog, OpenError> {
         let opened = open::open(&options)?;
         let marks = Marks { path: options.watermark.clone(), written: opened.marks };
         let core = Arc::new(Core {
-            db: opened.db,
+            segments: Arc::clone(&opened.writer.segments),
             state: Mutex::new(State { groups: opened.groups, ..State::default() }),
             queued: Condvar::new(),
             room: Condvar::new(),
@@ -51,10 +53,18 @@ impl RocksLog {
             syncs: Arc::default(),
             options,
         });
-        let mut log = RocksLog { core, threads: Vec::new() };
-        log.spawn("log-committer", committer::run)?;
+        let mut log = SegmentLog { core, threads: Vec::new() };
+        // To delete a file takes milliseconds, which no append should wait for. The bound is many times the usual log.
+        let (unused, to_delete) = mpsc::sync_channel(1_024);
+        log.spawn("log-committer", |core| committer::run(core, opened.writer, unused))?;
+        log.spawn("log-deleter", |_| to_delete.into_iter().for_each(delete))?;
         log.spawn("log-watermark", mark_until_closed)?;
         Ok(log)
+    }
+
+    /// Refuses what `open` refuses, and leaves the watermark as it is.
+    pub(crate) fn check(options: &LogOptions) -> Result<(), OpenError> {
+        open::open(options).map(drop)
     }
 
     /// Measurements of its synced writes. They stay available after the log is closed.
@@ -62,7 +72,7 @@ impl RocksLog {
         Arc::clone(&self.core.syncs)
     }
 
-    fn spawn(&mut self, name: &str, run: fn(&Core)) -> Result<(), OpenError> {
+    fn spawn(&mut self, name: &str, run: impl FnOnce(&Core) + Send + 'static) -> Result<(), OpenError> {
         let core = Arc::clone(&self.core);
         let thread = thread::Builder::new().name(name.into()).spawn(move || run(&core));
         let thread = thread.map_err(|error| OpenError::io("start the threads of", &self.core.options.dir, &error))?;
@@ -90,56 +100,27 @@ impl RocksLog {
         match (located, index) {
             (Some(Located::Here(place)), _) => Ok(place),
             (Some(Located::OnDisk), Some(index)) => {
-                let mut found = Vec::new();
-                self.read_disk(group, index..index.saturating_add(1), &mut Budget::new(0), &mut found)?;
-                match found.pop() {
-                    Some((record, total)) => Ok(Place { id: Some(record.id), total }),
-                    None => Err(missing(group, index)),
-                }
+                let found = self.core.segments.entry(group, index).map_err(damaged)?;
+                found.as_ref().map(Counted::place).ok_or_else(|| missing(group, index))
             }
             (Some(Located::OnDisk), None) | (None, _) => Ok(Place { id: None, total: 0 }),
         }
     }
+}
 
-    /// Reads entries in `range` from the disk, with their totals. Starts at the first index and stops at a gap.
-    fn read_disk(
-        &self,
-        group: GroupId,
-        range: Range<u64>,
-        budget: &mut Budget,
-        out: &mut Vec<(LogRecord, u64)>,
-    ) -> Result<(), LogError> {
-        let log = self.core.log_family().map_err(LogError::Read)?;
-        let mut bounds = ReadOptions::default();
-        bounds.set_iterate_lower_bound(codec_key(group, range.start));
-        bounds.set_iterate_upper_bound(codec_key(group, range.end));
-        bounds.fill_cache(false);
-        let mut at = self.core.db.raw_iterator_cf_opt(log, bounds);
-        at.seek_to_first();
-        let mut next = range.start;
-        while let Some((key, value)) = at.item() {
-            let (_, index) = keys::parse_entry(key).map_err(LogError::Read)?;
-            if index != next {
-                break;
-            }
-            let (record, total) = codec::decode_record(index, Bytes::copy_from_slice(value)).map_err(LogError::Read)?;
-            if !budget.take(record.payload.len()) {
-                return Ok(());
-            }
-            out.push((record, total));
-            next = next.saturating_add(1);
-            at.next();
-        }
-        at.status().map_err(|error| LogError::Read(format!("the disk gave an error: {error}")))
+/// Deletes an unused segment. If that fails, the next start tries again.
+fn delete(path: PathBuf) {
+    if let Err(error) = std::fs::remove_file(&path) {
+        tracing::warn!(%error, file = %path.display(), "a purged file of the raft log could not be deleted");
     }
 }
 
-fn codec_key(group: GroupId, index: u64) -> Vec<u8> {
-    keys::entry(group, index).to_vec()
+fn damaged(reason: String) -> LogError {
+    LogError::Read(format!("{reason}: {TREAT_AS_LOST}"))
 }
 
 fn missing(group: GroupId, index: u64) -> LogError {
-    LogError::Read(format!("entry {index} of group {} is not on the disk", group.0))
+    damaged(format!("entry {index} of group {} is not on the disk", group.0))
 }
 
 /// Writes the watermarks at regular times until the log is closing.
@@ -160,7 +141,7 @@ fn mark_until_closed(core: &Core) {
     }
 }
 
-impl RaftLog for RocksLog {
+impl RaftLog for SegmentLog {
     fn state(&self, group: GroupId) -> LogState {
         self.core.state.lock().groups.get(&group).map(|held| held.state()).unwrap_or_default()
     }
@@ -184,11 +165,10 @@ impl RaftLog for RocksLog {
                 }
                 (start..end.min(held.tail_start()), held.removals())
             };
-            let mut read = Vec::new();
-            self.read_disk(group, from_disk.clone(), &mut budget, &mut read)?;
+            let read = self.core.segments.read(group, from_disk.clone(), &mut budget).map_err(damaged)?;
             let complete = read.len() as u64 == from_disk.end - from_disk.start;
             next = from_disk.start + read.len() as u64;
-            out.extend(read.into_iter().map(|(record, _)| record));
+            out.extend(read.into_iter().map(|counted| counted.record));
             if !complete {
                 if budget.is_spent() {
                     return Ok(out);
@@ -292,9 +272,9 @@ impl RaftLog for RocksLog {
             if !held.can_purge(upto) {
                 return Ok(None);
             }
-            let (removed, freed) = held.purge(upto, place.total);
+            let freed = held.purge(upto, place.total);
             state.tail_bytes -= freed;
-            Ok(Some(Op::Purge { group, upto, total: held_total(state, group), removed }))
+            Ok(Some(Op::Purge { group, upto, total: held_total(state, group) }))
         })
     }
 
@@ -307,14 +287,17 @@ fn held_total(state: &State, group: GroupId) -> u64 {
     state.groups.get(&group).map(|held| held.purged_total()).unwrap_or_default()
 }
 
-impl Drop for RocksLog {
+impl Drop for SegmentLog {
     fn drop(&mut self) {
         self.core.state.lock().closing = true;
         self.core.queued.notify_all();
         self.core.closed.notify_all();
+        // The last handle may be dropped in a callback, which runs on the committer thread. The deleter ends after the committer.
+        if self.threads.iter().any(|thread| thread.thread().id() == thread::current().id()) {
+            return;
+        }
         for thread in self.threads.drain(..) {
-            // The last handle may be dropped in a callback, which runs on the committer thread itself.
-            if thread.thread().id() != thread::current().id() && thread.join().is_err() {
+            if thread.join().is_err() {
                 tracing::error!("a thread of the raft log panicked");
             }
         }

@@ -1,0 +1,108 @@
+//! The newest writes of a state, before RocksDB gets them. Most messages are acked within milliseconds. RocksDB would keep
+//! each message, its lease and their two deletions until a compaction. Here a deletion replaces what it deletes.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+/// A key and its newest value. `None`: it is deleted.
+pub(super) type Change = (Bytes, Option<Bytes>);
+
+/// A page is split when it has more changes.
+const PAGE_CHANGES: usize = 128;
+/// What a change counts beside its key and value, in bytes. That is more than its memory, because it also limits the
+/// number of keys, and so the time, of one write to RocksDB.
+const CHANGE_BYTES: usize = 384;
+
+/// An ordered map of changes. A clone shares the pages, so a slow reader never delays the writer.
+#[derive(Clone, Default)]
+pub(super) struct WriteBuffer {
+    /// In the order of their keys. No page is empty.
+    pages: Vec<Arc<Vec<Change>>>,
+    bytes: usize,
+    /// How many puts and deletions it was ever given.
+    puts: usize,
+    deletions: usize,
+}
+
+fn size((key, value): &Change) -> usize {
+    CHANGE_BYTES + key.len() + value.as_ref().map_or(0, Bytes::len)
+}
+
+/// What some changes count, in bytes.
+pub(super) fn size_of_all(changes: &[Change]) -> usize {
+    changes.iter().map(size).sum()
+}
+
+impl WriteBuffer {
+    /// The same buffer with only these of its changes, in their order.
+    pub(super) fn with_only(&self, changes: &[Change]) -> WriteBuffer {
+        let pages = changes.chunks(PAGE_CHANGES / 2).map(|page| Arc::new(page.to_vec())).collect();
+        WriteBuffer { pages, bytes: size_of_all(changes), ..*self }
+    }
+
+    /// What all changes count, in bytes.
+    pub(super) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// Whether few keys are deleted, as while a backlog grows. Then nothing is gained by holding the changes back.
+    pub(super) fn only_grows(&self) -> bool {
+        self.deletions < self.puts / 8
+    }
+
+    /// All changes, page by page.
+    pub(super) fn pages(&self) -> impl Iterator<Item = &[Change]> {
+        self.pages.iter().map(|page| page.as_slice())
+    }
+
+    /// The changes from `key` on.
+    pub(super) fn from(&self, key: &[u8]) -> impl Iterator<Item = &Change> {
+        let (page, at) = self.find(key);
+        self.pages[page..].iter().flat_map(|page| page.iter()).skip(at)
+    }
+
+    /// Adds changes. Each replaces an earlier change of its key.
+    pub(super) fn extend(&mut self, changes: impl Iterator<Item = Change>) {
+        let (mut page, mut at) = (0, 0);
+        for change in changes {
+            self.bytes += size(&change);
+            self.puts += usize::from(change.1.is_some());
+            self.deletions += usize::from(change.1.is_none());
+            // The keys of an entry come in order, and most are neighbours.
+            if !self.belongs_at(page, at, &change.0) {
+                (page, at) = self.find(&change.0);
+            }
+            if self.pages.is_empty() {
+                self.pages.push(Arc::default());
+            }
+            let changes = Arc::make_mut(&mut self.pages[page]);
+            match changes.get_mut(at) {
+                Some(old) if old.0 == change.0 => self.bytes -= size(&std::mem::replace(old, change)),
+                Some(_) | None => changes.insert(at, change),
+            }
+            at += 1;
+            if changes.len() > PAGE_CHANGES {
+                let upper = changes.split_off(PAGE_CHANGES / 2);
+                self.pages.insert(page + 1, Arc::new(upper));
+            }
+        }
+    }
+
+    /// The page that `key` belongs to, and its position there.
+    fn find(&self, key: &[u8]) -> (usize, usize) {
+        let page = self.pages.partition_point(|page| page[0].0 <= key).saturating_sub(1);
+        (page, self.pages.get(page).map_or(0, |page| page.partition_point(|change| change.0 < key)))
+    }
+
+    /// Whether `find` would certainly return this position.
+    fn belongs_at(&self, page: usize, at: usize, key: &[u8]) -> bool {
+        let Some(changes) = self.pages.get(page) else { return false };
+        let follows = at.checked_sub(1).and_then(|before| changes.get(before)).is_some_and(|before| before.0 < key);
+        follows
+            && match changes.get(at) {
+                Some(next) => next.0 >= key,
+                None => self.pages.get(page + 1).is_none_or(|next| next[0].0 > key),
+            }
+    }
+}
