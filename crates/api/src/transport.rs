@@ -149,7 +149,7 @@ where
             // This comes before the request is read, so that a waiting call uses no memory.
             let _turn = if reads { Some(share.turn().await) } else { None };
             let (head, body) = request.into_parts();
-            let mut messages = WholeMessages::new(body, share, size);
+            let mut messages = WholeMessages::new(body, share.clone(), size);
             if is_patient {
                 messages = messages.may_begin_silent();
             }
@@ -158,7 +158,7 @@ where
                 messages.begun().await;
             }
             let body = match inflated {
-                Some((size, inflater)) => Body::new(Inflated::new(messages, size, inflater)),
+                Some((size, inflater)) => Body::new(Inflated::new(messages, size, inflater, share)),
                 None => Body::new(messages),
             };
             let mut response = inner.call(http::Request::from_parts(head, body)).await?;

@@ -144,7 +144,7 @@ pub struct RequestId {
     #[prost(fixed64, tag = "6")]
     pub token_low: u64,
     /// For such a request: the share of the stored outcomes that this one counts on, [`share_of`](crate::share_of) the
-    /// caller's address. In a node's own session it only tells the leader whose turn the request takes.
+    /// caller's address. In a session it only tells the leader whose turn the request takes.
     #[prost(uint32, tag = "7")]
     pub share: u32,
 }

@@ -101,10 +101,9 @@ impl Handle {
         Ok(None)
     }
 
-    /// Adds the client's share to a request id without a session. Outcomes in a session count against the share of the
-    /// session.
+    /// Adds the client's share to a request id. So many sessions give an address no more turns in front of the log.
     fn counted(&self, id: Option<RequestId>) -> Option<RequestId> {
-        id.map(|id| if id.session == 0 { RequestId { share: self.share, ..id } } else { id })
+        id.map(|id| RequestId { share: self.share, ..id })
     }
 
     /// Puts a command through the log and waits for its outcome. If the future is dropped, the command may still take

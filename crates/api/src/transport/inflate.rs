@@ -13,6 +13,7 @@ use tokio::sync::Semaphore;
 use tokio::task::spawn_blocking;
 use tonic::Status;
 
+use super::Share;
 use super::decoded_size::{DecodedSize, MOST};
 use super::incoming::{HEAD, WholeMessages};
 use crate::MESSAGE_BYTES;
@@ -38,7 +39,7 @@ impl Default for Inflater {
 
 impl Inflater {
     /// The message with its header.
-    async fn inflate(self: Arc<Self>, packed: Bytes) -> Result<Bytes, Refusal> {
+    async fn inflate(self: Arc<Self>, packed: Bytes, share: Share) -> Result<Bytes, Refusal> {
         if packed.len() <= QUICK_BYTES
             && let Some(whole) = unpack(&packed, QUICK_BYTES)?
         {
@@ -46,6 +47,7 @@ impl Inflater {
         }
         let bytes = u32::try_from(packed.len()).unwrap_or(u32::MAX);
         let _waiting = self.waiting.try_acquire_many(bytes).map_err(|_| Refusal::too_many_compressed())?;
+        let _of_address = share.turn_to_inflate().await;
         let turn = self.turn.clone().acquire_owned().await;
         let unpacked = spawn_blocking(move || {
             // The thread keeps the turn, also if the client hangs up.
@@ -74,6 +76,7 @@ pub(super) struct Inflated {
     inner: WholeMessages,
     size: Option<DecodedSize>,
     inflater: Arc<Inflater>,
+    share: Share,
     /// The message that is being decompressed.
     inflating: Option<BoxFuture<'static, Result<Bytes, Refusal>>>,
     /// Messages that have not been passed on. The last one may be incomplete.
@@ -81,8 +84,8 @@ pub(super) struct Inflated {
 }
 
 impl Inflated {
-    pub(super) fn new(inner: WholeMessages, size: Option<DecodedSize>, inflater: Arc<Inflater>) -> Self {
-        Self { inner, size, inflater, inflating: None, held: BytesMut::new() }
+    pub(super) fn new(inner: WholeMessages, size: Option<DecodedSize>, inflater: Arc<Inflater>, share: Share) -> Self {
+        Self { inner, size, inflater, share, inflating: None, held: BytesMut::new() }
     }
 
     /// The next message, if it has arrived completely.
@@ -96,7 +99,7 @@ impl Inflated {
                 if compressed == 0 {
                     return Poll::Ready(Ok(Some(whole)));
                 }
-                none.insert(Box::pin(self.inflater.clone().inflate(whole.slice(HEAD..))))
+                none.insert(Box::pin(self.inflater.clone().inflate(whole.slice(HEAD..), self.share.clone())))
             }
         };
         let whole = ready!(inflating.as_mut().poll(context));
@@ -150,7 +153,7 @@ mod tests {
 
     use flate2::Compression;
     use flate2::write::GzEncoder;
-    use futures::{StreamExt as _, stream};
+    use futures::{FutureExt as _, StreamExt as _, stream};
     use tonic::Code;
     use tonic::body::Body;
 
@@ -170,8 +173,12 @@ mod tests {
 
     async fn read(sent: Vec<u8>) -> Result<Vec<u8>, Status> {
         let body = Body::new(Pieces([Bytes::from(sent)].into(), true));
-        let mut body =
-            Inflated::new(WholeMessages::new(body, Memory::default().share(None), None), None, Arc::default());
+        let mut body = Inflated::new(
+            WholeMessages::new(body, Memory::default().share(None), None),
+            None,
+            Arc::default(),
+            Share::default(),
+        );
         let mut frames = stream::poll_fn(move |context| Pin::new(&mut body).poll_frame(context));
         let mut read = Vec::new();
         while let Some(frame) = frames.next().await {
@@ -191,13 +198,32 @@ mod tests {
     async fn a_large_message_waits_for_its_turn_and_a_small_one_does_not() {
         let (inflater, body) = (Arc::<Inflater>::default(), vec![7; QUICK_BYTES + 1]);
         let turn = inflater.turn.acquire().await;
-        let mut large = Box::pin(inflater.clone().inflate(gzip(&body).into()));
+        let mut large = Box::pin(inflater.clone().inflate(gzip(&body).into(), Share::default()));
         assert!(futures::poll!(&mut large).is_pending());
-        assert_eq!(inflater.clone().inflate(gzip(b"small").into()).await.expect("plain"), framed(0, b"small"));
-        let no_room = inflater.clone().inflate(vec![0; WAITING_BYTES].into()).await;
+        assert_eq!(
+            inflater.clone().inflate(gzip(b"small").into(), Share::default()).await.expect("plain"),
+            framed(0, b"small")
+        );
+        let no_room = inflater.clone().inflate(vec![0; WAITING_BYTES].into(), Share::default()).await;
         assert_eq!(no_room.expect_err("too much waits").code, Code::ResourceExhausted);
         drop(turn);
         assert_eq!(large.await.expect("plain"), framed(0, &body));
+    }
+
+    #[tokio::test]
+    async fn addresses_take_turns() {
+        let (inflater, memory) = (Arc::<Inflater>::default(), Memory::default());
+        let packed = Bytes::from(gzip(&vec![7; QUICK_BYTES + 1]));
+        let inflate = |host: u8| {
+            let share = memory.share(Some([10, 0, 0, host].into()));
+            inflater.clone().inflate(packed.clone(), share).map(move |_| host)
+        };
+        let turn = inflater.turn.acquire().await;
+        let mut all: stream::FuturesUnordered<_> = [1, 1, 1, 1, 1, 2].into_iter().map(inflate).collect();
+        assert!(futures::poll!(all.next()).is_pending());
+        drop(turn);
+        let order: Vec<u8> = all.collect().await;
+        assert!(order[..3].contains(&2), "{order:?}");
     }
 
     #[tokio::test]

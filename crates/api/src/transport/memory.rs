@@ -42,6 +42,8 @@ struct Address {
     waiting: AtomicUsize,
     /// Receives.
     receives: AtomicUsize,
+    /// Held by the one large compressed message that may wait for the thread that decompresses.
+    inflating: tokio::sync::Mutex<()>,
 }
 
 impl Default for Memory {
@@ -132,6 +134,11 @@ impl Share {
     /// The share of the connection that `request` came over.
     pub(crate) fn of<T>(request: &Request<T>) -> Self {
         request.extensions().get::<Share>().cloned().unwrap_or_default()
+    }
+
+    /// Waits until no other message of this address is decompressed. So addresses take turns.
+    pub(super) async fn turn_to_inflate(&self) -> tokio::sync::MutexGuard<'_, ()> {
+        self.0.address.inflating.lock().await
     }
 
     /// Waits until this connection may run another read. Dropping the permit ends the read's turn.

@@ -26,7 +26,7 @@ use crate::system::clock::{Clock, Instant};
 
 /// Entries in flight at one time. That is enough to keep the disks busy. It is also few enough that requests gather into
 /// batches, and that an urgent request does not wait behind megabytes that are already on their way.
-const IN_FLIGHT: usize = 4;
+const IN_FLIGHT: usize = 2;
 /// The pause after Raft has refused an entry although this node knows of no other leader.
 const PAUSE: Duration = Duration::from_millis(10);
 
@@ -136,6 +136,7 @@ impl Proposer {
     }
 
     fn finish(&self, requests: Vec<PendingRequest>, term: u64, proposed: ProposalResult) {
+        self.queue.finished(&requests);
         let received = queues_of_receives(&requests);
         match proposed {
             ProposalResult::Applied { replies } => self.answer(requests, term, replies),

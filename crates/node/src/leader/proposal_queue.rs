@@ -1,6 +1,7 @@
 //! Requests that wait to be proposed, each with the caller that waits for its answer. The queue is limited in bytes.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
 
@@ -115,6 +116,12 @@ impl PendingRequest {
         Self { request, repeat, doubted: false, cancel_state, reply, slot, reservation, own: false, cost }
     }
 
+    /// Its caller, if it is an enqueue of a client.
+    fn producer(&self) -> Option<Caller> {
+        let id = self.request.id.filter(|_| self.request.command.as_ref().is_some_and(only_enqueues))?;
+        Some((id.share, id.session))
+    }
+
     fn is_wanted(&self) -> bool {
         self.own || !self.reply.is_closed()
     }
@@ -167,19 +174,29 @@ struct RequestClass {
     turns: VecDeque<Caller>,
     /// Bytes taken in the current turn.
     turn_bytes: usize,
+    /// What the enqueues of each caller write that were taken and are not finished, in bytes.
+    in_flight: BTreeMap<Caller, usize>,
     bytes: usize,
 }
 
 /// After this many bytes a caller's turn ends.
 const TURN_BYTES: usize = 64 << 10;
+/// A caller whose enqueues in flight write this many bytes gets no turn. Entries are applied in order, so all other callers
+/// wait for those bytes.
+const CALLER_IN_FLIGHT_BYTES: usize = 256 << 10;
 
-/// A session, and the share of an address. The share tells apart the clients that have no session of their own.
-type Caller = (u64, u32);
+/// The share of an address, and a session. The share tells apart the clients that have no session of their own.
+type Caller = (u32, u64);
+
+/// All callers of an address.
+fn callers_at(share: u32) -> RangeInclusive<Caller> {
+    (share, 0)..=(share, u64::MAX)
+}
 
 /// The caller that sent a group.
 fn caller(unit: &RequestGroup) -> Caller {
     let id = unit.first().and_then(|pending| pending.request.id.as_ref());
-    id.map_or((0, 0), |id| (id.session, id.share))
+    id.map_or((0, 0), |id| (id.share, id.session))
 }
 
 /// While enqueues wait, one part in this many of each entry is kept for them.
@@ -204,11 +221,12 @@ impl RequestClass {
     }
 
     /// Whether another group fits into `max_bytes`. A caller that has nothing waiting may use up to twice as much, so that
-    /// the others cannot shut it out.
+    /// the others cannot shut it out. An address that has nothing waiting may use three times as much, because sessions are cheap.
     fn has_room(&self, unit: &RequestGroup, max_bytes: usize) -> bool {
         let bytes = self.bytes.saturating_add(bytes_of(unit));
         let fits = bytes <= max_bytes || self.is_empty();
         fits || (bytes <= max_bytes.saturating_mul(2) && !self.callers.contains_key(&caller(unit)))
+            || (bytes <= max_bytes.saturating_mul(3) && self.callers.range(callers_at(caller(unit).0)).next().is_none())
     }
 
     fn push_back(&mut self, unit: RequestGroup) {
@@ -235,7 +253,37 @@ impl RequestClass {
         Some(unit)
     }
 
+    fn may_propose(&self, caller: &Caller) -> bool {
+        self.in_flight.get(caller).is_none_or(|bytes| *bytes < CALLER_IN_FLIGHT_BYTES)
+    }
+
+    /// The addresses that have as much in flight as one caller may, if another address waits. They let it go first.
+    fn yielding_addresses(&self) -> Vec<u32> {
+        let first_from = |share| self.callers.range((share, 0)..).next().map(|(caller, _)| caller.0);
+        if first_from(0) == self.callers.keys().next_back().map(|caller| caller.0) {
+            return Vec::new();
+        }
+        let mut busy: Vec<(u32, usize)> = Vec::new();
+        for ((share, _), bytes) in &self.in_flight {
+            match busy.last_mut() {
+                Some((last, sum)) if last == share => *sum += bytes,
+                Some(_) | None => busy.push((*share, *bytes)),
+            }
+        }
+        let busy: Vec<u32> =
+            busy.into_iter().filter(|(_, sum)| *sum >= CALLER_IN_FLIGHT_BYTES).map(|(share, _)| share).collect();
+        let mut waiting = std::iter::successors(first_from(0), |share| first_from(share.checked_add(1)?));
+        if waiting.all(|share| busy.contains(&share)) { Vec::new() } else { busy }
+    }
+
     fn pop_in_turn(&mut self) -> Option<RequestGroup> {
+        let yielding = self.yielding_addresses();
+        let passed_over =
+            self.turns.iter().position(|caller| !yielding.contains(&caller.0) && self.may_propose(caller))?;
+        if passed_over > 0 {
+            self.turns.rotate_left(passed_over);
+            self.turn_bytes = 0;
+        }
         let caller = *self.turns.front()?;
         let units = self.callers.get_mut(&caller)?;
         let unit = units.pop_front()?;
@@ -254,6 +302,7 @@ impl RequestClass {
 
     /// All groups, in the order in which they would be proposed.
     fn drain(mut self) -> impl Iterator<Item = RequestGroup> {
+        self.in_flight.clear();
         std::iter::from_fn(move || self.pop_front())
     }
 
@@ -277,7 +326,12 @@ impl RequestClass {
                     self.push_front(rest);
                 }
             }
-            entry.taken.extend(unit.into_iter().filter(|pending| pending.cancel_state.take()));
+            for pending in unit.into_iter().filter(|pending| pending.cancel_state.take()) {
+                if let Some(producer) = pending.producer() {
+                    *self.in_flight.entry(producer).or_default() += pending.cost.written;
+                }
+                entry.taken.push(pending);
+            }
             entry.cost = cost;
             if entry.taken.is_empty() {
                 // Every request of the group was cancelled.
@@ -330,7 +384,10 @@ impl ProposalQueue {
         if !class.has_room(&unit, self.max_bytes) {
             return Err(inner.bytes());
         }
-        unit.extend(served());
+        // Behind the backlog of this caller, a receive would miss the messages of other callers. `apply` wakes it instead.
+        if class.may_propose(&caller(&unit)) {
+            unit.extend(served());
+        }
         class.push_back(unit);
         drop(inner);
         self.filled.notify_one();
@@ -371,6 +428,17 @@ impl ProposalQueue {
         // A large request of either class may leave no room for an enqueue that waits. Each class then gets every other entry.
         inner.owes_entering = !owed && entry.taken.len() == taken && !inner.entering.is_empty();
         entry.taken
+    }
+
+    /// Notes that the requests of an entry are no longer in flight.
+    pub(crate) fn finished(&self, requests: &[PendingRequest]) {
+        let in_flight = &mut self.inner.lock().entering.in_flight;
+        for pending in requests {
+            if let Some(bytes) = pending.producer().and_then(|producer| in_flight.get_mut(&producer)) {
+                *bytes = bytes.saturating_sub(pending.cost.written);
+            }
+        }
+        in_flight.retain(|_, bytes| *bytes > 0);
     }
 
     /// Takes all waiting requests, to refuse them.
@@ -555,6 +623,34 @@ mod tests {
         let session = |pending: &PendingRequest| pending.request.id.as_ref().map(|id| id.session);
         let sessions: Vec<_> = queue.take().iter().filter_map(session).take(4).collect();
         assert_eq!(sessions, [1, 1, 2, 3], "the others wait for one turn");
+    }
+
+    #[test]
+    fn a_greedy_producer_waits_for_its_own_enqueues_and_others_pass() {
+        let queue = ProposalQueue::new(usize::MAX);
+        let push = |session, body| queue.push_own(vec![of_session(session, body).0]);
+        (0..5).for_each(|_| push(1, CALLER_IN_FLIGHT_BYTES));
+        let first = queue.take();
+        assert_eq!((first.len(), queue.take().len()), (1, 0));
+        queue.push(of_session(1, 10).0, || panic!("a receive would wait behind the backlog")).expect("room");
+        push(2, 10);
+        assert_eq!(queue.take().iter().map(PendingRequest::producer).collect::<Vec<_>>(), [Some((0, 2))]);
+        queue.finished(&first);
+        assert_eq!((queue.take().len(), queue.drain().len()), (1, 4));
+    }
+
+    #[test]
+    fn many_sessions_of_one_address_neither_shut_out_nor_delay_another_address() {
+        let queue = ProposalQueue::new(8 << 20);
+        let push = |share, session| {
+            let (mut pending, _) = enqueue(CALLER_IN_FLIGHT_BYTES);
+            pending.request.id = Some(RequestId { session, share, ..RequestId::default() });
+            queue.push(pending, Vec::new).is_ok()
+        };
+        assert!((1..).take_while(|session| push(1, *session)).count() > 50);
+        assert!(push(2, 999));
+        let shares: Vec<_> = queue.take().iter().filter_map(|pending| Some(pending.producer()?.0)).collect();
+        assert_eq!(shares, [1, 2, 1]);
     }
 
     #[test]
