@@ -3,7 +3,9 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use crate::load::Load;
+use anyhow::Context as _;
+use ticketrail_bench::Load;
+
 use crate::table::Side;
 
 /// The text of `--help`.
@@ -14,12 +16,26 @@ pub(crate) const USAGE: &str = include_str!("usage.txt");
 pub(crate) struct Args {
     /// How often each system is measured.
     pub(crate) pairs: usize,
-    /// The load.
-    pub(crate) load: Load,
+    /// How long a measurement lasts.
+    pub(crate) seconds: u64,
+    /// How many messages are enqueued alone, and then drained.
+    pub(crate) messages: u64,
+    /// How many messages wait in the backlog.
+    pub(crate) backlog: u64,
+    /// How often the leader is killed.
+    pub(crate) kills: u32,
+    /// The size of a body in bytes.
+    pub(crate) size: usize,
+    /// Messages a second while latencies are measured.
+    pub(crate) rate: u32,
+    /// Whether to measure growth instead of the sides.
+    pub(crate) growth: bool,
+    /// The file for the plot.
+    pub(crate) plot: Option<PathBuf>,
     /// The program `rail`.
     pub(crate) rail: PathBuf,
     /// The program `nats-server`.
-    #[cfg_attr(not(feature = "nats"), allow(dead_code))] // parsed all the same
+    #[cfg_attr(not(feature = "others"), allow(dead_code))] // parsed all the same
     pub(crate) nats_server: PathBuf,
     /// The directory for the nodes' data.
     pub(crate) dir: PathBuf,
@@ -36,12 +52,19 @@ impl Args {
     pub(crate) fn parse(words: impl Iterator<Item = String>) -> Result<Args, String> {
         let mut args = Args {
             pairs: 3,
-            load: Load::default(),
+            seconds: 20,
+            messages: 300_000,
+            backlog: 1_000_000,
+            kills: 10,
+            size: 1_024,
+            rate: 200,
+            growth: false,
+            plot: None,
             rail: "rail".into(),
             nats_server: "nats-server".into(),
             dir: std::env::temp_dir(),
             before: None,
-            sides: vec![Side::Ticketrail, Side::NatsAlways, Side::NatsDefault],
+            sides: vec![Side::Ticketrail, Side::NatsAlways, Side::NatsDefault, Side::RabbitMq],
             help: false,
         };
         let mut words = words;
@@ -50,13 +73,20 @@ impl Args {
                 args.help = true;
                 continue;
             }
+            if word == "--growth" {
+                args.growth = true;
+                continue;
+            }
             let value = words.next().ok_or_else(|| format!("expected a value after {word}, but there is none"))?;
             match word.as_str() {
-                "--seconds" => args.load.measured = Duration::from_secs(number(&word, &value)?),
-                "--pairs" => args.pairs = usize::try_from(number(&word, &value)?).unwrap_or(usize::MAX),
-                "--size" => args.load.size = usize::try_from(number(&word, &value)?).unwrap_or(usize::MAX),
-                "--rate" => args.load.rate = u32::try_from(number(&word, &value)?).unwrap_or(u32::MAX),
-                "--messages" => args.load.messages = u32::try_from(number(&word, &value)?).unwrap_or(u32::MAX),
+                "--seconds" => args.seconds = number(&word, &value, 1)?,
+                "--pairs" => args.pairs = number(&word, &value, 1)?,
+                "--size" => args.size = number(&word, &value, 1)?,
+                "--rate" => args.rate = number(&word, &value, 1)?,
+                "--messages" => args.messages = number(&word, &value, 1)?,
+                "--backlog" => args.backlog = number(&word, &value, 0)?,
+                "--kills" => args.kills = number(&word, &value, 0)?,
+                "--plot" => args.plot = Some(value.into()),
                 "--sides" => args.sides = value.split(',').map(side).collect::<Result<_, _>>()?,
                 "--before" => args.before = Some(value.into()),
                 "--rail" => args.rail = value.into(),
@@ -70,6 +100,17 @@ impl Args {
         }
         Ok(args)
     }
+
+    /// The load of both at once.
+    pub(crate) fn load(&self) -> Load {
+        let (warm_up, duration) = (Duration::from_secs(1), Duration::from_secs(self.seconds));
+        Load { warm_up, duration, ..Load::of_messages(self.size, u64::MAX) }
+    }
+
+    /// A directory for one cluster.
+    pub(crate) fn new_dir(&self) -> anyhow::Result<tempfile::TempDir> {
+        tempfile::Builder::new().prefix("peers-").tempdir_in(&self.dir).context("make a directory")
+    }
 }
 
 fn side(text: &str) -> Result<Side, String> {
@@ -77,10 +118,11 @@ fn side(text: &str) -> Result<Side, String> {
     side.ok_or_else(|| format!("expected names from the list below after --sides, but got {text:?}"))
 }
 
-/// Parses a number from 1 to a million.
-fn number(option: &str, text: &str) -> Result<u64, String> {
-    let number = text.parse().ok().filter(|number| (1..=1_000_000).contains(number));
-    number.ok_or_else(|| format!("expected a number from 1 to 1000000 after {option}, but got {text:?}"))
+/// Parses a number from `least` to a hundred million.
+fn number<T: TryFrom<u32>>(option: &str, text: &str, least: u32) -> Result<T, String> {
+    let number = text.parse::<u32>().ok().filter(|number| (least..=100_000_000).contains(number));
+    let number = number.and_then(|number| number.try_into().ok());
+    number.ok_or_else(|| format!("expected a number from {least} to 100000000 after {option}, but got {text:?}"))
 }
 
 #[cfg(test)]
@@ -94,9 +136,9 @@ mod tests {
     #[test]
     fn options_change_the_defaults() {
         let args = parse("").expect("the defaults");
-        assert_eq!((args.pairs, args.load.measured, args.load.rate), (3, Duration::from_secs(20), 200));
+        assert_eq!((args.pairs, args.load().duration, args.rate), (3, Duration::from_secs(20), 200));
         let args = parse("--pairs 1 --seconds 5 --size 100 --rail /bin/rail --nats-server n --dir d").expect("options");
-        assert_eq!((args.pairs, args.load.measured, args.load.size), (1, Duration::from_secs(5), 100));
+        assert_eq!((args.pairs, args.load().duration, args.size), (1, Duration::from_secs(5), 100));
         assert_eq!((args.rail, args.nats_server, args.dir), ("/bin/rail".into(), "n".into(), "d".into()));
         assert_eq!(
             parse("--sides ticketrail,before --before old").expect("sides").sides,

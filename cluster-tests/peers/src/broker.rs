@@ -1,50 +1,53 @@
 //! The interface of a message broker for the measurement.
 
-use std::path::Path;
-
-use bytes::Bytes;
+use futures::future::try_join_all;
+use ticketrail_bench::{Consumer, Figures, Load, Producer};
 
 use crate::process::Process;
 
-/// A new cluster of three nodes with one replicated queue. Dropping it ends its processes.
-pub(crate) trait Broker: Sized {
-    /// Its name in messages.
-    const NAME: &'static str;
-    /// A connection for sending.
+/// The name of the queue.
+pub(crate) const QUEUE: &str = "orders";
+/// The number of nodes, each with a replica of the queue.
+pub(crate) const NODES: usize = 3;
+/// The number of producers, and of consumers. Each has a connection of its own.
+pub(crate) const CLIENTS: usize = 4;
+/// The most unconfirmed messages of a producer, and the most prefetched ones of a consumer.
+pub(crate) const WINDOW: usize = 256;
+
+/// A new cluster with one replicated queue. Dropping it ends its processes.
+pub(crate) trait Broker {
     type Producer: Producer;
-    /// A connection for receiving.
     type Consumer: Consumer;
 
-    /// Starts three processes of `program` with their data in `dir`, and creates the queue.
-    async fn start(dir: &Path, program: &Path) -> anyhow::Result<Self>;
-
     /// Its processes.
-    fn nodes(&self) -> &[Process];
+    fn nodes(&mut self) -> &mut [Process];
 
-    /// Opens a connection for sending. `number` spreads the connections over the nodes.
+    /// The number of the node that leads the queue.
+    async fn leader(&self) -> anyhow::Result<usize>;
+
+    /// Opens a connection for sending. Connections go to the nodes in turn, by their `number`.
     async fn producer(&self, number: usize) -> anyhow::Result<Self::Producer>;
 
-    /// Opens a connection for receiving, with at most `prefetch` messages at one time.
-    async fn consumer(&self, number: usize, prefetch: usize) -> anyhow::Result<Self::Consumer>;
+    /// Opens a connection for receiving.
+    async fn consumer(&self, number: usize) -> anyhow::Result<Self::Consumer>;
+
+    /// Runs a load with so many producers and consumers. Fails if a message is refused.
+    async fn run(&self, load: Load, producers: usize, consumers: usize) -> anyhow::Result<Figures> {
+        let producers = try_join_all((0..producers).map(|number| self.producer(number))).await?;
+        let consumers = try_join_all((0..consumers).map(|number| self.consumer(number))).await?;
+        without_errors(load.run(producers, consumers).await?)
+    }
 }
 
-/// Sends messages. There is no limit for unconfirmed ones.
-pub(crate) trait Producer: Send + 'static {
-    /// Sends a message. The returned future ends when the message is confirmed: replicated and synced.
-    fn send(
-        &mut self,
-        body: Bytes,
-    ) -> impl Future<Output = anyhow::Result<impl Future<Output = anyhow::Result<()>> + Send + 'static>> + Send;
+/// Refuses the figures of a run in which a message was refused.
+pub(crate) fn without_errors(figures: Figures) -> anyhow::Result<Figures> {
+    match figures.first_error() {
+        Some(error) => anyhow::bail!("expected no errors, but {} messages failed: {error}", figures.errors()),
+        None => Ok(figures),
+    }
 }
 
-/// Receives messages and acks them.
-pub(crate) trait Consumer: Send + 'static {
-    /// The data that an ack needs.
-    type Ack: Send;
-
-    /// Waits for the next message. If a call is dropped, there must be no later one.
-    fn receive(&mut self) -> impl Future<Output = anyhow::Result<(Bytes, Self::Ack)>> + Send;
-
-    /// Acks a message, so that the broker can delete it.
-    fn ack(&mut self, ack: Self::Ack) -> impl Future<Output = anyhow::Result<()>> + Send;
+/// Messages a second that went all the way. A growing backlog does not count as throughput.
+pub(crate) fn through(figures: &Figures) -> f64 {
+    figures.enqueue.per_second().min(figures.ack.per_second())
 }

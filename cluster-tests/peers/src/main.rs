@@ -1,18 +1,22 @@
-//! Compares Ticketrail with NATS JetStream: three nodes each, on one machine, one after the other, with the same load.
-//! Run it with `cargo xtask bench peers`. The parts:
+//! Compares Ticketrail with other brokers: three nodes each, on one machine, one after the other, with the load of
+//! `ticketrail-bench`. Run it with `cargo xtask bench peers`. The parts:
 //!
 //! - [`args`]: the command line;
-//! - [`broker`]: the interface of a broker; [`rail`] and `nats` implement it;
+//! - [`broker`]: the interface of a broker; [`rail`], `nats` and `rabbitmq` implement it;
 //! - [`process`]: the process of a node, with its ports and its log;
-//! - [`load`]: producers and consumers, and their measurements;
-//! - [`table`]: the results of all runs side by side, and their ratios.
+//! - [`measure`]: what is measured of each broker; [`growth`]: what is measured of Ticketrail alone;
+//! - [`table`] and [`plot`]: the results of all runs side by side.
 
 mod args;
 mod broker;
-mod load;
-#[cfg(feature = "nats")]
+mod growth;
+mod measure;
+#[cfg(feature = "others")]
 mod nats;
+mod plot;
 mod process;
+#[cfg(feature = "others")]
+mod rabbitmq;
 mod rail;
 mod table;
 
@@ -21,7 +25,8 @@ use std::process::ExitCode;
 use anyhow::Context as _;
 
 use args::Args;
-use broker::Broker;
+use broker::NODES;
+use rail::Rail;
 use table::{Run, Side, Table};
 
 fn main() -> ExitCode {
@@ -45,50 +50,50 @@ fn main() -> ExitCode {
     }
 }
 
-fn run(args: &Args) -> anyhow::Result<()> {
-    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build().context("start a runtime")?;
+#[tokio::main]
+async fn run(args: &Args) -> anyhow::Result<()> {
+    let panels = if args.growth { growth::all(args).await? } else { compare(args).await?.panels() };
+    match &args.plot {
+        Some(file) => std::fs::write(file, plot::svg(&panels)).with_context(|| format!("write {}", file.display())),
+        None => Ok(()),
+    }
+}
+
+async fn compare(args: &Args) -> anyhow::Result<Table> {
     let mut table = Table { sides: args.sides.clone(), rounds: Vec::new() };
     for pair in 1..=args.pairs {
         let mut round = Vec::new();
         for side in &args.sides {
-            let run = runtime.block_on(async {
-                match side {
-                    Side::Ticketrail => measure::<rail::Rail>(args, &args.rail).await,
-                    Side::Before => {
-                        measure::<rail::Rail>(args, args.before.as_ref().context("expected --before")?).await
-                    }
-                    Side::NatsAlways => measure_nats::<true>(args).await,
-                    Side::NatsDefault => measure_nats::<false>(args).await,
-                }
-            })?;
-            eprintln!("pair {pair}, {side}: {run}");
+            let run = measure(*side, args).await.with_context(|| format!("measure {side}"))?;
+            let figures: Vec<_> = run.iter().map(|(name, value)| format!("{name} {}", table::number(*value))).collect();
+            eprintln!("pair {pair}, {side}: {}", figures.join("; "));
             round.push(run);
         }
         table.rounds.push(round);
     }
     print!("{table}");
-    Ok(())
-}
-
-#[cfg(feature = "nats")]
-async fn measure_nats<const SYNCS: bool>(args: &Args) -> anyhow::Result<Run> {
-    measure::<nats::Nats<SYNCS>>(args, &args.nats_server).await
-}
-
-#[cfg(not(feature = "nats"))]
-async fn measure_nats<const SYNCS: bool>(_: &Args) -> anyhow::Result<Run> {
-    anyhow::bail!("expected to be built with the feature `nats`, but it is off; use `cargo xtask bench peers`")
+    Ok(table)
 }
 
 /// Starts a new cluster, measures it once, and stops it.
-async fn measure<B: Broker>(args: &Args, program: &std::path::Path) -> anyhow::Result<Run> {
-    let dir = tempfile::Builder::new().prefix("peers-").tempdir_in(&args.dir).context("make a directory")?;
-    let broker = B::start(dir.path(), program).await.with_context(|| format!("start {}", B::NAME))?;
-    // Latencies come first. A backlog from the other measurement would distort them.
-    let paced = load::paced(&broker, &args.load).await.with_context(|| format!("pace {}", B::NAME))?;
-    let enqueue = load::enqueue(&broker, &args.load).await.with_context(|| format!("fill {}", B::NAME))?;
-    let drain = load::drain(&broker, &args.load).await.with_context(|| format!("drain {}", B::NAME))?;
-    let both = load::both(&broker, &args.load).await.with_context(|| format!("load {}", B::NAME))?;
-    drop(broker);
-    Ok(Run { both, enqueue, drain, paced })
+async fn measure(side: Side, args: &Args) -> anyhow::Result<Run> {
+    let dir = args.new_dir()?;
+    match side {
+        Side::Ticketrail | Side::Before => {
+            let program = args.before.as_ref().filter(|_| side == Side::Before).unwrap_or(&args.rail);
+            measure::all(Rail::start(dir, program, NODES).await?, args).await
+        }
+        #[cfg(feature = "others")]
+        Side::NatsAlways | Side::NatsDefault => {
+            measure::all(nats::Nats::start(dir, &args.nats_server, side == Side::NatsAlways).await?, args).await
+        }
+        #[cfg(feature = "others")]
+        Side::RabbitMq => measure::all(rabbitmq::RabbitMq::start(dir).await?, args).await,
+        #[cfg(not(feature = "others"))]
+        Side::NatsAlways | Side::NatsDefault | Side::RabbitMq => {
+            anyhow::bail!(
+                "expected to be built with the feature `others`, but it is off; use `cargo xtask bench peers`"
+            )
+        }
+    }
 }

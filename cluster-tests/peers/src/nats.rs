@@ -5,43 +5,41 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
+use async_nats::jetstream;
 use async_nats::jetstream::consumer::{AckPolicy, PullConsumer, pull};
 use async_nats::jetstream::stream::{Config, RetentionPolicy, StorageType};
-use async_nats::jetstream::{self, Message};
 use bytes::Bytes;
-use futures::StreamExt as _;
-
-use crate::broker::{Broker, Consumer, Producer};
-use crate::process::{Process, free_ports};
+use futures::stream::ReadyChunks;
+use futures::{FutureExt as _, StreamExt as _};
+use tempfile::TempDir;
+use ticketrail_bench::{Answer, Consumer, Producer, WAIT, age};
 use ticketrail_poll::until_ok;
+use tokio::time::timeout;
 
-/// The name of the stream and its subject.
-const QUEUE: &str = "orders";
+use crate::broker::{Broker, NODES, QUEUE, WINDOW};
+use crate::process::{Process, free_ports};
+
 /// The name of the durable consumer that all connections share.
 const WORKERS: &str = "workers";
-/// The number of nodes, and of the stream's replicas.
-const NODES: usize = 3;
 
-/// A cluster. With `SYNCS`, each write is synced before it is acknowledged.
-pub(crate) struct Nats<const SYNCS: bool> {
+/// A cluster.
+pub(crate) struct Nats {
     urls: Vec<String>,
     nodes: Vec<Process>,
+    _dir: TempDir,
 }
 
-impl<const SYNCS: bool> Broker for Nats<SYNCS> {
-    const NAME: &'static str = "NATS JetStream";
-    type Producer = Publisher;
-    type Consumer = Puller;
-
-    async fn start(dir: &Path, program: &Path) -> anyhow::Result<Self> {
+impl Nats {
+    /// Starts the nodes with their data in `dir`, and creates the stream. If it `syncs`, it does so before each confirm.
+    pub(crate) async fn start(dir: TempDir, program: &Path, syncs: bool) -> anyhow::Result<Self> {
         let ports = free_ports(2 * NODES)?;
         let (clients, peers) = ports.split_at(NODES);
         let mut nodes = Vec::new();
         for (number, (client, peer)) in clients.iter().zip(peers).enumerate() {
-            let home = dir.join(format!("nats-{number}"));
+            let home = dir.path().join(format!("nats-{number}"));
             std::fs::create_dir(&home)?;
             let file = home.join("nats.conf");
-            std::fs::write(&file, config(number, *client, *peer, peers, &home.join("data"), SYNCS))?;
+            std::fs::write(&file, config(number, *client, *peer, peers, &home.join("data"), syncs))?;
             let mut command = Command::new(program);
             command.arg("--config").arg(&file);
             nodes.push(Process::start(command, &home.join("log"))?);
@@ -54,30 +52,38 @@ impl<const SYNCS: bool> Broker for Nats<SYNCS> {
             make_stream(&urls[0]).await
         })
         .await?;
-        Ok(Self { urls, nodes })
+        Ok(Self { urls, nodes, _dir: dir })
     }
 
-    fn nodes(&self) -> &[Process] {
-        &self.nodes
+    /// Opens a connection. Connections go to the nodes in turn.
+    async fn connect(&self, number: usize) -> anyhow::Result<jetstream::Context> {
+        let url = &self.urls[number % self.urls.len()];
+        Ok(jetstream::new(async_nats::connect(url).await.with_context(|| format!("connect to {url}"))?))
+    }
+}
+
+impl Broker for Nats {
+    type Producer = Publisher;
+    type Consumer = Puller;
+
+    fn nodes(&mut self) -> &mut [Process] {
+        &mut self.nodes
+    }
+
+    async fn leader(&self) -> anyhow::Result<usize> {
+        Ok(make_stream(&self.urls[0]).await?.trim_start_matches('n').parse()?)
     }
 
     async fn producer(&self, number: usize) -> anyhow::Result<Publisher> {
         Ok(Publisher(self.connect(number).await?))
     }
 
-    async fn consumer(&self, number: usize, prefetch: usize) -> anyhow::Result<Puller> {
+    async fn consumer(&self, number: usize) -> anyhow::Result<Puller> {
         let context = self.connect(number).await?;
-        let consumer: PullConsumer = context.get_consumer_from_stream(WORKERS, QUEUE).await?;
-        let messages = consumer.stream().max_messages_per_batch(prefetch).messages().await?;
-        Ok(Puller(messages))
-    }
-}
-
-impl<const SYNCS: bool> Nats<SYNCS> {
-    /// Opens a connection. Connections go to the nodes in turn.
-    async fn connect(&self, number: usize) -> anyhow::Result<jetstream::Context> {
-        let url = &self.urls[number % self.urls.len()];
-        Ok(jetstream::new(async_nats::connect(url).await.with_context(|| format!("connect to {url}"))?))
+        // The consumer has a leader of its own, which may not be elected yet after a kill.
+        let consumer: PullConsumer =
+            until_ok("the consumer", async || Ok(context.get_consumer_from_stream(WORKERS, QUEUE).await?)).await?;
+        Ok(Puller(consumer.stream().max_messages_per_batch(WINDOW).messages().await?.ready_chunks(WINDOW)))
     }
 }
 
@@ -93,8 +99,8 @@ fn config(number: usize, client: u16, peer: u16, peers: &[u16], data: &Path, syn
     )
 }
 
-/// Creates the stream and its consumer. Fails until all replicas exist and have caught up.
-async fn make_stream(url: &str) -> anyhow::Result<()> {
+/// Creates the stream and its consumer, and returns the leader's name. Fails until all replicas exist and have caught up.
+async fn make_stream(url: &str) -> anyhow::Result<String> {
     let context = jetstream::new(async_nats::connect(url).await?);
     let config = Config {
         name: QUEUE.to_owned(),
@@ -116,36 +122,44 @@ async fn make_stream(url: &str) -> anyhow::Result<()> {
     stream.get_or_create_consumer(WORKERS, config).await?;
     let cluster = stream.info().await?.cluster.clone().context("expected a stream in a cluster")?;
     let current = cluster.replicas.iter().filter(|replica| replica.current).count();
-    ensure!(cluster.leader.is_some() && current == NODES - 1, "expected {NODES} replicas, but {cluster:?}");
-    Ok(())
+    ensure!(current == NODES - 1, "expected {NODES} replicas, but {cluster:?}");
+    cluster.leader.context("expected a leader")
 }
 
 /// A connection for publishing.
 pub(crate) struct Publisher(jetstream::Context);
 
 impl Producer for Publisher {
-    async fn send(&mut self, body: Bytes) -> anyhow::Result<impl Future<Output = anyhow::Result<()>> + Send + 'static> {
-        let acked = self.0.publish(QUEUE, body).await?.into_future();
-        Ok(async move {
-            acked.await?;
-            Ok(())
-        })
+    fn window(&self) -> usize {
+        WINDOW
+    }
+
+    async fn send(&mut self, bodies: Vec<Bytes>) -> anyhow::Result<Answer> {
+        let mut confirms = Vec::with_capacity(bodies.len());
+        for body in bodies {
+            confirms.push(self.0.publish(QUEUE, body).await?.into_future());
+        }
+        Ok(async { Ok(futures::future::try_join_all(confirms).await.map(|_| Vec::new())?) }.boxed())
     }
 }
 
 /// A connection for pulling.
-pub(crate) struct Puller(pull::Stream);
+pub(crate) struct Puller(ReadyChunks<pull::Stream>);
 
 impl Consumer for Puller {
-    type Ack = Message;
-
-    async fn receive(&mut self) -> anyhow::Result<(Bytes, Message)> {
-        let message = self.0.next().await.context("expected a message, but the stream has ended")??;
-        Ok((message.payload.clone(), message))
+    fn window(&self) -> usize {
+        WINDOW
     }
 
-    async fn ack(&mut self, message: Message) -> anyhow::Result<()> {
-        message.ack().await.map_err(|error| anyhow::anyhow!("{error}"))
+    /// NATS does not answer these acks.
+    async fn receive(&mut self) -> anyhow::Result<(Vec<Duration>, Answer)> {
+        let mut ages = Vec::new();
+        for message in timeout(WAIT, self.0.next()).await.unwrap_or(Some(Vec::new())).context("the stream has ended")? {
+            let message = message?;
+            ages.push(age(&message.payload));
+            message.ack().await.map_err(anyhow::Error::from_boxed)?;
+        }
+        Ok((ages, async { Ok(Vec::new()) }.boxed()))
     }
 }
 

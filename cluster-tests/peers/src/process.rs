@@ -10,6 +10,7 @@ use anyhow::{Context as _, bail};
 /// A process. Dropping this kills it.
 #[derive(Debug)]
 pub(crate) struct Process {
+    command: Command,
     child: Child,
     log: PathBuf,
 }
@@ -24,7 +25,20 @@ impl Process {
             .stderr(Stdio::from(file))
             .spawn()
             .with_context(|| format!("start {command:?}"))?;
-        Ok(Self { child, log: log.to_owned() })
+        Ok(Self { command, child, log: log.to_owned() })
+    }
+
+    /// Kills it as `kill -9` does, and waits for its end.
+    pub(crate) fn kill(&mut self) {
+        // This fails if the process has ended already, which is fine.
+        let _ = self.child.kill();
+        let _ = self.child.wait();
+    }
+
+    /// Starts it again after a kill.
+    pub(crate) fn restart(&mut self) -> anyhow::Result<()> {
+        self.child = self.command.spawn().with_context(|| format!("start {:?}", self.command))?;
+        Ok(())
     }
 
     /// Returns an error if the process has ended, with the end of its log.
@@ -75,9 +89,7 @@ impl Usage {
 
 impl Drop for Process {
     fn drop(&mut self) {
-        // This fails if the process has ended already, which is fine.
-        let _ = self.child.kill();
-        let _ = self.child.wait();
+        self.kill();
     }
 }
 

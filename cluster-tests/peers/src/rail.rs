@@ -5,40 +5,37 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::Context as _;
-use bytes::Bytes;
-use ticketrail_client::{Client, Delivery, QueueSettings, Reason};
-
-use crate::broker::{Broker, Consumer, Producer};
-use crate::process::{Process, free_ports};
+use tempfile::TempDir;
+use ticketrail_bench::sdk::{StreamConsumer, StreamProducer};
+use ticketrail_client::{Client, QueueSettings, Reason};
 use ticketrail_poll::until_ok;
 
-/// The queue's name.
-const QUEUE: &str = "orders";
+use crate::broker::{Broker, QUEUE, WINDOW};
+use crate::process::{Process, free_ports};
+
 /// The timeout for a call while the cluster starts.
 const QUICK: Duration = Duration::from_secs(2);
-/// The number of nodes. All of them have a vote.
-const NODES: usize = 3;
 
 /// A cluster.
 pub(crate) struct Rail {
-    addresses: Vec<String>,
+    pub(crate) addresses: Vec<String>,
+    /// Producers spread their messages over so many groups. 0: messages have no group.
+    pub(crate) groups: u64,
     nodes: Vec<Process>,
+    _dir: TempDir,
 }
 
-impl Broker for Rail {
-    const NAME: &'static str = "Ticketrail";
-    type Producer = Sender;
-    type Consumer = Receiver;
-
-    async fn start(dir: &Path, program: &Path) -> anyhow::Result<Self> {
-        let ports = free_ports(2 * NODES)?;
-        let (clients, peers) = ports.split_at(NODES);
+impl Rail {
+    /// Starts so many `voters` of `program` with their data in `dir`, and creates the queue.
+    pub(crate) async fn start(dir: TempDir, program: &Path, voters: usize) -> anyhow::Result<Self> {
+        let ports = free_ports(2 * voters)?;
+        let (clients, peers) = ports.split_at(voters);
         let named: Vec<String> =
             peers.iter().enumerate().map(|(number, port)| format!("n{number}=127.0.0.1:{port}")).collect();
         let named = named.join(",");
         let mut nodes = Vec::new();
         for (number, (client, peer)) in clients.iter().zip(peers).enumerate() {
-            let home = dir.join(format!("rail-{number}"));
+            let home = dir.path().join(format!("rail-{number}"));
             std::fs::create_dir(&home)?;
             let mut command = Command::new(program);
             command
@@ -58,32 +55,40 @@ impl Broker for Rail {
             make_queue(&addresses).await
         })
         .await?;
-        Ok(Self { addresses, nodes })
+        Ok(Self { addresses, groups: 0, nodes, _dir: dir })
     }
 
-    fn nodes(&self) -> &[Process] {
-        &self.nodes
-    }
-
-    async fn producer(&self, number: usize) -> anyhow::Result<Sender> {
-        let client = connect(&self.addresses, number)?;
+    /// Opens a connection. Connections go to the nodes in turn.
+    pub(crate) async fn connect(&self, number: usize) -> anyhow::Result<Client> {
+        let mut addresses = self.addresses.clone();
+        addresses.rotate_left(number % self.nodes.len());
+        let client = Client::builder().addresses(addresses).connect()?;
         client.warm_up().await?;
-        Ok(Sender(client.queue(QUEUE).producer()))
-    }
-
-    async fn consumer(&self, number: usize, prefetch: usize) -> anyhow::Result<Receiver> {
-        let client = connect(&self.addresses, number)?;
-        client.warm_up().await?;
-        let consumer = ticketrail_client::Consumer::builder(&client.queue(QUEUE));
-        Ok(Receiver(consumer.prefetch(prefetch).worker("peers").start()))
+        Ok(client)
     }
 }
 
-/// Opens a connection. Connections go to the nodes in turn.
-fn connect(addresses: &[String], number: usize) -> anyhow::Result<Client> {
-    let mut addresses = addresses.to_vec();
-    addresses.rotate_left(number % NODES);
-    Ok(Client::builder().addresses(addresses).connect()?)
+impl Broker for Rail {
+    type Producer = StreamProducer;
+    type Consumer = StreamConsumer;
+
+    fn nodes(&mut self) -> &mut [Process] {
+        &mut self.nodes
+    }
+
+    async fn leader(&self) -> anyhow::Result<usize> {
+        let cluster = self.connect(0).await?.admin().cluster().await?;
+        let leader = cluster.members.iter().find(|member| Some(member.node_id) == cluster.leader_id);
+        Ok(leader.context("expected a leader")?.name.trim_start_matches('n').parse()?)
+    }
+
+    async fn producer(&self, number: usize) -> anyhow::Result<StreamProducer> {
+        Ok(StreamProducer::new(&self.connect(number).await?.queue(QUEUE), WINDOW, self.groups))
+    }
+
+    async fn consumer(&self, number: usize) -> anyhow::Result<StreamConsumer> {
+        Ok(StreamConsumer::new(&self.connect(number).await?.queue(QUEUE), WINDOW))
+    }
 }
 
 /// Creates the queue. Fails until every node has applied that.
@@ -99,35 +104,4 @@ async fn make_queue(addresses: &[String]) -> anyhow::Result<()> {
         quick(std::slice::from_ref(address))?.queue(QUEUE).peek().stale_ok().await.context("ask a single node")?;
     }
     Ok(())
-}
-
-/// A connection for sending.
-pub(crate) struct Sender(ticketrail_client::Producer);
-
-impl Producer for Sender {
-    async fn send(&mut self, body: Bytes) -> anyhow::Result<impl Future<Output = anyhow::Result<()>> + Send + 'static> {
-        let confirm = self.0.send(body).await?;
-        Ok(async move {
-            confirm.await?;
-            Ok(())
-        })
-    }
-}
-
-/// A connection for receiving.
-pub(crate) struct Receiver(ticketrail_client::Consumer);
-
-impl Consumer for Receiver {
-    type Ack = Delivery;
-
-    async fn receive(&mut self) -> anyhow::Result<(Bytes, Delivery)> {
-        let delivery = self.0.next().await?.context("expected a delivery, but the consumer was stopped")?;
-        Ok((delivery.message.body.clone(), delivery))
-    }
-
-    /// The ack is on its way when this returns. Only its confirmation makes room for the next delivery.
-    async fn ack(&mut self, delivery: Delivery) -> anyhow::Result<()> {
-        drop(delivery.ack());
-        Ok(())
-    }
 }

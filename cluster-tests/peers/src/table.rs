@@ -2,20 +2,10 @@
 
 use std::fmt;
 
-use crate::load::{Both, Paced};
+use crate::plot::Panel;
 
-/// The results of one cluster.
-#[derive(Debug, Clone, Copy, Default, PartialEq)]
-pub(crate) struct Run {
-    /// With producers and consumers at full speed.
-    pub(crate) both: Both,
-    /// Messages a second, with producers alone.
-    pub(crate) enqueue: f64,
-    /// Messages a second, with consumers alone.
-    pub(crate) drain: f64,
-    /// At a fixed rate.
-    pub(crate) paced: Paced,
-}
+/// The figures of one cluster, with their names. All runs have the same names in the same order.
+pub(crate) type Run = Vec<(&'static str, f64)>;
 
 /// A measured system. `usage.txt` says what each is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -24,10 +14,12 @@ pub(crate) enum Side {
     Before,
     NatsAlways,
     NatsDefault,
+    RabbitMq,
 }
 
 impl Side {
-    pub(crate) const ALL: [Side; 4] = [Side::Ticketrail, Side::Before, Side::NatsAlways, Side::NatsDefault];
+    pub(crate) const ALL: [Side; 5] =
+        [Side::Ticketrail, Side::Before, Side::NatsAlways, Side::NatsDefault, Side::RabbitMq];
 }
 
 /// All runs. It prints as a table in Markdown.
@@ -38,25 +30,29 @@ pub(crate) struct Table {
     pub(crate) rounds: Vec<Vec<Run>>,
 }
 
-/// A row of the table: its name, its decimal places, and its value in a run.
-type Row = (&'static str, usize, fn(&Run) -> f64);
+impl Table {
+    /// For each figure, the median of each side.
+    pub(crate) fn panels(&self) -> Vec<Panel> {
+        let names = self.rounds.iter().flatten().take(1).flatten().map(|(name, _)| *name);
+        let bars = |row: usize| {
+            let bar = |(at, side): (usize, &Side)| (side.to_string(), self.median(|runs| runs[at][row].1));
+            self.sides.iter().enumerate().map(bar).collect()
+        };
+        names.enumerate().map(|(row, title)| Panel { title, bars: bars(row) }).collect()
+    }
 
-const ROWS: [Row; 11] = [
-    ("both at once /s", 0, |run| run.both.through()),
-    ("confirmed meanwhile /s", 0, |run| run.both.confirmed),
-    ("enqueue /s", 0, |run| run.enqueue),
-    ("drain /s", 0, |run| run.drain),
-    ("processor µs a message", 0, |run| run.both.cpu_us),
-    ("write amplification", 1, |run| run.both.write_amplification),
-    ("memory MiB", 0, |run| run.both.memory_mib),
-    ("confirm p50 ms", 2, |run| run.paced.confirm_ms[0]),
-    ("confirm p99 ms", 2, |run| run.paced.confirm_ms[1]),
-    ("deliver p50 ms", 2, |run| run.paced.deliver_ms[0]),
-    ("deliver p99 ms", 2, |run| run.paced.deliver_ms[1]),
-];
+    fn median(&self, of_round: impl Fn(&Vec<Run>) -> f64) -> f64 {
+        median(self.rounds.iter().map(of_round).collect()).unwrap_or_default()
+    }
+}
+
+/// A figure as people read it.
+pub(crate) fn number(value: f64) -> String {
+    format!("{value:.places$}", places = if value < 20.0 { 2 } else { 0 })
+}
 
 /// The median. For an even number of values, the mean of the middle two.
-fn median(mut values: Vec<f64>) -> Option<f64> {
+pub(crate) fn median(mut values: Vec<f64>) -> Option<f64> {
     values.sort_by(f64::total_cmp);
     let middle = values.len() / 2;
     match values.len() {
@@ -73,30 +69,23 @@ impl fmt::Display for Side {
             Side::Before => "before",
             Side::NatsAlways => "nats-always",
             Side::NatsDefault => "nats-default",
+            Side::RabbitMq => "rabbitmq",
         })
-    }
-}
-
-impl fmt::Display for Run {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&ROWS.map(|(name, places, value)| format!("{name} {:.places$}", value(self))).join(", "))
     }
 }
 
 impl fmt::Display for Table {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Some(first) = self.sides.first() else { return Ok(()) };
-        write!(f, "| {:<22} |", "")?;
+        write!(f, "| {:<33} |", "")?;
         self.sides.iter().try_for_each(|side| write!(f, " {side:>14} |"))?;
         writeln!(f, "\n|---|{}", "--:|".repeat(self.sides.len()))?;
-        for (name, places, value) in ROWS {
-            write!(f, "| {name:<22} |")?;
-            for at in 0..self.sides.len() {
-                let own = median(self.rounds.iter().map(|runs| value(&runs[at])).collect()).unwrap_or_default();
+        for (row, Panel { title, bars }) in self.panels().iter().enumerate() {
+            write!(f, "| {title:<33} |")?;
+            for (at, (_, own)) in bars.iter().enumerate() {
                 // The machine changes its speed over time, so only runs of the same round are compared.
-                let ratio = median(self.rounds.iter().map(|runs| value(&runs[0]) / value(&runs[at])).collect());
-                let ratio = ratio.filter(|_| at > 0).map(|ratio| format!(" ({ratio:.2})")).unwrap_or_default();
-                write!(f, " {:>14} |", format!("{own:.places$}{ratio}"))?;
+                let ratio = self.median(|runs| runs[0][row].1 / runs[at][row].1);
+                write!(f, " {:>14} |", if at == 0 { number(*own) } else { format!("{} ({ratio:.2})", number(*own)) })?;
             }
             writeln!(f)?;
         }
@@ -117,14 +106,9 @@ mod tests {
     }
 
     #[test]
-    fn ratios_are_of_rounds_and_a_backlog_is_no_throughput() {
-        let run = |confirmed, consumed| Run { both: Both { confirmed, consumed, ..Both::default() }, ..Run::default() };
-        let rounds = vec![
-            // 30,000 messages were confirmed, but only 9,000 reached a consumer.
-            vec![run(30_000.0, 9_000.0), run(6_000.0, 6_000.0)],
-            vec![run(12_000.0, 12_000.0), run(12_000.0, 12_000.0)],
-            vec![run(20_000.0, 20_000.0), run(10_000.0, 10_000.0)],
-        ];
+    fn ratios_are_of_rounds() {
+        let rates = [[9_000.0, 6_000.0], [12_000.0, 12_000.0], [20_000.0, 10_000.0]];
+        let rounds = rates.map(|round| round.map(|rate| vec![("both at once /s", rate)]).to_vec()).to_vec();
         let text = Table { sides: vec![Side::Ticketrail, Side::NatsAlways], rounds }.to_string();
         let rows: Vec<Vec<&str>> = text.lines().map(|line| line.split('|').map(str::trim).collect()).collect();
         assert_eq!(rows[0][2..4], ["ticketrail", "nats-always"]);

@@ -164,7 +164,7 @@ impl Command {
                 "Builds `rail` in the release profile, which compiles RocksDB once more, and becomes `rail bench` with\n\
                  the arguments given. `cargo xtask bench --help` shows them all.\n\
                  `cargo xtask bench peers` measures three nodes beside three of NATS JetStream, which it installs from\n\
-                 PyPI into the target folder: three rounds, throughput, latencies and costs, and the median ratios.\n\
+                 PyPI into the target folder, and of RabbitMQ: throughput, latencies and costs, and the median ratios.\n\
                  `cargo xtask bench peers --help` shows what can be set.\n"
             }
             Command::CheckHistory => {

@@ -1,4 +1,4 @@
-//! `cargo xtask bench peers`: compares Ticketrail with NATS JetStream. Both run on this machine, one after the other.
+//! `cargo xtask bench peers`: compares Ticketrail with NATS JetStream and RabbitMQ. All run on this machine, one after the other.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode, Stdio};
@@ -18,7 +18,8 @@ pub(crate) fn run(workspace: &Workspace, args: &[String]) -> Result<ExitCode, St
         std::fs::create_dir_all(&dir).map_err(|error| format!("expected to make {}, but {error}", dir.display()))?;
         let nats = nats_server(&dir)?;
         let rail = workspace.build_rail(Profile::Release)?;
-        let peers = workspace.build("peers", &["--package", "ticketrail-peers", "--features", "nats", "--release"])?;
+        let peers =
+            workspace.build("peers", &["--package", "ticketrail-peers", "--features", "others", "--release"])?;
         let mut command = Command::new(peers);
         command.arg("--rail").arg(rail).arg("--nats-server").arg(nats).arg("--dir").arg(dir);
         Ok(command)

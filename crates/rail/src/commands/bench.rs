@@ -7,19 +7,18 @@
 //!
 //! `rail bench saga` measures the steps of sagas, and plain messages beside them.
 
-mod load;
 mod report;
 mod saga;
-mod stream;
 
 #[cfg(feature = "server")]
 use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
-use ticketrail_client::{Admin, QueueSettings, Reason};
+use ticketrail_bench::sdk::{Calls, StreamConsumer, StreamProducer};
+use ticketrail_bench::{Figures, Load};
+use ticketrail_client::{Admin, Client, QueueSettings, Reason};
 
-use self::load::{Load, Streams};
 use self::report::{Report, SagaReport};
 use crate::connect::Connection;
 use crate::exit::{Exit, Failure};
@@ -113,9 +112,30 @@ impl What {
 }
 
 pub(crate) async fn run(args: BenchArgs, format: Format) -> Result<Exit, Failure> {
-    let counts = [args.producers, args.consumers, args.outstanding, args.batch, args.receive_batch];
-    if counts.contains(&0) || args.unconfirmed == 0 || args.prefetch == 0 {
-        return Err(Failure::usage("expected counts of at least 1, but one is 0", "see `rail bench --help`"));
+    let counts = [
+        ("--producers", args.producers),
+        ("--consumers", args.consumers),
+        ("--unconfirmed", args.unconfirmed),
+        ("--prefetch", args.prefetch),
+        ("--outstanding", args.outstanding),
+        ("--batch", args.batch),
+        ("--receive-batch", args.receive_batch),
+    ];
+    let wrong = |problem: String| Err(Failure::usage(problem, "see `rail bench --help`"));
+    if let Some((option, count)) = counts.iter().find(|(_, count)| !(1..=1_000_000).contains(count)) {
+        return wrong(format!("expected {option} from 1 to 1000000, but it is {count}"));
+    }
+    let mistakes = [
+        (args.size > 16 << 20, "expected a --size of at most 16MiB, which no request can exceed"),
+        (args.duration.is_zero(), "expected a --duration above 0"),
+        (args.batch > 1 && !args.unary, "expected --unary with --batch: a stream makes its own batches"),
+        (
+            args.what == What::Receive && args.rate.is_some(),
+            "expected no --rate for `receive`: only producers have one",
+        ),
+    ];
+    if let Some((_, problem)) = mistakes.iter().find(|(is_made, _)| *is_made) {
+        return wrong((*problem).to_owned());
     }
     if args.rate == Some(0) {
         return Err(Failure::usage("expected a rate of at least 1, but it is 0", "leave --rate out for full speed"));
@@ -157,39 +177,48 @@ async fn measure(args: &BenchArgs, addresses: &[String], format: Format) -> Resu
     let client = |timeout| builder.clone().timeout(timeout).connect();
     let admin = client(args.connection.timeout)?.admin();
     make_queue(&admin, &args.queue).await?;
-    let load = Load {
-        queue: args.queue.clone(),
-        producers: args.producers,
-        consumers: args.consumers,
-        streams: (!args.unary).then_some(Streams { unconfirmed: args.unconfirmed, prefetch: args.prefetch }),
-        outstanding: args.outstanding,
-        size: usize::try_from(args.size).unwrap_or(usize::MAX),
-        rate: args.rate,
-        batch: args.batch,
-        receive_batch: args.receive_batch,
-    };
     let clients = |count: usize| (0..count).map(|_| client(Duration::from_secs(30))).collect::<Result<Vec<_>, _>>();
     let (producing, consuming) = (clients(args.producers)?, clients(args.consumers)?);
+    for client in producing.iter().chain(&consuming) {
+        client.warm_up().await?;
+    }
     if args.what == What::Saga {
         let figures = saga::run(args, &admin, &producing, &consuming).await?;
         admin.delete_queue(&args.queue).await?;
         output::card(format, &SagaReport::new(args, &figures))?;
         return Ok(if figures.errors == 0 { Exit::Ok } else { Exit::Partly });
     }
+    let fixed = Load::of_messages(usize::try_from(args.size).unwrap_or(usize::MAX), args.messages);
+    let timed = Load { rate: args.rate, duration: args.duration, messages: u64::MAX, ..fixed };
     let figures = match args.what {
         What::Receive => {
             output::say(format!("putting {} messages there first", args.messages));
-            load.fill(&producing, args.messages).await?;
+            let Figures { enqueue, .. } = run_load(args, fixed, &producing, &[]).await?;
             output::say("receiving and acking them");
-            load.run(&[], &consuming, args.duration, Some(args.messages)).await?
+            Figures { enqueue, ..run_load(args, fixed, &[], &consuming).await? }
         }
-        What::Enqueue => load.run(&producing, &[], args.duration, None).await?,
-        What::Both | What::Saga => load.run(&producing, &consuming, args.duration, None).await?,
+        What::Enqueue => run_load(args, timed, &producing, &[]).await?,
+        What::Both | What::Saga => run_load(args, timed, &producing, &consuming).await?,
     };
     admin.delete_queue(&args.queue).await?;
-    debug_assert!(args.what.produces() || args.what.consumes());
     output::card(format, &Report::new(args, &figures))?;
-    Ok(if figures.errors == 0 { Exit::Ok } else { Exit::Partly })
+    if let Some(error) = figures.first_error() {
+        output::say(format!("the first error: {error}"));
+    }
+    Ok(if figures.errors() == 0 { Exit::Ok } else { Exit::Partly })
+}
+
+/// Runs a load over calls or over streams, as `args` say.
+async fn run_load(args: &BenchArgs, load: Load, producing: &[Client], consuming: &[Client]) -> anyhow::Result<Figures> {
+    if args.unary {
+        let calls = |clients, batch| Calls::spread(clients, std::slice::from_ref(&args.queue), args.outstanding, batch);
+        return Load { batch: args.batch, ..load }
+            .run(calls(producing, args.batch), calls(consuming, args.receive_batch))
+            .await;
+    }
+    let producers = producing.iter().map(|client| StreamProducer::new(&client.queue(&args.queue), args.unconfirmed, 0));
+    let consumers = consuming.iter().map(|client| StreamConsumer::new(&client.queue(&args.queue), args.prefetch));
+    load.run(producers.collect(), consumers.collect()).await
 }
 
 /// Creates the queue for this run. Deletes an old queue of this name only if an earlier run created it.

@@ -57,8 +57,8 @@ const RULES: &[Rule] = &[
             // It reports how many seeds it ran in a minute.
             "cluster-tests/sim/src/fleet.rs",
             // They are measurements.
+            "crates/bench/",
             "crates/storage/examples/",
-            "crates/node/examples/",
             "cluster-tests/history/examples/",
         ],
         not_in_tests: true,

@@ -21,7 +21,7 @@ pub(super) struct Row {
 /// rail ──► server ──► api ──► node ──► storage ──► core    (server also ──► storage: record 0007)
 ///   └──► client ──► proto          api, node ──► proto, cron
 /// server ──► console ──► client: the console is a client like any other (record 0028)
-/// rail ──► outbox ──► client
+/// rail ──► outbox ──► client;  rail, peers ──► bench ──► client (record 0035)
 /// quickcart ──► client: the example is a client like any other;  rail, quickcart ──► demo (record 0024)
 /// cluster-tests ──► client, audit, disk; and storage, core, node to open the directory of a stopped node;  peers ──► client
 /// chaos ──► cluster-tests, client, history, load
@@ -103,6 +103,13 @@ pub(super) const CRATES: &[Row] = &[
         never_reaches: &["ticketrail-core", "librocksdb-sys", "openraft", "clap"],
     },
     Row {
+        package: "ticketrail-bench",
+        uses: &["ticketrail-client"],
+        outside: None,
+        outside_in_tests: &[],
+        never_reaches: &["ticketrail-core", "librocksdb-sys", "openraft", "clap"],
+    },
+    Row {
         package: "ticketrail-outbox",
         uses: &["ticketrail-client"],
         outside: Some(&[
@@ -119,7 +126,7 @@ pub(super) const CRATES: &[Row] = &[
     },
     Row {
         package: "ticketrail",
-        uses: &["ticketrail-server", "ticketrail-client", "ticketrail-outbox", "ticketrail-demo"],
+        uses: &["ticketrail-server", "ticketrail-client", "ticketrail-outbox", "ticketrail-demo", "ticketrail-bench"],
         outside: None,
         outside_in_tests: &[],
         never_reaches: &[],
@@ -147,7 +154,7 @@ pub(super) const CRATES: &[Row] = &[
     },
     Row {
         package: "ticketrail-peers",
-        uses: &["ticketrail-client", "ticketrail-poll"],
+        uses: &["ticketrail-bench", "ticketrail-client", "ticketrail-poll"],
         outside: None,
         outside_in_tests: &[],
         never_reaches: &["librocksdb-sys", "openraft"],

@@ -1,8 +1,8 @@
 //! The printed result of a measurement.
 
 use serde::Serialize;
+use ticketrail_bench::{Figures, Measured};
 
-use super::load::{Figures, Measured};
 use super::{BenchArgs, What, saga};
 use crate::output::{Card, millis};
 
@@ -99,7 +99,7 @@ impl Report {
             // Messages that were enqueued before the measurement waited for it to start, so their age has no meaning.
             delivery: (args.what == What::Both).then(|| Line::new(&figures.delivery)),
             ack: args.what.consumes().then(|| Line::new(&figures.ack)),
-            errors: figures.errors,
+            errors: figures.errors(),
         }
     }
 }
@@ -182,17 +182,16 @@ impl Card for SagaReport {
 mod tests {
     use std::time::Duration;
 
-    use hdrhistogram::Histogram;
+    use tokio::time::Instant;
 
     use super::*;
 
     #[test]
     fn a_line_holds_rate_and_percentiles() {
-        let mut latency_us = Histogram::new_with_bounds(1, 1_000_000, 3).expect("a histogram");
-        for us in 1..=1_000 {
-            latency_us.record(us).expect("recorded");
-        }
-        let line = Line::new(&Measured { latency_us, messages: 1_000, took: Duration::from_millis(500) });
+        let mut measured = Measured::new(Instant::now()..Instant::now());
+        (1..=1_000).for_each(|us| measured.record(Duration::from_micros(us), 1));
+        measured.took = Duration::from_millis(500);
+        let line = Line::new(&measured);
         assert_eq!((line.messages_per_second, line.p50_us, line.p99_us, line.max_us), (2_000, 500, 990, 1_000));
         assert!(line.text().contains("2000/s; ms: p50 0.50"), "{}", line.text());
     }

@@ -7,15 +7,14 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use bytes::Bytes;
+use ticketrail_bench::{Measured, WAIT, age, body};
 use ticketrail_client::saga::{Definition, Review, Step};
 use ticketrail_client::{Admin, Client, Consumer, Error, Reason, Settling};
 use tokio::sync::{Semaphore, mpsc};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout, timeout_at};
 
-use super::load::{Measured, Part, WAIT, age, body, share, total};
 use super::{BenchArgs, OWNER};
-use crate::clock::monotonic_ns;
 use crate::exit::{Exit, Failure};
 
 /// Steps of each saga, one after the other, each with a queue of its own.
@@ -52,9 +51,6 @@ pub(super) async fn run(
     let empty = Definition::new(name).deadline(DEADLINE).review(Review::new("").owner(OWNER));
     let steps = queues.iter().map(|queue| Step::queue(queue, queue));
     admin.put_saga_definition(steps.fold(empty, Definition::step)).await?;
-    for client in producing.iter().chain(consuming) {
-        client.warm_up().await?;
-    }
     let plain = Flow::new(args, None).run(args, producing, consuming, vec![name.clone()]).await?;
     // A worker takes the messages of the first queue first: so sagas end before others begin.
     let last = queues.last().cloned();
@@ -135,13 +131,14 @@ impl Flow {
         queues: Vec<String>,
     ) -> anyhow::Result<Flown> {
         let (begun, size) = (Instant::now(), usize::try_from(args.size).unwrap_or(usize::MAX));
+        let mut each = Measured::new(begun..begun + args.duration);
         let mut workers = JoinSet::new();
         for client in consuming {
-            workers.spawn(Arc::clone(&self).work(client.clone(), queues.clone(), args.prefetch));
+            workers.spawn(Arc::clone(&self).work(client.clone(), queues.clone(), args.prefetch, each.clone()));
         }
         let mut starters = JoinSet::new();
         for client in producing {
-            for _ in 0..share(args.outstanding, args.producers, 1) {
+            for _ in 0..(args.outstanding / args.producers).max(1) {
                 starters.spawn(Arc::clone(&self).start(
                     client.clone(),
                     args.queue.clone(),
@@ -155,12 +152,10 @@ impl Flow {
             errors += failed.context("a client")?;
         }
         self.over.store(true, Ordering::Relaxed);
-        let mut parts = Vec::new();
         while let Some(part) = workers.join_next().await {
-            parts.push(part.context("a worker")??);
+            each.add(&part.context("a worker")??);
         }
-        let (each, lost) = total(parts, begun)?;
-        Ok(Flown { ended: self.ended.load(Ordering::Relaxed), each, errors: errors + lost })
+        Ok(Flown { ended: self.ended.load(Ordering::Relaxed), errors: errors + each.errors, each })
     }
 
     /// Starts one after the other until the time is over. Returns how many failed.
@@ -171,7 +166,7 @@ impl Flow {
         {
             room.forget();
             let number = self.started.fetch_add(1, Ordering::Relaxed);
-            let body = body(size, monotonic_ns());
+            let body = body(size, Instant::now());
             let started = match self.last {
                 Some(_) => client.saga(&name).start_bytes(number.to_string(), body).await.map(drop),
                 None => client.queue(&name).send(body).await.map(drop),
@@ -191,12 +186,18 @@ impl Flow {
     }
 
     /// Acks what comes, until all that was started has ended.
-    async fn work(self: Arc<Self>, client: Client, queues: Vec<String>, prefetch: usize) -> anyhow::Result<Part> {
+    async fn work(
+        self: Arc<Self>,
+        client: Client,
+        queues: Vec<String>,
+        prefetch: usize,
+        part: Measured,
+    ) -> anyhow::Result<Measured> {
         let (first, more) = queues.split_first().context("expected a queue, but there is none")?;
         let builder = Consumer::builder(&client.queue(first)).prefetch(prefetch).worker("bench");
         let mut consumer = more.iter().fold(builder, |builder, queue| builder.also(queue)).start();
         let (acks, waiting) = mpsc::channel(prefetch);
-        let acked = tokio::spawn(Arc::clone(&self).acked(waiting));
+        let acked = tokio::spawn(Arc::clone(&self).acked(waiting, part));
         let mut last = Instant::now();
         while !self.is_done(last) {
             let Ok(batch) = timeout(WAIT, consumer.next_batch(prefetch)).await else { continue };
@@ -207,11 +208,11 @@ impl Flow {
                 let since = outputs.unwrap_or(&delivery.message.body).clone();
                 let is_last = self.last.as_ref().is_none_or(|last| *last == delivery.message.queue);
                 // This fails only if the other task has failed. Its error is reported below.
-                let _ = acks.send((since, is_last, delivery.ack_with(body(0, monotonic_ns())))).await;
+                let _ = acks.send((since, is_last, delivery.ack_with(body(0, Instant::now())))).await;
             }
         }
         drop(acks);
-        let part = acked.await.context("a worker's acks")??;
+        let part = acked.await.context("a worker's acks")?;
         consumer.close().await?;
         Ok(part)
     }
@@ -222,13 +223,15 @@ impl Flow {
     }
 
     /// Waits for the answers to the acks, in the order in which they were sent.
-    async fn acked(self: Arc<Self>, mut waiting: mpsc::Receiver<(Bytes, bool, Settling)>) -> anyhow::Result<Part> {
-        let mut part = Part::new()?;
+    async fn acked(
+        self: Arc<Self>,
+        mut waiting: mpsc::Receiver<(Bytes, bool, Settling)>,
+        mut part: Measured,
+    ) -> Measured {
         while let Some((since, is_last, ack)) = waiting.recv().await {
             match ack.await {
                 Ok(_) => {
                     part.record(age(&since), 1);
-                    part.messages += 1;
                     if is_last {
                         self.end();
                     }
@@ -238,8 +241,7 @@ impl Flow {
                     tracing::debug!(%error, "ack failed");
                 }
             }
-            part.last = Instant::now();
         }
-        Ok(part)
+        part
     }
 }

@@ -1,0 +1,126 @@
+//! All measurements of one cluster, in their order.
+
+use std::io::Write as _;
+use std::pin::pin;
+use std::time::Duration;
+
+use anyhow::{Context as _, ensure};
+use futures::stream::unfold;
+use futures::{StreamExt as _, future};
+use ticketrail_bench::{Load, Producer, body};
+use ticketrail_poll::{DEADLINE, due, until_ok};
+use tokio::time::{Instant, timeout};
+
+use crate::args::Args;
+use crate::broker::{Broker, CLIENTS, NODES, through};
+use crate::process::{Process, Usage};
+use crate::table::{Run, median};
+
+/// Messages a second while a leader is killed.
+const FAILOVER_RATE: u32 = 300;
+
+/// Measures a new cluster, and stops it.
+pub(crate) async fn all(mut broker: impl Broker, args: &Args) -> anyhow::Result<Run> {
+    let load = args.load();
+    // Latencies come first. The compactions after another measurement would distort them.
+    let sync_ms = sync_ms(args).await?;
+    let paced = broker.run(Load { rate: Some(args.rate), ..load }, CLIENTS, CLIENTS).await.context("at a low rate")?;
+    let before = Usage::of(broker.nodes())?;
+    let both = broker.run(load, CLIENTS, CLIENTS).await.context("both at once")?;
+    let after = Usage::of(broker.nodes())?;
+    let fixed = Load::of_messages(args.size, args.messages);
+    let enqueue = broker.run(fixed, CLIENTS, 0).await.context("enqueue")?.enqueue;
+    let drain = broker.run(fixed, 0, CLIENTS).await.context("drain")?.ack;
+    ensure!(
+        drain.messages >= args.messages,
+        "expected to drain {} messages, but got {}",
+        args.messages,
+        drain.messages
+    );
+    let bodies = both.enqueue.messages as f64 * (args.size * NODES) as f64;
+    let mut run = vec![
+        ("both at once /s", through(&both)),
+        ("confirmed meanwhile /s", both.enqueue.per_second()),
+        ("enqueue /s", enqueue.per_second()),
+        ("drain /s", drain.per_second()),
+        ("processor µs a message", (after.cpu_seconds - before.cpu_seconds) * 1e6 / both.ack.messages as f64),
+        ("write amplification", (after.written_bytes - before.written_bytes) / bodies),
+        ("memory MiB", after.memory_mib),
+        ("one sync p50 ms", sync_ms),
+        ("confirm p50 ms", paced.enqueue.ms(0.5)),
+        ("confirm p99 ms", paced.enqueue.ms(0.99)),
+        ("deliver p50 ms", paced.delivery.ms(0.5)),
+        ("deliver p99 ms", paced.delivery.ms(0.99)),
+    ];
+    let mut outages = Vec::new();
+    for _ in 0..args.kills {
+        outages.push(kill_leader(&mut broker, load).await.context("kill the leader")?);
+    }
+    run.extend(median(outages).map(|seconds| ("leader killed: no write for s", seconds)));
+    if args.backlog > 0 {
+        let filled = broker.run(Load::of_messages(args.size, args.backlog), CLIENTS, 0).await.context("fill")?;
+        run.push(("backlog: enqueue /s", filled.enqueue.per_second()));
+        run.push(("backlog: memory MiB", Usage::of(broker.nodes())?.memory_mib));
+        run.push(("backlog: both at once /s", through(&broker.run(load, CLIENTS, CLIENTS).await?)));
+        broker.nodes().iter_mut().for_each(Process::kill);
+        let killed = Instant::now();
+        broker.nodes().iter_mut().try_for_each(Process::restart)?;
+        serves(&broker, 0).await?;
+        run.push(("backlog: restart after kill -9, s", killed.elapsed().as_secs_f64()));
+    }
+    Ok(run)
+}
+
+/// The median time of an append of one body and its sync, on the nodes' disk and at the low rate, in milliseconds.
+async fn sync_ms(args: &Args) -> anyhow::Result<f64> {
+    let (mut file, mut times) = (tempfile::tempfile_in(&args.dir)?, Vec::new());
+    for _ in 0..100 {
+        due(Some(Instant::now() + Duration::from_secs(1) / args.rate)).await;
+        let begun = Instant::now();
+        file.write_all(&body(args.size, begun))?;
+        file.sync_data()?;
+        times.push(begun.elapsed().as_secs_f64() * 1_000.0);
+    }
+    median(times).context("expected a sync")
+}
+
+/// Kills the leader and starts it again. Returns the seconds until another node has confirmed a message.
+async fn kill_leader(broker: &mut impl Broker, load: Load) -> anyhow::Result<f64> {
+    let steady = Load { rate: Some(FAILOVER_RATE), warm_up: Duration::ZERO, duration: Duration::from_secs(1), ..load };
+    broker.run(steady, 1, 1).await?;
+    let leader = until_ok("a leader", async || broker.leader().await).await?;
+    let mut producer = broker.producer(leader + 1).await?;
+    first_confirm(&mut producer).await;
+    broker.nodes()[leader].kill();
+    let killed = Instant::now();
+    timeout(DEADLINE, first_confirm(&mut producer)).await.context("wait for a confirm")?;
+    let outage = killed.elapsed();
+    broker.nodes()[leader].restart()?;
+    serves(broker, leader).await?;
+    Ok(outage.as_secs_f64())
+}
+
+/// Waits until a message is confirmed over a new connection to a node.
+async fn serves(broker: &impl Broker, node: usize) -> anyhow::Result<()> {
+    let attempt = async || {
+        first_confirm(&mut broker.producer(node).await?).await;
+        anyhow::Ok(())
+    };
+    // RabbitMQ needs longer for a restart than one wait lasts.
+    let waiting = async {
+        while until_ok("a confirm", async || timeout(Duration::from_secs(5), attempt()).await?).await.is_err() {}
+    };
+    timeout(10 * DEADLINE, waiting).await.context("wait for a confirm")
+}
+
+/// Sends messages at a steady rate until any of them is confirmed.
+async fn first_confirm(producer: &mut impl Producer) {
+    let sent = unfold((producer, Instant::now()), async |(producer, at)| {
+        let answer = producer.send(vec![body(0, due(Some(at)).await)]).await;
+        Some((async { answer?.await }, (producer, at + Duration::from_secs(1) / FAILOVER_RATE)))
+    });
+    pin!(sent)
+        .buffer_unordered(usize::MAX)
+        .any(|refused| future::ready(refused.is_ok_and(|refused| refused.is_empty())))
+        .await;
+}
