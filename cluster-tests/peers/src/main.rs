@@ -64,7 +64,7 @@ async fn compare(args: &Args) -> anyhow::Result<Table> {
     for pair in 1..=args.pairs {
         let mut round = Vec::new();
         for side in &args.sides {
-            let run = measure(*side, args).await.with_context(|| format!("measure {side}"))?;
+            let run = run_side(*side, args).await.with_context(|| format!("measure {side}"))?;
             let figures: Vec<_> = run.iter().map(|(name, value)| format!("{name} {}", table::number(*value))).collect();
             eprintln!("pair {pair}, {side}: {}", figures.join("; "));
             round.push(run);
@@ -76,7 +76,7 @@ async fn compare(args: &Args) -> anyhow::Result<Table> {
 }
 
 /// Starts a new cluster, measures it once, and stops it.
-async fn measure(side: Side, args: &Args) -> anyhow::Result<Run> {
+async fn run_side(side: Side, args: &Args) -> anyhow::Result<Run> {
     let dir = args.new_dir()?;
     match side {
         Side::Ticketrail | Side::Before => {

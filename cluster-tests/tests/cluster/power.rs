@@ -133,7 +133,7 @@ fn way(at: usize, round: u64, seed: u64) -> Crash {
 
 /// A disk that wrote its pages in any order may have a hole in what was not fsynced of its log. That looks like damage,
 /// and the node refuses it: decision 0003. Its peers replace it.
-const HOLE: &[&str] = &["RocksDB says: Corruption", "empty the data directory and let the node join again"];
+const HOLE: &[&str] = &["checksum mismatch", "empty the data directory and let the node join again"];
 
 #[test]
 fn power_losses_of_all_nodes_lose_nothing_acknowledged() -> anyhow::Result<()> {

@@ -111,7 +111,7 @@ async fn a_call_whose_outcome_is_late_is_in_doubt_and_happens_once() {
 }
 
 /// How many log entries may be in flight at one time.
-const IN_FLIGHT: usize = 4;
+const IN_FLIGHT: usize = 2;
 
 #[tokio::test]
 async fn too_much_that_waits_is_refused_and_what_waits_can_be_taken_back() {

@@ -6,6 +6,7 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use nix::fcntl::{FallocateFlags, fallocate};
 use parking_lot::Mutex;
 use prost::Message as _;
 use ticketrail_core::GroupId;
@@ -122,7 +123,7 @@ impl Writer {
         files::replace(&path, content)?;
         let mut file = File::options().write(true).open(path)?;
         let length = file.seek(SeekFrom::End(0))?;
-        Ok(Writer { segments, file, length, segment_bytes, frame: Vec::new() })
+        Ok(Writer::at(segments, file, length, segment_bytes))
     }
 
     /// Goes on behind `content`, which was read from the newest segment, and makes it durable. A sync is not enough for that:
@@ -135,7 +136,14 @@ impl Writer {
         file.set_len(length)?;
         file.sync_all()?;
         files::sync_dir(&segments.dir)?;
-        Ok(Writer { segments, file, length, segment_bytes, frame: Vec::new() })
+        Ok(Writer::at(segments, file, length, segment_bytes))
+    }
+
+    fn at(segments: Arc<Segments>, file: File, length: u64, segment_bytes: u64) -> Writer {
+        // If something else fills the disk, the reserved space carries the log until the ballast is given up. The log also
+        // works without it, so an error does not matter.
+        let _ = fallocate(&file, FallocateFlags::FALLOC_FL_KEEP_SIZE, 0, segment_bytes.cast_signed());
+        Writer { segments, file, length, segment_bytes, frame: Vec::new() }
     }
 
     /// Writes a batch without a sync. Returns its size in bytes.
