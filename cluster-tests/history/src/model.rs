@@ -1,4 +1,4 @@
-//! The reference model: queues as `docs/semantics.md` tells of them, with indexes for long logs, sharing no code with the
+//! The reference model: the queues of `docs/semantics.md`, with indexes for long logs. The model shares no code with the
 //! product. It is shown each applied request in the order of the log and says what must come of it. Only what the log
 //! alone cannot tell is taken from the outcome, after a look whether it is lawful: the jitter of a backoff (within its
 //! ceiling), the ids of queues and sessions (never used before), and lease tokens (never seen before).

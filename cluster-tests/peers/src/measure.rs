@@ -8,7 +8,7 @@ use anyhow::{Context as _, ensure};
 use futures::stream::unfold;
 use futures::{StreamExt as _, future};
 use ticketrail_bench::{Load, Producer, body};
-use ticketrail_poll::{DEADLINE, due, until_ok};
+use ticketrail_poll::{DEADLINE, due, poll_async, until_ok};
 use tokio::time::{Instant, timeout};
 
 use crate::args::Args;
@@ -106,11 +106,9 @@ async fn serves(broker: &impl Broker, node: usize) -> anyhow::Result<()> {
         first_confirm(&mut broker.producer(node).await?).await;
         anyhow::Ok(())
     };
-    // RabbitMQ needs longer for a restart than one wait lasts.
-    let waiting = async {
-        while until_ok("a confirm", async || timeout(Duration::from_secs(5), attempt()).await?).await.is_err() {}
-    };
-    timeout(10 * DEADLINE, waiting).await.context("wait for a confirm")
+    let confirmed = async || Ok(timeout(Duration::from_secs(5), attempt()).await.ok().and_then(Result::ok));
+    // RabbitMQ needs longer for a restart than the usual deadline.
+    poll_async(10 * DEADLINE, confirmed).await.context("wait for a confirm")
 }
 
 /// Sends messages at a steady rate until any of them is confirmed.

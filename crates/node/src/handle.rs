@@ -101,7 +101,7 @@ impl Handle {
         Ok(None)
     }
 
-    /// Adds the client's share to a request id. So many sessions give an address no more turns in front of the log.
+    /// Adds the client's share to a request id. The leader lets addresses take turns, however many sessions each has.
     fn counted(&self, id: Option<RequestId>) -> Option<RequestId> {
         id.map(|id| RequestId { share: self.share, ..id })
     }
