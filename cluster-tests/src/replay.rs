@@ -37,10 +37,10 @@ pub fn held(data_dir: &Path) -> anyhow::Result<Held> {
     let size = |bytes: &[u8]| u64::try_from(bytes.len()).unwrap_or(u64::MAX);
     let pairs = store.state.read(|view| view.scan(b"", b"\xff\xff", usize::MAX))?;
     let state = pairs.iter().map(|(key, value)| size(key) + size(value)).sum();
-    let last = store.log.state(GroupId::QUEUES).last.map_or(0, |id| id.index);
+    let last = store.log.state(GroupId::FIRST).last.map_or(0, |id| id.index);
     let (mut log, mut next) = (0, 0);
     while next <= last {
-        let records = store.log.read(GroupId::QUEUES, next..last + 1, usize::MAX)?;
+        let records = store.log.read(GroupId::FIRST, next..last + 1, usize::MAX)?;
         next = records.last().map_or(last, |record| record.id.index) + 1;
         for record in records {
             if let Payload::Normal(bytes) = record.payload {

@@ -9,7 +9,7 @@ groups:
   - name: ticketrail-cluster
     rules:
       - alert: TicketrailNoLeader
-        expr: max by (job) (ticketrail_raft_has_leader) == 0
+        expr: min by (job) (max by (job, group) (ticketrail_raft_has_leader)) == 0
         for: 1m
         labels: { severity: page, owner: platform }
         annotations:
@@ -120,8 +120,8 @@ groups:
       - alert: TicketrailStatesDiffer
         expr: |
           group by (job) (max_over_time((
-            max by (job) (ticketrail_state_digest) != min by (job) (ticketrail_state_digest)
-            and max by (job) (ticketrail_state_digest_index) == min by (job) (ticketrail_state_digest_index)
+            max by (job, group) (ticketrail_state_digest) != min by (job, group) (ticketrail_state_digest)
+            and max by (job, group) (ticketrail_state_digest_index) == min by (job, group) (ticketrail_state_digest_index)
           )[10m:15s]))
         labels: { severity: page, owner: platform }
         annotations:

@@ -60,6 +60,7 @@ impl Apart {
             | Command::Tick(_)
             | Command::InitCluster(_)
             | Command::UseFormat(_)
+            | Command::AddRaftGroup(_)
             | Command::RecordChange(_)
             | Command::OpenSession(_)
             | Command::CloseSession(_)

@@ -127,7 +127,7 @@ impl Copies {
         // One that waits for an earlier message of its group is in the other space.
         for space in [Space::Fresh, Space::Deferred] {
             let origin = Place { queue: QueueId(queue.id.0), space, priority: PRIORITY, sequence: *newest + 1 };
-            let id = MessageId { group: GroupId::QUEUES, origin };
+            let id = MessageId { group: GroupId::FIRST, origin };
             let Answer::Message(message) = answer(view, &Query::Get(id))? else { bail!("expected a message") };
             let is_it = |content: &Content| body::copy(body::value(&content.body), &queue.name.name) == part.m.v;
             if message.is_some_and(|message| is_it(&message.content)) {

@@ -90,7 +90,7 @@ pub fn walk(
 ) -> anyhow::Result<Walked> {
     let mut walked = Walked::default();
     while next <= last {
-        let records = log.read(GroupId::QUEUES, next..last + 1, CHUNK)?;
+        let records = log.read(GroupId::FIRST, next..last + 1, CHUNK)?;
         ensure!(!records.is_empty(), "expected entry {next} in the log, but it ends there");
         for record in records {
             ensure!(record.id.index == next, "expected entry {next} in the log, but got {:?}", record.id);
@@ -111,7 +111,7 @@ pub fn walk(
 
 /// Returns an error if the first entries of the log are missing.
 pub fn ensure_whole(log: &impl RaftLog) -> anyhow::Result<()> {
-    let held = log.state(GroupId::QUEUES);
+    let held = log.state(GroupId::FIRST);
     ensure!(held.purged.is_none(), "expected a whole log, but it is purged up to {:?}", held.purged);
     Ok(())
 }

@@ -46,7 +46,7 @@ pub fn command(command: &Command) -> anyhow::Result<format::Command> {
                 .collect(),
         },
         Command::UseFormat(using) => format::Command::Format { f: using.format },
-        Command::RecordChange(_) => format::Command::Note,
+        Command::RecordChange(_) | Command::AddRaftGroup(_) => format::Command::Note,
         Command::StartRedrive(_) | Command::CancelRedrive(_) => {
             bail!("expected no redrives: the model of histories does not know them")
         }

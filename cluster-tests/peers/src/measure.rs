@@ -61,7 +61,9 @@ pub(crate) async fn all(mut broker: impl Broker, args: &Args) -> anyhow::Result<
         let filled = broker.run(Load::of_messages(args.size, args.backlog), CLIENTS, 0).await.context("fill")?;
         run.push(("backlog: enqueue /s", filled.enqueue.per_second()));
         run.push(("backlog: memory MiB", Usage::of(broker.nodes())?.memory_mib));
-        run.push(("backlog: both at once /s", through(&broker.run(load, CLIENTS, CLIENTS).await?)));
+        let both = broker.run(load, CLIENTS, CLIENTS).await?;
+        run.push(("backlog: both at once /s", through(&both)));
+        run.push(("backlog: confirmed meanwhile /s", both.enqueue.per_second()));
         broker.nodes().iter_mut().for_each(Process::kill);
         let killed = Instant::now();
         broker.nodes().iter_mut().try_for_each(Process::restart)?;

@@ -104,8 +104,12 @@ pub(crate) fn free_ports(count: usize) -> anyhow::Result<Vec<u16>> {
 mod tests {
     use super::*;
 
+    /// A process that is being started holds the open ports of the other test for a moment.
+    static ALONE: std::sync::Mutex<()> = std::sync::Mutex::new(());
+
     #[test]
     fn ports_are_free_and_different() {
+        let _alone = ALONE.lock();
         let ports = free_ports(6).expect("ports");
         let mut unique = ports.clone();
         unique.sort_unstable();
@@ -116,6 +120,7 @@ mod tests {
 
     #[test]
     fn a_node_that_ended_is_told_with_its_log() {
+        let _alone = ALONE.lock();
         let dir = tempfile::tempdir().expect("a directory");
         let mut command = Command::new("sh");
         command.args(["-c", "echo no disk; exit 3"]);

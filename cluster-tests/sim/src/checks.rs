@@ -10,10 +10,11 @@ use ticketrail_core::{GroupId, MemView, View, Write, invariants};
 use ticketrail_history::format::{Expect, Meta};
 use ticketrail_history::{RunDir, judge};
 use ticketrail_storage::log::RaftLog as _;
-use ticketrail_storage::mem::MemLog;
+use ticketrail_storage::mem::{MemLog, MemState};
 use ticketrail_storage::state::StateStore as _;
 
 use crate::charges::Charges;
+use crate::disk::Contents;
 use crate::sagas::Counts;
 use crate::world::World;
 
@@ -23,7 +24,17 @@ const SERVED_MS: u64 = 10_000;
 /// Checks the replicas. Returns a text for each rule that does not hold.
 pub fn replicas(world: &World<'_>) -> Vec<String> {
     let mut breaches = world.truth.breaches();
-    let views: Vec<MemView> = (0..world.places.len()).map(|at| view_of(world, at)).collect();
+    breaches.extend(states(world, |contents| &contents.state));
+    if world.options.second_group {
+        breaches.extend(states(world, |contents| &contents.second_state));
+    }
+    breaches
+}
+
+/// Checks the states of one Raft group, and compares them.
+fn states(world: &World<'_>, state: fn(&Contents) -> &MemState) -> Vec<String> {
+    let mut breaches = Vec::new();
+    let views: Vec<MemView> = world.places.iter().map(|place| copy_of(state(&place.disk.contents()))).collect();
     for (at, view) in views.iter().enumerate() {
         let name = &world.places[at].name;
         if let Err(why) = invariants::check_all(view) {
@@ -42,7 +53,7 @@ pub fn replicas(world: &World<'_>) -> Vec<String> {
 /// last fault ended. `None`: the run did not get that far, and its end is not checked.
 pub fn history(world: &World<'_>, dir: &Path, healed: Option<Duration>) -> Result<Vec<String>, String> {
     let log = whole_log(world);
-    let Some(last) = log.state(GroupId::QUEUES).last.map(|id| id.index) else { return Ok(Vec::new()) };
+    let Some(last) = log.state(GroupId::FIRST).last.map(|id| id.index) else { return Ok(Vec::new()) };
     let state = world.places[0].disk.contents().state;
     let mut breaches = Vec::new();
     if let Err(why) = replay::check(&log, &*state) {
@@ -72,7 +83,7 @@ pub fn history(world: &World<'_>, dir: &Path, healed: Option<Duration>) -> Resul
 /// Judges the charges by the whole log, and by `view`, the state that it has led to.
 pub fn charges(world: &World<'_>, charges: &Charges, view: &MemView) -> anyhow::Result<(Vec<String>, Counts)> {
     let log = whole_log(world);
-    let Some(last) = log.state(GroupId::QUEUES).last.map(|id| id.index) else { return Ok(Default::default()) };
+    let Some(last) = log.state(GroupId::FIRST).last.map(|id| id.index) else { return Ok(Default::default()) };
     charges.check(&log, last, view)
 }
 
@@ -80,13 +91,18 @@ pub fn charges(world: &World<'_>, charges: &Charges, view: &MemView) -> anyhow::
 fn whole_log(world: &World<'_>) -> MemLog {
     let log = MemLog::new();
     // The log is in memory, so this is done at once. There is no gap, because each replica applies the entries in order.
-    log.append(GroupId::QUEUES, world.truth.records(), Box::new(|_| {}));
+    log.append(GroupId::FIRST, world.truth.records(), Box::new(|_| {}));
     log
 }
 
 /// The state of a replica.
 pub(crate) fn view_of(world: &World<'_>, at: usize) -> MemView {
-    let pairs = world.places[at].disk.contents().state.read(|view| view.scan(b"", b"\xff\xff", usize::MAX));
+    copy_of(&world.places[at].disk.contents().state)
+}
+
+/// All keys and values of a state.
+pub(crate) fn copy_of(state: &MemState) -> MemView {
+    let pairs = state.read(|view| view.scan(b"", b"\xff\xff", usize::MAX));
     let mut view = MemView::new();
     view.commit(&pairs.unwrap_or_default().into_iter().map(|(key, value)| Write::Put { key, value }).collect());
     view

@@ -21,6 +21,8 @@ pub struct Contents {
     pub log: Arc<MemLog>,
     /// The applied state.
     pub state: Arc<MemState>,
+    /// That of the second Raft group, if there is one.
+    pub second_state: Arc<MemState>,
 }
 
 /// The disk of one place.
@@ -130,6 +132,8 @@ impl Disk {
         // The state may then have entries that the log has lost. They were committed, so other nodes have them on disk.
         contents.log = Arc::new(contents.log.crash_keeping(kept.log.0));
         contents.state = Arc::new(contents.state.crash_keeping(kept.state.0));
+        contents.second_state =
+            Arc::new(contents.second_state.crash_keeping(kept.state.0.min(contents.second_state.pending())));
         contents.log.hold_syncs();
         drop(contents);
         if self.full.load(Ordering::Relaxed) {

@@ -6,6 +6,7 @@
 //! - [`nemesis`]: the faults;
 //! - [`schedules`]: schedules that run through all faults, and whether each planned time has one run; [`sagas`]: sagas, and
 //!   whether each has ended as it must; [`charges`]: a dependency with outages, redrives, and a singleton;
+//! - [`raft_groups`]: a second Raft group through all faults, and what two groups carry;
 //! - [`truth`]: the committed entries, and whether the replicas agree; [`checks`]: what must hold at the end;
 //!   [`trace`]: all events with their times;
 //! - [`mod@run`]: runs one seed; [`report`]: prints its result; [`fleet`]: runs many seeds; [`args`]: the command line;
@@ -26,6 +27,7 @@ pub mod operator;
 pub mod options;
 pub mod place;
 pub mod planted;
+pub mod raft_groups;
 pub mod report;
 pub mod rng;
 pub mod run;

@@ -46,6 +46,8 @@ pub struct Options {
     pub sagas: Option<u32>,
     /// The number of charges at a partner with outages. `None`: there are none.
     pub charges: Option<u32>,
+    /// Whether a second Raft group is added, with a load of its own.
+    pub second_group: bool,
     /// The lease for receives, in milliseconds.
     pub lease_ms: u64,
     /// How long there are faults, in milliseconds.
@@ -101,6 +103,8 @@ impl Options {
             sagas: (seed % 9 == 6).then_some(16),
             // One seed in eleven, for the same reason.
             charges: (seed % 11 == 5).then_some(60),
+            // Another seed in ten, for the same reason.
+            second_group: seed % 10 == 4,
             lease_ms: rng.between(1_000, 2_000),
             safety_ms: rng.between(5_000, 10_000),
             calm_ms: rng.between(200, 1_500),
@@ -140,6 +144,9 @@ impl fmt::Display for Options {
         }
         if let Some(charges) = self.charges {
             writeln!(f, "  {charges} charges")?;
+        }
+        if self.second_group {
+            writeln!(f, "  a second Raft group")?;
         }
         writeln!(f, "  faults for {} ms with pauses up to {} ms: {:?}", self.safety_ms, self.calm_ms, self.kinds)?;
         if self.plain {

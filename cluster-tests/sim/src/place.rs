@@ -12,7 +12,8 @@ use ticketrail_api::{
     ScheduleApi, Settings, SingletonApi, Streams, TopicApi,
 };
 use ticketrail_node::{
-    BlockingWork, Clock, Disk as Watermark, Handle, Member, Node, NodeConfig, Peering, PeeringConfig, Random, Simulated,
+    BlockingWork, Clock, Disk as Watermark, Handle, Member, Node, NodeConfig, OpenState, Peering, PeeringConfig,
+    Random, Simulated,
 };
 use ticketrail_proto::v1::admin_service_server::AdminServiceServer;
 use ticketrail_proto::v1::cluster_service_server::ClusterServiceServer;
@@ -197,7 +198,9 @@ impl Place {
         });
         let watched = self.disk.clone();
         let watermark = Watermark::watched(move || watched.is_low());
-        let node = Node::start_on::<Simulated>(config, log, AnyState::new(state), watermark).await?;
+        let second = AnyState::new(contents.second_state.clone());
+        let states = (AnyState::new(state), Arc::new(move |_| Ok(second.clone())) as OpenState);
+        let node = Node::start_on::<Simulated>(config, log, states, watermark).await?;
         let handle = node.handle();
         self.running.lock().node = Some(handle.clone());
         let (closing, closed) = watch::channel(false);

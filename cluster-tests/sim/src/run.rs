@@ -16,6 +16,7 @@ use crate::checks;
 use crate::clients::Clients;
 use crate::nemesis::Nemesis;
 use crate::options::Options;
+use crate::raft_groups::Orders;
 use crate::sagas::Sagas;
 use crate::schedules;
 use crate::trace::{Digest, Trace};
@@ -71,7 +72,8 @@ pub fn run(options: &Options, trace: &Trace, dir: &Path) -> Result<Verdict, Stri
     }
     let sagas = apart.sagas.map(|sagas| ("sagas", sagas.check(&view).map_err(Into::into)));
     let charges = apart.charges.map(|charges| ("charges", checks::charges(&world, &charges, &view)));
-    for (load, judged) in sagas.into_iter().chain(charges) {
+    let orders = apart.orders.map(|orders| ("second group", orders.check(&world)));
+    for (load, judged) in sagas.into_iter().chain(charges).chain(orders) {
         match judged {
             Ok((wrong, found)) => {
                 breaches.extend(wrong);
@@ -95,6 +97,7 @@ pub fn run(options: &Options, trace: &Trace, dir: &Path) -> Result<Verdict, Stri
 struct Apart {
     sagas: Option<Sagas>,
     charges: Option<Charges>,
+    orders: Option<Orders>,
 }
 
 impl Apart {
@@ -102,6 +105,7 @@ impl Apart {
     fn calm(&self) {
         self.sagas.iter().for_each(Sagas::calm);
         self.charges.iter().for_each(Charges::calm);
+        self.orders.iter().for_each(Orders::calm);
     }
 }
 
@@ -121,6 +125,7 @@ fn play(
         apart.sagas.insert(Sagas::start(world)).order_some(world.options.seed, count);
     }
     apart.charges = world.options.charges.map(|count| Charges::start(world, count));
+    apart.orders = world.options.second_group.then(|| Orders::start(world));
     let result = play_with(world, &clients, apart, healed);
     let tally = clients.load.tally();
     for (kind, count) in tally.calls() {
@@ -175,6 +180,9 @@ fn play_with(
             positions(world)
         ));
     }
+    if !world.until(DONE, |_| apart.orders.as_ref().is_none_or(Orders::are_done))? {
+        return Err(format!("expected the second Raft group to serve within {DONE:?}, but {}", positions(world)));
+    }
     clients.load.set(Phase::Stop);
     if !world.until(LEVEL, |world| clients.have_ended() && is_level(world))? {
         return Err(format!(
@@ -197,19 +205,25 @@ fn members(world: &World<'_>) -> Option<usize> {
 }
 
 pub(crate) fn is_level(world: &World<'_>) -> bool {
-    let statuses: Option<Vec<_>> = world.places.iter().map(|place| Some(place.node()?.status())).collect();
-    let Some(statuses) = statuses else { return false };
-    let last = statuses.first().and_then(|status| status.last_log_index);
-    statuses.iter().all(|status| status.last_log_index == last && status.applied_index == last)
+    let nodes: Option<Vec<_>> = world.places.iter().map(|place| Some(place.node()?.statuses())).collect();
+    let Some(nodes) = nodes else { return false };
+    let ends: Vec<_> = nodes[0].iter().map(|group| (group.last_log_index, group.last_log_index)).collect();
+    nodes.iter().all(|groups| groups.iter().map(|group| (group.last_log_index, group.applied_index)).eq(ends.clone()))
 }
 
 pub(crate) fn positions(world: &World<'_>) -> String {
-    let position = |place: &std::sync::Arc<crate::place::Place>| match place.node().map(|node| node.status()) {
-        Some(status) => format!(
-            "{} is {:?} in term {}, log {:?}, applied {:?}",
-            place.name, status.role, status.term, status.last_log_index, status.applied_index
-        ),
-        None => format!("{} does not run", place.name),
-    };
-    world.places.iter().map(position).collect::<Vec<_>>().join("; ")
+    let mut positions = Vec::new();
+    for place in &world.places {
+        let Some(node) = place.node() else {
+            positions.push(format!("{} does not run", place.name));
+            continue;
+        };
+        positions.extend((1..).zip(node.statuses()).map(|(group, status)| {
+            format!(
+                "{} is {:?} of group {group} in term {}, log {:?}, applied {:?}",
+                place.name, status.role, status.term, status.last_log_index, status.applied_index
+            )
+        }));
+    }
+    positions.join("; ")
 }

@@ -39,7 +39,7 @@ impl Truth {
     /// Notes that `host` has applied an entry, and compares the entry with the recorded one.
     fn applied(&self, host: &Arc<str>, log: &MemLog, at: LogId, writes: &WriteSet, trace: &Trace) {
         let hash = hash(writes);
-        let record = log.read(GroupId::QUEUES, at.index..at.index + 1, usize::MAX).ok().and_then(|mut it| it.pop());
+        let record = log.read(GroupId::FIRST, at.index..at.index + 1, usize::MAX).ok().and_then(|mut it| it.pop());
         let mut inner = self.0.lock();
         let Some(record) = record.filter(|record| record.id == at) else {
             let breach =
@@ -169,6 +169,7 @@ fn name_of(command: &Command) -> &'static str {
         Command::DeleteDependency(_) => "delete dependency",
         Command::SetBreaker(_) => "set breaker",
         Command::UseFormat(_) => "use format",
+        Command::AddRaftGroup(_) => "add raft group",
         Command::RecordChange(_) => "record change",
         Command::StartRedrive(_) => "start redrive",
         Command::CancelRedrive(_) => "cancel redrive",

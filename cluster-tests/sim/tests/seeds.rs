@@ -23,3 +23,14 @@ fn a_crash_at_any_point_harms_no_saga() {
     assert!(output.status.success(), "{}\n{told}\n{}", output.status, String::from_utf8_lossy(&output.stderr));
     assert!(told.trim_end().ends_with("11 passed, 0 failed"), "{told}");
 }
+
+/// The time is simulated, so the figures do not depend on the machine.
+#[test]
+fn two_raft_groups_carry_nearly_twice_as_much_as_one() {
+    let [one, two] = [["shop", "depot"], ["shop", "depot@2"]].map(|namespaces| {
+        let dir = tempfile::tempdir().expect("a directory");
+        ticketrail_sim::raft_groups::carried(namespaces, dir.path()).expect("a run")
+    });
+    println!("four simulated disks: one group carries {one} messages a second, two carry {two}");
+    assert!(one > 0 && two * 10 >= one * 18, "one: {one}, two: {two}");
+}

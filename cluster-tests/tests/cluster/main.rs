@@ -17,6 +17,7 @@ mod members;
 mod pods;
 mod power;
 mod python_participant;
+mod raft_groups;
 mod recovery;
 mod redrives;
 mod rolling;

@@ -7,7 +7,7 @@ use ticketrail_core::command::{
     CloseQueue, CreateQueue, DeleteNamespace, DeleteQueue, PauseQueue, PurgeQueue, QueueRef, QueueSettings,
     SetNamespace, UpdateQueue,
 };
-use ticketrail_core::query::{Clock, NamespaceInfo, QueueInfo};
+use ticketrail_core::query::{NamespaceInfo, QueueInfo};
 use ticketrail_core::reply::Removed;
 use ticketrail_core::{Answer, Answered, Command, Query, QueueId, limits};
 use ticketrail_node::Handle;
@@ -74,12 +74,7 @@ impl AdminApi {
     }
 
     /// Converts queues to protobuf, each with the depth of its dead-letter queue.
-    async fn to_wire(
-        &self,
-        queues: Vec<QueueInfo>,
-        clock: &Clock,
-        timeout: Duration,
-    ) -> Result<Vec<v1::QueueInfo>, Refusal> {
+    async fn to_wire(&self, queues: Vec<QueueInfo>, timeout: Duration) -> Result<Vec<v1::QueueInfo>, Refusal> {
         let known: BTreeMap<QueueRef, u64> = queues.iter().map(|q| (q.name.clone(), q.stats.depth())).collect();
         let mut wire = Vec::with_capacity(queues.len());
         for queue in queues {
@@ -89,7 +84,8 @@ impl AdminApi {
                 Some(depth) => *depth,
                 None => self.depth(dead_letters, timeout).await?,
             };
-            wire.push(settings::queue_info(queue, dead, clock));
+            let clock = call::clock(&self.handle, &queue.name.namespace, timeout).await?;
+            wire.push(settings::queue_info(queue, dead, &clock));
         }
         Ok(wire)
     }
@@ -245,8 +241,7 @@ impl AdminService for AdminApi {
         let (answer, origin) = call::ask(&self.handle, query, call::freshness(stale_ok), timeout).await?;
         let Answer::Queue(info) = answer else { return Err(Refusal::mismatch("a queue").into()) };
         let Some(info) = info else { return Err(Refusal::queue_not_found(&name.namespace, &name.name).into()) };
-        let clock = call::clock(&self.handle, timeout).await?;
-        let queue = self.to_wire(vec![info], &clock, timeout).await?.pop();
+        let queue = self.to_wire(vec![info], timeout).await?.pop();
         Ok(Response::new(v1::GetQueueResponse { queue, origin: Some(call::origin(origin)) }))
     }
 
@@ -274,9 +269,8 @@ impl AdminService for AdminApi {
             true => last.id.0.to_be_bytes().to_vec(),
             false => last.name.name.clone().into_bytes(),
         });
-        let clock = call::clock(&self.handle, timeout).await?;
         Ok(Response::new(v1::ListQueuesResponse {
-            queues: self.to_wire(queues, &clock, timeout).await?,
+            queues: self.to_wire(queues, timeout).await?,
             next_page_token: field::page_token(list, &next.unwrap_or_default()),
             origin: Some(call::origin(origin)),
         }))
@@ -369,10 +363,9 @@ impl AdminService for AdminApi {
         request: Request<v1::ListAuditRecordsRequest>,
     ) -> Result<Response<v1::ListAuditRecordsResponse>, Status> {
         let timeout = call::timeout(request.metadata());
-        let (query, stale_ok) = audit_log::query(request.into_inner())?;
-        let (answer, origin) = call::ask(&self.handle, query, call::freshness(stale_ok), timeout).await?;
-        let Answer::AuditRecords(page) = answer else { return Err(Refusal::mismatch("a page of records").into()) };
-        Ok(Response::new(v1::ListAuditRecordsResponse { origin: Some(call::origin(origin)), ..audit_log::page(page) }))
+        let (records, cursors, origin) = audit_log::listing(request.into_inner())?.read(&self.handle, timeout).await?;
+        let page = audit_log::page(records, &cursors);
+        Ok(Response::new(v1::ListAuditRecordsResponse { origin: Some(call::origin(origin)), ..page }))
     }
 
     async fn get_status(
@@ -380,7 +373,7 @@ impl AdminService for AdminApi {
         request: Request<v1::GetStatusRequest>,
     ) -> Result<Response<v1::GetStatusResponse>, Status> {
         // A broken node still shows its status. It only has no clock then.
-        let clock = call::clock(&self.handle, call::timeout(request.metadata())).await.ok();
+        let clock = call::clock(&self.handle, field::DEFAULT_NAMESPACE, call::timeout(request.metadata())).await.ok();
         let status = node::status(self.handle.status(), &self.about, clock.as_ref());
         Ok(Response::new(status))
     }

@@ -2,6 +2,7 @@
 //! log of this node, with a line. Both say the same, by [`Deed`]. `details` writes settings.
 
 mod details;
+pub(crate) mod listing;
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -208,6 +209,9 @@ impl Deed {
                 let auto_create = auto_create.map(|on| format!("auto_create={on} ")).unwrap_or_default();
                 let details = format!("{auto_create}{}", details::of_queue(defaults.as_ref()));
                 Some(of_namespace("set namespace", namespace, details.trim_end().to_owned()))
+            }
+            Command::AddRaftGroup(add) => {
+                Some(Self::new("add raft group", String::new(), add.group.to_string(), String::new()))
             }
             Command::DeleteNamespace(DeleteNamespace { namespace }) => {
                 Some(of_namespace("delete namespace", namespace, String::new()))

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use ticketrail_core::command::AuditNote;
 use ticketrail_core::query::Clock;
-use ticketrail_core::{Answer, Answered, Command, Query, Reply};
+use ticketrail_core::{Answer, Answered, Command, GroupId, Query, Reply};
 use ticketrail_node::Handle;
 use ticketrail_node::call::{Call, CallError, Done, Freshness, Origin};
 use ticketrail_proto::v1;
@@ -163,9 +163,10 @@ async fn within<T>(timeout: Duration, read: impl Future<Output = Result<T, CallE
     }
 }
 
-/// The node's clocks, to compute ages from.
-pub(crate) async fn clock(handle: &Handle, timeout: Duration) -> Result<Clock, Refusal> {
-    let (answer, _) = ask(handle, Query::Clock, Freshness::StaleOk, timeout).await?;
+/// The node's clocks for a namespace, to compute ages from. Each Raft group has its own.
+pub(crate) async fn clock(handle: &Handle, namespace: &str, timeout: Duration) -> Result<Clock, Refusal> {
+    let handle = handle.in_raft_group(GroupId::of_namespace(namespace));
+    let (answer, _) = ask(&handle, Query::Clock, Freshness::StaleOk, timeout).await?;
     let Answer::Clock(clock) = answer else { return Err(Refusal::mismatch("the clocks")) };
     Ok(clock)
 }

@@ -1,11 +1,14 @@
 //! `ClusterService`: the members of the cluster.
 
-use ticketrail_node::{ClusterView, Handle, MemberChange, MemberView, Recovery};
+use ticketrail_core::command::AddRaftGroup;
+use ticketrail_core::{Command, GroupId, Query};
+use ticketrail_node::call::Freshness;
+use ticketrail_node::{ChangeError, ClusterView, Handle, MemberChange, MemberView, Recovery};
 use ticketrail_proto::v1;
 use ticketrail_proto::v1::cluster_service_server::ClusterService;
 use tonic::{Request, Response, Status};
 
-use crate::audit::{self, Caller, Deed};
+use crate::audit::{self, Asker, Caller, Deed};
 use crate::call;
 use crate::convert::field::{hex, timestamp_of_ms};
 use crate::queue::Streams;
@@ -70,7 +73,7 @@ impl ClusterService for ClusterApi {
         _request: Request<v1::GetClusterRequest>,
     ) -> Result<Response<v1::GetClusterResponse>, Status> {
         let status = self.handle.status();
-        let ClusterView { leader, term, members, changing, recovery: recovered } = self.handle.cluster();
+        let ClusterView { leader, term, members, changing, recovery: recovered, raft_groups } = self.handle.cluster();
         Ok(Response::new(v1::GetClusterResponse {
             cluster_id: hex(&status.cluster_id),
             leader_id: leader.unwrap_or(0),
@@ -79,6 +82,10 @@ impl ClusterService for ClusterApi {
             members: members.into_iter().map(member).collect(),
             changing,
             recovery: recovered.map(recovery),
+            raft_groups: raft_groups
+                .iter()
+                .map(|view| v1::RaftGroup { number: view.group.0, leader_id: view.leader.unwrap_or(0) })
+                .collect(),
         }))
     }
 
@@ -121,6 +128,34 @@ impl ClusterService for ClusterApi {
         let to = request.into_inner().node_id;
         let leader = self.change(caller, MemberChange::TransferLeader((to != 0).then_some(to))).await?;
         Ok(Response::new(v1::TransferLeaderResponse { leader_id: leader }))
+    }
+
+    async fn add_raft_group(
+        &self,
+        request: Request<v1::AddRaftGroupRequest>,
+    ) -> Result<Response<v1::AddRaftGroupResponse>, Status> {
+        let (asker, group) = (Asker::of(&request), request.get_ref().raft_group);
+        // The voters must be the newest, also at a node that is behind.
+        call::ask(&self.handle, Query::Clock, Freshness::Linearizable, call::timeout(request.metadata())).await?;
+        let ClusterView { members, changing, raft_groups, .. } = self.handle.cluster();
+        let voters = members.iter().filter(|member| member.voter);
+        let is_next = usize::try_from(group) == Ok(raft_groups.len() + 1);
+        // If one of two voters were removed just now, the group would never have a majority.
+        if is_next && (changing || voters.clone().count() == 2 || voters.clone().any(|voter| !voter.alive)) {
+            let why = "expected a stable membership of one, three or more voters that are all alive, but `rail cluster status` \
+                       shows another; start or add a node, and try again";
+            return Err(Refusal::from(ChangeError::Precondition(why.to_owned())).into());
+        }
+        let add = AddRaftGroup { group, voters: voters.map(|voter| voter.node).collect() };
+        audit::propose(&self.handle, Command::AddRaftGroup(add), None, asker).await?;
+        // The answer waits until the group serves.
+        let added = self.handle.in_raft_group(GroupId(group));
+        if let Err(refusal) =
+            call::ask(&added, Query::Clock, Freshness::Linearizable, call::timeout(request.metadata())).await
+        {
+            tracing::warn!(group, reason = refusal.reason, "a Raft group was added, but does not serve yet");
+        }
+        Ok(Response::new(v1::AddRaftGroupResponse {}))
     }
 
     type BackupStream = Outgoing<v1::BackupResponse>;

@@ -324,7 +324,7 @@ impl QueueService for QueueApi {
         let Some(Page { messages, next }) = page else {
             return Err(Refusal::queue_not_found(&queue.namespace, &queue.name).into());
         };
-        let clock = call::clock(&self.handle, timeout).await?;
+        let clock = call::clock(&self.handle, &queue.namespace, timeout).await?;
         let messages = messages.into_iter().map(|info| {
             let mut info = message::message_info(info, &clock);
             if omit_bodies && let Some(message) = &mut info.message {
@@ -350,7 +350,7 @@ impl QueueService for QueueApi {
         let Answer::Message(info) = answer else { return Err(Refusal::mismatch("a message").into()) };
         let mut response = v1::GetResponse { origin: Some(call::origin(origin)), ..Default::default() };
         if let Some(info) = info.filter(|info| info.queue.namespace == named.namespace()) {
-            let clock = call::clock(&self.handle, timeout).await?;
+            let clock = call::clock(&self.handle, &info.queue.namespace, timeout).await?;
             response.message = Some(message::message_info(info, &clock));
             return Ok(share.answer(response)?);
         }

@@ -255,7 +255,8 @@ impl SagaService for SagaApi {
         let v1::ListSagasRequest { definition, phase, stuck, search_key, .. } = &wire;
         let list = format!("sagas {definition} {phase} {stuck} {search_key}");
         let (after, limit) = (field::cursor(&list, &wire.page_token)?, call::page_size(wire.page_size)?);
-        let filter = info::filter(wire, &call::clock(&self.handle, timeout).await?)?;
+        let clock = call::clock(&self.handle, &wire.namespace, timeout).await?;
+        let filter = info::filter(wire, &clock)?;
         let query = Query::Sagas { filter, after, limit };
         let (answer, origin) = call::ask(&self.handle, query, Freshness::Linearizable, timeout).await?;
         let Answer::Sagas(SagaPage { sagas, next }) = answer else {

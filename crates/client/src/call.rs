@@ -207,13 +207,13 @@ impl Inner {
         Ok(())
     }
 
-    /// Renews the idle sessions. A session that the server does not know any more is ended.
-    pub(crate) async fn renew_idle_sessions(&self) {
-        for session in self.sessions().idle() {
+    /// Renews the sessions that are due. A session that the server does not know any more is ended.
+    pub(crate) async fn renew_sessions(&self) {
+        for session in self.sessions().due() {
             let id = session.id();
             let make = || v1::OpenSessionRequest { renew: id };
             match self.read(make, open).await {
-                Ok(_) => session.touch(),
+                Ok(_) => session.renewed(),
                 Err(Error::Refused(refusal)) => {
                     tracing::debug!(%refusal, "session ended");
                     session.end();

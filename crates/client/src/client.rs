@@ -48,7 +48,7 @@ pub(crate) struct Inner {
     routes: Arc<Routes>,
     sessions: Sessions,
     policy: RetryPolicy,
-    /// The task that renews idle sessions. The first change starts it.
+    /// The task that renews the sessions. The first change starts it.
     renewer: Mutex<Option<JoinHandle<()>>>,
 }
 
@@ -281,7 +281,7 @@ impl Client {
                 loop {
                     rounds.tick().await;
                     let Some(inner) = inner.upgrade() else { return };
-                    inner.renew_idle_sessions().await;
+                    inner.renew_sessions().await;
                 }
             }));
         }

@@ -1,5 +1,6 @@
 //! The members of the cluster.
 
+use std::collections::BTreeMap;
 use std::time::SystemTime;
 
 use ticketrail_proto::v1;
@@ -25,6 +26,8 @@ pub struct ClusterInfo {
     pub changing: bool,
     /// The last recovery from a lost majority. `None`: there was none.
     pub recovery: Option<ClusterRecovery>,
+    /// The Raft id of each Raft group's leader, by the group's number. `None`: the answering node knows no leader.
+    pub raft_group_leaders: BTreeMap<u32, Option<u64>>,
 }
 
 /// A recovery: the cluster was made from one disk of an earlier cluster that had lost its majority.
@@ -81,6 +84,11 @@ impl ClusterInfo {
             answered_by: info.answered_by,
             members: info.members.into_iter().map(member).collect(),
             changing: info.changing,
+            raft_group_leaders: info
+                .raft_groups
+                .iter()
+                .map(|group| (group.number, Some(group.leader_id).filter(|id| *id != 0)))
+                .collect(),
             recovery: info.recovery.map(|recovery| ClusterRecovery {
                 from_cluster_id: recovery.from_cluster_id,
                 node_id: recovery.node_id,
@@ -122,6 +130,19 @@ impl Admin {
             service!(ClusterServiceClient, channel).add_member(self.client().changing().explain(request)).await
         };
         self.client().reading().read(make, send).await.map(|answer| answer.node_id)
+    }
+
+    /// Adds a Raft group, for good. `number` follows that of the last group, from 2 to 8. The group serves the namespaces whose
+    /// names end with `@` and its number, such as `shop@2`. If it exists, nothing changes.
+    ///
+    /// # Errors
+    /// [`Reason::ClusterUnsafe`](crate::Reason::ClusterUnsafe) if a voter is silent or the membership is changing.
+    pub async fn add_raft_group(&self, number: u32) -> Result<(), Error> {
+        let make = || v1::AddRaftGroupRequest { raft_group: number };
+        let send = async |channel, request| {
+            service!(ClusterServiceClient, channel).add_raft_group(self.client().changing().explain(request)).await
+        };
+        self.client().reading().read(make, send).await.map(drop)
     }
 
     /// Gives a member a vote.

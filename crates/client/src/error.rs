@@ -161,7 +161,12 @@ impl Refusal {
         Self {
             code: status.code(),
             reason,
-            text: status.message().to_owned(),
+            text: match (status.code(), status.message()) {
+                (Code::Unimplemented, "") => {
+                    "expected a server that knows this call, but it does not; upgrade it".to_owned()
+                }
+                (_, text) => text.to_owned(),
+            },
             metadata,
             retry_after: details.retry_info().and_then(|info| info.retry_delay),
         }

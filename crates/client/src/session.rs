@@ -16,7 +16,7 @@ use crate::retry;
 
 /// The most sessions of one client. With 512 numbers each, that allows some 8,000 requests in flight.
 const SESSIONS: usize = 16;
-/// An idle session is renewed after this time. The server ends it after 10 minutes.
+/// A session is renewed after this time, also a busy one: it ends after 10 minutes in each Raft group that it does not use.
 pub(crate) const RENEW_AFTER: Duration = Duration::from_secs(3 * 60);
 /// The window if the server names none.
 const WINDOW_DEFAULT: u64 = 512;
@@ -68,7 +68,7 @@ pub(crate) struct Session {
 #[derive(Debug)]
 struct State {
     numbers: Numbers,
-    used_at: Instant,
+    renewed_at: Instant,
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -89,18 +89,17 @@ impl Session {
         self.over.load(Ordering::Relaxed)
     }
 
-    /// Notes that the server has heard of the session now.
-    pub(crate) fn touch(&self) {
-        lock(&self.state).used_at = retry::now();
+    /// Notes that the server has renewed the session now.
+    pub(crate) fn renewed(&self) {
+        lock(&self.state).renewed_at = retry::now();
     }
 
-    fn idle_for(&self) -> Duration {
-        retry::now().saturating_duration_since(lock(&self.state).used_at)
+    fn unrenewed_for(&self) -> Duration {
+        retry::now().saturating_duration_since(lock(&self.state).renewed_at)
     }
 
     fn take(self: &Arc<Self>) -> Option<Ticket> {
         let mut state = lock(&self.state);
-        state.used_at = retry::now();
         let seq = state.numbers.take(self.window)?;
         drop(state);
         Some(Ticket { session: Arc::clone(self), seq })
@@ -117,8 +116,7 @@ pub(crate) struct Ticket {
 impl Ticket {
     /// The request id for an attempt made now.
     pub(crate) fn id(&self, repeat: bool) -> v1::RequestId {
-        let mut state = lock(&self.session.state);
-        state.used_at = retry::now();
+        let state = lock(&self.session.state);
         let seen_below = state.numbers.seen_below();
         v1::RequestId { session_id: self.session.id, seq: self.seq, seen_below, repeat, ..Default::default() }
     }
@@ -178,7 +176,7 @@ impl Sessions {
             // One number stays free for the request that finally raises `seen_below`.
             window: window.saturating_sub(1).max(1),
             over: AtomicBool::new(false),
-            state: Mutex::new(State { numbers: Numbers::new(), used_at: retry::now() }),
+            state: Mutex::new(State { numbers: Numbers::new(), renewed_at: retry::now() }),
             freed: Arc::clone(&self.freed),
         };
         lock(&self.open).push(Arc::new(session));
@@ -191,9 +189,9 @@ impl Sessions {
     }
 
     /// The sessions to renew now.
-    pub(crate) fn idle(&self) -> Vec<Arc<Session>> {
+    pub(crate) fn due(&self) -> Vec<Arc<Session>> {
         let open = lock(&self.open);
-        open.iter().filter(|session| !session.is_over() && session.idle_for() >= RENEW_AFTER).cloned().collect()
+        open.iter().filter(|session| !session.is_over() && session.unrenewed_for() >= RENEW_AFTER).cloned().collect()
     }
 }
 
@@ -285,21 +283,21 @@ mod tests {
     }
 
     #[test]
-    fn an_idle_session_is_renewed_and_a_used_one_is_not() {
+    fn a_session_is_renewed_whether_it_is_used_or_not() {
         let sessions = Sessions::default();
         sessions.add(&opened(7));
         sessions.add(&opened(8));
-        assert!(sessions.idle().is_empty(), "both are new");
+        assert!(sessions.due().is_empty(), "both are new");
         let long_ago = retry::now().checked_sub(RENEW_AFTER).expect("the machine runs for longer");
         for session in lock(&sessions.open).iter() {
-            lock(&session.state).used_at = long_ago;
+            lock(&session.state).renewed_at = long_ago;
         }
         let used = ticket(&sessions);
         assert_eq!(used.id(false).session_id, 7);
-        let idle = sessions.idle();
-        assert_eq!(idle.iter().map(|session| session.id()).collect::<Vec<_>>(), [8]);
-        idle.iter().for_each(|session| session.touch());
-        assert!(sessions.idle().is_empty());
+        let due = sessions.due();
+        assert_eq!(due.iter().map(|session| session.id()).collect::<Vec<_>>(), [7, 8]);
+        due.iter().for_each(|session| session.renewed());
+        assert!(sessions.due().is_empty());
     }
 
     #[test]

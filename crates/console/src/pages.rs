@@ -54,6 +54,7 @@ pub(crate) mod tests {
             cluster_id: String::new(),
             leader_id: Some(1),
             term: 1,
+            raft_group_leaders: Default::default(),
             answered_by: 1,
             members: alive.iter().enumerate().map(member).collect(),
             changing: false,

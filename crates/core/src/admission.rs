@@ -127,6 +127,7 @@ impl Cost {
             Some(
                 Command::InitCluster(_)
                 | Command::UseFormat(_)
+                | Command::AddRaftGroup(_)
                 | Command::RecordChange(_)
                 | Command::OpenSession(_)
                 | Command::StartRedrive(_)

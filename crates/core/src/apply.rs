@@ -148,6 +148,7 @@ pub(crate) fn run(txn: &mut Txn<'_>, command: &Command) -> Result<Answered, Erro
         Command::Tick(_) => tick::run(txn),
         Command::InitCluster(init) => cluster::init(txn, init),
         Command::UseFormat(command) => cluster::format::run(*command),
+        Command::AddRaftGroup(add) => cluster::raft_groups::add(txn, add),
         Command::RecordChange(_) => Ok(Answered::ChangeRecorded(Empty {})),
         Command::OpenSession(open) => session::open(txn, *open),
         Command::CloseSession(close) => session::close(txn, *close),

@@ -2,6 +2,7 @@
 //! cluster goes on with the state of a backup.
 
 pub(crate) mod format;
+pub(crate) mod raft_groups;
 pub(crate) mod recovery;
 pub(crate) mod restore;
 pub(crate) mod secret;

@@ -3,13 +3,14 @@
 pub use crate::audit::{AuditNote, NotedChange, RecordChange};
 pub use crate::cluster::InitCluster;
 pub use crate::cluster::format::UseFormat;
+pub use crate::cluster::raft_groups::AddRaftGroup;
 pub use crate::dependency::DependencyRef;
 pub use crate::dependency::breaker::ByHand;
 pub use crate::dependency::delete::DeleteDependency;
 pub use crate::dependency::open_and_close::SetBreaker;
 pub use crate::dependency::put::PutDependency;
 pub use crate::dependency::settings::DependencySettings;
-use crate::entry::{AUDIT_FORMAT, PROTECT_FORMAT, QUEUE_FORMAT, SAGA_FORMAT};
+use crate::entry::{AUDIT_FORMAT, GROUPS_FORMAT, PROTECT_FORMAT, QUEUE_FORMAT, SAGA_FORMAT};
 pub use crate::entry::{ENTRY_FORMATS, Entry, EntryError, Request, RequestId};
 pub use crate::namespace::{DeleteNamespace, SetNamespace};
 pub use crate::queue::QueueRef;
@@ -84,6 +85,9 @@ pub enum Command {
     /// Lets the state use a newer format. The leader proposes it.
     #[prost(message, tag = "23")]
     UseFormat(UseFormat),
+    /// Adds a Raft group.
+    #[prost(message, tag = "24")]
+    AddRaftGroup(AddRaftGroup),
     /// Opens or renews a session.
     #[prost(message, tag = "21")]
     OpenSession(OpenSession),
@@ -198,6 +202,7 @@ impl Command {
             Command::Commit(commit) if !(commit.publish.is_empty() && commit.saga.is_empty()) => SAGA_FORMAT,
             Command::UseFormat(command) => command.format,
             Command::RecordChange(_) => AUDIT_FORMAT,
+            Command::AddRaftGroup(_) => GROUPS_FORMAT,
             Command::StartRedrive(_) | Command::CancelRedrive(_) => PROTECT_FORMAT,
             Command::CreateTopic(_)
             | Command::DeleteTopic(_)

@@ -3,18 +3,53 @@
 use std::fmt;
 use std::str::FromStr;
 
-/// A Raft group. All queues live in group 1; group 0 is kept for cluster metadata.
+use crate::limits;
+
+/// A Raft group, from 1 to [`limits::RAFT_GROUPS`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct GroupId(pub u32);
 
 impl GroupId {
-    /// The group of all queues today.
-    pub const QUEUES: GroupId = GroupId(1);
+    /// The group that every cluster has. It also keeps the members and the list of the other groups.
+    pub const FIRST: GroupId = GroupId(1);
+
+    /// The groups that can be added, in their order.
+    pub fn added() -> impl Iterator<Item = GroupId> {
+        (2..=limits::RAFT_GROUPS).map(GroupId)
+    }
+
+    /// The group that serves a namespace: group 2 for `shop@2`, and the first for a name without such an ending.
+    pub fn of_namespace(namespace: &str) -> GroupId {
+        let named = namespace.split_once('@').and_then(|(_, group)| number(group));
+        Self::added().find(|group| Some(u64::from(group.0)) == named).unwrap_or(Self::FIRST)
+    }
+}
+
+impl fmt::Display for GroupId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
+    }
 }
 
 /// The id of a queue. A queue that is deleted and created again has a new id.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct QueueId(pub u64);
+
+impl QueueId {
+    /// Each Raft group has so many ids. All of them stay below 2^53, so JavaScript reads them exactly.
+    const OF_A_GROUP: u64 = 1_000_000_000_000_000;
+
+    /// The id of the queue that has this number in its Raft group.
+    pub(crate) fn new(group: GroupId, number: u64) -> Self {
+        Self(u64::from(group.0.saturating_sub(1)).saturating_mul(Self::OF_A_GROUP).saturating_add(number))
+    }
+
+    /// The Raft group of the queue; the first one for an id that no queue can have.
+    pub fn group(self) -> GroupId {
+        let group = u32::try_from(self.0 / Self::OF_A_GROUP).ok().filter(|before| *before < limits::RAFT_GROUPS);
+        group.map_or(GroupId::FIRST, |before| GroupId(before.saturating_add(1)))
+    }
+}
 
 /// The kind of key under which a message is stored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -78,7 +113,8 @@ impl fmt::Display for MessageId {
             Space::Fresh => 'm',
             Space::Deferred => 'h',
         };
-        write!(f, "{}.{}.{space}{priority}.{sequence}", self.group.0, queue.0)
+        let before = if queue.group() == self.group { QueueId::new(self.group, 0).0 } else { 0 };
+        write!(f, "{}.{}.{space}{priority}.{sequence}", self.group, queue.0.saturating_sub(before))
     }
 }
 
@@ -102,12 +138,12 @@ impl From<Place> for PlaceRecord {
     }
 }
 
-/// The first place of a message. For an id of another group it is a place that no message ever has.
+/// The first place of a message. For an id whose queue is not in its group, it is a place that no message ever has.
 impl From<MessageId> for PlaceRecord {
     fn from(id: MessageId) -> Self {
         let place = Self::from(id.origin);
         // No queue has the id 0.
-        if id.group == GroupId::QUEUES { place } else { Self { queue: 0, ..place } }
+        if id.group == id.origin.queue.group() { place } else { Self { queue: 0, ..place } }
     }
 }
 
@@ -119,7 +155,7 @@ impl PlaceRecord {
 
     /// The id of the message whose first place this is.
     pub fn message_id(&self) -> Option<MessageId> {
-        self.place().map(|origin| MessageId { group: GroupId::QUEUES, origin })
+        self.place().map(|origin| MessageId { group: origin.queue.group(), origin })
     }
 }
 
@@ -153,7 +189,8 @@ impl FromStr for MessageId {
             };
             let priority = u8::try_from(number(priority)?).ok().filter(|p| *p <= 9)?;
             let group = GroupId(u32::try_from(group).ok()?);
-            Some(MessageId { group, origin: Place { queue: QueueId(queue), space, priority, sequence } })
+            let queue = Some(QueueId::new(group, queue)).filter(|id| id.group() == group).unwrap_or(QueueId(queue));
+            Some(MessageId { group, origin: Place { queue, space, priority, sequence } })
         };
         parse().ok_or_else(|| IdError {
             expected: "a message id such as 1.17.m4.1043",
@@ -206,9 +243,11 @@ impl LeaseToken {
             let (sequence, rest) = rest.split_first_chunk::<8>()?;
             let hash: [u8; 16] = rest.try_into().ok()?;
             let group = GroupId(u32::from_be_bytes(*group));
-            (*version == Self::VERSION && group == GroupId::QUEUES).then_some(LeaseToken {
+            let queue = QueueId(u64::from_be_bytes(*queue));
+            // Earlier versions take any queue in the first group, and all replicas must agree.
+            (*version == Self::VERSION && [GroupId::FIRST, queue.group()].contains(&group)).then_some(LeaseToken {
                 group,
-                queue: QueueId(u64::from_be_bytes(*queue)),
+                queue,
                 sequence: u64::from_be_bytes(*sequence),
                 hash,
             })
@@ -229,8 +268,14 @@ mod tests {
 
     #[test]
     fn message_ids_read_back_as_written() {
-        for text in ["1.17.m4.1043", "1.17.h9.1", "0.0.m0.0", "4294967295.18446744073709551615.h9.18446744073709551615"]
-        {
+        for text in [
+            "1.17.m4.1043",
+            "1.17.h9.1",
+            "2.17.m4.1",
+            "9.17.m4.1",
+            "0.0.m0.0",
+            "4294967295.18446744073709551615.h9.18446744073709551615",
+        ] {
             assert_eq!(text.parse::<MessageId>().map(|id| id.to_string()), Ok(text.to_owned()));
         }
     }

@@ -363,6 +363,8 @@ pub const RETRY_AFTER_MAX_MS: u64 = 60_000;
 pub const RECOVERY_STEP: u64 = 1_000_000_000_000;
 /// The same for the ids of queues.
 pub const RECOVERY_QUEUE_STEP: u64 = 1_000_000_000;
+/// Raft groups of a cluster, the first one included.
+pub const RAFT_GROUPS: u32 = 8;
 /// Recoveries that a cluster remembers, to refuse disks from before them: more than a cluster ever has.
 pub const RECOVERIES: usize = 100;
 

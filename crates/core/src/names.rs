@@ -3,6 +3,7 @@
 
 use std::fmt;
 
+use crate::ids::GroupId;
 use crate::limits;
 
 /// Why a text is not a name.
@@ -22,6 +23,9 @@ pub enum NameError {
     /// A dot at the start or the end.
     #[error("expected no dot at either end of a name, but {0:?} has one")]
     Dot(String),
+    /// An `@` in a namespace is not followed by the number of an added Raft group.
+    #[error("expected a Raft group from 2 to {most} after the @, as in shop@2, but it has {0:?}", most = limits::RAFT_GROUPS)]
+    RaftGroup(String),
 }
 
 fn check(text: &str) -> Result<(), NameError> {
@@ -38,6 +42,14 @@ fn check(text: &str) -> Result<(), NameError> {
     Ok(())
 }
 
+fn check_namespace(text: &str) -> Result<(), NameError> {
+    match text.split_once('@').filter(|_| text.len() <= limits::NAME_BYTES) {
+        None => check(text),
+        Some((_, group)) if GroupId::of_namespace(text) == GroupId::FIRST => Err(NameError::RaftGroup(group.into())),
+        Some((name, _)) => check(name),
+    }
+}
+
 /// The first control character of an id that a client gives, such as a line end or a zero byte. Ids are not names: they may
 /// have spaces and any letters. But people read them in logs, tables and commands.
 pub fn control_character(id: &str) -> Option<char> {
@@ -46,6 +58,9 @@ pub fn control_character(id: &str) -> Option<char> {
 
 macro_rules! name {
     ($(#[$doc:meta])* $name:ident) => {
+        name! { $(#[$doc])* $name, check }
+    };
+    ($(#[$doc:meta])* $name:ident, $check:ident) => {
         $(#[$doc])*
         #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
         pub struct $name(String);
@@ -54,7 +69,7 @@ macro_rules! name {
             /// Checks a text: 1-200 bytes of `A-Z a-z 0-9 . _ - / :`, no dot at either end.
             pub fn parse(text: impl Into<String>) -> Result<Self, NameError> {
                 let text = text.into();
-                check(&text)?;
+                $check(&text)?;
                 Ok(Self(text))
             }
 
@@ -93,8 +108,9 @@ name! {
     DependencyName
 }
 name! {
-    /// The unit of atomicity and of permissions; `default` unless the client names another one.
-    Namespace
+    /// The unit of atomicity and of permissions; `default` unless the client names another one. It may end with `@` and the
+    /// number of the Raft group that serves it.
+    Namespace, check_namespace
 }
 
 #[cfg(test)]

@@ -15,8 +15,8 @@ use bytes::Bytes;
 pub use crate::audit::list::{AuditFilter, AuditPage};
 pub use crate::audit::record::AuditRecord;
 use crate::command::{
-    Command, Content, DependencyRef, Fence, Pause, QueueRef, QueueSettings, RetryPolicy, ScheduleRef, SingletonRef,
-    StartRedrive, TopicRef,
+    AddRaftGroup, Command, Content, DependencyRef, Fence, Pause, QueueRef, QueueSettings, RetryPolicy, ScheduleRef,
+    SingletonRef, StartRedrive, TopicRef,
 };
 use crate::ids::{MessageId, Place, QueueId};
 pub use crate::queue::cause::{CauseInfo, EXPIRED, LEASE_EXPIRED, NO_CODE, OTHER};
@@ -45,6 +45,8 @@ pub use crate::singleton::info::SingletonInfo;
 pub enum Query {
     /// The clocks of the state. A leader answers with the cluster time that it would stamp now.
     Clock,
+    /// The Raft groups after the first, in their order.
+    AddedRaftGroups,
     /// The queues of a namespace, by name.
     Queues {
         /// The namespace.
@@ -311,6 +313,8 @@ pub struct Filter {
 pub enum Answer {
     /// To `Clock`.
     Clock(Clock),
+    /// To `AddedRaftGroups`.
+    AddedRaftGroups(Vec<AddRaftGroup>),
     /// To `Queues` and `AllQueues`.
     Queues(Vec<QueueInfo>),
     /// To `Queue` and `QueueById`.

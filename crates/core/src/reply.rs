@@ -157,7 +157,7 @@ pub enum Answered {
     /// To `SetBreaker`.
     #[prost(message, tag = "77")]
     BreakerSet(Empty),
-    /// To `RecordChange`.
+    /// To `RecordChange` and `AddRaftGroup`.
     #[prost(message, tag = "90")]
     ChangeRecorded(Empty),
 }

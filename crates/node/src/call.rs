@@ -168,6 +168,6 @@ pub enum Unavailable {
     #[error("this node is draining")]
     Draining,
     /// A member may run an older version, which would misread the command.
-    #[error("not every node of the cluster is known to run a version that has singletons; upgrade the others")]
+    #[error("not every node of the cluster is known to run a version that knows this call; upgrade the others")]
     OlderVersion,
 }

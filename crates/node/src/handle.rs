@@ -5,9 +5,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use ticketrail_core::admission::is_about_a_session;
 use ticketrail_core::command::QueueRef;
 use ticketrail_core::reply::SingletonLease;
-use ticketrail_core::{Answer, Command, MessageId, Query, QueueId, RequestId, Timestamp, share_of};
+use ticketrail_core::{
+    Answer, Command, GroupId, LeaseToken, MessageId, Query, QueueId, RequestId, Timestamp, share_of,
+};
 use tokio::sync::watch;
 
 use crate::call::refusals::Refused;
@@ -19,6 +22,7 @@ use crate::membership::{ChangeError, MemberChange};
 use crate::peer::members::ClusterView;
 use crate::request::backup::{Backup, BackupError};
 use crate::request::quota::{Patience, Turn};
+use crate::request::raft_groups::RaftGroups;
 use crate::request::shared::Shared;
 use crate::request::status::NodeStatus;
 use crate::system::clock::Instant;
@@ -30,7 +34,9 @@ const VALIDATION: Duration = Duration::from_secs(1);
 /// cheap. After the node has stopped, every call is refused.
 #[derive(Clone)]
 pub struct Handle {
-    pub(crate) shared: Arc<Shared>,
+    groups: Arc<RaftGroups>,
+    /// The Raft group for queries that name none.
+    group: GroupId,
     /// The client's share of the limits for sessions and stored outcomes.
     share: u32,
     /// What the client may do, and how much. `None`: everything.
@@ -49,14 +55,29 @@ pub struct Leader {
 }
 
 impl Handle {
-    pub(crate) fn new(shared: Arc<Shared>) -> Self {
-        Self { shared, share: 0, guard: None, observer: None }
+    pub(crate) fn new(groups: Arc<RaftGroups>) -> Self {
+        Self { groups, group: GroupId::FIRST, share: 0, guard: None, observer: None }
+    }
+
+    /// The first Raft group. It stands for the node as a whole.
+    pub(crate) fn first(&self) -> &Arc<Shared> {
+        &self.groups.first
+    }
+
+    /// The same handle. Queries that name no namespace, such as those for the clocks, go to this Raft group.
+    pub fn in_raft_group(&self, group: GroupId) -> Self {
+        Self { group, ..self.clone() }
+    }
+
+    /// The Raft groups that this node knows of, in their order.
+    pub fn raft_groups(&self) -> Vec<GroupId> {
+        self.groups.known()
     }
 
     /// A handle to the same node, for the client at `address`. `guard` decides what that client may do; `None`: it may do
     /// everything.
     pub fn for_client(&self, address: Option<IpAddr>, guard: Option<Arc<dyn Guard>>) -> Self {
-        Self { shared: self.shared.clone(), share: address.map_or(0, share_at), guard, observer: None }
+        Self { share: address.map_or(0, share_at), guard, ..Self::new(self.groups.clone()) }
     }
 
     /// The same handle. From now on, `observer` gets its changes and receives.
@@ -68,14 +89,16 @@ impl Handle {
         self.observer.as_ref()?(self, command)
     }
 
-    /// Refuses a command that the client may not give, or that passes one of its quotas. Keep what this returns until the command is
-    /// done.
-    async fn may(&self, command: &Command, patience: Patience) -> Result<Vec<Turn>, CallError> {
-        let Some(guard) = &self.guard else { return Ok(Vec::new()) };
+    /// Refuses a command that the client may not give, or that passes one of its quotas. Returns the Raft group that serves it,
+    /// and turns to keep until the command is done.
+    async fn may(&self, command: &Command, patience: Patience) -> Result<(&Arc<Shared>, Vec<Turn>), CallError> {
+        let serving = self.groups.serving(command, patience.repeat);
+        let Some(guard) = &self.guard else { return Ok((serving.await?, Vec::new())) };
         guard.change(command)?;
-        self.shared.take(patience, |now| guard.take_change(command, now)).await?;
+        self.first().take(patience, |now| guard.take_change(command, now)).await?;
+        let shared = serving.await?;
         self.may_change_messages(&**guard, command).await?;
-        self.shared.take_turns(&**guard, command, patience).await
+        Ok((shared, shared.take_turns(&self.groups, &**guard, command, patience).await?))
     }
 
     /// Refuses a commit that names messages by their ids, if the client may not change them.
@@ -94,7 +117,7 @@ impl Handle {
     /// The queue of a message. This node may be behind, so if it does not know the message, the leader is asked.
     async fn queue_of(&self, id: MessageId) -> Result<Option<QueueRef>, CallError> {
         for freshness in [Freshness::StaleOk, Freshness::Linearizable] {
-            if let (Answer::Message(Some(info)), _) = self.shared.query(Query::Get(id), freshness).await? {
+            if let (Answer::Message(Some(info)), _) = self.groups.query(self.group, Query::Get(id), freshness).await? {
                 return Ok(Some(info.queue));
             }
         }
@@ -109,9 +132,14 @@ impl Handle {
     /// Puts a command through the log and waits for its outcome. If the future is dropped, the command may still take
     /// effect.
     pub async fn call(&self, call: Call) -> Result<Done, CallError> {
-        let _turns = self.may(&call.command, Patience { repeat: call.repeat, timeout: call.timeout }).await?;
+        let (shared, _turns) = self.may(&call.command, Patience { repeat: call.repeat, timeout: call.timeout }).await?;
         let when_done = self.observe(&call.command);
-        let done = self.shared.call_for(self.share, Call { id: self.counted(call.id), ..call }).await;
+        let call = Call { id: self.counted(call.id), ..call };
+        let done = if is_about_a_session(&call.command) {
+            Box::pin(self.groups.change_session(self.share, call)).await
+        } else {
+            shared.call_for(self.share, call).await
+        };
         if let Some(when_done) = when_done {
             when_done(done.as_ref().map(Outcome::Done));
         }
@@ -120,24 +148,21 @@ impl Handle {
 
     /// Whether the cluster keeps an audit log. It does not yet while a member runs an older version.
     pub fn keeps_audit(&self) -> bool {
-        self.shared.keeps_audit()
+        self.first().keeps_audit()
     }
 
     /// Opens a session, under an id that cannot be guessed.
     pub async fn open_session(&self, timeout: Duration) -> Result<Done, CallError> {
-        self.shared.open_session(self.share, timeout).await
+        self.groups.open_session(self.share, timeout).await
     }
 
     /// Waits for messages of one queue. If the future is dropped, the receiver counts as disconnected: messages that were
     /// leased to it but not returned are released, and no failure is counted.
     pub async fn receive(&self, call: ReceiveCall) -> Result<Deliveries, CallError> {
-        let mut when_done = None;
-        if self.guard.is_some() || self.observer.is_some() {
-            let command = Command::Receive(call.receive.clone());
-            self.may(&command, Patience { repeat: call.repeat, timeout: call.wait }).await?;
-            when_done = self.observe(&command);
-        }
-        let received = self.shared.receive(ReceiveCall { id: self.counted(call.id), ..call }).await;
+        let command = Command::Receive(call.receive.clone());
+        let (shared, _) = self.may(&command, Patience { repeat: call.repeat, timeout: call.wait }).await?;
+        let when_done = self.observe(&command);
+        let received = shared.receive(ReceiveCall { id: self.counted(call.id), ..call }).await;
         if let Some(when_done) = when_done {
             when_done(received.as_ref().map(Outcome::Received));
         }
@@ -148,39 +173,42 @@ impl Handle {
     /// a request id: then a repeat may get it.
     pub async fn acquire(&self, call: AcquireCall) -> Result<Acquired, CallError> {
         let patience = Patience { repeat: call.repeat, timeout: call.timeout };
-        let _turns = match &self.guard {
-            Some(_) => self.may(&Command::AcquireSingleton(call.acquire.clone()), patience).await?,
-            None => Vec::new(),
-        };
-        self.shared.acquire(AcquireCall { id: self.counted(call.id), ..call }).await
+        let (shared, _turns) = self.may(&Command::AcquireSingleton(call.acquire.clone()), patience).await?;
+        shared.acquire(AcquireCall { id: self.counted(call.id), ..call }).await
     }
 
     /// Notifies each time a singleton may have been acquired or released in this node's applied state, and when the node shuts
     /// down. A lease that ends by itself is not notified.
     pub fn singletons(&self) -> watch::Receiver<()> {
-        self.shared.hints.singletons()
+        self.first().hints.singletons()
     }
 
     /// Releases deliveries that did not reach their receiver, by their tokens. No failure is counted.
     pub fn give_back(&self, tokens: impl IntoIterator<Item = Bytes>) {
-        self.shared.releases.give_back(tokens);
+        for token in tokens {
+            if let Some(shared) = LeaseToken::from_bytes(&token).ok().and_then(|token| self.groups.get(token.group)) {
+                shared.releases.give_back([token]);
+            }
+        }
     }
 
     /// Releases a singleton whose lease did not reach its holder.
     pub fn give_back_singleton(&self, lease: SingletonLease) {
-        self.shared.releases.give_back_singleton(lease);
+        if let Some(shared) = self.groups.get(GroupId::of_namespace(&lease.singleton.namespace)) {
+            shared.releases.give_back_singleton(lease);
+        }
     }
 
     /// Answers a query. A message that the client may not see looks like one that does not exist.
     pub async fn query(&self, query: Query, freshness: Freshness) -> Result<(Answer, Origin), CallError> {
-        let Some(guard) = &self.guard else { return self.shared.query(query, freshness).await };
+        let Some(guard) = &self.guard else { return self.groups.query(self.group, query, freshness).await };
         guard.read(&query)?;
         guard.take_read(&query, self.now())?;
         if let Query::Validate(command) = &query {
             let patience = Patience { repeat: false, timeout: VALIDATION };
-            self.shared.take_turns(&**guard, command, patience).await?;
+            self.groups.serving(command, false).await?.take_turns(&self.groups, &**guard, command, patience).await?;
         }
-        let (answer, origin) = self.shared.query(query, freshness).await?;
+        let (answer, origin) = self.groups.query(self.group, query, freshness).await?;
         if let Answer::Message(Some(info)) = &answer
             && guard.read_message(&info.queue).is_err()
         {
@@ -198,13 +226,13 @@ impl Handle {
     /// for its turn with the large queries, so that many such jobs leave the others their share of the processors.
     pub async fn run_apart<T: Send + 'static>(&self, job: impl FnOnce() -> T + Send + 'static) -> T {
         // The semaphore is never closed, so this cannot fail.
-        let _turn = self.shared.large_reads.acquire().await;
-        self.shared.config.work.run(job).await
+        let _turn = self.first().large_reads.acquire().await;
+        self.first().config.work.run(job).await
     }
 
     /// The cluster, as this node sees it.
     pub fn cluster(&self) -> ClusterView {
-        self.shared.cluster()
+        self.groups.cluster()
     }
 
     /// Changes the membership at the leader. Returns the id of the member that was added or changed, or that leads now.
@@ -212,7 +240,7 @@ impl Handle {
         if let Some(guard) = &self.guard {
             guard.change_members()?;
         }
-        self.shared.peering.change(change).await
+        self.first().peering.change(change).await
     }
 
     /// Makes a copy of the state that this node has applied. With [`Freshness::Linearizable`] it has every change acknowledged before
@@ -221,30 +249,35 @@ impl Handle {
         if let Some(guard) = &self.guard {
             guard.back_up().map_err(CallError::from)?;
         }
-        self.shared.back_up(freshness).await
+        self.groups.back_up(freshness).await
     }
 
-    /// What the node reports about itself.
+    /// What the node reports about itself, and about the first Raft group.
     pub fn status(&self) -> NodeStatus {
-        self.shared.status()
+        self.first().status()
+    }
+
+    /// The same for each Raft group, in their order.
+    pub fn statuses(&self) -> Vec<NodeStatus> {
+        self.groups.statuses()
     }
 
     /// Counts refusals for the metrics. `None`: they concern no existing queue.
     pub fn count_refusals(&self, queue: Option<QueueRef>, reason: &'static str, count: u64) {
-        self.shared.refusals.count(queue, reason, count);
+        self.first().refusals.count(queue, reason, count);
     }
 
     /// The refusals that were counted since the start.
     pub fn refusals(&self) -> Vec<Refused> {
-        self.shared.refusals.all()
+        self.first().refusals.all()
     }
 
     /// The name of a queue in this node's applied state. `None`: there is no such queue.
     pub fn queue_name(&self, queue: QueueId) -> Option<QueueRef> {
-        match self.shared.state.queue_by_id(queue) {
+        match self.groups.get(queue.group())?.state.queue_by_id(queue) {
             Ok(info) => info.map(|info| info.name),
             Err(fault) => {
-                self.shared.fault(&fault);
+                self.first().fault(&fault);
                 None
             }
         }
@@ -253,14 +286,14 @@ impl Handle {
     /// Cluster time now. Where this node does not lead, it may differ from the leader's by as much as the machines' clocks
     /// do.
     pub fn cluster_time(&self) -> Timestamp {
-        if let Some(term) = &*self.shared.lead.borrow() {
+        if let Some(term) = &*self.first().lead.borrow() {
             return term.clock.now();
         }
-        let wall_ms = self.shared.config.clock.wall_ms().saturating_add_signed(self.shared.peers.wall_ahead_ms());
-        match self.shared.state.clock() {
+        let wall_ms = self.first().config.clock.wall_ms().saturating_add_signed(self.first().peers.wall_ahead_ms());
+        match self.first().state.clock() {
             Ok(applied) => applied.cluster.max(Timestamp(wall_ms)),
             Err(fault) => {
-                self.shared.fault(&fault);
+                self.first().fault(&fault);
                 Timestamp(wall_ms)
             }
         }
@@ -268,39 +301,41 @@ impl Handle {
 
     /// The node's monotonic clock.
     pub fn now(&self) -> Instant {
-        self.shared.config.clock.now()
+        self.first().config.clock.now()
     }
 
     /// How many receives wait at this node for messages of a queue.
     pub fn waiting(&self, queue: &QueueRef) -> usize {
-        self.shared.waiting_receives.waiting(queue)
+        self.groups
+            .get(GroupId::of_namespace(&queue.namespace))
+            .map_or(0, |shared| shared.waiting_receives.waiting(queue))
     }
 
     /// The leader, if it is known.
     pub fn leader(&self) -> Option<Leader> {
-        let node = self.shared.leader()?;
-        let client_address = self.shared.peers.member(node).map(|member| member.client_address).unwrap_or_default();
+        let node = self.first().leader()?;
+        let client_address = self.first().peers.member(node).map(|member| member.client_address).unwrap_or_default();
         Some(Leader { node, client_address })
     }
 
     /// The leader, if it is known and is another node.
     pub fn other_leader(&self) -> Option<Leader> {
-        self.leader().filter(|leader| leader.node != self.shared.config.node_id)
+        self.leader().filter(|leader| leader.node != self.first().config.node_id)
     }
 
     /// Waits until the node can serve clients. That is when it leads and has applied the entries before its term, or
     /// follows a known leader, and has a session for calls without a request id. Also returns when the node is broken: the
     /// status shows it.
     pub async fn serving(&self) {
-        let (mut lead, mut raft_status) = (self.shared.lead.clone(), self.shared.raft_status.clone());
-        let mut opened = self.shared.sessions.opened();
-        while !self.shared.serves() && self.shared.broken.reason().is_none() {
+        let (mut lead, mut raft_status) = (self.first().lead.clone(), self.first().raft_status.clone());
+        let mut opened = self.first().sessions.opened();
+        while !self.first().serves() && self.first().broken.reason().is_none() {
             tokio::select! {
                 // These fail only when the node has stopped.
                 changed = lead.changed() => if changed.is_err() { return },
                 changed = raft_status.changed() => if changed.is_err() { return },
                 changed = opened.changed() => if changed.is_err() { return },
-                _ = self.shared.broken.wait() => {}
+                _ = self.first().broken.wait() => {}
             }
         }
     }

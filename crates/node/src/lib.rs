@@ -2,6 +2,7 @@
 //!
 //! - [`Node`] owns the tasks. Callers reach it through a [`Handle`]. [`call`] has the types of their calls and of the
 //!   answers.
+//! - `replica`: starts and stops the tasks of one Raft group. A node has a replica of each group.
 //! - `request`: a client's request, from its arrival at any node to its answer: admission, forwarding to the leader,
 //!   retries, reads.
 //! - `leader`: the work that only the leader does. It batches requests into log entries, holds long polls, ends expired
@@ -23,6 +24,7 @@ mod membership;
 mod node;
 mod peer;
 mod raft;
+mod replica;
 mod request;
 mod system;
 
@@ -31,18 +33,18 @@ pub use config::NodeConfig;
 pub use error::{ShutdownError, StartError};
 pub use handle::{Handle, Leader};
 pub use membership::{BootstrapError, ChangeError, MemberChange, Peering, PeeringConfig, recovery};
-pub use node::Node;
+pub use node::{Node, OpenState};
 pub use peer::certificate::{Certificate, CertificateFlaw, expires_at};
 pub use peer::connections::{Connector, tuned};
 pub use peer::credentials::Credentials;
 pub use peer::encrypted::Encrypted;
 pub use peer::handshake::{prove, proven};
-pub use peer::members::{ClusterView, Member, MemberView, Members};
+pub use peer::members::{ClusterView, Member, MemberView, Members, RaftGroupView};
 pub use peer::secret::{Secret, SecretError};
 pub use raft::consensus::Role;
 pub use raft::digest::StateDigest;
 pub use raft::{Production, RaftStartError, Runtime, Simulated};
-pub use request::backup::{Backup, BackupChunk, BackupError};
+pub use request::backup::{Backup, BackupChunk, BackupError, backup_prefix};
 pub use request::status::{Leadership, NodeStatus};
 pub use system::clock::Clock;
 pub use system::disk::Disk;

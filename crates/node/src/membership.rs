@@ -9,12 +9,14 @@
 //! - `requests`: what nodes ask of the leader: to join, to be reached at a new address, to get a vote.
 //! - `controller`: the leader's task that decides about these requests. It adds members, gives votes, and hands leadership
 //!   over when another node should lead.
+//! - `added_group`: gives each further Raft group the members and the leader of the first.
 //! - `change`: changes that an operator asks for.
 //! - `recovery`: makes a new cluster from one disk after a majority is lost.
 //! - `gates`: answer `UNAVAILABLE` to other nodes until this node runs.
 //!
 //! [`Peering`] is what these share. It exists before the node does, because an empty node must answer its peers too.
 
+pub(crate) mod added_group;
 mod bootstrap;
 mod change;
 mod confirmation;
@@ -30,8 +32,9 @@ use std::fmt;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use futures::future::join_all;
 use parking_lot::Mutex;
-use ticketrail_core::limits;
+use ticketrail_core::{GroupId, limits};
 use ticketrail_proto::raft as pb;
 use ticketrail_proto::raft::forward_service_server::ForwardServiceServer;
 use ticketrail_proto::raft::member_service_client::MemberServiceClient;
@@ -49,7 +52,7 @@ use crate::peer::acknowledged_indexes::AcknowledgedIndexes;
 use crate::peer::connections::{Connector, MESSAGE_BYTES, Peers};
 use crate::peer::members::{Member, Members};
 use crate::peer::secret::Secret;
-use crate::raft::consensus::{Membership, RaftStatus};
+use crate::raft::consensus::{AppliedState, Membership, RaftStatus};
 use crate::raft::{PeerService, log_id_from_wire, log_id_to_wire};
 use crate::system::broken::Broken;
 use crate::system::clock::Clock;
@@ -139,15 +142,25 @@ struct Inner {
     recoveries: Mutex<Vec<Recovery>>,
     /// Notified when the disk has got an identity.
     settled: Notify,
+    /// Held while the voters are changed for an operator.
+    changing_voters: tokio::sync::Mutex<()>,
+    /// A place for each Raft group that there can be.
+    groups: BTreeMap<GroupId, Attached>,
+}
+
+/// What a Raft group adds once it runs.
+#[derive(Default)]
+struct Attached {
     node: OnceLock<RunningNode>,
     /// The service that forwarded calls are passed to, and whether this node serves clients. Both refer to the node weakly,
     /// because the node owns this `Peering`.
     requests: OnceLock<RequestSide>,
 }
 
-/// What is added once the node runs.
+/// This node in one Raft group.
 pub(crate) struct RunningNode {
     pub(crate) service: PeerService,
+    pub(crate) state: Arc<dyn AppliedState>,
     pub(crate) membership: Arc<dyn Membership>,
     pub(crate) raft_status: watch::Receiver<RaftStatus>,
     pub(crate) members: watch::Receiver<Arc<Members>>,
@@ -180,8 +193,8 @@ impl Peering {
             confirmed: Mutex::default(),
             recoveries: Mutex::new(recoveries),
             settled: Notify::new(),
-            node: OnceLock::new(),
-            requests: OnceLock::new(),
+            changing_voters: Default::default(),
+            groups: GroupId::added().chain([GroupId::FIRST]).map(|group| (group, Attached::default())).collect(),
         })))
     }
 
@@ -209,32 +222,65 @@ impl Peering {
     }
 
     pub(crate) fn attach(&self, node: RunningNode) {
-        // This fails if there is one already, but a peering belongs to one node.
-        let _ = self.0.node.set(node);
+        if let Some(group) = self.0.groups.get(&node.peers.group()) {
+            // This fails if there is one already, but a peering belongs to one node.
+            let _ = group.node.set(node);
+        }
     }
 
     /// Sets the service that carries out forwarded calls, and the function that says whether this node serves clients.
-    pub(crate) fn serve_requests(&self, forwarding: ForwardingService, serves: Box<dyn Fn() -> bool + Send + Sync>) {
-        // As in `attach`.
-        let _ = self.0.requests.set((forwarding, serves));
+    pub(crate) fn serve_requests(&self, group: GroupId, requests: RequestSide) {
+        if let Some(group) = self.0.groups.get(&group) {
+            // As in `attach`.
+            let _ = group.requests.set(requests);
+        }
     }
 
-    pub(crate) fn forwarding(&self) -> Result<ForwardingService, Status> {
-        let (forwarding, _) = self.0.requests.get().ok_or_else(|| Status::unavailable("this node is starting"))?;
-        Ok(forwarding.clone())
+    fn attached<T>(&self, group: GroupId, part: fn(&Attached) -> &OnceLock<T>) -> Result<&T, Status> {
+        let attached = self.0.groups.get(&group).and_then(|group| part(group).get());
+        attached.ok_or_else(|| Status::unavailable("this node is starting"))
+    }
+
+    pub(crate) fn forwarding(&self, group: GroupId) -> Result<ForwardingService, Status> {
+        self.attached(group, |group| &group.requests).map(|(forwarding, _)| forwarding.clone())
     }
 
     /// Whether this node serves clients.
     fn serves(&self) -> bool {
-        self.0.requests.get().is_some_and(|(_, serves)| serves())
+        self.attached(GroupId::FIRST, |group| &group.requests).is_ok_and(|(_, serves)| serves())
     }
 
+    /// This node in the first Raft group.
     pub(crate) fn node(&self) -> Result<&RunningNode, Status> {
-        self.0.node.get().ok_or_else(|| Status::unavailable("this node is starting"))
+        self.node_in(GroupId::FIRST)
     }
 
-    pub(crate) fn raft(&self) -> Result<PeerService, Status> {
-        Ok(self.node()?.service.clone())
+    pub(crate) fn node_in(&self, group: GroupId) -> Result<&RunningNode, Status> {
+        self.attached(group, |group| &group.node)
+    }
+
+    /// This node in each added Raft group that runs.
+    fn added(&self) -> impl Iterator<Item = (GroupId, &RunningNode)> {
+        self.0.groups.iter().skip(1).filter_map(|(id, group)| Some((*id, group.node.get()?)))
+    }
+
+    pub(crate) fn raft(&self, group: GroupId) -> Result<PeerService, Status> {
+        Ok(self.node_in(group)?.service.clone())
+    }
+
+    /// Before a shutdown: hands over the leadership of all groups, to one node if that is possible.
+    pub(crate) async fn step_aside(&self) {
+        let Ok(first) = self.node() else { return };
+        first.step_aside().await;
+        let mut added = Vec::new();
+        for (_, node) in self.added() {
+            added.push(async move {
+                if added_group::hand_over(first, node).await {
+                    node.step_aside().await;
+                }
+            });
+        }
+        join_all(added).await;
     }
 
     pub(crate) fn identity(&self) -> Option<Identity> {

@@ -45,7 +45,6 @@ use openraft::impls::ProgressResponder;
 use openraft::metrics::RaftServerMetrics;
 use openraft::raft::ReadPolicy;
 use openraft::{AsyncRuntime, ChangeMembers, Config, Instant as _, Raft, ServerState, SnapshotPolicy};
-use ticketrail_core::GroupId;
 use ticketrail_proto::raft::raft_service_server::RaftService;
 use ticketrail_storage::log::{LeaderId, RaftLog};
 use ticketrail_storage::state::AnyState;
@@ -57,7 +56,7 @@ use self::network::{Network, PeerLinks};
 use self::plausibility::LocalState;
 use self::receive::Receiver;
 pub use self::recover::{Holdings, RecoverError};
-pub(crate) use self::recover::{holdings, recover, restore};
+pub(crate) use self::recover::{found, holdings, recover, restore};
 pub use self::runtime::{Production, Runtime, Simulated};
 use self::send::Sender;
 pub(crate) use self::service::Answers;
@@ -116,6 +115,8 @@ pub(crate) struct Dependencies {
     /// Whether enough other members recognise this disk. Until then this node neither votes nor campaigns.
     pub(crate) cleared: watch::Receiver<bool>,
     pub(crate) snapshots: SnapshotCounts,
+    /// Payload bytes that all groups have appended since the start.
+    pub(crate) appended: Arc<AtomicU64>,
 }
 
 /// Numbers of snapshots since the start.
@@ -150,15 +151,15 @@ pub(crate) fn log_id_from_wire(id: ticketrail_proto::raft::LogId) -> Option<tick
     wire::log_id_from(id).ok().map(|id| codec::log_id_to_store(&id))
 }
 
-/// Starts the Raft group that replicates all queues, on the runtime `R`.
+/// Starts a Raft group on the runtime `R`.
 pub(crate) async fn start<R: Runtime>(
     config: &RaftSettings,
     log: Arc<dyn RaftLog>,
     state: AnyState,
     dependencies: Dependencies,
 ) -> Result<StartedRaft, RaftStartError> {
-    let Dependencies { hints, broken, peers, acknowledged, members, cleared, snapshots } = dependencies;
-    let log = LogStorage::new(log, GroupId::QUEUES);
+    let Dependencies { hints, broken, peers, acknowledged, members, cleared, snapshots, appended } = dependencies;
+    let log = LogStorage::new(log, peers.group()).counted_in(appended);
     log.cut_replaced(state.applied().last).map_err(RaftStartError::Stores)?;
     let state_machine = StateMachine::<R>::new(state.clone(), hints, broken.clone(), config.work)?;
     let raft_config = Arc::new(raft_config(config)?);

@@ -1,5 +1,6 @@
 //! A client's request, from its arrival at any node to its answer.
 //!
+//! - `raft_groups`: finds the Raft group for a request. All other files here work within one group.
 //! - `propose`: a command, over as many attempts as it takes. `attempt`: what one attempt ended with, and which node
 //!   gets the next one.
 //! - `receive`: a long poll for messages. While it waits, the leader holds it in `leader::waiting_receives`.
@@ -22,6 +23,7 @@ pub(crate) mod isolation;
 pub(crate) mod lease_return;
 pub(crate) mod propose;
 pub(crate) mod quota;
+pub(crate) mod raft_groups;
 pub(crate) mod read;
 pub(crate) mod receive;
 pub(crate) mod session_renewal;

@@ -3,14 +3,16 @@
 use std::fs::File;
 use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::SystemTime;
 
+use tempfile::TempDir;
 use ticketrail_core::command::Pause;
-use ticketrail_core::{Answer, Fault, MemView, Query, View, Write, answer, invariants, limits};
-use ticketrail_node::recovery;
+use ticketrail_core::{Answer, Fault, GroupId, MemView, Query, View, Write, answer, invariants, limits};
+use ticketrail_node::{backup_prefix, recovery};
 use ticketrail_storage::OpenError;
 use ticketrail_storage::dir::DataDir;
-use ticketrail_storage::rocks::SavedState;
+use ticketrail_storage::rocks::{RocksState, SavedState};
 use ticketrail_storage::state::{StateFile, StateStore as _};
 
 use crate::recover::{EntryId, UNGUARDED, time};
@@ -76,43 +78,84 @@ pub struct Restored {
     pub node: u64,
 }
 
-/// The state in a backup, open to read.
-pub struct SavedCluster(SavedState);
+/// The states in a backup, open to read.
+pub struct SavedCluster {
+    first: SavedState,
+    /// Those of the added Raft groups, each with a directory of links to its files.
+    added: Vec<(SavedState, TempDir)>,
+}
 
 impl SavedCluster {
     /// Opens the files in `dir`, and changes nothing there. Blocks.
     pub fn open(dir: &Path) -> Result<Self, BackupError> {
-        SavedState::open(dir).map(Self).map_err(|error| unreadable(&error))
+        let open = |dir: &Path| SavedState::open(dir).map_err(|error| unreadable(&error));
+        let (first, mut added) = (open(dir)?, Vec::new());
+        if let Answer::AddedRaftGroups(groups) = ask(&first, &Query::AddedRaftGroups)? {
+            for group in groups {
+                let links = links_to(dir, GroupId(group.group)).map_err(|error| {
+                    BackupError::Failed(anyhow::anyhow!(
+                        "expected to make links in the directory for temporary files, but {error}"
+                    ))
+                })?;
+                added.push((open(links.path())?, links));
+            }
+        }
+        Ok(Self { first, added })
+    }
+
+    fn states(&self) -> impl Iterator<Item = &SavedState> {
+        std::iter::once(&self.first).chain(self.added.iter().map(|(state, _)| state))
     }
 
     /// Describes what it holds.
     pub fn contents(&self) -> Result<Contents, BackupError> {
-        let last = self.0.applied().last.map(|id| EntryId { term: id.leader.term, index: id.index });
+        let last = self.first.applied().last.map(|id| EntryId { term: id.leader.term, index: id.index });
         let (mut queues, mut messages, mut after) = (0, 0, None);
-        loop {
-            let Answer::Queues(page) = self.ask(&Query::AllQueues { after, limit: limits::PAGE })? else { break };
-            let Some(newest) = page.last() else { break };
-            after = Some(newest.id);
-            queues += page.len() as u64;
-            messages += page.iter().map(|queue| queue.stats.depth()).sum::<u64>();
+        for state in self.states() {
+            while let Answer::Queues(page) = ask(state, &Query::AllQueues { after, limit: limits::PAGE })? {
+                let Some(newest) = page.last() else { break };
+                after = Some(newest.id);
+                queues += page.len() as u64;
+                messages += page.iter().map(|queue| queue.stats.depth()).sum::<u64>();
+            }
         }
-        let Answer::Clock(clock) = self.ask(&Query::Clock)? else {
+        let Answer::Clock(clock) = ask(&self.first, &Query::Clock)? else {
             return Err(BackupError::Unreadable("expected the clocks of the state, but it has none".to_owned()));
         };
         Ok(Contents { last, cluster_time: time(clock.cluster.0), queues, messages })
     }
 
     /// Reads all records and checks that they fit together, as the tests of Ticketrail do. Needs memory for the whole
-    /// state.
+    /// state of a Raft group.
     pub fn check_records(&self) -> Result<(), BackupError> {
-        let whole = self.0.read(whole).map_err(|fault| BackupError::Unreadable(fault.to_string()))?;
-        invariants::check_all(&whole)
-            .map_err(|reason| BackupError::Unreadable(format!("expected records that fit together, but {reason}")))
+        self.states().try_for_each(|state| {
+            let whole = state.read(whole).map_err(|fault| BackupError::Unreadable(fault.to_string()))?;
+            invariants::check_all(&whole)
+                .map_err(|reason| BackupError::Unreadable(format!("expected records that fit together, but {reason}")))
+        })
     }
+}
 
-    fn ask(&self, query: &Query) -> Result<Answer, BackupError> {
-        self.0.read(|view| answer(view, query)).map_err(|fault| BackupError::Unreadable(fault.to_string()))
+fn ask(state: &SavedState, query: &Query) -> Result<Answer, BackupError> {
+    state.read(|view| answer(view, query)).map_err(|fault| BackupError::Unreadable(fault.to_string()))
+}
+
+/// The name that a file of a backup has in the state of `group`. `None`: it belongs to another group.
+fn name_in(group: GroupId, name: &str) -> Option<&str> {
+    let is_of_another = |name: &str| GroupId::added().any(|other| name.starts_with(&backup_prefix(other)));
+    name.strip_prefix(&backup_prefix(group)).filter(|name| !is_of_another(name))
+}
+
+/// A new directory with links to the files of a group, under the names that its store expects.
+fn links_to(dir: &Path, group: GroupId) -> io::Result<TempDir> {
+    let links = TempDir::with_prefix(backup_prefix(group))?;
+    for file in std::fs::read_dir(dir.canonicalize()?)? {
+        let file = file?;
+        if let Some(name) = name_in(group, &file.file_name().to_string_lossy()) {
+            std::os::unix::fs::symlink(file.path(), links.path().join(name))?;
+        }
     }
+    Ok(links)
 }
 
 /// Reads a whole state into memory.
@@ -136,7 +179,6 @@ pub fn restore(
     pause: Option<PauseAll>,
 ) -> Result<Restored, BackupError> {
     refuse_used(data_dir)?;
-    let files: Vec<_> = files.iter().map(|file| StateFile { name: file.name.clone(), size: file.size }).collect();
     let pause = pause.map(|PauseAll { reason, author }| Pause { reason, author, until_ms: 0 });
     let live = DataDir::open(data_dir)?;
     if let Some(identity) = live.identity() {
@@ -146,16 +188,22 @@ pub fn restore(
     let new = live.begin_exchange()?;
     let identity = recovery::name_restored(&mut new.metadata()).map_err(failed)?;
     let new = new.open_store(UNGUARDED)?;
-    let mut incoming = new.state.begin_incoming(&files).map_err(failed)?;
-    for (number, file) in files.iter().enumerate() {
-        copy(&dir.join(&file.name), |offset, bytes| {
-            new.state.write_chunk(&mut incoming, number, offset, bytes).map_err(failed)
-        })?;
+    let restore = |group, state: &Arc<RocksState>| {
+        let own = |file: &SavedFile| Some(StateFile { name: name_in(group, &file.name)?.to_owned(), size: file.size });
+        let files: Vec<_> = files.iter().filter_map(own).collect();
+        let mut incoming = state.begin_incoming(&files).map_err(failed)?;
+        for (number, file) in files.iter().enumerate() {
+            copy(&dir.join(backup_prefix(group) + &file.name), |offset, bytes| {
+                state.write_chunk(&mut incoming, number, offset, bytes).map_err(failed)
+            })?;
+        }
+        state.install(&state.finish_incoming(incoming).map_err(failed)?).map_err(failed)?;
+        recovery::restore(group, &*new.log, state, pause.clone()).map_err(failed)
+    };
+    restore(GroupId::FIRST, &new.state)?;
+    for group in recovery::added_groups(&new.state).map_err(failed)? {
+        restore(group, &new.states.open(group)?)?;
     }
-    let checkpoint = new.state.finish_incoming(incoming).map_err(failed)?;
-    new.state.install(&checkpoint).map_err(failed)?;
-    drop(checkpoint);
-    recovery::restore(&*new.log, &new.state, pause).map_err(failed)?;
     let new = new.close();
     live.exchange(new)?;
     Ok(Restored { cluster_id: identity.cluster.to_string(), node: identity.node })

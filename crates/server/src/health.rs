@@ -56,7 +56,7 @@ impl Health {
         self.set(ServingStatus::NotServing).await;
     }
 
-    /// Reports the node's health until the node is broken or stopped. It serves while it leads or knows the leader.
+    /// Reports the node's health until the node is broken or stopped. It serves while it knows a leader of each Raft group.
     pub(crate) async fn follow(self, handle: Handle) {
         let mut every = tokio::time::interval(LOOK_EVERY);
         every.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -66,11 +66,15 @@ impl Health {
             if status.broken.is_some() || status.role == Role::Stopped {
                 return;
             }
-            self.set(ServingStatus::Serving).await;
-            while handle.status().serving {
-                every.tick().await;
+            let serves = || handle.statuses().iter().all(|group| group.serving);
+            if serves() {
+                self.set(ServingStatus::Serving).await;
+                while serves() {
+                    every.tick().await;
+                }
+                self.set(ServingStatus::NotServing).await;
             }
-            self.set(ServingStatus::NotServing).await;
+            every.tick().await;
         }
     }
 }

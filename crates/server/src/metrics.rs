@@ -87,7 +87,7 @@ impl Metrics {
                 families.extend(members::families(&running.node.cluster()));
             }
             families.push(queues::refusals(running.node.refusals()));
-            families.extend(raft::families(&status, running.first_term));
+            families.extend(raft::families(&status, &running.node.statuses()));
             families.extend(log_sync::families(&running.syncs));
         }
         families.extend(self.calls.families());

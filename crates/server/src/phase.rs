@@ -23,8 +23,6 @@ pub(crate) enum Phase {
 #[derive(Clone)]
 pub(crate) struct Running {
     pub(crate) node: Handle,
-    /// The term that it knew when it started.
-    pub(crate) first_term: u64,
     /// Statistics of the synced writes to its log.
     pub(crate) syncs: Arc<Syncs>,
 }

@@ -16,7 +16,8 @@ const LAG_ENTRIES: u64 = 2_000;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Facts {
     pub(crate) stage: Stage,
-    pub(crate) node: Option<NodeFacts>,
+    /// The node in each Raft group. Empty: it does not run.
+    pub(crate) groups: Vec<NodeFacts>,
 }
 
 /// The stage of the server.
@@ -49,7 +50,8 @@ impl Facts {
             Phase::Running(_) => Stage::Running,
             Phase::Stopping(_) | Phase::Stopped => Stage::Stopping,
         };
-        Self { stage, node: phase.running().map(|running| NodeFacts::from(running.node.status())) }
+        let statuses = phase.running().map(|running| running.node.statuses()).unwrap_or_default();
+        Self { stage, groups: statuses.into_iter().map(NodeFacts::from).collect() }
     }
 }
 
@@ -88,8 +90,14 @@ pub(crate) fn live(facts: &Facts) -> Verdict {
 /// Whether this server serves calls.
 pub(crate) fn ready(facts: &Facts) -> Verdict {
     let mut checks = vec![started(facts), not_stopping(facts), healthy(facts)];
-    if let Some(node) = &facts.node {
-        checks.extend([member(node), leader(node), session(node), caught_up(node)]);
+    for (group, node) in (1..).zip(&facts.groups) {
+        let of_group = [member(node), leader(node), session(node), caught_up(node)];
+        if group == 1 {
+            checks.extend(of_group);
+        } else {
+            let failure = of_group.into_iter().find_map(|check| check.failure);
+            checks.push(check("raft-group", failure.map(|failure| format!("in group {group}: {failure}"))));
+        }
     }
     Verdict { checks }
 }
@@ -99,7 +107,7 @@ fn check(name: &'static str, failure: Option<impl Into<String>>) -> Check {
 }
 
 fn started(facts: &Facts) -> Check {
-    let failure = match (facts.stage, &facts.node) {
+    let failure = match (facts.stage, facts.groups.first()) {
         (Stage::Starting(what), _) => Some(format!("expected a running node, but it is still {what}")),
         (Stage::Running | Stage::Stopping, None) => Some("expected a running node, but it has ended".to_owned()),
         (Stage::Running | Stage::Stopping, Some(_)) => None,
@@ -108,13 +116,13 @@ fn started(facts: &Facts) -> Check {
 }
 
 fn not_stopping(facts: &Facts) -> Check {
-    let draining = facts.node.as_ref().is_some_and(|node| node.draining);
+    let draining = facts.groups.first().is_some_and(|node| node.draining);
     let stops = facts.stage == Stage::Stopping || draining;
     check("not-stopping", stops.then_some("expected a server that stays, but this one stops"))
 }
 
 fn healthy(facts: &Facts) -> Check {
-    let broken = facts.node.as_ref().and_then(|node| node.broken.as_ref());
+    let broken = facts.groups.first().and_then(|node| node.broken.as_ref());
     check("healthy", broken.map(|reason| format!("expected a healthy node, but {reason}")))
 }
 
@@ -194,7 +202,7 @@ mod tests {
     }
 
     fn running(node: NodeFacts) -> Facts {
-        Facts { stage: Stage::Running, node: Some(node) }
+        Facts { stage: Stage::Running, groups: vec![node] }
     }
 
     fn failed(facts: &Facts) -> Vec<&'static str> {
@@ -226,9 +234,14 @@ mod tests {
 
     #[test]
     fn a_server_without_a_node_is_not_ready() {
-        assert_eq!(failed(&Facts { stage: Stage::Starting("opening its data directory"), node: None }), ["started"]);
-        assert_eq!(failed(&Facts { stage: Stage::Stopping, node: None }), ["started", "not-stopping"]);
-        assert_eq!(failed(&Facts { stage: Stage::Stopping, node: Some(follower()) }), ["not-stopping"]);
+        assert_eq!(
+            failed(&Facts { stage: Stage::Starting("opening its data directory"), groups: Vec::new() }),
+            ["started"]
+        );
+        let learns_in_another = vec![follower(), NodeFacts { role: Role::Learner, ..follower() }];
+        assert_eq!(failed(&Facts { stage: Stage::Running, groups: learns_in_another }), ["raft-group"]);
+        assert_eq!(failed(&Facts { stage: Stage::Stopping, groups: Vec::new() }), ["started", "not-stopping"]);
+        assert_eq!(failed(&Facts { stage: Stage::Stopping, groups: vec![follower()] }), ["not-stopping"]);
     }
 
     #[test]
@@ -240,7 +253,7 @@ mod tests {
             ..follower()
         };
         let draining = NodeFacts { draining: true, ..alone.clone() };
-        let starting = Facts { stage: Stage::Starting("opening its data directory"), node: None };
+        let starting = Facts { stage: Stage::Starting("opening its data directory"), groups: Vec::new() };
         for facts in [starting, running(alone.clone()), running(draining)] {
             assert!(live(&facts).holds(), "{facts:?}");
             assert!(!ready(&facts).holds(), "{facts:?}");

@@ -3,10 +3,11 @@
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
+use ticketrail_core::GroupId;
 use ticketrail_node::recovery::{self, Holdings};
 use ticketrail_storage::dir::{DataDir, Store};
 use ticketrail_storage::disk::DiskOptions;
-use ticketrail_storage::log::LogId;
+use ticketrail_storage::log::{LogId, RaftLog as _};
 use ticketrail_storage::metadata::{NodeMetadata as _, Recovery};
 use ticketrail_storage::{Identity, OpenError};
 
@@ -51,6 +52,8 @@ pub struct StoppedNode {
     identity: Identity,
     recoveries: Vec<Recovery>,
     holdings: Holdings,
+    /// The added Raft groups that its applied state lists.
+    added: Vec<GroupId>,
 }
 
 /// The position of a log entry, to compare disks. The higher term is newer; within a term, the higher index.
@@ -94,6 +97,8 @@ pub struct Survey {
     pub members: Vec<KnownMember>,
     /// The earlier cluster that this one was recovered from, and the time of that recovery.
     pub recovered: Option<(String, SystemTime)>,
+    /// The Raft groups after the first, each with the last entry of its log.
+    pub added_groups: Vec<(u32, Option<EntryId>)>,
 }
 
 /// The result of a recovery.
@@ -116,9 +121,10 @@ impl StoppedNode {
         let identity = dir.identity().ok_or_else(|| not_found("is empty"))?;
         let recoveries = dir.metadata().recoveries()?;
         let store = dir.open_store(UNGUARDED)?;
-        let holdings =
-            recovery::holdings(&*store.log, &store.state).map_err(|error| RecoverError::Failed(error.into()))?;
-        Ok(Self { store, identity, recoveries, holdings })
+        let holdings = recovery::holdings(GroupId::FIRST, &*store.log, &store.state)
+            .map_err(|error| RecoverError::Failed(error.into()))?;
+        let added = recovery::added_groups(&store.state).map_err(|error| RecoverError::Failed(error.into()))?;
+        Ok(Self { store, identity, recoveries, holdings, added })
     }
 
     /// Describes the state of the disk.
@@ -130,7 +136,10 @@ impl StoppedNode {
             name: member.name.clone(),
             voter: members.is_voter(*node),
         };
+        let logs = GroupId::added().map(|group| (group, self.store.log.state(group).last));
+        let added = logs.filter(|(group, last)| last.is_some() || self.added.contains(group));
         Survey {
+            added_groups: added.map(|(group, last)| (group.0, last.as_ref().map(entry))).collect(),
             cluster_id: self.identity.cluster.to_string(),
             node: self.identity.node,
             last: last.as_ref().map(entry),
@@ -146,13 +155,19 @@ impl StoppedNode {
     /// Makes this node the only voter of a new cluster, which continues from the state on this disk. After a crash at
     /// any point, the disk is either unchanged or fully recovered. Blocks.
     pub fn recover(self) -> Result<Recovered, RecoverError> {
-        let Self { store, identity, recoveries, holdings } = self;
+        let Self { store, identity, recoveries, holdings, added: _ } = self;
         let failed = |error: recovery::NotRecovered| RecoverError::Failed(error.into());
         let new = store.dir().begin_exchange()?;
         let named = recovery::name(&identity, &recoveries, &holdings, &mut new.metadata()).map_err(failed)?;
         let new = new.open_store(UNGUARDED)?;
         let (old_state, new_state) = (store.state.clone(), new.state.clone());
-        recovery::make(identity.node, (store.log.clone(), old_state), (new.log.clone(), new_state)).map_err(failed)?;
+        recovery::make(GroupId::FIRST, identity.node, (store.log.clone(), old_state), (new.log.clone(), new_state))
+            .map_err(failed)?;
+        for group in recovery::added_groups(&new.state).map_err(|error| failed(error.into()))? {
+            let (old_state, new_state) = (store.states.open(group)?, new.states.open(group)?);
+            recovery::make(group, identity.node, (store.log.clone(), old_state), (new.log.clone(), new_state))
+                .map_err(failed)?;
+        }
         let (new, old) = (new.close(), store.close());
         let dir = old.exchange(new)?;
         Ok(Recovered {

@@ -9,10 +9,11 @@ use std::time::Duration;
 use anyhow::{Context as _, anyhow};
 use futures::future::OptionFuture;
 use ticketrail_api::Access;
-use ticketrail_node::{Disk, Handle, Node, NodeConfig, Peering, Role};
+use ticketrail_node::{Disk, Handle, Node, NodeConfig, OpenState, Peering, Role};
 use ticketrail_storage::Identity;
 use ticketrail_storage::dir::DataDir;
 use ticketrail_storage::metadata::NodeMetadata as _;
+use ticketrail_storage::state::AnyState;
 use tokio::net::TcpListener;
 use tokio::sync::{oneshot, watch};
 use tokio::task::{AbortHandle, JoinHandle, JoinSet};
@@ -152,9 +153,10 @@ async fn run_node(
     };
     let node_config = NodeConfig { peering: Some(peering), ..node_config(config, &identity) };
     let syncs = store.log.syncs();
-    let node = Node::start(node_config, store.log, store.state, is_low).await?;
-    let first_term = node.handle().status().term;
-    http.board.running(Running { node: node.handle(), first_term, syncs });
+    let states = store.states;
+    let open: OpenState = Arc::new(move |group| states.open(group).map(AnyState::new));
+    let node = Node::start(node_config, store.log, (store.state, open), is_low).await?;
+    http.board.running(Running { node: node.handle(), syncs });
     let mut tasks = JoinSet::new();
     tasks.spawn(storage::watch(disk));
     let result = match serve(config, guards, &node, incoming, &http, &mut tasks).await {

@@ -158,7 +158,7 @@ fn main() -> Result<(), Error> {
     let tokens = (args.next().unwrap_or(Ok(0))? != 0).then_some(0);
     let rounds = messages.div_ceil(batch);
     let dir = tempfile::tempdir()?;
-    let state = RocksState::open(StateOptions::new(dir.path().join("sm"), GroupId::QUEUES))?;
+    let state = RocksState::open(StateOptions::new(dir.path().join("sm"), GroupId::FIRST))?;
     let mut replica = Replica { state, index: 0, cost: Cost::default(), sessions: Vec::new(), tokens };
     let init = Command::InitCluster(InitCluster { secret: vec![7; 32].into() });
     replica.entry(vec![Request::anonymous(init)])?;

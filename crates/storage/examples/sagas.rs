@@ -251,7 +251,7 @@ fn lists(replica: &mut Replica, held: u64) -> Result<(), Error> {
 fn main() -> Result<(), Error> {
     let held = std::env::args().nth(1).map_or(Ok(100_000), |arg| arg.parse::<u64>())?;
     let dir = tempfile::tempdir()?;
-    let state = RocksState::open(StateOptions::new(dir.path().join("sm"), GroupId::QUEUES))?;
+    let state = RocksState::open(StateOptions::new(dir.path().join("sm"), GroupId::FIRST))?;
     let mut replica = Replica { state, index: 0, cost: Cost::default() };
     replica.entry(Command::InitCluster(InitCluster { secret: vec![7; 32].into() }))?;
     steps(&mut replica)?;

@@ -65,7 +65,7 @@ struct Replica {
 
 impl Replica {
     fn new(dir: &std::path::Path) -> Result<Self, Error> {
-        let state = RocksState::open(StateOptions::new(dir.join("sm"), GroupId::QUEUES))?;
+        let state = RocksState::open(StateOptions::new(dir.join("sm"), GroupId::FIRST))?;
         let mut replica = Self { state, index: 0 };
         replica.entry(Command::InitCluster(InitCluster { secret: vec![7; 32].into() }), None)?;
         Ok(replica)

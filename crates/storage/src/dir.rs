@@ -41,11 +41,21 @@ pub struct DataDir {
 pub struct Store {
     /// The log of all groups.
     pub log: Arc<SegmentLog>,
-    /// The applied state of the group that replicates all queues.
+    /// The applied state of the first Raft group.
     pub state: Arc<RocksState>,
+    /// Opens the states of the other groups.
+    pub states: States,
     /// Watches the free space on the disk.
     pub disk: DiskGuard,
     dir: DataDir,
+}
+
+/// Opens the applied states of a data directory. They share one block cache.
+pub struct States {
+    log: Arc<SegmentLog>,
+    log_dir: PathBuf,
+    /// Its directory has one directory for each group.
+    options: StateOptions,
 }
 
 impl DataDir {
@@ -131,31 +141,13 @@ impl DataDir {
             ..LogOptions::new(self.raft(), self.watermark())
         };
         old_log::convert(&options)?;
-        let log = SegmentLog::open(options)?;
+        let log = Arc::new(SegmentLog::open(options)?);
         let sm = self.sm();
         files::create_dir(&sm).map_err(|error| OpenError::io("create", &sm, &error))?;
-        let group = GroupId::QUEUES;
-        let mut options = StateOptions::new(sm.join(group.0.to_string()), group);
+        let mut options = StateOptions::new(sm, GroupId::FIRST);
         options.lock = Some(self.lock.clone());
-        let state = RocksState::open(options)?;
-        self.require_one_history(&log.state(group), &state.applied())?;
-        Ok(Store { log: Arc::new(log), state: Arc::new(state), disk, dir: self })
-    }
-
-    /// Refuses a log and a state that do not belong together, because one of them was lost or replaced.
-    fn require_one_history(&self, log: &LogState, applied: &Applied) -> Result<(), OpenError> {
-        let index = |id: Option<LogId>| id.map_or("nothing".to_string(), |id| format!("entry {}", id.index));
-        if applied.last.map(|last| last.index) < log.purged.map(|purged| purged.index) {
-            let reason =
-                format!("it is at {}, and the raft log was purged up to {}", index(applied.last), index(log.purged));
-            return Err(OpenError::corrupt(&self.sm(), reason, TREAT_AS_LOST));
-        }
-        // A node votes, or follows a leader's vote, before it applies anything.
-        if applied.last.is_some() && log.vote.is_none() {
-            let reason = format!("it knows of no vote, and the applied state is at {}", index(applied.last));
-            return Err(OpenError::corrupt(&self.raft(), reason, TREAT_AS_LOST));
-        }
-        Ok(())
+        let states = States { log: log.clone(), log_dir: self.raft(), options };
+        Ok(Store { log, state: states.open(GroupId::FIRST)?, states, disk, dir: self })
     }
 
     fn watermark(&self) -> PathBuf {
@@ -171,6 +163,31 @@ impl DataDir {
     }
 }
 
+impl States {
+    /// Opens the state of a group, or creates it. Fails if it is open already, is damaged, or does not fit the log.
+    pub fn open(&self, group: GroupId) -> Result<Arc<RocksState>, OpenError> {
+        let state = RocksState::open(self.options.sibling(self.options.dir.join(group.to_string()), group))?;
+        self.require_one_history(&self.log.state(group), &state.applied())?;
+        Ok(Arc::new(state))
+    }
+
+    /// Refuses a log and a state that do not belong together, because one of them was lost or replaced.
+    fn require_one_history(&self, log: &LogState, applied: &Applied) -> Result<(), OpenError> {
+        let index = |id: Option<LogId>| id.map_or("nothing".to_string(), |id| format!("entry {}", id.index));
+        if applied.last.map(|last| last.index) < log.purged.map(|purged| purged.index) {
+            let reason =
+                format!("it is at {}, and the raft log was purged up to {}", index(applied.last), index(log.purged));
+            return Err(OpenError::corrupt(&self.options.dir, reason, TREAT_AS_LOST));
+        }
+        // A node votes, or follows a leader's vote, before it applies anything.
+        if applied.last.is_some() && log.vote.is_none() {
+            let reason = format!("it knows of no vote, and the applied state is at {}", index(applied.last));
+            return Err(OpenError::corrupt(&self.log_dir, reason, TREAT_AS_LOST));
+        }
+        Ok(())
+    }
+}
+
 impl Store {
     /// The directory that holds the stores.
     pub fn dir(&self) -> &DataDir {
@@ -179,8 +196,8 @@ impl Store {
 
     /// Closes the stores and keeps the directory. A store that is still used elsewhere stays open.
     pub fn close(self) -> DataDir {
-        let Store { log, state, disk, dir } = self;
-        drop((log, state, disk));
+        let Store { log, state, states, disk, dir } = self;
+        drop((log, state, states, disk));
         dir
     }
 }

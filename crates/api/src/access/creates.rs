@@ -96,6 +96,7 @@ pub(super) fn of_command(command: &Command) -> Vec<Creates> {
         | Command::Tick(_)
         | Command::InitCluster(_)
         | Command::UseFormat(_)
+        | Command::AddRaftGroup(_)
         | Command::ReviewSagas(_)
         | Command::FireSchedules(_) => Vec::new(),
     }

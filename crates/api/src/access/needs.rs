@@ -150,8 +150,8 @@ pub(super) fn of_command(command: &Command) -> Result<Vec<Need<'_>>, Denied> {
         Command::PutDependency(PutDependency { dependency, .. })
         | Command::DeleteDependency(DeleteDependency { dependency }) => on(Configure, dependency.as_ref()),
         Command::SetBreaker(SetBreaker { dependency, .. }) => on(Operate, dependency.as_ref()),
-        // This command records a change of the members.
-        Command::RecordChange(_) => vec![Need::everywhere(Verb::Admin)],
+        // The first command records a change of the members.
+        Command::RecordChange(_) | Command::AddRaftGroup(_) => vec![Need::everywhere(Verb::Admin)],
         Command::Expire(_)
         | Command::Tick(_)
         | Command::InitCluster(_)
@@ -255,6 +255,7 @@ pub(super) fn of_query(query: &Query) -> Result<Vec<Need<'_>>, Denied> {
         Query::Sagas { filter, .. } if filter.definition.is_empty() => one(Need::in_namespace(View, &filter.namespace)),
         Query::Sagas { filter, .. } => one(Need::new(View, &filter.namespace, &filter.definition)),
         Query::QueueById(_)
+        | Query::AddedRaftGroups
         | Query::DueSchedules { .. }
         | Query::Count(_)
         | Query::Limits { .. }

@@ -1,15 +1,16 @@
 //! The audit log.
 
-use ticketrail_core::query::{AuditFilter, AuditPage, AuditRecord};
-use ticketrail_core::{Query, Timestamp, limits};
+use ticketrail_core::query::{AuditFilter, AuditRecord};
+use ticketrail_core::{Timestamp, limits};
 use ticketrail_proto::v1;
 
+use crate::audit::listing::Listing;
 use crate::call;
 use crate::convert::field::{self, timestamp_of_ms};
 use crate::status::FieldError;
 
-/// Reads a request for a page, and whether the answer may be stale.
-pub(crate) fn query(wire: v1::ListAuditRecordsRequest) -> Result<(Query, bool), FieldError> {
+/// Reads a request for a page.
+pub(crate) fn listing(wire: v1::ListAuditRecordsRequest) -> Result<Listing, FieldError> {
     let v1::ListAuditRecordsRequest {
         namespace,
         all_namespaces,
@@ -32,16 +33,20 @@ pub(crate) fn query(wire: v1::ListAuditRecordsRequest) -> Result<(Query, bool), 
         target: field::text("target", target, limits::NOTE_BYTES)?,
         since: Timestamp(since.map_or(Ok(0), |since| field::timestamp_ms("since", &since))?),
     };
-    let before = field::id_cursor(LIST, &page_token)?.unwrap_or(0);
-    Ok((Query::AuditRecords { filter, before, limit: call::page_size(page_size)? }, stale_ok))
+    let token = field::cursor(LIST, &page_token)?;
+    let (cursors, []) = token.as_chunks() else {
+        return Err(FieldError::new("page_token", "expected next_page_token of an earlier page"));
+    };
+    let cursors = cursors.iter().copied().map(u64::from_be_bytes).collect();
+    Ok(Listing { filter, cursors, limit: call::page_size(page_size)?, freshness: call::freshness(stale_ok) })
 }
 
 /// The name of the list in its page tokens.
 const LIST: &str = "audit";
 
 /// A page, without its origin.
-pub(crate) fn page(AuditPage { records, next }: AuditPage) -> v1::ListAuditRecordsResponse {
-    let cursor = if next == 0 { Vec::new() } else { next.to_be_bytes().to_vec() };
+pub(crate) fn page(records: Vec<AuditRecord>, cursors: &[u64]) -> v1::ListAuditRecordsResponse {
+    let cursor: Vec<u8> = cursors.iter().flat_map(|cursor| cursor.to_be_bytes()).collect();
     v1::ListAuditRecordsResponse {
         records: records.into_iter().map(record).collect(),
         next_page_token: field::page_token(LIST, &cursor),

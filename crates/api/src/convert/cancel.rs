@@ -123,7 +123,10 @@ mod tests {
         assert!(!commit.atomic);
         // The id belongs to another Raft group. It must not match the message with the same number in this group.
         let elsewhere = cancel(String::new(), vec![by_id("2.17.m4.1043")]).unwrap();
-        assert_eq!(elsewhere.cancel[0].id.map(|place| (place.queue, place.sequence)), Some((0, 1_043)));
+        assert_eq!(
+            elsewhere.cancel[0].id.map(|place| (place.queue, place.sequence)),
+            Some((1_000_000_000_000_017, 1_043))
+        );
     }
 
     #[test]

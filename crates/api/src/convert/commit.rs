@@ -122,7 +122,7 @@ mod tests {
     use super::*;
 
     fn settle(verdict: Option<Wire>) -> v1::Settlement {
-        let token = LeaseToken { group: GroupId::QUEUES, queue: QueueId(1), sequence: 2, hash: [3; 16] };
+        let token = LeaseToken { group: GroupId::FIRST, queue: QueueId(1), sequence: 2, hash: [3; 16] };
         v1::Settlement { lease_token: token.to_bytes().into(), verdict }
     }
 

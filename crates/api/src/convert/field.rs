@@ -286,7 +286,9 @@ pub(crate) fn name_cursor(list: &str, token: &str) -> Result<String, FieldError>
         return Ok(String::new());
     }
     let text = String::from_utf8(cursor(list, token)?.to_vec()).unwrap_or_default();
-    queue_name("page_token", text)
+    // Every other name is also a valid name of a namespace.
+    let name = Namespace::parse(text).map_err(|error| FieldError::new("page_token", error.to_string()))?;
+    Ok(name.as_str().to_owned())
 }
 
 /// The id in the page token of a list that is sorted by id. `None`: start with the first.

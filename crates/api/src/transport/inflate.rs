@@ -10,7 +10,7 @@ use flate2::read::GzDecoder;
 use futures::future::BoxFuture;
 use http_body::{Body as HttpBody, Frame};
 use tokio::sync::Semaphore;
-use tokio::task::spawn_blocking;
+use tokio::task::{JoinSet, spawn_blocking};
 use tonic::Status;
 
 use super::Share;
@@ -45,6 +45,12 @@ impl Inflater {
         {
             return Ok(whole);
         }
+        // In a task, because a stream that is not polled would keep its turn. The task ends if the call is dropped.
+        let mut task = JoinSet::from_iter([self.inflate_in_turn(packed, share)]);
+        task.join_next().await.and_then(Result::ok).unwrap_or_else(|| Err(Refusal::too_many_compressed()))
+    }
+
+    async fn inflate_in_turn(self: Arc<Self>, packed: Bytes, share: Share) -> Result<Bytes, Refusal> {
         let bytes = u32::try_from(packed.len()).unwrap_or(u32::MAX);
         let _waiting = self.waiting.try_acquire_many(bytes).map_err(|_| Refusal::too_many_compressed())?;
         let _of_address = share.turn_to_inflate().await;
@@ -211,6 +217,17 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn a_stream_that_is_not_polled_keeps_no_other_waiting() {
+        let (inflater, packed) = (Arc::<Inflater>::default(), Bytes::from(gzip(&vec![7; QUICK_BYTES + 1])));
+        let turn = inflater.turn.acquire().await;
+        let mut stalled = Box::pin(inflater.clone().inflate(packed.clone(), Share::default()));
+        assert!(futures::poll!(&mut stalled).is_pending());
+        drop(turn);
+        let other = inflater.clone().inflate(packed, Share::default());
+        assert!(matches!(tokio::time::timeout(std::time::Duration::from_secs(30), other).await, Ok(Ok(_))));
+    }
+
+    #[tokio::test]
     async fn addresses_take_turns() {
         let (inflater, memory) = (Arc::<Inflater>::default(), Memory::default());
         let packed = Bytes::from(gzip(&vec![7; QUICK_BYTES + 1]));
@@ -221,6 +238,10 @@ mod tests {
         let turn = inflater.turn.acquire().await;
         let mut all: stream::FuturesUnordered<_> = [1, 1, 1, 1, 1, 2].into_iter().map(inflate).collect();
         assert!(futures::poll!(all.next()).is_pending());
+        while inflater.waiting.available_permits() > WAITING_BYTES - 6 * packed.len() {
+            assert!(futures::poll!(all.next()).is_pending());
+            tokio::task::yield_now().await;
+        }
         drop(turn);
         let order: Vec<u8> = all.collect().await;
         assert!(order[..3].contains(&2), "{order:?}");

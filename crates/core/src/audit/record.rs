@@ -69,7 +69,7 @@ pub(crate) fn keep(
     answered: &Answered,
 ) -> Result<(), Error> {
     note.check()?;
-    let has_effect = matches!(command, Command::RecordChange(_)) || txn.has_changed()?;
+    let has_effect = matches!(command, Command::RecordChange(_) | Command::AddRaftGroup(_)) || txn.has_changed()?;
     let messages = if let Answered::QueueDeleted(removed) | Answered::QueuePurged(removed) = answered {
         Some(removed.count)
     } else {

@@ -24,11 +24,11 @@ pub fn next_after_loss(last: u64, step: u64) -> u64 {
 /// Skips the ids that the lost entries can have given.
 pub fn skip_lost_ids(view: &dyn View) -> Result<WriteSet, Fault> {
     let key = keys::header();
-    let Some(bytes) = view.get(&key)? else { return Ok(WriteSet::new()) };
-    let header: Header = decode("a header", &key, bytes)?;
+    // A disk may have nothing yet of an added Raft group.
+    let (header, is_empty) = (Header::read(view)?, view.get(&key)?.is_none());
     let last_queue = next_after_loss(header.last_queue, limits::RECOVERY_QUEUE_STEP);
     // A node of an older version would drop this field, and the replicas would differ.
-    let last_epoch = match header.knows_protection() {
+    let last_epoch = match is_empty || header.knows_protection() {
         true => next_after_loss(header.last_epoch, limits::RECOVERY_QUEUE_STEP),
         false => header.last_epoch,
     };
@@ -78,6 +78,9 @@ mod tests {
 
     #[test]
     fn an_empty_state_has_given_no_ids() {
-        assert_eq!(skip_lost_ids(&MemView::new()), Ok(WriteSet::new()));
+        let mut empty = MemView::new();
+        empty.commit(&skip_lost_ids(&empty).unwrap());
+        let Header { last_queue, last_epoch, .. } = Header::read(&empty).unwrap();
+        assert_eq!([last_queue, last_epoch], [limits::RECOVERY_QUEUE_STEP; 2]);
     }
 }

@@ -5,7 +5,7 @@ use prost::Message;
 
 use crate::command::{Content, QueueRef};
 use crate::fault::{Error, Fault, broken};
-use crate::ids::{GroupId, MessageId, Place, PlaceRecord, QueueId};
+use crate::ids::{MessageId, Place, PlaceRecord, QueueId};
 use crate::keys::{self, Tag};
 use crate::query::{
     Answer, Clock, DeadLetter, DeadReason, Delivery, FailureClass, FailureInfo, Filter, FirstMessage, LeaseInfo,
@@ -37,6 +37,7 @@ pub fn query(view: &dyn View, query: &Query) -> Result<Answer, Fault> {
     Ok(match query {
         Query::Clock => Answer::Clock(clocks(txn)),
         Query::Queues { namespace, after, limit } => Answer::Queues(queues(txn, namespace, after, *limit)?),
+        Query::AddedRaftGroups => Answer::AddedRaftGroups(txn.header.added_groups.clone()),
         Query::AllQueues { after, limit } => Answer::Queues(all_queues(txn, *after, *limit)?),
         Query::Queue(name) => Answer::Queue(txn.queue_id(name)?.map(|id| queue(txn, id)).transpose()?.flatten()),
         Query::QueueById(id) => Answer::Queue(queue(txn, *id)?),
@@ -321,7 +322,7 @@ fn place_of(queue: QueueId, key: &Bytes, value: &Bytes) -> Result<Place, Fault> 
 }
 
 fn get(txn: &mut Txn<'_>, id: MessageId) -> Result<Option<MessageInfo>, Fault> {
-    if id.group != GroupId::QUEUES {
+    if id.group != id.origin.queue.group() {
         return Ok(None);
     }
     let Some(found) = message::find_by_origin(txn, id.origin)? else { return Ok(None) };
@@ -334,7 +335,7 @@ fn remembered(txn: &mut Txn<'_>, queue: &QueueRef, dedup_id: &str) -> Result<Opt
     let Some(queue) = txn.queue_id(queue)? else { return Ok(None) };
     let Some(record) = dedup::find(txn, queue, dedup_id)? else { return Ok(None) };
     let origin = message::place(&record.place, &keys::dedup(queue, dedup_id))?;
-    Ok(Some((record, MessageId { group: GroupId::QUEUES, origin })))
+    Ok(Some((record, MessageId { group: origin.queue.group(), origin })))
 }
 
 fn first_message(txn: &mut Txn<'_>, queue: &QueueRef, dedup_id: &str) -> Result<Option<FirstMessage>, Fault> {
@@ -407,7 +408,7 @@ impl Filter {
 
 pub(crate) fn id_of(place: Place, message: &MessageRecord) -> Result<MessageId, Fault> {
     let origin = message::place(&message.origin_or(place), &keys::message(place))?;
-    Ok(MessageId { group: GroupId::QUEUES, origin })
+    Ok(MessageId { group: origin.queue.group(), origin })
 }
 
 /// What the producer sent, with the body.

@@ -7,7 +7,7 @@ use prost::Message;
 
 use crate::command::QueueRef;
 use crate::fault::Fault;
-use crate::ids::{GroupId, MessageId, Place, PlaceRecord, QueueId};
+use crate::ids::{MessageId, Place, PlaceRecord, QueueId};
 use crate::keys;
 use crate::limits;
 use crate::query::answer::{dead_letter_info, id_of, outcome};
@@ -137,7 +137,7 @@ pub(crate) fn find(
     if text.is_empty() {
         return Ok(Findings::default());
     }
-    let id = text.parse::<MessageId>().ok().filter(|id| id.group == GroupId::QUEUES).map(PlaceRecord::from);
+    let id = text.parse::<MessageId>().ok().filter(|id| id.group == id.origin.queue.group()).map(PlaceRecord::from);
     let room = limit.clamp(1, limits::FIND_HITS);
     let records = limits::FIND_MESSAGES;
     let mut search = Search { txn, namespace, text, id, room, records, found: Findings::default() };

@@ -215,7 +215,7 @@ pub(crate) fn may_fill_entry(txn: &Txn<'_>, commit: &Commit) -> bool {
     !commit.atomic && txn.is_first_of_entry() && txn.header.knows_sagas()
 }
 
-/// The one namespace of an atomic commit: that of its fences, or else of its first part. One Raft group will serve a whole
+/// The one namespace of an atomic commit: that of its fences, or else of its first part. One Raft group serves a whole
 /// namespace, but not all namespaces.
 struct OneNamespace {
     atomic: bool,

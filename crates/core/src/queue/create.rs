@@ -3,7 +3,7 @@
 use crate::command::{QueueRef, QueueSettings};
 use crate::dependency::bind;
 use crate::fault::Error;
-use crate::ids::QueueId;
+use crate::ids::{GroupId, QueueId};
 use crate::queue::bounds::{self, IncomingMessage};
 use crate::queue::rate::Delivering;
 use crate::queue::{QueueChanged, check_name, settings};
@@ -73,7 +73,7 @@ pub(crate) fn by_move(txn: &mut Txn<'_>, name: &QueueRef) -> QueueId {
 fn add(txn: &mut Txn<'_>, name: &QueueRef, settings: QueueSettings) -> QueueId {
     txn.header.last_queue = txn.header.last_queue.saturating_add(1);
     txn.header.queues = txn.header.queues.saturating_add(1);
-    let id = QueueId(txn.header.last_queue);
+    let id = QueueId::new(GroupId::of_namespace(&name.namespace), txn.header.last_queue);
     let created_at_ms = txn.header.cluster_ms;
     let config = ConfigRecord { name: name.clone(), created_at_ms, settings, ..ConfigRecord::default() };
     txn.add_queue(id, config, QueueRecord::new());

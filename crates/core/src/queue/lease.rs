@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use crate::cluster::secret::Secret;
 use crate::fault::{Error, Fault};
-use crate::ids::{GroupId, LeaseToken, Place, PlaceRecord, QueueId};
+use crate::ids::{LeaseToken, Place, PlaceRecord, QueueId};
 use crate::keys::{self, Builder, Key, Tag};
 use crate::limits;
 use crate::planted::{Bug, is_planted};
@@ -94,7 +94,7 @@ pub(crate) fn check_length(lease_ms: u64) -> Result<(), Rejection> {
 /// The token of a lease, as a delivery carries it.
 pub(crate) fn token(secret: &Secret, queue: QueueId, sequence: u64, receive_count: u32, granted_index: u64) -> Bytes {
     let hash = secret.token(queue, sequence, receive_count, granted_index);
-    LeaseToken { group: GroupId::QUEUES, queue, sequence, hash }.to_bytes().into()
+    LeaseToken { group: queue.group(), queue, sequence, hash }.to_bytes().into()
 }
 
 /// The lease of a message, if it has one.
@@ -118,7 +118,7 @@ pub(crate) fn prove(txn: &mut Txn<'_>, token: &[u8]) -> Result<LeasedMessage, Er
     let token = LeaseToken::from_bytes(token).map_err(|e| invalid("lease_token", e.to_string()))?;
     let LeaseToken { group, queue, sequence, hash } = token;
     let lost = |receive_count| Error::from(Rejection::LeaseLost(LeaseLost { receive_count }));
-    if group != GroupId::QUEUES || txn.queue(queue)?.is_none() {
+    if group != queue.group() || txn.queue(queue)?.is_none() {
         return Err(lost(None));
     }
     let Some(lease) = find(txn, queue, sequence)? else {

@@ -4,6 +4,7 @@ use std::ops::RangeInclusive;
 
 use bytes::Bytes;
 
+use crate::command::AddRaftGroup;
 use crate::entry::{FAIR_FORMAT, PROTECT_FORMAT, SAGA_FORMAT};
 use crate::fault::Fault;
 use crate::keys::{self, Builder, Key, Tag};
@@ -14,7 +15,7 @@ use crate::time::{LeaseTime, Timestamp};
 
 /// The formats of the applied state that this version knows. A state has the lowest one that has all it needs, so that it can
 /// go back to an older version for as long as possible.
-pub(crate) const STATE_FORMATS: RangeInclusive<u32> = 2..=6;
+pub(crate) const STATE_FORMATS: RangeInclusive<u32> = 2..=7;
 
 /// The header. Every entry writes it.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
@@ -73,6 +74,9 @@ pub(crate) struct Header {
     /// After this cluster time, measured rates leave out what is finished while a queue is idle; 0: they do not yet.
     #[prost(uint64, tag = "19")]
     pub busy_rates_after_ms: u64,
+    /// The Raft groups after the first, in their order. Only the first group has this list.
+    #[prost(message, repeated, tag = "24")]
+    pub added_groups: Vec<AddRaftGroup>,
     /// Topics now.
     #[prost(uint64, tag = "40")]
     pub topics: u64,

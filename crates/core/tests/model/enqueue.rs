@@ -82,7 +82,7 @@ impl Model {
         }
         let sequence = queue.next_sequence;
         let place = |space| Place { queue: QueueId(0), space, priority: priority as u8, sequence };
-        let id = |space| MessageId { group: GroupId::QUEUES, origin: place(space) };
+        let id = |space| MessageId { group: GroupId::FIRST, origin: place(space) };
         let mut message = Message::new(id(Space::Fresh), Space::Fresh, sequence, content, now);
         let is_delayed = available_at > now;
         let newcomer = Newcomer { bytes: message.size(), priority: priority as u8, delayed: is_delayed };

@@ -187,7 +187,7 @@ impl Model {
                 Ok(Answered::Initialized(Initialized { first }))
             }
             Command::UseFormat(_) => Ok(Answered::FormatUsed(Default::default())),
-            Command::RecordChange(_) => Ok(Answered::ChangeRecorded(Default::default())),
+            Command::RecordChange(_) | Command::AddRaftGroup(_) => Ok(Answered::ChangeRecorded(Default::default())),
             Command::StartRedrive(start) => self.start_redrive(start),
             Command::CancelRedrive(cancel) => self.cancel_redrive(cancel),
             Command::OpenSession(open) => self.open_session(open),

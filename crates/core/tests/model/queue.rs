@@ -282,7 +282,7 @@ impl Queue {
     pub(crate) fn birth(&self, remembered: &Remembered) -> MessageId {
         let Remembered { space, priority, sequence, .. } = *remembered;
         let queue = QueueId(self.id.unwrap_or_default());
-        MessageId { group: GroupId::QUEUES, origin: Place { queue, space, priority, sequence } }
+        MessageId { group: GroupId::FIRST, origin: Place { queue, space, priority, sequence } }
     }
 
     /// A dedup id, if it is remembered: until its window is over and its message is finished.

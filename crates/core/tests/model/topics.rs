@@ -252,7 +252,7 @@ impl Model {
         let place =
             Place { queue: QueueId(queue.id.unwrap_or_default()), space: Space::Fresh, priority: PRIORITY, sequence };
         let mut message =
-            Message::new(MessageId { group: GroupId::QUEUES, origin: place }, Space::Fresh, sequence, content, now);
+            Message::new(MessageId { group: GroupId::FIRST, origin: place }, Space::Fresh, sequence, content, now);
         message.group = group.to_owned();
         message.born = (queue.number, sequence);
         message.expires_at = (ttl > 0).then_some(now + ttl);
@@ -275,7 +275,7 @@ impl Model {
 
 fn nowhere() -> MessageId {
     let origin = Place { queue: QueueId(0), space: Space::Fresh, priority: PRIORITY, sequence: 0 };
-    MessageId { group: GroupId::QUEUES, origin }
+    MessageId { group: GroupId::FIRST, origin }
 }
 
 impl super::Queue {

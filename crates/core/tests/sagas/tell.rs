@@ -98,6 +98,7 @@ pub(crate) fn command(command: &Command) -> String {
         | Command::StartRedrive(_)
         | Command::CancelRedrive(_)
         | Command::UseFormat(_)
+        | Command::AddRaftGroup(_)
         | Command::RecordChange(_)
         | Command::OpenSession(_)
         | Command::CloseSession(_)

@@ -476,7 +476,7 @@ impl Memory {
                 token.into()
             }
             Which::Nonsense(pick) => ticketrail_core::LeaseToken {
-                group: ticketrail_core::GroupId::QUEUES,
+                group: ticketrail_core::GroupId::FIRST,
                 queue: ticketrail_core::QueueId(u64::from(pick) % 5),
                 sequence: u64::from(pick) / 5,
                 hash: [pick; 16],

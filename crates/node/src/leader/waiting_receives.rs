@@ -14,7 +14,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use ticketrail_core::admission::Demand;
 use ticketrail_core::command::{QueueRef, Receive};
-use ticketrail_core::{Command, Rejection, Request, RequestId};
+use ticketrail_core::{Command, Rejection, Request, RequestId, limits};
 use tokio::sync::{Notify, watch};
 use tokio::time::sleep_until;
 
@@ -157,7 +157,9 @@ impl WaitingReceives {
         let mut inner = self.inner.lock();
         let in_flight = self.in_flight.demand(queue);
         let available = ready.saturating_add(in_flight.ready).saturating_sub(in_flight.requested);
-        let served = self.take(&mut inner, queue, available);
+        // An answer holds few large messages. If one receive counted on all that it asks for, the others would wait in vain.
+        let size = info.as_ref().and_then(|info| info.stats.bytes.checked_div(info.stats.depth())).unwrap_or(0);
+        let served = self.take(&mut inner, queue, available, (limits::ANSWER_BYTES as u64).div_ceil(size.max(1)));
         let without_queue = if info.is_none() { self.take_strict(&mut inner, queue) } else { Vec::new() };
         drop(inner);
         for pending in served {
@@ -172,7 +174,7 @@ impl WaitingReceives {
 
     /// Takes waiting receives of a queue: as many as `ready` messages, which are about to be proposed, can serve.
     pub(crate) fn join(&self, queue: &QueueRef, ready: u64) -> Vec<PendingRequest> {
-        self.take(&mut self.inner.lock(), queue, ready)
+        self.take(&mut self.inner.lock(), queue, ready, u64::MAX)
     }
 
     /// Proposes a receive at once, whether or not there are messages. An earlier attempt of it may have been proposed.
@@ -187,11 +189,11 @@ impl WaitingReceives {
         self.queue.push_own(vec![pending]);
     }
 
-    fn take(&self, inner: &mut Inner, queue: &QueueRef, mut available: u64) -> Vec<PendingRequest> {
+    fn take(&self, inner: &mut Inner, queue: &QueueRef, mut available: u64, most_each: u64) -> Vec<PendingRequest> {
         let mut taken = Vec::new();
         while available > 0 {
             let Some(waiter) = inner.first(queue).and_then(|first| self.remove(inner, first)) else { break };
-            let asked_for = u64::from(waiter.receive.max);
+            let asked_for = u64::from(waiter.receive.max).min(most_each);
             available = available.saturating_sub(asked_for);
             taken.push(self.propose(waiter, queue, asked_for, BTreeSet::new()));
         }

@@ -8,7 +8,7 @@ use ticketrail_proto::raft::change_request::What;
 use tokio::time::{timeout, timeout_at};
 
 use super::controller::{self, CAUGHT_UP};
-use super::{Peering, RunningNode, from_wire};
+use super::{Peering, RunningNode, added_group, from_wire};
 use crate::call::Denied;
 use crate::peer::connections::PROTOCOL;
 use crate::raft::consensus::{MembershipChange, MembershipChangeError, RaftStatus};
@@ -128,13 +128,30 @@ impl Peering {
     async fn change_here(&self, node: &RunningNode, what: Option<What>) -> Result<u64, ChangeError> {
         match what {
             Some(What::Add(address)) => self.add(node, &address).await,
-            Some(What::Promote(id)) => promote(node, id).await,
-            Some(What::Remove(id)) => self.remove(node, id).await,
+            Some(What::Promote(id)) => self.in_turn(node, promote(node, id)).await,
+            Some(What::Remove(id)) => self.in_turn(node, self.remove(node, id)).await,
             Some(What::TransferLeader(id)) => self.transfer(node, (id != 0).then_some(id)).await,
             None => {
                 Err(ChangeError::Precondition("expected a change, but there is none that this version knows".into()))
             }
         }
+    }
+
+    /// Runs a change of the voters when no other is in progress. Two at once would each be checked against the voters before both.
+    async fn in_turn(
+        &self,
+        node: &RunningNode,
+        change: impl Future<Output = Result<u64, ChangeError>>,
+    ) -> Result<u64, ChangeError> {
+        let turn = async {
+            let turn = self.0.changing_voters.lock().await;
+            // This fails only when Raft has stopped, and then the change fails too.
+            let _ = node.members.clone().wait_for(|members| members.is_stable()).await;
+            turn
+        };
+        let busy = "expected no other change of the membership, but one is in progress: try again when it is done";
+        let _turn = timeout(WAIT, turn).await.map_err(|_| ChangeError::Precondition(busy.to_owned()))?;
+        change.await
     }
 
     async fn add(&self, node: &RunningNode, address: &str) -> Result<u64, ChangeError> {
@@ -174,6 +191,7 @@ impl Peering {
                 rest.len()
             )));
         }
+        added_group::check_removal(self, node, id).map_err(ChangeError::Precondition)?;
         make(node, MembershipChange::Voters(rest)).await?;
         node.acknowledged.forget(id);
         Ok(id)
@@ -260,13 +278,19 @@ async fn make(node: &RunningNode, change: MembershipChange) -> Result<(), Change
     let mut members = node.members.clone();
     let deadline = node.clock_now() + WAIT;
     loop {
-        let stable = members.wait_for(|members| members.committed && members.voters.len() < 2);
+        let stable = members.wait_for(|members| members.is_stable());
         // If the other change takes too long, this one is refused with the reason.
         let _ = timeout_at(deadline, stable).await;
+        let before = members.borrow().at;
         match node.membership.change(change.clone()).await {
             Err(MembershipChangeError::Refused(_)) if node.clock_now() < deadline => {
                 // Another change was faster.
                 let _ = timeout(AGAIN / 8, members.changed()).await;
+            }
+            Ok(()) => {
+                // The next change is checked against this list, so the list must show this one first.
+                let _ = timeout(WAIT, members.wait_for(|members| members.at > before)).await;
+                return Ok(());
             }
             result => return changed(result),
         }

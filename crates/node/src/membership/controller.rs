@@ -6,7 +6,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ticketrail_storage::metadata::Recovery;
-use tokio::sync::watch;
 use tokio::time::timeout;
 
 use super::change::transfer_to;
@@ -18,7 +17,7 @@ use crate::raft::consensus::{MembershipChange, MembershipChangeError};
 use crate::system::clock::Instant;
 
 /// How often it checks.
-const EVERY: Duration = Duration::from_millis(200);
+pub(super) const EVERY: Duration = Duration::from_millis(200);
 /// A member counts as caught up if it is at most this many entries behind.
 pub(super) const CAUGHT_UP: u64 = 64;
 /// A member that has applied all but so many entries can take over. It applies them in less than a second, and its last report may be
@@ -37,23 +36,14 @@ const LATE: Duration = Duration::from_secs(1);
 /// any node that can lead: it may be the only one that can be elected.
 const YIELDS: Duration = Duration::from_secs(3);
 
-/// Runs until the node stops.
-pub(crate) async fn run(peering: Peering, mut stop: watch::Receiver<bool>) {
-    tokio::select! {
-        () = care(&peering) => {}
-        // The sender lives as long as the node.
-        _ = stop.wait_for(|stop| *stop) => {}
-    }
-}
-
-async fn care(peering: &Peering) {
+/// Runs until it is dropped.
+pub(crate) async fn run(peering: Peering) {
     let Ok(node) = peering.node() else { return };
     let (started, mut may_campaign) = (node.clock_now(), true);
     let mut stall = Stall::new(started);
     loop {
         let off = node.peers.wall_is_off();
-        let led_at = if node.leads() { node.clock_now() } else { node.peers.led_at().unwrap_or(started) };
-        let yields = off && is_yielding(led_at, node.clock_now());
+        let yields = yields(node, started);
         if *node.cleared.borrow() && may_campaign == yields {
             may_campaign = !yields;
             node.membership.allow_elections(may_campaign);
@@ -118,12 +108,18 @@ impl Stall {
     }
 }
 
+/// Whether this node stays out of elections now, because its wall clock is wrong.
+pub(super) fn yields(node: &RunningNode, started: Instant) -> bool {
+    let led_at = if node.leads() { node.clock_now() } else { node.peers.led_at().unwrap_or(started) };
+    node.peers.wall_is_off() && is_yielding(led_at, node.clock_now())
+}
+
 /// Whether a node with a wrong wall clock stays out of elections, if there was last a leader at `led_at`.
 fn is_yielding(led_at: Instant, now: Instant) -> bool {
     now.saturating_duration_since(led_at) <= YIELDS
 }
 
-async fn apply(node: &RunningNode, change: MembershipChange) {
+pub(super) async fn apply(node: &RunningNode, change: MembershipChange) {
     tracing::info!(?change, "changes the membership");
     match node.membership.change(change.clone()).await {
         Ok(()) => {}
@@ -303,6 +299,7 @@ impl RunningNode {
             members: seen.collect(),
             changing: members.voters.len() > 1 || !self.membership.membership_is_committed(),
             recovery,
+            raft_groups: Vec::new(),
         }
     }
 

@@ -10,6 +10,7 @@ use ticketrail_proto::raft::raft_service_server::RaftService;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::Peering;
+use crate::peer::connections::group_of;
 use crate::raft::Answers;
 
 /// The stream of answers to a follower that forwards calls.
@@ -18,7 +19,7 @@ pub(crate) type ForwardReplies = Pin<Box<dyn Stream<Item = Result<pb::ForwardRep
 /// The service that carries out forwarded calls.
 pub(crate) type ForwardingService = Arc<dyn ForwardService<ForwardStream = ForwardReplies>>;
 
-/// Passes forwarded calls on to the node once it runs.
+/// Passes forwarded calls on to their Raft group once it runs.
 pub(crate) struct ForwardingGate(pub(crate) Peering);
 
 #[tonic::async_trait]
@@ -29,11 +30,11 @@ impl ForwardService for ForwardingGate {
         &self,
         requests: Request<Streaming<pb::ForwardRequest>>,
     ) -> Result<Response<ForwardReplies>, Status> {
-        self.0.forwarding()?.forward(requests).await
+        self.0.forwarding(group_of(&requests))?.forward(requests).await
     }
 }
 
-/// Passes Raft messages on to the node once it runs.
+/// Passes Raft messages on to their Raft group once it runs.
 pub(crate) struct RaftGate(pub(crate) Peering);
 
 #[tonic::async_trait]
@@ -41,32 +42,32 @@ impl RaftService for RaftGate {
     type StreamAppendStream = Answers;
 
     async fn stream_append(&self, request: Request<Streaming<pb::AppendRequest>>) -> Result<Response<Answers>, Status> {
-        self.0.raft()?.stream_append(request).await
+        self.0.raft(group_of(&request))?.stream_append(request).await
     }
 
     async fn append(&self, request: Request<pb::AppendRequest>) -> Result<Response<pb::AppendResponse>, Status> {
-        self.0.raft()?.append(request).await
+        self.0.raft(group_of(&request))?.append(request).await
     }
 
     async fn vote(&self, request: Request<pb::VoteRequest>) -> Result<Response<pb::VoteResponse>, Status> {
-        self.0.raft()?.vote(request).await
+        self.0.raft(group_of(&request))?.vote(request).await
     }
 
     async fn pre_vote(&self, request: Request<pb::VoteRequest>) -> Result<Response<pb::VoteResponse>, Status> {
-        self.0.raft()?.pre_vote(request).await
+        self.0.raft(group_of(&request))?.pre_vote(request).await
     }
 
     async fn transfer_leader(
         &self,
         request: Request<pb::TransferLeaderRequest>,
     ) -> Result<Response<pb::TransferLeaderResponse>, Status> {
-        self.0.raft()?.transfer_leader(request).await
+        self.0.raft(group_of(&request))?.transfer_leader(request).await
     }
 
     async fn snapshot(
         &self,
         request: Request<Streaming<pb::SnapshotFrame>>,
     ) -> Result<Response<pb::SnapshotResponse>, Status> {
-        self.0.raft()?.snapshot(request).await
+        self.0.raft(group_of(&request))?.snapshot(request).await
     }
 }

@@ -29,18 +29,19 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
-use ticketrail_core::limits;
+use ticketrail_core::{GroupId, limits};
 use ticketrail_proto::raft as pb;
 use ticketrail_proto::raft::member_service_client::MemberServiceClient;
+use ticketrail_storage::log::RaftLog;
 use ticketrail_storage::metadata::Recovery;
 use ticketrail_storage::{Identity, OpenError};
-use tokio::sync::watch;
 use tokio::time::timeout;
 
 use super::{ASK, Peering, RunningNode, from_wire, membership_from_wire, recoveries_from_wire};
 use crate::peer::addresses::Found;
 use crate::peer::connections::PROTOCOL;
 use crate::peer::members::Members;
+use crate::raft::log_id_to_wire;
 
 /// How long the first round waits for a peer, so that a silent one does not hold up the start. Each round without success
 /// waits this much longer, up to `ASK`, because the network may be slow.
@@ -57,22 +58,13 @@ const TELL_EVERY: Duration = Duration::from_secs(10);
 /// The task that checks this node's disk with the other members.
 pub(crate) struct IdentityCheck {
     pub(crate) peering: Peering,
-    /// The last entry of its log.
-    pub(crate) last_log: Arc<dyn Fn() -> Option<pb::LogId> + Send + Sync>,
+    pub(crate) log: Arc<dyn RaftLog>,
     pub(crate) identity: Identity,
 }
 
 impl IdentityCheck {
-    /// Runs until the node stops.
-    pub(crate) async fn run(self, mut stop: watch::Receiver<bool>) {
-        tokio::select! {
-            () = self.greet() => {}
-            // The sender lives as long as the node.
-            _ = stop.wait_for(|stop| *stop) => {}
-        }
-    }
-
-    async fn greet(&self) {
+    /// Runs until it is dropped.
+    pub(crate) async fn run(self) {
         let Ok(node) = self.peering.node() else { return };
         let mut was_member = self.identity.was_member;
         let mut leaders = BTreeSet::new();
@@ -200,7 +192,12 @@ impl IdentityCheck {
                 protocol: PROTOCOL,
                 identity: self.peering.wire_identity(),
                 member: Some(self.peering.wire_member()),
-                last_log: (self.last_log)(),
+                last_log: self.log.state(GroupId::FIRST).last.as_ref().map(log_id_to_wire),
+                added_logs: GroupId::added()
+                    .filter_map(|group| {
+                        Some(pb::GroupLog { group: group.0, last_index: self.log.state(group).last?.index })
+                    })
+                    .collect(),
                 was_member,
                 wants_vote: self.peering.config().wants_vote,
                 cleared,

@@ -8,13 +8,14 @@
 use std::sync::Arc;
 
 use ticketrail_core::command::Pause;
-use ticketrail_core::limits;
+use ticketrail_core::{GroupId, limits};
 use ticketrail_storage::log::RaftLog;
 use ticketrail_storage::metadata::{NodeMetadata, Recovery};
 use ticketrail_storage::state::{AnyState, StateStore};
 use ticketrail_storage::{ClusterId, Identity, OpenError};
 
 use crate::raft;
+use crate::raft::consensus::AppliedState as _;
 use crate::system::clock::Clock;
 use crate::system::random::{Random, RandomError};
 
@@ -38,8 +39,15 @@ pub enum NotRecovered {
 }
 
 /// Reads what the stores of a stopped replica hold.
-pub fn holdings(log: &dyn RaftLog, state: &Arc<impl StateStore>) -> Result<Holdings, RecoverError> {
-    raft::holdings(log, &AnyState::new(state.clone()))
+pub fn holdings(group: GroupId, log: &dyn RaftLog, state: &Arc<impl StateStore>) -> Result<Holdings, RecoverError> {
+    raft::holdings(group, log, &AnyState::new(state.clone()))
+}
+
+/// The Raft groups after the first, as the state of the first lists them.
+pub fn added_groups(first: &Arc<impl StateStore>) -> Result<Vec<GroupId>, RecoverError> {
+    let added =
+        AnyState::new(first.clone()).added_groups().map_err(|fault| RecoverError::Damaged(fault.to_string()))?;
+    Ok(added.iter().map(|added| GroupId(added.group)).collect())
 }
 
 /// Draws a new identity for the node `old`, and stores it in the empty metadata `new` together with the history of
@@ -73,23 +81,29 @@ pub fn name_restored(new: &mut dyn NodeMetadata) -> Result<Identity, NotRecovere
     Ok(identity)
 }
 
-/// Makes the cluster of a restored node. `state` holds what the backup holds, and `log` is empty. With `pause`, nothing
+/// Makes one Raft group of a restored node. `state` holds what the backup holds, and `log` is empty. With `pause`, nothing
 /// is delivered and no schedule runs before each queue and schedule is resumed.
-pub fn restore(log: &dyn RaftLog, state: &Arc<impl StateStore>, pause: Option<Pause>) -> Result<(), NotRecovered> {
+pub fn restore(
+    group: GroupId,
+    log: &dyn RaftLog,
+    state: &Arc<impl StateStore>,
+    pause: Option<Pause>,
+) -> Result<(), NotRecovered> {
     let (secret, state) = (Random::system().bytes()?, AnyState::new(state.clone()));
-    let begin = raft::restore(RESTORED, (secret, pause), (log, &state))?;
-    tracing::info!(node = RESTORED, index = begin.index, term = begin.leader.term, "made a cluster from a backup");
+    let begin = raft::restore((group, RESTORED), (secret, pause), (log, &state))?;
+    tracing::info!(%group, node = RESTORED, index = begin.index, term = begin.leader.term, "made a cluster from a backup");
     Ok(())
 }
 
-/// Makes the new cluster in the empty stores `new`, from the contents of `old`. Each pair is the log and the state.
+/// Makes one Raft group of the new cluster in the empty stores `new`, from the contents of `old`. Each pair is the log and the state.
 pub fn make(
+    group: GroupId,
     node: u64,
     old: (Arc<dyn RaftLog>, Arc<impl StateStore>),
     new: (Arc<dyn RaftLog>, Arc<impl StateStore>),
 ) -> Result<(), NotRecovered> {
     let ((old_log, old_state), (log, state)) = (old, new);
-    let begin = raft::recover(node, (old_log, &AnyState::new(old_state)), (&*log, &AnyState::new(state)))?;
-    tracing::info!(node, index = begin.index, term = begin.leader.term, "made a cluster of one voter");
+    let begin = raft::recover((group, node), (old_log, &AnyState::new(old_state)), (&*log, &AnyState::new(state)))?;
+    tracing::info!(%group, node, index = begin.index, term = begin.leader.term, "made a cluster of one voter");
     Ok(())
 }

@@ -103,7 +103,12 @@ impl Peering {
             return Ok(Some(refusal));
         }
         let last = asked.last_log.as_ref().map(|id| id.index);
-        Ok(node.acknowledged.check_end(theirs.node, last, asked.cleared).err())
+        let lacks = |node: &RunningNode, last| node.acknowledged.check_end(theirs.node, last, asked.cleared).err();
+        Ok(lacks(node, last).or_else(|| {
+            self.added().find_map(|(group, node)| {
+                lacks(node, asked.added_logs.iter().find(|log| log.group == group.0).map(|log| log.last_index))
+            })
+        }))
     }
 
     /// Whether a later start of the same node is known. Then this disk is a copy.

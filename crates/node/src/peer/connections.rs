@@ -14,8 +14,9 @@ use ticketrail_core::command::ENTRY_FORMATS;
 use ticketrail_proto::raft as pb;
 use tokio::net::TcpStream;
 use tokio::sync::watch;
+use tonic::service::interceptor::{InterceptedService, Interceptor};
 use tonic::transport::{Channel, Endpoint, Uri};
-use tonic::{Code, Status};
+use tonic::{Code, Request, Status};
 use tower::{ServiceExt as _, service_fn};
 
 use crate::peer::addresses::Addresses;
@@ -167,6 +168,37 @@ pub(crate) enum PeerChannel {
     Forward,
 }
 
+/// The metadata that names the Raft group of a call. A stream must reach its group before its first message is read.
+const GROUP_KEY: &str = "ticketrail-raft-group";
+
+/// A connection that all Raft groups share, as one of them uses it.
+pub(crate) type GroupChannel = InterceptedService<Channel, NamesGroup>;
+
+/// Names the Raft group in each call, unless it is the first.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct NamesGroup(GroupId);
+
+impl Interceptor for NamesGroup {
+    fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
+        if self.0 != GroupId::FIRST {
+            request.metadata_mut().insert(GROUP_KEY, self.0.0.into());
+        }
+        Ok(request)
+    }
+}
+
+/// The Raft group that a peer's call is for. That group also checks the header of each message.
+pub(crate) fn group_of<T>(request: &Request<T>) -> GroupId {
+    request
+        .metadata()
+        .get(GROUP_KEY)
+        .and_then(|group| group.to_str().ok()?.parse().ok())
+        .map_or(GroupId::FIRST, GroupId)
+}
+
+/// The connections by member and purpose, each with its address.
+type Channels = BTreeMap<(u64, PeerChannel), (String, Channel)>;
+
 /// The other members of a group, and the connections to them.
 pub(crate) struct Peers {
     node: u64,
@@ -176,9 +208,11 @@ pub(crate) struct Peers {
     disk: Disk,
     connector: Connector,
     members: watch::Receiver<Arc<Members>>,
+    /// The members of the first group. Only they have names and addresses.
+    named: watch::Receiver<Arc<Members>>,
     /// At which address each member is reached.
-    pub(crate) addresses: Addresses,
-    channels: Mutex<BTreeMap<(u64, PeerChannel), (String, Channel)>>,
+    pub(crate) addresses: Arc<Addresses>,
+    channels: Arc<Mutex<Channels>>,
     heard: Mutex<BTreeMap<u64, Heard>>,
     led_at: Mutex<Option<Instant>>,
     /// Tells the last log entry that this node has applied, once Raft runs.
@@ -223,7 +257,7 @@ impl Peers {
         (connector, addresses): (Connector, Addresses),
         members: watch::Receiver<Arc<Members>>,
     ) -> Self {
-        let (channels, heard, led_at) = (Mutex::default(), Mutex::default(), Mutex::default());
+        let (channels, heard, led_at) = (Arc::default(), Mutex::default(), Mutex::default());
         let (applied, lost) = (OnceLock::new(), Mutex::default());
         Self {
             node,
@@ -232,14 +266,31 @@ impl Peers {
             clock,
             disk,
             connector,
+            named: members.clone(),
             members,
-            addresses,
+            addresses: Arc::new(addresses),
             channels,
             heard,
             led_at,
             applied,
             lost,
         }
+    }
+
+    /// The peers in an added group. They are reached over the same connections.
+    pub(crate) fn in_group(&self, group: GroupId, members: watch::Receiver<Arc<Members>>) -> Self {
+        let ways = (self.connector.clone(), Addresses::default());
+        Self {
+            named: self.named.clone(),
+            addresses: self.addresses.clone(),
+            channels: self.channels.clone(),
+            ..Self::new((self.node, self.cluster, group), self.clock.clone(), self.disk.clone(), ways, members)
+        }
+    }
+
+    /// The Raft group.
+    pub(crate) fn group(&self) -> GroupId {
+        self.group
     }
 
     /// From now on, this node's messages say what it has applied.
@@ -285,24 +336,31 @@ impl Peers {
 
     /// A member, with the addresses to use now.
     pub(crate) fn member(&self, node: u64) -> Option<Member> {
-        Some(self.addresses.member(node, self.members().nodes.get(&node)?))
+        let named = self.named.borrow().clone();
+        Some(self.addresses.member(node, named.nodes.get(&node)?))
     }
 
     /// The connection to a member. It is opened when it is first used. `None`: there is no such member, or its address is
     /// not valid.
-    pub(crate) fn channel(&self, node: u64, channel_kind: PeerChannel) -> Option<Channel> {
+    pub(crate) fn channel(&self, node: u64, channel_kind: PeerChannel) -> Option<GroupChannel> {
         self.channel_or(node, channel_kind, None)
     }
 
     /// As `channel`, but also for a member that this node's newest membership may not have yet.
-    pub(crate) fn channel_or(&self, node: u64, channel_kind: PeerChannel, noted: Option<&Member>) -> Option<Channel> {
-        let members = self.members();
+    pub(crate) fn channel_or(
+        &self,
+        node: u64,
+        channel_kind: PeerChannel,
+        noted: Option<&Member>,
+    ) -> Option<GroupChannel> {
+        let (members, noted) = (self.named.borrow().clone(), noted.filter(|_| self.group == GroupId::FIRST));
+        let of_group = |channel| Some(InterceptedService::new(channel, NamesGroup(self.group)));
         let address = &self.addresses.member(node, members.nodes.get(&node).or(noted)?).peer_address;
         let mut channels = self.channels.lock();
         if let Some((known, channel)) = channels.get(&(node, channel_kind))
             && known == address
         {
-            return Some(channel.clone());
+            return of_group(channel.clone());
         }
         match self.connector.connect(address) {
             Ok(channel) => {
@@ -310,7 +368,7 @@ impl Peers {
                     channels.retain(|(known, _), _| members.nodes.contains_key(known));
                 }
                 channels.insert((node, channel_kind), (address.to_owned(), channel.clone()));
-                Some(channel)
+                of_group(channel)
             }
             Err(error) => {
                 tracing::warn!(node, address, error, "cannot connect to a peer");
@@ -475,7 +533,7 @@ mod tests {
         let (_, members) = watch::channel(Arc::new(members));
         let connector = Connector::new(|_| Err("nobody connects here".into()));
         let ways = (connector, Addresses::default());
-        Peers::new((1, [7; 16], GroupId::QUEUES), clock.clone(), Disk::endless(), ways, members)
+        Peers::new((1, [7; 16], GroupId::FIRST), clock.clone(), Disk::endless(), ways, members)
     }
 
     /// A message header of `node`, whose wall clock shows `wall_ms`.

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ticketrail_core::GroupId;
 use ticketrail_storage::log::LogId;
 use ticketrail_storage::metadata::Recovery;
 
@@ -50,7 +51,7 @@ pub struct MemberView {
 }
 
 /// A cluster, as one node sees it.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct ClusterView {
     /// The leader's Raft id, if known.
     pub leader: Option<u64>,
@@ -62,9 +63,27 @@ pub struct ClusterView {
     pub changing: bool,
     /// The last recovery after a lost majority, if there was one.
     pub recovery: Option<Recovery>,
+    /// The Raft groups, in their order.
+    pub raft_groups: Vec<RaftGroupView>,
+}
+
+/// A Raft group, as one node sees it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RaftGroupView {
+    /// The group.
+    pub group: GroupId,
+    /// Its leader's Raft id, if known.
+    pub leader: Option<u64>,
+    /// How far each member is in this group.
+    pub members: Vec<MemberView>,
 }
 
 impl Members {
+    /// Whether no change is in progress.
+    pub(crate) fn is_stable(&self) -> bool {
+        self.committed && self.voters.len() < 2
+    }
+
     /// Whether `node` has a vote.
     pub fn is_voter(&self, node: u64) -> bool {
         self.voters.iter().any(|set| set.contains(&node))

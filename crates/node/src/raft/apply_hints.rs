@@ -93,6 +93,11 @@ impl Default for ApplyHints {
 }
 
 impl ApplyHints {
+    /// The hints of another Raft group. Watchers of singletons hear of all groups.
+    pub(crate) fn sibling(&self) -> Self {
+        Self { singletons: self.singletons.clone(), ..Self::default() }
+    }
+
     /// The applied state has advanced. This is called on every replica, once for each batch of entries.
     pub(crate) fn reached(&self) {
         self.reached.send_replace(monotonic());

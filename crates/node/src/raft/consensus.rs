@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use ticketrail_core::command::{Fence, QueueRef};
+use ticketrail_core::command::{AddRaftGroup, Fence, QueueRef};
 use ticketrail_core::query::{Clock, Delivery, LeaseInfo, QueueInfo, QueueLimits, ScheduleInfo, StalledSagas};
 use ticketrail_core::reply::Handle;
 use ticketrail_core::{Answer, Fault, Query, QueueId, Rejection, Reply, RequestId, Timestamp};
@@ -201,6 +201,12 @@ pub(crate) trait AppliedState: Send + Sync + 'static {
         if let Answer::Clock(clock) = answer { Ok(clock) } else { Err(mismatch("the clocks", &answer)) }
     }
 
+    /// The Raft groups after the first, in their order. Only the first group's state lists them.
+    fn added_groups(&self) -> Result<Vec<AddRaftGroup>, Fault> {
+        let answer = self.answer(&Query::AddedRaftGroups)?;
+        if let Answer::AddedRaftGroups(groups) = answer { Ok(groups) } else { Err(mismatch("Raft groups", &answer)) }
+    }
+
     /// A queue by name.
     fn queue(&self, queue: &QueueRef) -> Result<Option<QueueInfo>, Fault> {
         let answer = self.answer(&Query::Queue(queue.clone()))?;
@@ -304,6 +310,7 @@ impl AppliedState for AnyState {
 fn mismatch(expected: &'static str, answer: &Answer) -> Fault {
     let found = match answer {
         Answer::Clock(_) => "clocks",
+        Answer::AddedRaftGroups(_) => "Raft groups",
         Answer::Queues(_) => "queues",
         Answer::Queue(_) => "a queue",
         Answer::Messages(_) => "messages",

@@ -37,7 +37,13 @@ impl LogStorage {
         Self { log, group, appended: Arc::default() }
     }
 
-    /// Payload bytes appended since the start.
+    /// Counts its appends together with those of other groups. They share the files of the log, so the old entries of a
+    /// quiet group would keep a busy group's entries on the disk.
+    pub(crate) fn counted_in(self, appended: Arc<AtomicU64>) -> Self {
+        Self { appended, ..self }
+    }
+
+    /// Payload bytes that all groups have appended since the start.
     pub(crate) fn appended_bytes(&self) -> u64 {
         self.appended.load(Ordering::Relaxed)
     }
@@ -245,15 +251,15 @@ mod tests {
 
     /// A log with entries of `terms`, from index 1 on. The first entry is purged.
     fn log(terms: &[u64]) -> LogStorage {
-        let log = LogStorage::new(Arc::new(MemLog::new()), GroupId::QUEUES);
+        let log = LogStorage::new(Arc::new(MemLog::new()), GroupId::FIRST);
         let records = (1..).zip(terms).map(|(index, term)| LogRecord { id: id(*term, index), payload: Payload::Blank });
-        log.log.append(GroupId::QUEUES, records.collect(), Box::new(|_| {}));
-        log.log.purge(GroupId::QUEUES, id(terms[0], 1)).unwrap();
+        log.log.append(GroupId::FIRST, records.collect(), Box::new(|_| {}));
+        log.log.purge(GroupId::FIRST, id(terms[0], 1)).unwrap();
         log
     }
 
     fn range(log: &LogStorage) -> (Option<store::LogId>, Option<store::LogId>) {
-        let state = log.log.state(GroupId::QUEUES);
+        let state = log.log.state(GroupId::FIRST);
         (state.purged, state.last)
     }
 

@@ -25,7 +25,6 @@ use ticketrail_proto::raft as pb;
 use ticketrail_proto::raft::raft_service_client::RaftServiceClient;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
-use tonic::transport::Channel;
 use tonic::{Status, Streaming};
 
 use super::plausibility::{AskedUpTo, LocalState};
@@ -34,7 +33,7 @@ use super::snapshot::SnapshotData;
 use super::types::{Snapshot, Types, Vote};
 use super::wire;
 use crate::peer::acknowledged_indexes::AcknowledgedIndexes;
-use crate::peer::connections::{MESSAGE_BYTES, PeerChannel, Peers};
+use crate::peer::connections::{GroupChannel, MESSAGE_BYTES, PeerChannel, Peers};
 use crate::peer::members::Member;
 use crate::system::clock::{Clock, Instant};
 
@@ -95,7 +94,7 @@ impl<R: AsyncRuntime> RaftNetworkFactory<Types<R>> for Network {
 }
 
 impl<R: AsyncRuntime> PeerNetwork<R> {
-    fn client(&self, channel_kind: PeerChannel) -> Result<RaftServiceClient<Channel>, Unreachable<Types<R>>> {
+    fn client(&self, channel_kind: PeerChannel) -> Result<RaftServiceClient<GroupChannel>, Unreachable<Types<R>>> {
         let Some(channel) = self.links.peers.channel_or(self.target, channel_kind, Some(&self.member)) else {
             return Err(Unreachable::from_string(format!("node {} has no address", self.target)));
         };
@@ -118,7 +117,7 @@ impl<R: AsyncRuntime> PeerNetwork<R> {
     async fn call<T>(
         &self,
         option: &RPCOption,
-        call: impl AsyncFnOnce(RaftServiceClient<Channel>) -> Result<tonic::Response<T>, Status>,
+        call: impl AsyncFnOnce(RaftServiceClient<GroupChannel>) -> Result<tonic::Response<T>, Status>,
     ) -> Result<T, RPCError<Types<R>>> {
         let client = self.client(PeerChannel::Control).map_err(RPCError::Unreachable)?;
         match timeout(option.hard_ttl(), call(client)).await {

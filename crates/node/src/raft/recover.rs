@@ -1,11 +1,13 @@
 //! Makes a new Raft group with one voter: from the stores of one node, after its group has lost its majority, or from
 //! the state in a backup. The node is stopped, so openraft does not run: this writes the stores as openraft expects
-//! them at the next start.
+//! them at the next start. The log of an added group is begun in the same way.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::mpsc;
 
 use bytes::Bytes;
+use futures::channel::oneshot;
 use openraft::EntryPayload;
 use ticketrail_core::command::Pause;
 use ticketrail_core::{
@@ -78,12 +80,12 @@ impl From<CodecError> for RecoverError {
 }
 
 /// Reads what the stores of a stopped replica hold.
-pub(crate) fn holdings(log: &dyn RaftLog, state: &AnyState) -> Result<Holdings, RecoverError> {
-    let (held, applied) = (log.state(GroupId::QUEUES), state.applied());
+pub(crate) fn holdings(group: GroupId, log: &dyn RaftLog, state: &AnyState) -> Result<Holdings, RecoverError> {
+    let (held, applied) = (log.state(group), state.applied());
     let clock = state.clock().map_err(|fault| RecoverError::Damaged(fault.to_string()))?;
     let mut written_at = Some(clock.cluster).filter(|at| *at > Timestamp(0));
     let mut membership = codec::stored_membership_from_bytes(applied.membership.clone())?;
-    each_entry(log, applied.last, |entry| {
+    each_entry(group, log, applied.last, |entry| {
         match &entry.payload {
             EntryPayload::Blank => {}
             EntryPayload::Membership(newer) => {
@@ -115,23 +117,24 @@ pub(crate) fn holdings(log: &dyn RaftLog, state: &AnyState) -> Result<Holdings, 
 /// The new group numbers its entries, terms and ids from far beyond anything that the lost disks can have held. So it
 /// never gives out a number that a client was already told.
 pub(crate) fn recover(
-    node: u64,
+    (group, node): (GroupId, u64),
     (old_log, old_state): (Arc<dyn RaftLog>, &AnyState),
     (log, state): (&dyn RaftLog, &AnyState),
 ) -> Result<LogId, RecoverError> {
-    LogStorage::new(old_log.clone(), GroupId::QUEUES)
-        .cut_replaced(old_state.applied().last)
-        .map_err(RecoverError::Damaged)?;
-    let Holdings { last, term, members, .. } = holdings(&*old_log, old_state)?;
-    let member = members.nodes.get(&node).ok_or(RecoverError::NoMember(node))?;
+    LogStorage::new(old_log.clone(), group).cut_replaced(old_state.applied().last).map_err(RecoverError::Damaged)?;
+    let Holdings { last, term, members, .. } = holdings(group, &*old_log, old_state)?;
+    // Only the first group decides who is a member, and has names.
+    let unnamed = Member::default();
+    let member =
+        if group == GroupId::FIRST { members.nodes.get(&node).ok_or(RecoverError::NoMember(node))? } else { &unnamed };
     state.install(&old_state.checkpoint()?)?;
     let applier = Applier { store: state.clone(), hints: Arc::new(ApplyHints::default()) };
     let mut encoded = state.applied().membership;
-    each_entry(&*old_log, state.applied().last, |entry| {
+    each_entry(group, &*old_log, state.applied().last, |entry| {
         applier.apply(entry, &mut encoded).map(drop).map_err(|error| error.to_string())
     })?;
 
-    begin(node, member, (last, term), (log, state))
+    begin((group, node), member, (last, term), (log, state))
 }
 
 /// Makes a new group with `node` as its only voter. `state` is that of an earlier group, and `log` is empty. Returns
@@ -140,7 +143,7 @@ pub(crate) fn recover(
 /// What was leased is given back, singletons have no holder, and lease tokens of the earlier group prove nothing,
 /// because the new group has `secret` in place of the old one. With `pause`, all queues and schedules are paused.
 pub(crate) fn restore(
-    node: u64,
+    (group, node): (GroupId, u64),
     (secret, pause): ([u8; 32], Option<Pause>),
     (log, state): (&dyn RaftLog, &AnyState),
 ) -> Result<LogId, RecoverError> {
@@ -155,7 +158,7 @@ pub(crate) fn restore(
     state.commit(&ticketrail_core::replace_secret(secret), &state.applied())?;
     let last = state.applied().last;
     // The member gets its name and its addresses when it leads, as a node does that was a cluster of its own.
-    begin(node, &Member::default(), (last, last.map_or(0, |last| last.leader.term)), (log, state))
+    begin((group, node), &Member::default(), (last, last.map_or(0, |last| last.leader.term)), (log, state))
 }
 
 /// Applies the commands of a step to a state that no node uses, in entries that no log holds.
@@ -196,7 +199,7 @@ fn carry_out(step: &RestoreStep, state: &AnyState) -> Result<(), RecoverError> {
 /// Writes the beginning of a group with a single voter. `last` and `term` are the last entry and the newest term that
 /// the earlier group is known to have had.
 fn begin(
-    node: u64,
+    (group, node): (GroupId, u64),
     member: &Member,
     (last, term): (Option<LogId>, u64),
     (log, state): (&dyn RaftLog, &AnyState),
@@ -212,11 +215,11 @@ fn begin(
     let membership = codec::stored_membership_to_bytes(&membership);
     state.commit(&writes, &Applied { last: Some(begin), membership })?;
     state.flush()?;
-    log.purge(GroupId::QUEUES, begin)?;
+    log.purge(group, begin)?;
     // Syncing the vote also syncs everything that was written before it.
     let (done, saved) = mpsc::sync_channel(1);
     log.save_vote(
-        GroupId::QUEUES,
+        group,
         Vote { leader, committed: true },
         Box::new(move |result| {
             // The receiver waits below, so this does not fail.
@@ -227,9 +230,26 @@ fn begin(
     Ok(begin)
 }
 
+/// Writes the first entry of an added group, if its log is empty. Each founder writes the same entry, so the group depends on
+/// no single node, and its first election is like any other.
+pub(crate) async fn found(group: GroupId, voters: &[u64], log: &dyn RaftLog) -> Result<(), RecoverError> {
+    let held = log.state(group);
+    if held.last.is_some() || held.vote.is_some() {
+        return Ok(());
+    }
+    let nodes: BTreeMap<_, _> = voters.iter().map(|voter| (*voter, Member::default())).collect();
+    let membership = Membership::new(vec![nodes.keys().copied().collect()], nodes);
+    let payload = EntryPayload::Membership(membership.map_err(|error| RecoverError::Damaged(error.to_string()))?);
+    let entry = super::types::Entry { log_id: codec::log_id_from_store(&LogId::default()), payload };
+    let (done, synced) = oneshot::channel();
+    // The receiver is gone only if the node has stopped.
+    log.append(group, vec![codec::entry_to_store(entry)], Box::new(move |result| drop(done.send(result))));
+    Ok(synced.await.map_err(|_| LogError::Poisoned("it was closed".into()))??)
+}
+
 /// A membership with a single voter.
 fn alone(node: u64, member: &Member) -> Result<Membership, RecoverError> {
-    Membership::new(vec![[node].into()], std::collections::BTreeMap::from([(node, member.clone())]))
+    Membership::new(vec![[node].into()], BTreeMap::from([(node, member.clone())]))
         .map_err(|error| RecoverError::Damaged(error.to_string()))
 }
 
@@ -245,13 +265,14 @@ fn members_of(stored: &StoredMembership, committed: Option<LogId>) -> Members {
 
 /// Calls `with` for each log entry after `applied`.
 fn each_entry(
+    group: GroupId,
     log: &dyn RaftLog,
     applied: Option<LogId>,
     mut with: impl FnMut(super::types::Entry) -> Result<(), String>,
 ) -> Result<(), RecoverError> {
     let mut next = applied.map_or(0, |last| last.index.saturating_add(1));
     loop {
-        let records = log.read(GroupId::QUEUES, next..u64::MAX, READ_BYTES)?;
+        let records = log.read(group, next..u64::MAX, READ_BYTES)?;
         let Some(last) = records.last() else { return Ok(()) };
         let end = last.id.index.saturating_add(1);
         for record in records {

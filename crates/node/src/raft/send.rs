@@ -13,11 +13,11 @@ use tokio::sync::{Semaphore, mpsc};
 use tokio::time::{sleep_until, timeout};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
-use tonic::transport::Channel;
 
 use super::snapshot::{SnapshotData, meta};
 use super::types::{Snapshot, Vote};
 use super::wire::{self, WireError};
+use crate::peer::connections::GroupChannel;
 use crate::peer::connections::Peers;
 use crate::system::clock::Clock;
 use crate::system::threads::BlockingWork;
@@ -67,7 +67,7 @@ impl Sender {
     /// Sends a snapshot. Returns the vote of the receiver once that has installed the snapshot.
     pub(super) async fn send(
         &self,
-        mut client: RaftServiceClient<Channel>,
+        mut client: RaftServiceClient<GroupChannel>,
         peers: &Peers,
         to: u64,
         vote: Vote,

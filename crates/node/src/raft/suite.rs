@@ -20,7 +20,7 @@ type Stores = (LogStorage, StateMachine<Production>);
 
 fn adapters(log: Arc<impl RaftLog>, state: Arc<impl StateStore>, work: BlockingWork) -> Stores {
     let machine = StateMachine::new(AnyState::new(state), Arc::default(), Arc::default(), work).expect("a thread");
-    (LogStorage::new(log, GroupId::QUEUES), machine)
+    (LogStorage::new(log, GroupId::FIRST), machine)
 }
 
 struct InMemory(BlockingWork);
@@ -55,7 +55,7 @@ mod rocksdb {
             let dir = TempDir::new().expect("a temporary directory");
             let options = LogOptions::new(dir.path().join("raft"), dir.path().join("WATERMARK"));
             let log = SegmentLog::open(options).expect("a new log");
-            let options = StateOptions::new(dir.path().join("sm"), GroupId::QUEUES);
+            let options = StateOptions::new(dir.path().join("sm"), GroupId::FIRST);
             let state = RocksState::open(options).expect("a new state");
             let (log, machine) = adapters(Arc::new(log), Arc::new(state), BlockingWork::Threads);
             Ok((dir, log, machine))

@@ -5,12 +5,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use ticketrail_core::{Answer, LogPosition, Query, Timestamp};
+use ticketrail_core::{GroupId, LogPosition, Query, Timestamp};
 use ticketrail_storage::state::{AnyCheckpoint, StateError, StateFile};
 use tokio::sync::{OwnedSemaphorePermit, TryAcquireError};
 use tokio::time::sleep_until;
 
 use crate::call::{CallError, Freshness, Origin, Unavailable};
+use crate::request::raft_groups::RaftGroups;
 use crate::request::shared::Shared;
 use crate::system::clock::Instant;
 
@@ -22,15 +23,16 @@ pub(crate) const AT_ONCE: usize = 1;
 
 /// A copy of the state on its way to a client. While it exists, its files take up space on the disk of this node.
 pub struct Backup {
-    /// The last entry whose effects are in it.
+    /// The last entry of the first Raft group whose effects are in it.
     pub last: LogPosition,
     /// The cluster time of the state.
     pub time: Timestamp,
     /// The node that made it.
     pub origin: Origin,
-    /// Its files, ordered by name. Their chunks come in this order.
+    /// Its files, by Raft group and name. Their chunks come in this order.
     pub files: Vec<StateFile>,
-    checkpoint: AnyCheckpoint,
+    /// For each file: its checkpoint, and its name there.
+    sources: Vec<(AnyCheckpoint, String)>,
     shared: Arc<Shared>,
     started: Instant,
     sent: u64,
@@ -66,22 +68,44 @@ pub enum BackupError {
     State(#[from] StateError),
 }
 
+/// What the names of a Raft group's files begin with in a backup. Those of the first group have no prefix.
+pub fn backup_prefix(group: GroupId) -> String {
+    if group == GroupId::FIRST { String::new() } else { format!("raft-group-{group}.") }
+}
+
 impl Shared {
-    /// Makes a checkpoint of the state for a client.
-    pub(crate) async fn back_up(self: &Arc<Self>, freshness: Freshness) -> Result<Backup, BackupError> {
-        let turn = match self.backups.clone().try_acquire_owned() {
+    async fn checkpoint(self: &Arc<Self>, freshness: Freshness) -> Result<(AnyCheckpoint, Origin), BackupError> {
+        // This also waits until the node has applied what was acknowledged before the call.
+        let (_, origin) = self.query(Query::Clock, freshness).await?;
+        let state = self.state.clone();
+        Ok((self.config.work.run(move || state.checkpoint()).await?, origin))
+    }
+}
+
+impl RaftGroups {
+    /// Makes a checkpoint of each group's state for a client, one after the other.
+    pub(crate) async fn back_up(&self, freshness: Freshness) -> Result<Backup, BackupError> {
+        let first = &self.first;
+        let turn = match first.backups.clone().try_acquire_owned() {
             Ok(turn) => turn,
             Err(TryAcquireError::NoPermits | TryAcquireError::Closed) => return Err(BackupError::Busy),
         };
-        // This also waits until the node has applied what was acknowledged before the call.
-        let (Answer::Clock(_), origin) = self.query(Query::Clock, freshness).await? else {
-            return Err(CallError::Unknown.into());
-        };
-        let time = self.state.clock().map_err(|fault| self.fault(&fault))?.cluster;
-        let state = self.state.clone();
-        let checkpoint = self.config.work.run(move || state.checkpoint()).await?;
+        let (mut checkpoint, origin) = first.checkpoint(freshness).await?;
+        let time = first.state.clock().map_err(|fault| first.fault(&fault))?.cluster;
         let last = checkpoint.applied().last.unwrap_or_default();
-        let files = checkpoint.files()?;
+        let (mut files, mut sources) = (Vec::new(), Vec::new());
+        // The list is read after the first checkpoint, so it has all groups that this checkpoint knows.
+        for group in self.known() {
+            if group != GroupId::FIRST {
+                (checkpoint, _) = self.find(group).await?.checkpoint(freshness).await?;
+                // A node that has got nothing of a group yet would give a backup that cannot be restored.
+                checkpoint.applied().last.ok_or(CallError::Unavailable(Unavailable::NoQuorum))?;
+            }
+            for StateFile { name, size } in checkpoint.files()? {
+                files.push(StateFile { name: backup_prefix(group) + &name, size });
+                sources.push((checkpoint.clone(), name));
+            }
+        }
         let bytes: u64 = files.iter().map(|file| file.size).sum();
         tracing::info!(index = last.index, term = last.leader.term, files = files.len(), bytes, "begins a backup");
         Ok(Backup {
@@ -89,9 +113,9 @@ impl Shared {
             time,
             origin,
             files,
-            checkpoint,
-            shared: self.clone(),
-            started: self.config.clock.now(),
+            sources,
+            shared: first.clone(),
+            started: first.config.clock.now(),
             sent: 0,
             at: (0, 0),
             _turn: turn,
@@ -116,7 +140,7 @@ impl Backup {
         }
         let speed = self.shared.config.snapshot_bytes_per_second.max(1) as f64;
         sleep_until(self.started + Duration::from_secs_f64(self.sent as f64 / speed)).await;
-        let (checkpoint, name) = (self.checkpoint.clone(), file.name.clone());
+        let (checkpoint, name) = self.sources[number].clone();
         let read = self.shared.config.work.run(move || checkpoint.read_chunk(&name, offset, CHUNK_BYTES));
         let data = read.await?;
         if data.is_empty() {

@@ -7,6 +7,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use ticketrail_core::GroupId;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout_at};
 
@@ -98,7 +99,8 @@ impl Shared {
         let changes = detector.look(self.config.clock.now(), peers);
         let leads = raft_status.role == Role::Leader;
         self.peers.report_lost(if leads { detector.lost().collect() } else { Vec::new() });
-        for (node, change) in changes {
+        // One line for each peer is enough.
+        for (node, change) in changes.into_iter().filter(|_| self.peers.group() == GroupId::FIRST) {
             let Some(Member { name, peer_address, .. }) = members.nodes.get(&node) else { continue };
             match change {
                 failure_detector::PeerEvent::Lost => {

@@ -14,6 +14,7 @@ use tokio::time::{sleep_until, timeout_at};
 
 use crate::call::quota::{Creation, OverQuota, Room};
 use crate::call::{CallError, Freshness, Guard};
+use crate::request::raft_groups::RaftGroups;
 use crate::request::shared::Shared;
 use crate::system::clock::Instant;
 
@@ -57,16 +58,18 @@ impl Shared {
     /// Checks what a command would create against the quotas of the client. Keep the turns until the command is done.
     pub(crate) async fn take_turns(
         self: &Arc<Self>,
+        groups: &RaftGroups,
         guard: &dyn Guard,
         command: &Command,
         patience: Patience,
     ) -> Result<Vec<Turn>, CallError> {
-        let turns = self.turns(guard.creations(command), patience).await;
+        let turns = self.turns(groups, guard.creations(command), patience).await;
         turns.map_err(|error| self.over(error, patience.repeat))
     }
 
     async fn turns(
         self: &Arc<Self>,
+        groups: &RaftGroups,
         creations: Vec<Creation>,
         Patience { repeat, timeout }: Patience,
     ) -> Result<Vec<Turn>, CallError> {
@@ -89,7 +92,7 @@ impl Shared {
             let known = turn.filter(|room| now.saturating_duration_since(room.counted_at) < FRESH);
             let room = match known.filter(|room| room.left >= missing) {
                 Some(room) => room,
-                None => self.room(&creation, missing, repeat).await?,
+                None => groups.room(&creation, missing, repeat).await?,
             };
             *turn = Some(Room { left: room.left - missing, ..room });
             turns.push(turn);
@@ -97,11 +100,22 @@ impl Shared {
         Ok(turns)
     }
 
-    /// Counts the room for `missing` things. Returns an error if they do not fit.
-    async fn room(self: &Arc<Self>, creation: &Creation, missing: u64, repeat: bool) -> Result<Room, CallError> {
-        let counted_at = self.config.clock.now();
-        let counted = self.count(creation.census.clone(), Freshness::StaleOk).await?;
-        let left = creation.census.most.saturating_sub(counted.existing);
+    async fn count(self: &Arc<Self>, census: Census, freshness: Freshness) -> Result<Counted, CallError> {
+        let (answer, _) = self.query(Query::Count(Box::new(census)), freshness).await?;
+        let Answer::Counted(counted) = answer else { return Err(self.unknown()) };
+        Ok(counted)
+    }
+}
+
+impl RaftGroups {
+    /// Counts the room for `missing` things, in all Raft groups. Returns an error if they do not fit.
+    async fn room(&self, creation: &Creation, missing: u64, repeat: bool) -> Result<Room, CallError> {
+        let counted_at = self.first.config.clock.now();
+        let mut existing = 0;
+        for shared in self.running() {
+            existing += shared.count(creation.census.clone(), Freshness::StaleOk).await?.existing;
+        }
+        let left = creation.census.most.saturating_sub(existing);
         if left >= missing {
             return Ok(Room { counted_at, left });
         }
@@ -109,12 +123,6 @@ impl Shared {
             // The earlier attempt may still be on its way.
             return Err(CallError::Unknown);
         }
-        Err((creation.refuse)(Counted { missing, ..counted }, counted_at).into())
-    }
-
-    async fn count(self: &Arc<Self>, census: Census, freshness: Freshness) -> Result<Counted, CallError> {
-        let (answer, _) = self.query(Query::Count(Box::new(census)), freshness).await?;
-        let Answer::Counted(counted) = answer else { return Err(self.unknown()) };
-        Ok(counted)
+        Err((creation.refuse)(Counted { missing, existing }, counted_at).into())
     }
 }

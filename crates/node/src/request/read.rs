@@ -42,6 +42,7 @@ pub(crate) fn large_reads() -> Semaphore {
 fn is_small(query: &Query) -> bool {
     match query {
         Query::Clock
+        | Query::AddedRaftGroups
         | Query::Queue(_)
         | Query::QueueById(_)
         | Query::Get(_)

@@ -36,6 +36,8 @@ use crate::system::disk::Disk;
 pub(crate) struct Shared {
     pub(crate) config: NodeConfig,
     pub(crate) started: Instant,
+    /// The term that it knew then.
+    pub(crate) first_term: u64,
     pub(crate) consensus: Arc<dyn Consensus>,
     pub(crate) state: Arc<dyn AppliedState>,
     pub(crate) disk: Disk,

@@ -48,6 +48,8 @@ pub struct NodeStatus {
     pub role: Role,
     /// The newest term that it knows.
     pub term: u64,
+    /// How many terms have begun since its start.
+    pub elections: u64,
     /// Who leads; if no leader is known, the reason.
     pub leadership: Leadership,
     /// The leader's Raft id, if known.
@@ -136,10 +138,10 @@ impl Shared {
 
     pub(crate) fn cluster(&self) -> ClusterView {
         let recovery = self.peering.recoveries().last().copied();
-        match self.peering.node() {
+        match self.peering.node_in(self.peers.group()) {
             Ok(node) => node.view(self.config.node_id, self.leader(), recovery),
             // The node is still starting.
-            Err(_) => ClusterView { leader: None, term: 0, members: Vec::new(), changing: false, recovery },
+            Err(_) => ClusterView { recovery, ..ClusterView::default() },
         }
     }
 
@@ -155,6 +157,7 @@ impl Shared {
             cluster_id: self.config.cluster_id,
             role: if leadership == Leadership::NoQuorum { Role::Follower } else { raft_status.role },
             term: raft_status.term,
+            elections: raft_status.term.saturating_sub(self.first_term),
             leadership,
             leader: leadership.leader(self.config.node_id),
             serving: self.serves(),

@@ -1,5 +1,6 @@
 //! A backup becomes a new cluster. The old one may go on, and each refuses the nodes of the other.
 
+use ticketrail_core::GroupId;
 use ticketrail_core::command::{Ack, Verdict};
 use ticketrail_core::reply::{Answered, SettleOutcome};
 use ticketrail_core::{invariants, limits};
@@ -24,7 +25,7 @@ async fn restored(handle: &Handle) -> Contents {
     let last = new.state.checkpoint_applied(&checkpoint).last.expect("an entry");
     assert_eq!((last.leader.term, last.index), (backup.last.term, backup.last.index));
     new.state.install(&checkpoint).expect("installed");
-    recovery::restore(&*new.log, &new.state, None).expect("a cluster of one");
+    recovery::restore(GroupId::FIRST, &*new.log, &new.state, None).expect("a cluster of one");
     new
 }
 

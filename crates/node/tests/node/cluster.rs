@@ -21,7 +21,7 @@ use tokio::runtime::{Builder, Runtime};
 use tonic::transport::Server;
 use tonic::transport::server::TcpIncoming;
 
-use crate::rig::{SOON, call, enqueue};
+use crate::rig::{SOON, call, empty_states, enqueue};
 use ticketrail_poll::until_async;
 
 /// The secret that all nodes share.
@@ -63,7 +63,7 @@ impl Contents {
 
     /// The index of the last entry of its log.
     pub(crate) fn log_end(&self) -> Option<u64> {
-        self.log.state(GroupId::QUEUES).last.map(|id| id.index)
+        self.log.state(GroupId::FIRST).last.map(|id| id.index)
     }
 
     pub(crate) fn identity(&self) -> Identity {
@@ -290,7 +290,7 @@ async fn start_node(
     let identity = tokio::time::timeout(SOON, peering.settle()).await.expect("an identity in time")?;
     let config =
         NodeConfig { node_id: identity.node, cluster_id: identity.cluster.0, peering: Some(peering), ..config };
-    Node::start(config, contents.log, contents.state, Disk::endless()).await
+    Node::start(config, contents.log, (contents.state, empty_states()), Disk::endless()).await
 }
 
 /// The format of entries that the cluster uses; `None`: the node can't say.

@@ -142,6 +142,7 @@ fn hello(cluster: &Cluster, at: usize, later: u64) -> pb::HelloRequest {
     let place = &cluster.places[at];
     let identity = place.disk.identity();
     pb::HelloRequest {
+        added_logs: Vec::new(),
         protocol: PROTOCOL,
         identity: Some(pb::Identity {
             cluster: identity.cluster.0.to_vec().into(),
@@ -359,6 +360,7 @@ impl Garbage {
         let identity =
             pb::Identity { cluster, node: self.number(), incarnation: self.number(), boot: self.number(), recoveries };
         pb::HelloRequest {
+            added_logs: Vec::new(),
             protocol: PROTOCOL,
             identity: Some(identity),
             member: self.maybe(Self::member),

@@ -379,3 +379,15 @@ async fn a_disk_that_lost_its_log_is_refused() {
     let refused = cluster.try_start(at).await.err();
     assert!(matches!(&refused, Some(StartError::Disk(why)) if why.contains("has lost it")), "{refused:?}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn two_removals_at_once_are_made_one_after_the_other() {
+    let mut cluster = Cluster::of(3).await;
+    cluster.start_all().await;
+    let leader = cluster.running[&cluster.leader().await].node.handle();
+    let me = leader.status().node_id;
+    let others = (1..=3).filter(|id| *id != me).map(|id| leader.change_members(MemberChange::Remove(id)));
+    let removed = futures::future::join_all(others).await;
+    assert!(removed.iter().all(Result::is_ok), "{removed:?}");
+    until_async("one member", async || leader.cluster().members.iter().map(|member| member.node).eq([me])).await;
+}

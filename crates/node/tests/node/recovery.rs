@@ -16,11 +16,16 @@ impl Contents {
     /// The disk that a recovery makes from this one.
     fn recover(&self) -> Self {
         let mut new = Self::default();
-        let holdings = recovery::holdings(&*self.log, &self.state).expect("a whole disk");
+        let holdings = recovery::holdings(GroupId::FIRST, &*self.log, &self.state).expect("a whole disk");
         let earlier = self.metadata.recoveries().expect("in memory");
         let identity = recovery::name(&self.identity(), &earlier, &holdings, &mut new.metadata).expect("an identity");
-        recovery::make(identity.node, (self.log.clone(), self.state.clone()), (new.log.clone(), new.state.clone()))
-            .expect("a cluster of one");
+        recovery::make(
+            GroupId::FIRST,
+            identity.node,
+            (self.log.clone(), self.state.clone()),
+            (new.log.clone(), new.state.clone()),
+        )
+        .expect("a cluster of one");
         new
     }
 }
@@ -162,7 +167,7 @@ async fn a_cluster_is_recovered_a_second_time() {
     }
     let first = cluster.places[0].disk.copy();
     cluster.places[1].disk = cluster.places[1].disk.recover().recover();
-    let ends = cluster.places[1].disk.log.state(GroupId::QUEUES).last.map(|last| last.index);
+    let ends = cluster.places[1].disk.log.state(GroupId::FIRST).last.map(|last| last.index);
     assert_eq!(ends, Some(2 * limits::RECOVERY_STEP));
     cluster.start(1).await;
     assert_eq!(cluster.ready("orders").await, 1);

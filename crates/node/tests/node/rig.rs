@@ -13,6 +13,7 @@ use ticketrail_core::{Answer, Command, Query, Reply, RequestId};
 use ticketrail_node::call::{Call, CallError, Deliveries, Done, Freshness, ReceiveCall};
 use ticketrail_node::{BlockingWork, Clock, Disk, Handle, Node, NodeConfig};
 use ticketrail_storage::mem::{MemLog, MemState};
+use ticketrail_storage::state::AnyState;
 
 /// The longest that anything in these tests may take.
 pub(crate) const SOON: Duration = Duration::from_secs(20);
@@ -42,7 +43,8 @@ impl Rig {
     }
 
     pub(crate) async fn start_on(config: NodeConfig, log: Arc<MemLog>, state: Arc<MemState>, disk: Disk) -> Self {
-        let node = Node::start(config.clone(), log.clone(), state.clone(), disk).await.expect("a node");
+        let node =
+            Node::start(config.clone(), log.clone(), (state.clone(), empty_states()), disk).await.expect("a node");
         let handle = node.handle();
         tokio::time::timeout(SOON, handle.serving()).await.expect("a leader");
         Self { node, handle, log, state, config }
@@ -173,4 +175,9 @@ pub(crate) fn enqueued(reply: &Reply) -> Vec<Enqueued> {
 
 pub(crate) fn body(delivery: &Delivery) -> &str {
     std::str::from_utf8(&delivery.content.body).expect("text")
+}
+
+/// Gives each added Raft group an empty state.
+pub(crate) fn empty_states() -> ticketrail_node::OpenState {
+    Arc::new(|_| Ok(AnyState::new(Arc::new(MemState::default()))))
 }

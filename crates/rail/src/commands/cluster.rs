@@ -1,5 +1,6 @@
 //! `rail cluster`: shows and changes the members and the leader.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
@@ -54,6 +55,14 @@ enum Verb {
         /// The member's name or Raft id [default: the best of the other members]
         member: Option<String>,
     },
+    /// Add a Raft group for good; it serves the namespaces that end with its number, such as shop@2
+    AddRaftGroup {
+        /// The number after that of the last group
+        #[arg(value_parser = clap::value_parser!(u32).range(2..=8))]
+        number: u32,
+        #[command(flatten)]
+        sure: Sure,
+    },
     /// Make a new cluster from the disk of one stopped node, if the majority is lost for good
     #[cfg(feature = "server")]
     Recover(recover::RecoverArgs),
@@ -70,6 +79,9 @@ struct ClusterCard {
     voters_alive: usize,
     learners: usize,
     changing: bool,
+    /// Empty if there is only one group.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    raft_group_leaders: BTreeMap<u32, Option<u64>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     recovery: Option<RecoveryLine>,
     answered_by: u64,
@@ -96,6 +108,7 @@ impl ClusterCard {
             voters_alive: voters().filter(|member| member.alive).count(),
             learners: info.members.len() - voters().count(),
             changing: info.changing,
+            raft_group_leaders: Some(info.raft_group_leaders.clone()).filter(|all| all.len() > 1).unwrap_or_default(),
             recovery: info.recovery.as_ref().map(|recovery| RecoveryLine {
                 from_cluster_id: recovery.from_cluster_id.clone(),
                 node_id: recovery.node_id,
@@ -120,7 +133,12 @@ impl ClusterCard {
     /// What is wrong with the cluster, and what to do next. `None`: all is well.
     fn trouble(&self) -> Option<Failure> {
         if self.has_quorum() {
-            return None;
+            let (group, _) = self.raft_group_leaders.iter().find(|(_, leader)| leader.is_none())?;
+            let what =
+                format!("expected a leader of Raft group {group}, but there is none: its namespaces are not served");
+            let next =
+                "an election should end within seconds; if not, start the silent nodes of `rail cluster members`";
+            return Some(Failure::new(Exit::Unavailable, what, next));
         }
         let (needed, alive, voters, by) = (self.voters / 2 + 1, self.voters_alive, self.voters, self.answered_by);
         let what = format!(
@@ -153,6 +171,13 @@ impl Card for ClusterCard {
             ("membership", self.membership().to_owned()),
             ("answered by", self.answered_by.to_string()),
         ];
+        if !self.raft_group_leaders.is_empty() {
+            let groups = self.raft_group_leaders.iter().map(|(group, leader)| match leader {
+                Some(leader) => format!("{group} led by node {leader}"),
+                None => format!("{group} without a leader"),
+            });
+            fields.push(("raft groups", groups.collect::<Vec<_>>().join(", ")));
+        }
         if let Some(RecoveryLine { from_cluster_id, node_id, recovered_at }) = &self.recovery {
             fields.push((
                 "recovered",
@@ -251,6 +276,17 @@ pub(crate) async fn run(args: ClusterArgs, format: Format) -> Result<Exit, Failu
             confirm(&sure, &format!("remove node {node} ({name}) for good? Its disk is refused from then on"))?;
             admin.remove_member(node).await?;
             output::say(format!("removed node {node}"));
+            Ok(Exit::Ok)
+        }
+        Verb::AddRaftGroup { number, sure } => {
+            confirm(
+                &sure,
+                &format!("add Raft group {number} for good? It takes up to 100 MiB more memory on each node"),
+            )?;
+            admin.add_raft_group(number).await?;
+            output::say(format!(
+                "Raft group {number} serves the namespaces that end with @{number}, such as shop@{number}"
+            ));
             Ok(Exit::Ok)
         }
         Verb::Promote { member } => {

@@ -42,6 +42,15 @@ struct DiskCard {
     members: Vec<MemberLine>,
     recovered_from: Option<String>,
     recovered_at: Option<String>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    added_raft_groups: Vec<GroupLine>,
+}
+
+#[derive(Debug, Serialize)]
+struct GroupLine {
+    number: u32,
+    last_term: Option<u64>,
+    last_index: Option<u64>,
 }
 
 #[derive(Debug, Serialize)]
@@ -69,6 +78,15 @@ impl DiskCard {
             term: survey.term,
             written_at: survey.written_at.map(output::timestamp),
             voters: voters(survey),
+            added_raft_groups: survey
+                .added_groups
+                .iter()
+                .map(|&(number, last)| GroupLine {
+                    number,
+                    last_term: last.map(|last| last.term),
+                    last_index: index(last),
+                })
+                .collect(),
             members: survey.members.iter().map(member).collect(),
             recovered_from: survey.recovered.as_ref().map(|(from, _)| from.clone()),
             recovered_at: survey.recovered.as_ref().map(|(_, at)| output::timestamp(*at)),
@@ -87,7 +105,7 @@ fn voters(survey: &Survey) -> usize {
 impl Card for DiskCard {
     fn fields(&self) -> Vec<(&'static str, String)> {
         let number = |number: Option<u64>| number.map_or_else(|| "none".to_owned(), |number| number.to_string());
-        let last = match (self.last_term, self.last_index) {
+        let entry = |term: Option<u64>, index: Option<u64>| match (term, index) {
             (Some(term), Some(index)) => format!("term {term}, index {index}"),
             (_, _) => "none".to_owned(),
         };
@@ -98,7 +116,7 @@ impl Card for DiskCard {
         let mut fields = vec![
             ("cluster", self.cluster_id.clone()),
             ("node", format!("{} ({})", self.node_id, self.name)),
-            ("last entry", last),
+            ("last entry", entry(self.last_term, self.last_index)),
             ("committed", number(self.committed_index)),
             ("applied", number(self.applied_index)),
             ("term", self.term.to_string()),
@@ -106,6 +124,9 @@ impl Card for DiskCard {
             ("voters", self.voters.to_string()),
             ("members", self.members.iter().map(member).collect::<Vec<_>>().join(", ")),
         ];
+        for GroupLine { number, last_term, last_index } in &self.added_raft_groups {
+            fields.push(("raft group", format!("{number}, last entry: {}", entry(*last_term, *last_index))));
+        }
         if let (Some(from), Some(at)) = (&self.recovered_from, &self.recovered_at) {
             fields.push(("recovered from", format!("cluster {from} at {at}")));
         }
@@ -177,7 +198,8 @@ pub(crate) fn run(args: RecoverArgs, format: Format) -> Result<Exit, Failure> {
             "take another disk; this node joins anew with an empty directory",
         ));
     }
-    if voters(&survey) < 2 {
+    // An added Raft group may still need other voters.
+    if voters(&survey) < 2 && survey.added_groups.is_empty() {
         return Err(Failure::new(
             Exit::Conflict,
             "expected a cluster that has lost its majority, but this node is its only voter",
@@ -202,8 +224,14 @@ pub(crate) fn run(args: RecoverArgs, format: Format) -> Result<Exit, Failure> {
 fn warning(survey: &Survey, card: &DiskCard) -> String {
     let held: String = card.fields().iter().map(|(name, value)| format!("  {name:<14}  {value}\n")).collect();
     let others = voters(survey).saturating_sub(1);
+    let empty = survey.added_groups.iter().filter(|(_, last)| last.is_none_or(|last| last.index == 0));
+    let lost: String = empty
+        .map(|(group, _)| {
+            format!("It has NOTHING of Raft group {group}: all namespaces that end with @{group} are LOST.\n")
+        })
+        .collect();
     format!(
-        "This disk holds:\n{held}
+        "This disk holds:\n{held}{lost}
 It becomes the beginning of a new cluster, of which this node is the only voter. Do it only where the majority is lost for good.
 - What the other {others} voters acknowledged and this disk has not seen is LOST, though clients were told that it was safe.
 - What stands at the end of this log and was never committed may take effect, though clients were told that nobody knows.

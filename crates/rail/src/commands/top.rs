@@ -2,14 +2,14 @@
 
 use std::collections::BTreeMap;
 use std::io::{self, IsTerminal as _, Read as _};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use clap::{Args, ValueEnum};
 use serde::Serialize;
 use ticketrail_client::{Client, Error, QueueInfo, stop_signal};
 use tokio::sync::oneshot;
 
-use crate::clock::monotonic_ns;
+use crate::clock::monotonic;
 use crate::connect::{Connection, Scope};
 use crate::exit::{Exit, Failure};
 use crate::output::{self, Format, Row, millis, short};
@@ -60,14 +60,14 @@ const NAME_LEAST: usize = 8;
 
 /// The state of the queues at one moment.
 struct Look {
-    at_ns: u64,
+    at: Instant,
     queues: Vec<QueueInfo>,
 }
 
 impl Look {
     async fn take(client: &Client, scope: Scope) -> Result<Self, Error> {
         let queues = scope.queues(&client.admin()).await?;
-        Ok(Self { at_ns: monotonic_ns(), queues })
+        Ok(Self { at: monotonic(), queues })
     }
 }
 
@@ -158,7 +158,7 @@ impl Row for TopLine {
 /// The lines for two updates, sorted, at most `limit`.
 fn lines(before: &Look, now: &Look, &TopArgs { sort, limit, scope, .. }: &TopArgs) -> Vec<TopLine> {
     let known: BTreeMap<u64, &QueueInfo> = before.queues.iter().map(|queue| (queue.id, queue)).collect();
-    let seconds = Duration::from_nanos(now.at_ns.saturating_sub(before.at_ns)).as_secs_f64();
+    let seconds = now.at.saturating_duration_since(before.at).as_secs_f64();
     let line = |queue: &QueueInfo| TopLine::new(queue, known.get(&queue.id).copied(), seconds, scope);
     let mut lines: Vec<TopLine> = now.queues.iter().map(line).collect();
     // The sort is stable, so equal queues stay in alphabetical order.
@@ -333,11 +333,11 @@ mod tests {
     #[test]
     fn rates_are_what_happened_between_two_looks() {
         let before = Look {
-            at_ns: 1_000_000_000,
+            at: monotonic(),
             queues: vec![queue("a", 1, stats(100, 50, None)), queue("b", 2, stats(10, 10, None))],
         };
         let now = Look {
-            at_ns: 3_000_000_000,
+            at: before.at + Duration::from_secs(2),
             queues: vec![
                 queue("a", 1, stats(140, 60, Some(5))),
                 queue("b", 7, stats(3, 0, Some(9))),
@@ -369,7 +369,10 @@ mod tests {
     fn a_page_fits_its_terminal() {
         let long = "a-queue-with-a-name-that-is-as-long-as-names-of-queues-are-where-teams-have-many-of-them";
         let stats = stats(123_456, 456, Some(3_700));
-        let now = Look { at_ns: 0, queues: (0..50).map(|n| queue(&format!("{n}-{long}"), n, stats.clone())).collect() };
+        let now = Look {
+            at: monotonic(),
+            queues: (0..50).map(|n| queue(&format!("{n}-{long}"), n, stats.clone())).collect(),
+        };
         let args = Line::try_parse_from(["top"]).expect("flags").top;
         for (width, height) in [(80, 24), (60, 10), (200, 60)] {
             let page = page("a heading", lines(&now, &now, &args), width, height);

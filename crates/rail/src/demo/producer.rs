@@ -13,6 +13,7 @@ use std::time::Duration;
 use anyhow::Context as _;
 use clap::Args;
 use ticketrail_client::{Client, Error, NewMessage, Producer, Sent};
+use ticketrail_demo::clock::monotonic_ns;
 use ticketrail_demo::ledger::Ledger;
 use ticketrail_demo::orders::{Order, orders};
 use tokio::io::{AsyncBufReadExt as _, BufReader};
@@ -24,7 +25,6 @@ use super::cut::Cut;
 use super::ledger::ProducerLine;
 use super::mishaps::Mishaps as _;
 use super::stage::Stage;
-use crate::clock::monotonic_ns;
 use crate::exit::{Exit, Failure};
 
 /// The most orders of one producer in flight.

@@ -16,6 +16,7 @@ use clap::Args;
 use futures::future::join_all;
 use serde::{Deserialize, Serialize};
 use ticketrail_client::{Client, Consumer, Delivery, Error, NewMessage, Reason, Settled, SettledPart};
+use ticketrail_demo::clock::monotonic_ns;
 use ticketrail_demo::ledger::Ledger;
 use ticketrail_demo::orders::Order;
 use tokio::io::{AsyncBufReadExt as _, BufReader};
@@ -25,7 +26,6 @@ use super::charges::Charges;
 use super::ledger::{AckOutcome, Charge, ChargeLine, Invocation, WorkerLine};
 use super::producer::CALL_TIMEOUT;
 use super::stage::{Stage, Verdict};
-use crate::clock::monotonic_ns;
 use crate::exit::{Exit, Failure};
 
 /// The lease of an order.

@@ -11,9 +11,11 @@ use super::Connections;
 use crate::config::Config;
 use crate::listen::Port;
 
-/// Files that clients can never have: tables of the log (128) and the state (256), of a second state while a snapshot
+/// Files that clients can never have: the log, tables of the state (256), of a second state while a snapshot
 /// is installed, journals, snapshots in transfer, connections to peers, and connections that are closing.
 const RESERVED: usize = 752;
+/// The same for seven added Raft groups, as far as the limit is above [`FEWEST`].
+const ADDED_GROUPS: usize = 7 * 96;
 /// With fewer open files than this, the server could not serve any client.
 const FEWEST: usize = 1_024;
 /// Connections from peers: three from each, and some that come back before their old ones are gone.
@@ -84,7 +86,7 @@ fn raise() -> anyhow::Result<usize> {
 
 /// The most connections of clients, peers and probes, if `files` may be open.
 fn divide(files: usize, max_connections: usize) -> [usize; 3] {
-    let shared = files.saturating_sub(RESERVED);
+    let shared = files.saturating_sub(RESERVED + ADDED_GROUPS.min(files.saturating_sub(FEWEST)));
     let (peers, http) = (PEERS.min(shared / 8), HTTP.min(shared / 8));
     [max_connections.min(shared - peers - http), peers, http]
 }
@@ -96,7 +98,7 @@ mod tests {
     #[test]
     fn storage_keeps_its_share() {
         assert_eq!(divide(1_024, 10_000), [204, 34, 34]);
-        assert_eq!(divide(4_096, 10_000), [2_670, 256, 418]);
+        assert_eq!(divide(4_096, 10_000), [2_082, 256, 334]);
         assert_eq!(divide(1 << 20, 10_000), [10_000, 256, 1_024]);
         assert_eq!(divide(1 << 20, 50), [50, 256, 1_024]);
     }

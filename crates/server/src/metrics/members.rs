@@ -5,13 +5,8 @@ use ticketrail_node::{ClusterView, MemberView};
 use super::page::{Family, Labels};
 
 pub(super) fn families(cluster: &ClusterView) -> [Family; 2] {
-    let newest = cluster.members.iter().filter_map(|member| member.matched_index).max();
-    // What a member has on its disk counts only once it is applied.
-    let reached = |member: &MemberView| {
-        let matched = member.matched_index?;
-        Some(member.applied_index.map_or(matched, |applied| applied.min(matched)))
-    };
-    let behind = |member: &MemberView| Some(newest?.saturating_sub(reached(member)?));
+    let behind =
+        |member: &MemberView| cluster.raft_groups.iter().filter_map(|group| lag(&group.members, member.node)).max();
     [
         Family::gauges(
             "ticketrail_member_alive",
@@ -24,6 +19,14 @@ pub(super) fn families(cluster: &ClusterView) -> [Family; 2] {
             cluster.members.iter().map(|member| (labels(member), behind(member))),
         ),
     ]
+}
+
+/// By how many entries a member is behind in one Raft group. What it has on its disk counts only once it is applied.
+fn lag(members: &[MemberView], node: u64) -> Option<u64> {
+    let newest = members.iter().filter_map(|member| member.matched_index).max()?;
+    let member = members.iter().find(|member| member.node == node)?;
+    let matched = member.matched_index?;
+    Some(newest.saturating_sub(member.applied_index.map_or(matched, |applied| applied.min(matched))))
 }
 
 /// While one member replaces another, both have the same name.

@@ -1,6 +1,5 @@
 //! The node's role, its log, and what waits for the log.
 
-use ticketrail_core::GroupId;
 use ticketrail_node::{NodeStatus, Role};
 
 use super::page::{Family, Figure, Labels};
@@ -13,12 +12,10 @@ const ROLES: [(Role, &str); 5] = [
     (Role::Stopped, "stopped"),
 ];
 
-/// The metrics of the node. `first_term` is the term that the node knew when it started.
-pub(super) fn families(status: &NodeStatus, first_term: u64) -> Vec<Family> {
-    let roles = ROLES.map(|(role, name)| {
-        let mut labels = group();
-        labels.push(("role", name.to_owned()));
-        (labels, status.role == role)
+/// The metrics of the node, and of each of its Raft groups.
+pub(super) fn families(status: &NodeStatus, groups: &[NodeStatus]) -> Vec<Family> {
+    let roles = labelled(groups).flat_map(|(group, status)| {
+        ROLES.map(|(role, name)| ([group.clone(), vec![("role", name.to_owned())]].concat(), status.role == role))
     });
     vec![
         Family::gauge("ticketrail_node_id", "This node's Raft id.", status.node_id),
@@ -36,67 +33,91 @@ pub(super) fn families(status: &NodeStatus, first_term: u64) -> Vec<Family> {
             status.cut_off,
         ),
         Family::gauges("ticketrail_raft_role", "1 for what the node is, 0 for what it is not.", roles),
-        of_group(
+        of_groups(
+            groups,
             "ticketrail_raft_leading",
             "1 while the node leads, a quorum answers it, and it has applied what came before its term.",
-            status.leading,
+            |status| status.leading,
         ),
-        of_group("ticketrail_raft_term", "The newest term that the node knows.", status.term),
-        of_group("ticketrail_raft_has_leader", "1 while the node knows a leader that serves.", status.leader.is_some()),
-        of_group("ticketrail_raft_leader_id", "The Raft id of the leader; absent where unknown.", status.leader),
+        of_groups(groups, "ticketrail_raft_term", "The newest term that the node knows.", |status| status.term),
+        of_groups(groups, "ticketrail_raft_has_leader", "1 while the node knows a leader that serves.", |status| {
+            status.leader.is_some()
+        }),
+        of_groups(groups, "ticketrail_raft_leader_id", "The Raft id of the leader; absent where unknown.", |status| {
+            status.leader
+        }),
         Family::counters(
             "ticketrail_raft_elections",
             "Terms that began since the process started, as far as the node has heard: elections, won or not.",
-            [(group(), status.term.saturating_sub(first_term))],
+            labelled(groups).map(|(group, status)| (group, status.elections)),
         ),
-        of_group("ticketrail_raft_last_log_index", "The last entry in the log.", status.last_log_index),
-        of_group("ticketrail_raft_committed_index", "The last entry known to be committed.", status.committed_index),
-        of_group("ticketrail_raft_applied_index", "The last entry applied.", status.applied_index),
-        of_group(
+        of_groups(groups, "ticketrail_raft_last_log_index", "The last entry in the log.", |status| {
+            status.last_log_index
+        }),
+        of_groups(groups, "ticketrail_raft_committed_index", "The last entry known to be committed.", |status| {
+            status.committed_index
+        }),
+        of_groups(groups, "ticketrail_raft_applied_index", "The last entry applied.", |status| status.applied_index),
+        of_groups(
+            groups,
             "ticketrail_raft_flushed_index",
             "The entry up to which the applied state is on the disk; what lies behind it is replayed after a crash.",
-            status.flushed_index,
+            |status| status.flushed_index,
         ),
-        of_group("ticketrail_raft_purged_index", "The entry up to which the log is purged.", status.purged_index),
-        of_group("ticketrail_raft_log_held_bytes", "Payload that the log holds.", status.log_held_bytes),
-        of_group(
-            "ticketrail_proposals_in_flight",
-            "Entries proposed whose outcome is not known.",
-            status.entries_in_flight,
-        ),
-        of_group("ticketrail_proposal_queue_bytes", "Requests that wait to be proposed.", status.queued_bytes),
-        of_group("ticketrail_waiting_receives", "Receives that wait for messages.", status.waiting_receives),
-        of_group("ticketrail_leases_watched", "Leases that the leader watches.", status.leases_watched),
-        of_group(
+        of_groups(groups, "ticketrail_raft_purged_index", "The entry up to which the log is purged.", |status| {
+            status.purged_index
+        }),
+        of_groups(groups, "ticketrail_raft_log_held_bytes", "Payload that the log holds.", |status| {
+            status.log_held_bytes
+        }),
+        of_groups(groups, "ticketrail_proposals_in_flight", "Entries proposed whose outcome is not known.", |status| {
+            status.entries_in_flight
+        }),
+        of_groups(groups, "ticketrail_proposal_queue_bytes", "Requests that wait to be proposed.", |status| {
+            status.queued_bytes
+        }),
+        of_groups(groups, "ticketrail_waiting_receives", "Receives that wait for messages.", |status| {
+            status.waiting_receives
+        }),
+        of_groups(groups, "ticketrail_leases_watched", "Leases that the leader watches.", |status| {
+            status.leases_watched
+        }),
+        of_groups(
+            groups,
             "ticketrail_scheduler_idle_seconds",
             "Time since the scheduler looked last; absent where the node does not lead.",
-            status.scheduler_idle_ms.map(seconds),
+            |status| status.scheduler_idle_ms.map(seconds),
         ),
-        of_group(
+        of_groups(
+            groups,
             "ticketrail_saga_scan_idle_seconds",
             "Time since the search for stalled sagas ended last; absent where the node does not lead.",
-            status.saga_scan_idle_ms.map(seconds),
+            |status| status.saga_scan_idle_ms.map(seconds),
         ),
-        of_group(
+        of_groups(
+            groups,
             "ticketrail_sagas_stalled",
             "Unfinished sagas that nothing moves any more, as the last search found them: each is a bug.",
-            status.stalled_sagas,
+            |status| status.stalled_sagas,
         ),
-        of_group(
+        of_groups(
+            groups,
             "ticketrail_schedules_idle_seconds",
             "Time since the leader last checked which schedules are due; absent where the node does not lead.",
-            status.schedules_idle_ms.map(seconds),
+            |status| status.schedules_idle_ms.map(seconds),
         ),
-        of_group(
+        of_groups(
+            groups,
             "ticketrail_state_digest",
             "32 bits of the hash of all writes up to ticketrail_state_digest_index. Nodes with the same index must have the same.",
             // Prometheus stores floating-point numbers, which cannot hold all 64 bits.
-            status.digest.map(|sample| sample.digest >> 32),
+            |status| status.digest.map(|sample| sample.digest >> 32),
         ),
-        of_group(
+        of_groups(
+            groups,
             "ticketrail_state_digest_index",
             "The log entry at which the digest was taken: the first one of a minute, or the first one since the node started.",
-            status.digest.map(|sample| sample.index),
+            |status| status.digest.map(|sample| sample.index),
         ),
         Family::counter("ticketrail_snapshots_sent", "Snapshots sent to other nodes.", status.snapshots_sent),
         Family::counter("ticketrail_snapshots_installed", "Snapshots installed here.", status.snapshots_installed),
@@ -109,14 +130,19 @@ pub(super) fn families(status: &NodeStatus, first_term: u64) -> Vec<Family> {
     ]
 }
 
-/// The label of the Raft group. Today one group has all queues.
-fn group() -> Labels {
-    vec![("group", GroupId::QUEUES.0.to_string())]
+/// The Raft groups, each with its label.
+fn labelled(groups: &[NodeStatus]) -> impl Iterator<Item = (Labels, &NodeStatus)> {
+    (1..).map(|group: u32| vec![("group", group.to_string())]).zip(groups)
 }
 
-/// One value of the group that goes up and down.
-fn of_group(name: &'static str, help: &'static str, value: impl Figure) -> Family {
-    Family::gauges(name, help, [(group(), value)])
+/// A value of each group that goes up and down.
+fn of_groups<T: Figure>(
+    groups: &[NodeStatus],
+    name: &'static str,
+    help: &'static str,
+    value: fn(&NodeStatus) -> T,
+) -> Family {
+    Family::gauges(name, help, labelled(groups).map(|(group, status)| (group, value(status))))
 }
 
 fn seconds(ms: u64) -> f64 {

@@ -28,7 +28,7 @@ fn families() -> Vec<Family> {
         applied_index: None,
         disk_low: false,
     };
-    let cluster = ClusterView { leader: None, term: 1, members: vec![member], changing: false, recovery: None };
+    let cluster = ClusterView { members: vec![member], ..ClusterView::default() };
     let queue = QueueRef { namespace: String::new(), name: String::new() };
     let calls = crate::grpc::calls(None).expect("the services");
     calls.end_one();
@@ -37,7 +37,7 @@ fn families() -> Vec<Family> {
     families.extend(queues::of_one_queue());
     families.extend(members::families(&cluster));
     families.push(queues::refusals(vec![Refused { queue: Some(queue), reason: "", count: 1 }]));
-    families.extend(raft::families(&NodeStatus::default(), 0));
+    families.extend(raft::families(&NodeStatus::default(), &[NodeStatus::default()]));
     families.extend(log_sync::families(&Syncs::default()));
     families.extend(calls.families());
     let refused = QuotaRefusals { identity: String::new(), quota: Quota::Requests, count: 1 };

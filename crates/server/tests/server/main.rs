@@ -25,6 +25,7 @@ mod namespaces;
 mod produce;
 mod queue;
 mod quotas;
+mod raft_groups;
 mod raw;
 mod refusals;
 mod resets;

@@ -34,8 +34,8 @@ fn founded_used_and_opened_again() {
     assert!(matches!(refused, OpenError::Foreign { .. }), "{refused}");
     let store = open(&path);
     assert_eq!(store.disk.state(), DiskState::Ok);
-    call_durably(&*store.log, &Op::Vote(GroupId::QUEUES, VOTE));
-    call_durably(&*store.log, &Op::Append(GroupId::QUEUES, vec![record(1, 0, 9)]));
+    call_durably(&*store.log, &Op::Vote(GroupId::FIRST, VOTE));
+    call_durably(&*store.log, &Op::Append(GroupId::FIRST, vec![record(1, 0, 9)]));
     let applied = Applied { last: Some(id(1, 0)), ..Applied::default() };
     store.state.commit(&Default::default(), &applied).unwrap();
     store.state.flush().unwrap();
@@ -43,7 +43,7 @@ fn founded_used_and_opened_again() {
     let dir = DataDir::open(&path).unwrap();
     assert_eq!(dir.identity(), Some(IDENTITY));
     let store = dir.open_store(DISK).unwrap();
-    assert_eq!(store.log.state(GroupId::QUEUES).last, Some(id(1, 0)));
+    assert_eq!(store.log.state(GroupId::FIRST).last, Some(id(1, 0)));
     assert_eq!(store.state.applied(), applied);
     let mut names: Vec<_> =
         fs::read_dir(&path).unwrap().map(|e| e.unwrap().file_name().into_string().unwrap()).collect();
@@ -102,12 +102,12 @@ fn a_foreign_log_under_an_identity_is_refused() {
 fn a_log_and_a_state_of_two_histories_are_refused() {
     let temp = tempfile::tempdir().unwrap();
     let store = open(temp.path());
-    call_durably(&*store.log, &Op::Vote(GroupId::QUEUES, VOTE));
-    call_durably(&*store.log, &Op::Append(GroupId::QUEUES, (0..10).map(|index| record(1, index, 9)).collect()));
+    call_durably(&*store.log, &Op::Vote(GroupId::FIRST, VOTE));
+    call_durably(&*store.log, &Op::Append(GroupId::FIRST, (0..10).map(|index| record(1, index, 9)).collect()));
     let applied = Applied { last: Some(id(1, 8)), ..Applied::default() };
     store.state.commit(&Default::default(), &applied).unwrap();
     store.state.flush().unwrap();
-    store.log.purge(GroupId::QUEUES, id(1, 5)).unwrap();
+    store.log.purge(GroupId::FIRST, id(1, 5)).unwrap();
     drop(store);
     let reopen = || DataDir::open(temp.path()).unwrap().open_store(DISK);
     drop(reopen().unwrap());

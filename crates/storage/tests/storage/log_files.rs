@@ -214,7 +214,7 @@ fn synced_writes_are_measured_before_they_are_answered() {
     let log = SegmentLog::open(options(dir.path())).unwrap();
     let syncs = log.syncs();
     assert_eq!(syncs.micros.read().count(), 0);
-    let group = GroupId::QUEUES;
+    let group = GroupId::FIRST;
     call_durably(&log, &Op::Append(group, vec![record(1, 1, 100), record(1, 2, 100)]));
     assert_eq!((syncs.micros.read().count(), syncs.entries.read().sum), (1, 2));
     assert!((200..1_000).contains(&syncs.bytes.read().sum), "{:?}", syncs.bytes.read());

@@ -270,7 +270,7 @@ mod tests {
     fn delivery(dead_letter: Option<DeadLetter>) -> Delivery {
         let place = Place { queue: QueueId(3), space: Space::Deferred, priority: 4, sequence: 9 };
         Delivery {
-            id: MessageId { group: ticketrail_core::GroupId::QUEUES, origin: place },
+            id: MessageId { group: ticketrail_core::GroupId::FIRST, origin: place },
             queue: QueueRef { namespace: "default".into(), name: "orders".into() },
             content: Content { body: Bytes::from_static(b"espresso"), ..Content::default() },
             enqueued_at: Timestamp(7),

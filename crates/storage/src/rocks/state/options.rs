@@ -69,7 +69,7 @@ pub(super) fn database(options: &StateOptions) -> Result<Options, String> {
     db.set_paranoid_checks(true);
     db.set_max_background_jobs(2);
     // Opening must not read the index of every table, so that a restart scans nothing.
-    db.set_max_open_files(256);
+    db.set_max_open_files(if options.group == GroupId::FIRST { 256 } else { 64 });
     db.set_skip_stats_update_on_db_open(true);
     db.set_keep_log_file_num(4);
     db.set_log_level(LogLevel::Warn);

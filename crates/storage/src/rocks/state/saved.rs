@@ -21,7 +21,7 @@ impl SavedState {
     ///
     /// Refuses a state that is damaged, or of a newer format. This reads only metadata.
     pub fn open(dir: &Path) -> Result<SavedState, OpenError> {
-        let options = StateOptions::new(dir.to_path_buf(), GroupId::QUEUES);
+        let options = StateOptions::new(dir.to_path_buf(), GroupId::FIRST);
         let (generation, applied) = Generation::open_read_only(&options, dir)?;
         Ok(SavedState { generation, applied })
     }

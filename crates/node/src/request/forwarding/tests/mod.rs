@@ -16,6 +16,7 @@ use self::rig::{Follower, Leader, address, bodies, call, enqueue, info, node, qu
 use crate::call::sessions::Sessions;
 use crate::call::{Call, CallError, Freshness, Unavailable};
 use crate::request::attempt::Attempt;
+use crate::request::raft_groups::RaftGroups;
 use crate::request::receive::LongPoll;
 use crate::{BlockingWork, Clock, Handle, NodeConfig};
 
@@ -88,11 +89,11 @@ async fn a_call_whose_answer_is_lost_takes_effect_once() {
 
 /// How many messages were ever enqueued, as the leader's state has it.
 fn enqueued(leader: &Leader) -> u64 {
-    leader.handle.shared.state.queue(&queue("orders")).expect("a state").map_or(0, |info| info.stats.enqueued)
+    leader.handle.first().state.queue(&queue("orders")).expect("a state").map_or(0, |info| info.stats.enqueued)
 }
 
 fn leased(leader: &Leader) -> u64 {
-    leader.handle.shared.state.queue(&queue("orders")).expect("a state").map_or(0, |info| info.stats.leased)
+    leader.handle.first().state.queue(&queue("orders")).expect("a state").map_or(0, |info| info.stats.leased)
 }
 
 #[tokio::test]
@@ -282,7 +283,7 @@ async fn a_number_that_a_node_gives_means_the_same_once_it_leads_itself() {
     let second = numbers.reserve().await;
     assert_eq!(second.assign(now).seq, 2);
     let mut repeat = LongPoll::again(receive("orders", 20_000), second, now);
-    match leader.handle.shared.receive_here(&mut repeat, now + SOON).await {
+    match leader.handle.first().receive_here(&mut repeat, now + SOON).await {
         Attempt::Done(got) => assert!(got.deliveries.len() == 1 && got.reply.is_some_and(|reply| reply.replayed)),
         refused @ (Attempt::Rejected(_) | Attempt::Elsewhere(_) | Attempt::InDoubt | Attempt::Over(_)) => {
             panic!("expected the leases of the first attempt, but got {refused:?}")
@@ -522,8 +523,8 @@ async fn a_session_that_has_ended_is_replaced() {
 #[tokio::test]
 async fn a_session_that_another_caller_has_used_is_replaced() {
     let (_net, leader, follower) = pair(node(1)).await;
-    for shared in [&leader.handle.shared, &follower.shared] {
-        let handle = Handle::new(shared.clone());
+    for shared in [leader.handle.first(), &follower.shared] {
+        let handle = Handle::new(RaftGroups::new(shared.clone()));
         call(&handle, enqueue("orders", "one")).await.expect("an enqueue");
         let own = async || shared.sessions.reserve().await.assign(shared.config.clock.now()).session;
         let session = own().await;

@@ -42,6 +42,7 @@ use crate::raft::consensus::{
 use crate::request::admission::Admission;
 use crate::request::forwarding::follower::ForwardingClient;
 use crate::request::forwarding::leader::{ForwardServer, ForwardedCalls};
+use crate::request::raft_groups::RaftGroups;
 use crate::request::shared::Shared;
 use crate::{Disk, Handle, Node, NodeConfig};
 
@@ -60,10 +61,17 @@ impl Leader {
     }
 
     pub(super) async fn start_on(net: &Net, config: NodeConfig, log: Arc<MemLog>, state: Arc<MemState>) -> Self {
-        let node = Node::start(config, log.clone(), state.clone(), Disk::endless()).await.expect("a node");
+        let node = Node::start(
+            config,
+            log.clone(),
+            (state.clone(), Arc::new(|_| Ok(AnyState::new(Arc::new(MemState::default()))))),
+            Disk::endless(),
+        )
+        .await
+        .expect("a node");
         let handle = node.handle();
         tokio::time::timeout(SOON, handle.serving()).await.expect("a leader");
-        let server = serve(net, &handle.shared);
+        let server = serve(net, handle.first());
         Self { node, handle, log, state, server }
     }
 
@@ -107,18 +115,18 @@ impl Follower {
         let (stop, stopping) = watch::channel(false);
         let (tell, _) = watch::channel(None);
         let mut tasks = JoinSet::new();
-        for job in crate::node::jobs(&shared, tell, &stopping) {
+        for job in crate::replica::jobs(&shared, tell, &stopping) {
             tasks.spawn(job);
         }
         // Follows the progress of the leader's `apply`.
-        let (mut progress, behind) = (leader.handle.shared.hints.progress(), shared.clone());
+        let (mut progress, behind) = (leader.handle.first().hints.progress(), shared.clone());
         tasks.spawn(async move {
             while progress.changed().await.is_ok() {
                 behind.hints.reached();
             }
         });
         let server = if id == 2 { JoinSet::new() } else { serve(net, &shared) };
-        Self { handle: Handle::new(shared.clone()), shared, raft_status, state, stop, tasks, server }
+        Self { handle: Handle::new(RaftGroups::new(shared.clone())), shared, raft_status, state, stop, tasks, server }
     }
 
     /// Sets the leader that this node believes in.
@@ -190,11 +198,12 @@ fn shared(net: &Net, config: NodeConfig, raft_status: watch::Receiver<RaftStatus
     let nodes: BTreeMap<u64, Member> = (1..=3).map(|node| (node, member(node))).collect();
     let voters = vec![BTreeSet::from([1, 2, 3])];
     let (_, members) = watch::channel(Arc::new(Members { voters, nodes, committed: true, at: None }));
-    let identity = (config.node_id, config.cluster_id, GroupId::QUEUES);
+    let identity = (config.node_id, config.cluster_id, GroupId::FIRST);
     let peers =
         Peers::new(identity, config.clock.clone(), Disk::endless(), (net.connector(), Addresses::default()), members);
     let started = config.clock.now();
     Arc::new(Shared {
+        first_term: 0,
         started,
         consensus: Arc::new(Follows),
         state,

@@ -1,0 +1,272 @@
+//! The order in which requests are proposed.
+
+use bytes::Bytes;
+use ticketrail_core::command::{Commit, Content, Enqueue, OpenSession, Receive, RequestId, Settle};
+
+use super::*;
+
+fn enqueue(body: usize) -> (PendingRequest, ReplyReceiver) {
+    let content = Content { body: Bytes::from(vec![7; body]), ..Content::default() };
+    let part = Enqueue { message: Some(content), ..Enqueue::default() };
+    let commit = Commit { enqueue: vec![part], ..Commit::default() };
+    PendingRequest::own(Command::Commit(commit))
+}
+
+fn small() -> (PendingRequest, ReplyReceiver) {
+    PendingRequest::own(Command::OpenSession(OpenSession::default()))
+}
+
+fn asked_for() -> (PendingRequest, ReplyReceiver) {
+    let (reply_channel, waiting) = reply_channel();
+    let request = Request::anonymous(Command::OpenSession(OpenSession::default()));
+    (PendingRequest::new(request, false, reply_channel, None, None), waiting)
+}
+
+#[test]
+fn an_entry_is_closed_by_requests_and_by_bytes() {
+    let queue = ProposalQueue::new(usize::MAX);
+    let mut waiting = Vec::new();
+    for _ in 0..300 {
+        let (pending, wait) = small();
+        waiting.push(wait);
+        queue.push_own(vec![pending]);
+    }
+    assert_eq!(queue.take().len(), limits::ENTRY_REQUESTS);
+    assert_eq!(queue.take().len(), 300 - limits::ENTRY_REQUESTS);
+    assert!(queue.is_empty());
+    for _ in 0..5 {
+        let (pending, wait) = enqueue(400_000);
+        waiting.push(wait);
+        queue.push_own(vec![pending]);
+    }
+    assert_eq!([queue.take().len(), queue.take().len(), queue.take().len()], [2, 2, 1]);
+    assert_eq!(queue.bytes(), 0);
+}
+
+#[test]
+fn one_large_request_is_an_entry_of_its_own() {
+    let queue = ProposalQueue::new(usize::MAX);
+    let (large, _large) = enqueue(3 << 20);
+    let (before, _before) = enqueue(10);
+    let (after, _after) = enqueue(10);
+    queue.push_own(vec![before]);
+    queue.push_own(vec![large]);
+    queue.push_own(vec![after]);
+    assert_eq!([queue.take().len(), queue.take().len(), queue.take().len()], [1, 1, 1]);
+}
+
+#[test]
+fn who_serves_goes_first_and_leaves_room_for_newcomers() {
+    let queue = ProposalQueue::new(usize::MAX);
+    let mut waiting = Vec::new();
+    for _ in 0..2 * limits::ENTRY_REQUESTS {
+        for (pending, wait) in [enqueue(10), small()] {
+            waiting.push(wait);
+            queue.push_own(vec![pending]);
+        }
+    }
+    let enqueues = |entry: &[PendingRequest]| {
+        entry.iter().filter(|pending| matches!(pending.request.command, Some(Command::Commit(_)))).count()
+    };
+    let (most, rest) = (limits::ENTRY_REQUESTS * 3 / 4, limits::ENTRY_REQUESTS / 4);
+    for _ in 0..2 {
+        let entry = queue.take();
+        assert_eq!((entry.len(), enqueues(&entry)), (limits::ENTRY_REQUESTS, rest));
+        assert_eq!(enqueues(&entry[..most]), 0, "who serves stands first");
+    }
+    let mut left = 0;
+    while !queue.is_empty() {
+        left += queue.take().len();
+    }
+    assert_eq!(left, 2 * limits::ENTRY_REQUESTS);
+    assert_eq!(queue.bytes(), 0);
+}
+
+#[test]
+fn large_requests_of_one_class_do_not_shut_out_the_other() {
+    const LARGE: usize = 2 << 20;
+    let queue = ProposalQueue::new(usize::MAX);
+    let mut waiting = Vec::new();
+    let mut push = |(pending, wait)| {
+        waiting.push(wait);
+        queue.push_own(vec![pending]);
+    };
+    let is_enqueue = |pending: &PendingRequest| pending.request.command.as_ref().is_some_and(only_enqueues);
+    // Small requests come all the time, and a large enqueue fits beside none of them.
+    push(enqueue(LARGE));
+    let entries = (1..10).find(|_| {
+        push(small());
+        queue.take().iter().any(is_enqueue)
+    });
+    assert_eq!(entries, Some(2));
+    while !queue.is_empty() {
+        queue.take();
+    }
+    // Large enqueues come all the time, after a settlement that fills an entry alone.
+    let (mut settles, wait) = enqueue(LARGE);
+    if let Some(Command::Commit(commit)) = &mut settles.request.command {
+        commit.settle.push(Settle::default());
+    }
+    push((settles, wait));
+    push(small());
+    let entries = (1..10).find(|_| {
+        push(enqueue(LARGE));
+        queue.take().iter().any(|pending| matches!(pending.request.command, Some(Command::OpenSession(_))))
+    });
+    assert_eq!(entries, Some(3));
+}
+
+fn of_session(session: u64, body: usize) -> (PendingRequest, ReplyReceiver) {
+    let (pending, waiting) = enqueue(body);
+    let id = Some(RequestId { session, seq: 1, ..RequestId::default() });
+    (PendingRequest { request: Request { id, ..pending.request }, ..pending }, waiting)
+}
+
+#[test]
+fn callers_take_turns() {
+    let queue = ProposalQueue::new(1 << 20);
+    let mut waiting = Vec::new();
+    let mut push = |session, body| {
+        let (pending, wait) = of_session(session, body);
+        waiting.push(wait);
+        queue.push(pending, Vec::new)
+    };
+    for body in [60 << 10, 10] {
+        while push(1, body).is_ok() {}
+    }
+    assert!(push(2, 10).is_ok() && push(3, 10).is_ok(), "a full queue has room for those who have nothing there");
+    assert!(push(2, 10).is_err());
+    let session = |pending: &PendingRequest| pending.request.id.as_ref().map(|id| id.session);
+    let sessions: Vec<_> = queue.take().iter().filter_map(session).take(4).collect();
+    assert_eq!(sessions, [1, 1, 2, 3], "the others wait for one turn");
+}
+
+#[test]
+fn a_greedy_producer_waits_for_its_own_enqueues_and_others_pass() {
+    let queue = ProposalQueue::new(usize::MAX);
+    let push = |session, body| queue.push_own(vec![of_session(session, body).0]);
+    (0..5).for_each(|_| push(1, CALLER_IN_FLIGHT_BYTES));
+    let first = queue.take();
+    assert_eq!((first.len(), queue.take().len()), (1, 0));
+    queue.push(of_session(1, 10).0, || panic!("a receive would wait behind the backlog")).expect("room");
+    push(2, 10);
+    assert_eq!(queue.take().iter().map(PendingRequest::producer).collect::<Vec<_>>(), [Some((0, 2))]);
+    queue.finished(&first);
+    assert_eq!((queue.take().len(), queue.drain().len()), (1, 4));
+}
+
+#[test]
+fn many_sessions_of_one_address_neither_shut_out_nor_delay_another_address() {
+    let queue = ProposalQueue::new(8 << 20);
+    let push = |share, session| {
+        let (mut pending, _) = enqueue(CALLER_IN_FLIGHT_BYTES);
+        pending.request.id = Some(RequestId { session, share, ..RequestId::default() });
+        queue.push(pending, Vec::new).is_ok()
+    };
+    assert!((1..).take_while(|session| push(1, *session)).count() > 50);
+    assert!(push(2, 999));
+    let shares: Vec<_> = queue.take().iter().filter_map(|pending| Some(pending.producer()?.0)).collect();
+    assert_eq!(shares, [1, 2, 1]);
+}
+
+#[test]
+fn callers_without_sessions_of_their_own_take_turns_by_address() {
+    // In no session, and in a node's.
+    for session in [0, 7] {
+        let queue = ProposalQueue::new(1 << 20);
+        for (token_high, share) in (1..).zip([1, 1, 1, 2]) {
+            let (mut pending, _) = enqueue(TURN_BYTES);
+            pending.request.id = Some(RequestId { session, token_high, share, ..RequestId::default() });
+            queue.push(pending, Vec::new).expect("room");
+        }
+        let shares: Vec<_> = queue.take().iter().filter_map(|pending| Some(pending.request.id?.share)).collect();
+        assert_eq!(shares, [1, 2, 1, 1]);
+    }
+}
+
+#[test]
+fn a_settlement_is_taken_while_enqueues_have_filled_their_class() {
+    let queue = ProposalQueue::new(1_000);
+    let (first, _first) = enqueue(2_000);
+    assert!(queue.push(first, Vec::new).is_ok());
+    let (second, _second) = enqueue(10);
+    assert!(queue.push(second, Vec::new).is_err());
+    let (settles, _settles) = small();
+    assert!(queue.push(settles, Vec::new).is_ok());
+}
+
+#[test]
+fn a_full_queue_gives_the_request_back() {
+    let queue = ProposalQueue::new(1_000);
+    let (first, _first) = enqueue(2_000);
+    assert!(queue.push(first, Vec::new).is_ok(), "the first is taken whatever its size");
+    let (second, _second) = enqueue(10);
+    let refused = queue.push(second, Vec::new);
+    assert!(refused.is_err_and(|bytes| bytes > 2_000));
+}
+
+#[test]
+fn a_unit_is_not_split_while_it_fits_and_stays_in_order() {
+    let queue = ProposalQueue::new(usize::MAX);
+    let mut waiting = Vec::new();
+    let mut unit = Vec::new();
+    for max in 1..=limits::ENTRY_REQUESTS as u32 + 10 {
+        let receive = Receive { max: 1, lease_ms: max.into(), ..Receive::default() };
+        let (pending, wait) = PendingRequest::own(Command::Receive(receive));
+        waiting.push(wait);
+        unit.push(pending);
+    }
+    let (before, _before) = small();
+    queue.push_own(vec![before]);
+    queue.push_own(unit);
+    assert_eq!(queue.take().len(), 1, "what does not fit beside others waits for the next entry");
+    assert_eq!(queue.take().len(), limits::ENTRY_REQUESTS);
+    assert_eq!(queue.take().len(), 10);
+}
+
+#[test]
+fn who_withdraws_in_time_is_not_proposed() {
+    let queue = ProposalQueue::new(usize::MAX);
+    let (gone, gone_waiting) = asked_for();
+    let (withdrawn, withdrawn_waiting) = asked_for();
+    let (stays, stays_waiting) = asked_for();
+    queue.push_own(vec![gone]);
+    queue.push_own(vec![withdrawn]);
+    queue.push_own(vec![stays]);
+    drop(gone_waiting);
+    assert!(withdrawn_waiting.cancel_state.withdraw());
+    assert_eq!(queue.take().len(), 1);
+    assert!(!stays_waiting.cancel_state.withdraw(), "it is on its way");
+}
+
+/// An enqueue of 300 kB in a session of its own.
+fn push_to(queue: &ProposalQueue, name: &QueueRef, session: u64, served: Vec<PendingRequest>) {
+    let (mut pending, _) = enqueue(300_000);
+    pending.request.id = Some(RequestId { session, ..RequestId::default() });
+    if let Some(Command::Commit(commit)) = &mut pending.request.command {
+        commit.queues.push(name.clone());
+    }
+    queue.push(pending, || served).expect("room");
+}
+
+#[test]
+fn enqueues_to_a_paced_queue_use_its_credits_then_go_one_by_one_and_others_pass() {
+    let queue = ProposalQueue::new(usize::MAX);
+    let [paced, other] = ["orders", "mails"].map(|name| QueueRef { namespace: "shop".into(), name: name.into() });
+    queue.pace(paced.clone(), 2);
+    (1..=10).for_each(|session| push_to(&queue, &paced, session, Vec::new()));
+    push_to(&queue, &other, 11, Vec::new());
+    let sizes = std::array::from_fn(|_| {
+        let entry = queue.take();
+        queue.finished(&entry);
+        entry.len()
+    });
+    assert_eq!(sizes, [3, 1, 1, 1, 1, 1, 3]);
+}
+
+#[test]
+fn a_receive_does_not_wait_behind_large_enqueues() {
+    let queue = ProposalQueue::new(usize::MAX);
+    (1..=2).for_each(|session| push_to(&queue, &QueueRef::default(), session, vec![small().0]));
+    assert_eq!(queue.drain().len(), 3, "only the first enqueue has taken one along");
+}
