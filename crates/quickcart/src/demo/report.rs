@@ -69,7 +69,7 @@ impl Material {
     }
 
     /// Orders that a killed worker had worked on, and that another one took up: it asked the company for the same again, or
-    /// undid it.
+    /// asked it to undo the call. The gateway refuses that if the card is closed.
     fn taken_up(&self) -> usize {
         let is_taken_up = |(worker, call): &&(Worker, Attempt)| {
             let company = match worker {
@@ -81,7 +81,10 @@ impl Material {
                 Worker::Fraud | Worker::Expiry => return false,
             };
             let mut later = self.ledger(company).iter().filter(|entry| entry.at_ns > call.at_ns);
-            later.any(|entry| entry.order == call.order && matches!(entry.effect, Effect::Repeated | Effect::Released))
+            later.any(|entry| {
+                entry.order == call.order
+                    && matches!(entry.effect, Effect::Repeated | Effect::Released | Effect::Refused)
+            })
         };
         self.faults.victims.iter().filter(is_taken_up).count()
     }
