@@ -5,7 +5,6 @@
 //!   is refused in `request::admission`.)
 //! - `batching`: proposes the waiting requests, many in one log entry, and answers them.
 //! - `in_flight`: what these requests need from each message queue, until their outcomes are known.
-//! - `pacing`: lets enqueues yield while the workers of a backlog wait for the log.
 //! - `waiting_receives`: where a long poll waits until there are messages for it.
 //! - `scheduler`: ends expired leases, and fires timers when they are due.
 //! - `stalled_sagas`: finds sagas that nothing moves any more.
@@ -18,7 +17,6 @@ pub(crate) mod format_upgrade;
 pub(crate) mod in_flight;
 pub(crate) mod leadership;
 pub(crate) mod lease_release;
-mod pacing;
 pub(crate) mod proposal_queue;
 pub(crate) mod schedule_runner;
 pub(crate) mod scheduler;

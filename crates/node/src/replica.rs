@@ -261,7 +261,6 @@ pub(crate) fn jobs(
         tell,
     };
     let proposer = Proposer {
-        state: shared.state.clone(),
         queue: shared.queue.clone(),
         consensus: shared.consensus.clone(),
         lead: shared.lead.clone(),

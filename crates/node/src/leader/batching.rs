@@ -19,10 +19,9 @@ use crate::call::Unavailable;
 use crate::call::sessions::is_spoiled;
 use crate::leader::leadership::LedTerm;
 use crate::leader::lease_release::LeaseReleases;
-use crate::leader::pacing;
 use crate::leader::proposal_queue::{PendingRequest, ProposalQueue, RequestOutcome};
 use crate::leader::waiting_receives::WaitingReceives;
-use crate::raft::consensus::{AppliedState, Consensus, ProposalOutcome, ProposalResult, RaftStatus, Role};
+use crate::raft::consensus::{Consensus, ProposalOutcome, ProposalResult, RaftStatus, Role};
 use crate::system::clock::{Clock, Instant};
 
 /// Entries in flight at one time. That is enough to keep the disks busy. It is also few enough that requests gather into
@@ -58,7 +57,6 @@ impl Progress {
 pub(crate) struct Proposer {
     pub(crate) queue: Arc<ProposalQueue>,
     pub(crate) consensus: Arc<dyn Consensus>,
-    pub(crate) state: Arc<dyn AppliedState>,
     pub(crate) lead: watch::Receiver<Option<LedTerm>>,
     pub(crate) raft_status: watch::Receiver<RaftStatus>,
     pub(crate) waiting_receives: Arc<WaitingReceives>,
@@ -154,14 +152,6 @@ impl Proposer {
     }
 
     fn answer(&self, requests: Vec<PendingRequest>, term: u64, replies: Vec<Result<Reply, Rejection>>) {
-        for (queue, received) in
-            pacing::with_eager_workers(requests.iter().map(|pending| &pending.request).zip(&replies))
-        {
-            // The next read reports a broken state.
-            if self.state.queue(queue).is_ok_and(|info| info.is_some_and(|info| info.stats.ready > pacing::BACKLOG)) {
-                self.queue.pace(queue.clone(), received);
-            }
-        }
         let alone = requests.len() == 1;
         let mut full = Vec::new();
         for (pending, result) in requests.into_iter().zip(replies) {

@@ -7,14 +7,13 @@ use std::sync::atomic::{AtomicU8, Ordering};
 
 use parking_lot::Mutex;
 use ticketrail_core::admission::{Cost, only_enqueues};
-use ticketrail_core::command::{Command, QueueRef};
+use ticketrail_core::command::Command;
 use ticketrail_core::{Rejection, Reply, Request, limits};
 use tokio::sync::{Notify, oneshot};
 
 use crate::call::Unavailable;
 use crate::call::sessions::Slot;
 use crate::leader::in_flight::Reservation;
-use crate::leader::pacing::Pacing;
 
 /// How a request ended at this node.
 #[derive(Debug, Clone, PartialEq)]
@@ -177,7 +176,6 @@ struct RequestClass {
     turn_bytes: usize,
     /// What the enqueues of each caller write that were taken and are not finished, in bytes.
     in_flight: BTreeMap<Caller, usize>,
-    pacing: Pacing,
     bytes: usize,
 }
 
@@ -280,12 +278,8 @@ impl RequestClass {
 
     fn pop_in_turn(&mut self) -> Option<RequestGroup> {
         let yielding = self.yielding_addresses();
-        let is_paced = |caller| {
-            let next = self.callers.get(caller).and_then(|units| units.front()?.first());
-            next.is_some_and(|next| self.pacing.holds_back(&next.request))
-        };
-        let has_turn = |caller: &Caller| !yielding.contains(&caller.0) && self.may_propose(caller);
-        let passed_over = self.turns.iter().position(|caller| has_turn(caller) && !is_paced(caller))?;
+        let passed_over =
+            self.turns.iter().position(|caller| !yielding.contains(&caller.0) && self.may_propose(caller))?;
         if passed_over > 0 {
             self.turns.rotate_left(passed_over);
             self.turn_bytes = 0;
@@ -309,7 +303,6 @@ impl RequestClass {
     /// All groups, in the order in which they would be proposed.
     fn drain(mut self) -> impl Iterator<Item = RequestGroup> {
         self.in_flight.clear();
-        self.pacing = Pacing::default();
         std::iter::from_fn(move || self.pop_front())
     }
 
@@ -336,7 +329,6 @@ impl RequestClass {
             for pending in unit.into_iter().filter(|pending| pending.cancel_state.take()) {
                 if let Some(producer) = pending.producer() {
                     *self.in_flight.entry(producer).or_default() += pending.cost.written;
-                    self.pacing.proposed(&pending.request, pending.cost.written);
                 }
                 entry.taken.push(pending);
             }
@@ -440,20 +432,13 @@ impl ProposalQueue {
 
     /// Notes that the requests of an entry are no longer in flight.
     pub(crate) fn finished(&self, requests: &[PendingRequest]) {
-        let RequestClass { in_flight, pacing, .. } = &mut self.inner.lock().entering;
+        let in_flight = &mut self.inner.lock().entering.in_flight;
         for pending in requests {
             if let Some(bytes) = pending.producer().and_then(|producer| in_flight.get_mut(&producer)) {
                 *bytes = bytes.saturating_sub(pending.cost.written);
-                pacing.finished(&pending.request, pending.cost.written);
             }
         }
         in_flight.retain(|_, bytes| *bytes > 0);
-        pacing.count_entry();
-    }
-
-    /// Lets the enqueues of a queue yield for the next entries. Its workers have just received so many messages.
-    pub(crate) fn pace(&self, queue: QueueRef, received: usize) {
-        self.inner.lock().entering.pacing.received(queue, received);
     }
 
     /// Takes all waiting requests, to refuse them.

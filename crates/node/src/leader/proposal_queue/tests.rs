@@ -239,34 +239,11 @@ fn who_withdraws_in_time_is_not_proposed() {
     assert!(!stays_waiting.cancel_state.withdraw(), "it is on its way");
 }
 
-/// An enqueue of 300 kB in a session of its own.
-fn push_to(queue: &ProposalQueue, name: &QueueRef, session: u64, served: Vec<PendingRequest>) {
-    let (mut pending, _) = enqueue(300_000);
-    pending.request.id = Some(RequestId { session, ..RequestId::default() });
-    if let Some(Command::Commit(commit)) = &mut pending.request.command {
-        commit.queues.push(name.clone());
-    }
-    queue.push(pending, || served).expect("room");
-}
-
-#[test]
-fn enqueues_to_a_paced_queue_use_its_credits_then_go_one_by_one_and_others_pass() {
-    let queue = ProposalQueue::new(usize::MAX);
-    let [paced, other] = ["orders", "mails"].map(|name| QueueRef { namespace: "shop".into(), name: name.into() });
-    queue.pace(paced.clone(), 2);
-    (1..=10).for_each(|session| push_to(&queue, &paced, session, Vec::new()));
-    push_to(&queue, &other, 11, Vec::new());
-    let sizes = std::array::from_fn(|_| {
-        let entry = queue.take();
-        queue.finished(&entry);
-        entry.len()
-    });
-    assert_eq!(sizes, [3, 1, 1, 1, 1, 1, 3]);
-}
-
 #[test]
 fn a_receive_does_not_wait_behind_large_enqueues() {
     let queue = ProposalQueue::new(usize::MAX);
-    (1..=2).for_each(|session| push_to(&queue, &QueueRef::default(), session, vec![small().0]));
+    for _ in 0..2 {
+        queue.push(enqueue(300_000).0, || vec![small().0]).expect("room");
+    }
     assert_eq!(queue.drain().len(), 3, "only the first enqueue has taken one along");
 }
