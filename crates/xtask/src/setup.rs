@@ -186,7 +186,8 @@ fn is_root() -> bool {
 }
 
 fn has_cpp_compiler() -> bool {
-    let named = std::env::var("CXX").ok().filter(|name| !name.is_empty());
+    // `.cargo/config.toml` sets CXX to our script, which needs `c++`.
+    let named = std::env::var("CXX").ok().filter(|name| !name.is_empty() && !name.ends_with(".cargo/unity-c++"));
     // CXX may contain a wrapper and flags. The first word is the program.
     let program = named.as_deref().and_then(|name| name.split_whitespace().next()).unwrap_or("c++");
     find_program(program).is_some_and(|path| runs(Command::new(path).arg("--version")))
