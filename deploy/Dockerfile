@@ -10,7 +10,7 @@ RUN apt-get update \
 WORKDIR /src
 COPY . .
 # Use the toolchain of the image instead of the one in rust-toolchain.toml, so that only crates are downloaded.
-# RocksDB takes 10 to 20 minutes to compile. The cache keeps it for the next build.
+# RocksDB takes several minutes to compile. The cache keeps it for the next build.
 RUN --mount=type=cache,target=/usr/local/cargo/registry,sharing=locked \
     --mount=type=cache,target=/src/target,sharing=locked \
     RUSTUP_TOOLCHAIN="$RUST_VERSION" cargo build --release --locked --package ticketrail \

@@ -128,7 +128,7 @@ impl Lines {
     }
 
     fn granted(&mut self, view: &MemView, received: &Received) -> anyhow::Result<Applied> {
-        let answered = answer(view, &Query::Deliver(received.handles.clone()))?;
+        let answered = answer(view, &Query::Deliver(received.clone()))?;
         let Answer::Deliveries(deliveries) = answered else { bail!("expected deliveries, but got {answered:?}") };
         // A delivery does not say which receive it belongs to, but its token and receive count do.
         let mut tokens: HashMap<(u64, u64, u32), &Delivery> = HashMap::new();

@@ -359,7 +359,7 @@ impl Traffic {
                 }
                 Some(Answered::SingletonLeased(lease)) => self.epoch = lease.epoch,
                 Some(Answered::Received(received)) if !reply.replayed => {
-                    let delivered = answer(&self.view, &Query::Deliver(received.handles.clone()));
+                    let delivered = answer(&self.view, &Query::Deliver(received.clone()));
                     let Ok(Answer::Deliveries(delivered)) = delivered else { return Err("expected deliveries".into()) };
                     self.tokens.extend(delivered.into_iter().map(|delivery| delivery.token));
                 }

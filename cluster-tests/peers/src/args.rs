@@ -30,6 +30,8 @@ pub(crate) struct Args {
     pub(crate) rate: u32,
     /// Whether to measure growth instead of the sides.
     pub(crate) growth: bool,
+    /// Whether to measure a polite client beside a greedy one, instead of the usual figures.
+    pub(crate) neighbours: bool,
     /// The file for the plot.
     pub(crate) plot: Option<PathBuf>,
     /// The program `rail`.
@@ -59,6 +61,7 @@ impl Args {
             size: 1_024,
             rate: 200,
             growth: false,
+            neighbours: false,
             plot: None,
             rail: "rail".into(),
             nats_server: "nats-server".into(),
@@ -75,6 +78,10 @@ impl Args {
             }
             if word == "--growth" {
                 args.growth = true;
+                continue;
+            }
+            if word == "--neighbours" {
+                args.neighbours = true;
                 continue;
             }
             let value = words.next().ok_or_else(|| format!("expected a value after {word}, but there is none"))?;
@@ -97,6 +104,9 @@ impl Args {
         }
         if args.sides.contains(&Side::Before) != args.before.is_some() {
             return Err("expected --before FILE together with `before` in --sides, but got only one of them".to_owned());
+        }
+        if args.neighbours {
+            args.sides = [Side::Ticketrail].into_iter().chain(args.before.as_ref().map(|_| Side::Before)).collect();
         }
         Ok(args)
     }

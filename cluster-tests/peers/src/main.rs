@@ -4,7 +4,7 @@
 //! - [`args`]: the command line;
 //! - [`broker`]: the interface of a broker; [`rail`], `nats` and `rabbitmq` implement it;
 //! - [`process`]: the process of a node, with its ports and its log;
-//! - [`measure`]: what is measured of each broker; [`growth`]: what is measured of Ticketrail alone;
+//! - [`measure`]: what is measured of each broker; [`growth`] and [`neighbours`]: what is measured of Ticketrail alone;
 //! - [`table`] and [`plot`]: the results of all runs side by side.
 
 mod args;
@@ -13,6 +13,7 @@ mod growth;
 mod measure;
 #[cfg(feature = "others")]
 mod nats;
+mod neighbours;
 mod plot;
 mod process;
 #[cfg(feature = "others")]
@@ -77,18 +78,19 @@ async fn compare(args: &Args) -> anyhow::Result<Table> {
 
 /// Starts a new cluster, measures it once, and stops it.
 async fn run_side(side: Side, args: &Args) -> anyhow::Result<Run> {
-    let dir = args.new_dir()?;
     match side {
         Side::Ticketrail | Side::Before => {
             let program = args.before.as_ref().filter(|_| side == Side::Before).unwrap_or(&args.rail);
-            measure::all(Rail::start(dir, program, NODES).await?, args).await
+            let start = async || Rail::start(args.new_dir()?, program, NODES).await;
+            if args.neighbours { neighbours::all(start, args).await } else { measure::all(start().await?, args).await }
         }
         #[cfg(feature = "others")]
         Side::NatsAlways | Side::NatsDefault => {
-            measure::all(nats::Nats::start(dir, &args.nats_server, side == Side::NatsAlways).await?, args).await
+            measure::all(nats::Nats::start(args.new_dir()?, &args.nats_server, side == Side::NatsAlways).await?, args)
+                .await
         }
         #[cfg(feature = "others")]
-        Side::RabbitMq => measure::all(rabbitmq::RabbitMq::start(dir).await?, args).await,
+        Side::RabbitMq => measure::all(rabbitmq::RabbitMq::start(args.new_dir()?).await?, args).await,
         #[cfg(not(feature = "others"))]
         Side::NatsAlways | Side::NatsDefault | Side::RabbitMq => {
             anyhow::bail!(

@@ -1,6 +1,7 @@
 //! `AdminService`: the calls for operators.
 
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::time::Duration;
 
 use ticketrail_core::command::{
@@ -76,7 +77,7 @@ impl AdminApi {
     /// Converts queues to protobuf, each with the depth of its dead-letter queue.
     async fn to_wire(&self, queues: Vec<QueueInfo>, timeout: Duration) -> Result<Vec<v1::QueueInfo>, Refusal> {
         let known: BTreeMap<QueueRef, u64> = queues.iter().map(|q| (q.name.clone(), q.stats.depth())).collect();
-        let mut wire = Vec::with_capacity(queues.len());
+        let (mut wire, mut clocks) = (Vec::with_capacity(queues.len()), BTreeMap::new());
         for queue in queues {
             let name = settings::dead_letter_queue(&queue);
             let dead_letters = QueueRef { namespace: queue.name.namespace.clone(), name };
@@ -84,8 +85,11 @@ impl AdminApi {
                 Some(depth) => *depth,
                 None => self.depth(dead_letters, timeout).await?,
             };
-            let clock = call::clock(&self.handle, &queue.name.namespace, timeout).await?;
-            wire.push(settings::queue_info(queue, dead, &clock));
+            let clock = match clocks.entry(queue.id.group()) {
+                Entry::Occupied(known) => known.into_mut(),
+                Entry::Vacant(new) => new.insert(call::clock(&self.handle, &queue.name.namespace, timeout).await?),
+            };
+            wire.push(settings::queue_info(queue, dead, clock));
         }
         Ok(wire)
     }

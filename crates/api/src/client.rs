@@ -4,7 +4,7 @@
 
 use std::convert::Infallible;
 use std::future::{Future, ready};
-use std::net::IpAddr;
+use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -51,8 +51,8 @@ pub(crate) fn identify(
     Ok((node.for_client(address(extensions), Some(Arc::new(client))), Some(known)))
 }
 
-fn address(extensions: &Extensions) -> Option<IpAddr> {
-    extensions.get::<TcpConnectInfo>().and_then(TcpConnectInfo::remote_addr).map(|from| from.ip())
+fn address(extensions: &Extensions) -> Option<SocketAddr> {
+    extensions.get::<TcpConnectInfo>().and_then(TcpConnectInfo::remote_addr)
 }
 
 /// Why the caller makes a change, in its own words. Requests have it as an extension.

@@ -135,13 +135,20 @@ impl ClusterService for ClusterApi {
         request: Request<v1::AddRaftGroupRequest>,
     ) -> Result<Response<v1::AddRaftGroupResponse>, Status> {
         let (asker, group) = (Asker::of(&request), request.get_ref().raft_group);
-        // The voters must be the newest, also at a node that is behind.
-        call::ask(&self.handle, Query::Clock, Freshness::Linearizable, call::timeout(request.metadata())).await?;
+        // A caller without the permission costs no read. `audit::propose` refuses and logs its call.
+        let is_allowed = self.handle.may_change_members().is_ok();
+        if is_allowed {
+            // The voters must be the newest, also at a node that is behind.
+            call::ask(&self.handle, Query::Clock, Freshness::Linearizable, call::timeout(request.metadata())).await?;
+        }
         let ClusterView { members, changing, raft_groups, .. } = self.handle.cluster();
         let voters = members.iter().filter(|member| member.voter);
         let is_next = usize::try_from(group) == Ok(raft_groups.len() + 1);
         // If one of two voters were removed just now, the group would never have a majority.
-        if is_next && (changing || voters.clone().count() == 2 || voters.clone().any(|voter| !voter.alive)) {
+        if is_allowed
+            && is_next
+            && (changing || voters.clone().count() == 2 || voters.clone().any(|voter| !voter.alive))
+        {
             let why = "expected a stable membership of one, three or more voters that are all alive, but `rail cluster status` \
                        shows another; start or add a node, and try again";
             return Err(Refusal::from(ChangeError::Precondition(why.to_owned())).into());

@@ -68,11 +68,11 @@ pub(crate) struct FieldError {
 }
 
 impl FieldError {
-    pub(crate) fn new(field: impl Into<String>, reason: impl Into<String>) -> Self {
+    pub(crate) fn new(field: impl std::fmt::Display, reason: impl Into<String>) -> Self {
         let reason = reason.into();
         #[cfg(test)]
         assert!(!crate::convert::field::contradicts_itself(&reason), "{reason}");
-        Self { field: field.into(), reason, limit: None }
+        Self { field: field.to_string(), reason, limit: None }
     }
 
     /// The value breaks a limit of docs/limits.md.

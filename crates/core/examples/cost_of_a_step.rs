@@ -68,7 +68,7 @@ impl Machine {
         let Some(Answered::Received(received)) = self.propose(Command::Receive(receive), cost)? else {
             return Err("expected messages".into());
         };
-        let Answer::Deliveries(deliveries) = answer(&self.view, &Query::Deliver(received.handles))? else {
+        let Answer::Deliveries(deliveries) = answer(&self.view, &Query::Deliver(received))? else {
             return Err("expected deliveries".into());
         };
         if deliveries.len() != BATCH {

@@ -55,7 +55,7 @@ impl Machine {
             Some(Answered::Received(received)) => received.handles,
             other => return Err(format!("expected leases, but got {other:?}").into()),
         };
-        let answered = answer(&self.view, &Query::Deliver(handles))?;
+        let answered = answer(&self.view, &Query::Deliver(handles.into()))?;
         let Answer::Deliveries(deliveries) = answered else {
             return Err(format!("expected deliveries, but got {answered:?}").into());
         };

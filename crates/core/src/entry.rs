@@ -149,4 +149,8 @@ pub struct RequestId {
     /// caller's address. In a session it only tells the leader whose turn the request takes.
     #[prost(uint32, tag = "7")]
     pub share: u32,
+    /// For a caller without a session of its own: the port that it calls from. It only tells the leader whose turn the request
+    /// takes, among the callers of one address.
+    #[prost(uint32, tag = "8")]
+    pub port: u32,
 }

@@ -284,8 +284,13 @@ pub const CONNECTION_CALLS: u32 = 1_000;
 pub const CONNECTION_READS: usize = 16;
 /// Bytes of one connection's requests that have not arrived completely: twice what may wait to be put into the log.
 pub const PARTIAL_BYTES: usize = 64 << 20;
-/// The same for all connections.
+/// The same for all connections. One address gets half of it.
 pub const PARTIAL_BYTES_ALL: usize = 256 << 20;
+/// A connection with no more unfinished calls, or no more bytes of them, may pass the limits of its address and of the server by
+/// half. Every request is unfinished for a moment, so a client that uses up those limits would otherwise shut out all others.
+pub const PARTIAL_MODEST: (usize, usize) = (32, 2 << 20);
+/// A request with more fields waits for a turn before it is decoded. 1,000 messages with 15 tags each have fewer.
+pub const FREE_FIELDS: usize = 50_000;
 /// Bytes of answers that one connection has not read. Past that it gets no more answers. 18 full answers fit.
 pub const UNSENT_BYTES: usize = 64 << 20;
 /// The same for all connections. A connection that has read all of its answers still gets the next one.

@@ -1,6 +1,7 @@
 //! The applied state: what `apply` reads ([`view`]), what it writes ([`writes`]), and one entry at work in between.
 
 pub(crate) mod header;
+pub(crate) mod inline_key;
 pub(crate) mod overlay;
 pub(crate) mod transaction;
 pub mod view;

@@ -112,7 +112,7 @@ impl Counted {
     /// Settles leases; gives how many keys that read.
     fn settle(&mut self, handles: Vec<Handle>, verdict: Verdict) -> Result<usize, String> {
         let Answer::Deliveries(deliveries) =
-            answer(&self.counting.view, &Query::Deliver(handles)).map_err(|fault| fault.to_string())?
+            answer(&self.counting.view, &Query::Deliver(handles.into())).map_err(|fault| fault.to_string())?
         else {
             return Err("expected deliveries".into());
         };
@@ -461,7 +461,7 @@ fn a_full_entry_ends_a_commit_between_two_parts() -> Result<(), String> {
     let (mut acked, mut partly) = (0, 0);
     while acked < 1_000 {
         let (handles, _) = counted.receive(1_000)?;
-        let Ok(Answer::Deliveries(deliveries)) = answer(&counted.counting.view, &Query::Deliver(handles)) else {
+        let Ok(Answer::Deliveries(deliveries)) = answer(&counted.counting.view, &Query::Deliver(handles.into())) else {
             return Err("expected deliveries".into());
         };
         let mut tokens: Vec<Bytes> = deliveries.into_iter().map(|delivery| delivery.token).collect();

@@ -162,7 +162,7 @@ fn every_queue_has_a_dead_letter_queue() {
     machine.commits(Commit { queues: vec![queue(&long)], enqueue, ..Commit::default() });
     let receive = Receive { queues: vec![queue(&long)], max: 1, ..Receive::default() };
     let Answered::Received(received) = machine.does(Command::Receive(receive)) else { panic!("expected a lease") };
-    let Answer::Deliveries(delivered) = machine.ask(Query::Deliver(received.handles)) else { panic!("expected one") };
+    let Answer::Deliveries(delivered) = machine.ask(Query::Deliver(received)) else { panic!("expected one") };
     let verdict = Some(Verdict::Reject(Failure { code: "BAD".into(), ..Failure::default() }));
     let settle = vec![Settle { token: delivered[0].token.clone(), verdict }];
     machine.commits(Commit { settle, ..Commit::default() });

@@ -60,7 +60,7 @@ impl Machine {
     fn receive(&mut self, name: &str, lease_ms: u64) -> Delivery {
         let receive = Receive { queues: vec![queue(name)], max: 1, lease_ms, ..Receive::default() };
         let Answered::Received(received) = self.does(Command::Receive(receive)) else { panic!("expected a lease") };
-        let Answer::Deliveries(mut found) = self.ask(&Query::Deliver(received.handles)) else { panic!("expected one") };
+        let Answer::Deliveries(mut found) = self.ask(&Query::Deliver(received)) else { panic!("expected one") };
         found.remove(0)
     }
 

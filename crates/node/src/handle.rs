@@ -1,6 +1,6 @@
 //! How callers reach a node.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,8 +15,8 @@ use tokio::sync::watch;
 
 use crate::call::refusals::Refused;
 use crate::call::{
-    AcquireCall, Acquired, Call, CallError, Deliveries, Done, Freshness, Guard, Observer, Origin, Outcome, ReceiveCall,
-    WhenDone,
+    AcquireCall, Acquired, Call, CallError, Deliveries, Denied, Done, Freshness, Guard, Observer, Origin, Outcome,
+    ReceiveCall, WhenDone,
 };
 use crate::membership::{ChangeError, MemberChange};
 use crate::peer::members::ClusterView;
@@ -39,6 +39,8 @@ pub struct Handle {
     group: GroupId,
     /// The client's share of the limits for sessions and stored outcomes.
     share: u32,
+    /// The port that the client calls from.
+    port: u32,
     /// What the client may do, and how much. `None`: everything.
     guard: Option<Arc<dyn Guard>>,
     /// Gets each command of the client, for traces. `None`: the server sends no traces.
@@ -56,7 +58,7 @@ pub struct Leader {
 
 impl Handle {
     pub(crate) fn new(groups: Arc<RaftGroups>) -> Self {
-        Self { groups, group: GroupId::FIRST, share: 0, guard: None, observer: None }
+        Self { groups, group: GroupId::FIRST, share: 0, port: 0, guard: None, observer: None }
     }
 
     /// The first Raft group. It stands for the node as a whole.
@@ -76,8 +78,9 @@ impl Handle {
 
     /// A handle to the same node, for the client at `address`. `guard` decides what that client may do; `None`: it may do
     /// everything.
-    pub fn for_client(&self, address: Option<IpAddr>, guard: Option<Arc<dyn Guard>>) -> Self {
-        Self { share: address.map_or(0, share_at), guard, ..Self::new(self.groups.clone()) }
+    pub fn for_client(&self, address: Option<SocketAddr>, guard: Option<Arc<dyn Guard>>) -> Self {
+        let (share, port) = address.map_or((0, 0), |address| (share_at(address.ip()), address.port().into()));
+        Self { share, port, guard, ..Self::new(self.groups.clone()) }
     }
 
     /// The same handle. From now on, `observer` gets its changes and receives.
@@ -126,7 +129,7 @@ impl Handle {
 
     /// Adds the client's share to a request id. The leader lets addresses take turns, however many sessions each has.
     fn counted(&self, id: Option<RequestId>) -> Option<RequestId> {
-        id.map(|id| RequestId { share: self.share, ..id })
+        id.map(|id| RequestId { share: self.share, port: if id.session == 0 { self.port } else { 0 }, ..id })
     }
 
     /// Puts a command through the log and waits for its outcome. If the future is dropped, the command may still take
@@ -138,7 +141,7 @@ impl Handle {
         let done = if is_about_a_session(&call.command) {
             Box::pin(self.groups.change_session(self.share, call)).await
         } else {
-            shared.call_for(self.share, call).await
+            shared.call_for((self.share, self.port), call).await
         };
         if let Some(when_done) = when_done {
             when_done(done.as_ref().map(Outcome::Done));
@@ -235,11 +238,14 @@ impl Handle {
         self.groups.cluster()
     }
 
+    /// Refuses a client that may not change the membership.
+    pub fn may_change_members(&self) -> Result<(), Denied> {
+        self.guard.as_ref().map_or(Ok(()), |guard| guard.change_members())
+    }
+
     /// Changes the membership at the leader. Returns the id of the member that was added or changed, or that leads now.
     pub async fn change_members(&self, change: MemberChange) -> Result<u64, ChangeError> {
-        if let Some(guard) = &self.guard {
-            guard.change_members()?;
-        }
+        self.may_change_members()?;
         self.first().peering.change(change).await
     }
 

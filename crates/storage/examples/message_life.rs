@@ -102,7 +102,8 @@ impl Replica {
         else {
             return Err("expected leases".into());
         };
-        let Answer::Deliveries(deliveries) = self.state.read(|view| answer(view, &Query::Deliver(handles)))? else {
+        let Answer::Deliveries(deliveries) = self.state.read(|view| answer(view, &Query::Deliver(handles.into())))?
+        else {
             return Err("expected deliveries".into());
         };
         if deliveries.len() as u64 != batch {

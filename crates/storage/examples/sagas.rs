@@ -100,7 +100,8 @@ impl Replica {
         let Some(Answered::Received(Received { handles, .. })) = self.entry(Command::Receive(receive))?.answered else {
             return Err("expected leases".into());
         };
-        let Answer::Deliveries(deliveries) = self.state.read(|view| answer(view, &Query::Deliver(handles)))? else {
+        let Answer::Deliveries(deliveries) = self.state.read(|view| answer(view, &Query::Deliver(handles.into())))?
+        else {
             return Err("expected deliveries".into());
         };
         if deliveries.len() as u64 != BATCH {

@@ -127,7 +127,8 @@ impl Replica {
     }
 
     fn settle(&mut self, handles: Vec<Handle>, verdict: &Verdict) -> Result<(), Error> {
-        let Answer::Deliveries(deliveries) = self.state.read(|view| answer(view, &Query::Deliver(handles)))? else {
+        let Answer::Deliveries(deliveries) = self.state.read(|view| answer(view, &Query::Deliver(handles.into())))?
+        else {
             return Err("expected deliveries".into());
         };
         let settle = |token| Settle { token, verdict: Some(verdict.clone()) };

@@ -205,7 +205,7 @@ fn what_only_the_leader_does_is_denied_to_all() {
     let verbs = ["view", "read", "send", "receive", "operate", "configure", "admin"];
     let all = client(serde_json::json!([{"verbs": verbs, "namespace": "*"}]));
     assert!(all.change(&Command::Tick(Tick::default())).is_err());
-    assert!(all.read(&Query::Deliver(Vec::new())).is_err());
+    assert!(all.read(&Query::Deliver(Vec::new().into())).is_err());
 }
 
 #[test]

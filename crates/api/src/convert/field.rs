@@ -62,7 +62,7 @@ pub(crate) fn message_id(text: &str) -> Result<MessageId, FieldError> {
 }
 
 /// A lease token with the right form. Only `apply` can decide whether it is valid.
-pub(crate) fn lease_token(field: &str, bytes: Bytes) -> Result<Bytes, FieldError> {
+pub(crate) fn lease_token(field: impl Display, bytes: Bytes) -> Result<Bytes, FieldError> {
     match LeaseToken::from_bytes(&bytes) {
         Ok(_) => Ok(bytes),
         Err(e) => Err(FieldError::new(field, e.to_string())),
@@ -117,14 +117,14 @@ pub(crate) fn priority(field: &str, value: u32) -> Result<u8, FieldError> {
 }
 
 /// A text of at most `max` bytes.
-pub(crate) fn text(field: &str, text: String, max: usize) -> Result<String, FieldError> {
+pub(crate) fn text(field: impl Display, text: String, max: usize) -> Result<String, FieldError> {
     at_most(field, "bytes", text.len(), max)?;
     Ok(text)
 }
 
 /// An id that a client gives: a text of at most `max` bytes that people can read. What was stored before this was checked can
 /// still be looked for, so the ids of searches are no more than texts.
-pub(crate) fn id(field: &str, id: String, max: usize) -> Result<String, FieldError> {
+pub(crate) fn id(field: impl Display, id: String, max: usize) -> Result<String, FieldError> {
     match control_character(&id) {
         Some(odd) => {
             Err(FieldError::new(field, format!("expected no control characters, but it has {odd:?}; remove it")))
@@ -134,7 +134,7 @@ pub(crate) fn id(field: &str, id: String, max: usize) -> Result<String, FieldErr
 }
 
 /// Refuses a `value` above `max`. `unit` is the unit of both.
-pub(crate) fn at_most<N>(field: &str, unit: &str, value: N, max: N) -> Result<(), FieldError>
+pub(crate) fn at_most<N>(field: impl Display, unit: &str, value: N, max: N) -> Result<(), FieldError>
 where
     N: PartialOrd + Display + TryInto<u64> + Copy,
 {

@@ -1,6 +1,7 @@
 //! Conversions of enqueues, messages and deliveries.
 
 use std::collections::BTreeMap;
+use std::fmt::Display;
 
 use ticketrail_core::command::{Commit, Content, Enqueue, EventHeader, RetryPolicy};
 use ticketrail_core::query::{Clock, MessageState, SagaDelivery};
@@ -61,7 +62,7 @@ pub(crate) fn new_message(settings: &Settings, at: &str, message: v1::NewMessage
     } = message;
     let content = Content { body, content_type, r#type, tags, headers, correlation_id, reply_to, event: None };
     let content = checked(settings, at, content)?;
-    let key = |name: &str, text: String| field::id(&format!("{at}.{name}"), text, limits::ID_BYTES);
+    let key = |name: &str, text: String| field::id(format_args!("{at}.{name}"), text, limits::ID_BYTES);
     let (delay_ms, deliver_at_ms) = match available {
         None => (0, 0),
         Some(v1::new_message::Available::Delay(delay)) => (self::delay(at, &delay)?, 0),
@@ -98,14 +99,14 @@ pub(crate) fn new_message(settings: &Settings, at: &str, message: v1::NewMessage
 
 /// Checks the fields that messages and events share. They are in the field `at`.
 pub(crate) fn checked(settings: &Settings, at: &str, content: Content) -> Result<Content, FieldError> {
-    at_most(&format!("{at}.body"), "bytes", content.body.len(), settings.max_body_bytes)?;
-    let short = |name: &str, text: &str| at_most(&format!("{at}.{name}"), "bytes", text.len(), limits::FIELD_BYTES);
+    at_most(format_args!("{at}.body"), "bytes", content.body.len(), settings.max_body_bytes)?;
+    let short = |name: &str, text: &str| at_most(format_args!("{at}.{name}"), "bytes", text.len(), limits::FIELD_BYTES);
     short("content_type", &content.content_type)?;
     short("type", &content.r#type)?;
     short("correlation_id", &content.correlation_id)?;
     short("reply_to", &content.reply_to)?;
-    check_tags(&format!("{at}.tags"), &content.tags)?;
-    check_headers(&format!("{at}.headers"), &content.headers)?;
+    check_tags(format_args!("{at}.tags"), &content.tags)?;
+    check_headers(format_args!("{at}.headers"), &content.headers)?;
     Ok(content)
 }
 
@@ -164,7 +165,7 @@ pub(crate) fn available_at(at: &str, wire: &prost_types::Timestamp) -> Result<u6
 pub(crate) fn retry(at: &str, wire: &v1::RetryPolicy) -> Result<RetryPolicy, FieldError> {
     let v1::RetryPolicy { max_attempts, backoff_base, backoff_cap } = wire;
     if let Some(attempts) = *max_attempts {
-        at_most(&format!("{at}.max_attempts"), "attempts", attempts, limits::ATTEMPTS_MAX)?;
+        at_most(format_args!("{at}.max_attempts"), "attempts", attempts, limits::ATTEMPTS_MAX)?;
     }
     let duration = |name: &str, wire: &Option<prost_types::Duration>| {
         let at = format!("{at}.{name}");
@@ -208,19 +209,19 @@ pub(crate) fn filter(wire: Option<v1::PeekFilter>) -> Result<Filter, FieldError>
     })
 }
 
-pub(crate) fn check_tags(at: &str, tags: &BTreeMap<String, String>) -> Result<(), FieldError> {
+pub(crate) fn check_tags(at: impl Display + Copy, tags: &BTreeMap<String, String>) -> Result<(), FieldError> {
     at_most(at, "tags", tags.len(), limits::TAGS)?;
     for (name, value) in tags {
         if name.is_empty() {
             return Err(FieldError::new(at, "expected each tag to have a name, but one has none"));
         }
         at_most(at, "bytes in a tag's name", name.len(), limits::TAG_BYTES)?;
-        at_most(&format!("{at}[{name:?}]"), "bytes", value.len(), limits::TAG_BYTES)?;
+        at_most(format_args!("{at}[{name:?}]"), "bytes", value.len(), limits::TAG_BYTES)?;
     }
     Ok(())
 }
 
-fn check_headers(at: &str, headers: &BTreeMap<String, String>) -> Result<(), FieldError> {
+fn check_headers(at: impl Display + Copy, headers: &BTreeMap<String, String>) -> Result<(), FieldError> {
     if headers.contains_key("") {
         return Err(FieldError::new(at, "expected each header to have a name, but one has none"));
     }

@@ -60,7 +60,7 @@ pub(crate) fn start(start: v1::ConsumeStart) -> Result<Receive, FieldError> {
 /// The queues of a receive, each once, in order of preference.
 fn queues(at: &str, namespace: String, queue: String, more_queues: Vec<String>) -> Result<Vec<QueueRef>, FieldError> {
     let most = limits::RECEIVE_QUEUES.saturating_sub(1);
-    at_most(&format!("{at}more_queues"), "queues", more_queues.len(), most)?;
+    at_most(format_args!("{at}more_queues"), "queues", more_queues.len(), most)?;
     let first = field::queue(namespace, queue)?;
     let mut queues = vec![first.clone()];
     for (number, name) in more_queues.into_iter().enumerate() {

@@ -45,7 +45,7 @@ pub(crate) fn key(
     if id.is_empty() {
         return Err(FieldError::new(field("id"), format!("expected 1 to {} bytes, but got none", limits::NAME_BYTES)));
     }
-    Ok(SagaKey { namespace, definition, id: field::id(&field("id"), id, limits::NAME_BYTES)?, shadow })
+    Ok(SagaKey { namespace, definition, id: field::id(field("id"), id, limits::NAME_BYTES)?, shadow })
 }
 
 /// One change in a commit of this namespace, from the field `at`.
@@ -91,8 +91,8 @@ pub(crate) fn start(at: &str, commit: InCommit<'_>, wire: v1::StartSagaRequest) 
     let v1::StartSagaRequest { request_id: _, fences: _, saga, input, content_type, search_keys, deadline, shadow } =
         wire;
     let saga = key(at, commit, saga, shadow)?;
-    at_most(&format!("{at}input"), "bytes", input.len(), limits::BODY_BYTES)?;
-    at_most(&format!("{at}search_keys"), "keys", search_keys.len(), limits::SAGA_SEARCH_KEYS)?;
+    at_most(format_args!("{at}input"), "bytes", input.len(), limits::BODY_BYTES)?;
+    at_most(format_args!("{at}search_keys"), "keys", search_keys.len(), limits::SAGA_SEARCH_KEYS)?;
     for (number, key) in search_keys.iter().enumerate() {
         let field = format!("{at}search_keys[{number}]");
         if key.is_empty() {
@@ -105,7 +105,7 @@ pub(crate) fn start(at: &str, commit: InCommit<'_>, wire: v1::StartSagaRequest) 
         Some(time) => field::timestamp_ms(&format!("{at}deadline"), &time)?.max(1),
         None => 0,
     };
-    let content_type = field::text(&format!("{at}content_type"), content_type, limits::FIELD_BYTES)?;
+    let content_type = field::text(format_args!("{at}content_type"), content_type, limits::FIELD_BYTES)?;
     Ok(change(saga, SagaVerb::Start(StartSaga { input, content_type, search_keys, deadline_at_ms })))
 }
 
@@ -121,7 +121,7 @@ pub(crate) fn complete(
     let step = self::step(at, step)?;
     let result = match outcome {
         Some(Outcome::Output(output)) => {
-            at_most(&format!("{at}output"), "bytes", output.len(), limits::OUTPUT_BYTES)?;
+            at_most(format_args!("{at}output"), "bytes", output.len(), limits::OUTPUT_BYTES)?;
             StepResult::Done(output)
         }
         Some(Outcome::Failure(v1::StepFailure { code, text })) => {
@@ -156,7 +156,7 @@ fn step(at: &str, name: String) -> Result<String, FieldError> {
 }
 
 fn reason(at: &str, text: String) -> Result<String, FieldError> {
-    field::text(&format!("{at}reason"), text, limits::NOTE_BYTES)
+    field::text(format_args!("{at}reason"), text, limits::NOTE_BYTES)
 }
 
 /// What has come of one change. The position in the log is added by the caller.

@@ -73,8 +73,8 @@ fn named(time_zone: String) -> String {
 
 /// Reads an expression from the message whose fields begin with `at`.
 fn timing(at: &str, expression: &str, time_zone: &str, start_ms: u64) -> Result<Timing, FieldError> {
-    at_most(&format!("{at}expression"), "bytes", expression.len(), limits::FIELD_BYTES)?;
-    at_most(&format!("{at}time_zone"), "bytes", time_zone.len(), limits::FIELD_BYTES)?;
+    at_most(format_args!("{at}expression"), "bytes", expression.len(), limits::FIELD_BYTES)?;
+    at_most(format_args!("{at}time_zone"), "bytes", time_zone.len(), limits::FIELD_BYTES)?;
     Timing::new(expression, time_zone, start_ms)
         .map_err(|error| FieldError::new(format!("{at}{}", error.field()), error.to_string()))
 }

@@ -43,7 +43,7 @@ pub(crate) fn settings(wire: v1::QueueSettings) -> Result<QueueSettings, FieldEr
         max_hold,
     } = wire;
     let note = |name: &str, text: Option<String>| {
-        text.map(|text| field::text(&format!("settings.{name}"), text, limits::NOTE_BYTES)).transpose()
+        text.map(|text| field::text(format_args!("settings.{name}"), text, limits::NOTE_BYTES)).transpose()
     };
     let duration = |name: &str, wire: Option<prost_types::Duration>, min_ms, max_ms| {
         wire.map(|wire| field::duration_ms(&format!("settings.{name}"), &wire, min_ms, max_ms)).transpose()
@@ -142,7 +142,7 @@ fn shed(wire: v1::Shed) -> Result<Shed, FieldError> {
     at_most("settings.shed.rules", "rules", wire.rules.len(), limits::SHED_RULES)?;
     let rule = |(number, v1::ShedRule { above_percent, below_priority }): (usize, v1::ShedRule)| {
         let at = format!("settings.shed.rules[{number}]");
-        at_most(&format!("{at}.above_percent"), "percent", above_percent, 99)?;
+        at_most(format_args!("{at}.above_percent"), "percent", above_percent, 99)?;
         if !(1..=u32::from(limits::PRIORITY_MAX)).contains(&below_priority) {
             let reason = format!("expected 1 to {}, but got {below_priority}", limits::PRIORITY_MAX);
             return Err(FieldError::new(format!("{at}.below_priority"), reason));

@@ -43,10 +43,10 @@ pub(crate) fn extend(extensions: Vec<v1::Extension>, fences: Vec<v1::Fence>) -> 
 /// A settlement, from the field `at`.
 pub(crate) fn settlement(at: &str, part: v1::Settlement) -> Result<Settle, FieldError> {
     let v1::Settlement { lease_token, verdict } = part;
-    let token = field::lease_token(&format!("{at}.lease_token"), lease_token)?;
+    let token = field::lease_token(format_args!("{at}.lease_token"), lease_token)?;
     let verdict = match verdict {
         Some(v1::settlement::Verdict::Ack(v1::Ack { output })) => {
-            at_most(&format!("{at}.ack.output"), "bytes", output.len(), limits::OUTPUT_BYTES)?;
+            at_most(format_args!("{at}.ack.output"), "bytes", output.len(), limits::OUTPUT_BYTES)?;
             Verdict::Ack(Ack { output })
         }
         Some(v1::settlement::Verdict::Retry(v1::Retry { code, text, delay })) => {
@@ -62,7 +62,7 @@ pub(crate) fn settlement(at: &str, part: v1::Settlement) -> Result<Settle, Field
         }
         Some(v1::settlement::Verdict::Unavailable(v1::Unavailable { dependency, code, text })) => {
             let at = format!("{at}.unavailable");
-            let dependency = field::text(&format!("{at}.dependency"), dependency, limits::NAME_BYTES)?;
+            let dependency = field::text(format_args!("{at}.dependency"), dependency, limits::NAME_BYTES)?;
             Verdict::Unavailable(Unavailable { dependency, failure: failure(&at, code, text)? })
         }
         Some(v1::settlement::Verdict::Release(v1::Release {})) => Verdict::Release(Release {}),
@@ -81,13 +81,13 @@ pub(crate) fn settlement(at: &str, part: v1::Settlement) -> Result<Settle, Field
 /// A failure, whose fields are in `at`.
 pub(crate) fn failure(at: &str, code: String, text: String) -> Result<Failure, FieldError> {
     Ok(Failure {
-        code: field::text(&format!("{at}.code"), code, limits::FIELD_BYTES)?,
-        text: field::text(&format!("{at}.text"), text, limits::FAILURE_TEXT_BYTES)?,
+        code: field::text(format_args!("{at}.code"), code, limits::FIELD_BYTES)?,
+        text: field::text(format_args!("{at}.text"), text, limits::FAILURE_TEXT_BYTES)?,
     })
 }
 
 fn extension(at: &str, part: v1::Extension) -> Result<Settle, FieldError> {
-    let token = field::lease_token(&format!("{at}.lease_token"), part.lease_token)?;
+    let token = field::lease_token(format_args!("{at}.lease_token"), part.lease_token)?;
     let lease_ms = lease(&format!("{at}.lease"), part.lease)?;
     Ok(Settle { token, verdict: Some(Verdict::Extend(Extend { lease_ms })) })
 }

@@ -81,7 +81,7 @@ pub(crate) fn fences(at: &str, namespace: Option<&str>, wire: Vec<v1::Fence>) ->
     if wire.is_empty() {
         return Ok(Vec::new());
     }
-    at_most(&format!("{at}fences"), "items", wire.len(), limits::FENCES)?;
+    at_most(format_args!("{at}fences"), "items", wire.len(), limits::FENCES)?;
     let mut expected = namespace.map(|name| field::namespace(name.to_owned())).transpose()?;
     let mut fences = Vec::with_capacity(wire.len());
     for (number, v1::Fence { namespace, singleton, epoch, note }) in wire.into_iter().enumerate() {

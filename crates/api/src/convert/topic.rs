@@ -94,7 +94,7 @@ pub(crate) fn new_event(
         version,
     } = event;
     let content = Content { body, content_type, r#type, tags, headers, correlation_id, reply_to, event: None };
-    let id = |name: &str, text: String| field::id(&format!("{at}.{name}"), text, limits::ID_BYTES);
+    let id = |name: &str, text: String| field::id(format_args!("{at}.{name}"), text, limits::ID_BYTES);
     Ok(Publish {
         topic: Some(topic.clone()),
         event_id: id("event_id", event_id)?,

@@ -92,7 +92,7 @@ impl From<&Rejection> for Refusal {
                 Refusal::new(Code::FailedPrecondition, reason::SESSION_WINDOW_FULL, text).with("limit", limit)
             }
             Rejection::RequestIdReused(_) => {
-                let text = "expected the request that had this id first, but this one is different; take a new number";
+                let text = "expected the request that had this id first, but this one is different; take a new number, or a new token";
                 Refusal::new(Code::InvalidArgument, reason::REQUEST_ID_REUSED, text)
             }
             Rejection::SessionExpired(_) => {

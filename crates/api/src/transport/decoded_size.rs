@@ -10,6 +10,8 @@ use prost_types::{DescriptorProto, FileDescriptorSet};
 /// The most memory of one decoded message, apart from its texts and bodies. A commit with 1,000 parts of each kind, each with all
 /// tags and headers, needs less.
 pub(super) const MOST: usize = 48 << 20;
+/// The most fields of one message, at any depth. Each takes time to decode, also if it is unknown or repeats another one.
+const MOST_FIELDS: usize = 450_000;
 /// The memory of a text or a list, without its content, and more than that of a number.
 const FIELD: usize = 24;
 /// How deep messages may be in the request. The decoder allows no more.
@@ -76,6 +78,7 @@ pub(super) struct DecodedSize {
     /// The type of the request.
     root: usize,
     size: usize,
+    fields: usize,
     /// How many bytes of the request were read.
     at: u64,
     /// The messages in the request that are being read, the innermost last: the type of each, and where it ends.
@@ -103,17 +106,22 @@ enum Next {
 impl DecodedSize {
     /// For requests of the type `root`.
     pub(super) fn new(types: Arc<Types>, root: usize) -> Self {
-        Self { types, root, size: 0, at: 0, open: Vec::new(), next: Next::Key, number: (0, 0) }
+        Self { types, root, size: 0, fields: 0, at: 0, open: Vec::new(), next: Next::Key, number: (0, 0) }
     }
 
     /// Begins with the next message.
     pub(super) fn restart(&mut self) {
-        (self.size, self.at) = (0, 0);
+        (self.size, self.fields, self.at) = (0, 0, 0);
         self.open.clear();
         (self.next, self.number) = (Next::Key, (0, 0));
     }
 
-    /// Reads more bytes. Returns the estimate so far.
+    /// How many fields were read, at any depth.
+    pub(super) fn fields(&self) -> usize {
+        self.fields
+    }
+
+    /// Reads more bytes. Returns the estimate so far. It is above [`MOST`] if there are too many fields.
     pub(super) fn add(&mut self, mut bytes: &[u8]) -> usize {
         while let Some((first, rest)) = bytes.split_first() {
             if let Next::Value(left) = self.next {
@@ -137,16 +145,19 @@ impl DecodedSize {
             self.number = (0, 0);
             self.next = self.after(number);
         }
-        self.size
+        if self.fields > MOST_FIELDS { usize::MAX } else { self.size }
     }
 
     /// What follows a number that is complete.
     fn after(&mut self, number: u64) -> Next {
         match self.next {
             Next::Key => {
+                self.fields += 1;
                 let of = self.open.last().map_or(self.root, |(of, _)| *of);
                 let field = self.types.types.get(of).and_then(|(_, fields)| fields.get(&(number >> 3)));
                 match number & 7 {
+                    // No field has the number 0.
+                    _ if number >> 3 == 0 => Next::Unknown,
                     0 => Next::Number,
                     1 => Next::Value(8),
                     2 => Next::Length(field.copied()),
@@ -224,6 +235,13 @@ mod tests {
         let bytes = request.encode_to_vec();
         assert!(bytes.len() < 500_000);
         assert!(size_of(".ticketrail.v1.PutSagaDefinitionRequest").add(&bytes) > MOST);
+    }
+
+    #[test]
+    fn unknown_fields_count() {
+        let (mut size, unknown) = (size_of(".ticketrail.v1.EnqueueRequest"), [0x78, 0]);
+        assert_eq!(size.add(&unknown.repeat(MOST_FIELDS)), 0);
+        assert!(size.add(&unknown) > MOST);
     }
 
     #[test]

@@ -6,10 +6,11 @@
 use std::collections::VecDeque;
 use std::future::poll_fn;
 use std::pin::Pin;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use http_body::{Body as HttpBody, Frame, SizeHint};
 use ticketrail_core::limits;
 use tokio::time::{Sleep, sleep};
@@ -27,6 +28,10 @@ pub(super) const HEAD: usize = 5;
 const TIMEOUT: Duration = Duration::from_millis(limits::MESSAGE_WAIT_MS);
 /// Smaller pieces are copied. Otherwise they would keep the whole read buffer alive.
 const SMALL: usize = 1_024;
+/// The turn of a message with many fields, for each further one: four times what it takes to decode a tag.
+const TURN_PER_FIELD: Duration = Duration::from_micros(1);
+/// The turn after each [`limits::FREE_FIELDS`] of a message that is still arriving: four times what it takes to count them.
+const TURN_TO_COUNT: Duration = Duration::from_millis(4);
 
 /// The messages of a request.
 pub(super) struct WholeMessages {
@@ -43,6 +48,12 @@ pub(super) struct WholeMessages {
     held: VecDeque<Bytes>,
     /// Complete messages.
     whole: VecDeque<Bytes>,
+    /// The fields of the largest complete message.
+    fields: usize,
+    /// The fields of the current message at its last turn.
+    fields_at_turn: usize,
+    /// Ends when reading may go on. Until then, complete messages count as unfinished.
+    turn: Option<(BoxFuture<'static, ()>, Option<Partial>)>,
     /// A frame that was read ahead.
     read: Option<Result<Frame<Bytes>, Status>>,
     /// Whether the first message is still missing, and must come in time.
@@ -62,6 +73,9 @@ impl WholeMessages {
             size,
             held: VecDeque::new(),
             whole: VecDeque::new(),
+            fields: 0,
+            fields_at_turn: 0,
+            turn: None,
             read: None,
             first: true,
             partial: None,
@@ -87,7 +101,16 @@ impl WholeMessages {
         if whole > 0 {
             self.whole.append(&mut self.held);
             self.whole.push_back(bytes.split_to(whole));
-            (self.first, self.partial, self.timeout) = (false, None, None);
+            if let Some(fields) = std::mem::take(&mut self.fields).checked_sub(limits::FREE_FIELDS) {
+                let turn = self.share.turn_to_decode(TURN_PER_FIELD * fields as u32);
+                self.turn = Some((Box::pin(turn), self.partial.take()));
+            }
+            (self.first, self.partial, self.timeout, self.fields_at_turn) = (false, None, None, 0);
+        } else if let Some(size) =
+            self.size.as_ref().filter(|size| size.fields() >= self.fields_at_turn + limits::FREE_FIELDS)
+        {
+            self.fields_at_turn = size.fields();
+            self.turn = Some((Box::pin(self.share.turn_to_decode(TURN_TO_COUNT)), None));
         }
         if !bytes.is_empty() {
             let partial = match &mut self.partial {
@@ -134,6 +157,7 @@ impl WholeMessages {
                 at += came;
             }
             if self.missing == 0 {
+                self.fields = self.fields.max(self.size.as_ref().map_or(0, DecodedSize::fields));
                 self.head_len = 0;
                 whole = at;
             }
@@ -167,6 +191,10 @@ impl HttpBody for WholeMessages {
             return Poll::Ready(Some(frame));
         }
         loop {
+            if let Some((turn, _)) = &mut this.turn {
+                ready!(turn.as_mut().poll(context));
+                this.turn = None;
+            }
             if let Some(bytes) = this.whole.pop_front() {
                 return Poll::Ready(Some(Ok(Frame::data(bytes))));
             }
@@ -253,17 +281,45 @@ pub(super) mod tests {
         bodies.iter().flat_map(message).collect()
     }
 
-    #[tokio::test]
-    async fn a_request_of_countless_messages_is_refused_before_it_is_decoded() {
+    /// Reads an enqueue that consists of so many times this field.
+    async fn enqueue_of(field: [u8; 2], times: usize, share: Share) -> Result<(), Status> {
         let files = FileDescriptorSet::decode(ticketrail_proto::FILE_DESCRIPTOR_SET).expect("descriptors");
         let (types, numbers) = Types::new(&[files]);
         let size = DecodedSize::new(Arc::new(types), numbers[".ticketrail.v1.EnqueueRequest"]);
-        let empty = [0x22, 0].repeat(1_000_000);
-        let length = u32::try_from(empty.len()).expect("short").to_be_bytes();
-        let pieces = [&[0][..], &length, &empty].map(Bytes::copy_from_slice);
-        let sent = Body::new(Pieces(pieces.into(), true));
-        let (_, refused) = read(WholeMessages::new(sent, Memory::default().share(None), Some(size))).await;
+        let fields = field.repeat(times);
+        let length = u32::try_from(fields.len()).expect("short").to_be_bytes();
+        let pieces = [&[0][..], &length, &fields].map(Bytes::copy_from_slice);
+        read(WholeMessages::new(Body::new(Pieces(pieces.into(), true)), share, Some(size))).await.1
+    }
+
+    #[tokio::test]
+    async fn a_request_of_countless_messages_is_refused_before_it_is_decoded() {
+        let refused = enqueue_of([0x22, 0], 200_000, Share::default()).await;
         assert_eq!(refused.expect_err("too many").code(), Code::InvalidArgument);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn requests_of_one_address_with_many_fields_are_decoded_one_by_one() {
+        let memory = Memory::default();
+        let done_after = async |host: u8, fields| {
+            let started = sleep(Duration::ZERO).deadline();
+            enqueue_of([0x78, 0], fields, memory.share(Some([10, 0, 0, host].into()))).await.expect("read");
+            started.elapsed().as_millis()
+        };
+        let (few, many) = (limits::FREE_FIELDS - 1, limits::FREE_FIELDS + 100_000);
+        let all = tokio::join!(done_after(1, many), done_after(1, many), done_after(1, few), done_after(2, many));
+        assert_eq!((all.0.min(all.1), all.0.max(all.1), all.2, all.3), (100, 200, 0, 100));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn fields_are_counted_in_turns_too() {
+        let started = sleep(Duration::ZERO).deadline();
+        let size = DecodedSize::new(Arc::default(), 0);
+        let fields = Bytes::from([0x78, 0].repeat(limits::FREE_FIELDS));
+        let pieces = [Bytes::from_static(&[0, 0, 0x80, 0, 0]), fields.clone(), fields];
+        let (_, ended) =
+            read(WholeMessages::new(Body::new(Pieces(pieces.into(), true)), Share::default(), Some(size))).await;
+        assert_eq!((ended.is_ok(), started.elapsed()), (true, 2 * TURN_TO_COUNT));
     }
 
     #[tokio::test]

@@ -238,10 +238,13 @@ mod tests {
         let turn = inflater.turn.acquire().await;
         let mut all: stream::FuturesUnordered<_> = [1, 1, 1, 1, 1, 2].into_iter().map(inflate).collect();
         assert!(futures::poll!(all.next()).is_pending());
-        while inflater.waiting.available_permits() > WAITING_BYTES - 6 * packed.len() {
-            assert!(futures::poll!(all.next()).is_pending());
-            tokio::task::yield_now().await;
-        }
+        let queued = async {
+            while inflater.waiting.available_permits() > WAITING_BYTES - 6 * packed.len() {
+                assert!(futures::poll!(all.next()).is_pending());
+                tokio::task::yield_now().await;
+            }
+        };
+        tokio::time::timeout(std::time::Duration::from_secs(60), queued).await.expect("six that wait");
         drop(turn);
         let order: Vec<u8> = all.collect().await;
         assert!(order[..3].contains(&2), "{order:?}");

@@ -38,12 +38,16 @@ struct Lent {
 struct Address {
     /// Bytes of unsent answers.
     unsent: AtomicUsize,
+    /// Bytes of unfinished requests.
+    partial: AtomicUsize,
     /// Calls whose request is unfinished.
     waiting: AtomicUsize,
     /// Receives.
     receives: AtomicUsize,
     /// Held by the one large compressed message that may wait for the thread that decompresses.
     inflating: tokio::sync::Mutex<()>,
+    /// Held by the request with many fields that is decoded next.
+    decoding: tokio::sync::Mutex<()>,
 }
 
 impl Default for Memory {
@@ -116,12 +120,25 @@ impl Drop for Lending {
 struct Own {
     unsent: AtomicUsize,
     partial: AtomicUsize,
+    waiting: AtomicUsize,
 }
 
 /// Adds to a counter unless the sum would exceed `most`.
 fn add(count: &AtomicUsize, more: usize, most: usize) -> bool {
     let sum = |now: usize| now.checked_add(more).filter(|sum| *sum <= most);
     count.fetch_update(Ordering::Relaxed, Ordering::Relaxed, sum).is_ok()
+}
+
+/// Adds to the counters of a connection, its address and the server, each with its limit, or to none of them. The last two
+/// limits are half as large again while the connection's counter stays within `modest`.
+fn add_to_all(counters: [(&AtomicUsize, usize); 3], more: usize, modest: usize) -> bool {
+    let is_modest = counters[0].0.load(Ordering::Relaxed).saturating_add(more) <= modest;
+    let most = |limit: usize| if is_modest { limit + limit / 2 } else { limit };
+    let added = counters.iter().take_while(|(count, limit)| add(count, more, most(*limit))).count();
+    if added < counters.len() {
+        counters[..added].iter().for_each(|(count, _)| _ = count.fetch_sub(more, Ordering::Relaxed));
+    }
+    added == counters.len()
 }
 
 impl Default for Share {
@@ -139,6 +156,16 @@ impl Share {
     /// Waits until no other message of this address is decompressed. So addresses take turns.
     pub(super) async fn turn_to_inflate(&self) -> tokio::sync::MutexGuard<'_, ()> {
         self.0.address.inflating.lock().await
+    }
+
+    /// Waits for the end of a turn of this `length`. Work on a request with many fields blocks a thread that all calls share,
+    /// so the requests of one address take such turns first, one by one.
+    pub(super) fn turn_to_decode(&self, length: std::time::Duration) -> impl Future<Output = ()> + use<> {
+        let address = self.0.address.clone();
+        async move {
+            let _turn = address.decoding.lock().await;
+            tokio::time::sleep(length).await;
+        }
     }
 
     /// Waits until this connection may run another read. Dropping the permit ends the read's turn.
@@ -194,15 +221,13 @@ impl Share {
 
     /// Counts an unfinished request. `None`: there are too many.
     pub(super) fn wait(&self) -> Option<Partial> {
-        let Lending { all, address, .. } = &*self.0;
-        if !add(&address.waiting, 1, limits::PARTIAL_CALLS_OF_ADDRESS) {
-            return None;
-        }
-        if !add(&all.0.waiting, 1, limits::PARTIAL_CALLS) {
-            address.waiting.fetch_sub(1, Ordering::Relaxed);
-            return None;
-        }
-        Some(Partial { share: self.clone(), bytes: 0 })
+        let Lending { all, address, own, .. } = &*self.0;
+        let counters = [
+            (&own.waiting, limits::PARTIAL_CALLS_OF_ADDRESS),
+            (&address.waiting, limits::PARTIAL_CALLS_OF_ADDRESS),
+            (&all.0.waiting, limits::PARTIAL_CALLS),
+        ];
+        add_to_all(counters, 1, limits::PARTIAL_MODEST.0).then(|| Partial { share: self.clone(), bytes: 0 })
     }
 
     /// Counts a receive, which may wait for messages. `None`: too many of this address do.
@@ -262,26 +287,27 @@ pub(super) struct Partial {
 impl Partial {
     /// Counts more bytes of the request. Returns false if there is no room for them.
     pub(super) fn grow(&mut self, bytes: usize) -> bool {
-        let Lending { all, own, .. } = &*self.share.0;
-        if !add(&own.partial, bytes, limits::PARTIAL_BYTES) {
-            return false;
-        }
-        if !add(&all.0.partial, bytes, limits::PARTIAL_BYTES_ALL) {
-            own.partial.fetch_sub(bytes, Ordering::Relaxed);
-            return false;
-        }
-        self.bytes += bytes;
-        true
+        let Lending { all, address, own, .. } = &*self.share.0;
+        let counters = [
+            (&own.partial, limits::PARTIAL_BYTES),
+            (&address.partial, limits::PARTIAL_BYTES_ALL / 2),
+            (&all.0.partial, limits::PARTIAL_BYTES_ALL),
+        ];
+        let has_room = add_to_all(counters, bytes, limits::PARTIAL_MODEST.1);
+        self.bytes += if has_room { bytes } else { 0 };
+        has_room
     }
 }
 
 impl Drop for Partial {
     fn drop(&mut self) {
         let Lending { all, address, own, .. } = &*self.share.0;
-        own.partial.fetch_sub(self.bytes, Ordering::Relaxed);
-        all.0.partial.fetch_sub(self.bytes, Ordering::Relaxed);
-        all.0.waiting.fetch_sub(1, Ordering::Relaxed);
-        address.waiting.fetch_sub(1, Ordering::Relaxed);
+        for partial in [&own.partial, &address.partial, &all.0.partial] {
+            partial.fetch_sub(self.bytes, Ordering::Relaxed);
+        }
+        for waiting in [&own.waiting, &address.waiting, &all.0.waiting] {
+            waiting.fetch_sub(1, Ordering::Relaxed);
+        }
     }
 }
 
@@ -353,13 +379,34 @@ mod tests {
         let [greedy, other] = [1, 2].map(|last| Some(IpAddr::from([10, 0, 0, last])));
         let (first, second) = (memory.share(greedy), memory.share(greedy));
         let waiting: Vec<_> = (0..limits::PARTIAL_CALLS_OF_ADDRESS).map(|_| first.wait().expect("room")).collect();
+        let modest: Vec<_> = (0..limits::PARTIAL_MODEST.0).map(|_| second.wait().expect("room")).collect();
         let receives = [&first, &second].map(|share| share.receive().expect("room"));
         assert!(second.wait().is_none() && second.receive().is_none(), "it has another connection, but one address");
         assert!(memory.share(other).wait().is_some() && memory.share(other).receive().is_some());
-        drop((waiting, receives));
+        drop((waiting, modest, receives));
         assert!(second.wait().is_some() && second.receive().is_some());
         drop((first, second));
         assert!(memory.0.addresses.lock().is_empty(), "no address is kept without a connection");
+    }
+
+    #[test]
+    fn a_modest_connection_finds_room_that_greedy_ones_have_used_up() {
+        let memory = Memory::default();
+        let begin = |host: u8, bytes| {
+            let mut partial = memory.share(Some([10, 0, 0, host].into())).wait()?;
+            partial.grow(bytes).then_some(partial)
+        };
+        let until_refused = |host, bytes| std::iter::from_fn(|| begin(host, bytes)).collect::<Vec<_>>();
+        let first = until_refused(1, limits::PARTIAL_BYTES);
+        assert_eq!(memory.partial_bytes(), limits::PARTIAL_BYTES_ALL / 2, "the share of one address");
+        let second = until_refused(2, limits::PARTIAL_BYTES);
+        assert!(begin(3, limits::PARTIAL_MODEST.1 + 1).is_none());
+        let modest = [1, 3, 4].map(|host| until_refused(host, limits::PARTIAL_MODEST.1));
+        assert!(!modest[0].is_empty() && !modest[1].is_empty());
+        assert_eq!(memory.partial_bytes(), limits::PARTIAL_BYTES_ALL / 2 * 3);
+        drop((first, second, modest));
+        assert_eq!(until_refused(1, 0).len(), limits::PARTIAL_CALLS_OF_ADDRESS / 2 * 3);
+        assert_eq!(memory.partial_bytes(), 0);
     }
 
     #[test]

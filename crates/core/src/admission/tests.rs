@@ -81,7 +81,7 @@ impl World {
     fn ack(&mut self) -> Settle {
         let receive = Receive { queues: vec![named("full")], max: 1, ..Receive::default() };
         let Answered::Received(received) = self.carry_out(Command::Receive(receive)) else { panic!("no lease") };
-        let Answer::Deliveries(deliveries) = self.ask(&Query::Deliver(received.handles)) else { panic!("no delivery") };
+        let Answer::Deliveries(deliveries) = self.ask(&Query::Deliver(received)) else { panic!("no delivery") };
         Settle { token: deliveries[0].token.clone(), verdict: Some(Verdict::Ack(Ack::default())) }
     }
 

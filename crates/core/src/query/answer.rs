@@ -18,7 +18,7 @@ use crate::records::{
     DeadLetterRecord, DedupRecord, DelayedHeadRecord, FailureRecord, LeaseRecord, MessageRecord, QueueRecord,
     RetainedOutcomeRecord, ReturnRecord, StateRecord, decode,
 };
-use crate::reply::Handle;
+use crate::reply::Received;
 use crate::saga::{self, show, stalled};
 use crate::session::{outcomes, request_token};
 use crate::singleton::fence;
@@ -87,7 +87,7 @@ pub fn query(view: &dyn View, query: &Query) -> Result<Answer, Fault> {
             Some(id) => Some(limit::at(txn, id, *term, *now)?),
             None => None,
         }),
-        Query::Deliver(handles) => Answer::Deliveries(deliver(txn, handles)?),
+        Query::Deliver(received) => Answer::Deliveries(deliver(txn, received)?),
         Query::Leases { after, limit } => Answer::Leases(leases(txn, *after, *limit)?),
         Query::Saga { saga, with_payloads } => Answer::Saga(show::saga(txn, saga, *with_payloads)?.map(Box::new)),
         Query::Sagas { filter, after, limit } => Answer::Sagas(show::list(txn, filter, after, *limit)?),
@@ -475,14 +475,18 @@ pub(crate) fn history(txn: &Txn<'_>, place: Place) -> Result<Vec<FailureInfo>, F
     Ok(history)
 }
 
-fn deliver(txn: &mut Txn<'_>, handles: &[Handle]) -> Result<Vec<Delivery>, Fault> {
+fn deliver(txn: &mut Txn<'_>, Received { handles, records, .. }: &Received) -> Result<Vec<Delivery>, Fault> {
     let Some(secret) = txn.secret() else { return Ok(Vec::new()) };
     let mut deliveries = Vec::with_capacity(handles.len());
-    for handle in handles {
+    for (number, handle) in handles.iter().enumerate() {
         let Some(lease) = lease::live(txn, handle)? else { continue };
         let place = message::place(&handle.place, &keys::queue(QueueId(handle.place.queue)))?;
         let Some(config) = txn.queue(place.queue)?.map(|q| q.config.clone()) else { continue };
-        let message: MessageRecord = txn.existing("a leased message", &keys::message(place))?;
+        // The record at a place never changes.
+        let message: MessageRecord = match records.get(number) {
+            Some(record) => decode("a leased message", &keys::message(place), record.clone())?,
+            None => txn.existing("a leased message", &keys::message(place))?,
+        };
         deliveries.push(Delivery {
             id: id_of(place, &message)?,
             queue: config.name.clone(),

@@ -52,7 +52,7 @@ pub struct Receive {
     pub fences: Vec<Fence>,
 }
 
-/// The messages received. Their content is read afterwards.
+/// The messages received. [`Query::Deliver`](crate::Query::Deliver) makes deliveries of the leases.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Received {
     /// The leases, in order of delivery; may be empty.
@@ -61,6 +61,17 @@ pub struct Received {
     /// With `auto_ack`: the messages, in order of delivery. They are not stored for a repeat of the request.
     #[prost(message, repeated, tag = "2")]
     pub taken: Vec<Taken>,
+    /// The stored message of each lease, as `apply` has just read it, so that the leader need not read it again. They are not
+    /// stored for a repeat of the request.
+    #[prost(bytes = "bytes", repeated, tag = "3")]
+    pub records: Vec<Bytes>,
+}
+
+impl From<Vec<Handle>> for Received {
+    /// Leases whose messages are still to be read.
+    fn from(handles: Vec<Handle>) -> Self {
+        Self { handles, ..Self::default() }
+    }
 }
 
 /// A message that was received and acked at once.
@@ -286,7 +297,7 @@ fn deliver(
                 txn.overlay.get(&key)?.ok_or_else(|| broken("a message", &key, "there is none, but a lane has it"))?
             }
         };
-        let message: MessageRecord = decode("a message", &key, value)?;
+        let message: MessageRecord = decode("a message", &key, value.clone())?;
         if let Some(of) = message.saga.filter(|_| command.auto_ack) {
             // Only an ack after the work moves the saga. An empty answer would leave the caller guessing.
             return match delivered.count {
@@ -323,6 +334,7 @@ fn deliver(
             delivered.received.taken.push(taken);
         } else {
             delivered.received.handles.push(handle);
+            delivered.received.records.push(value);
         }
     }
     Ok(delivered.count < delivered.max)

@@ -111,7 +111,7 @@ pub(super) fn repeat(txn: &mut Txn<'_>, id: &RequestId, outcome: OutcomeRecord) 
                 live.push(Handle { deadline_ms: lease.deadline_ms, ..handle });
             }
         }
-        reply.answered = Some(Answered::Received(Received { handles: live, taken: Vec::new() }));
+        reply.answered = Some(Answered::Received(live.into()));
     } else if let Some(Answered::SingletonLeased(lease)) = reply.answered {
         reply.answered = Some(Answered::SingletonLeased(lease.repeated(txn)?));
     }
@@ -133,18 +133,18 @@ pub(crate) fn remember(txn: &mut Txn<'_>, id: &RequestId, reply: &mut Reply) -> 
     Ok(())
 }
 
-/// Calls `store` with the outcome of a request as it is stored: without the messages that were acked as they were
-/// received, since they are delivered only once.
+/// Calls `store` with the outcome of a request as it is stored: without messages. A repeat reads the leased ones again, and
+/// those that were acked as they were received are delivered only once.
 pub(super) fn with_outcome<T>(id: &RequestId, reply: &mut Reply, store: impl FnOnce(&OutcomeRecord) -> T) -> T {
-    let taken = match &mut reply.answered {
-        Some(Answered::Received(received)) => std::mem::take(&mut received.taken),
-        Some(_) | None => Vec::new(),
+    let messages = match &mut reply.answered {
+        Some(Answered::Received(Received { taken, records, .. })) => (std::mem::take(taken), std::mem::take(records)),
+        Some(_) | None => Default::default(),
     };
     let outcome = OutcomeRecord { seq: id.seq, fingerprint: id.fingerprint, reply: std::mem::take(reply) };
     let result = store(&outcome);
     *reply = outcome.reply;
     if let Some(Answered::Received(received)) = &mut reply.answered {
-        received.taken = taken;
+        (received.taken, received.records) = messages;
     }
     result
 }

@@ -1,23 +1,25 @@
 //! The changes of an entry over a view. Reads see them, and a request's changes can be undone.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Bound;
 
 use bytes::Bytes;
+use prost::Message;
 
 use crate::keys::Key;
+use crate::records::decode;
 use crate::reply::Fault;
+use crate::state::inline_key::InlineKey;
 use crate::state::view::View;
 use crate::state::writes::{Write, WriteSet};
 
 /// Changes that are not committed yet, over a view.
 pub(crate) struct Overlay<'v> {
     view: &'v dyn View,
-    changes: BTreeMap<Key, Option<Bytes>>,
+    changes: BTreeMap<InlineKey, Option<Bytes>>,
     /// Ranges deleted in this entry. A later change of a key inside them counts more.
     ranges: Vec<(Key, Key)>,
     /// The earlier change of each key that was changed since the savepoint; `None`: this entry had not changed it.
-    undo: Vec<(Key, Option<Option<Bytes>>)>,
+    undo: Vec<(InlineKey, Option<Option<Bytes>>)>,
     undo_ranges: usize,
     bytes: usize,
     undo_bytes: usize,
@@ -39,13 +41,18 @@ impl<'v> Overlay<'v> {
 
     /// The value under `key`, with the changes.
     pub(crate) fn get(&self, key: &[u8]) -> Result<Option<Bytes>, Fault> {
-        if let Some(change) = self.changes.get(key) {
+        if let Some(change) = self.changes.get(&InlineKey::new(key)) {
             return Ok(change.clone());
         }
         if self.in_deleted_range(key) {
             return Ok(None);
         }
         Ok(self.view.get(key)?)
+    }
+
+    /// The record under `key`, with the changes. `what` names it in a fault.
+    pub(crate) fn record<R: Message + Default>(&self, what: &'static str, key: &[u8]) -> Result<Option<R>, Fault> {
+        self.get(key)?.map(|bytes| decode(what, key, bytes)).transpose()
     }
 
     /// Up to `limit` pairs with `from <= key < to`, with the changes, ascending.
@@ -55,7 +62,7 @@ impl<'v> Overlay<'v> {
         }
         let mut changes = self
             .changes
-            .range::<[u8], _>((Bound::Included(from), Bound::Excluded(to)))
+            .range(InlineKey::new(from)..InlineKey::new(to))
             .map(|(key, value)| (key.as_slice(), value))
             .peekable();
         if changes.peek().is_none() && self.ranges.is_empty() {
@@ -101,29 +108,29 @@ impl<'v> Overlay<'v> {
 
     /// Sets `key` to `value`.
     pub(crate) fn put(&mut self, key: Key, value: impl Into<Bytes>) {
-        self.change(key, Some(value.into()));
+        self.change(InlineKey::new(&key), Some(value.into()));
     }
 
     /// Removes `key`.
     pub(crate) fn delete(&mut self, key: Key) {
-        self.change(key, None);
+        self.change(InlineKey::new(&key), None);
     }
 
     /// Removes all keys with `from <= key < to`.
     pub(crate) fn delete_range(&mut self, from: Key, to: Key) {
         if from < to {
-            let range = (Bound::Included(from.as_slice()), Bound::Excluded(to.as_slice()));
-            let changed: Vec<Key> = self.changes.range::<[u8], _>(range).map(|(key, _)| key.clone()).collect();
+            let range = InlineKey::new(&from)..InlineKey::new(&to);
+            let changed: Vec<InlineKey> = self.changes.range(range).map(|(key, _)| key.clone()).collect();
             for key in changed {
-                self.delete(key);
+                self.change(key, None);
             }
             self.bytes = self.bytes.saturating_add(from.len()).saturating_add(to.len());
             self.ranges.push((from, to));
         }
     }
 
-    fn change(&mut self, key: Key, value: Option<Bytes>) {
-        let size = key.len().saturating_add(value.as_ref().map_or(0, Bytes::len));
+    fn change(&mut self, key: InlineKey, value: Option<Bytes>) {
+        let size = key.as_slice().len().saturating_add(value.as_ref().map_or(0, Bytes::len));
         self.bytes = self.bytes.saturating_add(size);
         let before = self.changes.insert(key.clone(), value);
         self.undo.push((key, before));
@@ -166,8 +173,8 @@ impl<'v> Overlay<'v> {
         for (key, before) in self.undo.iter().filter(|(key, _)| seen.insert(key)) {
             let before = match before {
                 Some(change) => change.clone(),
-                None if self.in_deleted_range(key) => None,
-                None => self.view.get(key)?,
+                None if self.in_deleted_range(key.as_slice()) => None,
+                None => self.view.get(key.as_slice())?,
             };
             if self.changes.get(key) != Some(&before) {
                 return Ok(true);
@@ -189,10 +196,11 @@ impl<'v> Overlay<'v> {
     /// The changes: ranges first, then keys in their order.
     pub(crate) fn into_writes(self) -> WriteSet {
         let ranges = self.ranges.into_iter().map(|(from, to)| Write::DeleteRange { from: from.into(), to: to.into() });
-        let keys = self.changes.into_iter().map(|(key, change)| match change {
-            Some(value) => Write::Put { key: key.into(), value },
-            None => Write::Delete { key: key.into() },
-        });
+        let keys =
+            self.changes.into_iter().map(|(key, change)| match (Bytes::copy_from_slice(key.as_slice()), change) {
+                (key, Some(value)) => Write::Put { key, value },
+                (key, None) => Write::Delete { key },
+            });
         ranges.chain(keys).collect()
     }
 }

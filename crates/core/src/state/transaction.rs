@@ -1,6 +1,7 @@
 //! The work of one entry. Records that many of its requests share are read once and written once.
 
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::hash::Hasher;
 use std::rc::Rc;
 
@@ -15,7 +16,7 @@ use crate::fault::{Fault, broken};
 use crate::ids::QueueId;
 use crate::limits::TickShare;
 use crate::queue::rate::Delivering;
-use crate::records::{ConfigRecord, DependencyRecord, Header, QueueRecord, SessionRecord, decode};
+use crate::records::{ConfigRecord, DependencyRecord, Header, QueueRecord, SessionRecord};
 use crate::rejection::{Rejection, invalid};
 use crate::reply::Empty;
 use crate::saga::definitions::Plans;
@@ -39,6 +40,23 @@ pub(crate) struct Queue {
     counted_leases: u64,
     config_changed: bool,
     record_changed: bool,
+}
+
+impl Queue {
+    /// Reads a queue; `None`: it was deleted.
+    fn read(overlay: &Overlay<'_>, id: QueueId) -> Result<Option<Self>, Fault> {
+        let Some(record) = overlay.record::<QueueRecord>("a queue", &keys::queue(id))? else { return Ok(None) };
+        let (what, key) = ("a queue's settings", keys::config(id));
+        let config = Rc::new(overlay.record(what, &key)?.ok_or_else(|| broken(what, &key, "there is none"))?);
+        Ok(Some(Self {
+            id,
+            config,
+            counted_leases: record.leased,
+            record,
+            config_changed: false,
+            record_changed: false,
+        }))
+    }
 }
 
 /// A dependency as this entry sees it.
@@ -231,7 +249,7 @@ impl<'v> Txn<'v> {
 
     /// A record, with the changes of this entry.
     pub(crate) fn record<R: Message + Default>(&self, what: &'static str, key: &[u8]) -> Result<Option<R>, Fault> {
-        self.overlay.get(key)?.map(|bytes| decode(what, key, bytes)).transpose()
+        self.overlay.record(what, key)
     }
 
     /// A record that must exist; a fault if it does not.
@@ -275,8 +293,10 @@ impl<'v> Txn<'v> {
 
     /// A queue; `None`: it was deleted.
     pub(crate) fn queue(&mut self, id: QueueId) -> Result<Option<&Queue>, Fault> {
-        self.load_queue(id)?;
-        Ok(self.queues.get(&id).and_then(Option::as_ref))
+        Ok(match self.queues.entry(id) {
+            Entry::Occupied(known) => known.into_mut().as_ref(),
+            Entry::Vacant(new) => new.insert(Queue::read(&self.overlay, id)?).as_ref(),
+        })
     }
 
     /// A queue that must exist; a fault if it does not.
@@ -332,34 +352,13 @@ impl<'v> Txn<'v> {
         self.overlay.delete(keys::config(id));
     }
 
-    fn load_queue(&mut self, id: QueueId) -> Result<(), Fault> {
-        if self.queues.contains_key(&id) {
-            return Ok(());
-        }
-        let queue = match self.record::<QueueRecord>("a queue", &keys::queue(id))? {
-            Some(record) => {
-                let config = self.existing("a queue's settings", &keys::config(id))?;
-                Some(Queue {
-                    id,
-                    config: Rc::new(config),
-                    counted_leases: record.leased,
-                    record,
-                    config_changed: false,
-                    record_changed: false,
-                })
-            }
-            None => None,
-        };
-        self.queues.insert(id, queue);
-        Ok(())
-    }
-
     /// When a queue may deliver, as far as the last changes of its pause and its breakers tell.
     pub(crate) fn delivering(&mut self, id: QueueId) -> Result<Delivering, Fault> {
-        let Some(config) = self.queue(id)?.map(|queue| queue.config.clone()) else { return Ok(Delivering::ALWAYS) };
-        if config.pause.is_some() {
-            return Ok(Delivering::NEVER);
-        }
+        let config = match self.queue(id)?.map(|queue| &queue.config) {
+            Some(config) if config.pause.is_some() => return Ok(Delivering::NEVER),
+            Some(config) if !config.settings.dependency_names().is_empty() => config.clone(),
+            Some(_) | None => return Ok(Delivering::ALWAYS),
+        };
         let mut delivering = Delivering::ALWAYS;
         for name in config.dependencies() {
             if let Some(dependency) = self.dependency(&name)? {

@@ -65,7 +65,7 @@ impl Leader {
     }
 
     pub(crate) fn deliveries(&self, handles: Vec<Handle>) -> Result<Vec<Delivery>, String> {
-        match answer(&self.view, &Query::Deliver(handles)) {
+        match answer(&self.view, &Query::Deliver(handles.into())) {
             Ok(Answer::Deliveries(deliveries)) => Ok(deliveries),
             other => Err(format!("expected deliveries, but got {other:?}")),
         }

@@ -81,7 +81,7 @@ fn delivered(replies: &[Result<Reply, Rejection>], deliveries: &[Delivery]) -> V
     let mut found = Vec::new();
     let mut deliveries = deliveries.iter();
     for reply in replies.iter().flatten() {
-        if let Some(Answered::Received(Received { handles, taken })) = &reply.answered
+        if let Some(Answered::Received(Received { handles, taken, .. })) = &reply.answered
             && !reply.replayed
         {
             for taken in taken {

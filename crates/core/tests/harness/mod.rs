@@ -95,10 +95,11 @@ impl Machine {
             return Err("the entry reads back as another".into());
         }
         let before = self.model.clone();
-        let Outcome { writes, replies, effects } =
+        let Outcome { writes, mut replies, effects } =
             apply(&self.view, at, &read).map_err(|fault| format!("fault at {at:?}: {fault}\nentry: {entry:#?}"))?;
         self.view.commit(&writes);
         self.log.push((at, entry.clone()));
+        self.check_records(&mut replies)?;
         check_words(&replies)?;
         self.model.explain(at, &entry, &replies).map_err(|error| format!("at {at:?}, {error}"))?;
         if entry.requests.iter().any(|request| matches!(request.command, Some(Command::Tick(_)))) {
@@ -176,6 +177,19 @@ impl Machine {
         Ok(())
     }
 
+    /// Takes the stored messages out of the replies, because the model does not know how they are encoded. They must give the
+    /// same deliveries as the state does.
+    fn check_records(&self, replies: &mut Replies) -> Result<(), String> {
+        for reply in replies.iter_mut().flatten() {
+            let Some(Answered::Received(received)) = &mut reply.answered else { continue };
+            equal("records", &if reply.replayed { 0 } else { received.handles.len() }, &received.records.len())?;
+            let of_records = self.ask(&Query::Deliver(received.clone()))?;
+            received.records.clear();
+            equal("deliveries", &self.ask(&Query::Deliver(received.clone()))?, &of_records)?;
+        }
+        Ok(())
+    }
+
     /// Reads the deliveries of the leases just granted or granted again, and keeps their tokens.
     fn hear_tokens(&mut self, replies: &Replies) -> Result<Vec<Delivery>, String> {
         let mut handles: Vec<Handle> = Vec::new();
@@ -187,7 +201,7 @@ impl Machine {
         if handles.is_empty() {
             return Ok(Vec::new());
         }
-        let Answer::Deliveries(deliveries) = self.ask(&Query::Deliver(handles.clone()))? else {
+        let Answer::Deliveries(deliveries) = self.ask(&Query::Deliver(handles.clone().into()))? else {
             return Err("expected deliveries, but got another answer".into());
         };
         handles.retain(|handle| self.model.live_until(handle).is_some());

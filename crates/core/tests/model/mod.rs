@@ -281,7 +281,7 @@ pub(crate) fn took_effect(answered: &Answered) -> bool {
                 || rescheduled.iter().any(|part| matches!(part.outcome, Some(RescheduleOutcome::Rescheduled(_))))
                 || published.iter().any(|part| matches!(part.outcome, Some(PublishOutcome::Published(_))))
         }
-        Answered::Received(Received { handles, taken }) => !handles.is_empty() || !taken.is_empty(),
+        Answered::Received(Received { handles, taken, .. }) => !handles.is_empty() || !taken.is_empty(),
         Answered::Expired(_)
         | Answered::Ticked(_)
         | Answered::Initialized(_)

@@ -34,7 +34,7 @@ fn delivered_size(message: &Message, queue: &QueueRef) -> u64 {
 
 impl Model {
     pub(super) fn receive(&mut self, receive: &Receive, heard: Option<&Answered>) -> Result<Answer, String> {
-        if let Some(Answered::Received(Received { handles, taken })) = heard {
+        if let Some(Answered::Received(Received { handles, taken, .. })) = heard {
             // A queue that this very entry has made may be named first here.
             for taken in taken {
                 let name = QueueRef { namespace: taken.queue.namespace.clone(), name: taken.queue.name.clone() };

@@ -63,7 +63,7 @@ impl Model {
 
     /// A repeated receive gives back the handles whose lease is still live, with its deadline as it is now.
     fn still_leased(&self, mut reply: Reply) -> Reply {
-        if let Some(Answered::Received(Received { handles, taken })) = &mut reply.answered {
+        if let Some(Answered::Received(Received { handles, taken, .. })) = &mut reply.answered {
             // Messages that were acked as they were received are not kept for a repeat.
             taken.clear();
             handles.retain_mut(|handle| match self.live_until(handle) {

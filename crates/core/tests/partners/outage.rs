@@ -121,7 +121,7 @@ impl World {
     }
 
     fn work(&mut self, handles: Vec<Handle>, partner: Partner) {
-        let Answer::Deliveries(deliveries) = self.ask(&Query::Deliver(handles)) else { panic!("no deliveries") };
+        let Answer::Deliveries(deliveries) = self.ask(&Query::Deliver(handles.into())) else { panic!("no deliveries") };
         let mut verdicts = Vec::new();
         for Delivery { token, content, .. } in deliveries {
             *self.attempts.entry(content.body.clone()).or_default() += 1;

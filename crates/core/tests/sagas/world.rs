@@ -427,7 +427,7 @@ impl World {
                 return Err(format!("{id:?} belongs to a saga, but was taken"));
             }
         }
-        let Answer::Deliveries(deliveries) = self.ask(&Query::Deliver(received.handles.clone()))? else {
+        let Answer::Deliveries(deliveries) = self.ask(&Query::Deliver(received.clone()))? else {
             return Err("expected deliveries".into());
         };
         compare::equal("deliveries", &received.handles.len(), &deliveries.len())?;

@@ -32,6 +32,8 @@ pub(crate) struct Sessions {
     wanted: Notify,
     /// Counts the sessions that were opened.
     opened: watch::Sender<u64>,
+    /// Held by the call that gets the next free slot. Otherwise each free slot would wake all calls that wait.
+    first_in_line: tokio::sync::Mutex<()>,
 }
 
 #[derive(Debug, Default)]
@@ -81,7 +83,8 @@ struct Claim {
 impl Sessions {
     /// Keeps `ready` sessions open even if no call needs one. More are opened when a call waits.
     pub(crate) fn new(ready: usize) -> Self {
-        Self { pool: Mutex::default(), ready, wanted: Notify::new(), opened: watch::Sender::new(0) }
+        let (pool, wanted, first_in_line) = Default::default();
+        Self { pool, ready, wanted, opened: watch::Sender::new(0), first_in_line }
     }
 
     /// Reserves a slot. Waits until there is one.
@@ -91,6 +94,7 @@ impl Sessions {
         }
         let mut opened = self.opened.subscribe();
         let _waiting = Waiting::new(self);
+        let _first = self.first_in_line.lock().await;
         loop {
             opened.mark_unchanged();
             if let Some(slot) = self.try_reserve() {
@@ -381,5 +385,26 @@ mod tests {
         sessions.remove(7);
         assert_eq!((numbered.assign(now).session, numbered.assign(now).seq), (7, id.seq));
         assert_eq!(unnumbered.assign(now).session, u64::MAX);
+    }
+
+    #[tokio::test]
+    async fn a_free_slot_wakes_one_of_the_calls_that_wait() {
+        use std::sync::atomic::{AtomicUsize, Ordering};
+        use std::task::{Context, Wake, Waker};
+
+        struct Wakes(AtomicUsize);
+        impl Wake for Wakes {
+            fn wake(self: Arc<Self>) {
+                self.0.fetch_add(1, Ordering::Relaxed);
+            }
+        }
+        let (sessions, wakes) = (pool(), Arc::new(Wakes(0.into())));
+        let mut slots: Vec<Slot> = std::iter::from_fn(|| sessions.try_reserve()).collect();
+        let (waker, mut calls) = (Waker::from(wakes.clone()), [(); 10].map(|()| Box::pin(sessions.reserve())));
+        let mut context = Context::from_waker(&waker);
+        assert!(calls.iter_mut().all(|call| call.as_mut().poll(&mut context).is_pending()));
+        slots.pop();
+        assert_eq!(wakes.0.load(Ordering::Relaxed), 1);
+        assert!(calls[0].as_mut().poll(&mut context).is_ready());
     }
 }

@@ -47,7 +47,7 @@ impl LeaseReleases {
         if handles.is_empty() || id.is_some_and(|id| self.in_flight.has(&id)) {
             return;
         }
-        let deliveries = match self.state.deliveries(handles) {
+        let deliveries = match self.state.deliveries(handles.into()) {
             Ok(deliveries) => deliveries,
             Err(fault) => return self.broken.report(fault.to_string()),
         };

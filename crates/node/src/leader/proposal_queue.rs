@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicU8, Ordering};
 use parking_lot::Mutex;
 use ticketrail_core::admission::{Cost, only_enqueues};
 use ticketrail_core::command::Command;
-use ticketrail_core::{Rejection, Reply, Request, limits};
+use ticketrail_core::{Rejection, Reply, Request, RequestId, limits};
 use tokio::sync::{Notify, oneshot};
 
 use crate::call::Unavailable;
@@ -119,7 +119,7 @@ impl PendingRequest {
     /// Its caller, if it is an enqueue of a client.
     fn producer(&self) -> Option<Caller> {
         let id = self.request.id.filter(|_| self.request.command.as_ref().is_some_and(only_enqueues))?;
-        Some((id.share, id.session))
+        Some(caller_of(&id))
     }
 
     fn is_wanted(&self) -> bool {
@@ -184,9 +184,18 @@ const TURN_BYTES: usize = 64 << 10;
 /// A caller whose enqueues in flight write this many bytes gets no turn. Entries are applied in order, so all other callers
 /// wait for those bytes.
 const CALLER_IN_FLIGHT_BYTES: usize = 256 << 10;
+/// A caller is modest while its waiting requests take up no more than one part in this many of the queue.
+const MODEST_SHARE: usize = 512;
+/// Requests that are taken before a group of so many bytes get an entry of their own. In the same entry, they would wait for it.
+const LARGE_BYTES: usize = 2 * CALLER_IN_FLIGHT_BYTES;
 
-/// The share of an address, and a session. The share tells apart the clients that have no session of their own.
+/// The share of an address, and a number for a session or a connection.
 type Caller = (u32, u64);
+
+/// The share and the port tell apart the clients that have no session of their own. Session ids are random, so sums do not collide.
+fn caller_of(id: &RequestId) -> Caller {
+    (id.share, id.session.wrapping_add(id.port.into()))
+}
 
 /// All callers of an address.
 fn callers_at(share: u32) -> RangeInclusive<Caller> {
@@ -196,7 +205,7 @@ fn callers_at(share: u32) -> RangeInclusive<Caller> {
 /// The caller that sent a group.
 fn caller(unit: &RequestGroup) -> Caller {
     let id = unit.first().and_then(|pending| pending.request.id.as_ref());
-    id.map_or((0, 0), |id| (id.share, id.session))
+    id.map_or((0, 0), caller_of)
 }
 
 /// While enqueues wait, one part in this many of each entry is kept for them.
@@ -222,11 +231,17 @@ impl RequestClass {
 
     /// Whether another group fits into `max_bytes`. A caller that has nothing waiting may use up to twice as much, so that
     /// the others cannot shut it out. An address that has nothing waiting may use three times as much, because sessions are cheap.
+    /// So may a caller that has very little waiting, because many greedy ones together can use up the rest.
     fn has_room(&self, unit: &RequestGroup, max_bytes: usize) -> bool {
         let bytes = self.bytes.saturating_add(bytes_of(unit));
         let fits = bytes <= max_bytes || self.is_empty();
+        let is_new_address = || self.callers.range(callers_at(caller(unit).0)).next().is_none();
+        let is_modest = || {
+            let mut own = self.callers.get(&caller(unit)).into_iter().flatten().chain([unit]);
+            own.try_fold(max_bytes / MODEST_SHARE, |left, unit| left.checked_sub(bytes_of(unit))).is_some()
+        };
         fits || (bytes <= max_bytes.saturating_mul(2) && !self.callers.contains_key(&caller(unit)))
-            || (bytes <= max_bytes.saturating_mul(3) && self.callers.range(callers_at(caller(unit).0)).next().is_none())
+            || (bytes <= max_bytes.saturating_mul(3) && (is_new_address() || is_modest()))
     }
 
     fn push_back(&mut self, unit: RequestGroup) {
@@ -314,7 +329,7 @@ impl RequestClass {
             unit.retain(PendingRequest::is_wanted);
             let cost = unit.iter().fold(entry.cost, |cost, pending| cost.plus(pending.cost));
             let fits = fits(cost, share) && entry.taken.len() + unit.len() <= share.of(limits::ENTRY_REQUESTS);
-            if !fits && !entry.taken.is_empty() {
+            if (!fits || bytes_of(&unit) >= LARGE_BYTES) && !entry.taken.is_empty() {
                 self.push_front(unit);
                 break;
             }
@@ -432,10 +447,18 @@ impl ProposalQueue {
 
     /// Notes that the requests of an entry are no longer in flight.
     pub(crate) fn finished(&self, requests: &[PendingRequest]) {
-        let in_flight = &mut self.inner.lock().entering.in_flight;
+        let RequestClass { in_flight, turns, .. } = &mut self.inner.lock().entering;
         for pending in requests {
-            if let Some(bytes) = pending.producer().and_then(|producer| in_flight.get_mut(&producer)) {
+            let Some(producer) = pending.producer() else { continue };
+            if let Some(bytes) = in_flight.get_mut(&producer) {
                 *bytes = bytes.saturating_sub(pending.cost.written);
+            }
+            // The callers that came meanwhile have waited for this large request. They go before the next one.
+            if pending.cost.encoded >= LARGE_BYTES
+                && let Some(at) = turns.iter().position(|caller| *caller == producer)
+            {
+                turns.remove(at);
+                turns.push_back(producer);
             }
         }
         in_flight.retain(|_, bytes| *bytes > 0);

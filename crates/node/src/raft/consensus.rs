@@ -8,7 +8,7 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use ticketrail_core::command::{AddRaftGroup, Fence, QueueRef};
 use ticketrail_core::query::{Clock, Delivery, LeaseInfo, QueueInfo, QueueLimits, ScheduleInfo, StalledSagas};
-use ticketrail_core::reply::Handle;
+use ticketrail_core::reply::Received;
 use ticketrail_core::{Answer, Fault, Query, QueueId, Rejection, Reply, RequestId, Timestamp};
 use ticketrail_storage::log::{LeaderId, LogId};
 use ticketrail_storage::state::{AnyCheckpoint, AnyState, StateError};
@@ -226,8 +226,8 @@ pub(crate) trait AppliedState: Send + Sync + 'static {
     }
 
     /// The messages of the given leases.
-    fn deliveries(&self, handles: Vec<Handle>) -> Result<Vec<Delivery>, Fault> {
-        let answer = self.answer(&Query::Deliver(handles))?;
+    fn deliveries(&self, received: Received) -> Result<Vec<Delivery>, Fault> {
+        let answer = self.answer(&Query::Deliver(received))?;
         if let Answer::Deliveries(found) = answer { Ok(found) } else { Err(mismatch("deliveries", &answer)) }
     }
 

@@ -20,17 +20,17 @@ use crate::system::clock::Instant;
 impl Shared {
     /// Puts a command through the log. Refuses it if this node is shutting down.
     pub(crate) async fn call(self: &Arc<Self>, call: Call) -> Result<Done, CallError> {
-        self.call_for(0, call).await
+        self.call_for((0, 0), call).await
     }
 
-    /// The same for a client. `share` stands for its address.
-    pub(crate) async fn call_for(self: &Arc<Self>, share: u32, call: Call) -> Result<Done, CallError> {
+    /// The same for a client. `caller` is the share of its address, and its port.
+    pub(crate) async fn call_for(self: &Arc<Self>, caller: (u32, u32), call: Call) -> Result<Done, CallError> {
         self.admit()?;
-        self.put(share, call).await
+        self.put(caller, call).await
     }
 
     /// Puts a command through the log, even while this node is shutting down.
-    pub(crate) async fn put(self: &Arc<Self>, share: u32, call: Call) -> Result<Done, CallError> {
+    pub(crate) async fn put(self: &Arc<Self>, (share, port): (u32, u32), call: Call) -> Result<Done, CallError> {
         Self::check_shape(&call.command)?;
         self.check_format(call.command.format()).map_err(|error| self.over(error, call.repeat))?;
         let Call { command, id, mut repeat, timeout, audit } = call;
@@ -61,8 +61,8 @@ impl Shared {
                 let Some(reserved) = self.reserve(&self.sessions, deadline).await else {
                     return Err(self.over(self.no_slot(&self.sessions), repeat));
                 };
-                // Many clients are in this session. The share lets them take turns in front of the log.
-                request.id = Some(RequestId { share, ..reserved.assign(self.config.clock.now()) });
+                // Many clients are in this session. The share and the port let them take turns in front of the log.
+                request.id = Some(RequestId { share, port, ..reserved.assign(self.config.clock.now()) });
                 slot = Some(reserved);
             }
             let attempt = match (place, admitted) {

@@ -115,7 +115,7 @@ impl RaftGroups {
 
     /// Renews or closes a session in all groups. It may have expired in those that its client does not use.
     pub(crate) async fn change_session(&self, share: u32, call: Call) -> Result<Done, CallError> {
-        match join(self.first.call_for(share, call.clone()), self.in_added_groups(&call)).await {
+        match join(self.first.call_for((share, 0), call.clone()), self.in_added_groups(&call)).await {
             (Err(CallError::Rejected(Rejection::SessionExpired(_))), Some(done)) => Ok(done),
             (first, _) => first,
         }

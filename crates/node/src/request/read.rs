@@ -61,7 +61,7 @@ fn is_small(query: &Query) -> bool {
         | Query::SagaDefinition { .. }
         | Query::Singleton(_)
         | Query::Fences { .. } => true,
-        Query::Deliver(handles) => handles.len() <= FEW,
+        Query::Deliver(received) => received.handles.len() <= FEW,
         Query::Count(census) => census.among.is_empty(),
         // They may look at many messages or records before they find one, or list up to 1,000 causes.
         Query::Peek { .. }

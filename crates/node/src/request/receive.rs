@@ -29,8 +29,8 @@ const GRACE: Duration = Duration::from_secs(10);
 
 /// How one round among the waiting receives ended.
 enum Round {
-    /// Messages were leased. Their bodies are still to be read.
-    Granted(Reply, Vec<Handle>, u64),
+    /// Messages were leased. Their deliveries are still to be made.
+    Granted(Reply, Received, u64),
     /// Messages were acked as they were received. Or there are none, because this is the repeat of a request whose
     /// leases have ended since.
     Taken(Reply, Vec<Taken>, u64),
@@ -252,9 +252,9 @@ impl Shared {
             // The ticket must go before the receive takes the same position again.
             drop(ticket);
             match round {
-                Round::Granted(reply, handles, term) => {
+                Round::Granted(reply, received, term) => {
                     let waited = proposed_at.get().map(|at| at.duration_since(receiving.begun)).unwrap_or_default();
-                    return self.hand_out(reply, id, handles, (term, waited)).await;
+                    return self.hand_out(reply, id, received, (term, waited)).await;
                 }
                 Round::Taken(reply, taken, term) => return self.hand_over(reply, taken, term),
                 Round::Again => {
@@ -307,11 +307,11 @@ impl Shared {
         };
         match outcome {
             Ok(RequestOutcome::Replied { reply, term }) => {
-                let (reply, Received { handles, taken }) = split(reply);
-                if !handles.is_empty() {
-                    Round::Granted(reply, handles, term)
-                } else if !taken.is_empty() || (reply.replayed && receiving.call.id.is_some()) {
-                    Round::Taken(reply, taken, term)
+                let (reply, received) = split(reply);
+                if !received.handles.is_empty() {
+                    Round::Granted(reply, received, term)
+                } else if !received.taken.is_empty() || (reply.replayed && receiving.call.id.is_some()) {
+                    Round::Taken(reply, received.taken, term)
                 } else {
                     Round::Again
                 }
@@ -355,20 +355,20 @@ impl Shared {
         }
     }
 
-    /// Reads the bodies. If the receiver disconnects meanwhile, its leases are released.
+    /// Makes the lease tokens, and reads large bodies. If the receiver disconnects meanwhile, its leases are released.
     async fn hand_out(
         &self,
         reply: Reply,
         id: Option<RequestId>,
-        handles: Vec<Handle>,
+        received: Received,
         (term, waited): (u64, Duration),
     ) -> Attempt<Deliveries> {
-        let unread = Unread { handles: handles.clone(), id, releases: self.releases.clone() };
-        let deliveries = if handles.len() <= FEW {
-            self.state.deliveries(handles)
+        let unread = Unread { handles: received.handles.clone(), id, releases: self.releases.clone() };
+        let deliveries = if received.handles.len() <= FEW {
+            self.state.deliveries(received)
         } else {
             let state = self.state.clone();
-            self.config.work.run(move || state.deliveries(handles)).await
+            self.config.work.run(move || state.deliveries(received)).await
         };
         match deliveries {
             Ok(deliveries) => {

@@ -13,10 +13,11 @@ use ticketrail_api::{CertificateNames, Memory, Share};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::oneshot;
-use tokio::time::{Instant, Sleep, sleep};
+use tokio::time::{Sleep, sleep};
 use tonic::transport::server::{Connected, TcpConnectInfo};
 
 use super::line::{Calling, Line};
+use super::pacing::Pacing;
 use super::{Connections, Why};
 use crate::listen::Port;
 
@@ -26,8 +27,6 @@ const PREFACE: usize = 24;
 const PREFACE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The first byte of a TLS handshake (RFC 8446, section 5.1). No request in HTTP/1.1 begins with it.
 const HANDSHAKE: u8 = 22;
-/// How long a connection may read without a pause. HTTP/2 reads as long as there is something, and would hold up all others.
-const SLICE: Duration = Duration::from_millis(1);
 /// The pause after a connection could not be accepted, because file descriptors or memory ran out.
 const PAUSE: Duration = Duration::from_millis(100);
 
@@ -98,8 +97,7 @@ pub(crate) struct Connection {
     from: SocketAddr,
     /// How many of the first bytes are missing, and the timeout for them.
     preface: Option<(usize, Pin<Box<Sleep>>)>,
-    /// When it began to read without a pause.
-    reads_since: Option<Instant>,
+    pacing: Pacing,
     /// Dropping this reports that the connection is closed.
     _open: oneshot::Sender<()>,
     pub(super) gone: Option<oneshot::Receiver<()>>,
@@ -113,7 +111,7 @@ impl Connection {
             Port::Http => None,
         };
         let (open, gone) = oneshot::channel();
-        Self { stream, line, from, preface, reads_since: None, _open: open, gone: Some(gone) }
+        Self { stream, pacing: Pacing::new(&line), line, from, preface, _open: open, gone: Some(gone) }
     }
 
     /// The client's address, without the port.
@@ -189,19 +187,19 @@ impl AsyncRead for Connection {
         // The task registers first, so that it cannot miss a cut that comes just then.
         this.line.reader.register(context.waker());
         this.check()?;
-        let now = this.line.port.clock.now();
-        if now.saturating_duration_since(*this.reads_since.get_or_insert(now)) > SLICE {
-            // The other connections go first. Then this one reads on.
-            this.reads_since = None;
-            context.waker().wake_by_ref();
-            return Poll::Pending;
-        }
+        let most = ready!(this.pacing.poll_ready(&this.line, context));
         let before = buffer.filled().len();
-        let read = Pin::new(&mut this.stream).poll_read(context, buffer);
-        if read.is_pending() {
-            this.reads_since = None;
-        }
+        let read = if most < buffer.remaining() {
+            let mut part = ReadBuf::new(buffer.initialize_unfilled_to(most));
+            let read = Pin::new(&mut this.stream).poll_read(context, &mut part);
+            let bytes = part.filled().len();
+            buffer.advance(bytes);
+            read
+        } else {
+            Pin::new(&mut this.stream).poll_read(context, buffer)
+        };
         let bytes = buffer.filled().len() - before;
+        this.pacing.note(read.is_ready().then_some(bytes));
         if bytes > 0 {
             this.line.heard();
         }

@@ -28,6 +28,8 @@ pub(super) struct Line {
 struct Use {
     /// The number of calls in progress.
     calls: usize,
+    /// The number of calls that have ever begun.
+    begun: usize,
     idle: Idle,
 }
 
@@ -43,7 +45,7 @@ pub(super) struct Idle {
 
 impl Line {
     pub(super) fn new(id: u64, port: Arc<Connections>, from: IpAddr, now: Instant) -> Arc<Self> {
-        let use_ = Mutex::new(Use { calls: 0, idle: Idle { called: false, since: now } });
+        let use_ = Mutex::new(Use { calls: 0, begun: 0, idle: Idle { called: false, since: now } });
         Arc::new(Self { id, port, from, use_, cut: AtomicBool::new(false), reader: AtomicWaker::new() })
     }
 
@@ -51,6 +53,11 @@ impl Line {
     pub(super) fn idle(&self) -> Option<Idle> {
         let use_ = self.use_.lock();
         (use_.calls == 0 && !self.is_cut()).then_some(use_.idle)
+    }
+
+    /// How many calls have ever begun.
+    pub(super) fn calls_begun(&self) -> usize {
+        self.use_.lock().begun
     }
 
     /// Notes that bytes have arrived. This keeps a peer's connection from being idle: peers send all the time, and
@@ -97,7 +104,9 @@ pub(crate) struct Calling(Arc<Line>);
 
 impl Calling {
     pub(super) fn begin(line: &Arc<Line>) -> Self {
-        line.use_.lock().calls += 1;
+        let mut use_ = line.use_.lock();
+        use_.calls += 1;
+        use_.begun += 1;
         Self(line.clone())
     }
 }

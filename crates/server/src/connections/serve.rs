@@ -45,6 +45,8 @@ pub(crate) async fn each<F>(
                     let _cut = cut;
                     serving.await;
                 });
+                // Each new connection may read for a slice without a turn. Many at once would hold up the open ones.
+                tokio::task::yield_now().await;
             }
             Some(_) = connections.join_next() => {}
         }

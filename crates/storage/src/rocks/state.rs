@@ -10,6 +10,7 @@
 //!
 //! The next start removes everything but the live generation.
 
+mod blob_gc;
 mod buffer;
 mod current;
 mod generation;

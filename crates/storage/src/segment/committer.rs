@@ -30,6 +30,7 @@ pub(super) fn run(core: &Core, writer: Writer, unused: SyncSender<PathBuf>) {
         for done in ops.into_iter().filter_map(done) {
             call(core, done, &result);
         }
+        committer.writer.uncache();
     }
     // The last operations may be purges or committed positions, which do not ask for a sync. One last sync is worthwhile,
     // but no caller waits for it.

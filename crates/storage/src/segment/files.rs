@@ -6,7 +6,7 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use nix::fcntl::{FallocateFlags, fallocate};
+use nix::fcntl::{FallocateFlags, PosixFadviseAdvice, fallocate, posix_fadvise};
 use parking_lot::Mutex;
 use prost::Message as _;
 use ticketrail_core::GroupId;
@@ -15,6 +15,9 @@ use super::frame;
 use super::group::{Budget, Counted};
 use super::index::{Batch, Extent, FORMAT, Index, Kind};
 use crate::files;
+
+/// The newest segment leaves the page cache in pieces of so many bytes. No page of the kernel is larger.
+const UNCACHE_BYTES: u64 = 2 << 20;
 
 /// The path of a segment.
 pub(super) fn path(dir: &Path, segment: u64) -> PathBuf {
@@ -101,6 +104,8 @@ pub(crate) struct Writer {
     file: File,
     /// Bytes in the newest segment.
     length: u64,
+    /// So many of them have left the page cache.
+    uncached: u64,
     /// A segment is closed once it has so many bytes.
     segment_bytes: u64,
     /// Kept between writes, to save its allocation.
@@ -143,7 +148,7 @@ impl Writer {
         // If something else fills the disk, the reserved space carries the log until the ballast is given up. The log also
         // works without it, so an error does not matter.
         let _ = fallocate(&file, FallocateFlags::FALLOC_FL_KEEP_SIZE, 0, segment_bytes.cast_signed());
-        Writer { segments, file, length, segment_bytes, frame: Vec::new() }
+        Writer { segments, file, length, uncached: 0, segment_bytes, frame: Vec::new() }
     }
 
     /// Writes a batch without a sync. Returns its size in bytes.
@@ -161,6 +166,18 @@ impl Writer {
     /// Syncs all that was written.
     pub(crate) fn sync(&self) -> io::Result<()> {
         self.file.sync_data()
+    }
+
+    /// Takes what is synced out of the page cache. The newest entries are in memory anyway, and older ones are seldom read.
+    /// Left there, they would push out the pages of the state, and each write would need pages that no processor has cached.
+    pub(super) fn uncache(&mut self) {
+        let end = self.length - self.length % UNCACHE_BYTES;
+        if end > self.uncached {
+            let (from, bytes) = (self.uncached.cast_signed(), (end - self.uncached).cast_signed());
+            // This is advice, so an error does not matter.
+            let _ = posix_fadvise(&self.file, from, bytes, PosixFadviseAdvice::POSIX_FADV_DONTNEED);
+            self.uncached = end;
+        }
     }
 
     fn start_next(&mut self) -> io::Result<()> {

@@ -59,10 +59,10 @@ fn scheduled_saga(saga: v1::ScheduledSaga) -> Result<ScheduledSaga, FieldError> 
     let v1::ScheduledSaga { definition, input, content_type, search_keys } = saga;
     let at = |name: &str| format!("settings.saga.{name}");
     let definition = field::queue_name(&at("definition"), definition)?;
-    at_most(&at("input"), "bytes", u64::try_from(input.len()).unwrap_or(u64::MAX), limits::SCHEDULED_BYTES)?;
-    let content_type = field::text(&at("content_type"), content_type, limits::FIELD_BYTES)?;
+    at_most(at("input"), "bytes", u64::try_from(input.len()).unwrap_or(u64::MAX), limits::SCHEDULED_BYTES)?;
+    let content_type = field::text(at("content_type"), content_type, limits::FIELD_BYTES)?;
     // The schedule's name is one more.
-    at_most(&at("search_keys"), "keys", search_keys.len(), limits::SAGA_SEARCH_KEYS - 1)?;
+    at_most(at("search_keys"), "keys", search_keys.len(), limits::SAGA_SEARCH_KEYS - 1)?;
     Ok(ScheduledSaga { definition, start: StartSaga { input, content_type, search_keys, deadline_at_ms: 0 } })
 }
 

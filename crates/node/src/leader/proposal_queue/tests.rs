@@ -1,7 +1,7 @@
 //! The order in which requests are proposed.
 
 use bytes::Bytes;
-use ticketrail_core::command::{Commit, Content, Enqueue, OpenSession, Receive, RequestId, Settle};
+use ticketrail_core::command::{Commit, Content, Enqueue, OpenSession, Receive, Settle};
 
 use super::*;
 
@@ -135,10 +135,11 @@ fn callers_take_turns() {
         while push(1, body).is_ok() {}
     }
     assert!(push(2, 10).is_ok() && push(3, 10).is_ok(), "a full queue has room for those who have nothing there");
-    assert!(push(2, 10).is_err());
+    assert!(push(2, 10).is_ok(), "and for those who have very little");
+    assert!(push(2, (1 << 20) / MODEST_SHARE).is_err());
     let session = |pending: &PendingRequest| pending.request.id.as_ref().map(|id| id.session);
-    let sessions: Vec<_> = queue.take().iter().filter_map(session).take(4).collect();
-    assert_eq!(sessions, [1, 1, 2, 3], "the others wait for one turn");
+    let sessions: Vec<_> = queue.take().iter().filter_map(session).take(5).collect();
+    assert_eq!(sessions, [1, 1, 2, 2, 3], "the others wait for one turn");
 }
 
 #[test]
@@ -156,6 +157,18 @@ fn a_greedy_producer_waits_for_its_own_enqueues_and_others_pass() {
 }
 
 #[test]
+fn what_came_during_a_large_request_goes_before_the_next_one_in_an_entry_of_its_own() {
+    let queue = ProposalQueue::new(usize::MAX);
+    let push = |session, body| queue.push_own(vec![of_session(session, body).0]);
+    let producers = || queue.take().iter().filter_map(PendingRequest::producer).collect::<Vec<_>>();
+    (0..2).for_each(|_| push(1, LARGE_BYTES));
+    let first = queue.take();
+    push(2, 10);
+    queue.finished(&first);
+    assert_eq!([producers(), producers()], [[(0, 2)], [(0, 1)]]);
+}
+
+#[test]
 fn many_sessions_of_one_address_neither_shut_out_nor_delay_another_address() {
     let queue = ProposalQueue::new(8 << 20);
     let push = |share, session| {
@@ -170,17 +183,18 @@ fn many_sessions_of_one_address_neither_shut_out_nor_delay_another_address() {
 }
 
 #[test]
-fn callers_without_sessions_of_their_own_take_turns_by_address() {
+fn callers_without_sessions_of_their_own_take_turns_by_address_and_by_connection() {
     // In no session, and in a node's.
-    for session in [0, 7] {
+    for (session, by_port) in [(0, false), (7, false), (0, true), (7, true)] {
         let queue = ProposalQueue::new(1 << 20);
-        for (token_high, share) in (1..).zip([1, 1, 1, 2]) {
+        for (token_high, caller) in (1..).zip([1, 1, 1, 2]) {
+            let (share, port) = if by_port { (1, caller) } else { (caller, 1) };
             let (mut pending, _) = enqueue(TURN_BYTES);
-            pending.request.id = Some(RequestId { session, token_high, share, ..RequestId::default() });
+            pending.request.id = Some(RequestId { session, token_high, share, port, ..RequestId::default() });
             queue.push(pending, Vec::new).expect("room");
         }
-        let shares: Vec<_> = queue.take().iter().filter_map(|pending| Some(pending.request.id?.share)).collect();
-        assert_eq!(shares, [1, 2, 1, 1]);
+        let order: Vec<_> = queue.take().iter().filter_map(|pending| Some(pending.request.id?.token_high)).collect();
+        assert_eq!(order, [1, 4, 2, 3]);
     }
 }
 

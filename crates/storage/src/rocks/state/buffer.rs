@@ -4,9 +4,10 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use ticketrail_core::InlineKey;
 
 /// A key and its newest value. `None`: it is deleted.
-pub(super) type Change = (Bytes, Option<Bytes>);
+pub(super) type Change = (InlineKey, Option<Bytes>);
 
 /// A page is split when it has more changes.
 const PAGE_CHANGES: usize = 128;
@@ -26,7 +27,7 @@ pub(super) struct WriteBuffer {
 }
 
 fn size((key, value): &Change) -> usize {
-    CHANGE_BYTES + key.len() + value.as_ref().map_or(0, Bytes::len)
+    CHANGE_BYTES + key.as_slice().len() + value.as_ref().map_or(0, Bytes::len)
 }
 
 /// What some changes count, in bytes.
@@ -56,9 +57,16 @@ impl WriteBuffer {
         self.pages.iter().map(|page| page.as_slice())
     }
 
+    /// The change of `key`, if there is one.
+    pub(super) fn get(&self, key: &[u8]) -> Option<&Option<Bytes>> {
+        let key = InlineKey::new(key);
+        let (page, at) = self.find(&key);
+        self.pages.get(page)?.get(at).filter(|change| change.0 == key).map(|change| &change.1)
+    }
+
     /// The changes from `key` on.
     pub(super) fn from(&self, key: &[u8]) -> impl Iterator<Item = &Change> {
-        let (page, at) = self.find(key);
+        let (page, at) = self.find(&InlineKey::new(key));
         self.pages[page..].iter().flat_map(|page| page.iter()).skip(at)
     }
 
@@ -90,19 +98,19 @@ impl WriteBuffer {
     }
 
     /// The page that `key` belongs to, and its position there.
-    fn find(&self, key: &[u8]) -> (usize, usize) {
-        let page = self.pages.partition_point(|page| page[0].0 <= key).saturating_sub(1);
-        (page, self.pages.get(page).map_or(0, |page| page.partition_point(|change| change.0 < key)))
+    fn find(&self, key: &InlineKey) -> (usize, usize) {
+        let page = self.pages.partition_point(|page| page[0].0 <= *key).saturating_sub(1);
+        (page, self.pages.get(page).map_or(0, |page| page.partition_point(|change| change.0 < *key)))
     }
 
     /// Whether `find` would certainly return this position.
-    fn belongs_at(&self, page: usize, at: usize, key: &[u8]) -> bool {
+    fn belongs_at(&self, page: usize, at: usize, key: &InlineKey) -> bool {
         let Some(changes) = self.pages.get(page) else { return false };
-        let follows = at.checked_sub(1).and_then(|before| changes.get(before)).is_some_and(|before| before.0 < key);
+        let follows = at.checked_sub(1).and_then(|before| changes.get(before)).is_some_and(|before| before.0 < *key);
         follows
             && match changes.get(at) {
-                Some(next) => next.0 >= key,
-                None => self.pages.get(page + 1).is_none_or(|next| next[0].0 > key),
+                Some(next) => next.0 >= *key,
+                None => self.pages.get(page + 1).is_none_or(|next| next[0].0 > *key),
             }
     }
 }

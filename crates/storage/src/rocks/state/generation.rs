@@ -9,9 +9,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
 use rocksdb::{ColumnFamily, DB, FlushOptions, ReadOptions, Snapshot, WriteBatch, WriteOptions};
-use ticketrail_core::{Family, Write, WriteSet};
+use ticketrail_core::{Family, InlineKey, Write, WriteSet};
 
 use super::StateOptions;
+use super::blob_gc::BlobGc;
 use super::buffer::{self, Change, WriteBuffer};
 use super::options;
 use super::segments::segments;
@@ -61,6 +62,23 @@ impl Drop for OwnedDir {
     }
 }
 
+/// A write of an entry or a change of the buffer, borrowed on its way into a batch.
+enum BatchWrite<'a> {
+    /// A key and its value. `None`: it is deleted.
+    Key(&'a [u8], Option<&'a [u8]>),
+    DeleteRange(&'a [u8], &'a [u8]),
+}
+
+impl<'a> BatchWrite<'a> {
+    fn of(write: &'a Write) -> Self {
+        match write {
+            Write::Put { key, value } => BatchWrite::Key(key, Some(value)),
+            Write::Delete { key } => BatchWrite::Key(key, None),
+            Write::DeleteRange { from, to } => BatchWrite::DeleteRange(from, to),
+        }
+    }
+}
+
 pub(super) struct Generation {
     // Declared first, so that the database is closed before its directory is removed.
     db: DB,
@@ -68,6 +86,7 @@ pub(super) struct Generation {
     buffer: RwLock<Arc<WriteBuffer>>,
     /// How far that state is, also after a commit that has failed half way.
     applied: Mutex<Applied>,
+    blob_gc: [BlobGc; 2],
     pub(super) number: u64,
     pub(super) dir: OwnedDir,
 }
@@ -102,7 +121,7 @@ impl Generation {
             .map_err(|reason| corrupt(dir.path(), reason))?;
         check_format(dir.path(), &db)?;
         let applied = applied(&db).map_err(|reason| corrupt(dir.path(), reason))?;
-        Ok((Generation { db, buffer: RwLock::default(), applied: Mutex::new(applied.clone()), number, dir }, applied))
+        Ok((Generation::new(db, applied.clone(), number, dir), applied))
     }
 
     /// Opens the database in `dir`, and changes nothing there.
@@ -117,10 +136,18 @@ impl Generation {
         let applied = applied(&db).map_err(|reason| corrupt(dir, reason))?;
         let dir = OwnedDir::new(dir.to_path_buf());
         dir.set_stays(true);
-        Ok((
-            Generation { db, buffer: RwLock::default(), applied: Mutex::new(applied.clone()), number: 0, dir },
-            applied,
-        ))
+        Ok((Generation::new(db, applied.clone(), 0, dir), applied))
+    }
+
+    fn new(db: DB, applied: Applied, number: u64, dir: OwnedDir) -> Generation {
+        Generation {
+            db,
+            buffer: RwLock::default(),
+            applied: Mutex::new(applied),
+            blob_gc: Default::default(),
+            number,
+            dir,
+        }
     }
 
     pub(super) fn db(&self) -> &DB {
@@ -144,15 +171,15 @@ impl Generation {
         if writes.iter().any(|write| matches!(write, Write::DeleteRange { .. })) {
             // Ranges are rare, so the buffer need not know them.
             self.write_back()?;
-            self.write(writes.iter().cloned(), writes.bytes(), applied)?;
+            self.write(writes.iter().map(BatchWrite::of), writes.bytes(), applied)?;
             *self.applied.lock() = applied.clone();
             return Ok(());
         }
         // A slice of a log entry would keep the whole entry in memory.
         let own = |bytes: &Bytes| if bytes.is_unique() { bytes.clone() } else { Bytes::copy_from_slice(bytes) };
         Arc::make_mut(&mut self.buffer.write()).extend(writes.iter().filter_map(|write| match write {
-            Write::Put { key, value } => Some((own(key), Some(own(value)))),
-            Write::Delete { key } => Some((own(key), None)),
+            Write::Put { key, value } => Some((InlineKey::new(key), Some(own(value)))),
+            Write::Delete { key } => Some((InlineKey::new(key), None)),
             Write::DeleteRange { .. } => None,
         }));
         *self.applied.lock() = applied.clone();
@@ -176,12 +203,8 @@ impl Generation {
     }
 
     fn write_changes(&self, changes: Vec<Change>) -> Result<(), String> {
-        let bytes = buffer::size_of_all(&changes);
-        let writes = changes.into_iter().map(|(key, value)| match value {
-            Some(value) => Write::Put { key, value },
-            None => Write::Delete { key },
-        });
-        self.write(writes, bytes, &self.applied.lock())?;
+        let writes = changes.iter().map(|(key, value)| BatchWrite::Key(key.as_slice(), value.as_deref()));
+        self.write(writes, buffer::size_of_all(&changes), &self.applied.lock())?;
         self.replace_buffer(WriteBuffer::default());
         Ok(())
     }
@@ -195,10 +218,11 @@ impl Generation {
     fn needed_changes(&self) -> Result<Vec<Change>, String> {
         let buffer = Arc::clone(&self.buffer.read());
         // The first byte of a key decides its column family.
-        let in_a_row = |a: &Change, b: &Change| a.1.is_none() && b.1.is_none() && a.0.first() == b.0.first();
+        let in_a_row =
+            |a: &Change, b: &Change| a.1.is_none() && b.1.is_none() && a.0.as_slice().first() == b.0.as_slice().first();
         let mut needed = Vec::new();
         for row in buffer.pages().flat_map(|page| page.chunk_by(in_a_row)) {
-            if row.len() < DELETIONS_IN_A_ROW || self.may_hold(&row[0].0, &row[row.len() - 1].0)? {
+            if row.len() < DELETIONS_IN_A_ROW || self.may_hold(row[0].0.as_slice(), row[row.len() - 1].0.as_slice())? {
                 needed.extend_from_slice(row);
             }
         }
@@ -216,7 +240,12 @@ impl Generation {
     }
 
     /// Writes about `bytes` bytes and `applied` in one batch.
-    fn write(&self, writes: impl Iterator<Item = Write>, bytes: usize, applied: &Applied) -> Result<(), String> {
+    fn write<'a>(
+        &self,
+        writes: impl Iterator<Item = BatchWrite<'a>>,
+        bytes: usize,
+        applied: &Applied,
+    ) -> Result<(), String> {
         let (data, body) = (self.family(Family::Data)?, self.family(Family::Body)?);
         let of = |key: &[u8]| match Family::of(key) {
             Family::Data => data,
@@ -224,10 +253,10 @@ impl Generation {
         };
         let mut batch = WriteBatch::with_capacity_bytes(bytes);
         for change in writes {
-            match &change {
-                Write::Put { key, value } => batch.put_cf(of(key), key, value),
-                Write::Delete { key } => batch.delete_cf(of(key), key),
-                Write::DeleteRange { from, to } => {
+            match change {
+                BatchWrite::Key(key, Some(value)) => batch.put_cf(of(key), key, value),
+                BatchWrite::Key(key, None) => batch.delete_cf(of(key), key),
+                BatchWrite::DeleteRange(from, to) => {
                     for segment in segments(from, to) {
                         batch.delete_range_cf(self.family(segment.family)?, segment.from, segment.to);
                     }
@@ -240,7 +269,11 @@ impl Generation {
 
     /// Syncs everything that was written back.
     pub(super) fn flush(&self) -> Result<(), String> {
-        flush(&self.db)
+        flush(&self.db)?;
+        for (gc, family) in self.blob_gc.iter().zip([Family::Data, Family::Body]) {
+            gc.adjust(&self.db, self.family(family)?);
+        }
+        Ok(())
     }
 }
 

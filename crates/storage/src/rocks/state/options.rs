@@ -16,6 +16,8 @@ pub(super) const DATA: &str = "data";
 pub(super) const BODY: &str = "body";
 /// The column family for how far the state is, and for its format.
 pub(super) const META: &str = "meta";
+/// Values of so many bytes go to blob files. A smaller one costs less to move than to read by itself.
+const BLOB_BYTES: u64 = 512;
 
 /// Where the state of a group is, and how much memory it may use.
 #[derive(Clone)]
@@ -68,6 +70,11 @@ pub(super) fn database(options: &StateOptions) -> Result<Options, String> {
     db.set_db_write_buffer_size(options.memtable_bytes);
     db.set_paranoid_checks(true);
     db.set_max_background_jobs(2);
+    // The disk gets a new file piece by piece. All of it at once would hold up the syncs of the log.
+    db.set_bytes_per_sync(1 << 20);
+    // A backlog is read in the order in which it was written. Without the kernel's read-ahead, `apply` would wait for the disk
+    // at every page.
+    db.set_advise_random_on_open(false);
     // Opening must not read the index of every table, so that a restart scans nothing.
     db.set_max_open_files(if options.group == GroupId::FIRST { 256 } else { 64 });
     db.set_skip_stats_update_on_db_open(true);
@@ -79,15 +86,19 @@ pub(super) fn database(options: &StateOptions) -> Result<Options, String> {
 }
 
 pub(super) fn families(options: &StateOptions) -> Vec<ColumnFamilyDescriptor> {
-    let data = family(options);
-    let mut body = family(options);
-    // With blob files, compaction moves only the keys and not the bodies.
-    body.set_enable_blob_files(true);
-    body.set_min_blob_size(1024);
-    body.set_blob_compression_type(DBCompressionType::Lz4);
-    body.set_blob_file_size(64 << 20);
-    body.set_enable_blob_gc(true);
-    body.set_blob_gc_force_threshold(0.5);
+    // With blob files, compactions move only the keys and not the bodies. `blob_gc` says when blobs are moved.
+    let with_blobs = |compression| {
+        let mut family = family(options);
+        family.set_enable_blob_files(true);
+        family.set_min_blob_size(BLOB_BYTES);
+        family.set_blob_compression_type(compression);
+        family.set_blob_file_size(64 << 20);
+        family.set_blob_gc_age_cutoff(1.0);
+        family.set_blob_gc_force_threshold(0.5);
+        family
+    };
+    // Each blob is compressed by itself, which gains little below a few KiB.
+    let (data, body) = (with_blobs(DBCompressionType::None), with_blobs(DBCompressionType::Lz4));
     let meta = family(options);
     vec![
         ColumnFamilyDescriptor::new(DATA, data),
@@ -110,8 +121,12 @@ fn family(options: &StateOptions) -> Options {
     family.set_compression_type(DBCompressionType::Lz4);
     family.set_write_buffer_size(options.memtable_bytes / 2);
     family.set_max_write_buffer_number(2);
-    // A queue leaves long runs of deleted keys. If half of a stretch of a file is deleted keys, the file is compacted
-    // early.
-    family.add_compact_on_deletion_collector_factory(4096, 2048, 0.5);
+    // A backlog changes only at its head and its tail. With small files and a small first level, compactions leave the
+    // middle alone.
+    family.set_target_file_size_base(4 << 20);
+    family.set_max_bytes_for_level_base(16 << 20);
+    // A queue leaves long runs of deleted keys. A file is compacted early if it has a longer run than one flush of a busy
+    // queue writes, or little else.
+    family.add_compact_on_deletion_collector_factory(65_536, 49_152, 0.75);
     family
 }

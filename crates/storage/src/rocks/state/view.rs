@@ -39,17 +39,18 @@ impl<'a> RocksView<'a> {
         let family = self.generation.family(family).map_err(ViewError)?;
         let mut at = self.generation.db().raw_iterator_cf_opt(family, options);
         at.seek_to_first();
-        let mut buffered = self.buffer.from(bounds.0).take_while(|(key, _)| *key < bounds.1).peekable();
+        let buffered = self.buffer.from(bounds.0).map(|(key, value)| (key.as_slice(), value));
+        let mut buffered = buffered.take_while(|(key, _)| *key < bounds.1).peekable();
         while out.len() < limit {
             let stored = at.item();
             let first = buffered.next_if(|(key, _)| stored.is_none_or(|(stored, _)| *key <= stored));
             match (first, stored) {
-                (Some((key, value)), _) => out.extend(value.clone().map(|value| (key.clone(), value))),
+                (Some((key, value)), _) => out.extend(value.clone().map(|value| (Bytes::copy_from_slice(key), value))),
                 (None, Some((key, value))) => out.push((Bytes::copy_from_slice(key), Bytes::copy_from_slice(value))),
                 (None, None) => break,
             }
             // A step may walk over many deleted keys, so none is taken in vain.
-            if out.len() < limit && stored.is_some_and(|(stored, _)| first.is_none_or(|(key, _)| *key == stored)) {
+            if out.len() < limit && stored.is_some_and(|(stored, _)| first.is_none_or(|(key, _)| key == stored)) {
                 at.next();
             }
         }
@@ -59,7 +60,7 @@ impl<'a> RocksView<'a> {
 
 impl View for RocksView<'_> {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, ViewError> {
-        if let Some((_, value)) = self.buffer.from(key).next().filter(|(found, _)| *found == key) {
+        if let Some(value) = self.buffer.get(key) {
             return Ok(value.clone());
         }
         let family = self.generation.family(Family::of(key)).map_err(ViewError)?;
