@@ -177,28 +177,29 @@ mod tests {
     /// The linker refuses a source that is in no unit, or in two.
     #[test]
     fn the_unity_build_compiles_each_source_once() {
-        let (dir, script) = (tempfile::tempdir().expect("a directory"), "../../.cargo/unity-c++");
-        let write = |name: &str, text: String| std::fs::write(dir.path().join(name), text).expect("a file");
+        let dir = std::env::temp_dir().join(format!("ticketrail-unity-{}", std::process::id()));
+        let write = |name: &str, text: String| std::fs::write(dir.join(name), text).expect("a file");
         let run = |program: &Path, args: &[String]| {
-            let status = Command::new(program).args(args).current_dir(dir.path()).status();
+            let status = Command::new(program).args(args).current_dir(&dir).status();
             assert!(status.expect("a start").success(), "{args:?}");
         };
         let each = |text: fn(usize) -> String| (0..31).map(text).collect::<String>();
-        std::fs::create_dir(dir.path().join("rocksdb")).expect("a folder");
+        std::fs::create_dir_all(dir.join("rocksdb")).expect("a folder");
         (0..31).for_each(|n| write(&format!("rocksdb/{n}.cc"), format!("int f{n}() {{ return 1; }}\n")));
         write("rocksdb_lib_sources.txt", each(|n| format!("{n}.cc\n")) + "util/build_version.cc\n");
         let (declared, called) = (each(|n| format!("int f{n}();")), each(|n| format!(" - f{n}()")));
         write("main.cc", format!("{declared} int main() {{ return 31{called}; }}\n"));
-        let script = Path::new(env!("CARGO_MANIFEST_DIR")).join(script);
+        let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../.cargo/unity-c++");
         let mut link = Vec::new();
         for n in 0..31 {
             let object = format!("with space {n}.o");
             run(&script, &["-I.".into(), "-o".into(), object.clone(), "-c".into(), format!("rocksdb/{n}.cc")]);
             link.push(object);
         }
-        assert_eq!(link.iter().filter(|object| dir.path().join(format!("{object}.cc")).exists()).count(), 2, "units");
+        assert_eq!(link.iter().filter(|object| dir.join(format!("{object}.cc")).exists()).count(), 2, "units");
         link.push("main.cc".into());
         run(&script, &link);
-        run(&dir.path().join("a.out"), &[]);
+        run(&dir.join("a.out"), &[]);
+        std::fs::remove_dir_all(&dir).expect("cleared");
     }
 }

@@ -302,7 +302,7 @@ pub(super) mod tests {
     async fn requests_of_one_address_with_many_fields_are_decoded_one_by_one() {
         let memory = Memory::default();
         let done_after = async |host: u8, fields| {
-            let started = sleep(Duration::ZERO).deadline();
+            let started = ticketrail_node::Clock::system().now();
             enqueue_of([0x78, 0], fields, memory.share(Some([10, 0, 0, host].into()))).await.expect("read");
             started.elapsed().as_millis()
         };
@@ -313,7 +313,7 @@ pub(super) mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn fields_are_counted_in_turns_too() {
-        let started = sleep(Duration::ZERO).deadline();
+        let started = ticketrail_node::Clock::system().now();
         let size = DecodedSize::new(Arc::default(), 0);
         let fields = Bytes::from([0x78, 0].repeat(limits::FREE_FIELDS));
         let pieces = [Bytes::from_static(&[0, 0, 0x80, 0, 0]), fields.clone(), fields];

@@ -245,9 +245,17 @@ mod tests {
             }
         };
         tokio::time::timeout(std::time::Duration::from_secs(60), queued).await.expect("six that wait");
+        // A thread may report its message long after its turn. So the test takes a turn too, behind those that wait for one now.
+        let mut next = Box::pin(inflater.turn.acquire());
+        assert!(futures::poll!(&mut next).is_pending());
         drop(turn);
-        let order: Vec<u8> = all.collect().await;
-        assert!(order[..3].contains(&2), "{order:?}");
+        let turn = next.await;
+        let first_round = tokio::time::timeout(std::time::Duration::from_secs(60), all.by_ref().take(2).collect());
+        let mut first_round: Vec<u8> = first_round.await.expect("one message of each address");
+        first_round.sort_unstable();
+        assert_eq!(first_round, [1, 2]);
+        drop(turn);
+        assert_eq!(all.collect::<Vec<u8>>().await, [1; 4]);
     }
 
     #[tokio::test]

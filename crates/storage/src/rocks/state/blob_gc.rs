@@ -36,7 +36,7 @@ mod tests {
     use std::path::Path;
 
     use bytes::Bytes;
-    use ticketrail_core::{GroupId, Write};
+    use ticketrail_core::{Family, GroupId, Write};
 
     use crate::rocks::state::{RocksState, StateOptions};
     use crate::state::{Applied, StateStore as _};
@@ -62,7 +62,7 @@ mod tests {
             state.commit(&writes.into_iter().collect(), &Applied::default()).unwrap();
             state.flush().unwrap();
             let generation = state.now().0;
-            let data = generation.family(ticketrail_core::Family::Data).unwrap();
+            let data = generation.family(Family::Data).unwrap();
             generation.db().compact_range_cf(data, None::<&[u8]>, None::<&[u8]>);
         };
         let (mut files, all) = (Vec::new(), BACKLOG.0 * BACKLOG.1);
@@ -80,9 +80,10 @@ mod tests {
         );
         // The flush after the compaction sees the garbage.
         flush_and_compact(vec![Write::Delete { key: key(1) }]);
-        let size = |files: &[(String, u64)]| files.iter().map(|(_, bytes)| bytes).sum::<u64>();
-        let is_freed = || Ok((size(&blob_files(&dir)) < size(&files) / 10).then_some(()));
-        ticketrail_poll::poll(ticketrail_poll::DEADLINE, is_freed).unwrap();
+        let (generation, before) = (state.now().0, files.iter().map(|(_, bytes)| bytes).sum::<u64>());
+        let data = generation.family(Family::Data).unwrap();
+        let after = generation.db().property_int_value_cf(data, "rocksdb.live-blob-file-size").unwrap().unwrap();
+        assert!(after < before / 10, "{after} of {before} bytes");
         let left = state.read(|view| view.scan(b"m", b"n", usize::MAX)).unwrap();
         assert_eq!(left, (0..all).filter(stays).map(|number| (key(number), body(number))).collect::<Vec<_>>());
     }
