@@ -64,6 +64,7 @@ mod tests {
             let generation = state.now().0;
             let data = generation.family(Family::Data).unwrap();
             generation.db().compact_range_cf(data, None::<&[u8]>, None::<&[u8]>);
+            generation.db().wait_for_compact(&rocksdb::WaitForCompactOptions::default()).unwrap();
         };
         let (mut files, all) = (Vec::new(), BACKLOG.0 * BACKLOG.1);
         for flush in 0..BACKLOG.0 {
