@@ -30,7 +30,10 @@ pub(super) fn run(core: &Core, writer: Writer, unused: SyncSender<PathBuf>) {
         for done in ops.into_iter().filter_map(done) {
             call(core, done, &result);
         }
-        committer.writer.uncache();
+        // After a failed sync, the cache may have the only copy of the last frame. The next start writes it again from there.
+        if result.is_ok() {
+            committer.writer.uncache();
+        }
     }
     // The last operations may be purges or committed positions, which do not ask for a sync. One last sync is worthwhile,
     // but no caller waits for it.
