@@ -32,8 +32,9 @@ enum Greed {
         size: usize,
         consumes: bool,
     },
-    /// Sends `batch` bodies of `size` bytes in each of 16 calls at a time.
+    /// Sends `batch` bodies of `size` bytes in each of 16 calls at a time, on each of its `connections`.
     Calls {
+        connections: usize,
         size: usize,
         batch: usize,
     },
@@ -42,13 +43,15 @@ enum Greed {
 }
 
 /// The rows of the table.
-const GREEDS: [(&str, Greed); 7] = [
+const GREEDS: [(&str, Greed); 9] = [
     ("p99 ms alone", Greed::Nothing),
     ("p99 ms, stream of 1 MB in and out", Greed::Stream { size: LARGE, consumes: true }),
     ("p99 ms, stream of 1 KiB", Greed::Stream { size: 1_024, consumes: false }),
     ("p99 ms, stream of 1 MB", Greed::Stream { size: LARGE, consumes: false }),
-    ("p99 ms, calls of 1,000 x 1 KiB", Greed::Calls { size: 1_024, batch: 1_000 }),
-    ("p99 ms, calls of 1 MB", Greed::Calls { size: LARGE, batch: 1 }),
+    ("p99 ms, calls of 1,000 x 1 KiB", Greed::Calls { connections: 1, size: 1_024, batch: 1_000 }),
+    ("p99 ms, calls of 1 MB", Greed::Calls { connections: 1, size: LARGE, batch: 1 }),
+    ("p99 ms, 32 x calls of 1,000 x 16 B", Greed::Calls { connections: 32, size: 16, batch: 1_000 }),
+    ("p99 ms, 8 x calls of 1 MB", Greed::Calls { connections: 8, size: LARGE, batch: 1 }),
     ("p99 ms, 96,000 partial calls", Greed::PartialCalls),
 ];
 
@@ -84,8 +87,8 @@ pub(crate) async fn all(start: impl AsyncFn() -> anyhow::Result<Rail>, args: &Ar
 impl Greed {
     /// Goes on for as long as `load`. Returns how many messages or calls it got rid of in a second.
     async fn run(self, leader: &str, load: Load) -> anyhow::Result<f64> {
-        let client = Client::builder().addresses([leader]).connect()?;
-        let queue = client.queue(QUEUE);
+        let connect = || Client::builder().addresses([leader]).connect();
+        let queue = connect()?.queue(QUEUE);
         let figures = match self {
             Greed::Nothing => return Ok(0.0),
             Greed::Stream { size, consumes } => {
@@ -93,8 +96,9 @@ impl Greed {
                 let consumer = consumes.then(|| StreamConsumer::new(&queue, WINDOW));
                 Load { size, ..load }.run(vec![producer], consumer.into_iter().collect()).await?
             }
-            Greed::Calls { size, batch } => {
-                let callers = Calls::spread(&[client], &[QUEUE.to_owned()], 16 * batch, batch);
+            Greed::Calls { connections, size, batch } => {
+                let clients = (0..connections).map(|_| connect()).collect::<Result<Vec<_>, _>>()?;
+                let callers = Calls::spread(&clients, &[QUEUE.to_owned()], connections * 16 * batch, batch);
                 Load { size, batch, ..load }.run(callers, Vec::<Calls>::new()).await?
             }
             Greed::PartialCalls => return partial_calls(leader, load.warm_up, load.duration).await,

@@ -25,7 +25,7 @@ const TIMEOUT_RESERVE: Duration = Duration::from_millis(50);
 const WAIT_RESERVE: Duration = Duration::from_millis(300);
 
 /// How long the node may take: the client's `grpc-timeout` less the time for the answer to travel. If the node took all
-/// of it, the transport would answer first, with a CANCELLED that explains nothing.
+/// of it, the transport would answer first, and could not say whether the call has had an effect.
 pub(crate) fn timeout(metadata: &MetadataMap) -> Duration {
     deadline(metadata).unwrap_or(TIMEOUT_DEFAULT).min(TIMEOUT_MAX)
 }

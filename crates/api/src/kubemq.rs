@@ -27,6 +27,7 @@ use futures::Stream;
 use futures::stream::unfold;
 use ticketrail_core::Answer;
 use ticketrail_core::limits;
+use ticketrail_core::limits::PART_BYTES;
 use ticketrail_core::query::{Filter, MessageState, Query};
 use ticketrail_proto::kubemq::kubemq_server::Kubemq;
 use ticketrail_proto::kubemq::{
@@ -46,7 +47,7 @@ use crate::audit::Asker;
 use crate::call;
 use crate::queue::QueueApi;
 use crate::status::Refusal;
-use crate::transport::Share;
+use crate::transport::{Requests, Share, Spawner, memory_with};
 
 /// The version of KubeMQ with which the SDKs compare theirs. They only warn.
 const VERSION: &str = "2.6.0";
@@ -156,7 +157,15 @@ impl Kubemq for KubemqApi {
             work.peek(&channel, max, timeout).await
         } else {
             let wait = seconds(wait_time_seconds).min(call::wait_within(timeout));
-            let take = Take { channel, max, wait, auto_ack: true, lease_ms: 0, worker: client_id };
+            let take = Take {
+                channel,
+                max,
+                max_bytes: share.max_bytes(0),
+                wait,
+                auto_ack: true,
+                lease_ms: 0,
+                worker: client_id,
+            };
             work.take(take).await.map(|taken| taken.into_iter().map(|taken| taken.message).collect())
         };
         let (messages, error) = match found {
@@ -172,6 +181,9 @@ impl Kubemq for KubemqApi {
             is_error: !error.is_empty(),
             error,
         };
+        if is_peak {
+            return Ok(share.answer(response)?);
+        }
         // Messages that were taken cannot be given back.
         let bytes = prost::Message::encoded_len(&response);
         Ok(share.hold_anyway(bytes).with(response))
@@ -199,7 +211,8 @@ impl Kubemq for KubemqApi {
     ) -> Result<Response<Self::QueuesUpstreamStream>, Status> {
         let work = self.work();
         let (sender, answers) = answers();
-        tokio::spawn(upstream::serve(work, request.into_inner(), sender));
+        let memory = |request: &QueuesUpstreamRequest| memory_with(request.messages.len());
+        Spawner::of(&request).spawn(upstream::serve(work, Requests::new(request, memory), sender));
         Ok(Response::new(answers))
     }
 
@@ -212,7 +225,7 @@ impl Kubemq for KubemqApi {
         let (sender, answers) = answers();
         let stream = downstream::Downstream::new(self.work(), self.transactions.clone(), &request, sender);
         let outbox = stream.outbox();
-        tokio::spawn(stream.serve(request.into_inner()));
+        Spawner::of(&request).spawn(stream.serve(Requests::new(request, |_| memory_with(0))));
         let mut response: Response<Self::QueuesDownstreamStream> = Response::new(answers);
         response.extensions_mut().insert(outbox);
         Ok(response)
@@ -226,7 +239,7 @@ impl Kubemq for KubemqApi {
     ) -> Result<Response<Self::StreamQueueMessageStream>, Status> {
         let work = self.work();
         let (sender, answers) = answers();
-        tokio::spawn(single::serve(work, request.into_inner(), sender));
+        Spawner::of(&request).spawn(single::serve(work, Requests::new(request, |_| memory_with(1)), sender));
         Ok(Response::new(answers))
     }
 
@@ -274,7 +287,7 @@ impl Kubemq for KubemqApi {
     ) -> Result<Response<Self::SendEventsStreamStream>, Status> {
         let work = self.work();
         let (sender, answers) = answers();
-        tokio::spawn(events::publishing::serve(work, request.into_inner(), sender));
+        Spawner::of(&request).spawn(events::publishing::serve(work, Requests::new(request, |_| PART_BYTES), sender));
         Ok(Response::new(answers))
     }
 

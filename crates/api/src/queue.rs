@@ -204,7 +204,7 @@ impl QueueService for QueueApi {
         request: Request<Streaming<v1::ProduceRequest>>,
     ) -> Result<Response<Self::ProduceStream>, Status> {
         let Streams { closing, leader } = self.streams.clone();
-        let outgoing = produce::serve(self.clone(), request.into_inner(), closing);
+        let outgoing = produce::serve(self.clone(), request, closing);
         Ok(Response::new(leader::name_in_stream(outgoing, leader)))
     }
 
@@ -218,7 +218,7 @@ impl QueueService for QueueApi {
         let (share, outbox) = (Share::of(&request), Outbox::default());
         let leases = OnTheWay::new(self.handle.clone());
         let held = (share, outbox.clone(), leases.clone());
-        let outgoing = consume::serve(self.clone(), request.into_inner(), closing, held);
+        let outgoing = consume::serve(self.clone(), request, closing, held);
         let mut response = leases.leave_with(Response::new(leader::name_in_stream(outgoing, leader)));
         response.extensions_mut().insert(outbox);
         Ok(response)
@@ -233,7 +233,11 @@ impl QueueService for QueueApi {
         // A repeat with the same request id gets the messages that are still leased, maybe before the first answer is
         // known to be lost. So leases of a request with an id are not released.
         let has_id = id.is_some();
-        let (receive, wait) = receive::receive(wire)?;
+        let (mut receive, wait) = receive::receive(wire)?;
+        // A repeat must be the same request.
+        if !has_id {
+            receive.max_bytes = share.max_bytes(receive.max_bytes);
+        }
         let wait = deadline.map_or(wait, |deadline| wait.min(call::wait_within(deadline)));
         let auto_create = self.waits_for_queues(&receive, timeout).await?;
         let _receiving = share.receive().ok_or_else(Refusal::too_many_receives)?;

@@ -16,6 +16,7 @@ use std::time::Duration;
 use prost::Message as _;
 use ticketrail_core::Rejection;
 use ticketrail_core::command::{DependencyRef, QueueRef, ScheduleRef, TopicRef};
+use ticketrail_core::limits;
 use ticketrail_core::query::FirstMessage;
 use ticketrail_core::reply::First;
 use ticketrail_node::call::{CallError, Denied, OverQuota, Unavailable};
@@ -185,12 +186,27 @@ impl Refusal {
         Self::new(Code::InvalidArgument, reason::INVALID, text)
     }
 
+    /// A compressed request that is too large. It was not decompressed to its end.
+    pub(crate) fn inflates_too_much() -> Self {
+        let text = format!(
+            "expected a request of at most {MESSAGE_BYTES} bytes once it is decompressed, but it has more; split it"
+        );
+        Self::new(Code::InvalidArgument, reason::INVALID, text)
+    }
+
     /// A request of few bytes that would take up much memory.
-    pub(crate) fn too_much_memory(most: usize) -> Self {
+    pub(crate) fn too_much_memory() -> Self {
         let text = format!(
             "expected a request that takes up at most {} MiB once it is decoded, but it has more parts than that; split it",
-            most >> 20
+            limits::DECODED_BYTES >> 20
         );
+        Self::new(Code::InvalidArgument, reason::INVALID, text)
+    }
+
+    /// A request that would take too long to decode.
+    pub(crate) fn too_many_fields() -> Self {
+        let most = limits::FIELDS;
+        let text = format!("expected a request with at most {most} fields at any depth, but it has more; split it");
         Self::new(Code::InvalidArgument, reason::INVALID, text)
     }
 

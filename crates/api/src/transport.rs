@@ -5,12 +5,16 @@
 //! - `decoded_size`: estimates the memory of a request once it is decoded, so that few bytes cannot take up much;
 //! - `inflate`: decompresses requests, so that these limits hold for all;
 //! - `memory`: limits for each connection: unfinished requests, unread answers, and reads at one time;
-//! - this file: a request that cannot be decoded is refused like any other invalid request.
+//! - `requests`: the requests of streams count for their connection until they are answered;
+//! - `spawner`: starts the work of a stream beside the calls of its connection;
+//! - this file: a call ends at its client's deadline, and a request that cannot be decoded is refused like any other invalid one.
 
 mod decoded_size;
 mod incoming;
 mod inflate;
 mod memory;
+mod requests;
+mod spawner;
 
 use std::collections::{BTreeSet, HashMap};
 use std::future::Future;
@@ -22,18 +26,23 @@ use bytes::Bytes;
 use http_body::{Body as HttpBody, Frame, SizeHint};
 use prost::Message as _;
 use prost_types::FileDescriptorSet;
+use ticketrail_node::call::CallError;
+use tokio::time::timeout;
 use tonic::Status;
 use tonic::body::Body;
 use tonic::codegen::{Service, http};
 use tower::Layer;
 
-use crate::{leases, status};
+use crate::status::Refusal;
+use crate::{leases, parse_timeout, status};
 
 use self::decoded_size::{DecodedSize, Types};
 use self::incoming::WholeMessages;
 use self::inflate::{Inflated, Inflater};
 pub(crate) use self::memory::{Held, Outbox, Receiving};
 pub use self::memory::{Memory, Share};
+pub(crate) use self::requests::{InProgress, Requests, memory_with};
+pub use self::spawner::Spawner;
 
 /// The methods that need special treatment, by path.
 #[derive(Debug, Default)]
@@ -145,18 +154,17 @@ where
         // `self.inner` was polled until it was ready, so this call uses it, and the next call gets the clone.
         let next = self.inner.clone();
         let mut inner = std::mem::replace(&mut self.inner, next);
-        Box::pin(async move {
+        let most = request.headers().get("grpc-timeout").and_then(|text| parse_timeout(text.to_str().ok()?));
+        let answer = async move {
             // This comes before the request is read, so that a waiting call uses no memory.
-            let _turn = if reads { Some(share.turn().await) } else { None };
+            let _permit = if reads { Some(share.permit_to_read().await) } else { None };
             let (head, body) = request.into_parts();
             let mut messages = WholeMessages::new(body, share.clone(), size);
             if is_patient {
                 messages = messages.may_begin_silent();
             }
-            if !streams {
-                // The service does not start before the first message has arrived.
-                messages.begun().await;
-            }
+            // The service does not start before the first message has arrived.
+            let _working = if streams { None } else { messages.begun().await };
             let body = match inflated {
                 Some((size, inflater)) => Body::new(Inflated::new(messages, size, inflater, share)),
                 None => Body::new(messages),
@@ -171,6 +179,14 @@ where
                 Some(outbox) => response.map(|inner| Body::new(Counted { inner, outbox })),
                 None => response,
             }))
+        };
+        Box::pin(async move {
+            let Some(most) = most else { return answer.await };
+            // The services answer a little earlier. But a call may have waited before its service began.
+            timeout(most, answer).await.unwrap_or_else(|_| {
+                let late = if reads { Refusal::read_timeout(most) } else { CallError::Unknown.into() };
+                Ok(Status::from(late).into_http())
+            })
         })
     }
 }
@@ -207,6 +223,7 @@ mod tests {
     use std::future::poll_fn;
     use std::time::Duration;
 
+    use tonic_types::StatusExt as _;
     use tower::service_fn;
 
     use super::incoming::tests::Pieces;
@@ -217,6 +234,22 @@ mod tests {
         let mut body = request.into_body();
         poll_fn(|context| Pin::new(&mut body).poll_frame(context)).await;
         Ok(http::Response::new(Body::empty()))
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_call_ends_at_its_deadline_and_says_whether_it_may_have_had_an_effect() {
+        let layer = TransportLayer::new(Memory::default(), &[ticketrail_proto::FILE_DESCRIPTOR_SET]).expect("services");
+        for (method, reason) in [("Enqueue", "UNKNOWN_OUTCOME"), ("Peek", "TIMEOUT")] {
+            let request =
+                http::Request::post(format!("/ticketrail.v1.QueueService/{method}")).header("grpc-timeout", "5m");
+            let request = request.body(Body::new(Pieces(VecDeque::new(), false))).expect("a request");
+            let Ok(answer) = layer.layer(service_fn(first)).call(request).await;
+            let status = Status::from_header_map(answer.headers()).expect("a status");
+            assert_eq!(
+                (status.code(), status.get_details_error_info().expect("a reason").reason),
+                (tonic::Code::DeadlineExceeded, reason.to_owned())
+            );
+        }
     }
 
     #[tokio::test(start_paused = true)]

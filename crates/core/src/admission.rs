@@ -70,10 +70,10 @@ pub fn dedup_ids(commit: &Commit) -> Vec<(QueueRef, String)> {
     parts.filter_map(|part| Some((commit.queue_of(part)?.clone(), part.dedup_id.clone()))).collect()
 }
 
-/// Whether a command only adds messages. The leader proposes receives and settlements first, which make room.
-pub fn only_enqueues(command: &Command) -> bool {
+/// Whether a command only adds messages or events. The leader proposes receives and settlements first, which make room.
+pub fn only_produces(command: &Command) -> bool {
     matches!(command, Command::Commit(commit)
-        if commit.saga.is_empty() && commit.settle.is_empty() && commit.cancel.is_empty() && !commit.enqueue.is_empty())
+        if commit.saga.is_empty() && commit.settle.is_empty() && commit.cancel.is_empty() && adds_data(commit))
 }
 
 /// Whether a commit stores new messages, events, or the input of a new saga. It is refused while the disk is nearly full.
@@ -92,6 +92,8 @@ pub fn is_about_a_session(command: &Command) -> bool {
 pub struct Cost {
     /// Bytes of the encoded request.
     pub encoded: usize,
+    /// Bytes of memory while it waits.
+    pub memory: usize,
     /// Keys written.
     pub keys: usize,
     /// Bytes written.
@@ -167,17 +169,44 @@ impl Cost {
         let noted = request.audit.as_ref().map_or(0, |note| note.changes.len());
         let keys = keys.saturating_add(2).saturating_add(fences).saturating_add(noted.saturating_mul(2));
         let bodies = bodies.saturating_add(noted.saturating_mul(limits::NOTE_BYTES));
-        Self { encoded, keys, written: keys.saturating_mul(RECORD_BYTES).saturating_add(bodies) }
+        let parts = if let Some(Command::Commit(commit)) = &request.command { memory_of_parts(commit) } else { 0 };
+        Self {
+            encoded,
+            memory: encoded.saturating_add(parts),
+            keys,
+            written: keys.saturating_mul(RECORD_BYTES).saturating_add(bodies),
+        }
+    }
+
+    /// The cost without a part of it.
+    pub fn minus(self, part: Cost) -> Cost {
+        Cost {
+            encoded: self.encoded.saturating_sub(part.encoded),
+            memory: self.memory.saturating_sub(part.memory),
+            keys: self.keys.saturating_sub(part.keys),
+            written: self.written.saturating_sub(part.written),
+        }
     }
 
     /// The cost of both.
     pub fn plus(self, other: Cost) -> Cost {
         Cost {
             encoded: self.encoded.saturating_add(other.encoded),
+            memory: self.memory.saturating_add(other.memory),
             keys: self.keys.saturating_add(other.keys),
             written: self.written.saturating_add(other.written),
         }
     }
+}
+
+/// About how many bytes of memory a commit takes up beside its texts and bodies. An empty message is sent in a few bytes.
+pub fn memory_of_parts(commit: &Commit) -> usize {
+    const TAG_BYTES: usize = 128;
+    let Commit { enqueue, publish, saga, .. } = commit;
+    let contents = enqueue.iter().filter_map(|part| part.message.as_ref());
+    let tags: usize = contents.map(|content| content.tags.len().saturating_add(content.headers.len())).sum();
+    let parts = enqueue.len().saturating_add(publish.len()).saturating_add(saga.len());
+    parts.saturating_mul(limits::PART_BYTES).saturating_add(tags.saturating_mul(TAG_BYTES))
 }
 
 fn keys_of_commit(commit: &Commit) -> usize {
@@ -189,6 +218,8 @@ fn keys_of_commit(commit: &Commit) -> usize {
         features.into_iter().filter(|(has, _)| *has).map(|(_, keys)| keys).fold(2, usize::saturating_add)
     });
     let others = [
+        // The record of a queue is one key, but takes as long as several.
+        (commit.queues.len().saturating_sub(1), 8),
         (commit.settle.len(), 5),
         (commit.cancel.len(), 8),
         (commit.reschedule.len(), 6),

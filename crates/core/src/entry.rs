@@ -12,7 +12,7 @@ use crate::time::Timestamp;
 
 /// The formats of entries that this version knows. An entry has the lowest format that has all of its requests
 /// ([`Request::format`]), so that older versions can read as many entries as possible.
-pub const ENTRY_FORMATS: RangeInclusive<u32> = QUEUE_FORMAT..=GROUPS_FORMAT;
+pub const ENTRY_FORMATS: RangeInclusive<u32> = QUEUE_FORMAT..=DIGEST_FORMAT;
 /// The format of entries about queues and sessions.
 pub(crate) const QUEUE_FORMAT: u32 = 1;
 /// The format of entries about topics, schedules and sagas.
@@ -26,6 +26,8 @@ pub(crate) const FAIR_FORMAT: u32 = 4;
 pub(crate) const AUDIT_FORMAT: u32 = 5;
 /// The format of entries that add Raft groups.
 pub(crate) const GROUPS_FORMAT: u32 = 6;
+/// The format from which on the digest is made with XXH3. No command needs it but [`UseFormat`](crate::command::UseFormat).
+pub(crate) const DIGEST_FORMAT: u32 = 7;
 
 /// A log entry: a batch of requests that is synced to disk once.
 #[derive(Clone, PartialEq, prost::Message)]
@@ -48,7 +50,7 @@ pub enum EntryError {
     #[error("expected a log entry, but it does not decode: {0}")]
     Decode(String),
     /// They have a newer format.
-    #[error("expected a log entry of format 1 to {GROUPS_FORMAT}, but it has format {0}; upgrade this node")]
+    #[error("expected a log entry of format 1 to {DIGEST_FORMAT}, but it has format {0}; upgrade this node")]
     Format(u32),
     /// They hold a command of a newer version.
     #[error("expected a log entry of commands that this version knows, but request {0} has none; upgrade this node")]

@@ -1,8 +1,10 @@
 //! The types of calls to a node and of the answers.
 //!
+//! `caller`: tells clients apart.
 //! `sessions`: the node's own sessions, for calls without a request id. `refusals`: counts refused calls for the metrics. `guard`:
 //! what a client may do. `quota`: how much. `observer`: gets each command of a client and its outcome, for traces.
 
+pub(crate) mod caller;
 pub(crate) mod guard;
 pub(crate) mod observer;
 pub(crate) mod quota;
@@ -127,7 +129,10 @@ pub enum CallError {
     #[error("expected free disk space above the low mark, but the disk is nearly full; make room or wait")]
     DiskLow,
     /// Too many changes wait to be proposed, or too many receives wait for messages. Nothing happened.
-    #[error("expected room for another call, but too many wait here ({queued_bytes} bytes of changes); retry later")]
+    #[error(
+        "expected room for another call before its deadline, but others wait here ({queued_bytes} bytes of changes); retry \
+         later, or with a longer deadline"
+    )]
     Overloaded {
         /// Bytes of the waiting changes.
         queued_bytes: usize,

@@ -26,7 +26,7 @@ pub struct NodeConfig {
     pub log_retention_bytes: u64,
     /// How long the log is kept for followers that were away, in milliseconds.
     pub log_retention_age_ms: u64,
-    /// Bytes of requests that may wait to be proposed. More are refused.
+    /// Bytes of memory of the requests that may wait to be proposed. More are refused.
     pub proposal_queue_bytes: usize,
     /// The applied state is flushed when this many bytes of writes are not on disk yet. This bounds the replay after a
     /// crash.

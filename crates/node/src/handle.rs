@@ -13,6 +13,7 @@ use ticketrail_core::{
 };
 use tokio::sync::watch;
 
+use crate::call::caller::Source;
 use crate::call::refusals::Refused;
 use crate::call::{
     AcquireCall, Acquired, Call, CallError, Deliveries, Denied, Done, Freshness, Guard, Observer, Origin, Outcome,
@@ -37,10 +38,8 @@ pub struct Handle {
     groups: Arc<RaftGroups>,
     /// The Raft group for queries that name none.
     group: GroupId,
-    /// The client's share of the limits for sessions and stored outcomes.
-    share: u32,
-    /// The port that the client calls from.
-    port: u32,
+    /// Where the client's calls come from.
+    source: Source,
     /// What the client may do, and how much. `None`: everything.
     guard: Option<Arc<dyn Guard>>,
     /// Gets each command of the client, for traces. `None`: the server sends no traces.
@@ -58,7 +57,7 @@ pub struct Leader {
 
 impl Handle {
     pub(crate) fn new(groups: Arc<RaftGroups>) -> Self {
-        Self { groups, group: GroupId::FIRST, share: 0, port: 0, guard: None, observer: None }
+        Self { groups, group: GroupId::FIRST, source: Source::default(), guard: None, observer: None }
     }
 
     /// The first Raft group. It stands for the node as a whole.
@@ -79,8 +78,8 @@ impl Handle {
     /// A handle to the same node, for the client at `address`. `guard` decides what that client may do; `None`: it may do
     /// everything.
     pub fn for_client(&self, address: Option<SocketAddr>, guard: Option<Arc<dyn Guard>>) -> Self {
-        let (share, port) = address.map_or((0, 0), |address| (share_at(address.ip()), address.port().into()));
-        Self { share, port, guard, ..Self::new(self.groups.clone()) }
+        let source = address.map(|address| Source { share: share_at(address.ip()), port: address.port().into() });
+        Self { source: source.unwrap_or_default(), guard, ..Self::new(self.groups.clone()) }
     }
 
     /// The same handle. From now on, `observer` gets its changes and receives.
@@ -129,7 +128,11 @@ impl Handle {
 
     /// Adds the client's share to a request id. The leader lets addresses take turns, however many sessions each has.
     fn counted(&self, id: Option<RequestId>) -> Option<RequestId> {
-        id.map(|id| RequestId { share: self.share, port: if id.session == 0 { self.port } else { 0 }, ..id })
+        id.map(|id| RequestId {
+            share: self.source.share,
+            port: if id.session == 0 { self.source.port } else { 0 },
+            ..id
+        })
     }
 
     /// Puts a command through the log and waits for its outcome. If the future is dropped, the command may still take
@@ -139,9 +142,9 @@ impl Handle {
         let when_done = self.observe(&call.command);
         let call = Call { id: self.counted(call.id), ..call };
         let done = if is_about_a_session(&call.command) {
-            Box::pin(self.groups.change_session(self.share, call)).await
+            Box::pin(self.groups.change_session(self.source.share, call)).await
         } else {
-            shared.call_for((self.share, self.port), call).await
+            shared.call_for(self.source, call).await
         };
         if let Some(when_done) = when_done {
             when_done(done.as_ref().map(Outcome::Done));
@@ -156,7 +159,7 @@ impl Handle {
 
     /// Opens a session, under an id that cannot be guessed.
     pub async fn open_session(&self, timeout: Duration) -> Result<Done, CallError> {
-        self.groups.open_session(self.share, timeout).await
+        self.groups.open_session(self.source.share, timeout).await
     }
 
     /// Waits for messages of one queue. If the future is dropped, the receiver counts as disconnected: messages that were
@@ -165,7 +168,7 @@ impl Handle {
         let command = Command::Receive(call.receive.clone());
         let (shared, _) = self.may(&command, Patience { repeat: call.repeat, timeout: call.wait }).await?;
         let when_done = self.observe(&command);
-        let received = shared.receive(ReceiveCall { id: self.counted(call.id), ..call }).await;
+        let received = shared.receive(self.source, ReceiveCall { id: self.counted(call.id), ..call }).await;
         if let Some(when_done) = when_done {
             when_done(received.as_ref().map(Outcome::Received));
         }

@@ -5,19 +5,18 @@
 //! closed. If all are busy, the oldest connection of the network that has most is closed, provided that it has at least
 //! two more than the new client's network.
 //!
-//! Connections that send more calls than the server can take at once wait for turns. All connections of a network share
-//! those, so a flood of calls gets only a part of the processors, however many connections it comes over.
-//!
 //! - `files`: the limit of open files, and the share of each port;
 //! - `line`: the state of one connection;
 //! - `incoming`: connections as they are accepted;
-//! - `pacing`: when a connection may read;
-//! - `serve`: one task for each connection, so that an idle one can be closed gracefully.
+//! - `serve`: one task for each connection, so that an idle one can be closed gracefully;
+//! - `calls`: the calls of a connection run in that task too;
+//! - `overflow`: the task of a busy connection moves to other threads.
 
+mod calls;
 mod files;
 mod incoming;
 mod line;
-mod pacing;
+mod overflow;
 mod serve;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -32,12 +31,15 @@ use ticketrail_api::Memory;
 use ticketrail_node::Clock;
 use tokio::time::Instant;
 
+pub(crate) use self::calls::CallSet;
 pub(crate) use self::files::Ports;
 pub(crate) use self::incoming::{Connection, Incoming, Whence};
 pub(crate) use self::line::Calling;
+pub(crate) use self::overflow::Overflow;
 pub(crate) use self::serve::{Ending, each};
 
 use self::line::Line;
+use self::overflow::Budget;
 use crate::listen::Port;
 
 /// How far the limit may be passed for a moment. Connections that are closed are gone only after their tasks have run.
@@ -49,8 +51,8 @@ const COMPARED: usize = 32;
 const BETWEEN_CALLS: Duration = Duration::from_secs(1);
 /// After a search found no idle connection, there is no new search for this time.
 const BUSY: Duration = Duration::from_millis(100);
-/// How long the turn of a flood lasts for each of its calls, on one core. A call that does nothing costs a quarter of that.
-const TURN_PER_CALL: Duration = Duration::from_micros(64);
+/// How long a connection may read, or run its calls, before other connections go first.
+const SLICE: Duration = Duration::from_millis(1);
 /// The shortest time between two warnings about too many connections.
 const SAY_EVERY: Duration = Duration::from_secs(60);
 
@@ -91,11 +93,10 @@ pub(crate) struct Connections {
     pub(crate) most: usize,
     /// How long a connection may be without a call.
     idle_timeout: Duration,
-    /// [`TURN_PER_CALL`], divided among the cores of this machine.
-    turn_per_call: Duration,
     clock: Clock,
     memory: Memory,
     accepted: AtomicU64,
+    overflowed: AtomicU64,
     closed: [AtomicU64; Why::ALL.len()],
     lines: Mutex<Lines>,
 }
@@ -107,8 +108,8 @@ struct Lines {
     /// How many connections each network has, and the same sorted by that number.
     counts: BTreeMap<IpAddr, usize>,
     by_count: BTreeSet<(usize, IpAddr)>,
-    /// When the next free turn of a network begins.
-    turns: BTreeMap<IpAddr, Instant>,
+    /// The budget of each network that has a connection.
+    budgets: BTreeMap<IpAddr, Arc<Budget>>,
     /// Where the next search for an idle connection starts.
     looked_at: u64,
     /// Until then there is no new search, because the last one found none.
@@ -119,15 +120,14 @@ struct Lines {
 impl Connections {
     /// Starts without connections. Each new one gets a share of `memory`.
     pub(crate) fn new(port: Port, most: usize, idle_timeout: Duration, memory: Memory) -> Arc<Self> {
-        let cores = std::thread::available_parallelism().map_or(1, |cores| cores.get().try_into().unwrap_or(1));
         Arc::new(Self {
             port,
             most,
             idle_timeout,
-            turn_per_call: TURN_PER_CALL / cores,
             clock: Clock::system(),
             memory,
             accepted: AtomicU64::new(0),
+            overflowed: AtomicU64::new(0),
             closed: [const { AtomicU64::new(0) }; Why::ALL.len()],
             lines: Mutex::default(),
         })
@@ -141,6 +141,11 @@ impl Connections {
     /// How many connections were accepted.
     pub(crate) fn accepted(&self) -> u64 {
         self.accepted.load(Ordering::Relaxed)
+    }
+
+    /// How often a connection has moved to the overflow threads.
+    pub(crate) fn overflowed(&self) -> u64 {
+        self.overflowed.load(Ordering::Relaxed)
     }
 
     /// How many connections the server closed for this reason.
@@ -181,19 +186,11 @@ impl Connections {
             leaving?.cut();
         }
         lines.last += 1;
-        let line = Line::new(lines.last, self.clone(), from, now);
+        let budget = lines.budgets.entry(from).or_insert_with(|| Arc::new(Budget::of_network(now))).clone();
+        let line = Line::new(lines.last, self.clone(), from, budget, now);
         lines.open.insert(line.id, line.clone());
         lines.count(from, |count| count + 1);
         Some(line)
-    }
-
-    /// Takes the next free turn of a network, after so many of its calls. Returns when the turn begins.
-    fn take_turn(&self, from: IpAddr, calls: usize, now: Instant) -> Instant {
-        let mut lines = self.lines.lock();
-        let free = lines.turns.entry(from).or_insert(now);
-        let turn = now.max(*free);
-        *free = turn + self.turn_per_call.saturating_mul(calls.try_into().unwrap_or(u32::MAX));
-        turn
     }
 
     fn leave(&self, line: &Line) {
@@ -220,7 +217,7 @@ impl Lines {
         let after = change(before);
         self.by_count.remove(&(before, from));
         if after == 0 {
-            self.turns.remove(&from);
+            self.budgets.remove(&from);
             self.counts.remove(&from);
         } else {
             self.counts.insert(from, after);
@@ -264,7 +261,7 @@ mod tests {
 
     const HERE: IpAddr = IpAddr::V4(std::net::Ipv4Addr::LOCALHOST);
 
-    fn connections(most: usize) -> Arc<Connections> {
+    pub(super) fn connections(most: usize) -> Arc<Connections> {
         Connections::new(Port::Clients, most, Duration::from_secs(300), Memory::default())
     }
 
@@ -309,19 +306,6 @@ mod tests {
             network("2001:db8::1".parse().expect("an address")),
             network("2001:db8::2".parse().expect("an address"))
         );
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn a_network_that_floods_waits_for_turns_and_others_do_not() {
-        let (port, now) = (connections(3), Instant::now());
-        let (flooding, other) = (port.admit(HERE).expect("room"), IpAddr::from([10, 0, 0, 1]));
-        let turns = [0, 1, 2].map(|_| port.take_turn(HERE, 100, now) - now);
-        assert_eq!(turns, [0, 100, 200].map(|calls| calls * port.turn_per_call));
-        assert_eq!(port.take_turn(other, 100, now), now);
-        let later = now + 300 * TURN_PER_CALL;
-        assert_eq!(port.take_turn(HERE, 100, later), later, "the flood is over");
-        port.leave(&flooding);
-        assert!(!port.lines.lock().turns.contains_key(&HERE));
     }
 
     #[tokio::test(start_paused = true)]

@@ -1,16 +1,20 @@
 //! The gRPC port and its services.
 
-use std::convert::Infallible;
-use std::io;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context as _;
-use futures::stream::{self, StreamExt as _};
+use futures::FutureExt as _;
+use hyper::body::Incoming;
+use hyper::rt::Executor as _;
+use hyper::server::conn::http2;
+use hyper::service::service_fn;
+use hyper_util::rt::{TokioIo, TokioTimer};
 use ticketrail_api::{
     About, Access, AdminApi, CONNECTION_CALLS, ClusterApi, CommitApi, DeadLetterApi, DependencyApi, ForClient,
     KubemqApi, Leader, MESSAGE_BYTES, Memory, NamesLeader, QueueApi, SagaApi, ScalerApi, ScheduleApi, Settings,
-    SingletonApi, Streams, TopicApi, TransportLayer,
+    SingletonApi, Spawner, Streams, TopicApi, Transport, TransportLayer,
 };
 use ticketrail_node::{Clock, Handle};
 use ticketrail_proto::FILE_DESCRIPTOR_SET;
@@ -32,16 +36,14 @@ use tonic::body::Body;
 use tonic::codec::CompressionEncoding;
 use tonic::codegen::http;
 use tonic::service::Routes;
-use tonic::transport::Server;
 use tonic::transport::server::Connected;
-use tower::layer::util::{Identity, Stack};
-use tower::{Layer as _, ServiceExt as _, service_fn};
+use tower::{Layer as _, ServiceExt as _};
 
 use crate::config::Config;
-use crate::connections::Ending;
+use crate::connections::{CallSet, Ending};
 use crate::health::Health;
 use crate::json::Grpc;
-use crate::metrics::calls::{Calls, CountCalls};
+use crate::metrics::calls::{Calls, CountCalls, Counted};
 use crate::storage;
 use crate::traces::Traces;
 
@@ -55,18 +57,15 @@ const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(10);
 const STREAM_WINDOW: u32 = 1 << 20;
 /// The flow-control window of all calls on a connection, in bytes.
 const CONNECTION_WINDOW: u32 = 4 << 20;
-/// How many calls beyond [`CONNECTION_CALLS`] are refused on a connection before it is closed. Without this limit of tonic's, refusing
+/// How many calls beyond [`CONNECTION_CALLS`] are refused on a connection before it is closed. Without this limit, refusing
 /// calls can keep the server busy, and fill its memory. Clients know how many calls they may have, so they need few refusals.
 const REFUSED_CALLS: usize = 1_024;
 /// The largest request of KEDA's, in bytes. It is read before the caller is known.
 const TRIGGER_BYTES: usize = 64 << 10;
 
-/// The services, and what each connection needs.
+/// All services, below the limits and counters that every call passes.
 #[derive(Clone)]
-pub(crate) struct Services {
-    server: Server<Stack<TransportLayer, Stack<CountCalls, Identity>>>,
-    routes: Routes,
-}
+pub(crate) struct Services(Counted<Transport<Routes>>);
 
 impl Services {
     /// Serves one connection until it closes. After `ending`, it finishes the calls in progress and then closes.
@@ -74,13 +73,51 @@ impl Services {
     where
         C: AsyncRead + AsyncWrite + Connected<ConnectInfo: Clone + Send + Sync> + Send + Unpin + 'static,
     {
-        let Self { server, routes } = self;
-        // This server gets exactly one connection, and the stream must not end before it.
-        let alone = stream::iter([Ok::<_, io::Error>(connection)]).chain(stream::pending());
-        if let Err(error) = server.serve_with_incoming_shutdown(routes, alone, ending).await {
+        let whence = connection.connect_info();
+        answer_all(connection, ending, move |mut request| {
+            request.extensions_mut().insert(whence.clone());
+            self.0.clone().oneshot(request.map(Body::new)).map(|Ok(answer)| answer.map(Body::new))
+        })
+        .await;
+    }
+}
+
+/// Speaks HTTP/2 on a connection. tonic's own server would start a task for each call.
+async fn answer_all<C, F>(connection: C, ending: Ending, answer: impl Fn(http::Request<Incoming>) -> F)
+where
+    C: AsyncRead + AsyncWrite + Unpin + 'static,
+    F: Future<Output = http::Response<Body>> + Send + 'static,
+{
+    let calls = CallSet::new();
+    let beside = calls.clone();
+    let spawner = Spawner::new(move |work| beside.execute(work));
+    let service = service_fn(move |mut request: http::Request<Incoming>| {
+        request.extensions_mut().insert(spawner.clone());
+        answer(request).never_error()
+    });
+    let serving = http2::Builder::new(calls.clone())
+        .timer(TokioTimer::new())
+        .keep_alive_interval(KEEPALIVE)
+        .keep_alive_timeout(KEEPALIVE_TIMEOUT)
+        .initial_stream_window_size(STREAM_WINDOW)
+        .initial_connection_window_size(CONNECTION_WINDOW)
+        .max_concurrent_streams(CONNECTION_CALLS)
+        .max_local_error_reset_streams(REFUSED_CALLS)
+        .serve_connection(TokioIo::new(connection), service);
+    let until_closed = async move {
+        let mut serving = pin!(serving);
+        let ended = tokio::select! {
+            ended = serving.as_mut() => ended,
+            () = ending => {
+                serving.as_mut().graceful_shutdown();
+                serving.await
+            }
+        };
+        if let Err(error) = ended {
             tracing::debug!(%error, "a connection has failed");
         }
-    }
+    };
+    calls.run(until_closed).await;
 }
 
 /// The descriptions of all services on this port.
@@ -97,18 +134,8 @@ pub(crate) fn calls(traces: Option<Traces>) -> anyhow::Result<Arc<Calls>> {
 }
 
 /// Answers every call on a connection with `UNAVAILABLE`: there is a server, and it waits for a cluster to belong to.
-pub(crate) async fn refuse<C>(connection: C, ending: Ending)
-where
-    C: AsyncRead + AsyncWrite + Connected<ConnectInfo: Clone + Send + Sync> + Send + Unpin + 'static,
-{
-    let refuse = service_fn(|_: http::Request<Body>| async {
-        Ok::<_, Infallible>(ticketrail_api::without_a_cluster().into_http::<Body>())
-    });
-    let server = Server::builder().http2_max_local_error_reset_streams(Some(REFUSED_CALLS));
-    let alone = stream::iter([Ok::<_, io::Error>(connection)]).chain(stream::pending());
-    if let Err(error) = server.serve_with_incoming_shutdown(refuse, alone, ending).await {
-        tracing::debug!(%error, "a connection has failed");
-    }
+pub(crate) async fn refuse(connection: impl AsyncRead + AsyncWrite + Unpin + 'static, ending: Ending) {
+    answer_all(connection, ending, |_| async { ticketrail_api::without_a_cluster().into_http() }).await;
 }
 
 /// A service with the limits and the compression that all services have.
@@ -149,16 +176,6 @@ pub(crate) async fn services(
     let (reporter, health_service) = tonic_health::server::health_reporter();
     let health = Health::new(reporter).await;
     let transport = TransportLayer::new(memory, &DESCRIPTIONS).context("read the descriptions of the services")?;
-    let server = Server::builder()
-        .layer(CountCalls(calls.clone()))
-        .layer(transport.clone())
-        .tcp_nodelay(true)
-        .http2_keepalive_interval(Some(KEEPALIVE))
-        .http2_keepalive_timeout(Some(KEEPALIVE_TIMEOUT))
-        .initial_stream_window_size(STREAM_WINDOW)
-        .initial_connection_window_size(CONNECTION_WINDOW)
-        .max_concurrent_streams(CONNECTION_CALLS)
-        .http2_max_local_error_reset_streams(Some(REFUSED_CALLS));
     let mut routes = Routes::builder();
     macro_rules! serve {
         ($($server:ident: $make:expr;)*) => {
@@ -199,8 +216,7 @@ pub(crate) async fn services(
             .add_service(described().build_v1().context("describe the services for reflection")?)
             .add_service(described().build_v1alpha().context("describe the services for reflection")?);
     }
-    let routes = routes.routes().prepare();
-    let for_json = CountCalls(calls).layer(transport.layer(routes.clone()));
-    let for_json = for_json.map_response(|answer: http::Response<_>| answer.map(Body::new)).boxed_clone();
-    Ok((Services { server, routes }, health, for_json))
+    let counted = CountCalls(calls).layer(transport.layer(routes.routes().prepare()));
+    let for_json = counted.clone().map_response(|answer: http::Response<_>| answer.map(Body::new)).boxed_clone();
+    Ok((Services(counted), health, for_json))
 }

@@ -125,7 +125,7 @@ impl Http {
             let _ = stopped.await;
         };
         let incoming = Incoming::new(listener, ports.http);
-        let task = tokio::spawn(connections::each(incoming, stopped, move |connection, ending| {
+        let task = tokio::spawn(connections::each(incoming, ports.overflow, stopped, move |connection, ending| {
             serve(pages.clone(), connection, ending)
         }));
         tracing::info!(%address, "answers probes");

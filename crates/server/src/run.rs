@@ -20,7 +20,7 @@ use tokio::task::{AbortHandle, JoinHandle, JoinSet};
 use tokio::time::timeout;
 
 use crate::config::Config;
-use crate::connections::{self, Incoming, Ports};
+use crate::connections::{self, Incoming, Overflow, Ports};
 use crate::health::Health;
 use crate::http::Http;
 use crate::listen::Port;
@@ -51,10 +51,17 @@ pub(crate) struct Guards {
 /// node fails. Everything that was acknowledged is on disk, so start it again.
 pub async fn run(config: Config, shutdown: impl Future<Output = ()>) -> anyhow::Result<()> {
     config.check()?;
+    let overflow = Overflow::start().context("start the threads for busy connections")?;
+    let result = run_with(config, &overflow, shutdown).await;
+    overflow.stop().await;
+    result
+}
+
+async fn run_with(config: Config, overflow: &Overflow, shutdown: impl Future<Output = ()>) -> anyhow::Result<()> {
     let files = Files::default();
     let credentials = peers::credentials(&config, &files).await?;
     let guards = Guards { access: access::open(&config, &files).await?, tls: tls::open(&config, &files).await?, files };
-    let ports = Ports::open(&config)?;
+    let ports = Ports::open(&config, overflow.handle.clone())?;
     let ready = ReadyFile::prepare(&config.ready_file);
     let listener = listen::listen(config.listen, Port::Clients).await?;
     let address = listener.local_addr().context("tell the address that is listened on")?;
@@ -84,6 +91,7 @@ pub async fn run(config: Config, shutdown: impl Future<Output = ()>) -> anyhow::
     let tls = guards.tls.clone();
     tokio::spawn(connections::each(
         Incoming::new(early, ports.clients.clone()),
+        overflow.handle.clone(),
         waiting,
         move |connection, mut ending| {
             let tls = tls.clone();
@@ -109,7 +117,7 @@ pub async fn run(config: Config, shutdown: impl Future<Output = ()>) -> anyhow::
         let (from, node, at_ms) = (recovery.from, recovery.node, recovery.at_ms);
         tracing::info!(cluster = %identity.cluster, %from, node, at_ms, "this cluster was recovered from one disk of an earlier one");
     }
-    let incoming = Incoming::new(listener, ports.clients);
+    let incoming = (Incoming::new(listener, ports.clients), overflow);
     let result = run_node(&config, guards, dir, peering, identity, incoming, address, &ready, http, shutdown).await;
     // Clients and peers may still be in the middle of a call.
     let _ = hang_up.send(());
@@ -134,7 +142,7 @@ async fn run_node(
     dir: DataDir,
     peering: Peering,
     identity: Identity,
-    incoming: Incoming,
+    incoming: (Incoming, &Overflow),
     address: SocketAddr,
     ready: &ReadyFile,
     mut http: Http,
@@ -213,7 +221,7 @@ async fn serve(
     config: &Config,
     Guards { access, tls, files: _ }: Guards,
     node: &Node,
-    incoming: Incoming,
+    (incoming, overflow): (Incoming, &Overflow),
     http: &Http,
     tasks: &mut JoinSet<()>,
 ) -> anyhow::Result<Serving> {
@@ -228,15 +236,16 @@ async fn serve(
         // A dropped sender also means stop.
         let _ = hung_up.await;
     };
-    let server = tokio::spawn(connections::each(incoming, hung_up, move |connection, mut ending| {
-        let (services, tls) = (services.clone(), tls.clone());
-        async move {
-            let Some(tls) = tls else { return services.serve(connection, ending).await };
-            if let Some(encrypted) = tls.accept(connection, Protocol::Http2, &mut ending).await {
-                services.serve(encrypted, ending).await;
+    let server =
+        tokio::spawn(connections::each(incoming, overflow.handle.clone(), hung_up, move |connection, mut ending| {
+            let (services, tls) = (services.clone(), tls.clone());
+            async move {
+                let Some(tls) = tls else { return services.serve(connection, ending).await };
+                if let Some(encrypted) = tls.accept(connection, Protocol::Http2, &mut ending).await {
+                    services.serve(encrypted, ending).await;
+                }
             }
-        }
-    }));
+        }));
     Ok(Serving { health, follower, closing, hang_up, server, ended: false })
 }
 

@@ -74,6 +74,9 @@ pub trait StateStore: Send + Sync + 'static {
     /// Bytes of the write sets committed since the last flush. They help decide when the next one is due.
     fn unflushed_bytes(&self) -> u64;
 
+    /// Frees the memory of what was read, if the store keeps any. Later reads fill it again.
+    fn empty_cache(&self) {}
+
     /// Takes a checkpoint of the state as it is now. Commits can go on meanwhile.
     fn checkpoint(&self) -> Result<Self::Checkpoint, StateError>;
 

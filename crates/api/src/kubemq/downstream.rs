@@ -18,12 +18,12 @@ use ticketrail_proto::kubemq::{
     QueuesDownstreamRequest, QueuesDownstreamRequestType as Type, QueuesDownstreamResponse,
 };
 use tokio::sync::mpsc::Sender;
-use tonic::{Request, Status, Streaming};
+use tonic::{Request, Status};
 
 use super::transaction::{Transactions, Which};
 use super::work::{How, Lease, Take, Taken, Work, lease_ms, queue};
 use crate::status::Refusal;
-use crate::transport::{Outbox, Share};
+use crate::transport::{Outbox, Requests, Share};
 
 /// The metadata of a poll that has the lease, in seconds.
 const VISIBILITY: &str = "visibility_seconds";
@@ -83,7 +83,7 @@ impl Downstream {
     }
 
     /// Serves the stream until the client has ended it and everything is answered. Then all that is not settled goes back.
-    pub(super) async fn serve(mut self, mut incoming: Streaming<QueuesDownstreamRequest>) {
+    pub(super) async fn serve(mut self, mut incoming: Requests<QueuesDownstreamRequest>) {
         let mut closing = self.work.queue.closing();
         let mut polls: FuturesUnordered<BoxFuture<'static, Polled>> = FuturesUnordered::new();
         let mut settling: Option<BoxFuture<'static, Option<QueuesDownstreamResponse>>> = None;
@@ -99,14 +99,21 @@ impl Downstream {
                     }
                 }
                 Some(polled) = polls.next(), if !polls.is_empty() => self.polled(polled).await,
-                request = incoming.message(), if reads && settling.is_none() && polls.len() < limits::STREAM_REQUESTS => {
+                request = incoming.next(), if reads && settling.is_none() && polls.len() < limits::STREAM_REQUESTS => {
                     match request {
-                        Ok(Some(request)) if request.request_type_data() == Type::Get => {
-                            polls.push(Box::pin(poll(self.work.clone(), self.share.clone(), request)));
+                        Ok(Some((request, in_progress))) if request.request_type_data() == Type::Get => {
+                            let poll = poll(self.work.clone(), self.share.clone(), request);
+                            polls.push(Box::pin(in_progress.during(poll)));
                         }
-                        Ok(Some(request)) => settling = Some(self.settle(request)),
+                        Ok(Some((request, in_progress))) => {
+                            settling = Some(Box::pin(in_progress.during(self.settle(request))));
+                        }
                         Ok(None) => (reads, is_orderly) = (false, true),
-                        Err(_) => break,
+                        Err(status) => {
+                            // If the client does not read, the end of the stream tells it enough.
+                            let _ = self.answers.try_send(Err(status));
+                            break;
+                        }
                     }
                 }
                 () = closing.closed() => {
@@ -237,6 +244,7 @@ async fn poll(work: Work, share: Share, request: QueuesDownstreamRequest) -> Pol
         channel: request.channel.clone(),
         max: request.max_items,
         wait,
+        max_bytes: share.max_bytes(0),
         auto_ack: request.auto_ack,
         lease_ms,
         worker: request.client_id.clone(),

@@ -7,10 +7,11 @@ use ticketrail_proto::kubemq::{
 };
 use tokio::sync::mpsc::Sender;
 use tokio::time::{Instant, sleep_until};
-use tonic::{Status, Streaming};
+use tonic::Status;
 
 use super::work::{How, Lease, Take, Work, lease_ms, queue};
 use super::{message, seconds};
+use crate::transport::Requests;
 
 /// The lease if the client gives none.
 const VISIBILITY: i32 = 60;
@@ -25,14 +26,14 @@ struct Held {
 /// Serves a stream until its message is settled.
 pub(super) async fn serve(
     work: Work,
-    mut incoming: Streaming<StreamQueueMessagesRequest>,
+    mut incoming: Requests<StreamQueueMessagesRequest>,
     answers: Sender<Result<StreamQueueMessagesResponse, Status>>,
 ) {
     let mut held: Option<Held> = None;
     loop {
         let ends = held.as_ref().map(|held| held.ends);
         let request = tokio::select! {
-            request = incoming.message() => request,
+            request = incoming.next() => request,
             () = sleep_until(ends.unwrap_or_else(|| work.queue.handle.now())), if ends.is_some() => {
                 let over = refused("", Type::ReceiveMessage, "Error 129: current visibility timer expired".to_owned());
                 let _ = answers.send(Ok(over)).await;
@@ -41,7 +42,15 @@ pub(super) async fn serve(
             }
             () = answers.closed() => break,
         };
-        let Ok(Some(request)) = request else { break };
+        let (request, _in_progress) = match request {
+            Ok(Some(request)) => request,
+            Ok(None) => break,
+            Err(status) => {
+                // If the client does not read, the end of the stream tells it enough.
+                let _ = answers.try_send(Err(status));
+                break;
+            }
+        };
         let (id, kind) = (request.request_id.clone(), request.stream_request_type_data());
         let done = tokio::select! {
             done = carry_out(&work, &mut held, request) => done,
@@ -90,7 +99,7 @@ async fn carry_out(
             return Err("Error 128: expected the message of this stream to be settled before the next one".to_owned());
         }
         let wait = seconds(wait_time_seconds).max(Duration::from_secs(1));
-        let take = Take { channel, max: 1, wait, auto_ack: false, lease_ms, worker: client_id };
+        let take = Take { channel, max: 1, max_bytes: 0, wait, auto_ack: false, lease_ms, worker: client_id };
         let taken = work.take(take).await?.pop();
         let taken = taken.ok_or("Error 138: no new message in queue, wait time expired")?;
         let ends = work.queue.handle.now() + Duration::from_millis(taken.remaining_ms);

@@ -6,20 +6,21 @@ use futures::stream::FuturesUnordered;
 use ticketrail_core::limits;
 use ticketrail_proto::kubemq::{QueuesUpstreamRequest, QueuesUpstreamResponse};
 use tokio::sync::mpsc::Sender;
-use tonic::{Status, Streaming};
+use tonic::Status;
 
 use super::work::{TIMEOUT, Work};
 use crate::status::Refusal;
+use crate::transport::Requests;
 
 /// Serves a stream until the client has ended it and everything is answered.
 pub(super) async fn serve(
     work: Work,
-    mut incoming: Streaming<QueuesUpstreamRequest>,
+    mut incoming: Requests<QueuesUpstreamRequest>,
     answers: Sender<Result<QueuesUpstreamResponse, Status>>,
 ) {
     let mut closing = work.queue.closing();
     let mut sending: FuturesUnordered<BoxFuture<'static, QueuesUpstreamResponse>> = FuturesUnordered::new();
-    let (mut reads, mut is_closing) = (true, false);
+    let (mut reads, mut error) = (true, None);
     while reads || !sending.is_empty() {
         tokio::select! {
             biased;
@@ -29,17 +30,20 @@ pub(super) async fn serve(
                     return;
                 }
             }
-            request = incoming.message(), if reads && sending.len() < limits::STREAM_REQUESTS => match request {
-                Ok(Some(request)) => sending.push(Box::pin(send(work.clone(), request))),
-                Ok(None) | Err(_) => reads = false,
+            request = incoming.next(), if reads && sending.len() < limits::STREAM_REQUESTS => match request {
+                Ok(Some((request, in_progress))) => {
+                    sending.push(Box::pin(in_progress.during(send(work.clone(), request))));
+                }
+                Ok(None) => reads = false,
+                Err(status) => (reads, error) = (false, Some(status)),
             },
             // The requests that were read are still answered.
-            () = closing.closed(), if reads => (reads, is_closing) = (false, true),
+            () = closing.closed(), if reads => (reads, error) = (false, Some(Refusal::draining().into())),
         }
     }
-    if is_closing {
+    if let Some(error) = error {
         // After an orderly end, SDKs would open the next stream on this connection at once, and lose a request with each.
-        let _ = answers.send(Err(Refusal::draining().into())).await;
+        let _ = answers.send(Err(error)).await;
     }
 }
 

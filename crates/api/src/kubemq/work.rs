@@ -38,6 +38,8 @@ pub(super) struct Take {
     pub(super) channel: String,
     /// The most messages; 0 or less: as many as an answer may have.
     pub(super) max: i32,
+    /// The most bytes of the answer. 0: the default.
+    pub(super) max_bytes: u64,
     pub(super) wait: Duration,
     /// Whether they are done as they are taken.
     pub(super) auto_ack: bool,
@@ -178,12 +180,12 @@ impl Work {
 
     /// Takes messages as soon as there is one. Without any, it waits as long as it was told.
     pub(super) async fn take(&self, take: Take) -> Result<Vec<Taken>, String> {
-        let Take { channel, max, wait, auto_ack, lease_ms, worker } = take;
+        let Take { channel, max, max_bytes, wait, auto_ack, lease_ms, worker } = take;
         let most = u32::try_from(limits::BATCH).unwrap_or(u32::MAX);
         let mut receive = Receive {
             queues: vec![queue(&channel)?],
             max: u32::try_from(max).ok().filter(|max| *max > 0).unwrap_or(most).min(most),
-            max_bytes: 0,
+            max_bytes,
             lease_ms,
             worker: shortened(worker),
             auto_ack,
@@ -229,7 +231,7 @@ impl Work {
         while count < waiting {
             let max = i32::try_from(waiting - count).unwrap_or(i32::MAX);
             let (channel, worker) = (channel.clone(), worker.clone());
-            let take = Take { channel, max, wait: Duration::ZERO, auto_ack: true, lease_ms: 0, worker };
+            let take = Take { channel, max, max_bytes: 0, wait: Duration::ZERO, auto_ack: true, lease_ms: 0, worker };
             match self.take(take).await?.len() {
                 0 => break,
                 taken => count += taken as u64,

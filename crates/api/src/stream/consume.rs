@@ -2,6 +2,7 @@
 
 use std::future::ready;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::StreamExt as _;
@@ -14,7 +15,7 @@ use ticketrail_node::call::{CallError, Deliveries, ReceiveCall, Unavailable};
 use ticketrail_proto::v1;
 use tokio::sync::watch;
 use tokio::time::{Instant, Sleep, sleep};
-use tonic::{Status, Streaming};
+use tonic::{Request, Status, Streaming};
 use v1::consume_response::Part;
 
 use super::stamps::Stamps;
@@ -25,7 +26,7 @@ use crate::leases::OnTheWay;
 use crate::queue::{QueueApi, each};
 use crate::refused;
 use crate::status::{FieldError, Refusal};
-use crate::transport::{Outbox, Share};
+use crate::transport::{InProgress, Outbox, Requests, Share, memory_with};
 
 /// The most receives of one stream at a time. While one goes through the log, the other waits for the next messages.
 const RECEIVES: usize = 2;
@@ -57,7 +58,7 @@ struct Answered {
 /// A stream of deliveries.
 struct Consuming {
     api: QueueApi,
-    incoming: Streaming<v1::ConsumeRequest>,
+    incoming: Requests<v1::ConsumeRequest>,
     closing: Closing,
     /// Leases that were received and not sent yet.
     leases: OnTheWay,
@@ -84,13 +85,16 @@ struct Consuming {
 /// Serves a stream of deliveries.
 pub(crate) fn serve(
     api: QueueApi,
-    incoming: Streaming<v1::ConsumeRequest>,
+    request: Request<Streaming<v1::ConsumeRequest>>,
     closing: watch::Receiver<bool>,
     (share, outbox, leases): (Share, Outbox, OnTheWay),
 ) -> Outgoing<v1::ConsumeResponse> {
     let consuming = Consuming {
         api,
-        incoming,
+        incoming: Requests::new(request, |request| {
+            let settled = request.settle.as_ref().map_or(0, |settle| settle.settlements.len());
+            memory_with(settled + request.extend.as_ref().map_or(0, |extend| extend.extensions.len()))
+        }),
         closing: Closing(closing),
         leases,
         started: None,
@@ -140,8 +144,8 @@ impl Consuming {
                         return Some((Ok(v1::ConsumeResponse { part: Some(part) }), self));
                     }
                 }
-                came = self.incoming.message(), if reads => match came {
-                    Ok(Some(request)) => match self.take(request) {
+                came = self.incoming.next(), if reads => match came {
+                    Ok(Some((request, in_progress))) => match self.take(request, in_progress) {
                         Ok(true) => {
                             let part = Some(Part::Drained(v1::Drained {}));
                             return Some((Ok(v1::ConsumeResponse { part }), self));
@@ -187,7 +191,8 @@ impl Consuming {
             let reserved = self.credits.min(started.max);
             self.credits -= reserved;
             self.reserved += reserved;
-            let receive = Receive { max: reserved, ..started.clone() };
+            let max_bytes = self.share.max_bytes(started.max_bytes);
+            let receive = Receive { max: reserved, max_bytes, ..started.clone() };
             let (api, share) = (self.api.clone(), self.share.clone());
             self.receives.push(Box::pin(async move {
                 // If this node does not know, the receive itself will fail with the reason.
@@ -222,6 +227,7 @@ impl Consuming {
                 let held = self.api.hold(&self.share, part.encoded_len(), &part.deliveries);
                 let Some(held) = held else {
                     self.credits += used;
+                    self.pause = Some(Box::pin(sleep(PAUSE)));
                     return None;
                 };
                 self.outbox.put(held);
@@ -252,7 +258,7 @@ impl Consuming {
     }
 
     /// Handles a request. Returns whether to answer with `drained`. Returns an error if the client broke the protocol.
-    fn take(&mut self, request: v1::ConsumeRequest) -> Result<bool, FieldError> {
+    fn take(&mut self, request: v1::ConsumeRequest, in_progress: InProgress) -> Result<bool, FieldError> {
         let v1::ConsumeRequest { start, add_credits, settle, extend, drain, stamp } = request;
         match (start, &self.started) {
             (Some(start), None) => self.started = Some(receive::start(start)?),
@@ -276,17 +282,18 @@ impl Consuming {
             }
             self.credits += add_credits;
         }
+        let in_progress = Arc::new(in_progress);
         if let Some(v1::SettleRequest { request_id, settlements, fences }) = settle {
             let name = name(request_id)?;
             self.calls.push(match settle::settle(settlements, fences) {
-                Ok(command) => Box::pin(settled(self.api.clone(), name, command)),
+                Ok(command) => Box::pin(settled(self.api.clone(), name, command, in_progress.clone())),
                 Err(wrong) => Box::pin(ready(not_settled(name, wrong.into()))),
             });
         }
         if let Some(v1::ExtendRequest { request_id, extensions, fences }) = extend {
             let name = name(request_id)?;
             self.calls.push(match settle::extend(extensions, fences) {
-                Ok(command) => Box::pin(extended(self.api.clone(), name, command)),
+                Ok(command) => Box::pin(extended(self.api.clone(), name, command, in_progress)),
                 Err(wrong) => Box::pin(ready(not_extended(name, wrong.into()))),
             });
         }
@@ -297,7 +304,7 @@ impl Consuming {
     }
 }
 
-async fn settled(api: QueueApi, name: Name, command: Commit) -> Answered {
+async fn settled(api: QueueApi, name: Name, command: Commit, _in_progress: Arc<InProgress>) -> Answered {
     let asked = command.settle.len();
     let done = api.commit_as(command, name.id, name.repeat, CALL_TIMEOUT).await;
     let answer = done.and_then(|(position, committed)| {
@@ -320,7 +327,7 @@ fn not_settled(name: Name, refusal: Refusal) -> Answered {
     Answered { part: Part::Settled(v1::Settled { session_id: name.session, seq: name.seq, outcome }), ending }
 }
 
-async fn extended(api: QueueApi, name: Name, command: Commit) -> Answered {
+async fn extended(api: QueueApi, name: Name, command: Commit, _in_progress: Arc<InProgress>) -> Answered {
     let asked = command.settle.len();
     let done = api.commit_as(command, name.id, name.repeat, CALL_TIMEOUT).await;
     let answer = done.and_then(|(position, committed)| {

@@ -5,18 +5,20 @@ use std::pin::Pin;
 
 use futures::StreamExt as _;
 use futures::stream::{FuturesUnordered, unfold};
+use ticketrail_core::admission::memory_of_parts;
 use ticketrail_core::command::Commit;
 use ticketrail_core::limits;
 use ticketrail_core::reply::{Committed, EnqueueOutcome, EnqueueResult, Enqueued, PlaceRecord};
 use ticketrail_proto::v1;
 use tokio::sync::watch;
-use tonic::{Status, Streaming};
+use tonic::{Request, Status, Streaming};
 
 use super::{CALL_TIMEOUT, Closing, Ending, Name, Outgoing, name};
 use crate::convert::field::{self, timestamp_of_ms};
 use crate::convert::{message, singleton};
 use crate::queue::{QueueApi, each};
 use crate::status::{FieldError, Refusal};
+use crate::transport::{InProgress, Requests, memory_with};
 
 /// A request in progress.
 type Answering = Pin<Box<dyn Future<Output = Answered> + Send>>;
@@ -31,7 +33,7 @@ struct Answered {
 /// A stream of enqueues.
 struct Producing {
     api: QueueApi,
-    incoming: Streaming<v1::ProduceRequest>,
+    incoming: Requests<v1::ProduceRequest>,
     closing: Closing,
     namespace: String,
     queue: String,
@@ -44,12 +46,12 @@ struct Producing {
 /// Serves a stream of enqueues.
 pub(crate) fn serve(
     api: QueueApi,
-    incoming: Streaming<v1::ProduceRequest>,
+    request: Request<Streaming<v1::ProduceRequest>>,
     closing: watch::Receiver<bool>,
 ) -> Outgoing<v1::ProduceResponse> {
     let producing = Producing {
         api,
-        incoming,
+        incoming: Requests::new(request, |request| memory_with(request.messages.len())),
         closing: Closing(closing),
         namespace: String::new(),
         queue: String::new(),
@@ -86,9 +88,9 @@ impl Producing {
                     self.ending = self.ending.take().or(ending);
                     return Some((Ok(response), self));
                 }
-                came = self.incoming.message(), if reads => match came {
-                    Ok(Some(request)) => {
-                        if let Err(wrong) = self.take(request) {
+                came = self.incoming.next(), if reads => match came {
+                    Ok(Some((request, in_progress))) => {
+                        if let Err(wrong) = self.take(request, in_progress) {
                             self.ending = Some(Ending::failed(wrong));
                         }
                     }
@@ -101,7 +103,7 @@ impl Producing {
     }
 
     /// Handles a request. Returns an error if the client broke the protocol.
-    fn take(&mut self, request: v1::ProduceRequest) -> Result<(), FieldError> {
+    fn take(&mut self, request: v1::ProduceRequest, in_progress: InProgress) -> Result<(), FieldError> {
         let v1::ProduceRequest { request_id, namespace, queue, messages, all_or_nothing, fences } = request;
         let name = name(request_id)?;
         if !namespace.is_empty() {
@@ -119,9 +121,9 @@ impl Producing {
             Ok((fences, mut command)) => {
                 (command.atomic, command.fences) = (all_or_nothing, fences);
                 let sizes = command.enqueue.iter().filter_map(|part| part.message.as_ref()).map(|m| m.size());
-                let bytes = usize::try_from(sizes.sum::<u64>()).unwrap_or(usize::MAX);
+                let bytes = usize::try_from(sizes.sum::<u64>()).unwrap_or(usize::MAX) + memory_of_parts(&command);
                 self.bytes += bytes;
-                Box::pin(enqueue(self.api.clone(), name, command, bytes))
+                Box::pin(in_progress.during(enqueue(self.api.clone(), name, command, bytes)))
             }
             Err(wrong) => Box::pin(ready(refused(name, wrong.into(), 0))),
         });

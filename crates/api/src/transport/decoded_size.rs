@@ -3,15 +3,16 @@
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
+use std::time::Duration;
 
 use prost_types::field_descriptor_proto::Type;
 use prost_types::{DescriptorProto, FileDescriptorSet};
+use ticketrail_core::limits;
 
-/// The most memory of one decoded message, apart from its texts and bodies. A commit with 1,000 parts of each kind, each with all
-/// tags and headers, needs less.
-pub(super) const MOST: usize = 48 << 20;
-/// The most fields of one message, at any depth. Each takes time to decode, also if it is unknown or repeats another one.
-const MOST_FIELDS: usize = 450_000;
+use crate::status::Refusal;
+
+/// The turn of a message with many fields, for each further one: four times what it takes to decode a tag.
+const TURN_PER_FIELD: Duration = Duration::from_micros(1);
 /// The memory of a text or a list, without its content, and more than that of a number.
 const FIELD: usize = 24;
 /// How deep messages may be in the request. The decoder allows no more.
@@ -72,7 +73,7 @@ fn collect<'d>(scope: &str, message: &'d DescriptorProto, found: &mut Vec<(Strin
 }
 
 /// The estimate for one message, made while its bytes arrive.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(super) struct DecodedSize {
     types: Arc<Types>,
     /// The type of the request.
@@ -121,9 +122,19 @@ impl DecodedSize {
         self.fields
     }
 
-    /// Reads more bytes. Returns the estimate so far. It is above [`MOST`] if there are too many fields.
-    pub(super) fn add(&mut self, mut bytes: &[u8]) -> usize {
-        while let Some((first, rest)) = bytes.split_first() {
+    /// The estimate so far, in bytes.
+    pub(super) fn estimate(&self) -> usize {
+        self.size
+    }
+
+    /// How long a turn the message needs before it is decoded. `None`: it has few fields.
+    pub(super) fn turn(&self) -> Option<Duration> {
+        Some(TURN_PER_FIELD * self.fields.checked_sub(limits::FREE_FIELDS)? as u32)
+    }
+
+    /// Reads more bytes. Returns the estimate so far, or refuses a message with too many parts.
+    pub(super) fn add(&mut self, mut bytes: &[u8]) -> Result<usize, Refusal> {
+        while let Some((first, rest)) = bytes.split_first().filter(|_| self.fields <= limits::FIELDS) {
             if let Next::Value(left) = self.next {
                 let came = left.min(bytes.len() as u64);
                 bytes = bytes.get(usize::try_from(came).unwrap_or(usize::MAX)..).unwrap_or_default();
@@ -145,7 +156,10 @@ impl DecodedSize {
             self.number = (0, 0);
             self.next = self.after(number);
         }
-        if self.fields > MOST_FIELDS { usize::MAX } else { self.size }
+        if self.fields > limits::FIELDS {
+            return Err(Refusal::too_many_fields());
+        }
+        if self.size > limits::DECODED_BYTES { Err(Refusal::too_much_memory()) } else { Ok(self.size) }
     }
 
     /// What follows a number that is complete.
@@ -218,12 +232,12 @@ mod tests {
         let request =
             v1::EnqueueRequest { messages: vec![message; 3], queue: "orders".to_owned(), ..Default::default() };
         let bytes = request.encode_to_vec();
-        let whole = size_of(".ticketrail.v1.EnqueueRequest").add(&bytes);
+        let whole = size_of(".ticketrail.v1.EnqueueRequest").add(&bytes).expect("small");
         let messages = 3 * std::mem::size_of::<v1::NewMessage>();
         assert!((messages / 2..messages * 4).contains(&whole), "{whole} for {messages} bytes of messages");
         for piece in 1..60 {
             let mut size = size_of(".ticketrail.v1.EnqueueRequest");
-            let last = bytes.chunks(piece).map(|piece| size.add(piece)).last();
+            let last = bytes.chunks(piece).map(|piece| size.add(piece).expect("small")).last();
             assert_eq!(last, Some(whole), "in pieces of {piece}");
         }
     }
@@ -234,14 +248,18 @@ mod tests {
         let request = v1::PutSagaDefinitionRequest { definition: Some(definition), ..Default::default() };
         let bytes = request.encode_to_vec();
         assert!(bytes.len() < 500_000);
-        assert!(size_of(".ticketrail.v1.PutSagaDefinitionRequest").add(&bytes) > MOST);
+        assert!(
+            size_of(".ticketrail.v1.PutSagaDefinitionRequest")
+                .add(&bytes)
+                .is_err_and(|refusal| refusal.message.contains("48 MiB"))
+        );
     }
 
     #[test]
     fn unknown_fields_count() {
         let (mut size, unknown) = (size_of(".ticketrail.v1.EnqueueRequest"), [0x78, 0]);
-        assert_eq!(size.add(&unknown.repeat(MOST_FIELDS)), 0);
-        assert!(size.add(&unknown) > MOST);
+        assert_eq!(size.add(&unknown.repeat(limits::FIELDS)).ok(), Some(0));
+        assert!(size.add(&unknown).is_err_and(|refusal| refusal.message.contains("450000 fields")));
     }
 
     #[test]
@@ -251,15 +269,15 @@ mod tests {
             v1::NewMessage { tags: entries(64).collect(), headers: entries(64).collect(), ..Default::default() };
         let part = v1::Enqueue { queue: "orders".to_owned(), message: Some(message) };
         let request = v1::CommitRequest { enqueue: vec![part; 1_000], ..Default::default() };
-        assert!(size_of(".ticketrail.v1.CommitRequest").add(&request.encode_to_vec()) < MOST);
+        assert!(size_of(".ticketrail.v1.CommitRequest").add(&request.encode_to_vec()).is_ok());
     }
 
     #[test]
     fn what_is_malformed_is_left_to_the_decoder() {
         let mut size = size_of(".ticketrail.v1.EnqueueRequest");
-        assert_eq!(size.add(&[0xff; 1_000]), 0);
+        assert_eq!(size.add(&[0xff; 1_000]).ok(), Some(0));
         size.restart();
         // A message that is longer than the one around it.
-        assert!(size.add(&[0x22, 2, 0x0a, 0x7f, 0, 0, 0]) < 10_000);
+        assert!(size.add(&[0x22, 2, 0x0a, 0x7f, 0, 0, 0]).is_ok_and(|size| size < 10_000));
     }
 }

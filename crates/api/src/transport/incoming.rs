@@ -13,11 +13,12 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use http_body::{Body as HttpBody, Frame, SizeHint};
 use ticketrail_core::limits;
+use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Sleep, sleep};
 use tonic::Status;
 use tonic::body::Body;
 
-use super::decoded_size::{DecodedSize, MOST};
+use super::decoded_size::DecodedSize;
 use super::memory::{Partial, Share};
 use crate::MESSAGE_BYTES;
 use crate::status::Refusal;
@@ -28,8 +29,6 @@ pub(super) const HEAD: usize = 5;
 const TIMEOUT: Duration = Duration::from_millis(limits::MESSAGE_WAIT_MS);
 /// Smaller pieces are copied. Otherwise they would keep the whole read buffer alive.
 const SMALL: usize = 1_024;
-/// The turn of a message with many fields, for each further one: four times what it takes to decode a tag.
-const TURN_PER_FIELD: Duration = Duration::from_micros(1);
 /// The turn after each [`limits::FREE_FIELDS`] of a message that is still arriving: four times what it takes to count them.
 const TURN_TO_COUNT: Duration = Duration::from_millis(4);
 
@@ -48,8 +47,10 @@ pub(super) struct WholeMessages {
     held: VecDeque<Bytes>,
     /// Complete messages.
     whole: VecDeque<Bytes>,
-    /// The fields of the largest complete message.
-    fields: usize,
+    /// The bytes of the messages that were completed last.
+    whole_bytes: usize,
+    /// The longest turn that a complete message needs.
+    needs_turn: Option<Duration>,
     /// The fields of the current message at its last turn.
     fields_at_turn: usize,
     /// Ends when reading may go on. Until then, complete messages count as unfinished.
@@ -73,7 +74,8 @@ impl WholeMessages {
             size,
             held: VecDeque::new(),
             whole: VecDeque::new(),
-            fields: 0,
+            whole_bytes: 0,
+            needs_turn: None,
             fields_at_turn: 0,
             turn: None,
             read: None,
@@ -89,10 +91,15 @@ impl WholeMessages {
         self
     }
 
-    /// Waits until the first message is complete, the request has failed, or it has ended.
-    pub(super) async fn begun(&mut self) {
-        let frame = poll_fn(|context| Pin::new(&mut *self).poll_frame(context)).await;
-        self.read = frame;
+    /// Waits until the first message is complete and may be worked on, the request has failed, or it has ended. The call keeps the
+    /// permit until it has its answer.
+    pub(super) async fn begun(&mut self) -> Option<OwnedSemaphorePermit> {
+        self.read = poll_fn(|context| Pin::new(&mut *self).poll_frame(context)).await;
+        let memory = self.size.as_ref().filter(|_| matches!(self.read, Some(Ok(_))))?.estimate();
+        self.share.permit_to_work(self.whole_bytes, memory).await.unwrap_or_else(|refusal| {
+            self.read = Some(Err(refusal.into()));
+            None
+        })
     }
 
     /// Adds bytes that have arrived.
@@ -101,16 +108,16 @@ impl WholeMessages {
         if whole > 0 {
             self.whole.append(&mut self.held);
             self.whole.push_back(bytes.split_to(whole));
-            if let Some(fields) = std::mem::take(&mut self.fields).checked_sub(limits::FREE_FIELDS) {
-                let turn = self.share.turn_to_decode(TURN_PER_FIELD * fields as u32);
-                self.turn = Some((Box::pin(turn), self.partial.take()));
+            self.whole_bytes = self.whole.iter().map(Bytes::len).sum();
+            if let Some(length) = self.needs_turn.take() {
+                self.turn = Some((self.share.turn_to_decode(length), self.partial.take()));
             }
             (self.first, self.partial, self.timeout, self.fields_at_turn) = (false, None, None, 0);
         } else if let Some(size) =
             self.size.as_ref().filter(|size| size.fields() >= self.fields_at_turn + limits::FREE_FIELDS)
         {
             self.fields_at_turn = size.fields();
-            self.turn = Some((Box::pin(self.share.turn_to_decode(TURN_TO_COUNT)), None));
+            self.turn = Some((self.share.turn_to_decode(TURN_TO_COUNT), None));
         }
         if !bytes.is_empty() {
             let partial = match &mut self.partial {
@@ -149,15 +156,14 @@ impl WholeMessages {
                 // A compressed message is looked at once it is decompressed.
                 if self.head[0] == 0
                     && let Some(size) = &mut self.size
-                    && size.add(&rest[..came]) > MOST
                 {
-                    return Err(Refusal::too_much_memory(MOST));
+                    size.add(&rest[..came])?;
                 }
                 self.missing -= came;
                 at += came;
             }
             if self.missing == 0 {
-                self.fields = self.fields.max(self.size.as_ref().map_or(0, DecodedSize::fields));
+                self.needs_turn = self.needs_turn.max(self.size.as_ref().and_then(DecodedSize::turn));
                 self.head_len = 0;
                 whole = at;
             }
@@ -281,11 +287,16 @@ pub(super) mod tests {
         bodies.iter().flat_map(message).collect()
     }
 
-    /// Reads an enqueue that consists of so many times this field.
-    async fn enqueue_of(field: [u8; 2], times: usize, share: Share) -> Result<(), Status> {
+    /// The estimate for an enqueue.
+    pub(crate) fn size_of_enqueue() -> DecodedSize {
         let files = FileDescriptorSet::decode(ticketrail_proto::FILE_DESCRIPTOR_SET).expect("descriptors");
         let (types, numbers) = Types::new(&[files]);
-        let size = DecodedSize::new(Arc::new(types), numbers[".ticketrail.v1.EnqueueRequest"]);
+        DecodedSize::new(Arc::new(types), numbers[".ticketrail.v1.EnqueueRequest"])
+    }
+
+    /// Reads an enqueue that consists of so many times this field.
+    async fn enqueue_of(field: [u8; 2], times: usize, share: Share) -> Result<(), Status> {
+        let size = size_of_enqueue();
         let fields = field.repeat(times);
         let length = u32::try_from(fields.len()).expect("short").to_be_bytes();
         let pieces = [&[0][..], &length, &fields].map(Bytes::copy_from_slice);
@@ -320,6 +331,23 @@ pub(super) mod tests {
         let (_, ended) =
             read(WholeMessages::new(Body::new(Pieces(pieces.into(), true)), Share::default(), Some(size))).await;
         assert_eq!((ended.is_ok(), started.elapsed()), (true, 2 * TURN_TO_COUNT));
+    }
+
+    #[tokio::test]
+    async fn large_requests_of_a_connection_wait_for_each_other_and_small_ones_pass() {
+        let memory = Memory::default();
+        let share = memory.share(None);
+        let request = |bytes: usize| {
+            let pieces = [Bytes::from(framed(&[&"\0".repeat(bytes)]))];
+            WholeMessages::new(Body::new(Pieces(pieces.into(), true)), share.clone(), Some(size_of_enqueue()))
+        };
+        let (first, mut second) = (request(limits::CONNECTION_LARGE_BYTES).begun().await, request(1 << 20));
+        let mut second = Box::pin(second.begun());
+        assert!(futures::poll!(&mut second).is_pending());
+        assert_eq!(memory.partial_bytes(), HEAD + (1 << 20));
+        assert!(request(1 << 10).begun().now_or_never().is_some());
+        drop(first);
+        assert_eq!((second.await.is_some(), memory.partial_bytes()), (true, 0));
     }
 
     #[tokio::test]

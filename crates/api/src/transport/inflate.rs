@@ -7,14 +7,14 @@ use std::task::{Context, Poll, ready};
 
 use bytes::{Bytes, BytesMut};
 use flate2::read::GzDecoder;
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, OptionFuture};
 use http_body::{Body as HttpBody, Frame};
 use tokio::sync::Semaphore;
 use tokio::task::{JoinSet, spawn_blocking};
 use tonic::Status;
 
 use super::Share;
-use super::decoded_size::{DecodedSize, MOST};
+use super::decoded_size::DecodedSize;
 use super::incoming::{HEAD, WholeMessages};
 use crate::MESSAGE_BYTES;
 use crate::status::Refusal;
@@ -62,7 +62,7 @@ impl Inflater {
         });
         // The thread fails only while the server stops.
         let whole = unpacked.await.map_err(|_| Refusal::too_many_compressed())??;
-        whole.ok_or_else(|| Refusal::request_too_large(MESSAGE_BYTES + 1))
+        whole.ok_or_else(Refusal::inflates_too_much)
     }
 }
 
@@ -105,19 +105,20 @@ impl Inflated {
                 if compressed == 0 {
                     return Poll::Ready(Ok(Some(whole)));
                 }
-                none.insert(Box::pin(self.inflater.clone().inflate(whole.slice(HEAD..), self.share.clone())))
+                let (inflater, share, size) = (self.inflater.clone(), self.share.clone(), self.size.clone());
+                none.insert(Box::pin(async move {
+                    let whole = inflater.inflate(whole.slice(HEAD..), share.clone()).await?;
+                    if let Some(mut size) = size {
+                        size.add(&whole[HEAD..])?;
+                        OptionFuture::from(size.turn().map(|length| share.turn_to_decode(length))).await;
+                    }
+                    Ok(whole)
+                }))
             }
         };
         let whole = ready!(inflating.as_mut().poll(context));
         self.inflating = None;
-        let whole = whole?;
-        if let Some(size) = &mut self.size {
-            size.restart();
-            if size.add(&whole[HEAD..]) > MOST {
-                return Poll::Ready(Err(Refusal::too_much_memory(MOST)));
-            }
-        }
-        Poll::Ready(Ok(Some(whole)))
+        Poll::Ready(whole.map(Some))
     }
 }
 
@@ -164,7 +165,7 @@ mod tests {
     use tonic::body::Body;
 
     use super::super::Memory;
-    use super::super::incoming::tests::Pieces;
+    use super::super::incoming::tests::{Pieces, size_of_enqueue};
     use super::*;
 
     fn framed(compressed: u8, body: &[u8]) -> Vec<u8> {
@@ -181,7 +182,7 @@ mod tests {
         let body = Body::new(Pieces([Bytes::from(sent)].into(), true));
         let mut body = Inflated::new(
             WholeMessages::new(body, Memory::default().share(None), None),
-            None,
+            Some(size_of_enqueue()),
             Arc::default(),
             Share::default(),
         );
@@ -198,6 +199,14 @@ mod tests {
         let sent = [framed(1, &gzip(b"first")), framed(0, b"second"), framed(1, &gzip(b""))].concat();
         let wanted = [framed(0, b"first"), framed(0, b"second"), framed(0, b"")].concat();
         assert_eq!(read(sent).await.expect("plain"), wanted);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_compressed_message_with_many_fields_takes_a_turn_too() {
+        let (started, fields) =
+            (ticketrail_node::Clock::system().now(), ticketrail_core::limits::FREE_FIELDS + 100_000);
+        read(framed(1, &gzip(&[0x78, 0].repeat(fields)))).await.expect("plain");
+        assert_eq!(started.elapsed().as_millis(), 100);
     }
 
     #[tokio::test]

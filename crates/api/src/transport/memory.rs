@@ -5,11 +5,14 @@ use std::collections::HashMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use ticketrail_core::limits;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
+use tokio::task::JoinSet;
 use tonic::{Request, Response};
 
 use crate::status::Refusal;
@@ -27,6 +30,8 @@ struct Lent {
     partial: AtomicUsize,
     /// Calls whose request is unfinished.
     waiting: AtomicUsize,
+    /// Bytes of the requests of streams that are in progress.
+    in_progress: AtomicUsize,
     /// The most receives of one address at one time.
     receives: usize,
     /// The addresses that have a connection.
@@ -42,6 +47,8 @@ struct Address {
     partial: AtomicUsize,
     /// Calls whose request is unfinished.
     waiting: AtomicUsize,
+    /// Bytes of the requests of streams that are in progress.
+    in_progress: AtomicUsize,
     /// Receives.
     receives: AtomicUsize,
     /// Held by the one large compressed message that may wait for the thread that decompresses.
@@ -64,6 +71,7 @@ impl Memory {
             unsent: AtomicUsize::new(0),
             partial: AtomicUsize::new(0),
             waiting: AtomicUsize::new(0),
+            in_progress: AtomicUsize::new(0),
             receives: waiting_receives.div_ceil(2),
             addresses: Mutex::default(),
         }))
@@ -73,8 +81,8 @@ impl Memory {
     pub fn share(&self, from: Option<IpAddr>) -> Share {
         let address = from.map(|from| Arc::clone(self.0.addresses.lock().entry(from).or_default())).unwrap_or_default();
         let reads = Arc::new(Semaphore::new(limits::CONNECTION_READS));
-        let own = Own::default();
-        Share(Arc::new(Lending { all: self.clone(), from, address, own, room: Notify::new(), reads }))
+        let (own, large) = (Own::default(), Arc::new(Semaphore::new(limits::CONNECTION_LARGE_BYTES)));
+        Share(Arc::new(Lending { all: self.clone(), from, address, own, room: Notify::new(), reads, large }))
     }
 
     /// Bytes of unsent answers.
@@ -102,6 +110,8 @@ struct Lending {
     room: Notify,
     /// Limits the reads of this connection at one time.
     reads: Arc<Semaphore>,
+    /// Limits the memory of the large requests that are worked on.
+    large: Arc<Semaphore>,
 }
 
 impl Drop for Lending {
@@ -121,6 +131,8 @@ struct Own {
     unsent: AtomicUsize,
     partial: AtomicUsize,
     waiting: AtomicUsize,
+    in_progress: AtomicUsize,
+    receives: AtomicUsize,
 }
 
 /// Adds to a counter unless the sum would exceed `most`.
@@ -129,11 +141,11 @@ fn add(count: &AtomicUsize, more: usize, most: usize) -> bool {
     count.fetch_update(Ordering::Relaxed, Ordering::Relaxed, sum).is_ok()
 }
 
-/// Adds to the counters of a connection, its address and the server, each with its limit, or to none of them. The last two
+/// Adds to the counters of a connection, its address and the server, each with its limit, or to none of them. The
 /// limits are half as large again while the connection's counter stays within `modest`.
-fn add_to_all(counters: [(&AtomicUsize, usize); 3], more: usize, modest: usize) -> bool {
+fn add_to_all<const N: usize>(counters: [(&AtomicUsize, usize); N], more: usize, modest: usize) -> bool {
     let is_modest = counters[0].0.load(Ordering::Relaxed).saturating_add(more) <= modest;
-    let most = |limit: usize| if is_modest { limit + limit / 2 } else { limit };
+    let most = |limit: usize| if is_modest { limit.saturating_add(limit / 2) } else { limit };
     let added = counters.iter().take_while(|(count, limit)| add(count, more, most(*limit))).count();
     if added < counters.len() {
         counters[..added].iter().for_each(|(count, _)| _ = count.fetch_sub(more, Ordering::Relaxed));
@@ -158,20 +170,44 @@ impl Share {
         self.0.address.inflating.lock().await
     }
 
-    /// Waits for the end of a turn of this `length`. Work on a request with many fields blocks a thread that all calls share,
+    /// Waits for the end of a turn of this `length`. Work on a request with many fields blocks a thread that other calls share,
     /// so the requests of one address take such turns first, one by one.
-    pub(super) fn turn_to_decode(&self, length: std::time::Duration) -> impl Future<Output = ()> + use<> {
+    pub(super) fn turn_to_decode(&self, length: Duration) -> BoxFuture<'static, ()> {
         let address = self.0.address.clone();
-        async move {
+        // In a task, because a stream that is not polled would keep its turn. The task ends if the call is dropped.
+        let mut task = JoinSet::from_iter([async move {
             let _turn = address.decoding.lock().await;
             tokio::time::sleep(length).await;
-        }
+        }]);
+        Box::pin(async move { drop(task.join_next().await) })
     }
 
-    /// Waits until this connection may run another read. Dropping the permit ends the read's turn.
-    pub(super) async fn turn(&self) -> Option<OwnedSemaphorePermit> {
+    /// Waits until this connection may run another read. Dropping the permit ends the read.
+    pub(super) async fn permit_to_read(&self) -> Option<OwnedSemaphorePermit> {
         // The semaphore is never closed.
         self.0.reads.clone().acquire_owned().await.ok()
+    }
+
+    /// Waits until a request may be worked on, which was sent in `bytes` and takes up `memory` more once it is decoded. Until then
+    /// it counts as unfinished. A small request needs no permit.
+    pub(super) async fn permit_to_work(
+        &self,
+        bytes: usize,
+        memory: usize,
+    ) -> Result<Option<OwnedSemaphorePermit>, Refusal> {
+        if bytes + memory < limits::LARGE_REQUEST_BYTES {
+            return Ok(None);
+        }
+        let permits = (bytes + memory).min(limits::CONNECTION_LARGE_BYTES) as u32;
+        if let Ok(permit) = self.0.large.clone().try_acquire_many_owned(permits) {
+            return Ok(Some(permit));
+        }
+        let mut waiting = self.wait().ok_or_else(Refusal::too_many_requests)?;
+        if !waiting.grow(bytes) {
+            return Err(Refusal::too_many_requests());
+        }
+        // The semaphore is never closed.
+        Ok(self.0.large.clone().acquire_many_owned(permits).await.ok())
     }
 
     /// Refuses a call that may have a large answer while the client has too many unread answers.
@@ -185,12 +221,24 @@ impl Share {
         Ok(held.with(answer))
     }
 
-    /// Whether another answer may start. A connection without unread answers may always start one.
+    /// Whether another answer may start. A connection with no more unread than one small answer may always start one.
     pub(crate) fn has_room(&self) -> bool {
         let Lending { all, address, own, .. } = &*self.0;
         let [own, address] = [&own.unsent, &address.unsent].map(|unsent| unsent.load(Ordering::Relaxed));
         let has_place = address < limits::UNSENT_BYTES_ALL / 2 && all.unsent_bytes() < limits::UNSENT_BYTES_ALL;
-        own == 0 || (own < limits::UNSENT_BYTES && has_place)
+        own <= limits::SMALL_ANSWER_BYTES || (own < limits::UNSENT_BYTES && has_place)
+    }
+
+    /// Whether the next answer may be large. Connections are cheap, so one large answer for each would have no bound.
+    fn allows_large_answer(&self) -> bool {
+        let (Lending { all, address, .. }, most) = (&*self.0, limits::UNSENT_BYTES_ALL / 2 * 3);
+        address.unsent.load(Ordering::Relaxed) < most / 2 && all.unsent_bytes() < most
+    }
+
+    /// The `max_bytes` for a receive that has `asked` for so many. 0 stands for the default in both.
+    pub(crate) fn max_bytes(&self, asked: u64) -> u64 {
+        let small = limits::SMALL_ANSWER_BYTES as u64;
+        if self.allows_large_answer() || (1..small).contains(&asked) { asked } else { small }
     }
 
     /// Waits until another answer may start.
@@ -207,7 +255,8 @@ impl Share {
 
     /// Counts an answer of this size until it is sent. `None`: there is no room for it.
     pub(crate) fn hold(&self, bytes: usize) -> Option<Held> {
-        self.has_room().then(|| self.hold_anyway(bytes))
+        (self.has_room() && (bytes <= limits::SMALL_ANSWER_BYTES || self.allows_large_answer()))
+            .then(|| self.hold_anyway(bytes))
     }
 
     /// The same for an answer that cannot be undone, so it ignores the limit.
@@ -227,13 +276,51 @@ impl Share {
             (&address.waiting, limits::PARTIAL_CALLS_OF_ADDRESS),
             (&all.0.waiting, limits::PARTIAL_CALLS),
         ];
-        add_to_all(counters, 1, limits::PARTIAL_MODEST.0).then(|| Partial { share: self.clone(), bytes: 0 })
+        add_to_all(counters, 1, limits::PARTIAL_CALLS_MODEST).then(|| Partial { share: self.clone(), bytes: 0 })
     }
 
     /// Counts a receive, which may wait for messages. `None`: too many of this address do.
     pub(crate) fn receive(&self) -> Option<Receiving> {
-        let Lending { all, address, .. } = &*self.0;
-        add(&address.receives, 1, all.0.receives).then(|| Receiving(self.clone()))
+        let Lending { all, address, own, .. } = &*self.0;
+        let counters = [(&own.receives, usize::MAX), (&address.receives, all.0.receives)];
+        add_to_all(counters, 1, limits::RECEIVES_MODEST).then(|| Receiving(self.clone()))
+    }
+
+    /// The counters of the requests of streams, each with its limit.
+    fn in_progress(&self) -> [(&AtomicUsize, usize); 3] {
+        let Lending { all, address, own, .. } = &*self.0;
+        [
+            (&own.in_progress, limits::IN_PROGRESS_BYTES),
+            (&address.in_progress, limits::IN_PROGRESS_BYTES_ALL / 2),
+            (&all.0.in_progress, limits::IN_PROGRESS_BYTES_ALL),
+        ]
+    }
+
+    /// Whether a stream may read a request while earlier ones are in progress.
+    pub(super) fn may_read_ahead(&self) -> bool {
+        self.0.own.in_progress.load(Ordering::Relaxed) < limits::IN_PROGRESS_BYTES_MODEST
+            || self.in_progress().iter().all(|(bytes, most)| bytes.load(Ordering::Relaxed) < most / 2)
+    }
+
+    /// Counts the memory of a request of a stream. `None`: there is no room for it.
+    pub(super) fn charge(&self, bytes: usize) -> Option<Charge> {
+        let has_room = add_to_all(self.in_progress(), bytes, limits::IN_PROGRESS_BYTES_MODEST);
+        has_room.then(|| Charge { share: self.clone(), bytes })
+    }
+}
+
+/// The memory of a request of a stream.
+#[derive(Debug)]
+pub(super) struct Charge {
+    share: Share,
+    bytes: usize,
+}
+
+impl Drop for Charge {
+    fn drop(&mut self) {
+        for (bytes, _) in self.share.in_progress() {
+            bytes.fetch_sub(self.bytes, Ordering::Relaxed);
+        }
     }
 }
 
@@ -243,12 +330,13 @@ pub(crate) struct Receiving(Share);
 
 impl Drop for Receiving {
     fn drop(&mut self) {
+        self.0.0.own.receives.fetch_sub(1, Ordering::Relaxed);
         self.0.0.address.receives.fetch_sub(1, Ordering::Relaxed);
     }
 }
 
 /// How often a connection checks whether other connections have made room.
-const AGAIN: std::time::Duration = std::time::Duration::from_millis(100);
+const AGAIN: Duration = Duration::from_millis(100);
 
 /// An unsent answer. Dropping it frees its memory.
 #[derive(Debug)]
@@ -293,7 +381,7 @@ impl Partial {
             (&address.partial, limits::PARTIAL_BYTES_ALL / 2),
             (&all.0.partial, limits::PARTIAL_BYTES_ALL),
         ];
-        let has_room = add_to_all(counters, bytes, limits::PARTIAL_MODEST.1);
+        let has_room = add_to_all(counters, bytes, limits::PARTIAL_BYTES_MODEST);
         self.bytes += if has_room { bytes } else { 0 };
         has_room
     }
@@ -359,6 +447,18 @@ mod tests {
         assert!(share.has_room());
     }
 
+    #[test]
+    fn many_connections_that_do_not_read_leave_room_for_small_answers_and_for_other_addresses() {
+        let memory = Memory::default();
+        let hold = |host: u8, bytes| memory.share(Some([10, 0, 0, host].into())).hold(bytes);
+        let unread: Vec<_> = (0..1_000).filter_map(|_| hold(1, 4 << 20)).collect();
+        assert_eq!((unread.len(), memory.unsent_bytes()), (96, 384 << 20));
+        assert!(hold(1, limits::SMALL_ANSWER_BYTES).is_some() && hold(2, 4 << 20).is_some());
+        let max_bytes =
+            |host: u8| [0, 9, 1 << 20].map(|asked| memory.share(Some([10, 0, 0, host].into())).max_bytes(asked));
+        assert_eq!([max_bytes(1), max_bytes(2)], [[64 << 10, 9, 64 << 10], [0, 9, 1 << 20]]);
+    }
+
     #[tokio::test]
     async fn room_is_told() {
         let share = Share::default();
@@ -379,8 +479,8 @@ mod tests {
         let [greedy, other] = [1, 2].map(|last| Some(IpAddr::from([10, 0, 0, last])));
         let (first, second) = (memory.share(greedy), memory.share(greedy));
         let waiting: Vec<_> = (0..limits::PARTIAL_CALLS_OF_ADDRESS).map(|_| first.wait().expect("room")).collect();
-        let modest: Vec<_> = (0..limits::PARTIAL_MODEST.0).map(|_| second.wait().expect("room")).collect();
-        let receives = [&first, &second].map(|share| share.receive().expect("room"));
+        let modest: Vec<_> = (0..limits::PARTIAL_CALLS_MODEST).map(|_| second.wait().expect("room")).collect();
+        let receives = [&first, &first, &second].map(|share| share.receive().expect("room"));
         assert!(second.wait().is_none() && second.receive().is_none(), "it has another connection, but one address");
         assert!(memory.share(other).wait().is_some() && memory.share(other).receive().is_some());
         drop((waiting, modest, receives));
@@ -400,8 +500,8 @@ mod tests {
         let first = until_refused(1, limits::PARTIAL_BYTES);
         assert_eq!(memory.partial_bytes(), limits::PARTIAL_BYTES_ALL / 2, "the share of one address");
         let second = until_refused(2, limits::PARTIAL_BYTES);
-        assert!(begin(3, limits::PARTIAL_MODEST.1 + 1).is_none());
-        let modest = [1, 3, 4].map(|host| until_refused(host, limits::PARTIAL_MODEST.1));
+        assert!(begin(3, limits::PARTIAL_BYTES_MODEST + 1).is_none());
+        let modest = [1, 3, 4].map(|host| until_refused(host, limits::PARTIAL_BYTES_MODEST));
         assert!(!modest[0].is_empty() && !modest[1].is_empty());
         assert_eq!(memory.partial_bytes(), limits::PARTIAL_BYTES_ALL / 2 * 3);
         drop((first, second, modest));

@@ -5,7 +5,7 @@ use std::ops::RangeInclusive;
 use bytes::Bytes;
 
 use crate::command::AddRaftGroup;
-use crate::entry::{FAIR_FORMAT, PROTECT_FORMAT, SAGA_FORMAT};
+use crate::entry::{DIGEST_FORMAT, FAIR_FORMAT, PROTECT_FORMAT, SAGA_FORMAT};
 use crate::fault::Fault;
 use crate::keys::{self, Builder, Key, Tag};
 use crate::records::{TokenBucket, decode};
@@ -15,7 +15,7 @@ use crate::time::{LeaseTime, Timestamp};
 
 /// The formats of the applied state that this version knows. A state has the lowest one that has all it needs, so that it can
 /// go back to an older version for as long as possible.
-pub(crate) const STATE_FORMATS: RangeInclusive<u32> = 2..=7;
+pub(crate) const STATE_FORMATS: RangeInclusive<u32> = 2..=8;
 
 /// The header. Every entry writes it.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
@@ -187,6 +187,11 @@ impl Header {
     /// - Every queue has a dead-letter queue, however long its name is.
     pub(crate) fn is_fair(&self) -> bool {
         self.format >= state_format(FAIR_FORMAT)
+    }
+
+    /// Whether all replicas make the digest with XXH3.
+    pub(crate) fn has_fast_digest(&self) -> bool {
+        self.format >= state_format(DIGEST_FORMAT)
     }
 
     /// The key of a timer on cluster time.

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use prost::Message;
 
+use crate::fault::broken;
 use crate::keys::Key;
 use crate::records::decode;
 use crate::reply::Fault;
@@ -53,6 +54,11 @@ impl<'v> Overlay<'v> {
     /// The record under `key`, with the changes. `what` names it in a fault.
     pub(crate) fn record<R: Message + Default>(&self, what: &'static str, key: &[u8]) -> Result<Option<R>, Fault> {
         self.get(key)?.map(|bytes| decode(what, key, bytes)).transpose()
+    }
+
+    /// A record that must exist; a fault if it does not.
+    pub(crate) fn existing<R: Message + Default>(&self, what: &'static str, key: &[u8]) -> Result<R, Fault> {
+        self.record(what, key)?.ok_or_else(|| broken(what, key, "there is none"))
     }
 
     /// Up to `limit` pairs with `from <= key < to`, with the changes, ascending.

@@ -2,12 +2,10 @@
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
-use std::hash::Hasher;
 use std::rc::Rc;
 
 use bytes::Bytes;
 use prost::Message;
-use siphasher::sip::SipHasher13;
 
 use crate::apply::Effect;
 use crate::cluster::secret::Secret;
@@ -21,6 +19,7 @@ use crate::rejection::{Rejection, invalid};
 use crate::reply::Empty;
 use crate::saga::definitions::Plans;
 use crate::session::outcomes::{self, NewOutcomes};
+use crate::state::digest;
 use crate::state::header::STATE_FORMATS;
 use crate::state::overlay::Overlay;
 use crate::state::view::View;
@@ -46,8 +45,7 @@ impl Queue {
     /// Reads a queue; `None`: it was deleted.
     fn read(overlay: &Overlay<'_>, id: QueueId) -> Result<Option<Self>, Fault> {
         let Some(record) = overlay.record::<QueueRecord>("a queue", &keys::queue(id))? else { return Ok(None) };
-        let (what, key) = ("a queue's settings", keys::config(id));
-        let config = Rc::new(overlay.record(what, &key)?.ok_or_else(|| broken(what, &key, "there is none"))?);
+        let config = Rc::new(overlay.existing("a queue's settings", &keys::config(id))?);
         Ok(Some(Self {
             id,
             config,
@@ -254,7 +252,7 @@ impl<'v> Txn<'v> {
 
     /// A record that must exist; a fault if it does not.
     pub(crate) fn existing<R: Message + Default>(&self, what: &'static str, key: &[u8]) -> Result<R, Fault> {
-        self.record(what, key)?.ok_or_else(|| broken(what, key, "there is none"))
+        self.overlay.existing(what, key)
     }
 
     /// Stores a record.
@@ -475,33 +473,8 @@ impl<'v> Txn<'v> {
         let mut header = std::mem::take(&mut self.header);
         header.index = self.at.index;
         let mut writes = self.overlay.into_writes();
-        header.digest = digest(header.digest, &writes);
+        header.digest = digest::after(&header, &writes);
         writes.push(Write::Put { key: keys::header().into(), value: header.encode_to_vec().into() });
         (writes, self.effects)
     }
-}
-
-/// The rolling hash after `writes`: SipHash-1-3 of the hash before and of each write, with lengths.
-fn digest(before: u64, writes: &WriteSet) -> u64 {
-    let mut hasher = SipHasher13::new();
-    let mut part = |tag: u8, bytes: &[u8]| {
-        hasher.write(&[tag]);
-        hasher.write(&u64::try_from(bytes.len()).unwrap_or(u64::MAX).to_be_bytes());
-        hasher.write(bytes);
-    };
-    part(0, &before.to_be_bytes());
-    for write in writes.iter() {
-        match write {
-            Write::Put { key, value } => {
-                part(1, key);
-                part(2, value);
-            }
-            Write::Delete { key } => part(3, key),
-            Write::DeleteRange { from, to } => {
-                part(4, from);
-                part(5, to);
-            }
-        }
-    }
-    hasher.finish()
 }

@@ -4,14 +4,15 @@
 //! A call reserves a slot before it waits for anything, but gets its request number only when it is proposed. So a receive
 //! that waits for messages holds no number. Otherwise it would hold back the number below which all outcomes are known.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use parking_lot::Mutex;
 use ticketrail_core::{Rejection, RequestId};
-use tokio::sync::{Notify, watch};
+use tokio::sync::{Notify, oneshot, watch};
 
+use crate::call::caller::Source;
 use crate::system::clock::Instant;
 
 /// Numbers of one session that may be reserved or without a known outcome. This is half of what a session stores: outcomes
@@ -32,8 +33,6 @@ pub(crate) struct Sessions {
     wanted: Notify,
     /// Counts the sessions that were opened.
     opened: watch::Sender<u64>,
-    /// Held by the call that gets the next free slot. Otherwise each free slot would wake all calls that wait.
-    first_in_line: tokio::sync::Mutex<()>,
 }
 
 #[derive(Debug, Default)]
@@ -41,8 +40,8 @@ struct Pool {
     sessions: Vec<Session>,
     /// Where the search for a free slot starts.
     next: usize,
-    /// Calls that wait for a slot.
-    waiting: usize,
+    /// Calls that wait for a slot. Some may have given up.
+    waiting: VecDeque<oneshot::Sender<Slot>>,
 }
 
 #[derive(Debug)]
@@ -71,7 +70,7 @@ impl Session {
 /// A call's slot in a session. Clones are held by every task that may still repeat the call or waits for its outcome. When
 /// the last clone is dropped, the outcome counts as known.
 #[derive(Debug, Clone)]
-pub(crate) struct Slot(Arc<Claim>);
+pub(crate) struct Slot(Arc<Claim>, Source);
 
 #[derive(Debug)]
 struct Claim {
@@ -83,43 +82,46 @@ struct Claim {
 impl Sessions {
     /// Keeps `ready` sessions open even if no call needs one. More are opened when a call waits.
     pub(crate) fn new(ready: usize) -> Self {
-        let (pool, wanted, first_in_line) = Default::default();
-        Self { pool, ready, wanted, opened: watch::Sender::new(0), first_in_line }
+        Self { pool: Mutex::default(), ready, wanted: Notify::new(), opened: watch::Sender::new(0) }
     }
 
     /// Reserves a slot. Waits until there is one.
     pub(crate) async fn reserve(self: &Arc<Self>) -> Slot {
-        if let Some(slot) = self.try_reserve() {
-            return slot;
-        }
-        let mut opened = self.opened.subscribe();
-        let _waiting = Waiting::new(self);
-        let _first = self.first_in_line.lock().await;
         loop {
-            opened.mark_unchanged();
             if let Some(slot) = self.try_reserve() {
                 return slot;
             }
-            self.wanted.notify_one();
-            // The sender belongs to `self`, so this cannot fail.
-            let _ = opened.changed().await;
+            let (sender, slot) = oneshot::channel();
+            self.pool.lock().waiting.push_back(sender);
+            self.hand_out();
+            if let Ok(slot) = slot.await {
+                return slot;
+            }
         }
     }
 
     fn try_reserve(self: &Arc<Self>) -> Option<Slot> {
-        let mut pool = self.pool.lock();
-        let count = pool.sessions.len();
-        for step in 0..count {
-            let at = (pool.next + step) % count;
-            if pool.sessions[at].has_room() {
-                pool.next = at;
-                let session = &mut pool.sessions[at];
-                session.reserved += 1;
-                let claim = Claim { sessions: self.clone(), session: session.id, seq: OnceLock::new() };
-                return Some(Slot(Arc::new(claim)));
+        let session = self.pool.lock().reserve()?;
+        Some(self.slot(session))
+    }
+
+    fn slot(self: &Arc<Self>, session: u64) -> Slot {
+        Slot(Arc::new(Claim { sessions: self.clone(), session, seq: OnceLock::new() }), Source::default())
+    }
+
+    /// Gives free slots to the calls that wait. If each call took its own, a call of a busy connection would hold up the next one.
+    fn hand_out(self: &Arc<Self>) {
+        loop {
+            let mut pool = self.pool.lock();
+            if !pool.has_waiting() {
+                return;
             }
+            let Some(session) = pool.reserve() else { return self.wanted.notify_one() };
+            let call = pool.waiting.pop_front();
+            drop(pool);
+            // If the call has just given up, its slot is dropped and goes to the next one.
+            drop(call.map(|call| call.send(self.slot(session))));
         }
-        None
     }
 
     /// Whether there is any session. Without one, calls without a request id must wait.
@@ -139,16 +141,17 @@ impl Sessions {
 
     /// Whether to open another session: no session has a free slot, one may be needed, and the limit is not reached.
     pub(crate) fn is_short(&self) -> bool {
-        let pool = self.pool.lock();
-        let needed = self.ready > 0 || pool.waiting > 0;
+        let mut pool = self.pool.lock();
+        let needed = self.ready > 0 || pool.has_waiting();
         needed && pool.sessions.len() < SESSIONS && !pool.sessions.iter().any(Session::has_room)
     }
 
     /// Adds a session that was opened.
-    pub(crate) fn add(&self, id: u64, now: Instant) {
+    pub(crate) fn add(self: &Arc<Self>, id: u64, now: Instant) {
         let session = Session { id, next: 1, floor: 1, seen: BTreeSet::new(), reserved: 0, used_at: now };
         self.pool.lock().sessions.push(session);
         self.opened.send_modify(|count| *count += 1);
+        self.hand_out();
     }
 
     /// Removes a session that has ended. Calls that still hold a slot in it must get another one.
@@ -188,21 +191,19 @@ impl Pool {
     fn find(&mut self, id: u64) -> Option<&mut Session> {
         self.sessions.iter_mut().find(|session| session.id == id)
     }
-}
 
-/// A call that waits for a slot.
-struct Waiting<'s>(&'s Sessions);
-
-impl<'s> Waiting<'s> {
-    fn new(sessions: &'s Sessions) -> Self {
-        sessions.pool.lock().waiting += 1;
-        Self(sessions)
+    /// Reserves a slot. Returns its session.
+    fn reserve(&mut self) -> Option<u64> {
+        let count = self.sessions.len();
+        self.next = (0..count).map(|step| (self.next + step) % count).find(|at| self.sessions[*at].has_room())?;
+        let session = &mut self.sessions[self.next];
+        session.reserved += 1;
+        Some(session.id)
     }
-}
 
-impl Drop for Waiting<'_> {
-    fn drop(&mut self) {
-        self.0.pool.lock().waiting -= 1;
+    fn has_waiting(&mut self) -> bool {
+        while self.waiting.pop_front_if(|call| call.is_closed()).is_some() {}
+        !self.waiting.is_empty()
     }
 }
 
@@ -220,6 +221,11 @@ pub(crate) fn is_spoiled(rejection: &Rejection) -> bool {
 }
 
 impl Slot {
+    /// Many clients are in one session. The request id names the `source`, so that the leader can tell them apart.
+    pub(crate) fn used_by(self, source: Source) -> Self {
+        Self(self.0, source)
+    }
+
     /// Gives the call its request number, just before it is proposed. The call keeps the number in all attempts.
     pub(crate) fn assign(&self, now: Instant) -> RequestId {
         let Claim { sessions, session: id, seq } = &*self.0;
@@ -238,7 +244,8 @@ impl Slot {
         });
         session.used_at = now;
         // No fingerprint is needed, because the node never gives one number to two commands.
-        RequestId { session: *id, seq, seen_below: session.floor, ..RequestId::default() }
+        let Source { share, port } = self.1;
+        RequestId { session: *id, seq, seen_below: session.floor, share, port, ..RequestId::default() }
     }
 
     /// Whether the slot belongs to one of `sessions`.
@@ -270,7 +277,7 @@ impl Drop for Claim {
         let has_room = session.has_room();
         drop(pool);
         if was_full && has_room {
-            self.sessions.opened.send_modify(|count| *count += 1);
+            self.sessions.hand_out();
         }
     }
 }
@@ -405,6 +412,8 @@ mod tests {
         assert!(calls.iter_mut().all(|call| call.as_mut().poll(&mut context).is_pending()));
         slots.pop();
         assert_eq!(wakes.0.load(Ordering::Relaxed), 1);
+        slots.pop();
+        assert!(calls[1].as_mut().poll(&mut context).is_ready(), "it need not wait until the first call has run");
         assert!(calls[0].as_mut().poll(&mut context).is_ready());
     }
 }

@@ -43,8 +43,8 @@ impl FormatUpgrade {
                 continue;
             }
             tracing::info!(
-                format = newest.format,
-                "all members can read the newest format: the cluster uses it from now on"
+                entry_format = newest.format,
+                "all members can read the newest format: the cluster uses it from now on, and no node can go back to an earlier version"
             );
             let (pending, waiting) = PendingRequest::own(Command::UseFormat(newest));
             self.queue.push_own(vec![pending]);

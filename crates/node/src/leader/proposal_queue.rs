@@ -1,16 +1,17 @@
 //! Requests that wait to be proposed, each with the caller that waits for its answer. The queue is limited in bytes.
 
-use std::collections::{BTreeMap, VecDeque};
-use std::ops::RangeInclusive;
+mod fair_queue;
+
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
 
 use parking_lot::Mutex;
-use ticketrail_core::admission::{Cost, only_enqueues};
+use ticketrail_core::admission::{Cost, only_produces};
 use ticketrail_core::command::Command;
-use ticketrail_core::{Rejection, Reply, Request, RequestId, limits};
+use ticketrail_core::{Rejection, Reply, Request, limits};
 use tokio::sync::{Notify, oneshot};
 
+use self::fair_queue::{CALLER_IN_FLIGHT_BYTES, Class, FairQueue};
 use crate::call::Unavailable;
 use crate::call::sessions::Slot;
 use crate::leader::in_flight::Reservation;
@@ -70,7 +71,11 @@ pub(crate) struct PendingRequest {
     /// What it needs from its queues. It is freed when the outcome is known.
     pub(crate) reservation: Option<Reservation>,
     own: bool,
+    /// The most that it may cost, and what it probably does.
     cost: Cost,
+    load: Cost,
+    /// The class for which it counts while it is in flight.
+    in_flight_as: Option<Class>,
 }
 
 /// The caller's end: it receives the outcome.
@@ -113,13 +118,29 @@ impl PendingRequest {
     ) -> Self {
         let cost = Cost::of(&request);
         let ReplySender { cancel_state, reply } = reply_channel;
-        Self { request, repeat, doubted: false, cancel_state, reply, slot, reservation, own: false, cost }
+        Self {
+            request,
+            repeat,
+            doubted: false,
+            cancel_state,
+            reply,
+            slot,
+            reservation,
+            own: false,
+            cost,
+            load: cost,
+            in_flight_as: None,
+        }
     }
 
-    /// Its caller, if it is an enqueue of a client.
-    fn producer(&self) -> Option<Caller> {
-        let id = self.request.id.filter(|_| self.request.command.as_ref().is_some_and(only_enqueues))?;
-        Some(caller_of(&id))
+    /// Notes that a receive will probably get no more than so many `messages`.
+    pub(crate) fn expecting(mut self, messages: u64) -> Self {
+        if let Some(Command::Receive(receive)) = &self.request.command {
+            let part = |all: usize| (all as u64 * messages.min(receive.max.into())).div_ceil(receive.max.max(1).into());
+            self.load =
+                Cost { keys: part(self.cost.keys) as usize, written: part(self.cost.written) as usize, ..self.cost };
+        }
+        self
     }
 
     fn is_wanted(&self) -> bool {
@@ -144,7 +165,7 @@ fn fits(cost: Cost, share: EntryShare) -> bool {
 /// Requests that go into one entry if they fit, such as an enqueue and the receives that its messages can serve.
 pub(crate) type RequestGroup = Vec<PendingRequest>;
 
-/// The requests that wait to be proposed, in two classes. Pure enqueues are one class, and everything else goes first:
+/// The requests that wait to be proposed, in two classes. New messages and events are one class, and everything else goes first:
 /// receives, settlements and administration. Otherwise producers at full speed would delay every ack and every receive
 /// behind all that they have sent. While both classes wait, a part of each entry is kept for enqueues.
 #[derive(Debug)]
@@ -155,196 +176,66 @@ pub(crate) struct ProposalQueue {
     filled: Notify,
 }
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct Inner {
-    serving: RequestClass,
-    entering: RequestClass,
+    serving: FairQueue,
+    entering: FairQueue,
     /// Whether the next entry begins with `entering`, because the last one had no room for it.
     owes_entering: bool,
 }
 
-/// The waiting requests of one class. Callers take turns, so a caller that sends at full speed does not delay the others.
-#[derive(Debug, Default)]
-struct RequestClass {
-    /// Groups that were put back. They go before all others.
-    first: VecDeque<RequestGroup>,
-    /// Each caller's groups, in the order in which they came.
-    callers: BTreeMap<Caller, VecDeque<RequestGroup>>,
-    /// The callers in the order of their turns. The first one has its turn now.
-    turns: VecDeque<Caller>,
-    /// Bytes taken in the current turn.
-    turn_bytes: usize,
-    /// What the enqueues of each caller write that were taken and are not finished, in bytes.
-    in_flight: BTreeMap<Caller, usize>,
-    bytes: usize,
-}
-
-/// After this many bytes a caller's turn ends.
-const TURN_BYTES: usize = 64 << 10;
-/// A caller whose enqueues in flight write this many bytes gets no turn. Entries are applied in order, so all other callers
-/// wait for those bytes.
-const CALLER_IN_FLIGHT_BYTES: usize = 256 << 10;
-/// A caller is modest while its waiting requests take up no more than one part in this many of the queue.
-const MODEST_SHARE: usize = 512;
 /// Requests that are taken before a group of so many bytes get an entry of their own. In the same entry, they would wait for it.
 const LARGE_BYTES: usize = 2 * CALLER_IN_FLIGHT_BYTES;
-
-/// The share of an address, and a number for a session or a connection.
-type Caller = (u32, u64);
-
-/// The share and the port tell apart the clients that have no session of their own. Session ids are random, so sums do not collide.
-fn caller_of(id: &RequestId) -> Caller {
-    (id.share, id.session.wrapping_add(id.port.into()))
-}
-
-/// All callers of an address.
-fn callers_at(share: u32) -> RangeInclusive<Caller> {
-    (share, 0)..=(share, u64::MAX)
-}
-
-/// The caller that sent a group.
-fn caller(unit: &RequestGroup) -> Caller {
-    let id = unit.first().and_then(|pending| pending.request.id.as_ref());
-    id.map_or((0, 0), caller_of)
-}
 
 /// While enqueues wait, one part in this many of each entry is kept for them.
 const ENTERING_SHARE: usize = 4;
 
+impl Default for Inner {
+    fn default() -> Self {
+        Self {
+            serving: FairQueue::new(Class::Serving),
+            entering: FairQueue::new(Class::Entering),
+            owes_entering: false,
+        }
+    }
+}
+
 impl Inner {
     /// The class of a group. Its first request decides.
-    fn class(&mut self, unit: &RequestGroup) -> &mut RequestClass {
-        let first = unit.first().and_then(|pending| pending.request.command.as_ref());
-        let enters = first.is_some_and(only_enqueues);
+    fn class(&mut self, group: &RequestGroup) -> &mut FairQueue {
+        let first = group.first().and_then(|pending| pending.request.command.as_ref());
+        let enters = first.is_some_and(only_produces);
         if enters { &mut self.entering } else { &mut self.serving }
     }
 
     fn bytes(&self) -> usize {
-        self.serving.bytes + self.entering.bytes
+        self.serving.bytes() + self.entering.bytes()
     }
 }
 
-impl RequestClass {
-    fn is_empty(&self) -> bool {
-        self.first.is_empty() && self.turns.is_empty()
-    }
-
-    /// Whether another group fits into `max_bytes`. A caller that has nothing waiting may use up to twice as much, so that
-    /// the others cannot shut it out. An address that has nothing waiting may use three times as much, because sessions are cheap.
-    /// So may a caller that has very little waiting, because many greedy ones together can use up the rest.
-    fn has_room(&self, unit: &RequestGroup, max_bytes: usize) -> bool {
-        let bytes = self.bytes.saturating_add(bytes_of(unit));
-        let fits = bytes <= max_bytes || self.is_empty();
-        let is_new_address = || self.callers.range(callers_at(caller(unit).0)).next().is_none();
-        let is_modest = || {
-            let mut own = self.callers.get(&caller(unit)).into_iter().flatten().chain([unit]);
-            own.try_fold(max_bytes / MODEST_SHARE, |left, unit| left.checked_sub(bytes_of(unit))).is_some()
-        };
-        fits || (bytes <= max_bytes.saturating_mul(2) && !self.callers.contains_key(&caller(unit)))
-            || (bytes <= max_bytes.saturating_mul(3) && (is_new_address() || is_modest()))
-    }
-
-    fn push_back(&mut self, unit: RequestGroup) {
-        self.bytes += bytes_of(&unit);
-        let caller = caller(&unit);
-        let units = self.callers.entry(caller).or_default();
-        if units.is_empty() {
-            self.turns.push_back(caller);
-        }
-        units.push_back(unit);
-    }
-
-    fn push_front(&mut self, unit: RequestGroup) {
-        self.bytes += bytes_of(&unit);
-        self.first.push_front(unit);
-    }
-
-    fn pop_front(&mut self) -> Option<RequestGroup> {
-        let unit = match self.first.pop_front() {
-            Some(unit) => unit,
-            None => self.pop_in_turn()?,
-        };
-        self.bytes -= bytes_of(&unit);
-        Some(unit)
-    }
-
-    fn may_propose(&self, caller: &Caller) -> bool {
-        self.in_flight.get(caller).is_none_or(|bytes| *bytes < CALLER_IN_FLIGHT_BYTES)
-    }
-
-    /// The addresses that have as much in flight as one caller may, if another address waits. They let it go first.
-    fn yielding_addresses(&self) -> Vec<u32> {
-        let first_from = |share| self.callers.range((share, 0)..).next().map(|(caller, _)| caller.0);
-        if first_from(0) == self.callers.keys().next_back().map(|caller| caller.0) {
-            return Vec::new();
-        }
-        let mut busy: Vec<(u32, usize)> = Vec::new();
-        for ((share, _), bytes) in &self.in_flight {
-            match busy.last_mut() {
-                Some((last, sum)) if last == share => *sum += bytes,
-                Some(_) | None => busy.push((*share, *bytes)),
-            }
-        }
-        let busy: Vec<u32> =
-            busy.into_iter().filter(|(_, sum)| *sum >= CALLER_IN_FLIGHT_BYTES).map(|(share, _)| share).collect();
-        let mut waiting = std::iter::successors(first_from(0), |share| first_from(share.checked_add(1)?));
-        if waiting.all(|share| busy.contains(&share)) { Vec::new() } else { busy }
-    }
-
-    fn pop_in_turn(&mut self) -> Option<RequestGroup> {
-        let yielding = self.yielding_addresses();
-        let passed_over =
-            self.turns.iter().position(|caller| !yielding.contains(&caller.0) && self.may_propose(caller))?;
-        if passed_over > 0 {
-            self.turns.rotate_left(passed_over);
-            self.turn_bytes = 0;
-        }
-        let caller = *self.turns.front()?;
-        let units = self.callers.get_mut(&caller)?;
-        let unit = units.pop_front()?;
-        self.turn_bytes += unit.iter().map(|pending| pending.cost.written.max(pending.cost.encoded)).sum::<usize>();
-        let is_done = units.is_empty();
-        if is_done {
-            self.callers.remove(&caller);
-        }
-        if is_done || self.turn_bytes >= TURN_BYTES {
-            self.turns.pop_front();
-            self.turns.extend((!is_done).then_some(caller));
-            self.turn_bytes = 0;
-        }
-        Some(unit)
-    }
-
-    /// All groups, in the order in which they would be proposed.
-    fn drain(mut self) -> impl Iterator<Item = RequestGroup> {
-        self.in_flight.clear();
-        std::iter::from_fn(move || self.pop_front())
-    }
-
+impl FairQueue {
     /// Moves groups into an entry until `share` of it is full. An empty entry gets at least one request, however large.
     fn fill(&mut self, entry: &mut EntryBuilder, share: EntryShare) {
         while !entry.full
-            && let Some(mut unit) = self.pop_front()
+            && let Some(mut group) = self.pop_front()
         {
-            unit.retain(PendingRequest::is_wanted);
-            let cost = unit.iter().fold(entry.cost, |cost, pending| cost.plus(pending.cost));
-            let fits = fits(cost, share) && entry.taken.len() + unit.len() <= share.of(limits::ENTRY_REQUESTS);
-            if (!fits || bytes_of(&unit) >= LARGE_BYTES) && !entry.taken.is_empty() {
-                self.push_front(unit);
+            group.retain(PendingRequest::is_wanted);
+            let cost = group.iter().fold(entry.cost, |cost, pending| cost.plus(pending.cost));
+            let fits = fits(cost, share) && entry.taken.len() + group.len() <= share.of(limits::ENTRY_REQUESTS);
+            if (!fits || bytes_of(&group) >= LARGE_BYTES) && !entry.taken.is_empty() {
+                self.push_front(group);
                 break;
             }
             entry.full = !fits;
             if entry.full {
                 // This group is too large for one entry. The entry takes as many of its requests as fit, but at least one.
-                let rest = split(&mut unit);
+                let rest = split(&mut group);
                 if !rest.is_empty() {
                     self.push_front(rest);
                 }
             }
-            for pending in unit.into_iter().filter(|pending| pending.cancel_state.take()) {
-                if let Some(producer) = pending.producer() {
-                    *self.in_flight.entry(producer).or_default() += pending.cost.written;
-                }
+            for mut pending in group.into_iter().filter(|pending| pending.cancel_state.take()) {
+                self.proposed(&mut pending);
                 entry.taken.push(pending);
             }
             entry.cost = cost;
@@ -394,16 +285,16 @@ impl ProposalQueue {
         served: impl FnOnce() -> Vec<PendingRequest>,
     ) -> Result<(), usize> {
         let mut inner = self.inner.lock();
-        let mut unit = vec![pending];
-        let class = inner.class(&unit);
-        if !class.has_room(&unit, self.max_bytes) {
+        let mut group = vec![pending];
+        let class = inner.class(&group);
+        if !class.has_room(&group, self.max_bytes) {
             return Err(inner.bytes());
         }
         // Behind the backlog of producers, a receive would miss the messages that are ready meanwhile. `apply` wakes it instead.
-        if class.may_propose(&caller(&unit)) && class.bytes < CALLER_IN_FLIGHT_BYTES {
-            unit.extend(served());
+        if class.may_propose(&group) && class.bytes() < CALLER_IN_FLIGHT_BYTES {
+            group.extend(served());
         }
-        class.push_back(unit);
+        class.push_back(group);
         drop(inner);
         self.filled.notify_one();
         Ok(())
@@ -411,18 +302,18 @@ impl ProposalQueue {
 
     /// Adds a group without checking the limit. It is for the leader's own commands, which are few, and for receives that
     /// waited for messages, which have a limit of their own.
-    pub(crate) fn push_own(&self, unit: RequestGroup) {
+    pub(crate) fn push_own(&self, group: RequestGroup) {
         let mut inner = self.inner.lock();
-        inner.class(&unit).push_back(unit);
+        inner.class(&group).push_back(group);
         drop(inner);
         self.filled.notify_one();
     }
 
     /// Puts groups back before all others of their class, in their order.
-    pub(crate) fn push_front(&self, units: Vec<RequestGroup>) {
+    pub(crate) fn push_front(&self, groups: Vec<RequestGroup>) {
         let mut inner = self.inner.lock();
-        for unit in units.into_iter().rev() {
-            inner.class(&unit).push_front(unit);
+        for group in groups.into_iter().rev() {
+            inner.class(&group).push_front(group);
         }
         drop(inner);
         self.filled.notify_one();
@@ -447,21 +338,14 @@ impl ProposalQueue {
 
     /// Notes that the requests of an entry are no longer in flight.
     pub(crate) fn finished(&self, requests: &[PendingRequest]) {
-        let RequestClass { in_flight, turns, .. } = &mut self.inner.lock().entering;
+        let Inner { serving, entering, .. } = &mut *self.inner.lock();
         for pending in requests {
-            let Some(producer) = pending.producer() else { continue };
-            if let Some(bytes) = in_flight.get_mut(&producer) {
-                *bytes = bytes.saturating_sub(pending.cost.written);
-            }
-            // The callers that came meanwhile have waited for this large request. They go before the next one.
-            if pending.cost.encoded >= LARGE_BYTES
-                && let Some(at) = turns.iter().position(|caller| *caller == producer)
-            {
-                turns.remove(at);
-                turns.push_back(producer);
+            match pending.in_flight_as {
+                Some(Class::Serving) => serving.finished(pending),
+                Some(Class::Entering) => entering.finished(pending),
+                None => {}
             }
         }
-        in_flight.retain(|_, bytes| *bytes > 0);
     }
 
     /// Takes all waiting requests, to refuse them.
@@ -487,22 +371,22 @@ impl ProposalQueue {
     }
 }
 
-fn bytes_of(unit: &RequestGroup) -> usize {
-    unit.iter().map(|pending| pending.cost.encoded).sum()
+fn bytes_of(group: &RequestGroup) -> usize {
+    group.iter().map(|pending| pending.cost.memory).sum()
 }
 
 /// Cuts a group after the last request that fits into an entry. Returns the rest.
-fn split(unit: &mut RequestGroup) -> RequestGroup {
+fn split(group: &mut RequestGroup) -> RequestGroup {
     let mut cost = Cost::default();
     let mut keep = 0;
-    for pending in unit.iter().take(limits::ENTRY_REQUESTS) {
+    for pending in group.iter().take(limits::ENTRY_REQUESTS) {
         cost = cost.plus(pending.cost);
         if keep > 0 && !fits(cost, EntryShare::All) {
             break;
         }
         keep += 1;
     }
-    unit.split_off(keep)
+    group.split_off(keep)
 }
 
 #[cfg(test)]

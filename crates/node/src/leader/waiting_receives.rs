@@ -194,8 +194,8 @@ impl WaitingReceives {
         while available > 0 {
             let Some(waiter) = inner.first(queue).and_then(|first| self.remove(inner, first)) else { break };
             let asked_for = u64::from(waiter.receive.max).min(most_each);
+            taken.push(self.propose(waiter, queue, asked_for, BTreeSet::new()).expecting(asked_for.min(available)));
             available = available.saturating_sub(asked_for);
-            taken.push(self.propose(waiter, queue, asked_for, BTreeSet::new()));
         }
         taken
     }
@@ -220,7 +220,7 @@ impl WaitingReceives {
         let demand = Demand { requested: asked_for, ..Demand::default() };
         let reservation = self.in_flight.reservation(vec![(queue.clone(), demand)], Vec::new(), request.id);
         let reservation = reservation.with_leases(dependencies, asked_for);
-        PendingRequest::new(request, false, waiter.asked, slot, Some(reservation))
+        PendingRequest::new(request, false, waiter.asked, slot, Some(reservation)).expecting(asked_for)
     }
 
     /// Takes the receives that must be rejected because none of their queues exists. Receives that may wait for a new queue

@@ -189,6 +189,9 @@ pub(crate) trait AppliedState: Send + Sync + 'static {
     /// Bytes written since the last flush.
     fn unflushed_bytes(&self) -> u64;
 
+    /// Frees the memory of what was read. Blocks.
+    fn empty_cache(&self);
+
     /// Flushes the state to disk. Blocks.
     fn flush(&self) -> Result<(), StateError>;
 
@@ -295,6 +298,10 @@ impl AppliedState for AnyState {
 
     fn unflushed_bytes(&self) -> u64 {
         AnyState::unflushed_bytes(self)
+    }
+
+    fn empty_cache(&self) {
+        AnyState::empty_cache(self);
     }
 
     fn flush(&self) -> Result<(), StateError> {

@@ -20,6 +20,10 @@ use crate::system::threads::BlockingWork;
 const EVERY: Duration = Duration::from_millis(500);
 /// How finely it remembers positions in the log: in this many steps over the kept time, or the kept bytes.
 const MARKS: u32 = 64;
+/// A node is quiet if its log has grown by less than [`QUIET_BYTES`] in this time.
+const QUIET_TIME: Duration = Duration::from_secs(15);
+/// About 300 small messages a second.
+const QUIET_BYTES: u64 = 8 << 20;
 
 /// The task that flushes the applied state and purges the log.
 pub(crate) struct LogRetention {
@@ -40,6 +44,7 @@ impl LogRetention {
     pub(crate) async fn run(self, mut stop: watch::Receiver<bool>) {
         tokio::select! {
             () = self.keep() => {}
+            () = self.empty_cache_when_quiet() => {}
             // The sender lives as long as the node.
             _ = stop.wait_for(|stop| *stop) => {}
         }
@@ -54,6 +59,18 @@ impl LogRetention {
             }
             self.purge(&mut marks).await;
             sleep(EVERY).await;
+        }
+    }
+
+    /// A node should not keep the memory of a burst. At a low rate, reading a block again costs next to nothing.
+    async fn empty_cache_when_quiet(&self) {
+        loop {
+            let before = self.consensus.appended_bytes();
+            sleep(QUIET_TIME).await;
+            if self.consensus.appended_bytes() - before < QUIET_BYTES {
+                let state = self.state.clone();
+                self.work.run(move || state.empty_cache()).await;
+            }
         }
     }
 

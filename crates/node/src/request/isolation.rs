@@ -11,6 +11,7 @@ use ticketrail_core::GroupId;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout_at};
 
+use crate::call::caller::Source;
 use crate::call::sessions::{Sessions, Slot};
 use crate::peer::failure_detector::{self, FailureDetector, SILENCE};
 use crate::peer::members::Member;
@@ -81,8 +82,8 @@ impl Shared {
 
     /// Reserves a slot in one of this node's own sessions. Returns `None` if there is none by `deadline`, or if the
     /// node becomes isolated.
-    pub(crate) async fn reserve(&self, sessions: &Arc<Sessions>, deadline: Instant) -> Option<Slot> {
-        self.in_reach(timeout_at(deadline, sessions.reserve())).await?.ok()
+    pub(crate) async fn reserve(&self, sessions: &Arc<Sessions>, source: Source, deadline: Instant) -> Option<Slot> {
+        self.in_reach(timeout_at(deadline, sessions.reserve())).await?.ok().map(|slot| slot.used_by(source))
     }
 
     /// Whether this node leads and can commit entries.

@@ -7,6 +7,7 @@ use std::time::Duration;
 use ticketrail_core::Rejection;
 use tokio::sync::watch;
 
+use crate::call::caller::Source;
 use crate::call::{Call, CallError};
 use crate::request::shared::Shared;
 
@@ -19,7 +20,7 @@ pub(crate) async fn run(shared: Arc<Shared>, mut stop: watch::Receiver<bool>) {
         loop {
             let command = shared.releases.next().await;
             let call = Call { command, id: None, repeat: false, timeout: PATIENCE, audit: None };
-            match shared.put((0, 0), call).await {
+            match shared.put(Source::default(), call).await {
                 // The singleton was taken from its holder already.
                 Ok(_) | Err(CallError::Rejected(Rejection::SingletonLost(_) | Rejection::SingletonNotFound(_))) => {}
                 Err(error) => {

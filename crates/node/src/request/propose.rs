@@ -5,9 +5,10 @@ use std::sync::Arc;
 
 use ticketrail_core::admission::is_about_a_session;
 use ticketrail_core::planted::{Bug, is_planted};
-use ticketrail_core::{Rejection, Request, RequestId};
+use ticketrail_core::{Rejection, Request};
 use tokio::time::timeout_at;
 
+use crate::call::caller::Source;
 use crate::call::sessions::{Sessions, Slot, is_spoiled};
 use crate::call::{Call, CallError, Done, Unavailable};
 use crate::leader::proposal_queue::{PendingRequest, reply_channel};
@@ -20,17 +21,17 @@ use crate::system::clock::Instant;
 impl Shared {
     /// Puts a command through the log. Refuses it if this node is shutting down.
     pub(crate) async fn call(self: &Arc<Self>, call: Call) -> Result<Done, CallError> {
-        self.call_for((0, 0), call).await
+        self.call_for(Source::default(), call).await
     }
 
-    /// The same for a client. `caller` is the share of its address, and its port.
-    pub(crate) async fn call_for(self: &Arc<Self>, caller: (u32, u32), call: Call) -> Result<Done, CallError> {
+    /// The same for a client.
+    pub(crate) async fn call_for(self: &Arc<Self>, source: Source, call: Call) -> Result<Done, CallError> {
         self.admit()?;
-        self.put(caller, call).await
+        self.put(source, call).await
     }
 
     /// Puts a command through the log, even while this node is shutting down.
-    pub(crate) async fn put(self: &Arc<Self>, (share, port): (u32, u32), call: Call) -> Result<Done, CallError> {
+    pub(crate) async fn put(self: &Arc<Self>, source: Source, call: Call) -> Result<Done, CallError> {
         Self::check_shape(&call.command)?;
         self.check_format(call.command.format()).map_err(|error| self.over(error, call.repeat))?;
         let Call { command, id, mut repeat, timeout, audit } = call;
@@ -58,11 +59,10 @@ impl Shared {
                 (Target::Local, None) | (Target::Remote(_) | Target::Stopped, _) => None,
             };
             if ours && slot.is_none() {
-                let Some(reserved) = self.reserve(&self.sessions, deadline).await else {
+                let Some(reserved) = self.reserve(&self.sessions, source, deadline).await else {
                     return Err(self.over(self.no_slot(&self.sessions), repeat));
                 };
-                // Many clients are in this session. The share and the port let them take turns in front of the log.
-                request.id = Some(RequestId { share, port, ..reserved.assign(self.config.clock.now()) });
+                request.id = Some(reserved.assign(self.config.clock.now()));
                 slot = Some(reserved);
             }
             let attempt = match (place, admitted) {

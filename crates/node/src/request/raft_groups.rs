@@ -11,6 +11,7 @@ use ticketrail_core::{Answer, Answered, Command, GroupId, Query, QueueId, Reject
 use tokio::sync::watch;
 use tokio::time::timeout;
 
+use crate::call::caller::Source;
 use crate::call::{Call, CallError, Done, Freshness, Origin, Unavailable};
 use crate::peer::members::{ClusterView, RaftGroupView};
 use crate::request::shared::Shared;
@@ -115,7 +116,7 @@ impl RaftGroups {
 
     /// Renews or closes a session in all groups. It may have expired in those that its client does not use.
     pub(crate) async fn change_session(&self, share: u32, call: Call) -> Result<Done, CallError> {
-        match join(self.first.call_for((share, 0), call.clone()), self.in_added_groups(&call)).await {
+        match join(self.first.call_for(Source { share, port: 0 }, call.clone()), self.in_added_groups(&call)).await {
             (Err(CallError::Rejected(Rejection::SessionExpired(_))), Some(done)) => Ok(done),
             (first, _) => first,
         }

@@ -11,6 +11,7 @@ use ticketrail_core::reply::{Answered, Handle, Received, Taken};
 use ticketrail_core::{Command, Fault, Rejection, Reply, Request, RequestId, Timestamp, limits};
 use tokio::time::timeout_at;
 
+use crate::call::caller::Source;
 use crate::call::sessions::{Slot, is_spoiled};
 use crate::call::{CallError, Deliveries, ReceiveCall, Unavailable};
 use crate::leader::batching::handles_of;
@@ -48,6 +49,7 @@ const PATIENCE: Duration = Duration::from_secs(1);
 /// A receive, over all its attempts.
 pub(crate) struct LongPoll {
     call: ReceiveCall,
+    source: Source,
     /// Whether an earlier attempt may have been proposed.
     repeat: bool,
     /// Its slot in a session of this node, unless the caller has given a request id.
@@ -62,7 +64,7 @@ impl LongPoll {
     /// Starts a receive. If `call` has a request id, the id must already have the fingerprint that it keeps at every
     /// node.
     pub(crate) fn new(call: ReceiveCall, begun: Instant) -> Self {
-        Self { repeat: call.repeat, call, slot: None, arrival: None, begun }
+        Self { repeat: call.repeat, call, source: Source::default(), slot: None, arrival: None, begun }
     }
 
     /// Repeats a receive whose request id is from a session of this node.
@@ -74,7 +76,11 @@ impl LongPoll {
 
 impl Shared {
     /// Waits for messages of a queue, at this node or at the leader.
-    pub(crate) async fn receive(self: &Arc<Self>, mut call: ReceiveCall) -> Result<Deliveries, CallError> {
+    pub(crate) async fn receive(
+        self: &Arc<Self>,
+        source: Source,
+        mut call: ReceiveCall,
+    ) -> Result<Deliveries, CallError> {
         self.admit()?;
         Self::check_receive(&call.receive)?;
         if !call.receive.fences.is_empty() {
@@ -89,7 +95,7 @@ impl Shared {
         let begun = self.config.clock.now();
         let deadline = begun + call.wait;
         let mut last = deadline.max(begun + PATIENCE);
-        let mut receiving = LongPoll::new(call, begun);
+        let mut receiving = LongPoll { source, ..LongPoll::new(call, begun) };
         let mut route = Route::new(self);
         loop {
             if self.is_cut_off() {
@@ -152,7 +158,7 @@ impl Shared {
             None => {
                 let fits = |slot: &Slot| receiving.repeat || slot.is_of(&self.poll_sessions);
                 if !receiving.slot.as_ref().is_some_and(fits) {
-                    match self.reserve(&self.poll_sessions, deadline.max(now + PATIENCE)).await {
+                    match self.reserve(&self.poll_sessions, receiving.source, deadline.max(now + PATIENCE)).await {
                         Some(slot) => receiving.slot = Some(slot),
                         None => return Attempt::Over(self.no_slot(&self.poll_sessions)),
                     }
@@ -193,7 +199,7 @@ impl Shared {
                         Some(slot) => slot,
                         None => {
                             let by = deadline.max(self.config.clock.now() + PATIENCE);
-                            match self.reserve(&self.sessions, by).await {
+                            match self.reserve(&self.sessions, receiving.source, by).await {
                                 Some(slot) => slot,
                                 None => return Attempt::Over(self.no_slot(&self.sessions)),
                             }

@@ -92,7 +92,7 @@ impl Shared {
     }
 }
 
-async fn open(shared: &Arc<Shared>, pool: &Sessions) {
+async fn open(shared: &Arc<Shared>, pool: &Arc<Sessions>) {
     let Ok(session) = shared.draw_session() else { return sleep(PAUSE).await };
     match propose(shared, OpenSession { renew: 0, session, share: None }).await {
         Attempt::Done(done) => {

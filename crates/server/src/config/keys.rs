@@ -158,7 +158,7 @@ keys! {
     flush_bytes: Size,
     /// The state is flushed when the oldest change that is not flushed has this age.
     flush_age: Age,
-    /// The most bytes of requests that wait for the log; further requests are refused (RATE_LIMITED). At least 8 MiB.
+    /// The most memory of requests that wait for the log; further requests are refused (RATE_LIMITED). At least 8 MiB.
     proposal_queue_bytes: Size,
     /// The most receives that wait for messages at one time; further receives are refused (RATE_LIMITED).
     max_waiting_receives: usize,

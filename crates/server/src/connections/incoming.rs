@@ -13,12 +13,11 @@ use ticketrail_api::{CertificateNames, Memory, Share};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::oneshot;
-use tokio::time::{Sleep, sleep};
+use tokio::time::{Instant, Sleep, sleep};
 use tonic::transport::server::{Connected, TcpConnectInfo};
 
 use super::line::{Calling, Line};
-use super::pacing::Pacing;
-use super::{Connections, Why};
+use super::{Connections, SLICE, Why};
 use crate::listen::Port;
 
 /// The length of the first bytes of HTTP/2, which every client must send.
@@ -97,7 +96,8 @@ pub(crate) struct Connection {
     from: SocketAddr,
     /// How many of the first bytes are missing, and the timeout for them.
     preface: Option<(usize, Pin<Box<Sleep>>)>,
-    pacing: Pacing,
+    /// Since when there has always been something to read.
+    reading_since: Option<Instant>,
     /// Dropping this reports that the connection is closed.
     _open: oneshot::Sender<()>,
     pub(super) gone: Option<oneshot::Receiver<()>>,
@@ -111,7 +111,7 @@ impl Connection {
             Port::Http => None,
         };
         let (open, gone) = oneshot::channel();
-        Self { stream, pacing: Pacing::new(&line), line, from, preface, _open: open, gone: Some(gone) }
+        Self { stream, reading_since: None, line, from, preface, _open: open, gone: Some(gone) }
     }
 
     /// The client's address, without the port.
@@ -187,19 +187,17 @@ impl AsyncRead for Connection {
         // The task registers first, so that it cannot miss a cut that comes just then.
         this.line.reader.register(context.waker());
         this.check()?;
-        let most = ready!(this.pacing.poll_ready(&this.line, context));
+        // HTTP/2 reads for as long as there is something.
+        let now = this.line.port.clock.now();
+        let since = this.reading_since.take().unwrap_or(now);
+        if now > since + SLICE {
+            context.waker().wake_by_ref();
+            return Poll::Pending;
+        }
         let before = buffer.filled().len();
-        let read = if most < buffer.remaining() {
-            let mut part = ReadBuf::new(buffer.initialize_unfilled_to(most));
-            let read = Pin::new(&mut this.stream).poll_read(context, &mut part);
-            let bytes = part.filled().len();
-            buffer.advance(bytes);
-            read
-        } else {
-            Pin::new(&mut this.stream).poll_read(context, buffer)
-        };
+        let read = Pin::new(&mut this.stream).poll_read(context, buffer);
         let bytes = buffer.filled().len() - before;
-        this.pacing.note(read.is_ready().then_some(bytes));
+        this.reading_since = read.is_ready().then_some(since);
         if bytes > 0 {
             this.line.heard();
         }

@@ -8,6 +8,7 @@ use futures::task::AtomicWaker;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
+use super::overflow::Budget;
 use super::{Connections, Why};
 use crate::listen::Port;
 
@@ -18,6 +19,7 @@ pub(super) struct Line {
     pub(super) port: Arc<Connections>,
     /// The network of the client.
     pub(super) from: IpAddr,
+    pub(super) network_budget: Arc<Budget>,
     use_: Mutex<Use>,
     cut: AtomicBool,
     /// Wakes the task that reads from the socket.
@@ -28,8 +30,6 @@ pub(super) struct Line {
 struct Use {
     /// The number of calls in progress.
     calls: usize,
-    /// The number of calls that have ever begun.
-    begun: usize,
     idle: Idle,
 }
 
@@ -44,20 +44,21 @@ pub(super) struct Idle {
 }
 
 impl Line {
-    pub(super) fn new(id: u64, port: Arc<Connections>, from: IpAddr, now: Instant) -> Arc<Self> {
-        let use_ = Mutex::new(Use { calls: 0, begun: 0, idle: Idle { called: false, since: now } });
-        Arc::new(Self { id, port, from, use_, cut: AtomicBool::new(false), reader: AtomicWaker::new() })
+    pub(super) fn new(
+        id: u64,
+        port: Arc<Connections>,
+        from: IpAddr,
+        network_budget: Arc<Budget>,
+        now: Instant,
+    ) -> Arc<Self> {
+        let use_ = Mutex::new(Use { calls: 0, idle: Idle { called: false, since: now } });
+        Arc::new(Self { id, port, from, network_budget, use_, cut: AtomicBool::new(false), reader: AtomicWaker::new() })
     }
 
     /// The idle time of the connection. `None`: it has a call, or is being closed.
     pub(super) fn idle(&self) -> Option<Idle> {
         let use_ = self.use_.lock();
         (use_.calls == 0 && !self.is_cut()).then_some(use_.idle)
-    }
-
-    /// How many calls have ever begun.
-    pub(super) fn calls_begun(&self) -> usize {
-        self.use_.lock().begun
     }
 
     /// Notes that bytes have arrived. This keeps a peer's connection from being idle: peers send all the time, and
@@ -104,9 +105,7 @@ pub(crate) struct Calling(Arc<Line>);
 
 impl Calling {
     pub(super) fn begin(line: &Arc<Line>) -> Self {
-        let mut use_ = line.use_.lock();
-        use_.calls += 1;
-        use_.begun += 1;
+        line.use_.lock().calls += 1;
         Self(line.clone())
     }
 }

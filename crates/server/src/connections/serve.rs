@@ -5,19 +5,22 @@ use std::pin::{Pin, pin};
 use std::sync::Arc;
 
 use futures::StreamExt as _;
+use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use super::incoming::{Connection, Incoming};
 use super::line::Line;
+use super::overflow;
 
 /// Ends when a connection should finish its calls and then close.
 pub(crate) type Ending = Pin<Box<dyn Future<Output = ()> + Send>>;
 
 /// Serves each connection with `serve` until `stop` ends. Then it waits until all connections have finished their
-/// calls. Dropping the future closes them at once.
+/// calls. Dropping the future closes them at once. Busy connections run on the threads of `overflow`.
 pub(crate) async fn each<F>(
     mut incoming: Incoming,
+    overflow: Handle,
     stop: impl Future<Output = ()>,
     serve: impl Fn(Connection, Ending) -> F,
 ) where
@@ -40,12 +43,12 @@ pub(crate) async fn each<F>(
                         () = line.idled() => {}
                     }
                 });
-                let serving = serve(connection, ending);
+                let serving = overflow::run(serve(connection, ending), cut.0.clone(), overflow.clone());
                 connections.spawn(async move {
                     let _cut = cut;
                     serving.await;
                 });
-                // Each new connection may read for a slice without a turn. Many at once would hold up the open ones.
+                // Each new connection begins on the main threads. Many at once would hold up the open ones.
                 tokio::task::yield_now().await;
             }
             Some(_) = connections.join_next() => {}

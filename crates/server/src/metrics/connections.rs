@@ -3,7 +3,7 @@
 use super::page::{Family, Labels};
 use crate::connections::{Connections, Ports, Why};
 
-pub(super) fn families(ports: &Ports) -> [Family; 6] {
+pub(super) fn families(ports: &Ports) -> [Family; 7] {
     let labels = |port: &Connections| -> Labels { vec![("port", port.port.name().to_owned())] };
     let closed = ports.all().into_iter().flat_map(|port| {
         Why::ALL.map(|why| {
@@ -33,6 +33,11 @@ pub(super) fn families(ports: &Ports) -> [Family; 6] {
             "Connections that the server has closed: made_room and full, as there were too many; silent and idle, as nothing \
              came.",
             closed,
+        ),
+        Family::counters(
+            "ticketrail_connections_overflowed",
+            "How often a connection has moved to the threads for busy connections, because it or its address computed much.",
+            ports.all().map(|port| (labels(port), port.overflowed())),
         ),
         Family::gauge(
             "ticketrail_grpc_unsent_bytes",

@@ -255,6 +255,10 @@ impl StateStore for RocksState {
         self.live.read().flushed.clone()
     }
 
+    fn empty_cache(&self) {
+        self.options.empty_cache();
+    }
+
     fn unflushed_bytes(&self) -> u64 {
         self.live.read().unflushed_bytes
     }

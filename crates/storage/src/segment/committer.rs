@@ -18,13 +18,17 @@ struct Committer<'a> {
     writer: Writer,
     /// Gets the files to delete.
     unused: SyncSender<PathBuf>,
+    /// When old entries next leave memory, and the bytes of the operations since the last time.
+    ages_at: Instant,
+    young_bytes: usize,
 }
 
 /// Writes batches until the log is closing and the queue is empty.
 pub(super) fn run(core: &Core, writer: Writer, unused: SyncSender<PathBuf>) {
-    let mut committer = Committer { core, writer, unused };
+    let mut committer = Committer { core, writer, unused, ages_at: Instant::now(), young_bytes: 0 };
     while let Some(ops) = committer.take() {
-        let cost = ops.iter().map(Op::cost).sum();
+        let cost: usize = ops.iter().map(Op::cost).sum();
+        committer.young_bytes += cost;
         let result = core.check().and_then(|()| committer.commit(&ops));
         committer.settle(&ops, cost, &result);
         for done in ops.into_iter().filter_map(done) {
@@ -85,13 +89,21 @@ fn batch(ops: &[Op]) -> Batch {
 
 impl Committer<'_> {
     /// Waits for operations, and takes as many as fit into one batch. `None`: the log is closing.
-    fn take(&self) -> Option<Vec<Op>> {
+    fn take(&mut self) -> Option<Vec<Op>> {
         let mut state = self.core.state.lock();
-        while state.queue.is_empty() {
+        loop {
+            let now = Instant::now();
+            if now >= self.ages_at {
+                state.evict(std::mem::take(&mut self.young_bytes));
+                self.ages_at = now + self.core.options.tail_age;
+            }
+            if !state.queue.is_empty() {
+                break;
+            }
             if state.closing {
                 return None;
             }
-            self.core.queued.wait(&mut state);
+            self.core.queued.wait_until(&mut state, self.ages_at);
         }
         let options = &self.core.options;
         let mut ops = Vec::new();

@@ -18,6 +18,8 @@ pub struct LogOptions {
     pub owner: Option<Identity>,
     /// Bytes of entries that are kept in memory for readers. Entries that are not synced are kept even beyond this limit.
     pub tail_bytes: usize,
+    /// A synced entry leaves memory after one or two such times. Then only a follower that was away reads it.
+    pub tail_age: Duration,
     /// Bytes of operations that may wait or be in progress. Beyond that, an append waits.
     pub queue_bytes: usize,
     /// The size of one batch, in bytes. A batch has at least one operation.
@@ -40,6 +42,7 @@ impl LogOptions {
             watermark: watermark.into(),
             owner: None,
             tail_bytes: 32 << 20,
+            tail_age: Duration::from_secs(2),
             queue_bytes: 32 << 20,
             batch_bytes: 4 << 20,
             batch_ops: 4096,

@@ -30,6 +30,7 @@ trait Store: Send + Sync {
     fn flush(&self) -> Result<Applied, StateError>;
     fn flushed(&self) -> Applied;
     fn unflushed_bytes(&self) -> u64;
+    fn empty_cache(&self);
     fn checkpoint(self: Arc<Self>) -> Result<AnyCheckpoint, StateError>;
     fn install(&self, checkpoint: &dyn Any) -> Result<(), StateError>;
     fn begin_incoming(self: Arc<Self>, files: &[StateFile]) -> Result<AnyIncoming, StateError>;
@@ -89,6 +90,11 @@ impl AnyState {
     /// As [`StateStore::flushed`].
     pub fn flushed(&self) -> Applied {
         self.0.flushed()
+    }
+
+    /// As [`StateStore::empty_cache`].
+    pub fn empty_cache(&self) {
+        self.0.empty_cache();
     }
 
     /// As [`StateStore::unflushed_bytes`].
@@ -164,6 +170,10 @@ impl<S: StateStore> Store for S {
 
     fn unflushed_bytes(&self) -> u64 {
         StateStore::unflushed_bytes(self)
+    }
+
+    fn empty_cache(&self) {
+        StateStore::empty_cache(self);
     }
 
     fn checkpoint(self: Arc<Self>) -> Result<AnyCheckpoint, StateError> {

@@ -5,11 +5,11 @@ use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use proptest::prelude::*;
 use ticketrail_core::GroupId;
-use ticketrail_storage::log::{LogError, RaftLog};
+use ticketrail_storage::log::{LogError, Payload, RaftLog};
 use ticketrail_storage::segment::{LogOptions, SegmentLog};
 
 use crate::log_model::{GROUPS, Step, check_read, op, step};
@@ -23,6 +23,21 @@ pub(crate) fn options(dir: &Path) -> LogOptions {
         watermark_every: Duration::from_secs(3600),
         ..LogOptions::new(dir.join("raft"), dir.join("WATERMARK"))
     }
+}
+
+#[test]
+fn an_old_entry_leaves_memory_and_is_read_from_its_file() {
+    let dir = tempfile::tempdir().unwrap();
+    let log = SegmentLog::open(LogOptions { tail_age: Duration::from_millis(5), ..options(dir.path()) }).unwrap();
+    let entry = record(1, 1, 100);
+    let Payload::Normal(payload) = entry.payload.clone() else { panic!("a normal entry") };
+    call_durably(&log, &Op::Append(GroupId::FIRST, vec![entry]));
+    let until = Instant::now() + DEADLINE;
+    while !payload.is_unique() {
+        assert!(Instant::now() < until, "the log keeps the entry in memory");
+        thread::yield_now();
+    }
+    assert_eq!(log.read(GroupId::FIRST, 1..2, usize::MAX).unwrap(), [record(1, 1, 100)]);
 }
 
 proptest! {

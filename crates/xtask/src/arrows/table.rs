@@ -35,7 +35,7 @@ pub(super) const CRATES: &[Row] = &[
     Row {
         package: "ticketrail-core",
         uses: &[],
-        outside: Some(&["bytes", "prost", "siphasher", "thiserror"]),
+        outside: Some(&["bytes", "prost", "siphasher", "thiserror", "twox-hash"]),
         outside_in_tests: &["goldenscript", "proptest"],
         never_reaches: &["tokio", "tonic", "librocksdb-sys", "tracing", "rand"],
     },

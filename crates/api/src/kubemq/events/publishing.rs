@@ -10,7 +10,7 @@ use ticketrail_core::{Command, Rejection, limits};
 use ticketrail_proto::kubemq::{Event, Result as Answer};
 use ticketrail_proto::v1;
 use tokio::sync::mpsc::Sender;
-use tonic::{Status, Streaming};
+use tonic::Status;
 
 use super::Channel;
 use crate::Settings;
@@ -19,21 +19,26 @@ use crate::convert::topic::{self, EVENTS};
 use crate::kubemq::message::{CLIENT_ID, MESSAGE_ID, METADATA};
 use crate::kubemq::work::{TIMEOUT, Work};
 use crate::status::{self, Refusal};
+use crate::transport::Requests;
 
 /// Serves a stream until the client has ended it and everything that was read is published.
 pub(in crate::kubemq) async fn serve(
     work: Work,
-    mut incoming: Streaming<Event>,
+    mut incoming: Requests<Event>,
     answers: Sender<Result<Answer, Status>>,
 ) {
     let mut closing = work.queue.closing();
-    let mut waiting = VecDeque::new();
+    let (mut waiting, mut in_progress) = (VecDeque::new(), VecDeque::new());
     let mut publishing: Option<BoxFuture<'static, Vec<Answer>>> = None;
-    let mut reads = true;
+    let (mut reads, mut error) = (true, None);
     while reads || publishing.is_some() || !waiting.is_empty() {
         if publishing.is_none() && !waiting.is_empty() {
             let (work, events) = (work.clone(), batch(&mut waiting));
-            publishing = Some(Box::pin(async move { answered(&work, events).await }));
+            let theirs: Vec<_> = in_progress.drain(..events.len()).collect();
+            publishing = Some(Box::pin(async move {
+                let _in_progress = theirs;
+                answered(&work, events).await
+            }));
         }
         let has_room = waiting.len() < EVENTS && size(&waiting) < limits::BATCH_BYTES;
         tokio::select! {
@@ -46,12 +51,19 @@ pub(in crate::kubemq) async fn serve(
                 }
             }
             () = answers.closed(), if reads => reads = false,
-            event = incoming.message(), if reads && has_room => match event {
-                Ok(Some(event)) => waiting.push_back(event),
-                Ok(None) | Err(_) => reads = false,
+            event = incoming.next(), if reads && has_room => match event {
+                Ok(Some((event, its))) => {
+                    waiting.push_back(event);
+                    in_progress.push_back(its);
+                }
+                Ok(None) => reads = false,
+                Err(status) => (reads, error) = (false, Some(status)),
             },
             () = closing.closed(), if reads => reads = false,
         }
+    }
+    if let Some(error) = error {
+        let _ = answers.send(Err(error)).await;
     }
 }
 

@@ -1,6 +1,7 @@
 //! The order in which requests are proposed.
 
 use bytes::Bytes;
+use ticketrail_core::RequestId;
 use ticketrail_core::command::{Commit, Content, Enqueue, OpenSession, Receive, Settle};
 
 use super::*;
@@ -91,7 +92,7 @@ fn large_requests_of_one_class_do_not_shut_out_the_other() {
         waiting.push(wait);
         queue.push_own(vec![pending]);
     };
-    let is_enqueue = |pending: &PendingRequest| pending.request.command.as_ref().is_some_and(only_enqueues);
+    let is_enqueue = |pending: &PendingRequest| pending.request.command.as_ref().is_some_and(only_produces);
     // Small requests come all the time, and a large enqueue fits beside none of them.
     push(enqueue(LARGE));
     let entries = (1..10).find(|_| {
@@ -122,6 +123,10 @@ fn of_session(session: u64, body: usize) -> (PendingRequest, ReplyReceiver) {
     (PendingRequest { request: Request { id, ..pending.request }, ..pending }, waiting)
 }
 
+fn session(pending: &PendingRequest) -> Option<u64> {
+    pending.request.id.map(|id| id.session)
+}
+
 #[test]
 fn callers_take_turns() {
     let queue = ProposalQueue::new(1 << 20);
@@ -136,10 +141,9 @@ fn callers_take_turns() {
     }
     assert!(push(2, 10).is_ok() && push(3, 10).is_ok(), "a full queue has room for those who have nothing there");
     assert!(push(2, 10).is_ok(), "and for those who have very little");
-    assert!(push(2, (1 << 20) / MODEST_SHARE).is_err());
-    let session = |pending: &PendingRequest| pending.request.id.as_ref().map(|id| id.session);
+    assert!(push(2, 2 << 10).is_err());
     let sessions: Vec<_> = queue.take().iter().filter_map(session).take(5).collect();
-    assert_eq!(sessions, [1, 1, 2, 2, 3], "the others wait for one turn");
+    assert_eq!(sessions, [2, 3, 2, 1, 1], "the small ones go first");
 }
 
 #[test]
@@ -151,7 +155,7 @@ fn a_greedy_producer_waits_for_its_own_enqueues_and_others_pass() {
     assert_eq!((first.len(), queue.take().len()), (1, 0));
     queue.push(of_session(1, 10).0, || panic!("a receive would wait behind the backlog")).expect("room");
     push(2, 10);
-    assert_eq!(queue.take().iter().map(PendingRequest::producer).collect::<Vec<_>>(), [Some((0, 2))]);
+    assert_eq!(queue.take().iter().filter_map(session).collect::<Vec<_>>(), [2]);
     queue.finished(&first);
     assert_eq!((queue.take().len(), queue.drain().len()), (1, 4));
 }
@@ -160,12 +164,55 @@ fn a_greedy_producer_waits_for_its_own_enqueues_and_others_pass() {
 fn what_came_during_a_large_request_goes_before_the_next_one_in_an_entry_of_its_own() {
     let queue = ProposalQueue::new(usize::MAX);
     let push = |session, body| queue.push_own(vec![of_session(session, body).0]);
-    let producers = || queue.take().iter().filter_map(PendingRequest::producer).collect::<Vec<_>>();
+    let producers = || queue.take().iter().filter_map(session).collect::<Vec<_>>();
     (0..2).for_each(|_| push(1, LARGE_BYTES));
     let first = queue.take();
     push(2, 10);
     queue.finished(&first);
-    assert_eq!([producers(), producers()], [[(0, 2)], [(0, 1)]]);
+    assert_eq!([producers(), producers()], [[2], [1]]);
+}
+
+#[test]
+fn many_greedy_producers_together_have_little_in_flight_and_a_small_request_passes_them() {
+    let queue = ProposalQueue::new(usize::MAX);
+    let push = |session, body| queue.push_own(vec![of_session(session, body).0]);
+    (0..2).for_each(|_| (1..=100).for_each(|session| push(session, 100 << 10)));
+    let first = queue.take();
+    assert_eq!([first.len(), queue.take().len(), queue.take().len()], [10, 5, 0], "1.5 MiB");
+    push(101, 1 << 10);
+    assert_eq!(queue.take().iter().filter_map(session).collect::<Vec<_>>(), [101]);
+    queue.finished(&first);
+    assert_eq!(queue.take().len(), 10);
+}
+
+#[test]
+fn greedy_receivers_have_little_in_flight_unless_they_will_get_little() {
+    let in_flight = |messages| {
+        let queue = ProposalQueue::new(usize::MAX);
+        for session in 1..=9 {
+            let (mut pending, _) = PendingRequest::own(Command::Receive(Receive { max: 1_000, ..Receive::default() }));
+            pending.request.id = Some(RequestId { session, ..RequestId::default() });
+            queue.push_own(vec![pending.expecting(messages)]);
+        }
+        let first: Vec<_> = (0..9).flat_map(|_| queue.take()).collect();
+        queue.finished(&first);
+        [first.len(), queue.take().len()]
+    };
+    assert_eq!([in_flight(1_000), in_flight(1)], [[1, 1], [9, 0]]);
+}
+
+#[test]
+fn a_flood_of_small_requests_does_not_starve_a_large_one() {
+    let queue = ProposalQueue::new(usize::MAX);
+    let push = |session, body| queue.push_own(vec![of_session(session, body).0]);
+    push(1, 100 << 10);
+    let entries = (1..10).find(|_| {
+        (0..2 * limits::ENTRY_REQUESTS).for_each(|request| push(2 + request as u64 % 8, 10));
+        let entry = queue.take();
+        queue.finished(&entry);
+        entry.iter().any(|pending| session(pending) == Some(1))
+    });
+    assert_eq!(entries, Some(1));
 }
 
 #[test]
@@ -178,7 +225,7 @@ fn many_sessions_of_one_address_neither_shut_out_nor_delay_another_address() {
     };
     assert!((1..).take_while(|session| push(1, *session)).count() > 50);
     assert!(push(2, 999));
-    let shares: Vec<_> = queue.take().iter().filter_map(|pending| Some(pending.producer()?.0)).collect();
+    let shares: Vec<_> = queue.take().iter().filter_map(|pending| Some(pending.request.id?.share)).collect();
     assert_eq!(shares, [1, 2, 1]);
 }
 
@@ -189,7 +236,7 @@ fn callers_without_sessions_of_their_own_take_turns_by_address_and_by_connection
         let queue = ProposalQueue::new(1 << 20);
         for (token_high, caller) in (1..).zip([1, 1, 1, 2]) {
             let (share, port) = if by_port { (1, caller) } else { (caller, 1) };
-            let (mut pending, _) = enqueue(TURN_BYTES);
+            let (mut pending, _) = enqueue(64 << 10);
             pending.request.id = Some(RequestId { session, token_high, share, port, ..RequestId::default() });
             queue.push(pending, Vec::new).expect("room");
         }

@@ -12,6 +12,7 @@ use futures::stream::FuturesUnordered;
 use futures::{Stream, StreamExt as _};
 use parking_lot::Mutex;
 use ticketrail_core::Request;
+use ticketrail_core::admission::Cost;
 use ticketrail_proto::raft::{
     self as pb, ForwardReply, ForwardRequest, forward_reply::Outcome, forward_request::What,
     forward_service_client::ForwardServiceClient,
@@ -21,6 +22,7 @@ use tokio::time::{MissedTickBehavior, interval, sleep, sleep_until, timeout};
 use tonic::Streaming;
 
 use super::{longest_silence, wire};
+use crate::call::caller::{Caller, room_for};
 use crate::call::{CallError, Deliveries, Done, Unavailable};
 use crate::leader::lease_release::LeaseReleases;
 use crate::peer::connections::{MESSAGE_BYTES, PeerChannel, Peers};
@@ -30,8 +32,8 @@ use crate::request::read::ReadPoint;
 use crate::request::shared::Shared;
 use crate::system::clock::Instant;
 
-/// Calls in flight to leaders at one time, without polls.
-const CALLS: usize = 1 << 16;
+/// The least that a call counts, in bytes. By default, that allows 65,536 calls at a time.
+const CALL_BYTES: usize = 512;
 /// How long one attempt waits for a stream. After that it checks again who leads.
 const LINE_WAIT: Duration = Duration::from_secs(2);
 /// How long it may take to open a stream.
@@ -63,6 +65,8 @@ struct Inner {
     /// How many attempts wait for a stream, by leader.
     wanted: BTreeMap<u64, usize>,
     usage: Usage,
+    /// The bytes that each caller has in flight.
+    callers: BTreeMap<Caller, usize>,
     ended: bool,
 }
 
@@ -85,6 +89,7 @@ enum Kind {
 struct Room {
     forwarding: Arc<ForwardingClient>,
     kind: Kind,
+    caller: Caller,
     bytes: usize,
 }
 
@@ -128,22 +133,23 @@ impl ForwardingClient {
     }
 
     /// Reserves room for a call of `bytes`. Without room, returns how many bytes are in flight.
-    fn room(self: &Arc<Self>, kind: Kind, bytes: usize) -> Result<Room, usize> {
+    fn room(self: &Arc<Self>, kind: Kind, caller: Caller, bytes: usize) -> Result<Room, usize> {
         let mut inner = self.inner.lock();
-        let usage = inner.usage;
-        let full = match kind {
-            Kind::Call => usage.calls >= CALLS,
-            Kind::Poll => usage.polls >= self.max_polls,
+        let (usage, own) = (inner.usage, inner.callers.get(&caller).copied().unwrap_or(0));
+        let (bytes, is_full) = match kind {
+            Kind::Call => (bytes.max(CALL_BYTES), false),
+            Kind::Poll => (bytes, usage.polls >= self.max_polls),
         };
-        if full || (usage.bytes > 0 && usage.bytes + bytes > self.max_bytes) {
+        if is_full || (usage.bytes > 0 && usage.bytes + bytes > room_for(own, bytes, self.max_bytes)) {
             return Err(usage.bytes);
         }
+        inner.callers.insert(caller, own + bytes);
         inner.usage.bytes += bytes;
         match kind {
             Kind::Call => inner.usage.calls += 1,
             Kind::Poll => inner.usage.polls += 1,
         }
-        Ok(Room { forwarding: self.clone(), kind, bytes })
+        Ok(Room { forwarding: self.clone(), kind, caller, bytes })
     }
 
     fn is_wanted(&self, leader: u64) -> bool {
@@ -183,6 +189,10 @@ impl Drop for Room {
     fn drop(&mut self) {
         let mut inner = self.forwarding.inner.lock();
         inner.usage.bytes -= self.bytes;
+        match inner.callers.get_mut(&self.caller) {
+            Some(own) if *own > self.bytes => *own -= self.bytes,
+            Some(_) | None => _ = inner.callers.remove(&self.caller),
+        }
         match self.kind {
             Kind::Call => inner.usage.calls -= 1,
             Kind::Poll => inner.usage.polls -= 1,
@@ -439,8 +449,9 @@ impl Shared {
         repeat: bool,
     ) -> Attempt<Done> {
         let (leader, by) = (bound.leader, bound.answer_by);
-        let request = wire::encode_request(request);
-        let outcome = self.exchange(bound, Kind::Call, request.len(), |now| {
+        let (caller, bytes) = (Caller::of(request.id.as_ref()), Cost::of(request).memory);
+        let outcome = self.exchange(bound, Kind::Call, caller, bytes, |now| {
+            let request = wire::encode_request(request);
             let left = by.saturating_duration_since(now);
             let timeout_ms = millis(left.saturating_sub(RESERVE.min(left / 8)));
             What::Propose(pb::Propose { request, repeat, timeout_ms })
@@ -457,8 +468,8 @@ impl Shared {
         (deadline, auto_create): (Instant, bool),
     ) -> Attempt<Deliveries> {
         let leader = bound.leader;
-        let request = wire::encode_request(request);
-        let outcome = self.exchange(bound, Kind::Poll, request.len(), |now| {
+        let (caller, request) = (Caller::of(request.id.as_ref()), wire::encode_request(request));
+        let outcome = self.exchange(bound, Kind::Poll, caller, request.len(), |now| {
             let wait_ms = millis(deadline.saturating_duration_since(now));
             What::Poll(pb::Poll { request, repeat, wait_ms, auto_create })
         });
@@ -468,7 +479,7 @@ impl Shared {
     /// Asks the leader up to which entry this node must have applied the log before it answers a read.
     pub(crate) async fn read_point_at(self: &Arc<Self>, bound: ForwardLimits) -> Attempt<ReadPoint> {
         let leader = bound.leader;
-        let outcome = self.exchange(bound, Kind::Call, 0, |_| What::ReadIndex(pb::ReadIndex {}));
+        let outcome = self.exchange(bound, Kind::Call, Caller::default(), 0, |_| What::ReadIndex(pb::ReadIndex {}));
         outcome.await.map(|outcome| wire::to_read_point(leader, outcome))
     }
 
@@ -476,11 +487,12 @@ impl Shared {
         self: &Arc<Self>,
         bound: ForwardLimits,
         kind: Kind,
+        caller: Caller,
         bytes: usize,
         what: impl FnOnce(Instant) -> What,
     ) -> Attempt<Outcome> {
         let ForwardLimits { leader, seen, answer_by, .. } = bound;
-        let room = match self.forwarding.room(kind, bytes) {
+        let room = match self.forwarding.room(kind, caller, bytes) {
             Ok(room) => room,
             Err(queued_bytes) => return Attempt::Over(CallError::Overloaded { queued_bytes }),
         };

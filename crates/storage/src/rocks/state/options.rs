@@ -18,6 +18,8 @@ pub(super) const BODY: &str = "body";
 pub(super) const META: &str = "meta";
 /// Values of so many bytes go to blob files. A smaller one costs less to move than to read by itself.
 const BLOB_BYTES: u64 = 512;
+/// The size of the block cache.
+const CACHE_BYTES: usize = 32 << 20;
 
 /// Where the state of a group is, and how much memory it may use.
 #[derive(Clone)]
@@ -38,13 +40,20 @@ pub struct StateOptions {
 impl StateOptions {
     /// The settings for production, with a block cache of its own.
     pub fn new(dir: impl Into<PathBuf>, group: GroupId) -> StateOptions {
-        let cache = Cache::new_lru_cache(32 << 20);
+        let cache = Cache::new_lru_cache(CACHE_BYTES);
         StateOptions { dir: dir.into(), group, memtable_bytes: 64 << 20, buffer_bytes: 12 << 20, lock: None, cache }
     }
 
     /// The same settings for another group. It shares the block cache.
     pub fn sibling(&self, dir: impl Into<PathBuf>, group: GroupId) -> StateOptions {
         StateOptions { dir: dir.into(), group, ..self.clone() }
+    }
+
+    /// Frees the blocks that are not in use.
+    pub(super) fn empty_cache(&self) {
+        let mut cache = self.cache.clone();
+        cache.set_capacity(0);
+        cache.set_capacity(CACHE_BYTES);
     }
 }
 
@@ -129,4 +138,30 @@ fn family(options: &StateOptions) -> Options {
     // queue writes, or little else.
     family.add_compact_on_deletion_collector_factory(65_536, 49_152, 0.75);
     family
+}
+
+#[cfg(test)]
+mod tests {
+    use ticketrail_core::Write;
+
+    use super::*;
+    use crate::rocks::state::RocksState;
+    use crate::state::{Applied, StateStore as _};
+
+    #[test]
+    fn an_emptied_cache_fills_again() {
+        let dir = tempfile::tempdir().unwrap();
+        let options = StateOptions::new(dir.path().join("state"), GroupId::FIRST);
+        let state = RocksState::open(options.clone()).unwrap();
+        let key = |number: u32| [&[1][..], &number.to_be_bytes()].concat();
+        let writes = (0..20_000).map(|number| Write::Put { key: key(number).into(), value: vec![7; 200].into() });
+        state.commit(&writes.collect(), &Applied::default()).unwrap();
+        state.flush().unwrap();
+        for _ in 0..2 {
+            assert!((0..20_000).all(|number| state.read(|view| view.get(&key(number))).unwrap().is_some()));
+            assert!(options.cache.get_usage() > 3 << 20);
+            state.empty_cache();
+            assert!(options.cache.get_usage() < 1 << 20);
+        }
+    }
 }

@@ -486,9 +486,13 @@ async fn more_than_may_be_on_its_way_is_refused() {
     until("a call on its way", || follower.handle.status().forwarded_calls == 1).await;
     let refused = call(&follower.handle, enqueue("orders", &body)).await;
     assert!(matches!(refused, Err(CallError::Overloaded { queued_bytes }) if queued_bytes > 6_000), "{refused:?}");
+    let other = follower.handle.for_client(Some(([10, 0, 0, 9], 1).into()), None);
+    let passes = tokio::spawn(async move { call(&other, enqueue("orders", &body)).await });
+    until("another client finds room", || follower.handle.status().forwarded_calls == 2).await;
     net.hold_answers(&address(1), false);
     waits.await.expect("no panic").expect("an enqueue");
-    assert_eq!(enqueued(&leader), 2);
+    passes.await.expect("no panic").expect("an enqueue");
+    assert_eq!(enqueued(&leader), 3);
     let mut polls = tokio::task::JoinSet::new();
     for _ in 0..2 {
         let handle = follower.handle.clone();

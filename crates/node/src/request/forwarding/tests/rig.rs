@@ -306,6 +306,8 @@ impl AppliedState for Behind {
         self.live.flushed().last
     }
 
+    fn empty_cache(&self) {}
+
     fn unflushed_bytes(&self) -> u64 {
         0
     }
