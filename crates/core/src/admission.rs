@@ -201,12 +201,12 @@ impl Cost {
 
 /// About how many bytes of memory a commit takes up beside its texts and bodies. An empty message is sent in a few bytes.
 pub fn memory_of_parts(commit: &Commit) -> usize {
-    const TAG_BYTES: usize = 128;
+    const TAG_MEMORY_BYTES: usize = 128;
     let Commit { enqueue, publish, saga, .. } = commit;
     let contents = enqueue.iter().filter_map(|part| part.message.as_ref());
     let tags: usize = contents.map(|content| content.tags.len().saturating_add(content.headers.len())).sum();
     let parts = enqueue.len().saturating_add(publish.len()).saturating_add(saga.len());
-    parts.saturating_mul(limits::PART_BYTES).saturating_add(tags.saturating_mul(TAG_BYTES))
+    parts.saturating_mul(limits::PART_BYTES).saturating_add(tags.saturating_mul(TAG_MEMORY_BYTES))
 }
 
 fn keys_of_commit(commit: &Commit) -> usize {

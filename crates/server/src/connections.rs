@@ -36,7 +36,7 @@ pub(crate) use self::files::Ports;
 pub(crate) use self::incoming::{Connection, Incoming, Whence};
 pub(crate) use self::line::Calling;
 pub(crate) use self::overflow::Overflow;
-pub(crate) use self::serve::{Ending, each};
+pub(crate) use self::serve::{Ending, each, until_closed};
 
 use self::line::Line;
 use self::overflow::Budget;
@@ -302,6 +302,8 @@ mod tests {
         let _call = Calling::begin(&third);
         port.leave(&greedy[0]);
         assert!(port.admit(other(1)).is_none(), "it would have as many as the greediest");
+        port.leave(&third);
+        assert!(!port.lines.lock().budgets.contains_key(&other(2)), "no budget is kept without a connection");
         assert_eq!(
             network("2001:db8::1".parse().expect("an address")),
             network("2001:db8::2".parse().expect("an address"))

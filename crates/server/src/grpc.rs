@@ -1,6 +1,5 @@
 //! The gRPC port and its services.
 
-use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -40,7 +39,7 @@ use tonic::transport::server::Connected;
 use tower::{Layer as _, ServiceExt as _};
 
 use crate::config::Config;
-use crate::connections::{CallSet, Ending};
+use crate::connections::{CallSet, Ending, until_closed};
 use crate::health::Health;
 use crate::json::Grpc;
 use crate::metrics::calls::{Calls, CountCalls, Counted};
@@ -104,20 +103,7 @@ where
         .max_concurrent_streams(CONNECTION_CALLS)
         .max_local_error_reset_streams(REFUSED_CALLS)
         .serve_connection(TokioIo::new(connection), service);
-    let until_closed = async move {
-        let mut serving = pin!(serving);
-        let ended = tokio::select! {
-            ended = serving.as_mut() => ended,
-            () = ending => {
-                serving.as_mut().graceful_shutdown();
-                serving.await
-            }
-        };
-        if let Err(error) = ended {
-            tracing::debug!(%error, "a connection has failed");
-        }
-    };
-    calls.run(until_closed).await;
+    calls.run(until_closed(serving, ending, http2::Connection::graceful_shutdown)).await;
 }
 
 /// The descriptions of all services on this port.

@@ -3,7 +3,7 @@
 //! If the server has a certificate, the port speaks HTTPS. Probes and metrics get answers without encryption, too: Kubernetes and
 //! Prometheus need no other settings. The metrics have the names of queues, so with an access file they want a token.
 
-use std::pin::{Pin, pin};
+use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
@@ -33,7 +33,7 @@ use tonic::transport::server::Connected;
 use tower::ServiceExt as _;
 
 use crate::config::Config;
-use crate::connections::{self, Calling, Connection, Ending, Incoming, Ports, Whence};
+use crate::connections::{self, Calling, Connection, Ending, Incoming, Overflow, Ports, Whence};
 use crate::json::Json;
 use crate::listen::Port;
 use crate::local::Local;
@@ -89,6 +89,7 @@ impl Http {
     pub(crate) async fn open(
         config: &Config,
         ports: Ports,
+        overflow: &Overflow,
         guards: &Guards,
         credentials: &Credentials,
         traces: Option<Traces>,
@@ -125,9 +126,10 @@ impl Http {
             let _ = stopped.await;
         };
         let incoming = Incoming::new(listener, ports.http);
-        let task = tokio::spawn(connections::each(incoming, ports.overflow, stopped, move |connection, ending| {
-            serve(pages.clone(), connection, ending)
-        }));
+        let task =
+            tokio::spawn(connections::each(incoming, overflow.handle.clone(), stopped, move |connection, ending| {
+                serve(pages.clone(), connection, ending)
+            }));
         tracing::info!(%address, "answers probes");
         ready.write(&address.to_string())?;
         Ok(Self { board, calls, json, local, server: Some(Server { stop, task }), _ready: ready })
@@ -219,17 +221,8 @@ where
     });
     let mut http = Builder::new();
     http.timer(TokioTimer::new()).header_read_timeout(HEAD_TIMEOUT);
-    let mut serving = pin!(http.serve_connection(TokioIo::new(connection), service));
-    let ended = tokio::select! {
-        ended = serving.as_mut() => ended,
-        () = ending => {
-            serving.as_mut().graceful_shutdown();
-            serving.await
-        }
-    };
-    if let Err(error) = ended {
-        tracing::debug!(%error, "a connection for HTTP has failed");
-    }
+    let serving = http.serve_connection(TokioIo::new(connection), service);
+    connections::until_closed(serving, ending, |serving| serving.graceful_shutdown()).await;
 }
 
 /// The body of a request. Until all of it has arrived, its connection counts as idle, and makes room for others if there is none:

@@ -61,14 +61,14 @@ async fn run_with(config: Config, overflow: &Overflow, shutdown: impl Future<Out
     let files = Files::default();
     let credentials = peers::credentials(&config, &files).await?;
     let guards = Guards { access: access::open(&config, &files).await?, tls: tls::open(&config, &files).await?, files };
-    let ports = Ports::open(&config, overflow.handle.clone())?;
+    let ports = Ports::open(&config)?;
     let ready = ReadyFile::prepare(&config.ready_file);
     let listener = listen::listen(config.listen, Port::Clients).await?;
     let address = listener.local_addr().context("tell the address that is listened on")?;
     let listener = listener.into_std().context("share the port for clients")?;
     let early = listener.try_clone().and_then(TcpListener::from_std).context("share the port for clients")?;
     let (traces, export) = Traces::open(&config)?.unzip();
-    let http = Http::open(&config, ports.clone(), &guards, &credentials, traces).await?;
+    let http = Http::open(&config, ports.clone(), overflow, &guards, &credentials, traces).await?;
     let dir = {
         let config = config.clone();
         tokio::task::spawn_blocking(move || storage::lock(&config)).await.context("open the data directory")??

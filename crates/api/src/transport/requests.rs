@@ -25,7 +25,7 @@ pub(crate) struct InProgress {
 }
 
 impl InProgress {
-    /// Lasts as long as `work`.
+    /// Runs `work`. The request counts as in progress until `work` has ended.
     pub(crate) async fn during<W: Future>(self, work: W) -> W::Output {
         work.await
     }

@@ -15,7 +15,7 @@ impl Spawner {
         Self(Arc::new(spawn))
     }
 
-    /// The one of the connection that `request` came over. Without one, the work gets a task of its own.
+    /// The spawner of the connection that `request` came over. Without a spawner, the work gets a task of its own.
     pub(crate) fn of<T>(request: &Request<T>) -> Self {
         request.extensions().get().cloned().unwrap_or_else(|| Self::new(|work| drop(tokio::spawn(work))))
     }

@@ -1,4 +1,6 @@
-//! Tells clients apart, so that one cannot take what the others need.
+//! Identifies the client of a request, so that a greedy client cannot fill the proposal queue or the stream to the leader.
+
+use std::collections::BTreeMap;
 
 use ticketrail_core::RequestId;
 
@@ -23,7 +25,7 @@ pub(crate) struct Caller {
 impl Caller {
     /// The caller of a request with this id.
     pub(crate) fn of(id: Option<&RequestId>) -> Self {
-        // Only calls without a session of their client have a port. Session ids are random, so they are hardly ever as low as one.
+        // Only calls without a session of their client have a port. Session ids are random, so they hardly ever equal a port.
         let number = |id: &RequestId| if id.port == 0 { id.session } else { id.port.into() };
         id.map_or_else(Self::default, |id| Self { share: id.share, number: number(id) })
     }
@@ -41,4 +43,12 @@ pub(crate) fn room_for(own: usize, more: usize, limit: usize) -> usize {
         (false, 0) => 2,
         (false, _) => 1,
     })
+}
+
+/// Subtracts `amount` from the count of `key`, and removes a count that reaches zero.
+pub(crate) fn count_down<K: Ord>(counts: &mut BTreeMap<K, usize>, key: &K, amount: usize) {
+    match counts.get_mut(key) {
+        Some(count) if *count > amount => *count -= amount,
+        Some(_) | None => _ = counts.remove(key),
+    }
 }

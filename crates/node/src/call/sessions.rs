@@ -109,7 +109,8 @@ impl Sessions {
         Slot(Arc::new(Claim { sessions: self.clone(), session, seq: OnceLock::new() }), Source::default())
     }
 
-    /// Gives free slots to the calls that wait. If each call took its own, a call of a busy connection would hold up the next one.
+    /// Gives free slots to the calls that wait. If the calls took their slots one after the other, a call of a busy
+    /// connection would hold up the calls behind it.
     fn hand_out(self: &Arc<Self>) {
         loop {
             let mut pool = self.pool.lock();

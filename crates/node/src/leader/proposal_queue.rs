@@ -71,8 +71,9 @@ pub(crate) struct PendingRequest {
     /// What it needs from its queues. It is freed when the outcome is known.
     pub(crate) reservation: Option<Reservation>,
     own: bool,
-    /// The most that it may cost, and what it probably does.
+    /// The most that the request may cost. It decides what fits into an entry.
     cost: Cost,
+    /// What the request will probably cost. It decides the order, and counts for the limits in flight.
     load: Cost,
     /// The class for which it counts while it is in flight.
     in_flight_as: Option<Class>,

@@ -20,7 +20,7 @@ use tokio::time::Instant;
 
 use super::SLICE;
 
-/// The calls of one connection. HTTP/2 starts them through a clone, and a call may start further work so.
+/// The calls of one connection. HTTP/2 starts each call through a clone of the set. A call can start further work in the same way.
 #[derive(Clone)]
 pub(crate) struct CallSet(Arc<Shared>);
 

@@ -6,7 +6,6 @@ use std::time::Duration;
 use anyhow::{Context as _, ensure};
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use ticketrail_api::Memory;
-use tokio::runtime::Handle;
 
 use super::Connections;
 use crate::config::Config;
@@ -35,13 +34,11 @@ pub(crate) struct Ports {
     pub(crate) http: Arc<Connections>,
     /// The memory for their requests and answers.
     pub(crate) memory: Memory,
-    /// The threads for busy connections.
-    pub(crate) overflow: Handle,
 }
 
 impl Ports {
     /// Raises the limit of open files as far as possible, and divides it.
-    pub(crate) fn open(config: &Config, overflow: Handle) -> anyhow::Result<Self> {
+    pub(crate) fn open(config: &Config) -> anyhow::Result<Self> {
         let files = raise()?;
         ensure!(
             files >= FEWEST,
@@ -64,7 +61,6 @@ impl Ports {
             peers: on(Port::Peers, peers),
             http: on(Port::Http, http),
             memory,
-            overflow,
         })
     }
 

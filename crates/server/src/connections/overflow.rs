@@ -60,7 +60,7 @@ impl Drop for Overflow {
 
 /// Lets the other threads of the server go first while all cores are busy. Only Linux has a priority for each thread.
 fn lower_priority() {
-    // A blocking thread has the priority of the thread that starts it, so this must not add to it.
+    // A new thread inherits the priority of the thread that starts it. So this counts from the main thread's priority.
     if cfg!(target_os = "linux")
         && let Err(error) = getpriority_process(Some(getpid())).and_then(|main| setpriority_process(None, main + 5))
     {
@@ -71,9 +71,9 @@ fn lower_priority() {
 /// A budget of processor time: a token bucket, kept as the time at which it is full again.
 #[derive(Debug)]
 pub(super) struct Budget {
-    /// It refills by one part in so many of the time that passes.
+    /// 4 stands for a quarter of a core: the budget refills by 1 ms in every 4 ms.
     parts: u32,
-    /// What it holds when it is full.
+    /// The processor time in a full budget.
     burst: Duration,
     full_at: Mutex<Instant>,
 }
@@ -95,12 +95,12 @@ const CALM_CREDIT: i64 = 1_000;
 const CALM_DEBT: f32 = 3.0;
 
 impl Budget {
-    /// For all that one connection does.
+    /// The budget of one connection. Its time counts on the main threads and on the overflow threads.
     fn of_connection(now: Instant) -> Self {
         Self { parts: 4, burst: Duration::from_millis(10), full_at: Mutex::new(now) }
     }
 
-    /// For what the connections of one network do on the main threads.
+    /// The budget that the connections of one network share. Only their time on the main threads counts.
     pub(super) fn of_network(now: Instant) -> Self {
         Self { parts: 3, burst: Duration::from_millis(10), full_at: Mutex::new(now) }
     }

@@ -60,6 +60,24 @@ pub(crate) async fn each<F>(
     while connections.join_next().await.is_some() {}
 }
 
+/// Runs a connection of hyper until it closes. After `ending`, `shut_down` lets it finish its calls first.
+pub(crate) async fn until_closed<C>(serving: C, ending: Ending, shut_down: fn(Pin<&mut C>))
+where
+    C: Future<Output = hyper::Result<()>>,
+{
+    let mut serving = pin!(serving);
+    let ended = tokio::select! {
+        ended = serving.as_mut() => ended,
+        () = ending => {
+            shut_down(serving.as_mut());
+            serving.await
+        }
+    };
+    if let Err(error) = ended {
+        tracing::debug!(%error, "a connection has failed");
+    }
+}
+
 /// Closes a connection that is still open when its task ends.
 struct Cut(Arc<Line>);
 

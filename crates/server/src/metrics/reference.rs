@@ -32,8 +32,7 @@ fn families() -> Vec<Family> {
     let queue = QueueRef { namespace: String::new(), name: String::new() };
     let calls = crate::grpc::calls(None).expect("the services");
     calls.end_one();
-    let overflow = crate::connections::Overflow::start().expect("threads");
-    let ports = Ports::open(&Config::defaults(), overflow.handle.clone()).expect("ports");
+    let ports = Ports::open(&Config::defaults()).expect("ports");
     let mut families = vec![super::build()];
     families.extend(queues::of_one_queue());
     families.extend(members::families(&cluster));

@@ -34,9 +34,9 @@ pub(in crate::kubemq) async fn serve(
     while reads || publishing.is_some() || !waiting.is_empty() {
         if publishing.is_none() && !waiting.is_empty() {
             let (work, events) = (work.clone(), batch(&mut waiting));
-            let theirs: Vec<_> = in_progress.drain(..events.len()).collect();
+            let of_batch: Vec<_> = in_progress.drain(..events.len()).collect();
             publishing = Some(Box::pin(async move {
-                let _in_progress = theirs;
+                let _in_progress = of_batch;
                 answered(&work, events).await
             }));
         }
@@ -52,9 +52,9 @@ pub(in crate::kubemq) async fn serve(
             }
             () = answers.closed(), if reads => reads = false,
             event = incoming.next(), if reads && has_room => match event {
-                Ok(Some((event, its))) => {
+                Ok(Some((event, of_event))) => {
                     waiting.push_back(event);
-                    in_progress.push_back(its);
+                    in_progress.push_back(of_event);
                 }
                 Ok(None) => reads = false,
                 Err(status) => (reads, error) = (false, Some(status)),

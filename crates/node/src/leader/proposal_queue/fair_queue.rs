@@ -10,14 +10,15 @@ use ticketrail_core::Command;
 use ticketrail_core::admission::{Cost, only_produces};
 
 use super::{PendingRequest, RequestGroup, bytes_of};
-use crate::call::caller::{Caller, room_for};
+use crate::call::caller::{Caller, count_down, room_for};
 
 /// A larger group counts as this many bytes. Otherwise it would wait long for a flood of small ones.
 const LARGEST_BYTES: usize = 64 << 10;
 /// A caller whose new messages in flight write this many bytes must wait. Entries are applied in order, so all other callers wait
 /// for those bytes.
 pub(super) const CALLER_IN_FLIGHT_BYTES: usize = 256 << 10;
-/// The bytes that all new messages in flight may write. Small requests may pass this, and one that has only small ones before it.
+/// The bytes that all new messages in flight may write. A small request may pass this limit. So may a large request
+/// while only small requests are in flight.
 const IN_FLIGHT_BYTES: usize = 1_536 << 10;
 /// The same for their keys.
 const IN_FLIGHT_KEYS: usize = 4_096;
@@ -48,7 +49,7 @@ pub(super) struct FairQueue {
     /// The callers, by when their next group is due and then by arrival.
     due: BTreeMap<(u64, u64), Caller>,
     /// How many callers each address has here.
-    addresses: BTreeMap<u32, u64>,
+    addresses: BTreeMap<u32, usize>,
     /// The clock, in bytes.
     served: u64,
     arrivals: u64,
@@ -69,12 +70,13 @@ struct Waiting {
 /// Whether a group must wait for requests in flight.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Passage {
-    /// It never has to.
+    /// The group is small, and never waits.
     Small,
+    /// The group fits beside the requests in flight.
     Fits,
-    /// It waits for those of its own caller.
+    /// The group waits for the requests of its own caller.
     CallerBusy,
-    /// It waits for those of all callers.
+    /// The group waits for the requests of all callers.
     NoRoom,
 }
 
@@ -143,7 +145,7 @@ impl FairQueue {
     fn schedule(&mut self, caller: Caller, size: u64) {
         let callers = self.addresses.get(&caller.share).copied().unwrap_or(1);
         self.arrivals += 1;
-        self.due.insert((self.served + size * callers, self.arrivals), caller);
+        self.due.insert((self.served + size * callers as u64, self.arrivals), caller);
     }
 
     fn pop_due(&mut self) -> Option<RequestGroup> {
@@ -169,10 +171,7 @@ impl FairQueue {
 
     fn leave(&mut self, caller: Caller) {
         self.callers.remove(&caller);
-        match self.addresses.get_mut(&caller.share) {
-            Some(callers) if *callers > 1 => *callers -= 1,
-            Some(_) | None => _ = self.addresses.remove(&caller.share),
-        }
+        count_down(&mut self.addresses, &caller.share, 1);
     }
 
     /// Whether a group need not wait for requests in flight.
@@ -211,11 +210,7 @@ impl FairQueue {
 
     /// Notes that a request is no longer in flight. It may have been proposed before the queue was drained.
     pub(super) fn finished(&mut self, pending: &PendingRequest) {
-        let caller = Caller::of(pending.request.id.as_ref());
-        match self.in_flight.get_mut(&caller) {
-            Some(bytes) if *bytes > pending.load.written => *bytes -= pending.load.written,
-            Some(_) | None => _ = self.in_flight.remove(&caller),
-        }
+        count_down(&mut self.in_flight, &Caller::of(pending.request.id.as_ref()), pending.load.written);
         self.all_in_flight = self.all_in_flight.minus(pending.load);
     }
 

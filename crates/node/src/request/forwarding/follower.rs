@@ -22,7 +22,7 @@ use tokio::time::{MissedTickBehavior, interval, sleep, sleep_until, timeout};
 use tonic::Streaming;
 
 use super::{longest_silence, wire};
-use crate::call::caller::{Caller, room_for};
+use crate::call::caller::{Caller, count_down, room_for};
 use crate::call::{CallError, Deliveries, Done, Unavailable};
 use crate::leader::lease_release::LeaseReleases;
 use crate::peer::connections::{MESSAGE_BYTES, PeerChannel, Peers};
@@ -189,10 +189,7 @@ impl Drop for Room {
     fn drop(&mut self) {
         let mut inner = self.forwarding.inner.lock();
         inner.usage.bytes -= self.bytes;
-        match inner.callers.get_mut(&self.caller) {
-            Some(own) if *own > self.bytes => *own -= self.bytes,
-            Some(_) | None => _ = inner.callers.remove(&self.caller),
-        }
+        count_down(&mut inner.callers, &self.caller, self.bytes);
         match self.kind {
             Kind::Call => inner.usage.calls -= 1,
             Kind::Poll => inner.usage.polls -= 1,
@@ -216,13 +213,7 @@ impl<'f> WaitingForStream<'f> {
 
 impl Drop for WaitingForStream<'_> {
     fn drop(&mut self) {
-        let mut inner = self.forwarding.inner.lock();
-        if let Some(count) = inner.wanted.get_mut(&self.leader) {
-            *count -= 1;
-            if *count == 0 {
-                inner.wanted.remove(&self.leader);
-            }
-        }
+        count_down(&mut self.forwarding.inner.lock().wanted, &self.leader, 1);
     }
 }
 
