@@ -58,6 +58,7 @@ impl Apart {
             Command::DeleteDependency(_) | Command::SetBreaker(_) => Ok(true),
             Command::Expire(_)
             | Command::Tick(_)
+            | Command::FireTimers(_)
             | Command::InitCluster(_)
             | Command::UseFormat(_)
             | Command::AddRaftGroup(_)
@@ -133,8 +134,14 @@ impl Apart {
         Ok(self.has(queue.as_ref().map(|queue| &queue.name)))
     }
 
-    /// How many timers an entry has fired for work that is left out. A timer that fires is deleted.
-    pub(crate) fn fired(&self, view: &MemView, now: &Clock, writes: &WriteSet) -> anyhow::Result<u32> {
+    /// How many timers the ticks of an entry have fired for work that is left out: not those `ahead`. A timer that fires is deleted.
+    pub(crate) fn fired(
+        &self,
+        view: &MemView,
+        now: &Clock,
+        writes: &WriteSet,
+        ahead: &BTreeSet<&[u8]>,
+    ) -> anyhow::Result<u32> {
         let mut fired = 0;
         if self.is_empty() {
             return Ok(fired);
@@ -155,10 +162,20 @@ impl Apart {
                 }
                 _ => false,
             };
-            fired += u32::from(is_theirs);
+            fired += u32::from(is_theirs && !ahead.contains(&key[..]));
         }
         Ok(fired)
     }
+}
+
+/// The time, kind, queue, lane and sequence in the key of a timer. `None`: it is not one of a queue.
+pub(crate) fn timer_of_a_queue(key: &[u8]) -> Option<(u64, u8, u64, u8, u64)> {
+    let (due, rest) = key.strip_prefix(&[TIMER])?.split_first_chunk()?;
+    let (kind, rest) = rest.split_first().filter(|(kind, _)| OF_QUEUES.contains(kind))?;
+    let (queue, rest) = rest.split_first_chunk()?;
+    let (lane, sequence) = rest.split_first()?;
+    let sequence = u64::from_be_bytes(sequence.try_into().ok()?);
+    Some((u64::from_be_bytes(*due), *kind, u64::from_be_bytes(*queue), *lane, sequence))
 }
 
 fn all_or_none(theirs: usize, all: usize, what: &str) -> anyhow::Result<bool> {

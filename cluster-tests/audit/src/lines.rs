@@ -7,7 +7,9 @@ use anyhow::{bail, ensure};
 use ticketrail_core::command::{Expire, Target};
 use ticketrail_core::query::{Delivery, MessageInfo, MessageState};
 use ticketrail_core::reply::{Answered, Expired, Handle, Received, RescheduleOutcome, RescheduleResult};
-use ticketrail_core::{Answer, Command, Effect, MemView, MessageId, Query, Rejection, Reply, Request, answer};
+use ticketrail_core::{
+    Answer, Command, Effect, MemView, MessageId, Query, Rejection, Reply, Request, TimerKind, answer, due_timers,
+};
 use ticketrail_history::format::{self, Applied, AuditLine, Grant, Position, SettleOutcome, Token};
 use ticketrail_history::recorder::JsonLines;
 use ticketrail_history::run;
@@ -56,7 +58,7 @@ impl Lines {
         ensure!(requests.len() == replies.len(), "expected a reply a request in entry {:?}", step.at);
         self.ended.clear();
         self.removed.clear();
-        self.timers_apart = self.apart.fired(step.view, &at, &step.outcome.writes)?;
+        self.timers_apart = self.apart.fired(step.view, &at, &step.outcome.writes, &fired_ahead(step)?)?;
         let mut lines = Vec::with_capacity(requests.len());
         for ((request, result), ordinal) in requests.iter().zip(replies).zip(0u32..) {
             let rid = request.id.as_ref().map(words::rid);
@@ -109,6 +111,17 @@ impl Lines {
                 Applied::Taken { d: received.taken.iter().map(words::taken).collect::<anyhow::Result<_>>()? }
             }
             (_, Answered::Received(received)) => self.granted(step.view, received)?,
+            (Command::FireTimers(fire), Answered::Ticked(ticked)) => {
+                let keys = fire.keys.iter().take(usize::try_from(ticked.fired)?);
+                let mut t = Vec::new();
+                for timer in keys.filter_map(|key| apart::timer_of_a_queue(key)) {
+                    if !self.apart.own(step.view, timer.2)? {
+                        t.push(timer);
+                    }
+                }
+                let applied = Applied::Ticked { n: u32::try_from(t.len())?, more: false };
+                return Ok((format::Command::FireAhead { t }, applied, replay));
+            }
             (_, Answered::Ticked(ticked)) => {
                 let more = step.outcome.effects.contains(&Effect::TickAgain);
                 let left_out = std::mem::take(&mut self.timers_apart).min(ticked.fired);
@@ -248,4 +261,21 @@ pub fn write_audit(dir: &Path, log: &impl RaftLog, last: u64) -> anyhow::Result<
     })?;
     file.finish()?;
     Ok(written)
+}
+
+/// The keys of the timers that an entry has fired ahead of their turn, and not by a tick.
+fn fired_ahead<'e>(step: &Step<'e>) -> anyhow::Result<BTreeSet<&'e [u8]>> {
+    let (mut ahead, mut follows_tick) = (BTreeSet::new(), false);
+    for (request, reply) in step.entry.requests.iter().zip(&step.outcome.replies) {
+        follows_tick |= matches!(request.command, Some(Command::Tick(_)));
+        let Some(Command::FireTimers(fire)) = &request.command else { continue };
+        let Ok(Reply { answered: Some(Answered::Ticked(ticked)), .. }) = reply else { continue };
+        let mut keys: Vec<&[u8]> = fire.keys.iter().take(usize::try_from(ticked.fired)?).map(AsRef::as_ref).collect();
+        for kind in TimerKind::ALL.into_iter().filter(|_| follows_tick) {
+            let last = due_timers(step.view, kind, &Default::default(), 0)?.fired_until;
+            keys.retain(|key| key.first() != last.first() || **key > *last);
+        }
+        ahead.extend(keys);
+    }
+    Ok(ahead)
 }

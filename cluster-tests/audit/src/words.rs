@@ -54,6 +54,8 @@ pub fn command(command: &Command) -> anyhow::Result<format::Command> {
             format::Command::Singleton
         }
         Command::Tick(_) => format::Command::Tick,
+        // Only the reply says which of them the entry had room for.
+        Command::FireTimers(_) => format::Command::FireAhead { t: Vec::new() },
         Command::InitCluster(_) => format::Command::Init,
         Command::OpenSession(open) => format::Command::Open { renew: open.renew, s: open.session, share: open.share },
         Command::CloseSession(close) => format::Command::End { s: close.session },

@@ -9,13 +9,14 @@ use ticketrail_audit::lines::Lines;
 use ticketrail_audit::log::{Before, Step};
 use ticketrail_core::command::{
     Ack, AcquireSingleton, CloseQueue, CloseSession, Commit, Content, CreateQueue, DeleteNamespace, DeleteQueue,
-    Enqueue, Expire, ExpiredLease, Extend, Failure, Fence, InitCluster, OpenSession, Pause, PauseQueue, PurgeQueue,
-    QueueRef, QueueSettings, Receive, Release, Reschedule, Retry, RetryPolicy, SetNamespace, Settle, Shed, ShedRule,
-    SingletonRef, Target, Tick, UpdateQueue, Verdict,
+    Enqueue, Expire, ExpiredLease, Extend, Failure, Fence, FireTimers, InitCluster, OpenSession, Pause, PauseQueue,
+    PurgeQueue, QueueRef, QueueSettings, Receive, Release, Reschedule, Retry, RetryPolicy, SetNamespace, Settle, Shed,
+    ShedRule, SingletonRef, Target, Tick, UpdateQueue, Verdict,
 };
 use ticketrail_core::reply::{EnqueueOutcome, PlaceRecord};
 use ticketrail_core::{
-    Answer, Answered, Command, Entry, LogPosition, MemView, Query, Request, RequestId, Timestamp, answer, apply,
+    Answer, Answered, Command, Entry, LogPosition, MemView, Query, Request, RequestId, TimerKind, Timestamp, answer,
+    apply, due_timers,
 };
 use ticketrail_history::format::body;
 use ticketrail_history::generate::Random;
@@ -244,7 +245,8 @@ impl Traffic {
                 let (worker, fences) = ("w".into(), self.fences());
                 Command::Receive(Receive { queues, max, max_bytes, lease_ms, worker, auto_ack, fences })
             }
-            60..72 => Command::Tick(Tick {}),
+            60..69 => Command::Tick(Tick {}),
+            69..72 => Command::FireTimers(FireTimers { keys: self.overdue() }),
             72..84 => Command::Expire(Expire { leases: self.expired() }),
             84 => {
                 // Now and then one that is there, or was.
@@ -286,6 +288,13 @@ impl Traffic {
         }
     }
 
+    /// The timers of one queue that are due.
+    fn overdue(&mut self) -> Vec<Bytes> {
+        let due = due_timers(&self.view, TimerKind::OfQueues, &Bytes::new(), 50).unwrap().timers;
+        let last = due.last().map(|(_, owner)| *owner);
+        due.into_iter().filter(|(_, owner)| Some(*owner) == last).map(|(key, _)| key).collect()
+    }
+
     /// Leases as a leader would name them, and some that go on.
     fn expired(&mut self) -> Vec<ExpiredLease> {
         let Answer::Leases(leases) = answer(&self.view, &Query::Leases { after: None, limit: 50 }).unwrap() else {
@@ -307,7 +316,10 @@ impl Traffic {
             return self.repeats.swap_remove(at);
         }
         let command = self.command();
-        let by_session = !matches!(command, Command::Tick(_) | Command::Expire(_) | Command::InitCluster(_));
+        let by_session = !matches!(
+            command,
+            Command::Tick(_) | Command::FireTimers(_) | Command::Expire(_) | Command::InitCluster(_)
+        );
         if self.sessions.is_empty() || !by_session || self.random.chance(200) {
             return Request::anonymous(command);
         }

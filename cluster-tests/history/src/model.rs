@@ -160,8 +160,8 @@ pub struct Model {
     trial: Option<Vec<QueueName>>,
     /// What the last receive took at most once.
     taken: Vec<DeliveredMessage>,
-    /// The ids of messages that were acked where outcomes are kept: the place of the outcome.
-    done: FastUndo<MessageId, (u64, u64)>,
+    /// The places of birth of messages that were acked where outcomes are kept: the place of the outcome.
+    done: FastUndo<(u64, u64), (u64, u64)>,
 }
 
 impl Model {
@@ -306,6 +306,7 @@ impl Model {
             }
             Command::Expire { l } => self.expire(l, told, pick),
             Command::Tick => self.tick(told),
+            Command::FireAhead { t } => self.fire_ahead(t),
             Command::Init => Ok(Applied::Initialized { first: !std::mem::replace(&mut self.initialized, true) }),
             Command::Open { renew, s, share } => {
                 Ok(match self.sessions.open(*renew, *s, *share, self.at.index, self.clock.lease) {
@@ -525,7 +526,7 @@ impl Model {
 
     /// What came of a message that was acked, while that is kept.
     pub fn outcome(&self, id: MessageId) -> Option<Done> {
-        let (queue, seq) = self.done.get(&id)?;
+        let (queue, seq) = self.done.get(&(id.queue, id.sequence))?;
         let queue = self.queues.get(queue)?;
         let outcome = queue.outcomes.get(seq).filter(|outcome| outcome.id == id)?;
         let (q, at, until, rc, h) = (queue.name.clone(), outcome.at, outcome.until, outcome.rc, outcome.h);

@@ -4,11 +4,12 @@
 
 use std::time::{Duration, Instant};
 
-use anyhow::ensure;
+use anyhow::{Context as _, ensure};
 use ticketrail_cluster_tests::faults::anonymous_mib;
 use ticketrail_cluster_tests::load;
 use ticketrail_cluster_tests::server::Server;
 use ticketrail_cluster_tests::size::size;
+use ticketrail_poll::poll;
 
 use crate::turns;
 
@@ -48,5 +49,28 @@ fn a_backlog_is_not_kept_in_memory_and_not_read_at_a_restart() -> anyhow::Result
     // Memtables, log tail and caches have fixed sizes, 260 MiB at most together; the backlog must not stand beside them.
     ensure!(full_mib < 512, "expected memory that does not grow with the backlog, but it is {full_mib} MiB");
     ensure!(server.stop()?.success(), "expected a clean stop:\n{}", server.log());
+    Ok(())
+}
+
+#[test]
+fn a_quiet_node_gives_the_memory_of_a_burst_back() -> anyhow::Result<()> {
+    let _together = turns::together();
+    let dir = tempfile::tempdir()?;
+    let mut server = Server::start(dir.path(), &["--flush-age", "1s"])?;
+    let addresses = [server.url()];
+    load::one_message(&addresses, "first")?;
+    let before = anonymous_mib(server.child()?)?;
+    // The workers read what was flushed, so the block cache fills too.
+    load::fill(&addresses, QUEUE, 40_000, 2 * BODY)?;
+    load::drain(&addresses, QUEUE)?;
+    let (busy, most) = (anonymous_mib(server.child()?)?, before + before / 2);
+    ensure!(busy > most, "expected a burst that takes memory, but {before} MiB became {busy}");
+    let mut now = busy;
+    poll(Duration::from_secs(120), || {
+        now = anonymous_mib(server.child()?)?;
+        Ok((now <= most).then_some(()))
+    })
+    .with_context(|| format!("expected {before} MiB to be at most {most} after a burst, but they are {now}"))?;
+    println!("{before} MiB before a burst, {busy} at its end, {now} afterwards");
     Ok(())
 }

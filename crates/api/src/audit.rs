@@ -310,6 +310,7 @@ impl Deed {
             | Command::Receive(_)
             | Command::Expire(_)
             | Command::Tick(_)
+            | Command::FireTimers(_)
             | Command::InitCluster(_)
             | Command::UseFormat(_)
             | Command::RecordChange(_)

@@ -314,6 +314,8 @@ pub fn reason_of(error: &CallError) -> &'static str {
 impl From<Refusal> for Status {
     fn from(refusal: Refusal) -> Status {
         let Refusal { code, reason, message, metadata, retry_after, field } = refusal;
+        let message = shortened(message);
+        let metadata = metadata.into_iter().map(|(key, value)| (key, shortened(value))).collect();
         let mut details = Vec::new();
         if let Some(after) = retry_after {
             details.push(detail("RetryInfo", &pb::RetryInfo { retry_delay: Some(crate::convert::duration(after)) }));
@@ -321,12 +323,23 @@ impl From<Refusal> for Status {
         details
             .push(detail("ErrorInfo", &ErrorInfo { reason: reason.into(), domain: reason::DOMAIN.into(), metadata }));
         if let Some(FieldError { field, reason: description, limit: _ }) = field.map(|error| *error) {
+            let (field, description) = (shortened(field), shortened(description));
             let violation = pb::bad_request::FieldViolation { field, description, ..Default::default() };
             details.push(detail("BadRequest", &pb::BadRequest { field_violations: vec![violation] }));
         }
         let status = pb::Status { code: code.into(), message: message.clone(), details };
         Status::with_details(code, message, status.encode_to_vec().into())
     }
+}
+
+/// Leaves out the middle of a long text, which quotes what a client has sent. gRPC clients drop a status of more than 8 KiB, and
+/// report a lack of resources instead.
+fn shortened(mut text: String) -> String {
+    const EACH_END: usize = 400;
+    if text.len() > 2 * EACH_END {
+        text.replace_range(text.floor_char_boundary(EACH_END)..text.floor_char_boundary(text.len() - EACH_END), "…");
+    }
+    text
 }
 
 /// `google.rpc.ErrorInfo` with sorted metadata. The generated type has a hash map, whose order differs from process to
@@ -470,6 +483,15 @@ mod tests {
 
     pub(crate) fn pairs(list: &[(&str, &str)]) -> Vec<(String, String)> {
         list.iter().map(|(k, v)| (k.to_string(), v.to_string())).collect()
+    }
+
+    #[test]
+    fn a_status_that_quotes_a_long_value_fits_into_the_headers_that_clients_accept() {
+        let reason = format!("expected none, but got {:?}; leave it out", "€".repeat(20_000));
+        let status = Status::from(Refusal::from(FieldError::new("namespace", reason)));
+        assert!(status.message().contains("expected none") && status.message().ends_with("leave it out"));
+        let answer = status.into_http::<()>();
+        assert!(answer.headers().values().map(|value| value.len()).sum::<usize>() < 8_000);
     }
 
     #[test]

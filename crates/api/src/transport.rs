@@ -59,7 +59,7 @@ struct Methods {
 }
 
 /// The names of methods that only read begin with one of these.
-const READS: [&str; 3] = ["Get", "List", "Peek"];
+const READS: [&str; 6] = ["Count", "Find", "Get", "List", "Peek", "Preview"];
 
 /// KubeMQ's SDKs open their streams before they have anything to ask, and some never open a second one.
 const PATIENT: &str = "kubemq";
@@ -147,6 +147,10 @@ where
         }
         let Methods { streaming, patient, reading, requests, types } = &*self.layer.methods;
         let path = request.uri().path();
+        if !requests.contains_key(path) {
+            let text = "expected a method that this version of the server has: compare its name with the .proto files";
+            return Box::pin(async move { Ok(Status::unimplemented(text).into_http()) });
+        }
         let (streams, reads, is_patient) = (streaming.contains(path), reading.contains(path), patient.contains(path));
         let size = || requests.get(path).map(|number| DecodedSize::new(types.clone(), *number));
         let is_compressed = request.headers().get("grpc-encoding").is_some_and(|encoding| encoding == "gzip");

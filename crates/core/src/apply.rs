@@ -17,7 +17,7 @@ use crate::singleton::fence;
 use crate::state::Txn;
 use crate::state::view::View;
 use crate::state::writes::WriteSet;
-use crate::time::{Timestamp, clock, tick};
+use crate::time::{Timestamp, clock, overdue, tick};
 use crate::topic::{self, subscription};
 use crate::{LogPosition, audit, cluster, dependency, namespace, saga, schedule, session, singleton};
 
@@ -146,6 +146,7 @@ pub(crate) fn run(txn: &mut Txn<'_>, command: &Command) -> Result<Answered, Erro
         Command::Receive(receive) => receive::run(txn, receive),
         Command::Expire(expire) => lease_expiry::run(txn, expire),
         Command::Tick(_) => tick::run(txn),
+        Command::FireTimers(fire) => overdue::run(txn, fire),
         Command::InitCluster(init) => cluster::init(txn, init),
         Command::UseFormat(command) => cluster::format::run(*command),
         Command::AddRaftGroup(add) => cluster::raft_groups::add(txn, add),

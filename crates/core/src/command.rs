@@ -10,7 +10,7 @@ pub use crate::dependency::delete::DeleteDependency;
 pub use crate::dependency::open_and_close::SetBreaker;
 pub use crate::dependency::put::PutDependency;
 pub use crate::dependency::settings::DependencySettings;
-use crate::entry::{AUDIT_FORMAT, GROUPS_FORMAT, PROTECT_FORMAT, QUEUE_FORMAT, SAGA_FORMAT};
+use crate::entry::{AUDIT_FORMAT, GROUPS_FORMAT, PROTECT_FORMAT, QUEUE_FORMAT, SAGA_FORMAT, TIMERS_FORMAT};
 pub use crate::entry::{ENTRY_FORMATS, Entry, EntryError, Request, RequestId};
 pub use crate::namespace::{DeleteNamespace, SetNamespace};
 pub use crate::queue::QueueRef;
@@ -56,6 +56,7 @@ pub use crate::singleton::acquire::AcquireSingleton;
 pub use crate::singleton::fence::Fence;
 pub use crate::singleton::release::ReleaseSingleton;
 pub use crate::singleton::renew::RenewSingleton;
+pub use crate::time::overdue::FireTimers;
 pub use crate::time::tick::Tick;
 pub use crate::topic::TopicRef;
 pub use crate::topic::create::CreateTopic;
@@ -79,6 +80,9 @@ pub enum Command {
     /// Fires timers and goes on with long jobs. The leader proposes it.
     #[prost(message, tag = "13")]
     Tick(Tick),
+    /// Fires timers ahead of their turn. The leader proposes it.
+    #[prost(message, tag = "14")]
+    FireTimers(FireTimers),
     /// Gives the cluster its secret. The first leader proposes it before any other command.
     #[prost(message, tag = "20")]
     InitCluster(InitCluster),
@@ -203,6 +207,7 @@ impl Command {
             Command::UseFormat(command) => command.format,
             Command::RecordChange(_) => AUDIT_FORMAT,
             Command::AddRaftGroup(_) => GROUPS_FORMAT,
+            Command::FireTimers(_) => TIMERS_FORMAT,
             Command::StartRedrive(_) | Command::CancelRedrive(_) => PROTECT_FORMAT,
             Command::CreateTopic(_)
             | Command::DeleteTopic(_)

@@ -12,7 +12,7 @@ use crate::time::Timestamp;
 
 /// The formats of entries that this version knows. An entry has the lowest format that has all of its requests
 /// ([`Request::format`]), so that older versions can read as many entries as possible.
-pub const ENTRY_FORMATS: RangeInclusive<u32> = QUEUE_FORMAT..=DIGEST_FORMAT;
+pub const ENTRY_FORMATS: RangeInclusive<u32> = QUEUE_FORMAT..=TIMERS_FORMAT;
 /// The format of entries about queues and sessions.
 pub(crate) const QUEUE_FORMAT: u32 = 1;
 /// The format of entries about topics, schedules and sagas.
@@ -28,6 +28,8 @@ pub(crate) const AUDIT_FORMAT: u32 = 5;
 pub(crate) const GROUPS_FORMAT: u32 = 6;
 /// The format from which on the digest is made with XXH3. No command needs it but [`UseFormat`](crate::command::UseFormat).
 pub(crate) const DIGEST_FORMAT: u32 = 7;
+/// The format of entries that fire timers ahead of their turn.
+pub(crate) const TIMERS_FORMAT: u32 = 8;
 
 /// A log entry: a batch of requests that is synced to disk once.
 #[derive(Clone, PartialEq, prost::Message)]
@@ -50,7 +52,7 @@ pub enum EntryError {
     #[error("expected a log entry, but it does not decode: {0}")]
     Decode(String),
     /// They have a newer format.
-    #[error("expected a log entry of format 1 to {DIGEST_FORMAT}, but it has format {0}; upgrade this node")]
+    #[error("expected a log entry of format 1 to {TIMERS_FORMAT}, but it has format {0}; upgrade this node")]
     Format(u32),
     /// They hold a command of a newer version.
     #[error("expected a log entry of commands that this version knows, but request {0} has none; upgrade this node")]
@@ -94,7 +96,7 @@ pub struct Request {
     /// The command; `None`: a command of a newer version.
     #[prost(
         oneof = "Command",
-        tags = "10, 11, 12, 13, 20, 21, 22, 23, 24, 30, 31, 32, 33, 34, 35, 36, 37, 40, 41, 42, 43, 50, 51, 52, 53, 54, 60, 61, 62, 70, 71, 75, 76, 77, 80, 81, 82, 90"
+        tags = "10, 11, 12, 13, 14, 20, 21, 22, 23, 24, 30, 31, 32, 33, 34, 35, 36, 37, 40, 41, 42, 43, 50, 51, 52, 53, 54, 60, 61, 62, 70, 71, 75, 76, 77, 80, 81, 82, 90"
     )]
     pub command: Option<Command>,
 }

@@ -77,6 +77,8 @@ pub use session::share_of;
 pub use state::inline_key::InlineKey;
 pub use state::view::{self, MemView, View, ViewError};
 pub use state::writes::{self, Write, WriteSet};
+pub use time::overdue::{DueTimers, TimerOwner, due_timers};
+pub use time::tick::TimerKind;
 pub use time::{LeaseTime, Timestamp};
 
 /// The position of an entry in the log.

@@ -1,6 +1,7 @@
 //! Two clocks. Both are arguments of `apply`, which never reads a clock itself.
 
 pub(crate) mod clock;
+pub(crate) mod overdue;
 pub(crate) mod tick;
 pub(crate) mod timer;
 

@@ -2,16 +2,17 @@
 
 use bytes::Bytes;
 use ticketrail_core::command::{
-    CancelSaga, Command, Commit, Content, CreateTopic, Enqueue, Failure, FireSchedules, Firing, InitCluster, Overlap,
-    Publish, PutSaga, PutSchedule, QueueRef, Receive, SagaAfter, SagaChange, SagaDefinition, SagaKey, SagaStep,
-    SagaVerb, ScheduleRef, ScheduleSettings, ScheduleTarget, ScheduledSaga, SetNamespace, Settle, StartSaga, Tick,
-    TopicRef, UseFormat, Verdict,
+    CancelSaga, Command, Commit, Content, CreateTopic, Enqueue, Failure, FireSchedules, FireTimers, Firing,
+    InitCluster, Overlap, Publish, PutSaga, PutSchedule, QueueRef, Receive, SagaAfter, SagaChange, SagaDefinition,
+    SagaKey, SagaStep, SagaVerb, ScheduleRef, ScheduleSettings, ScheduleTarget, ScheduledMessage, ScheduledSaga,
+    SetNamespace, Settle, StartSaga, Tick, TopicRef, UseFormat, Verdict,
 };
 use ticketrail_core::invariants::check_all;
 use ticketrail_core::query::{RunOutcome, SagaPhase, ScheduleInfo};
 use ticketrail_core::reply::{Answered, Committed, PublishOutcome, SagaOutcome};
 use ticketrail_core::{
-    Answer, Effect, Entry, LogPosition, MemView, Query, Rejection, Request, Timestamp, answer, apply, limits,
+    Answer, Effect, Entry, LogPosition, MemView, Query, Rejection, Request, TimerKind, TimerOwner, Timestamp, answer,
+    apply, due_timers, limits,
 };
 
 /// 2026-01-01T00:00:00Z.
@@ -283,4 +284,83 @@ fn a_schedule_says_why_a_run_was_refused() {
         assert_eq!((info.started, info.missed, info.runs[0].outcome), (0, 1, RunOutcome::Refused), "{input}");
         assert_eq!(info.runs[0].refusal, Some(Rejection::SagaExists(saga("nightly@2026-01-01T01:00:00Z"))), "{input}");
     }
+}
+
+/// The keys of the timers that are due and belong to the last owner among them.
+fn last_in_line(machine: &Machine, kind: TimerKind) -> (TimerOwner, Vec<Bytes>) {
+    let due = due_timers(&machine.view, kind, &Bytes::new(), 10_000).expect("timers").timers;
+    let last = due.last().expect("a timer that is due").1;
+    (last, due.into_iter().filter(|(_, owner)| *owner == last).map(|(key, _)| key).collect())
+}
+
+#[test]
+fn a_timer_fires_ahead_of_its_turn_once_and_never_early() {
+    let mut machine = Machine::fair();
+    let message = Some(Content { body: "x".into(), ..Content::default() });
+    for (name, count, after_ms) in [("burst", 1_000, 500), ("burst", 1_000, 500), ("other", 2, 600), ("later", 1, 700)]
+    {
+        let enqueue = Enqueue { message: message.clone(), deliver_at_ms: MORNING + after_ms, ..Enqueue::default() };
+        let enqueue = vec![enqueue; count];
+        machine.commits(Commit { queues: vec![queue(name)], enqueue, auto_create: true, ..Commit::default() });
+    }
+    let mut future = Machine { view: machine.view.clone(), now: MORNING + 700, effects: Vec::new(), ..machine };
+    future.does(Command::Tick(Tick {}));
+    let (_, early) = last_in_line(&future, TimerKind::OfQueues);
+
+    machine.pass(600);
+    machine.does(Command::Tick(Tick {}));
+    assert_eq!(machine.depth("other"), Some(0), "it waits for the burst");
+    let (_, due) = last_in_line(&machine, TimerKind::OfQueues);
+    let no_timer = machine.view.iter().map(|(key, _)| Bytes::copy_from_slice(key)).next().expect("a key");
+    let keys = [due.clone(), due, early, vec![no_timer, Bytes::new()]].concat();
+    let answered = machine.does(Command::FireTimers(FireTimers { keys }));
+    assert!(matches!(answered, Answered::Ticked(ticked) if ticked.fired == 7), "{answered:?}");
+    assert_eq!((machine.depth("other"), machine.depth("later")), (Some(2), Some(0)));
+    check_all(&machine.view).expect("the state is whole");
+    (0..10).for_each(|_| _ = machine.does(Command::Tick(Tick {})));
+    assert_eq!((machine.depth("burst"), machine.depth("other")), (Some(2_000), Some(2)));
+}
+
+#[test]
+fn the_sagas_of_one_definition_do_not_wait_for_the_deadlines_of_another() {
+    let mut machine = Machine::fair();
+    machine.define(order("payment", 1_000));
+    machine.define(SagaDefinition { name: "refund".into(), ..order("refunds", 1_001) });
+    let start = |saga| SagaChange { saga: Some(saga), verb: Some(start()) };
+    let orders = (0..1_000).map(|number| start(saga(&format!("o-{number}"))));
+    machine.commits(Commit { saga: orders.collect(), ..Commit::default() });
+    let refund = SagaKey { definition: "refund".into(), ..saga("r-1") };
+    machine.commits(Commit { saga: vec![start(refund)], ..Commit::default() });
+    machine.pass(1_001);
+    machine.does(Command::Tick(Tick {}));
+    assert_eq!(machine.depth("refunds"), Some(1));
+    let (owner, keys) = last_in_line(&machine, TimerKind::OfSagas);
+    assert!(matches!(owner, TimerOwner::Sagas(_)) && keys.len() == 1, "{owner:?} has {keys:?}");
+    machine.does(Command::FireTimers(FireTimers { keys }));
+    assert_eq!(machine.depth("refunds"), Some(0), "the saga is undone");
+    assert!(machine.depth("payment") > Some(0));
+    check_all(&machine.view).expect("the state is whole");
+}
+
+#[test]
+fn the_schedules_of_namespaces_take_turns() {
+    let mut machine = Machine::fair();
+    machine.define(order("payment", 60_000));
+    let first = nightly(&mut machine);
+    let Answer::Schedules(mut found) = machine.ask(Query::Schedule(first)) else { panic!("expected a schedule") };
+    let message = Some(Content { body: "x".into(), ..Content::default() });
+    let target = ScheduleTarget::Message(ScheduledMessage {
+        queue: "runs".into(),
+        enqueue: Enqueue { message, ..Enqueue::default() },
+    });
+    let settings = ScheduleSettings { target: Some(target), ..found.remove(0).settings };
+    for (namespace, name, next_ms) in [("many", "a", 1), ("many", "b", 2), ("many", "c", 3), ("few", "d", 4)] {
+        let schedule = Some(ScheduleRef { namespace: namespace.into(), name: name.into() });
+        let (settings, next_ms) = (Some(settings.clone()), MORNING + next_ms);
+        let put = PutSchedule { schedule, settings, next_ms, auto_create: true, ..PutSchedule::default() };
+        machine.does(Command::PutSchedule(put));
+    }
+    let due = machine.ask(Query::DueSchedules { now: Timestamp(MORNING + 4), limit: 3 });
+    let Answer::Schedules(due) = due else { panic!("expected schedules, but got {due:?}") };
+    assert_eq!(due.iter().map(|info| info.name.name.as_str()).collect::<Vec<_>>(), ["d", "a", "b"]);
 }

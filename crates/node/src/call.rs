@@ -130,8 +130,8 @@ pub enum CallError {
     DiskLow,
     /// Too many changes wait to be proposed, or too many receives wait for messages. Nothing happened.
     #[error(
-        "expected room for another call before its deadline, but others wait here ({queued_bytes} bytes of changes); retry \
-         later, or with a longer deadline"
+        "expected room for another call, but too many receives or changes wait here ({queued_bytes} bytes of changes); retry \
+         later, with fewer calls at one time"
     )]
     Overloaded {
         /// Bytes of the waiting changes.

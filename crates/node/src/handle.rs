@@ -119,7 +119,9 @@ impl Handle {
     /// The queue of a message. This node may be behind, so if it does not know the message, the leader is asked.
     async fn queue_of(&self, id: MessageId) -> Result<Option<QueueRef>, CallError> {
         for freshness in [Freshness::StaleOk, Freshness::Linearizable] {
-            if let (Answer::Message(Some(info)), _) = self.groups.query(self.group, Query::Get(id), freshness).await? {
+            if let (Answer::Message(Some(info)), _) =
+                self.groups.query(self.source, self.group, Query::Get(id), freshness).await?
+            {
                 return Ok(Some(info.queue));
             }
         }
@@ -207,14 +209,16 @@ impl Handle {
 
     /// Answers a query. A message that the client may not see looks like one that does not exist.
     pub async fn query(&self, query: Query, freshness: Freshness) -> Result<(Answer, Origin), CallError> {
-        let Some(guard) = &self.guard else { return self.groups.query(self.group, query, freshness).await };
+        let Some(guard) = &self.guard else {
+            return self.groups.query(self.source, self.group, query, freshness).await;
+        };
         guard.read(&query)?;
         guard.take_read(&query, self.now())?;
         if let Query::Validate(command) = &query {
             let patience = Patience { repeat: false, timeout: VALIDATION };
             self.groups.serving(command, false).await?.take_turns(&self.groups, &**guard, command, patience).await?;
         }
-        let (answer, origin) = self.groups.query(self.group, query, freshness).await?;
+        let (answer, origin) = self.groups.query(self.source, self.group, query, freshness).await?;
         if let Answer::Message(Some(info)) = &answer
             && guard.read_message(&info.queue).is_err()
         {
@@ -231,9 +235,7 @@ impl Handle {
     /// Runs a job that may take milliseconds, such as reckoning many dates, away from the threads that serve calls. It waits
     /// for its turn with the large queries, so that many such jobs leave the others their share of the processors.
     pub async fn run_apart<T: Send + 'static>(&self, job: impl FnOnce() -> T + Send + 'static) -> T {
-        // The semaphore is never closed, so this cannot fail.
-        let _turn = self.first().large_reads.acquire().await;
-        self.first().config.work.run(job).await
+        self.first().large_reads.run(self.source, &self.first().config.work, job).await
     }
 
     /// The cluster, as this node sees it.

@@ -7,6 +7,7 @@
 //! - `in_flight`: what these requests need from each message queue, until their outcomes are known.
 //! - `waiting_receives`: where a long poll waits until there are messages for it.
 //! - `scheduler`: ends expired leases, and fires timers when they are due.
+//! - `overdue_timers`: picks the timers that should not wait for a burst of others.
 //! - `stalled_sagas`: finds sagas that nothing moves any more.
 //! - `schedule_runner`: starts the runs of schedules.
 //! - `format_upgrade`: lets the cluster use what this version can do beyond older ones, once all members run it.
@@ -17,6 +18,7 @@ pub(crate) mod format_upgrade;
 pub(crate) mod in_flight;
 pub(crate) mod leadership;
 pub(crate) mod lease_release;
+mod overdue_timers;
 pub(crate) mod proposal_queue;
 pub(crate) mod schedule_runner;
 pub(crate) mod scheduler;

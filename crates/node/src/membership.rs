@@ -381,7 +381,7 @@ fn membership_from_wire(told: pb::Membership) -> Option<Members> {
     let nodes = told.members.into_iter().map(|known| Some((known.node, from_wire(known.info).ok()?)));
     let voters = told.voters.into_iter().map(|set| set.nodes.into_iter().collect()).collect();
     let at = log_id_from_wire(told.at?)?;
-    Some(Members { voters, nodes: nodes.collect::<Option<_>>()?, committed: false, at: Some(at) })
+    Some(Members { voters, nodes: nodes.collect::<Option<_>>()?, at: Some(at), ..Members::default() })
 }
 
 fn recovery_to_wire(recovery: &Recovery) -> pb::Recovery {

@@ -185,7 +185,7 @@ pub(crate) async fn start<R: Runtime>(
     let initialized = raft.is_initialized().await.map_err(stopped)?;
     let metrics = raft.server_metrics();
     let (tell, raft_status) = watch::channel(standing_of::<R>(&metrics.borrow_watched().clone()));
-    members.send_replace(Arc::new(members_of::<R>(&metrics.borrow_watched().clone())));
+    members.send_replace(Arc::new(members_of::<R>(&metrics.borrow_watched().clone()).after(&Members::default())));
     let watcher = tokio::spawn(watch_standing::<R>(raft.clone(), tell, members, broken));
     let messages = Arc::new(PeerMessages { peers, known, warnings: WarningLimiter::default() });
     let receiver = Arc::new(Receiver::new(state, config.work, snapshots.installed));
@@ -231,8 +231,8 @@ async fn watch_standing<R: AsyncRuntime>(
     loop {
         let latest = metrics.borrow_watched().clone();
         let now = standing_of::<R>(&latest);
-        let group = members_of::<R>(&latest);
         members.send_if_modified(|known| {
+            let group = members_of::<R>(&latest).after(known);
             let changed = **known != group;
             if changed {
                 *known = Arc::new(group);
@@ -276,6 +276,7 @@ fn members_of<R: AsyncRuntime>(metrics: &RaftServerMetrics<Types<R>>) -> Members
         nodes: membership.nodes().map(|(id, member)| (*id, member.clone())).collect(),
         committed: metrics.membership_config == metrics.committed_membership_config,
         at: metrics.membership_config.log_id().as_ref().map(codec::log_id_to_store),
+        ..Members::default()
     }
 }
 

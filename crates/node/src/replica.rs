@@ -38,7 +38,7 @@ use crate::raft::{self, RaftSettings, Runtime};
 use crate::request::admission::Admission;
 use crate::request::forwarding::follower::{self, ForwardingClient};
 use crate::request::forwarding::leader::{ForwardServer, ForwardedCalls};
-use crate::request::read::large_reads;
+use crate::request::large_reads::LargeReads;
 use crate::request::shared::Shared;
 use crate::request::{backup, isolation, lease_return, session_renewal};
 use crate::system::broken::Broken;
@@ -169,7 +169,7 @@ impl Replica {
             peering,
             snapshots,
             refusals: Refusals::default(),
-            large_reads: large_reads(),
+            large_reads: LargeReads::new(),
             backups: Arc::new(Semaphore::new(backup::AT_ONCE)),
             config,
         });
@@ -279,6 +279,7 @@ pub(crate) fn jobs(
         last_pass: shared.last_pass.clone(),
         broken: shared.broken.clone(),
         clock: shared.config.clock.clone(),
+        work: shared.config.work,
     };
     let disks = shared.clone();
     let format_upgrade = FormatUpgrade {

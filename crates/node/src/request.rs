@@ -4,7 +4,7 @@
 //! - `propose`: a command, over as many attempts as it takes. `attempt`: what one attempt ended with, and which node
 //!   gets the next one.
 //! - `receive`: a long poll for messages. While it waits, the leader holds it in `leader::waiting_receives`.
-//! - `read`: queries, linearizable or stale.
+//! - `read`: queries, linearizable or stale. `large_reads`: the turns of those that take long.
 //! - `singleton`: waits for a singleton while another holder has it.
 //! - `backup`: a copy of this node's state, read in chunks.
 //! - `admission`: what the leader refuses without a log entry, such as an enqueue into a full queue.
@@ -20,6 +20,7 @@ pub(crate) mod attempt;
 pub(crate) mod backup;
 pub(crate) mod forwarding;
 pub(crate) mod isolation;
+pub(crate) mod large_reads;
 pub(crate) mod lease_return;
 pub(crate) mod propose;
 pub(crate) mod quota;

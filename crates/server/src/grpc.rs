@@ -10,6 +10,8 @@ use hyper::rt::Executor as _;
 use hyper::server::conn::http2;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
+use prost::Message as _;
+use prost_types::FileDescriptorSet;
 use ticketrail_api::{
     About, Access, AdminApi, CONNECTION_CALLS, ClusterApi, CommitApi, DeadLetterApi, DependencyApi, ForClient,
     KubemqApi, Leader, MESSAGE_BYTES, Memory, NamesLeader, QueueApi, SagaApi, ScalerApi, ScheduleApi, Settings,
@@ -61,6 +63,8 @@ const CONNECTION_WINDOW: u32 = 4 << 20;
 const REFUSED_CALLS: usize = 1_024;
 /// The largest request of KEDA's, in bytes. It is read before the caller is known.
 const TRIGGER_BYTES: usize = 64 << 10;
+/// The services of this package are on the port between peers.
+const PEER_PACKAGE: &str = "ticketrail.raft.v1";
 
 /// All services, below the limits and counters that every call passes.
 #[derive(Clone)]
@@ -192,9 +196,12 @@ pub(crate) async fn services(
         .add_service(ForClient::new(handle, access, move |node| limited!(KubemqServer::new(kubemq.with(queue(node))))))
         .add_service(health_service);
     if config.reflection {
+        let mut files =
+            FileDescriptorSet::decode(FILE_DESCRIPTOR_SET).context("read the descriptions of the services")?;
+        files.file.retain(|file| file.package() != PEER_PACKAGE);
         let described = || {
             tonic_reflection::server::Builder::configure()
-                .register_encoded_file_descriptor_set(FILE_DESCRIPTOR_SET)
+                .register_file_descriptor_set(files.clone())
                 .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
         };
         // Many tools know only the older version of reflection.

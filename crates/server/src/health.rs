@@ -37,23 +37,21 @@ impl Health {
     }
 
     async fn set(&self, status: ServingStatus) {
-        let Self(reporter) = self;
-        reporter.set_service_status("", status).await;
-        reporter.set_service_status(service_name::<QueueServiceServer<QueueApi>>(), status).await;
-        reporter.set_service_status(service_name::<TopicServiceServer<TopicApi>>(), status).await;
-        reporter.set_service_status(service_name::<CommitServiceServer<CommitApi>>(), status).await;
-        reporter.set_service_status(service_name::<SagaServiceServer<SagaApi>>(), status).await;
-        reporter.set_service_status(service_name::<ScheduleServiceServer<ScheduleApi>>(), status).await;
-        reporter.set_service_status(service_name::<DeadLetterServiceServer<DeadLetterApi>>(), status).await;
-        reporter.set_service_status(service_name::<SingletonServiceServer<SingletonApi>>(), status).await;
-        reporter.set_service_status(service_name::<DependencyServiceServer<DependencyApi>>(), status).await;
-        reporter.set_service_status(service_name::<AdminServiceServer<AdminApi>>(), status).await;
-        reporter.set_service_status(service_name::<ClusterServiceServer<ClusterApi>>(), status).await;
+        for name in names() {
+            self.0.set_service_status(name, status).await;
+        }
     }
 
     /// Reports "not serving" from now on.
     pub(crate) async fn stop(&self) {
         self.set(ServingStatus::NotServing).await;
+    }
+
+    /// Ends the streams that watch the health. They would keep their connections open.
+    pub(crate) async fn end(mut self) {
+        for name in names() {
+            self.0.clear_service_status(name).await;
+        }
     }
 
     /// Reports the node's health until the node is broken or stopped. It serves while it knows a leader of each Raft group.
@@ -77,6 +75,22 @@ impl Health {
             every.tick().await;
         }
     }
+}
+
+fn names() -> [&'static str; 11] {
+    [
+        "",
+        service_name::<QueueServiceServer<QueueApi>>(),
+        service_name::<TopicServiceServer<TopicApi>>(),
+        service_name::<CommitServiceServer<CommitApi>>(),
+        service_name::<SagaServiceServer<SagaApi>>(),
+        service_name::<ScheduleServiceServer<ScheduleApi>>(),
+        service_name::<DeadLetterServiceServer<DeadLetterApi>>(),
+        service_name::<SingletonServiceServer<SingletonApi>>(),
+        service_name::<DependencyServiceServer<DependencyApi>>(),
+        service_name::<AdminServiceServer<AdminApi>>(),
+        service_name::<ClusterServiceServer<ClusterApi>>(),
+    ]
 }
 
 fn service_name<S: tonic::server::NamedService>() -> &'static str {

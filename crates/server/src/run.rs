@@ -319,6 +319,7 @@ async fn stop(node: Node, serving: Serving) -> anyhow::Result<()> {
             "expected the node to stop within {NODE_STOP:?}, but it has not; the next start replays the log"
         )),
     };
+    health.end().await;
     // This fails only if the server has ended already.
     let _ = hang_up.send(());
     if !ended && timeout(HANG_UP, &mut server).await.is_err() {

@@ -190,6 +190,7 @@ fn asked(story: &Story, op: &OpRow, command: &Command) -> bool {
             | Command::Receive { .. }
             | Command::Expire { .. }
             | Command::Tick
+            | Command::FireAhead { .. }
             | Command::Init
             | Command::Open { .. }
             | Command::End { .. }

@@ -97,6 +97,11 @@ pub enum Command {
     },
     /// Fires what is due.
     Tick,
+    /// Fires timers ahead of their turn.
+    FireAhead {
+        /// Those that were due, in their order: `[time, kind from 1 to 5, queue id, lane, sequence]`.
+        t: Vec<(u64, u8, u64, u8, u64)>,
+    },
     /// Gives the cluster its secret.
     Init,
     /// Opens or renews a session.

@@ -158,8 +158,8 @@ impl Model {
         let h = output.map_or_else(|| fingerprint(b""), |output: Output| -> Hash { output.h });
         let (id, until) = (message.id, now + keep);
         queue.outcomes.insert(sequence, Outcome { id, at: now, until, rc: message.receive_count, h });
-        self.timers.set(Timer::done(until, at, message.lane(), sequence));
-        self.done.insert(id, (at, sequence));
+        self.timers.set(Timer::done(until, id));
+        self.done.insert((id.queue, id.sequence), (at, sequence));
         Ok(())
     }
 

@@ -46,12 +46,8 @@ impl Model {
             return wrong("a name names a queue", format!("expected queue {id}, but there is none"));
         };
         let n = queue.head.stats.depth();
-        for (sequence, outcome) in queue.outcomes.iter() {
-            // The lane of an outcome's timer is that of its message when it was acked: either may be removed.
-            let lanes = [outcome.id.priority, outcome.id.priority | 0x10];
-            let timers = lanes.map(|lane| Timer::done(outcome.until, id, lane, *sequence));
-            self.timers.doubt(timers.into_iter(), self.clock.cluster);
-        }
+        let outcomes = queue.outcomes.values().map(|outcome| Timer::done(outcome.until, outcome.id));
+        self.timers.doubt(outcomes, self.clock.cluster);
         let dedup = queue.dedup.values().map(|known| Timer::dedup(known.until, known.id));
         self.timers.doubt(dedup, self.clock.cluster);
         self.gone(id, queue.messages.iter().map(|(sequence, message)| (*sequence, message.clone())).collect())?;

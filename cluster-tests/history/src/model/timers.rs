@@ -51,8 +51,9 @@ impl Timer {
         Self { due, what: What::Dedup, queue: id.queue, lane: birth_lane(id), sequence: id.sequence }
     }
 
-    pub(crate) fn done(due: u64, queue: u64, lane: u8, sequence: u64) -> Self {
-        Self { due, what: What::Done, queue, lane, sequence }
+    /// The end of the time for which an outcome is kept, by the place of birth of its message.
+    pub(crate) fn done(due: u64, id: MessageId) -> Self {
+        Self { due, what: What::Done, queue: id.queue, lane: birth_lane(id), sequence: id.sequence }
     }
 }
 
@@ -150,6 +151,23 @@ impl Model {
         Ok(Applied::Ticked { n, more: due.len() > fires || !self.following.is_empty() })
     }
 
+    /// Fires timers ahead of their turn. One that has fired already is passed over.
+    pub(super) fn fire_ahead(&mut self, timers: &[(u64, u8, u64, u8, u64)]) -> Step<Applied> {
+        const KINDS: [What; 5] = [What::Message, What::Resume, What::Expiry, What::Dedup, What::Done];
+        for &(due, kind, queue, lane, sequence) in timers {
+            let what = usize::from(kind).checked_sub(1).and_then(|at| KINDS.get(at));
+            let Some(&what) = what.filter(|_| due <= self.clock.cluster) else {
+                let text = format!("expected a timer that is due, but one of kind {kind} for {due} has fired");
+                return wrong("nothing is early", text);
+            };
+            let timer = Timer { due, what, queue, lane, sequence };
+            if self.timers.set.remove(&timer).is_some() {
+                self.fire(timer)?;
+            }
+        }
+        Ok(Applied::Ticked { n: u32::try_from(timers.len()).unwrap_or(u32::MAX), more: false })
+    }
+
     /// How many of the timers that are due have fired, of which the log says that it were `told`.
     fn fires(&mut self, due: &[(Timer, bool)], told: usize, more: bool) -> Step<usize> {
         let now = self.clock.cluster;
@@ -180,10 +198,15 @@ impl Model {
     }
 
     fn fire(&mut self, timer: Timer) -> Step {
-        if !self.queues.contains_key(&timer.queue) {
+        let Timer { due, what, queue: mut at, lane, mut sequence } = timer;
+        if what == What::Done {
+            // An outcome is kept where its message was acked.
+            let Some(acked_in) = self.done.get(&(at, sequence)) else { return Ok(()) };
+            (at, sequence) = *acked_in;
+        }
+        if !self.queues.contains_key(&at) {
             return Ok(());
         }
-        let Timer { due, what, queue: at, lane, sequence } = timer;
         let queue = self.queue_mut(at)?;
         let message = queue.messages.get(&sequence);
         match what {
@@ -221,7 +244,7 @@ impl Model {
                 if let Some(id) = queue.outcomes.get(&sequence).filter(|outcome| outcome.until == due).map(|o| o.id) {
                     queue.outcomes.remove(&sequence);
                     queue.head.changed = true;
-                    self.done.remove(&id);
+                    self.done.remove(&(id.queue, id.sequence));
                 }
             }
         }

@@ -94,6 +94,7 @@ pub(super) fn of_command(command: &Command) -> Vec<Creates> {
         | Command::RecordChange(_)
         | Command::Expire(_)
         | Command::Tick(_)
+        | Command::FireTimers(_)
         | Command::InitCluster(_)
         | Command::UseFormat(_)
         | Command::AddRaftGroup(_)

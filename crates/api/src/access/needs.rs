@@ -154,6 +154,7 @@ pub(super) fn of_command(command: &Command) -> Result<Vec<Need<'_>>, Denied> {
         Command::RecordChange(_) | Command::AddRaftGroup(_) => vec![Need::everywhere(Verb::Admin)],
         Command::Expire(_)
         | Command::Tick(_)
+        | Command::FireTimers(_)
         | Command::InitCluster(_)
         | Command::UseFormat(_)
         | Command::ReviewSagas(_)

@@ -113,7 +113,8 @@ impl From<&Rejection> for Refusal {
                     .retry_after(SESSION_RETRY)
             }
             Rejection::QueuesFull(LimitReached { limit }) => {
-                let text = format!("expected fewer than {limit} queues, but there are as many; delete some");
+                let text =
+                    format!("expected fewer than {limit} queues in all namespaces, but there are as many; delete some");
                 Refusal::new(Code::FailedPrecondition, reason::TOO_MANY_QUEUES, text).with("limit", limit)
             }
             Rejection::TopicNotFound(TopicRef { namespace, name }) => {
@@ -126,7 +127,8 @@ impl From<&Rejection> for Refusal {
             }
             Rejection::TopicFull(full) => topic_full(full),
             Rejection::TopicsFull(LimitReached { limit }) => {
-                let text = format!("expected fewer than {limit} topics, but there are as many; delete some");
+                let text =
+                    format!("expected fewer than {limit} topics in all namespaces, but there are as many; delete some");
                 Refusal::new(Code::FailedPrecondition, reason::TOO_MANY_TOPICS, text).with("limit", limit)
             }
             Rejection::SubscriptionNotFound(queue) => {
@@ -177,11 +179,15 @@ impl From<&Rejection> for Refusal {
                 refusal.of_dependency(dependency).with("queues", queues)
             }
             Rejection::DependenciesFull(LimitReached { limit }) => {
-                let text = format!("expected fewer than {limit} dependencies, but there are as many; delete some");
+                let text = format!(
+                    "expected fewer than {limit} dependencies in all namespaces, but there are as many; delete some"
+                );
                 Refusal::new(Code::FailedPrecondition, reason::TOO_MANY_DEPENDENCIES, text).with("limit", limit)
             }
             Rejection::SchedulesFull(LimitReached { limit }) => {
-                let text = format!("expected fewer than {limit} schedules, but there are as many; delete some");
+                let text = format!(
+                    "expected fewer than {limit} schedules in all namespaces, but there are as many; delete some"
+                );
                 Refusal::new(Code::FailedPrecondition, reason::TOO_MANY_SCHEDULES, text).with("limit", limit)
             }
             Rejection::RunUnfinished(schedule) => {

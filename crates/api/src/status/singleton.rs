@@ -68,7 +68,7 @@ pub(super) fn not_found(singleton: &SingletonRef) -> Refusal {
 /// There are as many as there may be.
 pub(super) fn full(LimitReached { limit }: &LimitReached) -> Refusal {
     let text = format!(
-        "expected fewer than {limit} singletons, but there are as many; forget some with `rail singleton release --forget`"
+        "expected fewer than {limit} singletons in all namespaces, but there are as many; forget some with `rail singleton release --forget`"
     );
     Refusal::new(Code::FailedPrecondition, reason::TOO_MANY_SINGLETONS, text).with("limit", limit)
 }

@@ -86,6 +86,7 @@ impl Command {
             Command::SetBreaker(command) => group_of!(command.dependency),
             Command::Expire(_)
             | Command::Tick(_)
+            | Command::FireTimers(_)
             | Command::InitCluster(_)
             | Command::UseFormat(_)
             | Command::AddRaftGroup(_)

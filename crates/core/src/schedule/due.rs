@@ -1,11 +1,14 @@
 //! The index of schedules by the time at which the leader must look at them.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 
 use crate::apply::Effect;
 use crate::command::ScheduleRef;
 use crate::fault::{Fault, broken};
 use crate::keys::{self, Builder, Key, Tag};
+use crate::limits;
 use crate::records::Header;
 use crate::state::Txn;
 use crate::state::view::View;
@@ -52,12 +55,21 @@ fn start(header: &Header) -> Key {
     Builder::new(Tag::ScheduleDue).number(header.schedules_from_ms).0
 }
 
-/// The schedules that are due at `now_ms`, by their times; at most `limit`.
+/// The schedules that are due at `now_ms`; at most `limit`. Namespaces take turns, the one with the fewest first, so that thousands
+/// of schedules in one of them do not hold up the others. Those of one namespace come by their times.
 pub(crate) fn list(txn: &Txn<'_>, now_ms: u64, limit: usize) -> Result<Vec<ScheduleRef>, Fault> {
     let to = Builder::new(Tag::ScheduleDue).number(now_ms.saturating_add(1)).0;
-    let found = txn.overlay.scan(&start(&txn.header), &to, limit)?;
-    let parsed = found.iter().map(|(key, _)| parse(key).ok_or_else(|| broken("a schedule's time", key, "it is none")));
-    parsed.map(|parsed| parsed.map(|(_, schedule)| schedule)).collect()
+    let found = txn.overlay.scan(&start(&txn.header), &to, usize::try_from(limits::SCHEDULES).unwrap_or(usize::MAX))?;
+    let mut counts: BTreeMap<String, usize> = BTreeMap::new();
+    let mut due = Vec::with_capacity(found.len());
+    for (key, _) in &found {
+        let (_, schedule) = parse(key).ok_or_else(|| broken("a schedule's time", key, "it is none"))?;
+        let count = counts.entry(schedule.namespace.clone()).or_default();
+        *count = count.saturating_add(1);
+        due.push((*count, schedule));
+    }
+    due.sort_by_cached_key(|(turn, schedule)| (*turn, counts.get(&schedule.namespace).copied()));
+    Ok(due.into_iter().take(limit).map(|(_, schedule)| schedule).collect())
 }
 
 /// When the leader must look at the first schedule, on cluster time; `None`: none is waiting for a time.

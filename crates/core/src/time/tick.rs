@@ -39,7 +39,7 @@ const TICK_SESSIONS: usize = 100;
 pub(crate) fn run(txn: &mut Txn<'_>) -> Result<Answered, Error> {
     request_token::drop_old(txn);
     let mut fired = fire_sessions(txn)?;
-    for kind in [Kind::OfQueues, Kind::SagaLimits, Kind::OfSagas] {
+    for kind in TimerKind::ALL {
         fire(txn, kind, &mut fired)?;
     }
     let swept = sweep::run(txn)?;
@@ -62,8 +62,8 @@ impl Fired {
 }
 
 /// Timers that take turns with those of the other kinds, however many are due. Each kind has keys of its own.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Kind {
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum TimerKind {
     /// On cluster time: those of queues and topics, and of sagas that are older than the rule.
     OfQueues,
     /// On cluster time: those of sagas.
@@ -72,24 +72,27 @@ enum Kind {
     SagaLimits,
 }
 
-impl Kind {
+impl TimerKind {
+    /// All kinds, in the order in which a tick fires them.
+    pub const ALL: [Self; 3] = [Self::OfQueues, Self::SagaLimits, Self::OfSagas];
+
     /// The keys of those that are due.
-    fn due(self, header: &Header) -> (Key, Key) {
+    pub(super) fn due(self, header: &Header) -> (Key, Key) {
         let early_ms = if is_planted(Bug::EarlyTimer) { 1_500 } else { 0 };
         let now = header.cluster_ms.saturating_add(early_ms);
         match self {
-            Kind::OfQueues => keys::timers_until(Tag::Timer, now),
-            Kind::OfSagas => keys::timers_until(Tag::SagaTimer, now),
-            Kind::SagaLimits => keys::saga_limits_until(header.lease_ms),
+            TimerKind::OfQueues => keys::timers_until(Tag::Timer, now),
+            TimerKind::OfSagas => keys::timers_until(Tag::SagaTimer, now),
+            TimerKind::SagaLimits => keys::saga_limits_until(header.lease_ms),
         }
     }
 
     /// The key of the last one that has fired.
-    fn done(self, header: &mut Header) -> &mut Bytes {
+    pub(super) fn done(self, header: &mut Header) -> &mut Bytes {
         match self {
-            Kind::OfQueues => &mut header.timers_done,
-            Kind::OfSagas => &mut header.saga_timers_done,
-            Kind::SagaLimits => &mut header.saga_limits_done,
+            TimerKind::OfQueues => &mut header.timers_done,
+            TimerKind::OfSagas => &mut header.saga_timers_done,
+            TimerKind::SagaLimits => &mut header.saga_limits_done,
         }
     }
 }
@@ -99,8 +102,9 @@ fn share(txn: &Txn<'_>, of: TickShare) -> Share {
     txn.share(if txn.header.is_fair() { of } else { TickShare { keys: usize::MAX, bytes: usize::MAX } })
 }
 
-fn fire(txn: &mut Txn<'_>, kind: Kind, fired: &mut Fired) -> Result<(), Fault> {
-    let share = share(txn, if kind == Kind::OfQueues { limits::TICK_TIMERS_SHARE } else { limits::TICK_SAGAS_SHARE });
+fn fire(txn: &mut Txn<'_>, kind: TimerKind, fired: &mut Fired) -> Result<(), Fault> {
+    let share =
+        share(txn, if kind == TimerKind::OfQueues { limits::TICK_TIMERS_SHARE } else { limits::TICK_SAGAS_SHARE });
     let (first, to) = kind.due(&txn.header);
     let from = start(kind.done(&mut txn.header), first);
     let due = txn.overlay.scan(&from, &to, limits::TICK_TIMERS)?;
@@ -110,15 +114,20 @@ fn fire(txn: &mut Txn<'_>, kind: Kind, fired: &mut Fired) -> Result<(), Fault> {
             fired.more = true;
             break;
         }
-        txn.overlay.delete(key.to_vec());
         kind.done(&mut txn.header).clone_from(&key);
-        match kind {
-            Kind::OfQueues | Kind::OfSagas => fire_timer(txn, &key, &value)?,
-            Kind::SagaLimits => saga::clock::fire_limit(txn, &key)?,
-        }
+        fire_one(txn, kind, &key, &value)?;
         fired.count();
     }
     Ok(())
+}
+
+/// Deletes a timer, and does what it was set for.
+pub(super) fn fire_one(txn: &mut Txn<'_>, kind: TimerKind, key: &[u8], value: &[u8]) -> Result<(), Fault> {
+    txn.overlay.delete(key.to_vec());
+    match kind {
+        TimerKind::OfQueues | TimerKind::OfSagas => fire_timer(txn, key, value),
+        TimerKind::SagaLimits => saga::clock::fire_limit(txn, key),
+    }
 }
 
 fn fire_timer(txn: &mut Txn<'_>, key: &[u8], value: &[u8]) -> Result<(), Fault> {
@@ -162,7 +171,7 @@ fn fire_sessions(txn: &mut Txn<'_>) -> Result<Fired, Fault> {
 }
 
 /// A scan starts behind the last fired timer, so that it walks over no deleted key twice.
-fn start(done: &Bytes, first: Key) -> Key {
+pub(super) fn start(done: &Bytes, first: Key) -> Key {
     if done.is_empty() { first } else { keys::after(done) }
 }
 

@@ -223,6 +223,9 @@ impl Model {
             Command::PutSaga(_) | Command::DeleteSaga(_) | Command::ReviewSagas(_) => {
                 return Err("expected no sagas: tests/sagas has a model for them".into());
             }
+            Command::FireTimers(_) => {
+                return Err("expected no timers ahead of their turn: the model of histories has them".into());
+            }
             Command::PutSchedule(put) => self.put_schedule(put),
             Command::DeleteSchedule(delete) => self.delete_schedule(delete),
             Command::PauseSchedule(pause) => self.pause_schedule(pause),

@@ -124,6 +124,7 @@ pub(crate) fn command(command: &Command) -> String {
         | Command::DeleteDependency(_)
         | Command::SetBreaker(_)
         | Command::DeleteSaga(_)
+        | Command::FireTimers(_)
         | Command::ReviewSagas(_)) => format!("{other:?}").chars().take(120).collect(),
     }
 }

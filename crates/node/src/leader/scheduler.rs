@@ -1,5 +1,6 @@
 //! Ends expired leases, and fires timers that are due. It sleeps until the next one, and then proposes an `Expire` for
-//! leases or a `Tick` for timers. It starts anew in each term that this node leads.
+//! leases or a `Tick` for timers. While ticks are behind, it also proposes `FireTimers` for the timers that should not wait.
+//! It starts anew in each term that this node leads.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,20 +9,22 @@ use futures::StreamExt as _;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use parking_lot::Mutex;
-use ticketrail_core::command::{Expire, ExpiredLease, Tick};
+use ticketrail_core::command::{Expire, ExpiredLease, FireTimers, Tick};
 use ticketrail_core::query::{Clock as StateClock, LeaseInfo};
 use ticketrail_core::reply::Answered;
-use ticketrail_core::{Command, Fault, QueueId, limits};
+use ticketrail_core::{Command, Fault, QueueId, TimerKind, limits};
 use tokio::sync::watch;
 use tokio::time::sleep;
 
 use crate::leader::batching::Progress;
 use crate::leader::leadership::{LedTerm, in_each_term};
+use crate::leader::overdue_timers::OverdueTimers;
 use crate::leader::proposal_queue::{PendingRequest, ProposalQueue, RequestOutcome};
 use crate::raft::apply_hints::{ApplyHints, Lease, Sleep};
 use crate::raft::consensus::AppliedState;
 use crate::system::broken::Broken;
 use crate::system::clock::{Clock, Instant};
+use crate::system::threads::BlockingWork;
 
 /// How many `Tick`s may be in flight at one time, and how many `Expire`s.
 const IN_FLIGHT: usize = 2;
@@ -31,6 +34,10 @@ const TICK_EVERY: Duration = Duration::from_millis(50);
 const IDLE: Duration = Duration::from_secs(5);
 /// The longest sleep. It is limited because cluster time may run a little faster than the clock that measures the sleep.
 const NAP: Duration = Duration::from_millis(1_000);
+/// Ticks are behind if the first timer has been due for this long, in milliseconds.
+const BEHIND_MS: u64 = 200;
+/// How many timers of one kind are read ahead at one time.
+const READ_AHEAD: usize = 10_000;
 
 /// When a task of the leader last checked what is due, for the status.
 #[derive(Debug, Default)]
@@ -58,6 +65,7 @@ pub(crate) struct Scheduler {
     pub(crate) last_pass: Arc<LastPass>,
     pub(crate) broken: Arc<Broken>,
     pub(crate) clock: Clock,
+    pub(crate) work: BlockingWork,
 }
 
 impl Scheduler {
@@ -65,12 +73,50 @@ impl Scheduler {
     pub(crate) async fn run(self, stop: watch::Receiver<bool>) {
         in_each_term(self.led_term.clone(), stop, &self.broken, |term| Term::new(&self, term).run()).await;
     }
+
+    fn propose(&self, command: Command) -> BoxFuture<'static, RequestOutcome> {
+        let (pending, waiting) = PendingRequest::own(command);
+        self.queue.push_own(vec![pending]);
+        Box::pin(async move { waiting.outcome.await.unwrap_or(RequestOutcome::Unknown) })
+    }
+
+    /// Reads the timers that are due, and fires those whose turn it is, until all are read.
+    async fn fire_ahead(&self, mut overdue: OverdueTimers) -> Result<OverdueTimers, Fault> {
+        loop {
+            let state = self.state.clone();
+            let read = move || {
+                let mut has_more = false;
+                for kind in TimerKind::ALL {
+                    let page = state.due_timers(kind, &overdue.read_until(kind), READ_AHEAD)?;
+                    has_more |= page.timers.len() == READ_AHEAD;
+                    overdue.add(kind, page);
+                }
+                Ok::<_, Fault>((overdue, has_more))
+            };
+            let has_more;
+            (overdue, has_more) = self.work.run(read).await?;
+            let (lines, keys): (Vec<_>, Vec<_>) = overdue.next(limits::TICK_TIMERS).into_iter().unzip();
+            let mut fired = 0;
+            if !keys.is_empty()
+                && let RequestOutcome::Replied { reply, .. } =
+                    self.propose(Command::FireTimers(FireTimers { keys })).await
+                && let Some(Answered::Ticked(ticked)) = reply.answered
+            {
+                fired = usize::try_from(ticked.fired).unwrap_or(usize::MAX);
+            }
+            lines.into_iter().take(fired).for_each(|line| overdue.fired(line));
+            if !has_more {
+                return Ok(overdue);
+            }
+        }
+    }
 }
 
 /// The outcome of a proposal.
 enum Done {
     Tick { left: bool },
     Expire { leases: Vec<Lease>, ended: Option<u32> },
+    FiredAhead(Result<OverdueTimers, Fault>),
 }
 
 /// The scheduler's work in one term.
@@ -84,7 +130,9 @@ struct Term<'s> {
     tick_again: bool,
     /// No `Tick` is proposed before this time, unless timers are known to be still due.
     quiet_until: Instant,
-    in_flight: FuturesUnordered<BoxFuture<'static, Done>>,
+    /// `None`: a proposal in flight has them.
+    overdue: Option<OverdueTimers>,
+    in_flight: FuturesUnordered<BoxFuture<'s, Done>>,
 }
 
 impl<'s> Term<'s> {
@@ -98,6 +146,7 @@ impl<'s> Term<'s> {
             expiries: 0,
             tick_again: false,
             quiet_until,
+            overdue: Some(OverdueTimers::default()),
             in_flight: FuturesUnordered::new(),
         }
     }
@@ -162,7 +211,7 @@ impl<'s> Term<'s> {
         self.tick_again = false;
         self.ticks += 1;
         self.quiet_until = now + TICK_EVERY;
-        let outcome = self.propose(Command::Tick(Tick {}));
+        let outcome = self.scheduler.propose(Command::Tick(Tick {}));
         self.in_flight.push(Box::pin(async move {
             let left = match outcome.await {
                 RequestOutcome::Replied { .. } | RequestOutcome::Rejected(_) => false,
@@ -179,7 +228,7 @@ impl<'s> Term<'s> {
             sequence: lease.sequence,
             granted_index: lease.granted_index,
         });
-        let outcome = self.propose(Command::Expire(Expire { leases: expired.collect() }));
+        let outcome = self.scheduler.propose(Command::Expire(Expire { leases: expired.collect() }));
         self.in_flight.push(Box::pin(async move {
             let ended = match outcome.await {
                 RequestOutcome::Replied { reply, .. } => match reply.answered {
@@ -192,10 +241,18 @@ impl<'s> Term<'s> {
         }));
     }
 
-    fn propose(&self, command: Command) -> BoxFuture<'static, RequestOutcome> {
-        let (pending, waiting) = PendingRequest::own(command);
-        self.scheduler.queue.push_own(vec![pending]);
-        Box::pin(async move { waiting.outcome.await.unwrap_or(RequestOutcome::Unknown) })
+    /// Called after each `Tick`. Ticks follow each other for as long as they are behind.
+    fn fire_ahead_if_behind(&mut self) -> Result<(), Fault> {
+        let scheduler = self.scheduler;
+        let state = scheduler.state.clock()?;
+        let is_behind = self.due_ms.is_some_and(|due| due.saturating_add(BEHIND_MS) <= state.cluster.0);
+        let Some(overdue) = self.overdue.take() else { return Ok(()) };
+        if is_behind && state.entry_format >= FireTimers::FORMAT {
+            self.in_flight.push(Box::pin(async move { Done::FiredAhead(scheduler.fire_ahead(overdue).await) }));
+        } else {
+            self.overdue = Some(OverdueTimers::default());
+        }
+        Ok(())
     }
 
     fn settle(&mut self, done: Done) -> Result<(), Fault> {
@@ -204,7 +261,9 @@ impl<'s> Term<'s> {
                 self.ticks -= 1;
                 self.tick_again |= left;
                 self.due_ms = self.scheduler.state.next_due()?.map(|due| due.0);
+                self.fire_ahead_if_behind()?;
             }
+            Done::FiredAhead(overdue) => self.overdue = Some(overdue?),
             Done::Expire { leases, ended } => {
                 self.expiries -= 1;
                 // Usually all of them have ended. The others were settled or extended in the meantime, or `apply` has

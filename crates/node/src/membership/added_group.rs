@@ -117,7 +117,7 @@ mod tests {
 
     fn members(voters: &[u64], learners: &[u64]) -> Members {
         let nodes = voters.iter().chain(learners).map(|id| (*id, Member::default())).collect();
-        Members { voters: vec![voters.iter().copied().collect()], nodes, committed: true, at: None }
+        Members { voters: vec![voters.iter().copied().collect()], nodes, committed: true, ..Members::default() }
     }
 
     #[test]

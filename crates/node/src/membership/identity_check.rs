@@ -73,7 +73,7 @@ impl IdentityCheck {
         loop {
             let members = node.members.borrow().clone();
             let mine = self.identity.node;
-            if !was_member && members.nodes.contains_key(&mine) && node.membership.membership_is_committed() {
+            if !was_member && members.ever.contains(&mine) {
                 if let Err(error) = self.remember_membership().await {
                     return node.broken.report(error.to_string());
                 }
@@ -120,8 +120,8 @@ impl IdentityCheck {
             }
             let settled = members.nodes.get(&mine) == Some(self.peering.member())
                 && (members.is_voter(mine) || !self.peering.config().wants_vote);
-            // The pause is short until the disk records that this node is a member. A node that was removed before that
-            // would come back as a new one.
+            // The pause is short until the disk records that this node is a member. Until then, only a leader that has seen
+            // its removal would keep it from coming back.
             let pause = match (cleared, settled && was_member) {
                 (false, _) => SOON,
                 (true, false) => OFTEN,

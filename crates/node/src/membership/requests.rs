@@ -18,8 +18,6 @@ const SAID: Duration = Duration::from_secs(3);
 pub(crate) struct MembershipRequest {
     pub(crate) member: Member,
     pub(crate) wants_vote: bool,
-    /// Whether the node was a member. If it is not one now, it was removed.
-    pub(crate) was_member: bool,
 }
 
 impl MembershipRequest {
@@ -53,10 +51,7 @@ impl MembershipRequests {
     pub(super) fn open(&self, members: &Members, now: Instant) -> Vec<(u64, MembershipRequest)> {
         let mut said = self.said.lock();
         said.retain(|id, (at, request)| {
-            let is_member = members.nodes.contains_key(id);
-            let was_removed = request.was_member && !is_member;
-            request.was_member |= is_member;
-            !was_removed && !request.is_fulfilled(*id, members) && counts(*at, now)
+            !members.was_removed(*id) && !request.is_fulfilled(*id, members) && counts(*at, now)
         });
         said.iter().map(|(id, (_, request))| (*id, request.clone())).collect()
     }
@@ -92,8 +87,8 @@ mod tests {
         Member { name: name.to_owned(), peer_address: format!("{name}:50001"), client_address: String::new() }
     }
 
-    fn request(was_member: bool) -> MembershipRequest {
-        MembershipRequest { member: member("rail-1"), wants_vote: true, was_member }
+    fn request() -> MembershipRequest {
+        MembershipRequest { member: member("rail-1"), wants_vote: true }
     }
 
     /// Nodes 1 and 3, and the given ones.
@@ -104,15 +99,15 @@ mod tests {
             3 => (3, member("rail-2")),
             id => (*id, member("rail-1")),
         });
-        Members { nodes: nodes.collect(), voters: vec![voters], committed: true, at: None }
+        Members { nodes: nodes.collect(), voters: vec![voters], committed: true, ..Members::default() }
     }
 
     #[test]
     fn a_newcomer_wants_something_until_it_has_its_vote() {
         let (requests, now) = (MembershipRequests::default(), crate::system::clock::monotonic());
-        requests.record(187, request(false), &members(&[], &[]), now);
-        assert_eq!(requests.open(&members(&[], &[]), now), [(187, request(false))]);
-        assert_eq!(requests.open(&members(&[], &[187]), now), [(187, request(true))], "it has no vote yet");
+        requests.record(187, request(), &members(&[], &[]), now);
+        assert_eq!(requests.open(&members(&[], &[]), now), [(187, request())]);
+        assert_eq!(requests.open(&members(&[], &[187]), now), [(187, request())], "it has no vote yet");
         assert_eq!(requests.open(&members(&[187], &[]), now), []);
         // Simulated seeds 416, 1400 and 1777: node 187 loses its disk before its next hello, and node 234 takes its place.
         // Without this rule, 187 would be added and removed in turns for ever.
@@ -122,7 +117,7 @@ mod tests {
     #[test]
     fn what_is_not_said_again_is_over() {
         let (requests, now) = (MembershipRequests::default(), crate::system::clock::monotonic());
-        requests.record(187, request(false), &members(&[], &[]), now);
+        requests.record(187, request(), &members(&[], &[]), now);
         assert!(requests.is_said_by(187, now + SAID));
         let later = now + SAID + Duration::from_millis(1);
         assert!(!requests.is_said_by(187, later));
@@ -132,9 +127,14 @@ mod tests {
     #[test]
     fn a_member_that_was_removed_is_not_let_in_again() {
         let (requests, now) = (MembershipRequests::default(), crate::system::clock::monotonic());
-        requests.record(187, request(false), &members(&[], &[]), now);
-        assert_eq!(requests.open(&members(&[], &[187]), now).len(), 1);
-        assert_eq!(requests.open(&members(&[], &[]), now), []);
+        requests.record(187, request(), &members(&[], &[]), now);
+        let with_it = members(&[], &[187]).after(&Members::default());
+        assert_eq!(requests.open(&with_it, now).len(), 1);
+        let without_it = members(&[], &[]).after(&with_it);
+        assert_eq!(requests.open(&without_it, now), []);
+        // Its last hello was on the way while it was removed.
+        requests.record(187, request(), &without_it, now);
+        assert_eq!(requests.open(&without_it, now), []);
     }
 
     #[test]
@@ -142,11 +142,11 @@ mod tests {
         let (requests, now) = (MembershipRequests::default(), crate::system::clock::monotonic());
         let moved = MembershipRequest {
             member: Member { peer_address: "elsewhere:50001".into(), ..member("rail-1") },
-            ..request(true)
+            ..request()
         };
         requests.record(187, moved.clone(), &members(&[187], &[]), now);
         assert_eq!(requests.open(&members(&[187], &[]), now), [(187, moved)]);
-        requests.record(187, request(true), &members(&[187], &[]), now);
+        requests.record(187, request(), &members(&[187], &[]), now);
         assert_eq!(requests.open(&members(&[187], &[]), now), []);
     }
 }

@@ -91,7 +91,9 @@ impl Peering {
                 theirs.node
             )));
         }
-        if asked.was_member && node.leads() && !members.nodes.contains_key(&theirs.node) {
+        // A node that is removed right after it has joined may not have recorded yet that it was a member.
+        let was_member = asked.was_member || members.ever.contains(&theirs.node);
+        if was_member && node.leads() && !members.nodes.contains_key(&theirs.node) {
             return Ok(Some(format!(
                 "expected a member, but node {} ({name}) was removed from the cluster: empty its data directory, and it \
                  joins anew by itself under a new id",
@@ -151,7 +153,7 @@ impl Peering {
     /// Records, at the leader, what a node asks for.
     fn note_request(&self, node: &RunningNode, asked: &pb::HelloRequest, theirs: &pb::Identity) -> Result<(), Status> {
         let member = from_wire(asked.member.clone())?;
-        let request = MembershipRequest { member, wants_vote: asked.wants_vote, was_member: asked.was_member };
+        let request = MembershipRequest { member, wants_vote: asked.wants_vote };
         let members = node.members.borrow().clone();
         node.requests.record(theirs.node, request, &members, node.clock_now());
         Ok(())

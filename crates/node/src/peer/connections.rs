@@ -529,7 +529,7 @@ mod tests {
     /// Node 1 of three.
     fn peers(clock: &Clock) -> Peers {
         let nodes: BTreeMap<u64, Member> = (1..=3).map(|id| (id, Member::default())).collect();
-        let members = Members { voters: vec![BTreeSet::from([1, 2, 3])], nodes, committed: true, at: None };
+        let members = Members { voters: vec![BTreeSet::from([1, 2, 3])], nodes, committed: true, ..Members::default() };
         let (_, members) = watch::channel(Arc::new(members));
         let connector = Connector::new(|_| Err("nobody connects here".into()));
         let ways = (connector, Addresses::default());

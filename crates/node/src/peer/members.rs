@@ -29,6 +29,8 @@ pub struct Members {
     pub committed: bool,
     /// The log entry that it came from.
     pub at: Option<LogId>,
+    /// The nodes that have certainly been members at some time since this process started, the present ones included.
+    pub ever: BTreeSet<u64>,
 }
 
 /// A member, as one node sees it.
@@ -79,6 +81,21 @@ pub struct RaftGroupView {
 }
 
 impl Members {
+    /// This membership as the successor of `before`, with [`Members::ever`] filled in.
+    pub(crate) fn after(mut self, before: &Self) -> Self {
+        // An entry that is not committed may be dropped. But a node gets its vote only after it was added for good, unless the
+        // entry founds the group.
+        let follows_founding = self.at.is_some_and(|at| at.index > 0);
+        let certain = self.nodes.keys().filter(|node| self.committed || (follows_founding && self.is_voter(**node)));
+        self.ever = before.ever.iter().chain(certain).copied().collect();
+        self
+    }
+
+    /// Whether this process has seen `node` leave. An id is never given out twice, so it must not come back.
+    pub(crate) fn was_removed(&self, node: u64) -> bool {
+        self.ever.contains(&node) && !self.nodes.contains_key(&node)
+    }
+
     /// Whether no change is in progress.
     pub(crate) fn is_stable(&self) -> bool {
         self.committed && self.voters.len() < 2
@@ -93,5 +110,30 @@ impl Members {
     pub fn named(&self, name: &str) -> Option<(u64, &Member)> {
         let of_name = || self.nodes.iter().filter(|(_, member)| member.name == name);
         of_name().find(|(id, _)| self.is_voter(**id)).or_else(|| of_name().next()).map(|(id, member)| (*id, member))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn members(index: u64, committed: bool, voters: &[u64], learners: &[u64]) -> Members {
+        Members {
+            voters: vec![voters.iter().copied().collect()],
+            nodes: voters.iter().chain(learners).map(|node| (*node, Member::default())).collect(),
+            committed,
+            at: Some(LogId { leader: ticketrail_storage::log::LeaderId { term: 1, node: 1 }, index }),
+            ever: BTreeSet::new(),
+        }
+    }
+
+    #[test]
+    fn only_a_node_that_was_certainly_a_member_counts_as_removed() {
+        let founding = members(0, false, &[1], &[]).after(&Members::default());
+        assert!(founding.ever.is_empty(), "the founder's log may not be on its disk yet");
+        let committed = members(5, true, &[1], &[101]).after(&founding);
+        let uncommitted = members(9, false, &[1, 102], &[101, 103]).after(&committed);
+        let alone = members(12, true, &[1], &[]).after(&uncommitted);
+        assert_eq!([1, 101, 102, 103].map(|node| alone.was_removed(node)), [false, true, true, false]);
     }
 }

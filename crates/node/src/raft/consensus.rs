@@ -9,7 +9,7 @@ use futures::future::BoxFuture;
 use ticketrail_core::command::{AddRaftGroup, Fence, QueueRef};
 use ticketrail_core::query::{Clock, Delivery, LeaseInfo, QueueInfo, QueueLimits, ScheduleInfo, StalledSagas};
 use ticketrail_core::reply::Received;
-use ticketrail_core::{Answer, Fault, Query, QueueId, Rejection, Reply, RequestId, Timestamp};
+use ticketrail_core::{Answer, DueTimers, Fault, Query, QueueId, Rejection, Reply, RequestId, TimerKind, Timestamp};
 use ticketrail_storage::log::{LeaderId, LogId};
 use ticketrail_storage::state::{AnyCheckpoint, AnyState, StateError};
 
@@ -177,6 +177,9 @@ pub(crate) trait AppliedState: Send + Sync + 'static {
     /// When the leader must propose the next `Tick`.
     fn next_due(&self) -> Result<Option<Timestamp>, Fault>;
 
+    /// At most `limit` timers that are due, after the key `after`. Blocks.
+    fn due_timers(&self, kind: TimerKind, after: &Bytes, limit: usize) -> Result<DueTimers, Fault>;
+
     /// When the leader must look at the first schedule.
     fn next_schedule(&self) -> Result<Option<Timestamp>, Fault>;
 
@@ -246,7 +249,7 @@ pub(crate) trait AppliedState: Send + Sync + 'static {
         if let Answer::Leases(leases) = answer { Ok(leases) } else { Err(mismatch("leases", &answer)) }
     }
 
-    /// The schedules that are due at `now`, by their times.
+    /// The schedules that are due at `now`, in the order in which they should fire.
     fn due_schedules(&self, now: Timestamp, limit: usize) -> Result<Vec<ScheduleInfo>, Fault> {
         let answer = self.answer(&Query::DueSchedules { now, limit })?;
         if let Answer::Schedules(found) = answer { Ok(found) } else { Err(mismatch("schedules", &answer)) }
@@ -282,6 +285,10 @@ impl AppliedState for AnyState {
 
     fn next_due(&self) -> Result<Option<Timestamp>, Fault> {
         self.read(|view| ticketrail_core::next_due(view))
+    }
+
+    fn due_timers(&self, kind: TimerKind, after: &Bytes, limit: usize) -> Result<DueTimers, Fault> {
+        self.read(|view| ticketrail_core::due_timers(view, kind, after, limit))
     }
 
     fn next_schedule(&self) -> Result<Option<Timestamp>, Fault> {

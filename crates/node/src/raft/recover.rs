@@ -260,6 +260,7 @@ fn members_of(stored: &StoredMembership, committed: Option<LogId>) -> Members {
         nodes: stored.membership().nodes().map(|(id, member)| (*id, member.clone())).collect(),
         committed: at <= committed,
         at,
+        ..Members::default()
     }
 }
 

@@ -135,15 +135,16 @@ impl RaftGroups {
     /// Answers a query. One that names no group goes to `default`.
     pub(crate) async fn query(
         &self,
+        source: Source,
         default: GroupId,
         query: Query,
         freshness: Freshness,
     ) -> Result<(Answer, Origin), CallError> {
         if let Query::AllQueues { after, limit } = query {
-            return Box::pin(self.all_queues(after, limit.min(limits::PAGE), freshness)).await;
+            return Box::pin(self.all_queues(source, after, limit.min(limits::PAGE), freshness)).await;
         }
         if let Query::Namespaces { limit, .. } = query {
-            return Box::pin(self.namespaces(&query, limit, freshness)).await;
+            return Box::pin(self.namespaces(source, &query, limit, freshness)).await;
         }
         let group = query.raft_group().map_err(CallError::Rejected)?.unwrap_or(default);
         let shared = match self.find(group).await {
@@ -151,22 +152,23 @@ impl RaftGroups {
             Err(CallError::Rejected(_)) if matches!(query, Query::Get(_) | Query::Outcome(_)) => &self.first,
             found => found?,
         };
-        shared.query(query, freshness).await
+        shared.query_for(source, query, freshness).await
     }
 
     /// The queues of a later group have higher ids, so the list goes on from group to group.
     async fn all_queues(
         &self,
+        source: Source,
         after: Option<QueueId>,
         limit: usize,
         freshness: Freshness,
     ) -> Result<(Answer, Origin), CallError> {
-        let (mut answer, origin) = self.first.query(Query::AllQueues { after, limit }, freshness).await?;
+        let (mut answer, origin) = self.first.query_for(source, Query::AllQueues { after, limit }, freshness).await?;
         for group in self.known().into_iter().skip(1) {
             if let Answer::Queues(page) = &mut answer
                 && page.len() < limit
                 && let rest = (Query::AllQueues { after, limit: limit - page.len() })
-                && let (Answer::Queues(more), _) = self.find(group).await?.query(rest, freshness).await?
+                && let (Answer::Queues(more), _) = self.find(group).await?.query_for(source, rest, freshness).await?
             {
                 page.extend(more);
             }
@@ -176,11 +178,12 @@ impl RaftGroups {
 
     async fn namespaces(
         &self,
+        source: Source,
         query: &Query,
         limit: usize,
         freshness: Freshness,
     ) -> Result<(Answer, Origin), CallError> {
-        let ask = |group| async move { self.find(group).await?.query(query.clone(), freshness).await };
+        let ask = |group| async move { self.find(group).await?.query_for(source, query.clone(), freshness).await };
         let (mut answer, origin) = ask(GroupId::FIRST).await?;
         for (more, _) in try_join_all(self.known().into_iter().skip(1).map(ask)).await? {
             if let (Answer::Namespaces(page), Answer::Namespaces(more)) = (&mut answer, more) {

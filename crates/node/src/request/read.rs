@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use ticketrail_core::planted::{Bug, is_planted};
 use ticketrail_core::{Answer, Query};
-use tokio::sync::Semaphore;
 use tokio::time::{sleep, timeout_at};
 
+use crate::call::caller::Source;
 use crate::call::{CallError, Freshness, Origin, Unavailable};
 use crate::raft::consensus::ReadRefused;
 use crate::request::attempt::{Attempt, Route, Target};
@@ -30,13 +30,6 @@ pub(crate) struct ReadPoint {
     pub(crate) index: Option<u64>,
     /// The leader, confirmed by a quorum.
     pub(crate) origin: Origin,
-}
-
-/// Limits how many large queries run at one time. Each takes a processor and some megabytes. Half of the processors
-/// stay free for everything else.
-pub(crate) fn large_reads() -> Semaphore {
-    let processors = std::thread::available_parallelism().map_or(1, usize::from);
-    Semaphore::new((processors / 2).max(1))
 }
 
 fn is_small(query: &Query) -> bool {
@@ -88,9 +81,19 @@ fn is_small(query: &Query) -> bool {
 }
 
 impl Shared {
-    /// Answers a query.
+    /// Answers a query of the node itself.
     pub(crate) async fn query(
         self: &Arc<Self>,
+        query: Query,
+        freshness: Freshness,
+    ) -> Result<(Answer, Origin), CallError> {
+        self.query_for(Source::default(), query, freshness).await
+    }
+
+    /// Answers a query of a client.
+    pub(crate) async fn query_for(
+        self: &Arc<Self>,
+        source: Source,
         query: Query,
         freshness: Freshness,
     ) -> Result<(Answer, Origin), CallError> {
@@ -104,7 +107,7 @@ impl Shared {
             Freshness::StaleOk => {}
         }
         let progress = self.hints.progress();
-        let mut answer = self.read(query).await?;
+        let mut answer = self.read(source, query).await?;
         // The clocks in the state stand still between log entries.
         let since_ms = || {
             let since = self.config.clock.now().saturating_duration_since(*progress.borrow());
@@ -128,14 +131,12 @@ impl Shared {
     }
 
     /// Answers from the state as it is. A small query runs on the caller's thread, and a large one where it may block.
-    pub(crate) async fn read(&self, query: Query) -> Result<Answer, CallError> {
+    async fn read(&self, source: Source, query: Query) -> Result<Answer, CallError> {
         if is_small(&query) {
             return self.state.answer(&query).map_err(|fault| self.fault(&fault));
         }
-        // The semaphore is never closed, so this cannot fail.
-        let _turn = self.large_reads.acquire().await;
         let state = self.state.clone();
-        let answer = self.config.work.run(move || state.answer(&query)).await;
+        let answer = self.large_reads.run(source, &self.config.work, move || state.answer(&query)).await;
         answer.map_err(|fault| self.fault(&fault))
     }
 

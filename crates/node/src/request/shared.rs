@@ -28,6 +28,7 @@ use crate::request::admission::Admission;
 use crate::request::attempt::Target;
 use crate::request::forwarding::follower::ForwardingClient;
 use crate::request::forwarding::leader::ForwardedCalls;
+use crate::request::large_reads::LargeReads;
 use crate::system::broken::Broken;
 use crate::system::clock::Instant;
 use crate::system::disk::Disk;
@@ -64,7 +65,7 @@ pub(crate) struct Shared {
     pub(crate) snapshots: SnapshotCounts,
     pub(crate) refusals: Refusals,
     /// Limits how many large queries run at one time.
-    pub(crate) large_reads: Semaphore,
+    pub(crate) large_reads: LargeReads,
     /// Limits how many backups are on their way at one time.
     pub(crate) backups: Arc<Semaphore>,
     pub(crate) raft_status: watch::Receiver<RaftStatus>,

@@ -132,6 +132,20 @@ async fn a_fourth_node_joins_by_itself_and_an_old_one_leaves() {
 }
 
 #[tokio::test]
+async fn a_removed_node_that_does_not_know_that_it_was_a_member_stays_out() {
+    let mut cluster = Cluster::of(3).await;
+    cluster.start_all().await;
+    let at = (cluster.leader().await + 1) % 3;
+    let identity = Identity { was_member: false, ..cluster.places[at].disk.identity() };
+    cluster.wipe(at);
+    let leader = cluster.running[&cluster.leader().await].node.handle();
+    assert_eq!(leader.change_members(MemberChange::Remove(identity.node)).await, Ok(identity.node));
+    cluster.places[at].disk.metadata.set_identity(identity).expect("empty metadata");
+    assert!(refusal(&cluster, at).await.contains("was removed"));
+    assert_eq!(leader.cluster().members.len(), 2);
+}
+
+#[tokio::test]
 async fn a_newcomer_that_was_not_told_of_the_leader_joins() {
     let mut cluster = Cluster::of(3).await;
     cluster.start_all().await;

@@ -2,10 +2,10 @@
 
 use std::time::Instant;
 
-use ticketrail_core::command::{Extend, Verdict};
+use ticketrail_core::command::{Extend, OnExpired, QueueSettings, Verdict};
 use ticketrail_core::reply::SettleOutcome;
 
-use crate::rig::{Rig, enqueue, enqueued, receive};
+use crate::rig::{Rig, body, enqueue, enqueued, receive};
 use ticketrail_poll::{until, until_async};
 
 #[tokio::test]
@@ -73,6 +73,33 @@ async fn many_delayed_messages_and_leases_come_back_together() {
     .await;
     let orders = rig.info("orders").await.expect("the queue").stats;
     assert_eq!((orders.lease_expired, rig.handle.status().leases_watched), (3_000, 0));
+    rig.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_burst_of_timers_in_one_queue_does_not_hold_up_another_queue() {
+    const BATCHES: u64 = 30;
+    let rig = Rig::simulated().await;
+    // The dead letters show in which order the timers have fired.
+    for (name, ttl_ms) in [("burst", 60_000), ("other", 120_000)] {
+        let (on_expired, dead_letter_queue) = (Some(OnExpired::DeadLetter.into()), Some("expired".to_owned()));
+        let settings =
+            QueueSettings { ttl_ms: Some(ttl_ms), on_expired, dead_letter_queue, ..QueueSettings::default() };
+        rig.create(name, settings).await;
+    }
+    for _ in 0..BATCHES {
+        rig.call(enqueue("burst", &["burst"; 1_000], 0)).await.expect("a batch");
+    }
+    rig.enqueue("other", "other").await;
+    rig.clock().jump(600_000);
+    let rig = rig.restart().await;
+    let expired = async || rig.info("expired").await.map_or(0, |info| info.stats.ready);
+    until_async("all of them to expire", async || expired().await == BATCHES * 1_000 + 1).await;
+    let mut first = Vec::new();
+    for _ in 0..BATCHES / 3 {
+        first.extend(rig.receive_call(receive("expired", 1_000, 0)).await.expect("a receive").deliveries);
+    }
+    assert!(first.iter().any(|delivery| body(delivery) == "other"), "it has waited for most of the burst");
     rig.stop().await;
 }
 

@@ -154,18 +154,23 @@ pub(crate) async fn run(args: DlqArgs, format: Format) -> Result<Exit, Failure> 
         Verb::Show { queue, code, state, limit } => show(&client, &queue, code, state, limit, format).await?,
         Verb::Causes { queue } => causes(&client, &queue, format).await?,
         Verb::Redrive(args) => {
-            let name = named(&client, &args.which.queue).await?;
+            let name = existing(&client, &args.which.queue).await?;
             let dead = client.dead_letters(&name);
             return args.which.run(&dead, args.call(&name, &dead), "move", format).await;
         }
         Verb::Discard(which) => {
-            let name = named(&client, &which.queue).await?;
+            let name = existing(&client, &which.queue).await?;
             let dead = client.dead_letters(&name);
             return which.run(&dead, which.select(&name, dead.discard()), "delete", format).await;
         }
         Verb::Tasks { queue } => {
             let found = match queue {
-                Some(queue) => client.dead_letters(named(&client, &queue).await?).redrives().await?,
+                Some(queue) => match named_among_all(&client, &queue).await? {
+                    (name, all) if all.iter().any(|info| info.name == name) => {
+                        client.dead_letters(name).redrives().await?
+                    }
+                    _ => Vec::new(),
+                },
                 None => client.redrives().await?,
             };
             let lines: Vec<_> = found.into_iter().map(RedriveCard::new).collect();
@@ -175,7 +180,7 @@ pub(crate) async fn run(args: DlqArgs, format: Format) -> Result<Exit, Failure> 
             }
         }
         Verb::Cancel { queue } => {
-            let dead = client.dead_letters(named(&client, &queue).await?);
+            let dead = client.dead_letters(existing(&client, &queue).await?);
             let number = dead.cancel().await?;
             let redrive = dead.redrives().await?.into_iter().find(|redrive| redrive.number == number);
             if let Some(redrive) = redrive {
@@ -186,12 +191,15 @@ pub(crate) async fn run(args: DlqArgs, format: Format) -> Result<Exit, Failure> 
     Ok(Exit::Ok)
 }
 
-/// The name of the dead-letter queue for `queue`: the queue itself, or its dead-letter queue.
-async fn named(client: &Client, queue: &str) -> Result<String, Error> {
-    Ok(named_among_all(client, queue).await?.0)
+/// The name of the dead-letter queue for `queue`. Fails if it does not exist: the first dead letter creates it.
+async fn existing(client: &Client, queue: &str) -> Result<String, Failure> {
+    match named_among_all(client, queue).await? {
+        (name, all) if all.iter().any(|info| info.name == name) => Ok(name),
+        (name, _) => Err(Failure::plain(Exit::NotFound, format!("no dead letters in {name}"))),
+    }
 }
 
-/// The same name, and all queues of the namespace.
+/// The name of the dead-letter queue for `queue`, which is the queue itself or its dead-letter queue, and all queues of the namespace.
 async fn named_among_all(client: &Client, queue: &str) -> Result<(String, Vec<QueueInfo>), Error> {
     let admin = client.admin();
     let queues = match admin.queues().await {

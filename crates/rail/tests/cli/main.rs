@@ -398,6 +398,16 @@ fn tokens_come_from_stdin_and_an_empty_receive_says_why() {
 }
 
 #[test]
+fn a_queue_that_never_had_dead_letters_is_said_to_have_none() {
+    let server = Server::start(&[]);
+    server.rail(&["msg", "send", "orders", "x"]).ends(0);
+    for verb in ["redrive", "discard", "cancel"] {
+        server.rail(&["dlq", verb, "orders"]).ends(4).says("no dead letters in orders.dlq");
+    }
+    server.rail(&["dlq", "tasks", "orders"]).ends(0).says("no redrives yet");
+}
+
+#[test]
 fn dead_letters_stay_in_the_list_when_their_source_is_gone() {
     let server = Server::start(&[]);
     server.rail(&["msg", "send", "orders", "x", "-n", "shop"]).ends(0);

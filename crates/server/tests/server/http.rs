@@ -296,6 +296,8 @@ async fn no_caller_can_add_a_series() {
             .expect("a request");
         let refused = channel.clone().oneshot(request).await.expect("an answer");
         assert_eq!(refused.headers().get("grpc-status").map(|code| code.as_bytes()), Some(b"12".as_slice()));
+        let refused = tonic::Status::from_header_map(refused.headers()).expect("a status");
+        assert!(refused.message().starts_with("expected a method"), "{refused}");
     }
     let page = page(&http).await;
     let other = [("grpc_service", "_other"), ("grpc_method", "_other"), ("grpc_code", "UNIMPLEMENTED")];

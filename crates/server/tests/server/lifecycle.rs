@@ -85,7 +85,7 @@ async fn a_stop_ends_waiting_receives_with_draining() {
     let status = poll.await.unwrap().unwrap_err();
     assert_eq!(code_and_reason(&status), (Code::Unavailable, "DRAINING".into()));
     assert_eq!(changes.message().await.unwrap().unwrap().status(), ServingStatus::NotServing);
-    drop((changes, health));
+    assert_eq!(changes.message().await.expect("an orderly end, not a cut connection"), None);
     // Later calls are told the same, or find nobody any more.
     if let Err(status) = client.enqueue(enqueue("orders", vec![message("late")])).await {
         assert_eq!(status.code(), Code::Unavailable, "{status:?}");
@@ -127,6 +127,7 @@ async fn health_and_reflection_know_the_services() {
             for expected in ["ticketrail.v1.QueueService", "ticketrail.v1.TopicService", "grpc.health.v1.Health"] {
                 assert!(names.iter().any(|name| name == expected), "{names:?}");
             }
+            assert!(!names.iter().any(|name| name.contains(".raft.")), "this port does not serve peers: {names:?}");
         }};
     }
     lists_services!(v1);

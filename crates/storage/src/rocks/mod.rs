@@ -1,5 +1,6 @@
 //! The applied state on RocksDB. Only this folder uses RocksDB.
 
+mod heap;
 pub(crate) mod old_log;
 mod state;
 

@@ -11,7 +11,7 @@ use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use ticketrail_core::command::{Commit, Content, Enqueue, QueueRef, Receive};
 use ticketrail_core::query::QueueInfo;
-use ticketrail_core::{Answer, Command, Fault, GroupId, Query, Timestamp};
+use ticketrail_core::{Answer, Command, DueTimers, Fault, GroupId, Query, TimerKind, Timestamp};
 use ticketrail_proto::raft::forward_service_server::ForwardServiceServer;
 use ticketrail_storage::log::{LeaderId, LogId};
 use ticketrail_storage::mem::{MemLog, MemState};
@@ -197,7 +197,7 @@ fn shared(net: &Net, config: NodeConfig, raft_status: watch::Receiver<RaftStatus
     };
     let nodes: BTreeMap<u64, Member> = (1..=3).map(|node| (node, member(node))).collect();
     let voters = vec![BTreeSet::from([1, 2, 3])];
-    let (_, members) = watch::channel(Arc::new(Members { voters, nodes, committed: true, at: None }));
+    let (_, members) = watch::channel(Arc::new(Members { voters, nodes, committed: true, ..Members::default() }));
     let identity = (config.node_id, config.cluster_id, GroupId::FIRST);
     let peers =
         Peers::new(identity, config.clock.clone(), Disk::endless(), (net.connector(), Addresses::default()), members);
@@ -221,7 +221,7 @@ fn shared(net: &Net, config: NodeConfig, raft_status: watch::Receiver<RaftStatus
         served: ForwardedCalls::default(),
         admission: Admission::default(),
         refusals: Refusals::default(),
-        large_reads: crate::request::read::large_reads(),
+        large_reads: crate::request::large_reads::LargeReads::new(),
         progress: Arc::new(Progress::new(started)),
         last_pass: Arc::new(LastPass::default()),
         stalled_sagas: Arc::new(LastScan::default()),
@@ -291,6 +291,10 @@ impl AppliedState for Behind {
 
     fn next_due(&self) -> Result<Option<Timestamp>, Fault> {
         self.live.next_due()
+    }
+
+    fn due_timers(&self, kind: TimerKind, after: &bytes::Bytes, limit: usize) -> Result<DueTimers, Fault> {
+        self.live.due_timers(kind, after, limit)
     }
 
     fn next_schedule(&self) -> Result<Option<Timestamp>, Fault> {
