@@ -171,7 +171,7 @@ impl Place {
         let dialer = Dialer::new(self.trace.clone(), rng.fork("dialer"), self.options.slow_refusals_percent);
         let peering = self.peering(&contents, &clock, &random, &dialer)?;
         self.serve_peers(&peering).await?;
-        let identity = peering.settle().await?;
+        let identity = peering.bootstrap().await?;
         let config = NodeConfig {
             heartbeat_ms: self.options.heartbeat_ms,
             election_min_ms: self.options.election_min_ms,

@@ -11,8 +11,10 @@ mod quota;
 mod rules;
 
 use std::collections::BTreeMap;
+use std::future::pending;
 use std::sync::Arc;
 
+use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use sha2::{Digest as _, Sha256};
 use ticketrail_core::command::QueueRef;
@@ -232,6 +234,17 @@ impl Guard for Authenticated {
         self.check([Need::everywhere(Verb::Admin)])
     }
 
+    fn rules_changed(&self) -> BoxFuture<'static, ()> {
+        let mut rules = self.access.rules.clone();
+        rules.mark_unchanged();
+        Box::pin(async move {
+            // Without a sender, the rules never change.
+            if rules.changed().await.is_err() {
+                pending().await
+            }
+        })
+    }
+
     fn take_change(&self, command: &Command, now: Instant) -> Result<(), OverQuota> {
         self.take(|account| account.take_change(command, now))
     }
@@ -281,6 +294,10 @@ impl Guard for Nobody {
 
     fn back_up(&self) -> Result<(), Denied> {
         Self::refused()
+    }
+
+    fn rules_changed(&self) -> BoxFuture<'static, ()> {
+        Box::pin(pending())
     }
 
     fn take_change(&self, _: &Command, _: Instant) -> Result<(), OverQuota> {

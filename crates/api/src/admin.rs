@@ -289,8 +289,7 @@ impl AdminService for AdminApi {
             request.into_inner();
         let namespace = field::namespace(namespace)?;
         if defaults.is_none() && auto_create.is_none() {
-            let reason =
-                "expected defaults or auto_create, but there is neither; DeleteNamespace takes what was stored back";
+            let reason = "expected defaults or auto_create, but there is neither; to remove the stored defaults, call DeleteNamespace";
             return Err(Refusal::from(FieldError::new("defaults", reason)).into());
         }
         let defaults = defaults.map(|given| settings::defaults(Some(given))).transpose()?;

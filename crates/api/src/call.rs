@@ -12,7 +12,7 @@ use ticketrail_proto::v1;
 use tonic::metadata::MetadataMap;
 
 use crate::convert::field::{self, timestamp_of_ms};
-use crate::refused::Asked;
+use crate::refused::RefusalLabels;
 use crate::status::{FieldError, Refusal};
 
 /// The timeout of a call without `grpc-timeout`.
@@ -83,12 +83,12 @@ pub(crate) async fn propose_noted(
     audit: Option<Box<AuditNote>>,
 ) -> Result<Changed, Refusal> {
     let (id, repeat) = field::request_id(request_id)?;
-    put(handle, Call { command, id, repeat, timeout, audit }).await
+    submit(handle, Call { command, id, repeat, timeout, audit }).await
 }
 
 /// The same, with a request id that has been decoded already.
-pub(crate) async fn put(handle: &Handle, call: Call) -> Result<Changed, Refusal> {
-    let asked = Asked::of(&call.command);
+pub(crate) async fn submit(handle: &Handle, call: Call) -> Result<Changed, Refusal> {
+    let asked = RefusalLabels::of(&call.command);
     let done = handle.call(call).await.map_err(|error| {
         let refusal = Refusal::from(error);
         asked.all(handle, &refusal);

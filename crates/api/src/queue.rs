@@ -92,7 +92,7 @@ impl QueueApi {
         timeout: Duration,
     ) -> Result<(v1::Position, Committed), Refusal> {
         let call = Call { command: Command::Commit(command), id, repeat, timeout, audit: None };
-        let Changed { position, answered } = call::put(&self.handle, call).await?;
+        let Changed { position, answered } = call::submit(&self.handle, call).await?;
         let Answered::Committed(committed) = answered else {
             return Err(Refusal::mismatch("the results of a commit"));
         };

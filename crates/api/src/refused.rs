@@ -13,14 +13,14 @@ use ticketrail_proto::reason;
 use crate::status::Refusal;
 
 /// What is kept of a command to count its refusals.
-pub(crate) struct Asked {
+pub(crate) struct RefusalLabels {
     /// The number of items with their own results, or 1.
     items: u64,
     /// The queues of the leases to settle. Their refusals do not name the queue.
     leases: Vec<QueueId>,
 }
 
-impl Asked {
+impl RefusalLabels {
     pub(crate) fn of(command: &Command) -> Self {
         let Command::Commit(commit) = command else { return Self { items: 1, leases: Vec::new() } };
         let items = if commit.atomic { 1 } else { (commit.enqueue.len() + commit.publish.len()).max(1) as u64 };

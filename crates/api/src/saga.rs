@@ -28,14 +28,14 @@ pub struct SagaApi {
 }
 
 /// A change, and who asks for it.
-struct Asked {
+struct ChangeRequest {
     handle: Handle,
     caller: Caller,
     request_id: Option<v1::RequestId>,
     timeout: Duration,
 }
 
-impl Asked {
+impl ChangeRequest {
     /// Proposes a change of a definition.
     async fn define(self, command: Command) -> Result<Changed, Refusal> {
         let Self { handle, caller, request_id, timeout } = self;
@@ -95,8 +95,8 @@ impl SagaApi {
     }
 
     /// Who asks. The request id is read with the rest of the request.
-    fn asked<T>(&self, request: &Request<T>) -> Asked {
-        Asked {
+    fn asked<T>(&self, request: &Request<T>) -> ChangeRequest {
+        ChangeRequest {
             handle: self.handle.clone(),
             caller: Caller::of(request),
             request_id: None,
@@ -120,7 +120,7 @@ impl SagaService for SagaApi {
             call::validate(&self.handle, command, asked.timeout).await?;
             return Ok(Response::new(Default::default()));
         }
-        let Changed { position, answered } = Asked { request_id, ..asked }.define(command).await?;
+        let Changed { position, answered } = ChangeRequest { request_id, ..asked }.define(command).await?;
         let Answered::SagaStored(SagaStored { version, unchanged }) = answered else {
             return Err(Refusal::mismatch("a stored definition").into());
         };
@@ -174,7 +174,7 @@ impl SagaService for SagaApi {
         let v1::DeleteSagaDefinitionRequest { request_id, namespace, name } = request.into_inner();
         let saga = SagaName { namespace: field::namespace(namespace)?, name: field::queue_name("name", name)? };
         let command = Command::DeleteSaga(DeleteSaga { saga: Some(saga) });
-        let Changed { position, .. } = Asked { request_id, ..asked }.define(command).await?;
+        let Changed { position, .. } = ChangeRequest { request_id, ..asked }.define(command).await?;
         Ok(Response::new(v1::DeleteSagaDefinitionResponse { position: Some(position) }))
     }
 
@@ -183,7 +183,7 @@ impl SagaService for SagaApi {
         request: Request<v1::StartSagaRequest>,
     ) -> Result<Response<v1::StartSagaResponse>, Status> {
         let (asked, mut wire) = (self.asked(&request), request.into_inner());
-        let asked = Asked { request_id: wire.request_id.take(), ..asked };
+        let asked = ChangeRequest { request_id: wire.request_id.take(), ..asked };
         let (fences, content_type) = (take(&mut wire.fences), wire.content_type.clone());
         let (change, timeout) = (saga::start("", None, wire)?, asked.timeout);
         let key = change.saga.clone().unwrap_or_default();
@@ -202,7 +202,7 @@ impl SagaService for SagaApi {
         request: Request<v1::CompleteStepRequest>,
     ) -> Result<Response<v1::CompleteStepResponse>, Status> {
         let (asked, mut wire) = (self.asked(&request), request.into_inner());
-        let asked = Asked { request_id: wire.request_id.take(), ..asked };
+        let asked = ChangeRequest { request_id: wire.request_id.take(), ..asked };
         let fences = take(&mut wire.fences);
         let (position, outcome) = asked.change(saga::complete("", None, wire)?, fences).await?;
         let Outcome::Completed(done) = outcome else { return Err(Refusal::mismatch("a completed step").into()) };
@@ -214,7 +214,7 @@ impl SagaService for SagaApi {
         request: Request<v1::RetryStepRequest>,
     ) -> Result<Response<v1::RetryStepResponse>, Status> {
         let (asked, mut wire) = (self.asked(&request), request.into_inner());
-        let asked = Asked { request_id: wire.request_id.take(), ..asked };
+        let asked = ChangeRequest { request_id: wire.request_id.take(), ..asked };
         let fences = take(&mut wire.fences);
         let (position, outcome) = asked.change(saga::retry("", None, wire)?, fences).await?;
         let Outcome::Retried(_) = outcome else { return Err(Refusal::mismatch("another try of a step").into()) };
@@ -226,7 +226,7 @@ impl SagaService for SagaApi {
         request: Request<v1::CancelSagaRequest>,
     ) -> Result<Response<v1::CancelSagaResponse>, Status> {
         let (asked, mut wire) = (self.asked(&request), request.into_inner());
-        let asked = Asked { request_id: wire.request_id.take(), ..asked };
+        let asked = ChangeRequest { request_id: wire.request_id.take(), ..asked };
         let fences = take(&mut wire.fences);
         let (position, outcome) = asked.change(saga::cancel("", None, wire)?, fences).await?;
         let Outcome::Cancelled(done) = outcome else { return Err(Refusal::mismatch("a cancelled saga").into()) };

@@ -69,6 +69,11 @@ async fn redrives(client: &Client, queue: &str) -> Result<Vec<Redrive>, Error> {
 }
 
 impl DeadLetters {
+    /// The name of the dead-letter queue.
+    pub fn name(&self) -> &str {
+        &self.queue
+    }
+
     /// Says why the messages are dead letters: the codes of their last failures, each with its count.
     ///
     /// # Errors
@@ -292,7 +297,7 @@ impl Cause {
 }
 
 /// What a redrive would do.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct RedriveCount {
     /// Messages that would be moved, or discarded.
     pub messages: u64,

@@ -48,7 +48,7 @@ pub struct Task {
 pub enum TaskError {
     /// The work failed, and another attempt may succeed. One failure is counted. The message waits for its backoff or,
     /// if its attempts are used up, is dead-lettered.
-    #[error("expected success, but {code}: {text}; to be tried again while it has attempts left")]
+    #[error("expected success, but {code}: {text}; this counts as a failed attempt")]
     Retry {
         /// A short error code, to group failures by.
         code: String,
@@ -67,7 +67,7 @@ pub enum TaskError {
     },
     /// A dependency of the queue did not answer, or is out of order. No failure is counted, the message is held for up to a
     /// minute, and the breaker of the dependency hears of it.
-    #[error("expected what it needs, but {text}")]
+    #[error("a dependency is unavailable: {text}")]
     Unavailable {
         /// The name of the dependency, if the queue names several. Empty: all dependencies of the queue.
         dependency: String,

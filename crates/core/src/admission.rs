@@ -314,7 +314,7 @@ pub fn refusal(commit: &Commit, mut queues: Vec<(Option<QueueInfo>, Demand)>) ->
         let (info, in_flight) = queues.get_mut(usize::try_from(part.queue).ok()?)?;
         // Only `apply` answers for a queue that is missing or closed.
         let info = info.as_ref().filter(|info| !info.closed)?;
-        match bound_passed(info, in_flight, part) {
+        match exceeded_bound(info, in_flight, part) {
             Some(full) if *atomic => return Some(Rejection::of_part(Part::Enqueue(number), Rejection::Full(full))),
             Some(full) if first.as_ref().is_none_or(|first| *first == full) => first = Some(full),
             None if *atomic => in_flight.add(&Demand::of(part)),
@@ -325,7 +325,7 @@ pub fn refusal(commit: &Commit, mut queues: Vec<(Option<QueueInfo>, Demand)>) ->
 }
 
 /// The bound that an enqueue would pass, if `in_flight` comes first.
-fn bound_passed(info: &QueueInfo, in_flight: &Demand, part: &Enqueue) -> Option<Full> {
+fn exceeded_bound(info: &QueueInfo, in_flight: &Demand, part: &Enqueue) -> Option<Full> {
     let (stats, settings) = (&info.stats, info.settings.clone());
     let config = ConfigRecord { name: info.name.clone(), settings, ..ConfigRecord::default() };
     let rate = stats.rate_milli.map(|finished| RateRecord { finished, busy_ms: 1_000_000, ..RateRecord::default() });
@@ -341,7 +341,7 @@ fn bound_passed(info: &QueueInfo, in_flight: &Demand, part: &Enqueue) -> Option<
         ..QueueRecord::default()
     };
     let demand = Demand::of(part);
-    bounds::passed(&config, &record, IncomingMessage::new(part, demand.bytes, demand.ready == 0))
+    bounds::exceeded(&config, &record, IncomingMessage::new(part, demand.bytes, demand.ready == 0))
 }
 
 #[cfg(test)]

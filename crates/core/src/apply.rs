@@ -1,6 +1,6 @@
 //! `apply`: carries out one committed log entry.
 
-use crate::command::{Command, DependencyRef, Failure};
+use crate::command::{Command, DependencyRef, Failure, SingletonRef};
 use crate::dependency::bind;
 use crate::entry::{Entry, Request};
 use crate::fault::{Error, Fault};
@@ -65,8 +65,8 @@ pub enum Effect {
     ScheduleDue(u64),
     /// There is more to do: propose another `Tick` at once.
     TickAgain,
-    /// A singleton was acquired or released. Followers need this hint, too: callers that wait for a singleton wait there.
-    SingletonChanged,
+    /// This singleton was acquired or released. Followers need this hint, too: callers that wait for a singleton wait there.
+    SingletonChanged(Box<SingletonRef>),
     /// The breaker of a dependency has opened or closed by itself, which the leader logs for people.
     BreakerChanged(Box<BreakerChange>),
 }

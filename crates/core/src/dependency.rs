@@ -3,8 +3,8 @@
 
 pub(crate) mod bind;
 pub(crate) mod breaker;
+pub(crate) mod breaker_signals;
 pub(crate) mod delete;
-pub(crate) mod heard;
 pub(crate) mod info;
 pub(crate) mod open_and_close;
 pub(crate) mod put;

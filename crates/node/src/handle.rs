@@ -1,17 +1,17 @@
 //! How callers reach a node.
 
+use std::future::pending;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use ticketrail_core::admission::is_about_a_session;
-use ticketrail_core::command::QueueRef;
+use ticketrail_core::command::{QueueRef, SingletonRef};
 use ticketrail_core::reply::SingletonLease;
 use ticketrail_core::{
     Answer, Command, GroupId, LeaseToken, MessageId, Query, QueueId, RequestId, Timestamp, share_of,
 };
-use tokio::sync::watch;
 
 use crate::call::caller::Source;
 use crate::call::refusals::Refused;
@@ -21,6 +21,7 @@ use crate::call::{
 };
 use crate::membership::{ChangeError, MemberChange};
 use crate::peer::members::ClusterView;
+use crate::raft::singleton_watch::SingletonWatch;
 use crate::request::backup::{Backup, BackupError};
 use crate::request::quota::{Patience, Turn};
 use crate::request::raft_groups::RaftGroups;
@@ -170,7 +171,11 @@ impl Handle {
         let command = Command::Receive(call.receive.clone());
         let (shared, _) = self.may(&command, Patience { repeat: call.repeat, timeout: call.wait }).await?;
         let when_done = self.observe(&command);
-        let received = shared.receive(self.source, ReceiveCall { id: self.counted(call.id), ..call }).await;
+        let received = tokio::select! {
+            biased;
+            received = shared.receive(self.source, ReceiveCall { id: self.counted(call.id), ..call }) => received,
+            denied = self.until_denied(&command) => Err(denied),
+        };
         if let Some(when_done) = when_done {
             when_done(received.as_ref().map(Outcome::Received));
         }
@@ -181,14 +186,30 @@ impl Handle {
     /// a request id: then a repeat may get it.
     pub async fn acquire(&self, call: AcquireCall) -> Result<Acquired, CallError> {
         let patience = Patience { repeat: call.repeat, timeout: call.timeout };
-        let (shared, _turns) = self.may(&Command::AcquireSingleton(call.acquire.clone()), patience).await?;
-        shared.acquire(AcquireCall { id: self.counted(call.id), ..call }).await
+        let command = Command::AcquireSingleton(call.acquire.clone());
+        let (shared, _turns) = self.may(&command, patience).await?;
+        tokio::select! {
+            biased;
+            acquired = shared.acquire(AcquireCall { id: self.counted(call.id), ..call }) => acquired,
+            denied = self.until_denied(&command) => Err(denied),
+        }
     }
 
-    /// Notifies each time a singleton may have been acquired or released in this node's applied state, and when the node shuts
-    /// down. A lease that ends by itself is not notified.
-    pub fn singletons(&self) -> watch::Receiver<()> {
-        self.first().hints.singletons()
+    /// Ends once the client may no longer make this change. A call that waits must not outlast its permission.
+    async fn until_denied(&self, command: &Command) -> CallError {
+        let Some(guard) = &self.guard else { return pending().await };
+        loop {
+            let changed = guard.rules_changed();
+            if let Err(denied) = guard.change(command) {
+                return denied.into();
+            }
+            changed.await;
+        }
+    }
+
+    /// Watches a singleton for changes.
+    pub fn watch_singleton(&self, name: SingletonRef) -> SingletonWatch {
+        self.first().hints.singletons.watch(name)
     }
 
     /// Releases deliveries that did not reach their receiver, by their tokens. No failure is counted.

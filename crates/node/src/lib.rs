@@ -43,6 +43,7 @@ pub use peer::members::{ClusterView, Member, MemberView, Members, RaftGroupView}
 pub use peer::secret::{Secret, SecretError};
 pub use raft::consensus::Role;
 pub use raft::digest::StateDigest;
+pub use raft::singleton_watch::SingletonWatch;
 pub use raft::{Production, RaftStartError, Runtime, Simulated};
 pub use request::backup::{Backup, BackupChunk, BackupError, backup_prefix};
 pub use request::status::{Leadership, NodeStatus};

@@ -141,7 +141,7 @@ struct Inner {
     /// The recoveries that led to this cluster, oldest first.
     recoveries: Mutex<Vec<Recovery>>,
     /// Notified when the disk has got an identity.
-    settled: Notify,
+    identity_stored: Notify,
     /// Held while the voters are changed for an operator.
     changing_voters: tokio::sync::Mutex<()>,
     /// A place for each Raft group that there can be.
@@ -192,7 +192,7 @@ impl Peering {
             seen: Mutex::new(seen),
             confirmed: Mutex::default(),
             recoveries: Mutex::new(recoveries),
-            settled: Notify::new(),
+            identity_stored: Notify::new(),
             changing_voters: Default::default(),
             groups: GroupId::added().chain([GroupId::FIRST]).map(|group| (group, Attached::default())).collect(),
         })))

@@ -5,7 +5,8 @@
 //! - `network`: sends messages to the other members. `service`: receives theirs. `plausibility`: refuses messages that
 //!   cannot be true.
 //! - `snapshot`, `send`, `receive`: take, send and receive snapshots.
-//! - `apply_hints`: what `apply` reports to the leader's tasks: leases, timers, queues with new messages.
+//! - `apply_hints`: what `apply` reports to the leader's tasks: leases, timers, queues with new messages. `singleton_watch`: what
+//!   it reports to callers that wait for a singleton.
 //! - `digest`: samples by which replicas are compared.
 //! - `recover`: makes a group with a single voter from the stores of one node, or from a backup.
 //! - `codec`, `wire`: convert openraft's types for the disk and for the network. `types`, `leader_id`: the types that
@@ -25,6 +26,7 @@ mod recover;
 mod runtime;
 mod send;
 mod service;
+pub(crate) mod singleton_watch;
 mod snapshot;
 mod state_machine;
 #[cfg(test)]
@@ -184,9 +186,9 @@ pub(crate) async fn start<R: Runtime>(
     let raft = R::enter(|| config.random.seed(), starting).await.map_err(stopped)?;
     let initialized = raft.is_initialized().await.map_err(stopped)?;
     let metrics = raft.server_metrics();
-    let (tell, raft_status) = watch::channel(standing_of::<R>(&metrics.borrow_watched().clone()));
+    let (tell, raft_status) = watch::channel(status_of::<R>(&metrics.borrow_watched().clone()));
     members.send_replace(Arc::new(members_of::<R>(&metrics.borrow_watched().clone()).after(&Members::default())));
-    let watcher = tokio::spawn(watch_standing::<R>(raft.clone(), tell, members, broken));
+    let watcher = tokio::spawn(watch_status::<R>(raft.clone(), tell, members, broken));
     let messages = Arc::new(PeerMessages { peers, known, warnings: WarningLimiter::default() });
     let receiver = Arc::new(Receiver::new(state, config.work, snapshots.installed));
     let service = Arc::new(Service { raft: raft.clone(), messages, receiver, cleared, random: config.random.clone() });
@@ -221,7 +223,7 @@ fn raft_config(config: &RaftSettings) -> Result<Config, RaftStartError> {
 }
 
 /// Publishes this node's status in Raft until openraft ends.
-async fn watch_standing<R: AsyncRuntime>(
+async fn watch_status<R: AsyncRuntime>(
     raft: Raft<Types<R>, StateMachine<R>>,
     tell: watch::Sender<RaftStatus>,
     members: watch::Sender<Arc<Members>>,
@@ -230,7 +232,7 @@ async fn watch_standing<R: AsyncRuntime>(
     let mut metrics = raft.server_metrics();
     loop {
         let latest = metrics.borrow_watched().clone();
-        let now = standing_of::<R>(&latest);
+        let now = status_of::<R>(&latest);
         members.send_if_modified(|known| {
             let group = members_of::<R>(&latest).after(known);
             let changed = **known != group;
@@ -256,7 +258,7 @@ async fn watch_standing<R: AsyncRuntime>(
     }
 }
 
-fn standing_of<R: AsyncRuntime>(metrics: &RaftServerMetrics<Types<R>>) -> RaftStatus {
+fn status_of<R: AsyncRuntime>(metrics: &RaftServerMetrics<Types<R>>) -> RaftStatus {
     let role = match metrics.state {
         ServerState::Learner => Role::Learner,
         ServerState::Follower => Role::Follower,

@@ -202,7 +202,7 @@ impl Replica {
         let shared = &self.shared;
         shared.draining.store(true, Ordering::SeqCst);
         shared.waiting_receives.close(&Unavailable::Draining);
-        shared.hints.wake_singletons();
+        shared.hints.singletons.wake_all();
         shared.forwarding.drain();
         self.drained().await;
         self.stop.send_replace(true);
@@ -314,6 +314,7 @@ pub(crate) fn jobs(
             bytes: shared.config.log_retention_bytes,
             age: Duration::from_millis(shared.config.log_retention_age_ms),
         },
+        disk: shared.disk.clone(),
         flush_bytes: shared.config.flush_bytes,
         flush_age: Duration::from_millis(shared.config.flush_age_ms),
         state: shared.state.clone(),

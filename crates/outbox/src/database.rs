@@ -207,7 +207,7 @@ impl Database {
 
     /// Makes sure that the rows go to `here`, for as long as this connection lasts. The first relay decides it. `former` is the
     /// id that the cluster had before it was recovered from a lost majority.
-    pub(crate) async fn settle(&self, here: &Home, former: Option<&str>) -> Result<(), Error> {
+    pub(crate) async fn check_home(&self, here: &Home, former: Option<&str>) -> Result<(), Error> {
         self.check(&["SELECT", "UPDATE"], &["SELECT", "INSERT", "UPDATE"]).await?;
         answer(self.client.execute(&format!("SELECT pg_advisory_lock_shared({AT_WORK})"), &[])).await?;
         let Home { cluster, namespace, singleton } = here;

@@ -378,7 +378,7 @@ impl Shard {
     }
 
     /// Makes sure that the rows of this database go where this relay would bring them.
-    async fn settle(&self, database: &Database) -> Result<(), Error> {
+    async fn check_home(&self, database: &Database) -> Result<(), Error> {
         let client = &self.relay.client;
         let cluster = client.admin().cluster().await?;
         let here = Home {
@@ -386,7 +386,7 @@ impl Shard {
             namespace: client.namespace().to_owned(),
             singleton: self.relay.singleton.clone(),
         };
-        database.settle(&here, cluster.recovery.as_ref().map(|recovery| &*recovery.from_cluster_id)).await?;
+        database.check_home(&here, cluster.recovery.as_ref().map(|recovery| &*recovery.from_cluster_id)).await?;
         // Since the relay works, the number cannot change.
         let (expected, found) = (i32::from(self.shards), database.shards().await?);
         if found == expected { Ok(()) } else { Err(Error::Shards { expected, found }) }
@@ -396,7 +396,7 @@ impl Shard {
     async fn work(&self, held: &Held) -> Result<(), Error> {
         let sent = note::read(held.note()).ok_or_else(|| Error::ForeignNote { singleton: self.name.clone() })?;
         let database = Database::open(&self.relay.config).await?;
-        self.settle(&database).await?;
+        self.check_home(&database).await?;
         let mut shift = Shift { held, database, unmarked: Vec::new(), left_out: HashMap::new(), said: Said::default() };
         let sent = shift.database.known(sent).await?;
         self.mark(&mut shift, sent).await?;

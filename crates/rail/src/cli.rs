@@ -1,5 +1,7 @@
 //! The commands and their flags.
 
+use std::ffi::OsString;
+
 use clap::{Args, Command, CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use clap_complete::Shell;
 
@@ -116,6 +118,12 @@ pub(crate) fn run() -> Result<Exit, Failure> {
             let _ = error.print();
             std::process::exit(Exit::NotKnown.code().into());
         }
+        if error.use_stderr() && asks_for_json(std::env::args_os()) {
+            let text = error.to_string();
+            let what = text.split("\n\n").next().unwrap_or_default().trim_start_matches("error: ");
+            crate::output::say(Failure::usage(what, "see --help").json());
+            std::process::exit(Exit::Usage.code().into());
+        }
         error.exit()
     });
     let cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
@@ -167,6 +175,18 @@ pub(crate) fn run() -> Result<Exit, Failure> {
         }
         (done, Format::Table | Format::Json | Format::Jsonl) => done,
     }
+}
+
+/// Whether a command line that clap has refused names JSON as its output.
+fn asks_for_json(args: impl Iterator<Item = OsString>) -> bool {
+    let args: Vec<String> = args.map(|arg| arg.to_string_lossy().into_owned()).take_while(|arg| arg != "--").collect();
+    args.iter().enumerate().any(|(at, arg)| {
+        let format = match arg.strip_prefix("--output").or_else(|| arg.strip_prefix("-o")) {
+            Some("") => args.get(at + 1).map(String::as_str),
+            attached => attached.map(|format| format.trim_start_matches('=')),
+        };
+        matches!(format, Some("json" | "jsonl"))
+    })
 }
 
 /// Runs a command that calls a server.

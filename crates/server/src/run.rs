@@ -109,7 +109,7 @@ async fn run_with(config: Config, overflow: &Overflow, shutdown: impl Future<Out
             tracing::info!("stopped before there was a cluster to belong to");
             return Ok(());
         }
-        identity = peering.settle() => identity?,
+        identity = peering.bootstrap() => identity?,
     };
     drop(found);
     let listener = TcpListener::from_std(listener).context("listen for clients")?;
@@ -293,7 +293,7 @@ async fn until_stopped(
         biased;
         () = shutdown => Ok(()),
         reason = node.failed() => Err(anyhow!(
-            "expected a healthy node, but {reason}; what was acknowledged is on the disk: see to the cause, then start it again"
+            "expected a healthy node, but {reason}; nothing that was acknowledged has been removed from its disk"
         )),
         ended = &mut serving.server => {
             serving.ended = true;

@@ -67,7 +67,7 @@ impl DataDir {
         files::create_dir(path).map_err(|error| OpenError::io("create", path, &error))?;
         files::keep_private(path);
         let lock = DirLock::acquire(&path.join("LOCK"))?;
-        exchange::settle(path)?;
+        exchange::finish_interrupted(path)?;
         let identity_path = path.join("IDENTITY");
         let metadata = FileMetadata::open(path)?;
         let identity = metadata.identity();
@@ -115,7 +115,7 @@ impl DataDir {
         // The lock file is not part of the content.
         drop(new);
         exchange::commit(&self.path)?;
-        exchange::settle(&self.path)?;
+        exchange::finish_interrupted(&self.path)?;
         let DataDir { path, metadata: _, lock } = self;
         Ok(DataDir { metadata: FileMetadata::open(&path)?, path, lock })
     }

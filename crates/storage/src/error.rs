@@ -96,6 +96,17 @@ impl OpenError {
         OpenError::Io { action, path: path.to_path_buf(), reason: error.to_string() }
     }
 
+    /// RocksDB cannot open the database in `path`. A full disk or a missing permission is no damage, and must not lead to the advice to
+    /// empty the directory.
+    #[cfg(feature = "rocksdb")]
+    pub(crate) fn of_rocksdb(path: &Path, says: &str) -> OpenError {
+        let reason = format!("RocksDB says: {says}");
+        if says.starts_with("IO error") && !says.contains("No such file") {
+            return OpenError::Io { action: "open", path: path.to_path_buf(), reason };
+        }
+        OpenError::corrupt(path, reason, TREAT_AS_LOST)
+    }
+
     pub(crate) fn corrupt(path: &Path, reason: impl Into<String>, way_out: &'static str) -> OpenError {
         OpenError::Corrupt { path: path.to_path_buf(), reason: reason.into(), way_out }
     }

@@ -45,7 +45,7 @@ pub(crate) fn commit(dir: &Path) -> Result<(), OpenError> {
 
 /// Finishes what a crash has interrupted. Removes new content that is incomplete, and moves complete new content into
 /// place.
-pub(crate) fn settle(dir: &Path) -> Result<(), OpenError> {
+pub(crate) fn finish_interrupted(dir: &Path) -> Result<(), OpenError> {
     let failed = |error: io::Error| OpenError::io("put the new content in place in", dir, &error);
     files::remove_dir(&dir.join(MAKING)).map_err(failed)?;
     let made = dir.join(MADE);
@@ -142,12 +142,12 @@ mod tests {
                 .map_while(|_| next_move(dir, Some(&old)).unwrap())
                 .map(|(from, to)| fs::rename(from, to));
             let moved = moved.filter(|moved| moved.is_ok()).count();
-            settle(dir).unwrap();
+            finish_interrupted(dir).unwrap();
             check(dir, 2);
             check(&old, 1);
             assert!(old.ends_with("before-01010101010101010101010101010101"));
             assert!(!dir.join(MADE).exists() && !dir.join(MAKING).exists());
-            settle(dir).unwrap();
+            finish_interrupted(dir).unwrap();
             check(dir, 2);
             if moved < crash_after {
                 assert_eq!(moved, 11, "the old directory had no RECOVERED");
@@ -169,7 +169,7 @@ mod tests {
                 let (from, to) = next_move(dir, None).unwrap().unwrap();
                 fs::rename(from, to).unwrap();
             }
-            settle(dir).unwrap();
+            finish_interrupted(dir).unwrap();
             check(dir, 2);
             let names = fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().file_name().into_string().unwrap());
             assert_eq!(names.filter(|name| !ITEMS.contains(&name.as_str())).count(), 0, "nothing else is left");
@@ -181,7 +181,7 @@ mod tests {
         let dir = making();
         fs::remove_file(dir.path().join(MAKING).join("IDENTITY")).unwrap();
         assert!(commit(dir.path()).unwrap_err().to_string().contains("IDENTITY"));
-        settle(dir.path()).unwrap();
+        finish_interrupted(dir.path()).unwrap();
         check(dir.path(), 1);
         assert!(!dir.path().join(MAKING).exists());
     }

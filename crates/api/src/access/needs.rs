@@ -231,7 +231,12 @@ pub(super) fn of_query(query: &Query) -> Result<Vec<Need<'_>>, Denied> {
             // A count would confirm a guess at the contents of a message.
             let by_content =
                 task.filter.as_ref().is_some_and(|filter| !filter.tags.is_empty() || !filter.group.is_empty());
-            Ok(task.queue.iter().map(|queue| queue.needs(if by_content { Read } else { View })).collect())
+            let source = task.queue.iter().map(|queue| queue.needs(if by_content { Read } else { View }));
+            // It would also tell whether the destination exists.
+            let with_destination = task.queue.iter().filter(|_| !task.destination.is_empty());
+            Ok(source
+                .chain(with_destination.map(|queue| Need::new(Send, &queue.namespace, &task.destination)))
+                .collect())
         }
         Query::Peek { queue, .. } | Query::GetByDedupId { queue, .. } | Query::OutcomeByDedupId { queue, .. } => {
             one(queue.needs(Read))

@@ -134,7 +134,7 @@ fn each_part_of_a_commit_needs_its_own_permission() {
 
 #[test]
 fn settings_cannot_lead_messages_to_queues_of_others() {
-    let shop = client(serde_json::json!([{"verbs": ["send", "configure", "operate"], "names": "shop-*"}]));
+    let shop = client(serde_json::json!([{"verbs": ["view", "send", "configure", "operate"], "names": "shop-*"}]));
     let create = |dead: &str| {
         let settings = QueueSettings { dead_letter_queue: Some(dead.into()), ..Default::default() };
         shop.change(&Command::CreateQueue(CreateQueue { queue: Some(queue("shop-a")), settings: Some(settings) }))
@@ -160,7 +160,9 @@ fn settings_cannot_lead_messages_to_queues_of_others() {
     let redrive = |destination: &str| {
         let start =
             StartRedrive { queue: Some(queue("shop-dead")), destination: destination.into(), ..Default::default() };
-        shop.change(&Command::StartRedrive(start)).is_ok()
+        let may_count = shop.read(&Query::CountRedrive { task: Box::new(start.clone()), from: 0 }).is_ok();
+        assert_eq!(shop.change(&Command::StartRedrive(start)).is_ok(), may_count);
+        may_count
     };
     assert!(redrive("") && redrive("shop-a") && !redrive("payments"));
 }

@@ -289,7 +289,9 @@ impl Work {
         let Answer::Message(found) = self.ask(Query::Get(id), TIMEOUT).await? else {
             return Err(Refusal::mismatch("a message").message);
         };
-        found.ok_or_else(|| Refusal::message_not_found(&id.to_string()).message)
+        found.ok_or_else(|| {
+            format!("expected to copy message {id}, but it is finished, or you may not `read` its queue")
+        })
     }
 
     /// Reads what the cluster has committed.

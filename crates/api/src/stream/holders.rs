@@ -5,8 +5,8 @@ use std::time::Duration;
 use futures::stream::unfold;
 use ticketrail_core::command::SingletonRef;
 use ticketrail_core::{Answer, Query};
-use ticketrail_node::Handle;
 use ticketrail_node::call::Freshness;
+use ticketrail_node::{Handle, SingletonWatch};
 use ticketrail_proto::v1;
 use tokio::sync::watch;
 use tokio::time::sleep;
@@ -26,7 +26,7 @@ struct Watching {
     handle: Handle,
     name: SingletonRef,
     closing: Closing,
-    changed: watch::Receiver<()>,
+    watch: SingletonWatch,
     /// The epoch that the client knows, and whether its lease lasted then.
     told: Option<(u64, bool)>,
     /// How long to wait for a change before the next look.
@@ -43,7 +43,7 @@ pub(crate) fn serve(
     waiting: Receiving,
 ) -> Outgoing<v1::WatchSingletonResponse> {
     let watching = Watching {
-        changed: handle.singletons(),
+        watch: handle.watch_singleton(name.clone()),
         handle,
         name,
         closing: Closing(closing),
@@ -64,8 +64,7 @@ impl Watching {
             tokio::select! {
                 biased;
                 () = self.closing.closed() => return Some(self.end(Refusal::draining())),
-                // This fails only when the node has stopped, and then the next look does, too.
-                _ = self.changed.changed() => {}
+                () = self.watch.changed() => {}
                 () = sleep(self.wait) => {}
             }
             match self.look().await {
@@ -85,7 +84,7 @@ impl Watching {
 
     /// The singleton, if the client does not know it as it is now.
     async fn look(&mut self) -> Result<Option<v1::SingletonInfo>, Refusal> {
-        self.changed.mark_unchanged();
+        self.watch.mark_unchanged();
         let query = Query::Singleton(self.name.clone());
         let (answer, _) = call::ask(&self.handle, query, Freshness::Linearizable, CALL_TIMEOUT).await?;
         let Answer::Singletons(found) = answer else { return Err(Refusal::mismatch("a singleton")) };

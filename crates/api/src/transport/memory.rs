@@ -19,11 +19,11 @@ use crate::status::Refusal;
 
 /// The memory of a server for requests and answers. Clones share the same counters.
 #[derive(Debug, Clone)]
-pub struct Memory(Arc<Lent>);
+pub struct Memory(Arc<ServerCounters>);
 
 /// The counters of the whole server.
 #[derive(Debug)]
-struct Lent {
+struct ServerCounters {
     /// Bytes of unsent answers.
     unsent: AtomicUsize,
     /// Bytes of unfinished requests.
@@ -67,7 +67,7 @@ impl Default for Memory {
 impl Memory {
     /// For a node in which so many receives may wait for messages. One address gets half of them.
     pub fn new(waiting_receives: usize) -> Self {
-        Self(Arc::new(Lent {
+        Self(Arc::new(ServerCounters {
             unsent: AtomicUsize::new(0),
             partial: AtomicUsize::new(0),
             waiting: AtomicUsize::new(0),
@@ -81,8 +81,8 @@ impl Memory {
     pub fn share(&self, from: Option<IpAddr>) -> Share {
         let address = from.map(|from| Arc::clone(self.0.addresses.lock().entry(from).or_default())).unwrap_or_default();
         let reads = Arc::new(Semaphore::new(limits::CONNECTION_READS));
-        let (own, large) = (Own::default(), Arc::new(Semaphore::new(limits::CONNECTION_LARGE_BYTES)));
-        Share(Arc::new(Lending { all: self.clone(), from, address, own, room: Notify::new(), reads, large }))
+        let (own, large) = (ConnectionCounters::default(), Arc::new(Semaphore::new(limits::CONNECTION_LARGE_BYTES)));
+        Share(Arc::new(Connection { all: self.clone(), from, address, own, room: Notify::new(), reads, large }))
     }
 
     /// Bytes of unsent answers.
@@ -98,14 +98,14 @@ impl Memory {
 
 /// The share of one connection. Clones share the same counters.
 #[derive(Debug, Clone)]
-pub struct Share(Arc<Lending>);
+pub struct Share(Arc<Connection>);
 
 #[derive(Debug)]
-struct Lending {
+struct Connection {
     all: Memory,
     from: Option<IpAddr>,
     address: Arc<Address>,
-    own: Own,
+    own: ConnectionCounters,
     /// Wakes waiting calls when an answer has been sent.
     room: Notify,
     /// Limits the reads of this connection at one time.
@@ -114,7 +114,7 @@ struct Lending {
     large: Arc<Semaphore>,
 }
 
-impl Drop for Lending {
+impl Drop for Connection {
     fn drop(&mut self) {
         let Some(from) = &self.from else { return };
         let mut addresses = self.all.0.addresses.lock();
@@ -127,7 +127,7 @@ impl Drop for Lending {
 
 /// The counters of one connection.
 #[derive(Debug, Default)]
-struct Own {
+struct ConnectionCounters {
     unsent: AtomicUsize,
     partial: AtomicUsize,
     waiting: AtomicUsize,
@@ -223,7 +223,7 @@ impl Share {
 
     /// Whether another answer may start. A connection with no more unread than one small answer may always start one.
     pub(crate) fn has_room(&self) -> bool {
-        let Lending { all, address, own, .. } = &*self.0;
+        let Connection { all, address, own, .. } = &*self.0;
         let [own, address] = [&own.unsent, &address.unsent].map(|unsent| unsent.load(Ordering::Relaxed));
         let has_place = address < limits::UNSENT_BYTES_ALL / 2 && all.unsent_bytes() < limits::UNSENT_BYTES_ALL;
         own <= limits::SMALL_ANSWER_BYTES || (own < limits::UNSENT_BYTES && has_place)
@@ -231,7 +231,7 @@ impl Share {
 
     /// Whether the next answer may be large. Connections are cheap, so one large answer for each would have no bound.
     fn allows_large_answer(&self) -> bool {
-        let (Lending { all, address, .. }, most) = (&*self.0, limits::UNSENT_BYTES_ALL / 2 * 3);
+        let (Connection { all, address, .. }, most) = (&*self.0, limits::UNSENT_BYTES_ALL / 2 * 3);
         address.unsent.load(Ordering::Relaxed) < most / 2 && all.unsent_bytes() < most
     }
 
@@ -261,7 +261,7 @@ impl Share {
 
     /// The same for an answer that cannot be undone, so it ignores the limit.
     pub(crate) fn hold_anyway(&self, bytes: usize) -> Held {
-        let Lending { all, address, own, .. } = &*self.0;
+        let Connection { all, address, own, .. } = &*self.0;
         for unsent in [&own.unsent, &address.unsent, &all.0.unsent] {
             unsent.fetch_add(bytes, Ordering::Relaxed);
         }
@@ -270,7 +270,7 @@ impl Share {
 
     /// Counts an unfinished request. `None`: there are too many.
     pub(super) fn wait(&self) -> Option<Partial> {
-        let Lending { all, address, own, .. } = &*self.0;
+        let Connection { all, address, own, .. } = &*self.0;
         let counters = [
             (&own.waiting, limits::PARTIAL_CALLS_OF_ADDRESS),
             (&address.waiting, limits::PARTIAL_CALLS_OF_ADDRESS),
@@ -281,14 +281,14 @@ impl Share {
 
     /// Counts a receive, which may wait for messages. `None`: too many of this address do.
     pub(crate) fn receive(&self) -> Option<Receiving> {
-        let Lending { all, address, own, .. } = &*self.0;
+        let Connection { all, address, own, .. } = &*self.0;
         let counters = [(&own.receives, usize::MAX), (&address.receives, all.0.receives)];
         add_to_all(counters, 1, limits::RECEIVES_MODEST).then(|| Receiving(self.clone()))
     }
 
     /// The counters of the requests of streams, each with its limit.
     fn in_progress(&self) -> [(&AtomicUsize, usize); 3] {
-        let Lending { all, address, own, .. } = &*self.0;
+        let Connection { all, address, own, .. } = &*self.0;
         [
             (&own.in_progress, limits::IN_PROGRESS_BYTES),
             (&address.in_progress, limits::IN_PROGRESS_BYTES_ALL / 2),
@@ -357,7 +357,7 @@ impl Held {
 
 impl Drop for Held {
     fn drop(&mut self) {
-        let Lending { all, address, own, room, .. } = &*self.share.0;
+        let Connection { all, address, own, room, .. } = &*self.share.0;
         for unsent in [&own.unsent, &address.unsent, &all.0.unsent] {
             unsent.fetch_sub(self.bytes, Ordering::Relaxed);
         }
@@ -375,7 +375,7 @@ pub(super) struct Partial {
 impl Partial {
     /// Counts more bytes of the request. Returns false if there is no room for them.
     pub(super) fn grow(&mut self, bytes: usize) -> bool {
-        let Lending { all, address, own, .. } = &*self.share.0;
+        let Connection { all, address, own, .. } = &*self.share.0;
         let counters = [
             (&own.partial, limits::PARTIAL_BYTES),
             (&address.partial, limits::PARTIAL_BYTES_ALL / 2),
@@ -389,7 +389,7 @@ impl Partial {
 
 impl Drop for Partial {
     fn drop(&mut self) {
-        let Lending { all, address, own, .. } = &*self.share.0;
+        let Connection { all, address, own, .. } = &*self.share.0;
         for partial in [&own.partial, &address.partial, &all.0.partial] {
             partial.fetch_sub(self.bytes, Ordering::Relaxed);
         }

@@ -128,8 +128,8 @@ impl Held {
         let lease = Lease { ends: earliest_end(counts_from, lease_remaining), is_lost: false };
         let client = singleton.client.fenced(Fence::new(&singleton.name, epoch));
         let holding = Arc::new(Holding { singleton, epoch, ttl, lease: watch::Sender::new(lease) });
-        let keeper = Arc::clone(&holding);
-        let renewer = tokio::spawn(async move { keeper.keep().await });
+        let renewed = Arc::clone(&holding);
+        let renewer = tokio::spawn(async move { renewed.keep().await });
         Self { holding, client, note, renewer, is_released: false }
     }
 

@@ -193,7 +193,7 @@ fn full_bound(info: &QueueInfo, in_flight: u64, priority: u32, bytes: usize) -> 
     let in_flight = Demand { messages: in_flight, ..Demand::default() };
     let message = Some(Content { body: vec![7; bytes].into(), ..Content::default() });
     let part = Enqueue { message, priority: Some(priority), ..Enqueue::default() };
-    bound_passed(info, &in_flight, &part).map(|full| (full.bound, full.held))
+    exceeded_bound(info, &in_flight, &part).map(|full| (full.bound, full.held))
 }
 
 #[test]

@@ -11,8 +11,11 @@ pub(super) fn check(image: &Image) -> Result<(), String> {
         if (lease.size, lease.body, lease.moved) != (message.size, message.body, message.origin.is_some()) {
             return Err(format!("the lease of {at:?} says {lease:?}, but the message says {message:?}"));
         }
-        if lease.keyed != message.is_keyed() {
-            return Err(format!("the lease of {at:?} says keyed: {}, but the message says {message:?}", lease.keyed));
+        if lease.needs_record != message.needs_record() {
+            return Err(format!(
+                "the lease of {at:?} says needs_record: {}, but the message says {message:?}",
+                lease.needs_record
+            ));
         }
         let state = image.states.get(at);
         if lease.has_state != state.is_some() || lease.history != state.map_or(0, |s| s.history) {

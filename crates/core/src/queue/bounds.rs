@@ -69,18 +69,18 @@ fn passed_at(
     record: &QueueRecord,
     incoming: IncomingMessage,
 ) -> Option<Full> {
-    let passed_before = passed(config, record, incoming);
-    if passed_before.is_none() && config.settings.max_wait_ms.is_none_or(|limit| limit == 0) {
+    let exceeded_before = exceeded(config, record, incoming);
+    if exceeded_before.is_none() && config.settings.max_wait_ms.is_none_or(|limit| limit == 0) {
         return None;
     }
     let mut record = record.clone();
     record.count_busy_time(now, delivering);
-    passed(config, &record, incoming)
+    exceeded(config, &record, incoming)
 }
 
 /// The bound that a message would exceed, if there is one.
-pub(crate) fn passed(config: &ConfigRecord, record: &QueueRecord, incoming: IncomingMessage) -> Option<Full> {
-    over(config, record, incoming.bytes)
+pub(crate) fn exceeded(config: &ConfigRecord, record: &QueueRecord, incoming: IncomingMessage) -> Option<Full> {
+    exceeded_capacity(config, record, incoming.bytes)
         .or_else(|| shed(config, record, incoming))
         .or_else(|| max_wait(config, record, incoming))
         .or_else(|| dedup_ids(config, record, incoming))
@@ -91,20 +91,20 @@ fn dedup_ids(config: &ConfigRecord, record: &QueueRecord, incoming: IncomingMess
 }
 
 /// The bound on depth or bytes that a message would exceed, if there is one. Dead letters are added nevertheless.
-pub(crate) fn over(config: &ConfigRecord, record: &QueueRecord, bytes: u64) -> Option<Full> {
+pub(crate) fn exceeded_capacity(config: &ConfigRecord, record: &QueueRecord, bytes: u64) -> Option<Full> {
     let settings = &config.settings;
     let depth = record.depth();
     let by_depth = settings.max_depth.and_then(|limit| full(config, "max_depth", limit, depth, 1));
-    if let Some(passed) = by_depth {
-        let excess = depth.saturating_sub(nine_tenths(passed.limit));
-        return Some(Full { retry_after_ms: retry_after(config, record, Some(excess)), ..passed });
+    if let Some(bound) = by_depth {
+        let excess = depth.saturating_sub(nine_tenths(bound.limit));
+        return Some(Full { retry_after_ms: retry_after(config, record, Some(excess)), ..bound });
     }
-    let passed = settings.max_bytes.and_then(|limit| full(config, "max_bytes", limit, record.bytes, bytes))?;
+    let bound = settings.max_bytes.and_then(|limit| full(config, "max_bytes", limit, record.bytes, bytes))?;
     // The excess in messages: bytes by the mean size of the messages on the queue.
-    let excess = u128::from(record.bytes.saturating_sub(nine_tenths(passed.limit)));
+    let excess = u128::from(record.bytes.saturating_sub(nine_tenths(bound.limit)));
     let excess = excess.saturating_mul(depth.into()).checked_div(record.bytes.into());
     let excess = excess.and_then(|messages| u64::try_from(messages).ok());
-    Some(Full { retry_after_ms: retry_after(config, record, excess), ..passed })
+    Some(Full { retry_after_ms: retry_after(config, record, excess), ..bound })
 }
 
 /// `shed`: above a share of `max_depth`, messages below a priority are refused.

@@ -16,8 +16,8 @@ use crate::schedule::target;
 use crate::state::Txn;
 use crate::topic::publish;
 
-/// Changes of data, carried out kind by kind: sagas, settlements, cancels, reschedules, events, enqueues. So a worker can
-/// say of a later step of its saga that it is not needed, in the commit of its own ack, and no message is sent for it. An
+/// Changes of data, carried out kind by kind: sagas, settlements, cancels, reschedules, events, enqueues. Sagas come first,
+/// so one commit can complete a later step by hand and ack the current one: no message is sent for the later step. An
 /// enqueue may take the room that a settlement frees, and the dedup id that a cancel frees. Each part has its own result, or
 /// with `atomic` all parts succeed or none does. No bound on depth, bytes or waiting refuses the enqueues and the events of
 /// an atomic commit that acks at least as many messages.
@@ -209,8 +209,8 @@ fn carry_out<T>(
 }
 
 /// Whether a full entry rejects only the parts that are not begun, and not the whole commit. The parts before them are
-/// carried out, so a client that sends the others again gets on. States that hold no topics, schedules or sagas keep the rule that
-/// versions before these had: all replicas must agree.
+/// carried out, so a client that sends the others again gets on. In a state whose format is older than sagas, the whole commit is
+/// rejected: a replica with an older version would do that, and all replicas must agree.
 pub(crate) fn may_fill_entry(txn: &Txn<'_>, commit: &Commit) -> bool {
     !commit.atomic && txn.is_first_of_entry() && txn.header.knows_sagas()
 }

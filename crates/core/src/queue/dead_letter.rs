@@ -97,7 +97,7 @@ fn move_message(
     apply_transition(&mut source.record, place.queue, Some(found.status), Cause::MovedOut, size)?;
     let source = source.config.name.clone();
     let queue = txn.queue_mut(target)?;
-    if bounds::over(&queue.config, &queue.record, size).is_some() {
+    if bounds::exceeded_capacity(&queue.config, &queue.record, size).is_some() {
         queue.record.over_bound = queue.record.over_bound.saturating_add(1);
     }
     let state = found.state.unwrap_or_default();

@@ -9,7 +9,7 @@ use crate::queue::message::{self, StoredMessage};
 use crate::queue::transition::{Cause, apply_transition};
 use crate::queue::{cause, dedup, group, index};
 use crate::records::{MessageRecord, StateRecord};
-use crate::saga::heard;
+use crate::saga::message_events;
 use crate::schedule::run;
 use crate::state::Txn;
 use crate::time::timer::Timer;
@@ -92,7 +92,7 @@ pub(crate) fn follow_up_swept(
 ) -> Result<(), Fault> {
     drop_ttl_timer(txn, place, message)?;
     if let Some(of) = &message.saga {
-        heard::swept(txn, place, of, state)?;
+        message_events::swept(txn, place, of, state)?;
     }
     run::message_ended(txn, place, message, Cause::Purged)?;
     if let Some(dead) = &message.dead_letter {

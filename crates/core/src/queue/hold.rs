@@ -1,7 +1,7 @@
 //! Held messages: their dependency is unavailable, which is no fault of theirs. No attempt is counted.
 
 use crate::command::Failure;
-use crate::dependency::heard::Breakers;
+use crate::dependency::breaker_signals::Breakers;
 use crate::fault::Fault;
 use crate::limits;
 use crate::query::{DeadReason, FailureClass};
@@ -38,7 +38,7 @@ pub(crate) fn run(
     let queue = txn.queue_mut(place.queue)?;
     queue.record.held = queue.record.held.saturating_add(1);
     let config = queue.config.clone();
-    let message = if leased.lease.keyed { Some(settle::message(txn, leased)?) } else { None };
+    let message = if leased.lease.needs_record { Some(settle::message(txn, leased)?) } else { None };
     let max_hold_ms = config.settings.max_hold_ms();
     if max_hold_ms > 0 && now.saturating_sub(holds.since_ms) >= max_hold_ms {
         let failed = FailedAttempt::reported(FailureClass::Transient, Some(why));

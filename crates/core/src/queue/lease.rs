@@ -56,8 +56,8 @@ pub(crate) struct LeaseRecord {
     /// Whether the message has a group, a dedup id, a time to live or a policy of its own, blocks a group, or belongs to a
     /// saga. Then the end of the lease must read the message's record too.
     #[prost(bool, tag = "13")]
-    pub keyed: bool,
-    /// Whether the saga of the message waits for it no longer than this lease lasts.
+    pub needs_record: bool,
+    /// Whether the saga of the message has withdrawn this step. The worker may finish it, but cannot extend the lease.
     #[prost(bool, tag = "14")]
     pub withdrawn: bool,
 }

@@ -2,7 +2,7 @@
 
 use crate::apply::Effect;
 use crate::command::Failure;
-use crate::dependency::heard::{self, LeaseEnd};
+use crate::dependency::breaker_signals::{self, LeaseEnd};
 use crate::fault::Error;
 use crate::ids::QueueId;
 use crate::limits;
@@ -65,7 +65,7 @@ pub(crate) fn run(txn: &mut Txn<'_>, command: &Expire) -> Result<Answered, Error
             continue;
         }
         let leased = LeasedMessage { place: lease.place(queue, sequence)?, lease };
-        let breakers = heard::lease_ended(txn, &leased, LeaseEnd::Expired)?;
+        let breakers = breaker_signals::lease_ended(txn, &leased, LeaseEnd::Expired)?;
         if settle::is_unwanted(txn, &leased)? {
             settle::end_unwanted(txn, &leased, &FailedAttempt::lease_expired())?;
         } else if breakers.is_open {

@@ -254,7 +254,7 @@ impl MessageRecord {
     }
 
     /// Whether the end of its lease must read this record: the lease does not copy everything.
-    pub(crate) fn is_keyed(&self) -> bool {
+    pub(crate) fn needs_record(&self) -> bool {
         let blocks = self.dead_letter.as_ref().is_some_and(|dead| dead.blocks != 0);
         let policy = self.retry.is_some() || !self.dead_letter_queue.is_empty();
         let (shares, of_saga, of_schedule) = (self.shared.is_some(), self.saga.is_some(), self.schedule.is_some());

@@ -22,7 +22,7 @@ use crate::queue::{check_name, find, index, limit, message, message_ttl, retaine
 use crate::records::{DeadLetterRecord, LeaseRecord, MessageRecord, ReturnRecord, StateRecord, decode};
 use crate::rejection::{Rejection, invalid};
 use crate::reply::Answered;
-use crate::saga::heard;
+use crate::saga::message_events;
 use crate::state::Txn;
 use crate::{keys, limits, saga};
 
@@ -327,7 +327,7 @@ fn deliver(
         index::take_first(txn, place, return_number)?;
         let (handle, lease) = grant(txn, place, &message, return_number.is_some(), lease_ms, &command.worker)?;
         if let Some(of) = message.saga.filter(|of| of.pivot) {
-            heard::pivot_leased(txn, place, &of)?;
+            message_events::pivot_leased(txn, place, &of)?;
         }
         if command.auto_ack {
             let taken = auto_ack(txn, LeasedMessage { place, lease }, message, handle)?;
@@ -396,7 +396,7 @@ fn grant(
         moved: message.origin.is_some(),
         history,
         worker: worker.to_owned(),
-        keyed: message.is_keyed(),
+        needs_record: message.needs_record(),
         withdrawn: false,
     };
     index::put_lease(txn, place, &lease);

@@ -12,7 +12,7 @@ use crate::queue::transition::{Cause, apply_transition};
 use crate::queue::{dead_letter, finish, group, index, settle};
 use crate::records::{ConfigRecord, MessageRecord, StateRecord};
 use crate::reply::{DelayedUntil, Empty, SettleOutcome};
-use crate::saga::heard;
+use crate::saga::message_events;
 use crate::state::Txn;
 
 /// How a message is tried again. An absent field: as its queue says.
@@ -168,7 +168,7 @@ pub(crate) fn back_off(
     let state = count(txn, leased, &failed)?;
     let place = leased.place;
     let config = txn.existing_queue(place.queue)?.config.clone();
-    let message = if leased.lease.keyed { Some(settle::message(txn, leased)?) } else { None };
+    let message = if leased.lease.needs_record { Some(settle::message(txn, leased)?) } else { None };
     let retry = message.as_ref().and_then(|message| message.retry).unwrap_or_default();
     let policy = config.retry_policy(&retry);
     let budget = policy.max_attempts.map(|max| max.saturating_add(is_planted(Bug::DeadLetterLate).into()));
@@ -230,7 +230,7 @@ pub(crate) fn end_step(
     let of = message.saga;
     finish::run(txn, &settle::stored(leased, message, state), Cause::Dropped)?;
     if let Some(of) = of {
-        heard::failed(txn, leased, &of, failed)?;
+        message_events::failed(txn, leased, &of, failed)?;
     }
     Ok(SettleOutcome::Dropped(Empty {}))
 }

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use crate::apply::Effect;
-use crate::dependency::heard::{self, LeaseEnd};
+use crate::dependency::breaker_signals::{self, LeaseEnd};
 use crate::fault::{Error, Fault};
 use crate::ids::PlaceRecord;
 use crate::planted::{Bug, is_planted};
@@ -179,10 +179,12 @@ pub struct Extended {
 pub(crate) fn run(txn: &mut Txn<'_>, part: &Settle) -> Result<SettleOutcome, Error> {
     let verdict = check(part)?;
     let leased = lease::prove(txn, &part.token)?;
-    let breakers = heard::lease_ended(txn, &leased, LeaseEnd::Settled(verdict))?;
+    let breakers = breaker_signals::lease_ended(txn, &leased, LeaseEnd::Settled(verdict))?;
     Ok(match verdict {
         Verdict::Ack(output) => ack(txn, &leased, output)?,
-        Verdict::Extend(_) if leased.lease.withdrawn => return Err(saga::heard::refuse_extension(txn, &leased)?.into()),
+        Verdict::Extend(_) if leased.lease.withdrawn => {
+            return Err(saga::message_events::refuse_extension(txn, &leased)?.into());
+        }
         Verdict::Extend(extend) => self::extend(txn, leased, extend.lease_ms)?,
         Verdict::Retry(_) | Verdict::Reject(_) | Verdict::Unavailable(_) | Verdict::Release(_)
             if is_unwanted(txn, &leased)? =>
@@ -253,7 +255,7 @@ fn ack(txn: &mut Txn<'_>, leased: &LeasedMessage, ack: &Ack) -> Result<SettleOut
     }
     retained_outcomes::keep(txn, leased, ack)?;
     if let Some(of) = finish(txn, leased, Cause::Acked)?.and_then(|message| message.saga) {
-        saga::heard::acked(txn, leased.place, &of, &ack.output)?;
+        saga::message_events::acked(txn, leased.place, &of, &ack.output)?;
     }
     Ok(SettleOutcome::Acked(Empty {}))
 }
@@ -280,7 +282,7 @@ pub(crate) fn end_unwanted(
         (Cause::Dropped, SettleOutcome::Dropped(Empty {}))
     };
     if let Some(of) = finish(txn, leased, cause)?.and_then(|message| message.saga) {
-        saga::heard::failed(txn, leased, &of, failed)?;
+        saga::message_events::failed(txn, leased, &of, failed)?;
     }
     Ok(outcome)
 }
@@ -291,7 +293,7 @@ pub(crate) fn finish(txn: &mut Txn<'_>, leased: &LeasedMessage, cause: Cause) ->
     let LeasedMessage { place, lease } = leased;
     let record = &mut txn.queue_mut(place.queue)?.record;
     apply_transition(record, place.queue, Some(MessageState::Leased), cause, lease.size)?;
-    let message = if lease.moved || lease.keyed { Some(self::message(txn, leased)?) } else { None };
+    let message = if lease.moved || lease.needs_record { Some(self::message(txn, leased)?) } else { None };
     let origin = message.as_ref().and_then(|message| message.origin);
     index::delete_message(txn, *place, lease.has_state, lease.history, origin);
     index::delete_lease(txn, *place, lease);
@@ -319,7 +321,7 @@ pub(crate) fn state(txn: &Txn<'_>, leased: &LeasedMessage) -> Result<StateRecord
         txn.record("a message's state", &keys::state(leased.place.queue, leased.place.sequence))?;
     let mut state = StateRecord { receive_count: leased.lease.receive_count, ..stored.unwrap_or_default() };
     // A message that joined its group at the enqueue has its position in its own record.
-    if leased.lease.keyed && !state.grouped {
+    if leased.lease.needs_record && !state.grouped {
         let message = message(txn, leased)?;
         state.grouped = message.ordered_group().is_some();
         state.position = message.position;
@@ -327,7 +329,7 @@ pub(crate) fn state(txn: &Txn<'_>, leased: &LeasedMessage) -> Result<StateRecord
     Ok(state)
 }
 
-/// Ends a leased message if its time to live is over; `None`: it is not. `message` is needed if the lease is `keyed`: no
+/// Ends a leased message if its time to live is over; `None`: it is not. `message` is needed if the lease is `needs_record`: no
 /// other message has a time to live.
 pub(crate) fn end_if_expired(
     txn: &mut Txn<'_>,
@@ -362,7 +364,7 @@ fn release(txn: &mut Txn<'_>, leased: &LeasedMessage) -> Result<SettleOutcome, F
         return make_ready(txn, leased, state);
     }
     let state = StateRecord { expiries: 0, ..state(txn, leased)? };
-    let message = if leased.lease.keyed { Some(message(txn, leased)?) } else { None };
+    let message = if leased.lease.needs_record { Some(message(txn, leased)?) } else { None };
     match end_if_expired(txn, leased, message, state)? {
         Some(outcome) => Ok(outcome),
         None => make_ready(txn, leased, state),

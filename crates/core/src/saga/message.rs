@@ -65,7 +65,7 @@ pub(crate) fn put(txn: &mut Txn<'_>, queue: &QueueRef, message: MessageRecord) -
         None => create::by_move(txn, queue),
     };
     let queue = txn.queue_mut(id)?;
-    if bounds::over(&queue.config, &queue.record, message.size).is_some() {
+    if bounds::exceeded_capacity(&queue.config, &queue.record, message.size).is_some() {
         queue.record.over_bound = queue.record.over_bound.saturating_add(1);
     }
     let message = MessageRecord { enqueued_at_ms: txn.header.cluster_ms, ..message };

@@ -90,7 +90,7 @@ pub(crate) fn run(txn: &mut Txn<'_>, command: &AcquireSingleton) -> Result<Answe
         note: note.clone(),
     };
     txn.put(keys::singleton(name), &record);
-    txn.effects.push(Effect::SingletonChanged);
+    txn.effects.push(Effect::SingletonChanged(Box::new(name.clone())));
     let lease = SingletonLease { singleton: name.clone(), epoch, remaining_ms: command.ttl_ms, note };
     Ok(Answered::SingletonLeased(lease))
 }

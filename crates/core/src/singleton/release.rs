@@ -47,6 +47,6 @@ pub(crate) fn run(txn: &mut Txn<'_>, command: &ReleaseSingleton) -> Result<Answe
     } else {
         txn.put(keys::singleton(name), &SingletonRecord { end_ms: 0, ..record });
     }
-    txn.effects.push(Effect::SingletonChanged);
+    txn.effects.push(Effect::SingletonChanged(Box::new(name.clone())));
     Ok(Answered::SingletonReleased(Empty {}))
 }

@@ -34,7 +34,7 @@ pub(crate) fn make(txn: &mut Txn<'_>, queue: QueueId, size: u64, on_full: OnFull
 
 fn is_full(txn: &mut Txn<'_>, queue: QueueId, size: u64) -> Result<bool, Fault> {
     let queue = txn.existing_queue(queue)?;
-    Ok(bounds::over(&queue.config, &queue.record, size).is_some())
+    Ok(bounds::exceeded_capacity(&queue.config, &queue.record, size).is_some())
 }
 
 /// The message that has been ready longest; of several, one with the lowest priority. It is the first of its lane. `None`: there

@@ -1,5 +1,6 @@
 //! What a client may do. The node knows no identities: the services above it bring the rules along.
 
+use futures::future::BoxFuture;
 use ticketrail_core::command::QueueRef;
 use ticketrail_core::{Command, Query};
 
@@ -27,6 +28,9 @@ pub trait Guard: Send + Sync {
 
     /// Whether the client may copy the whole state, with all messages of all namespaces.
     fn back_up(&self) -> Result<(), Denied>;
+
+    /// Ends at the first change of the rules after this call. A client that waits may have lost its permission then.
+    fn rules_changed(&self) -> BoxFuture<'static, ()>;
 
     /// Takes a command from the client's rates, if they have room for it at `now`.
     fn take_change(&self, command: &Command, now: Instant) -> Result<(), OverQuota>;

@@ -185,7 +185,7 @@ struct Inner {
     owes_entering: bool,
 }
 
-/// Requests that are taken before a group of so many bytes get an entry of their own. In the same entry, they would wait for it.
+/// A group of requests with this many bytes begins a new entry. So the requests before it need not wait while it is written.
 const LARGE_BYTES: usize = 2 * CALLER_IN_FLIGHT_BYTES;
 
 /// While enqueues wait, one part in this many of each entry is kept for them.
@@ -217,15 +217,22 @@ impl Inner {
 impl FairQueue {
     /// Moves groups into an entry until `share` of it is full. An empty entry gets at least one request, however large.
     fn fill(&mut self, entry: &mut EntryBuilder, share: EntryShare) {
+        // Once a group must wait for the next entry, only small ones are added to this one.
+        let mut only_small = false;
         while !entry.full
-            && let Some(mut group) = self.pop_front()
+            && let Some(mut group) = if only_small { self.pop_small() } else { self.pop_front() }
         {
             group.retain(PendingRequest::is_wanted);
             let cost = group.iter().fold(entry.cost, |cost, pending| cost.plus(pending.cost));
             let fits = fits(cost, share) && entry.taken.len() + group.len() <= share.of(limits::ENTRY_REQUESTS);
+            if only_small && !fits {
+                self.put_back_last(group);
+                break;
+            }
             if (!fits || bytes_of(&group) >= LARGE_BYTES) && !entry.taken.is_empty() {
                 self.push_front(group);
-                break;
+                only_small = true;
+                continue;
             }
             entry.full = !fits;
             if entry.full {

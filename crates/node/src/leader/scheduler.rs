@@ -80,7 +80,7 @@ impl Scheduler {
         Box::pin(async move { waiting.outcome.await.unwrap_or(RequestOutcome::Unknown) })
     }
 
-    /// Reads the timers that are due, and fires those whose turn it is, until all are read.
+    /// Reads the timers that are due, and fires those whose turn it is, until all are read or a proposal has failed.
     async fn fire_ahead(&self, mut overdue: OverdueTimers) -> Result<OverdueTimers, Fault> {
         loop {
             let state = self.state.clone();
@@ -96,15 +96,13 @@ impl Scheduler {
             let has_more;
             (overdue, has_more) = self.work.run(read).await?;
             let (lines, keys): (Vec<_>, Vec<_>) = overdue.next(limits::TICK_TIMERS).into_iter().unzip();
-            let mut fired = 0;
-            if !keys.is_empty()
-                && let RequestOutcome::Replied { reply, .. } =
-                    self.propose(Command::FireTimers(FireTimers { keys })).await
-                && let Some(Answered::Ticked(ticked)) = reply.answered
-            {
-                fired = usize::try_from(ticked.fired).unwrap_or(usize::MAX);
+            if !keys.is_empty() {
+                let outcome = self.propose(Command::FireTimers(FireTimers { keys })).await;
+                let RequestOutcome::Replied { reply, .. } = outcome else { return Ok(overdue) };
+                let Some(Answered::Ticked(ticked)) = reply.answered else { return Ok(overdue) };
+                let fired = usize::try_from(ticked.fired).unwrap_or(usize::MAX);
+                lines.into_iter().take(fired).for_each(|line| overdue.fired(line));
             }
-            lines.into_iter().take(fired).for_each(|line| overdue.fired(line));
             if !has_more {
                 return Ok(overdue);
             }
@@ -113,7 +111,7 @@ impl Scheduler {
 }
 
 /// The outcome of a proposal.
-enum Done {
+enum Outcome {
     Tick { left: bool },
     Expire { leases: Vec<Lease>, ended: Option<u32> },
     FiredAhead(Result<OverdueTimers, Fault>),
@@ -132,7 +130,7 @@ struct Term<'s> {
     quiet_until: Instant,
     /// `None`: a proposal in flight has them.
     overdue: Option<OverdueTimers>,
-    in_flight: FuturesUnordered<BoxFuture<'s, Done>>,
+    in_flight: FuturesUnordered<BoxFuture<'s, Outcome>>,
 }
 
 impl<'s> Term<'s> {
@@ -159,7 +157,7 @@ impl<'s> Term<'s> {
             self.scheduler.last_pass.set(self.scheduler.clock.now());
             let Some(nap) = nap else { continue };
             tokio::select! {
-                Some(done) = self.in_flight.next(), if !self.in_flight.is_empty() => self.settle(done)?,
+                Some(outcome) = self.in_flight.next(), if !self.in_flight.is_empty() => self.handle_outcome(outcome)?,
                 () = self.scheduler.hints.scheduler_called() => {}
                 () = sleep(nap) => {}
             }
@@ -217,7 +215,7 @@ impl<'s> Term<'s> {
                 RequestOutcome::Replied { .. } | RequestOutcome::Rejected(_) => false,
                 RequestOutcome::Unavailable(_) | RequestOutcome::Unknown => true,
             };
-            Done::Tick { left }
+            Outcome::Tick { left }
         }));
     }
 
@@ -237,7 +235,7 @@ impl<'s> Term<'s> {
                 },
                 RequestOutcome::Rejected(_) | RequestOutcome::Unavailable(_) | RequestOutcome::Unknown => None,
             };
-            Done::Expire { leases, ended }
+            Outcome::Expire { leases, ended }
         }));
     }
 
@@ -248,23 +246,23 @@ impl<'s> Term<'s> {
         let is_behind = self.due_ms.is_some_and(|due| due.saturating_add(BEHIND_MS) <= state.cluster.0);
         let Some(overdue) = self.overdue.take() else { return Ok(()) };
         if is_behind && state.entry_format >= FireTimers::FORMAT {
-            self.in_flight.push(Box::pin(async move { Done::FiredAhead(scheduler.fire_ahead(overdue).await) }));
+            self.in_flight.push(Box::pin(async move { Outcome::FiredAhead(scheduler.fire_ahead(overdue).await) }));
         } else {
             self.overdue = Some(OverdueTimers::default());
         }
         Ok(())
     }
 
-    fn settle(&mut self, done: Done) -> Result<(), Fault> {
-        match done {
-            Done::Tick { left } => {
+    fn handle_outcome(&mut self, outcome: Outcome) -> Result<(), Fault> {
+        match outcome {
+            Outcome::Tick { left } => {
                 self.ticks -= 1;
                 self.tick_again |= left;
                 self.due_ms = self.scheduler.state.next_due()?.map(|due| due.0);
                 self.fire_ahead_if_behind()?;
             }
-            Done::FiredAhead(overdue) => self.overdue = Some(overdue?),
-            Done::Expire { leases, ended } => {
+            Outcome::FiredAhead(overdue) => self.overdue = Some(overdue?),
+            Outcome::Expire { leases, ended } => {
                 self.expiries -= 1;
                 // Usually all of them have ended. The others were settled or extended in the meantime, or `apply` has
                 // reported them again. The state has the answer.

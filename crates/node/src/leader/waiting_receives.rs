@@ -184,7 +184,7 @@ impl WaitingReceives {
         drop(inner);
         let asked_for = u64::from(waiter.receive.max);
         let queue = waiter.receive.queues.first().cloned().unwrap_or_default();
-        let mut pending = self.propose(waiter, &queue, asked_for, BTreeSet::new());
+        let mut pending = self.request_for(waiter, &queue, asked_for, BTreeSet::new());
         pending.repeat = true;
         self.queue.push_own(vec![pending]);
     }
@@ -194,14 +194,14 @@ impl WaitingReceives {
         while available > 0 {
             let Some(waiter) = inner.first(queue).and_then(|first| self.remove(inner, first)) else { break };
             let asked_for = u64::from(waiter.receive.max).min(most_each);
-            taken.push(self.propose(waiter, queue, asked_for, BTreeSet::new()).expecting(asked_for.min(available)));
+            taken.push(self.request_for(waiter, queue, asked_for, BTreeSet::new()).expecting(asked_for.min(available)));
             available = available.saturating_sub(asked_for);
         }
         taken
     }
 
-    /// Proposes a receive that may get `asked_for` messages, which count as leases of these `dependencies`.
-    fn propose(
+    /// The request for a receive that may get `asked_for` messages, which count as leases of these `dependencies`.
+    fn request_for(
         &self,
         waiter: WaitingReceive,
         queue: &QueueRef,

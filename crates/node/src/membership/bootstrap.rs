@@ -62,14 +62,14 @@ impl Peering {
     /// while [`Peering::routes`] are served.
     ///
     /// Fails if the identity cannot be stored.
-    pub async fn settle(&self) -> Result<Identity, BootstrapError> {
+    pub async fn bootstrap(&self) -> Result<Identity, BootstrapError> {
         let mut may_found = self.config().is_founder();
         let mut rounds = 0u32;
         loop {
             if let Some(identity) = self.identity() {
                 return self.start_again(identity).await;
             }
-            let settled = self.0.settled.notified();
+            let identity_stored = self.0.identity_stored.notified();
             let round = if self.config().peers.is_empty() {
                 self.found_alone().await?
             } else if may_found {
@@ -87,7 +87,7 @@ impl Peering {
                     }
                     rounds += 1;
                     // A promise or an invitation may arrive during the pause.
-                    let _ = timeout(AGAIN, settled).await;
+                    let _ = timeout(AGAIN, identity_stored).await;
                 }
             }
         }
@@ -244,7 +244,7 @@ impl Peering {
                 None => metadata.set_identity(identity).map(|()| true),
             })
             .await?;
-        self.0.settled.notify_waiters();
+        self.0.identity_stored.notify_waiters();
         Ok(given)
     }
 

@@ -118,11 +118,11 @@ impl IdentityCheck {
                 node.cleared.send_replace(true);
                 node.membership.allow_elections(true);
             }
-            let settled = members.nodes.get(&mine) == Some(self.peering.member())
+            let is_as_configured = members.nodes.get(&mine) == Some(self.peering.member())
                 && (members.is_voter(mine) || !self.peering.config().wants_vote);
             // The pause is short until the disk records that this node is a member. Until then, only a leader that has seen
             // its removal would keep it from coming back.
-            let pause = match (cleared, settled && was_member) {
+            let pause = match (cleared, is_as_configured && was_member) {
                 (false, _) => SOON,
                 (true, false) => OFTEN,
                 (true, true) => SELDOM,

@@ -10,6 +10,7 @@ use ticketrail_core::{BreakerChange, Effect, QueueId};
 use tokio::sync::{Notify, watch};
 
 use crate::raft::digest::DigestSampler;
+use crate::raft::singleton_watch::WatchedSingletons;
 use crate::system::clock::{Instant, monotonic};
 
 /// A running lease. Leases are ordered by when they end.
@@ -33,8 +34,8 @@ pub(crate) struct ApplyHints {
     scheduler: Notify,
     schedules: Notify,
     waiting_receives: Notify,
-    /// Notifies each time a singleton may have been acquired or released. Kept on leaders and followers.
-    singletons: watch::Sender<()>,
+    /// Kept on leaders and followers.
+    pub(crate) singletons: WatchedSingletons,
     /// Kept on leaders and followers.
     pub(crate) digest: DigestSampler,
 }
@@ -42,6 +43,10 @@ pub(crate) struct ApplyHints {
 #[derive(Debug, Default)]
 struct Board {
     leases: BTreeSet<Lease>,
+    /// Leases that have ended and wait for an `Expire`, by their queues.
+    overdue: BTreeSet<(QueueId, Lease)>,
+    /// The queue whose lease was taken last.
+    last_queue: Option<QueueId>,
     /// What waiting receives have not been told yet.
     woken: Woken,
     /// The earliest timer that was reported since the scheduler last read the hints, in cluster time.
@@ -86,7 +91,7 @@ impl Default for ApplyHints {
             scheduler: Notify::default(),
             schedules: Notify::default(),
             waiting_receives: Notify::default(),
-            singletons: watch::Sender::default(),
+            singletons: WatchedSingletons::default(),
             digest: DigestSampler::default(),
         }
     }
@@ -108,16 +113,6 @@ impl ApplyHints {
         self.reached.subscribe()
     }
 
-    /// Notifies each time a singleton may have been acquired or released.
-    pub(crate) fn singletons(&self) -> watch::Receiver<()> {
-        self.singletons.subscribe()
-    }
-
-    /// Lets callers that wait for a singleton look again.
-    pub(crate) fn wake_singletons(&self) {
-        self.singletons.send_replace(());
-    }
-
     /// Starts to collect hints, because a term of this node begins. Earlier hints are dropped.
     pub(crate) fn begin(&self) {
         *self.board.lock() = Board::default();
@@ -132,8 +127,10 @@ impl ApplyHints {
 
     /// Records the effects of an applied entry.
     pub(crate) fn applied(&self, effects: Vec<Effect>) {
-        if effects.contains(&Effect::SingletonChanged) {
-            self.wake_singletons();
+        for effect in &effects {
+            if let Effect::SingletonChanged(name) = effect {
+                self.singletons.wake(name);
+            }
         }
         if effects.is_empty() || !self.listening.load(Ordering::SeqCst) {
             return;
@@ -171,7 +168,7 @@ impl ApplyHints {
                     board.tick_again = true;
                     scheduler = true;
                 }
-                Effect::SingletonChanged => {}
+                Effect::SingletonChanged(_) => {}
                 Effect::BreakerChanged(change) => breakers.push(change),
             }
         }
@@ -190,27 +187,26 @@ impl ApplyHints {
         self.board.lock().leases.extend(leases);
     }
 
-    /// Takes up to `limit` leases that end at or before `now_ms` on the lease clock.
+    /// Takes up to `limit` leases that end at or before `now_ms` on the lease clock. Queues take turns, so that a crowd of dead
+    /// workers of one queue does not delay the redeliveries of the others.
     pub(crate) fn take_leases(&self, now_ms: u64, limit: usize) -> Vec<Lease> {
-        let mut board = self.board.lock();
-        let mut taken = Vec::new();
-        while taken.len() < limit {
-            match board.leases.first() {
-                Some(lease) if lease.deadline_ms <= now_ms => taken.extend(board.leases.pop_first()),
-                Some(_) | None => break,
-            }
+        let board = &mut *self.board.lock();
+        while board.leases.first().is_some_and(|lease| lease.deadline_ms <= now_ms) {
+            board.overdue.extend(board.leases.pop_first().map(|lease| (lease.queue, lease)));
         }
-        taken
+        std::iter::from_fn(|| board.take_overdue()).take(limit).collect()
     }
 
-    /// When the next lease ends, on the lease clock.
+    /// When the next lease ends, on the lease clock. 0: one has ended already.
     pub(crate) fn first_deadline_ms(&self) -> Option<u64> {
-        self.board.lock().leases.first().map(|lease| lease.deadline_ms)
+        let board = self.board.lock();
+        if board.overdue.is_empty() { board.leases.first().map(|lease| lease.deadline_ms) } else { Some(0) }
     }
 
     /// How many running leases are known.
     pub(crate) fn leases(&self) -> usize {
-        self.board.lock().leases.len()
+        let board = self.board.lock();
+        board.leases.len() + board.overdue.len()
     }
 
     /// Takes the timers that were reported since the last call.
@@ -267,6 +263,20 @@ impl Board {
         if let Some(found) = found {
             self.leases.remove(&found);
         }
+        let found = self.overdue.range((queue, lease(0))..=(queue, lease(u64::MAX))).next().copied();
+        if let Some(found) = found {
+            self.overdue.remove(&found);
+        }
+    }
+
+    /// Takes the first overdue lease of the queue whose turn it is.
+    fn take_overdue(&mut self) -> Option<Lease> {
+        let queue = QueueId(self.last_queue.map_or(0, |last| last.0.saturating_add(1)));
+        let from = (queue, Lease { deadline_ms: 0, queue, sequence: 0, granted_index: 0 });
+        let next = *self.overdue.range(from..).next().or(self.overdue.first())?;
+        self.overdue.remove(&next);
+        self.last_queue = Some(next.0);
+        Some(next.1)
     }
 }
 
@@ -283,6 +293,8 @@ fn log(BreakerChange { dependency, opened }: &BreakerChange) {
 
 #[cfg(test)]
 mod tests {
+    use futures::FutureExt as _;
+
     use super::*;
 
     fn leased(sequence: u64, deadline_ms: u64) -> Effect {
@@ -292,11 +304,11 @@ mod tests {
     #[test]
     fn a_change_of_a_singleton_is_told_on_followers_too() {
         let hints = ApplyHints::default();
-        let changed = hints.singletons();
+        let mut watch = hints.singletons.watch(Default::default());
         hints.applied(vec![Effect::TickAgain]);
-        assert!(!changed.has_changed().unwrap());
-        hints.applied(vec![Effect::SingletonChanged]);
-        assert!(changed.has_changed().unwrap());
+        assert!(watch.changed().now_or_never().is_none());
+        hints.applied(vec![Effect::SingletonChanged(Box::default())]);
+        assert!(watch.changed().now_or_never().is_some());
     }
 
     #[test]
@@ -309,6 +321,21 @@ mod tests {
         let taken: Vec<u64> = hints.take_leases(29, 10).iter().map(|lease| lease.sequence).collect();
         assert_eq!(taken, [2]);
         assert_eq!(hints.leases(), 1);
+    }
+
+    #[test]
+    fn queues_take_turns_among_the_leases_that_have_ended() {
+        let hints = ApplyHints::default();
+        hints.begin();
+        let take = |limit| hints.take_leases(100, limit).iter().map(|lease| lease.sequence).collect::<Vec<_>>();
+        hints.applied((1..=5).map(|sequence| leased(sequence, sequence)).collect());
+        assert_eq!(take(1), [1]);
+        hints.applied(vec![
+            Effect::Leased { queue: QueueId(2), sequence: 9, deadline_ms: 99, granted_index: 5 },
+            Effect::LeaseEnded { queue: QueueId(1), sequence: 3, deadline_ms: 3 },
+        ]);
+        assert_eq!((hints.leases(), hints.first_deadline_ms()), (4, Some(0)));
+        assert_eq!([take(1), take(9)], [vec![9], vec![2, 4, 5]]);
     }
 
     #[test]

@@ -2,6 +2,8 @@
 //!
 //! A flush shortens the replay after a crash. The log is kept for followers that were away, up to a limit in bytes and one
 //! in age, whichever is reached first. Entries that are not flushed yet are never purged.
+//!
+//! While the disk is nearly full, hardly any log is kept. Acks and renewals are still accepted then, and their entries would fill it.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -14,12 +16,15 @@ use tokio::time::sleep;
 use crate::raft::consensus::{AppliedState, Consensus};
 use crate::system::broken::Broken;
 use crate::system::clock::{Clock, Instant};
+use crate::system::disk::Disk;
 use crate::system::threads::BlockingWork;
 
 /// How often it checks.
 const EVERY: Duration = Duration::from_millis(500);
 /// How finely it remembers positions in the log: in this many steps over the kept time, or the kept bytes.
 const MARKS: u32 = 64;
+/// The most log that is kept while the disk is nearly full.
+const LOW_DISK_BYTES: u64 = 16 << 20;
 /// A node is quiet if its log has grown by less than [`QUIET_BYTES`] in this time.
 const QUIET_TIME: Duration = Duration::from_secs(15);
 /// About 300 small messages a second.
@@ -29,6 +34,7 @@ const QUIET_BYTES: u64 = 8 << 20;
 pub(crate) struct LogRetention {
     /// How much log is kept.
     pub(crate) keep: Keep,
+    pub(crate) disk: Disk,
     /// The state is flushed when this many bytes were written since the last flush, or when a write is this old.
     pub(crate) flush_bytes: u64,
     pub(crate) flush_age: Duration,
@@ -98,9 +104,11 @@ impl LogRetention {
         let log = self.consensus.log_metrics();
         let Some(last) = log.last_log else { return };
         let now = self.clock.now();
-        marks.note(Mark { at: now, index: last, appended: self.consensus.appended_bytes() }, self.keep);
+        let most = if self.disk.is_low() { LOW_DISK_BYTES } else { u64::MAX };
+        let keep = Keep { bytes: self.keep.bytes.min(most), ..self.keep };
+        marks.note(Mark { at: now, index: last, appended: self.consensus.appended_bytes() }, keep);
         let held = self.consensus.held_bytes();
-        let Some(keep_after) = marks.purge_upto(now, held, self.keep) else { return };
+        let Some(keep_after) = marks.purge_upto(now, held, keep) else { return };
         let step = Step::towards(keep_after, log.purged, log.snapshot);
         if let Some(upto) = step.purge {
             tracing::debug!(upto, held, "purges the log");

@@ -27,7 +27,7 @@ use tokio::sync::Semaphore;
 use tokio::time::timeout;
 use tonic::{Status, Streaming};
 
-use super::plausibility::{AskedUpTo, LocalState};
+use super::plausibility::{LocalState, SentUpTo};
 use super::send::{SendError, Sender};
 use super::snapshot::SnapshotData;
 use super::types::{Snapshot, Types, Vote};
@@ -155,7 +155,7 @@ fn check_answer<R: AsyncRuntime>(
     links: &PeerLinks,
     target: u64,
     result: &StreamAppendResult<Types<R>>,
-    asked: Asked,
+    asked: SentRequest,
 ) -> Result<(), Unreachable<Types<R>>> {
     let credible = (links.known)().check_appended(target, asked.up_to, result);
     credible.map_err(|error| Unreachable::from_string(error.to_string()))?;
@@ -173,16 +173,16 @@ fn check_answer<R: AsyncRuntime>(
 
 /// The parts of a request that are needed to check its answer.
 #[derive(Debug, Clone, Copy)]
-struct Asked {
+struct SentRequest {
     term: u64,
     committed: Option<u64>,
-    up_to: AskedUpTo,
+    up_to: SentUpTo,
 }
 
-impl Asked {
+impl SentRequest {
     fn of<R: AsyncRuntime>(request: &AppendEntriesRequest<Types<R>>) -> Self {
         let committed = request.leader_commit.map(|id| id.index);
-        Self { term: request.vote.leader_id.term, committed, up_to: AskedUpTo::of(request) }
+        Self { term: request.vote.leader_id.term, committed, up_to: SentUpTo::of(request) }
     }
 }
 
@@ -196,7 +196,7 @@ struct Window {
 struct Sent {
     at: Instant,
     permits: u32,
-    asked: Asked,
+    asked: SentRequest,
     /// The entry that the follower needs next is purged. Only a snapshot helps.
     behind: bool,
 }
@@ -209,7 +209,7 @@ impl Window {
     }
 
     /// Waits for room in the window, then adds a request.
-    async fn push(&self, clock: &Clock, bytes: usize, asked: Asked, behind: bool) {
+    async fn push(&self, clock: &Clock, bytes: usize, asked: SentRequest, behind: bool) {
         let permits = u32::try_from(bytes.clamp(REQUEST_BYTES, IN_FLIGHT_BYTES)).unwrap_or(u32::MAX);
         // The semaphore is never closed, so this cannot fail.
         if let Ok(permit) = self.room.acquire_many(permits).await {
@@ -277,7 +277,7 @@ impl Answers {
 
     async fn receive<R: AsyncRuntime>(
         &mut self,
-    ) -> Result<Option<(StreamAppendResult<Types<R>>, Asked)>, Unreachable<Types<R>>> {
+    ) -> Result<Option<(StreamAppendResult<Types<R>>, SentRequest)>, Unreachable<Types<R>>> {
         let unreachable = |why: String| Unreachable::from_string(format!("node {}: {why}", self.target));
         let response = loop {
             match timeout(self.links.silence, self.responses.message()).await {
@@ -324,7 +324,7 @@ impl<R: AsyncRuntime> RaftNetworkV2<Types<R>> for PeerNetwork<R> {
         request: AppendEntriesRequest<Types<R>>,
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<Types<R>>, RPCError<Types<R>>> {
-        let asked = Asked::of::<R>(&request);
+        let asked = SentRequest::of::<R>(&request);
         let request = wire::append(self.header(), request);
         let response = self.call(&option, async move |mut client| client.append(request).await).await?;
         self.heard(response.header.as_ref());
@@ -357,7 +357,7 @@ impl<R: AsyncRuntime> RaftNetworkV2<Types<R>> for PeerNetwork<R> {
             let requests = stream::iter([first]).chain(input.inspect(move |_| owed.owe())).then(move |request| {
                 let (links, sent) = (links.clone(), sent.clone());
                 async move {
-                    let asked = Asked::of::<R>(&request);
+                    let asked = SentRequest::of::<R>(&request);
                     let behind = request.entries.is_empty()
                         && request.prev_log_id.is_some_and(|previous| Some(previous.index) < (links.purged)());
                     sent.push(&links.clock, bytes_of::<R>(&request), asked, behind).await;

@@ -51,14 +51,14 @@ pub(crate) struct LocalState {
 
 /// Which entries a leader sent to a follower.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct AskedUpTo {
+pub(crate) struct SentUpTo {
     /// The entry before the sent ones.
     pub(crate) previous: Option<LogId>,
     /// The last sent entry. If none was sent, `previous`.
     pub(crate) last: Option<LogId>,
 }
 
-impl AskedUpTo {
+impl SentUpTo {
     pub(crate) fn of<R: AsyncRuntime>(request: &AppendEntriesRequest<Types<R>>) -> Self {
         let previous = request.prev_log_id;
         Self { previous, last: request.entries.last().map(|entry| entry.log_id).or(previous) }
@@ -159,7 +159,7 @@ impl LocalState {
     pub(crate) fn check_appended<R: AsyncRuntime>(
         &self,
         from: u64,
-        asked: AskedUpTo,
+        asked: SentUpTo,
         result: &StreamAppendResult<Types<R>>,
     ) -> Result<(), Implausible> {
         let said = self.said_by(from);

@@ -89,7 +89,7 @@ impl<R: Runtime> Service<R> {
         R::enter(|| self.random.seed(), asked)
     }
 
-    fn admit(&self) -> Result<(), Status> {
+    fn ensure_cleared(&self) -> Result<(), Status> {
         if *self.cleared.borrow() {
             Ok(())
         } else {
@@ -116,7 +116,7 @@ impl<R: Runtime> RaftService for Service<R> {
         let Some(first) = requests.message().await? else {
             return Ok(Response::new(futures::stream::empty().boxed()));
         };
-        self.admit()?;
+        self.ensure_cleared()?;
         let (from, first) = self.messages.append::<R>(first)?;
         // An invalid message ends the stream. Later messages are not read.
         let broken = Arc::new(Mutex::new(None));
@@ -141,7 +141,7 @@ impl<R: Runtime> RaftService for Service<R> {
     }
 
     async fn append(&self, request: Request<pb::AppendRequest>) -> Result<Response<pb::AppendResponse>, Status> {
-        self.admit()?;
+        self.ensure_cleared()?;
         let (from, request) = self.messages.append::<R>(request.into_inner())?;
         let previous = request.prev_log_id;
         let last: Option<LogId> = request.entries.last().map(|entry| entry.log_id).or(previous);
@@ -154,14 +154,14 @@ impl<R: Runtime> RaftService for Service<R> {
     }
 
     async fn vote(&self, request: Request<pb::VoteRequest>) -> Result<Response<pb::VoteResponse>, Status> {
-        self.admit()?;
+        self.ensure_cleared()?;
         let (from, asked) = self.messages.vote::<R>(request.into_inner())?;
         let response = self.enter(self.raft.vote(asked)).await.map_err(|error| stopped::<R>(&error))?;
         Ok(Response::new(wire::vote_response(self.messages.peers.header(from), &response)))
     }
 
     async fn pre_vote(&self, request: Request<pb::VoteRequest>) -> Result<Response<pb::VoteResponse>, Status> {
-        self.admit()?;
+        self.ensure_cleared()?;
         let (from, asked) = self.messages.vote::<R>(request.into_inner())?;
         let response = self.enter(self.raft.pre_vote(asked)).await.map_err(|error| stopped::<R>(&error))?;
         Ok(Response::new(wire::vote_response(self.messages.peers.header(from), &response)))
@@ -171,7 +171,7 @@ impl<R: Runtime> RaftService for Service<R> {
         &self,
         request: Request<pb::TransferLeaderRequest>,
     ) -> Result<Response<pb::TransferLeaderResponse>, Status> {
-        self.admit()?;
+        self.ensure_cleared()?;
         let mut request = request.into_inner();
         let (from, asked) = self.messages.take(request.header.take().as_ref(), |from, known| {
             let asked = wire::transfer_from::<R>(request)?;

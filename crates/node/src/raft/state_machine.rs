@@ -178,7 +178,7 @@ impl<R: AsyncRuntime> RaftStateMachine<Types<R>> for StateMachine<R> {
         }
         self.store.install(&checkpoint).map_err(io::Error::other)?;
         self.hints.reached();
-        self.hints.wake_singletons();
+        self.hints.singletons.wake_all();
         Ok(())
     }
 

@@ -93,7 +93,7 @@ impl Shared {
     }
 
     /// Checks a command before it enters the proposal queue.
-    pub(crate) fn check(&self, command: &Command, id: Option<&RequestId>, repeat: bool) -> Result<Admitted, CallError> {
+    pub(crate) fn admit(&self, command: &Command, id: Option<&RequestId>, repeat: bool) -> Result<Admitted, CallError> {
         let Command::Commit(commit) = command else {
             let starts_runs = matches!(command, Command::PutSchedule(_) | Command::TriggerSchedule(_));
             if starts_runs && self.has_no_room() && self.may_refuse(id, repeat, &[])? {

@@ -40,7 +40,7 @@ pub(crate) enum Attempt<T> {
     InDoubt,
     /// The attempt failed, and another one would not help. The error describes this attempt only: an earlier one may
     /// have had an effect.
-    Over(CallError),
+    Failed(CallError),
 }
 
 impl<T> Attempt<T> {
@@ -52,7 +52,7 @@ impl<T> Attempt<T> {
             RequestOutcome::Unavailable(Unavailable::NotLeader { leader }) => Self::Elsewhere(leader),
             RequestOutcome::Unavailable(Unavailable::NoQuorum) => Self::Elsewhere(None),
             RequestOutcome::Unavailable(why @ (Unavailable::Draining | Unavailable::OlderVersion)) => {
-                Self::Over(CallError::Unavailable(why))
+                Self::Failed(CallError::Unavailable(why))
             }
             RequestOutcome::Unknown => Self::InDoubt,
         }
@@ -64,7 +64,7 @@ impl<T> Attempt<T> {
             Self::Rejected(rejection) => Attempt::Rejected(rejection),
             Self::Elsewhere(leader) => Attempt::Elsewhere(leader),
             Self::InDoubt => Attempt::InDoubt,
-            Self::Over(error) => Attempt::Over(error),
+            Self::Failed(error) => Attempt::Failed(error),
         }
     }
 }
@@ -107,7 +107,7 @@ impl Shared {
 
     /// What the error of one attempt means for the whole call. With `repeat`, an earlier attempt may have had an
     /// effect.
-    pub(crate) fn over(&self, error: CallError, repeat: bool) -> CallError {
+    pub(crate) fn final_error(&self, error: CallError, repeat: bool) -> CallError {
         match error {
             CallError::Unavailable(_) | CallError::DiskLow | CallError::Overloaded { .. } if repeat => self.unknown(),
             CallError::Unavailable(_)
@@ -123,7 +123,7 @@ impl Shared {
 
     /// The error when the time is up and no leader could answer.
     pub(crate) fn no_leader(&self, repeat: bool) -> CallError {
-        self.over(CallError::Unavailable(Unavailable::NoQuorum), repeat)
+        self.final_error(CallError::Unavailable(Unavailable::NoQuorum), repeat)
     }
 }
 

@@ -20,7 +20,7 @@ pub(crate) async fn run(shared: Arc<Shared>, mut stop: watch::Receiver<bool>) {
         loop {
             let command = shared.releases.next().await;
             let call = Call { command, id: None, repeat: false, timeout: PATIENCE, audit: None };
-            match shared.put(Source::default(), call).await {
+            match shared.propose_with_retries(Source::default(), call).await {
                 // The singleton was taken from its holder already.
                 Ok(_) | Err(CallError::Rejected(Rejection::SingletonLost(_) | Rejection::SingletonNotFound(_))) => {}
                 Err(error) => {

@@ -26,14 +26,14 @@ impl Shared {
 
     /// The same for a client.
     pub(crate) async fn call_for(self: &Arc<Self>, source: Source, call: Call) -> Result<Done, CallError> {
-        self.admit()?;
-        self.put(source, call).await
+        self.ensure_serving()?;
+        self.propose_with_retries(source, call).await
     }
 
     /// Puts a command through the log, even while this node is shutting down.
-    pub(crate) async fn put(self: &Arc<Self>, source: Source, call: Call) -> Result<Done, CallError> {
+    pub(crate) async fn propose_with_retries(self: &Arc<Self>, source: Source, call: Call) -> Result<Done, CallError> {
         Self::check_shape(&call.command)?;
-        self.check_format(call.command.format()).map_err(|error| self.over(error, call.repeat))?;
+        self.check_format(call.command.format()).map_err(|error| self.final_error(error, call.repeat))?;
         let Call { command, id, mut repeat, timeout, audit } = call;
         let deadline = self.config.clock.now() + timeout;
         // These commands need no session of this node: to renew or end a session twice has the same effect as once.
@@ -48,19 +48,19 @@ impl Shared {
         let mut route = Route::new(self);
         loop {
             if self.forwarding.has_ended() {
-                return Err(self.over(CallError::Unavailable(Unavailable::Draining), repeat));
+                return Err(self.final_error(CallError::Unavailable(Unavailable::Draining), repeat));
             }
             if self.is_cut_off() {
                 return Err(self.no_leader(repeat));
             }
             let place = route.target();
             let admitted = match (place, &request.command) {
-                (Target::Local, Some(command)) => Some(self.check(command, id.as_ref(), repeat)?),
+                (Target::Local, Some(command)) => Some(self.admit(command, id.as_ref(), repeat)?),
                 (Target::Local, None) | (Target::Remote(_) | Target::Stopped, _) => None,
             };
             if ours && slot.is_none() {
                 let Some(reserved) = self.reserve(&self.sessions, source, deadline).await else {
-                    return Err(self.over(self.no_slot(&self.sessions), repeat));
+                    return Err(self.final_error(self.no_slot(&self.sessions), repeat));
                 };
                 request.id = Some(reserved.assign(self.config.clock.now()));
                 slot = Some(reserved);
@@ -72,10 +72,10 @@ impl Shared {
                 (Target::Remote(leader), _) => {
                     let bound = ForwardLimits { leader, seen: route.seen(), line_by: deadline, answer_by: deadline };
                     let proposed = self.in_reach(self.propose_at(bound, &request, repeat)).await;
-                    proposed.unwrap_or_else(|| Attempt::Over(self.unknown()))
+                    proposed.unwrap_or_else(|| Attempt::Failed(self.unknown()))
                 }
                 (Target::Local, None) | (Target::Stopped, _) => {
-                    Attempt::Over(CallError::Unavailable(Unavailable::NoQuorum))
+                    Attempt::Failed(CallError::Unavailable(Unavailable::NoQuorum))
                 }
             };
             match attempt {
@@ -99,7 +99,7 @@ impl Shared {
                     }
                     route.wait(deadline).await;
                 }
-                Attempt::Over(error) => return Err(self.over(error, repeat)),
+                Attempt::Failed(error) => return Err(self.final_error(error, repeat)),
             }
             if let Some(reason) = self.broken.reason() {
                 return Err(CallError::Broken(reason));
@@ -132,16 +132,16 @@ impl Shared {
         let served =
             || ready.into_iter().flat_map(|(queue, ready)| self.waiting_receives.join(&queue, ready)).collect();
         if let Err(queued_bytes) = self.queue.push(pending, served) {
-            return Attempt::Over(CallError::Overloaded { queued_bytes });
+            return Attempt::Failed(CallError::Overloaded { queued_bytes });
         }
         match self.in_reach(timeout_at(deadline, &mut waiting.outcome)).await {
             Some(Ok(Ok(resolution))) => {
                 Attempt::of(resolution, |reply, term| Done { reply, origin: self.origin_of(term) })
             }
             // The proposer has stopped without an answer.
-            Some(Ok(Err(_))) => Attempt::Over(self.unknown()),
-            Some(Err(_)) | None if waiting.cancel_state.withdraw() => Attempt::Over(self.not_proposed()),
-            Some(Err(_)) | None => Attempt::Over(self.unknown()),
+            Some(Ok(Err(_))) => Attempt::Failed(self.unknown()),
+            Some(Err(_)) | None if waiting.cancel_state.withdraw() => Attempt::Failed(self.not_proposed()),
+            Some(Err(_)) | None => Attempt::Failed(self.unknown()),
         }
     }
 

@@ -64,7 +64,7 @@ impl Shared {
         patience: Patience,
     ) -> Result<Vec<Turn>, CallError> {
         let turns = self.turns(groups, guard.creations(command), patience).await;
-        turns.map_err(|error| self.over(error, patience.repeat))
+        turns.map_err(|error| self.final_error(error, patience.repeat))
     }
 
     async fn turns(

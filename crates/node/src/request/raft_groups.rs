@@ -99,7 +99,7 @@ impl RaftGroups {
     /// The group that serves a command. `repeat`: an earlier attempt may have had an effect.
     pub(crate) async fn serving(&self, command: &Command, repeat: bool) -> Result<&Arc<Shared>, CallError> {
         let group = command.raft_group().map_err(CallError::Rejected)?.unwrap_or(GroupId::FIRST);
-        self.find(group).await.map_err(|error| self.first.over(error, repeat))
+        self.find(group).await.map_err(|error| self.first.final_error(error, repeat))
     }
 
     /// Opens a session in all groups, under one id, so that clients need not know of groups.

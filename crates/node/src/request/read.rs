@@ -145,7 +145,7 @@ impl Shared {
         let deadline = self.config.clock.now() + WAIT;
         let mut route = Route::new(self);
         loop {
-            self.admit()?;
+            self.ensure_serving()?;
             let attempt = match route.target() {
                 Target::Local => self.read_point_here(deadline).await,
                 Target::Remote(leader) => {
@@ -160,8 +160,8 @@ impl Shared {
                 Attempt::Elsewhere(hint) => route.elsewhere(hint, deadline).await,
                 // It is safe to ask again, because a read changes nothing.
                 Attempt::InDoubt => route.wait(deadline).await,
-                Attempt::Over(CallError::Unknown) => return Err(self.no_leader(false)),
-                Attempt::Over(error) => return Err(error),
+                Attempt::Failed(CallError::Unknown) => return Err(self.no_leader(false)),
+                Attempt::Failed(error) => return Err(error),
             }
             if self.config.clock.now() >= deadline {
                 return Err(self.no_leader(false));
@@ -180,7 +180,7 @@ impl Shared {
             match self.target() {
                 Target::Local => {}
                 Target::Remote(leader) => return Attempt::Elsewhere(Some(leader)),
-                Target::Stopped => return Attempt::Over(self.unknown()),
+                Target::Stopped => return Attempt::Failed(self.unknown()),
             }
             if led && is_planted(Bug::ReadWithoutIndex) {
                 let index = self.state.applied().map(|id| id.index);
@@ -197,12 +197,12 @@ impl Shared {
                             return Attempt::Elsewhere(leader);
                         }
                     }
-                    Ok(Err(ReadRefused::Stopped)) => return Attempt::Over(self.unknown()),
+                    Ok(Err(ReadRefused::Stopped)) => return Attempt::Failed(self.unknown()),
                     Ok(Err(ReadRefused::NotLeader { .. } | ReadRefused::NoQuorum)) | Err(_) => {}
                 }
             }
             if self.config.clock.now() >= deadline {
-                return Attempt::Over(CallError::Unavailable(Unavailable::NoQuorum));
+                return Attempt::Failed(CallError::Unavailable(Unavailable::NoQuorum));
             }
             let changed = async {
                 tokio::select! {
@@ -213,7 +213,7 @@ impl Shared {
             };
             match timeout_at(deadline, changed).await {
                 Ok(true) => {}
-                Ok(false) | Err(_) => return Attempt::Over(CallError::Unavailable(Unavailable::NoQuorum)),
+                Ok(false) | Err(_) => return Attempt::Failed(CallError::Unavailable(Unavailable::NoQuorum)),
             }
         }
     }

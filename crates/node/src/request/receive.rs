@@ -38,7 +38,7 @@ enum Round {
     /// Another receive got the messages, or this node's session had ended: wait again, in the same position.
     Again,
     /// The wait is over, and nothing was proposed.
-    Over,
+    TimedOut,
     /// The receive cannot go on at this node.
     Ended(Attempt<Deliveries>),
 }
@@ -81,11 +81,11 @@ impl Shared {
         source: Source,
         mut call: ReceiveCall,
     ) -> Result<Deliveries, CallError> {
-        self.admit()?;
+        self.ensure_serving()?;
         Self::check_receive(&call.receive)?;
         if !call.receive.fences.is_empty() {
             let format = Command::Receive(call.receive.clone()).format();
-            self.check_format(format).map_err(|error| self.over(error, call.repeat))?;
+            self.check_format(format).map_err(|error| self.final_error(error, call.repeat))?;
         }
         call.receive.max_bytes = call.receive.max_bytes.min(limits::ANSWER_BYTES_MAX as u64);
         call.wait = call.wait.min(Duration::from_millis(limits::WAIT_MAX_MS));
@@ -105,7 +105,7 @@ impl Shared {
                 Target::Local => self.receive_here(&mut receiving, deadline).await,
                 Target::Remote(leader) => {
                     let received = self.in_reach(self.receive_at(leader, &route, &mut receiving, deadline)).await;
-                    received.unwrap_or_else(|| Attempt::Over(self.unknown()))
+                    received.unwrap_or_else(|| Attempt::Failed(self.unknown()))
                 }
                 Target::Stopped => return Err(self.no_leader(receiving.repeat)),
             };
@@ -129,13 +129,13 @@ impl Shared {
                     }
                     route.wait(last).await;
                 }
-                Attempt::Over(error) => return Err(self.over(error, receiving.repeat)),
+                Attempt::Failed(error) => return Err(self.final_error(error, receiving.repeat)),
             }
             if let Some(reason) = self.broken.reason() {
                 return Err(CallError::Broken(reason));
             }
             if self.is_draining() {
-                return Err(self.over(CallError::Unavailable(Unavailable::Draining), receiving.repeat));
+                return Err(self.final_error(CallError::Unavailable(Unavailable::Draining), receiving.repeat));
             }
             if self.config.clock.now() >= last {
                 return Err(self.no_leader(receiving.repeat));
@@ -160,7 +160,7 @@ impl Shared {
                 if !receiving.slot.as_ref().is_some_and(fits) {
                     match self.reserve(&self.poll_sessions, receiving.source, deadline.max(now + PATIENCE)).await {
                         Some(slot) => receiving.slot = Some(slot),
-                        None => return Attempt::Over(self.no_slot(&self.poll_sessions)),
+                        None => return Attempt::Failed(self.no_slot(&self.poll_sessions)),
                     }
                 }
                 let id = receiving.slot.as_ref().map(|slot| slot.assign(self.config.clock.now()));
@@ -171,8 +171,7 @@ impl Shared {
             leader,
             seen: route.seen(),
             line_by: deadline.max(now + PATIENCE),
-            // The leader waits for the outcome of what it has proposed for as long as this. The rest is for the way
-            // back.
+            // The leader waits up to `GRACE` for a receive that it has proposed. `PATIENCE` is for its answer to travel here.
             answer_by: deadline.max(self.config.clock.now()) + GRACE + PATIENCE,
         };
         let before = self.config.clock.now().duration_since(receiving.begun);
@@ -189,7 +188,7 @@ impl Shared {
         // A holder that has lost its singleton should not wait for messages that `apply` would refuse it.
         let ReceiveCall { receive, id, .. } = &receiving.call;
         if let Err(error) = self.check_fences(&receive.fences, id.as_ref(), receiving.repeat) {
-            return Attempt::Over(error);
+            return Attempt::Failed(error);
         }
         loop {
             let (identity, id) = match receiving.call.id {
@@ -201,7 +200,7 @@ impl Shared {
                             let by = deadline.max(self.config.clock.now() + PATIENCE);
                             match self.reserve(&self.sessions, receiving.source, by).await {
                                 Some(slot) => slot,
-                                None => return Attempt::Over(self.no_slot(&self.sessions)),
+                                None => return Attempt::Failed(self.no_slot(&self.sessions)),
                             }
                         }
                     };
@@ -223,7 +222,7 @@ impl Shared {
             };
             let ticket = match self.waiting_receives.register(waiter, receiving.arrival) {
                 Ok(ticket) => ticket,
-                Err(why) => return Attempt::Over(CallError::Unavailable(why)),
+                Err(why) => return Attempt::Failed(CallError::Unavailable(why)),
             };
             receiving.arrival = Some(ticket.arrival());
             let receiver = Receiver { waiting, id, releases: self.releases.clone() };
@@ -247,7 +246,7 @@ impl Shared {
                     && self.waiting_receives.is_one_too_many(&ticket)
                     && ticket.leave()
                 {
-                    return Attempt::Over(CallError::Overloaded { queued_bytes: self.queue.bytes() });
+                    return Attempt::Failed(CallError::Overloaded { queued_bytes: self.queue.bytes() });
                 }
                 let its_turn = receiving.begun + TURN;
                 if deadline < its_turn && self.waiting_receives.is_held_back(&ticket) {
@@ -260,9 +259,9 @@ impl Shared {
             match round {
                 Round::Granted(reply, received, term) => {
                     let waited = proposed_at.get().map(|at| at.duration_since(receiving.begun)).unwrap_or_default();
-                    return self.hand_out(reply, id, received, (term, waited)).await;
+                    return self.deliver_leased(reply, id, received, (term, waited)).await;
                 }
-                Round::Taken(reply, taken, term) => return self.hand_over(reply, taken, term),
+                Round::Taken(reply, taken, term) => return self.deliver_acked(reply, taken, term),
                 Round::Again => {
                     receiving.repeat = false;
                     // A receive must not hold a request number while it waits.
@@ -272,11 +271,11 @@ impl Shared {
                     }
                 }
                 // Another attempt with this id got messages while this one waited: they are for both.
-                Round::Over if !receiving.repeat && self.has_outcome(id.as_ref()) => {
+                Round::TimedOut if !receiving.repeat && self.has_outcome(id.as_ref()) => {
                     // It may have left its place to another receive.
                     (receiving.repeat, receiving.arrival) = (true, None);
                 }
-                Round::Over => return self.nothing(receiving.repeat),
+                Round::TimedOut => return self.nothing(receiving.repeat),
                 Round::Ended(attempt) => return attempt,
             }
         }
@@ -299,15 +298,17 @@ impl Shared {
     async fn round(&self, mut receiver: Receiver, ticket: &Ticket, receiving: &LongPoll, deadline: Instant) -> Round {
         let outcome = match self.in_reach(timeout_at(deadline, &mut receiver.waiting.outcome)).await {
             Some(Ok(outcome)) => outcome,
-            Some(Err(_)) | None if ticket.give_up() => return Round::Over,
-            Some(Err(_)) | None if !self.commits() && receiver.waiting.cancel_state.withdraw() => return Round::Over,
+            Some(Err(_)) | None if ticket.give_up() => return Round::TimedOut,
+            Some(Err(_)) | None if !self.commits() && receiver.waiting.cancel_state.withdraw() => {
+                return Round::TimedOut;
+            }
             // Messages are ready for it: it has been proposed, or is about to be.
             Some(Err(_)) | None => {
                 let last = self.config.clock.now() + GRACE;
                 match self.in_reach(timeout_at(last, &mut receiver.waiting.outcome)).await {
                     Some(Ok(outcome)) => outcome,
-                    Some(Err(_)) | None if receiver.waiting.cancel_state.withdraw() => return Round::Over,
-                    Some(Err(_)) | None => return Round::Ended(Attempt::Over(self.unknown())),
+                    Some(Err(_)) | None if receiver.waiting.cancel_state.withdraw() => return Round::TimedOut,
+                    Some(Err(_)) | None => return Round::Ended(Attempt::Failed(self.unknown())),
                 }
             }
         };
@@ -333,23 +334,23 @@ impl Shared {
                 waited: Duration::ZERO,
             })),
             // The task that sends the outcome has stopped.
-            Err(_) => Round::Ended(Attempt::Over(self.unknown())),
+            Err(_) => Round::Ended(Attempt::Failed(self.unknown())),
         }
     }
 
     /// The answer when the wait is over and there are no messages.
     fn nothing(&self, in_doubt: bool) -> Attempt<Deliveries> {
         if in_doubt {
-            return Attempt::Over(self.unknown());
+            return Attempt::Failed(self.unknown());
         }
         if !self.commits() {
-            return Attempt::Over(CallError::Unavailable(Unavailable::NoQuorum));
+            return Attempt::Failed(CallError::Unavailable(Unavailable::NoQuorum));
         }
         Attempt::Done(Deliveries { deliveries: Vec::new(), reply: None, origin: self.origin(), waited: Duration::ZERO })
     }
 
     /// Returns messages that were acked as they were received. The reply already has their bodies.
-    fn hand_over(&self, reply: Reply, taken: Vec<Taken>, term: u64) -> Attempt<Deliveries> {
+    fn deliver_acked(&self, reply: Reply, taken: Vec<Taken>, term: u64) -> Attempt<Deliveries> {
         match taken.into_iter().map(delivery_of).collect::<Result<_, _>>() {
             Ok(deliveries) => Attempt::Done(Deliveries {
                 deliveries,
@@ -357,12 +358,12 @@ impl Shared {
                 origin: self.origin_of(term),
                 waited: Duration::ZERO,
             }),
-            Err(fault) => Attempt::Over(self.fault(&fault)),
+            Err(fault) => Attempt::Failed(self.fault(&fault)),
         }
     }
 
     /// Makes the lease tokens, and reads large bodies. If the receiver disconnects meanwhile, its leases are released.
-    async fn hand_out(
+    async fn deliver_leased(
         &self,
         reply: Reply,
         id: Option<RequestId>,
@@ -381,7 +382,7 @@ impl Shared {
                 unread.handed_out();
                 Attempt::Done(Deliveries { deliveries, reply: Some(reply), origin: self.origin_of(term), waited })
             }
-            Err(fault) => Attempt::Over(self.fault(&fault)),
+            Err(fault) => Attempt::Failed(self.fault(&fault)),
         }
     }
 }

@@ -105,7 +105,7 @@ async fn open(shared: &Arc<Shared>, pool: &Arc<Sessions>) {
             sleep(PAUSE).await;
         }
         // The caller tries again when there is a leader. If this session was opened all the same, it expires unused.
-        Attempt::Elsewhere(_) | Attempt::InDoubt | Attempt::Over(_) => sleep(PAUSE).await,
+        Attempt::Elsewhere(_) | Attempt::InDoubt | Attempt::Failed(_) => sleep(PAUSE).await,
     }
 }
 
@@ -114,7 +114,7 @@ async fn renew(shared: &Arc<Shared>, pool: &Sessions) {
         match propose(shared, OpenSession { renew: session, ..OpenSession::default() }).await {
             Attempt::Done(_) => pool.renewed(session, shared.config.clock.now()),
             Attempt::Rejected(Rejection::SessionExpired(_)) => pool.remove(session),
-            Attempt::Rejected(_) | Attempt::Elsewhere(_) | Attempt::InDoubt | Attempt::Over(_) => {}
+            Attempt::Rejected(_) | Attempt::Elsewhere(_) | Attempt::InDoubt | Attempt::Failed(_) => {}
         }
     }
 }
@@ -134,7 +134,7 @@ async fn propose(shared: &Arc<Shared>, open: OpenSession) -> Attempt<Done> {
         };
         match attempt {
             Attempt::Elsewhere(hint) if shared.config.clock.now() < by => route.elsewhere(hint, by).await,
-            Attempt::Elsewhere(_) | Attempt::Done(_) | Attempt::Rejected(_) | Attempt::InDoubt | Attempt::Over(_) => {
+            Attempt::Elsewhere(_) | Attempt::Done(_) | Attempt::Rejected(_) | Attempt::InDoubt | Attempt::Failed(_) => {
                 return attempt;
             }
         }

@@ -77,7 +77,7 @@ pub(crate) struct Shared {
 
 impl Shared {
     /// Refuses a call if this node is broken or shutting down. Nothing has happened then.
-    pub(crate) fn admit(&self) -> Result<(), CallError> {
+    pub(crate) fn ensure_serving(&self) -> Result<(), CallError> {
         if let Some(reason) = self.broken.reason() {
             return Err(CallError::Broken(reason));
         }

@@ -1,8 +1,13 @@
 //! Acquiring a singleton. While another holder has it, the call waits at the node that took it, and writes nothing to the log.
+//!
+//! The callers of one node wait in a line. Only the first one reads the singleton after a change, so a release costs one proposal of
+//! each node, however many callers wait.
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ticketrail_core::command::SingletonRef;
 use ticketrail_core::query::SingletonInfo;
 use ticketrail_core::reply::{Answered, SingletonHeld};
 use ticketrail_core::{Answer, Command, Query, Rejection, limits};
@@ -22,33 +27,55 @@ impl Shared {
         let begun = self.config.clock.now();
         let deadline = begun + wait.min(Duration::from_millis(limits::WAIT_MAX_MS));
         let name = acquire.singleton.clone().unwrap_or_default();
-        let mut changed = self.hints.singletons();
+        let mut watch = self.hints.singletons.watch(name.clone());
+        let (mut first_in_line, mut turn) = (pin!(watch.first_in_line()), None);
         loop {
-            changed.mark_unchanged();
-            let (answer, _) = self.query(Query::Singleton(name.clone()), Freshness::Linearizable).await?;
-            let Answer::Singletons(found) = answer else { return Err(self.unknown()) };
+            watch.mark_unchanged();
+            let held = self.holder_of(&name).await?;
             let now = self.config.clock.now();
             // If an earlier attempt has acquired it, the caller itself is the holder. Then only `apply` has the answer.
             let is_for_apply = repeat || self.has_outcome(id.as_ref());
-            if let Some(info) = found.into_iter().find(|info| info.remaining_ms > 0 && !is_for_apply) {
+            if let Some(held) = held.filter(|_| !is_for_apply) {
                 if now >= deadline {
-                    return Err(CallError::Rejected(held(info)));
+                    return Err(CallError::Rejected(Rejection::SingletonHeld(held)));
                 }
+                let is_first = turn.is_some();
+                let lease_end = now + Duration::from_millis(held.remaining_ms);
+                let news = async {
+                    watch.changed().await;
+                    while !is_first && !self.has_outcome(id.as_ref()) {
+                        watch.changed().await;
+                    }
+                };
                 tokio::select! {
-                    // This fails only when the node has stopped, and then the next query does, too.
-                    _ = changed.changed() => {}
-                    () = sleep_until(deadline.min(now + Duration::from_millis(info.remaining_ms))) => {}
+                    guard = &mut first_in_line, if !is_first => turn = Some(guard),
+                    () = news => {}
+                    () = sleep_until(if is_first { deadline.min(lease_end) } else { deadline }) => {}
                 }
                 continue;
             }
             let left = (begun + timeout).saturating_duration_since(now).max(PATIENCE);
             let command = Command::AcquireSingleton(acquire.clone());
-            match self.propose_acquire(Call { command, id, repeat, timeout: left, audit: None }).await {
+            // Boxed, so that a caller needs no memory for a proposal while it waits.
+            match Box::pin(self.propose_acquire(Call { command, id, repeat, timeout: left, audit: None })).await {
                 // Another caller was faster, or the lease lasts a little longer than this node had reckoned.
                 Err(CallError::Rejected(Rejection::SingletonHeld(_))) if now < deadline => repeat = false,
                 outcome => return outcome.map(|done| Acquired { done, waited: now - begun }),
             }
         }
+    }
+
+    /// The holder of a singleton. `None`: it is free.
+    async fn holder_of(self: &Arc<Self>, name: &SingletonRef) -> Result<Option<SingletonHeld>, CallError> {
+        let (answer, _) = self.query(Query::Singleton(name.clone()), Freshness::Linearizable).await?;
+        let Answer::Singletons(found) = answer else { return Err(self.unknown()) };
+        let info = found.into_iter().find(|info| info.remaining_ms > 0);
+        Ok(info.map(|SingletonInfo { name: singleton, holder, epoch, remaining_ms, .. }| SingletonHeld {
+            singleton,
+            holder,
+            epoch,
+            remaining_ms,
+        }))
     }
 
     /// Proposes to acquire a singleton. If this future is dropped, the call goes on, and a singleton that it gets is released.
@@ -60,29 +87,24 @@ impl Shared {
         let shared = Arc::clone(self);
         let call = tokio::spawn(async move {
             let done = shared.call(call).await?;
-            Ok(Untold { done: Some(done), releases: shared.releases.clone() })
+            Ok(Undelivered { done: Some(done), releases: shared.releases.clone() })
         });
         // This fails only if the runtime stops.
-        let untold: Result<Untold, CallError> = call.await.unwrap_or_else(|_| Err(self.unknown()));
-        untold?.done.take().ok_or_else(|| self.unknown())
+        let undelivered: Result<Undelivered, CallError> = call.await.unwrap_or_else(|_| Err(self.unknown()));
+        undelivered?.done.take().ok_or_else(|| self.unknown())
     }
 }
 
 /// A singleton whose holder does not know yet that it has it. Dropping this releases the singleton.
-struct Untold {
+struct Undelivered {
     done: Option<Done>,
     releases: Arc<LeaseReleases>,
 }
 
-impl Drop for Untold {
+impl Drop for Undelivered {
     fn drop(&mut self) {
         if let Some(Answered::SingletonLeased(lease)) = self.done.take().and_then(|done| done.reply.answered) {
             self.releases.give_back_singleton(lease);
         }
     }
-}
-
-fn held(info: SingletonInfo) -> Rejection {
-    let SingletonInfo { name: singleton, holder, epoch, remaining_ms, .. } = info;
-    Rejection::SingletonHeld(SingletonHeld { singleton, holder, epoch, remaining_ms })
 }

@@ -115,6 +115,8 @@ pub struct NodeStatus {
     pub snapshots_installed: u64,
     /// The digest of the state at the first entry of the last minute that has one. `None`: no entry was applied since the start.
     pub digest: Option<StateDigest>,
+    /// The newest format of log entries that the cluster uses. `None`: the state cannot be read.
+    pub entry_format: Option<u32>,
 }
 
 impl Shared {
@@ -188,6 +190,7 @@ impl Shared {
             snapshots_sent: self.snapshots.sent.load(Ordering::Relaxed),
             snapshots_installed: self.snapshots.installed.load(Ordering::Relaxed),
             digest: self.hints.digest.newest(),
+            entry_format: self.state.clock().ok().map(|clock| clock.entry_format),
         }
     }
 }

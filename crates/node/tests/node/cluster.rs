@@ -287,7 +287,7 @@ async fn start_node(
     let incoming = proven(incoming, secret(), |_| "a peer".to_owned());
     let router = Server::builder().tcp_nodelay(true).add_routes(peering.routes());
     tokio::spawn(async move { router.serve_with_incoming(incoming).await.expect("a server") });
-    let identity = tokio::time::timeout(SOON, peering.settle()).await.expect("an identity in time")?;
+    let identity = tokio::time::timeout(SOON, peering.bootstrap()).await.expect("an identity in time")?;
     let config =
         NodeConfig { node_id: identity.node, cluster_id: identity.cluster.0, peering: Some(peering), ..config };
     Node::start(config, contents.log, (contents.state, empty_states()), Disk::endless()).await

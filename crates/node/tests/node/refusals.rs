@@ -4,14 +4,15 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use ticketrail_core::command::QueueSettings;
+use ticketrail_core::command::{Ack, QueueSettings, Verdict};
 use ticketrail_core::reply::SettleOutcome;
 use ticketrail_core::{Rejection, RequestId};
 use ticketrail_node::call::{Call, CallError};
-use ticketrail_node::{Disk, NodeConfig};
+use ticketrail_node::{BlockingWork, Clock, Disk, NodeConfig};
+use tokio::time::Instant;
 
 use crate::rig::{Rig, SOON, call, enqueue, enqueued, receive};
-use ticketrail_poll::until;
+use ticketrail_poll::{until, until_async};
 
 #[tokio::test]
 async fn a_full_queue_refuses_without_a_log_entry() {
@@ -77,6 +78,29 @@ async fn a_low_disk_refuses_enqueues_and_nothing_else() {
     assert!(matches!(rig.ack(&got[0]).await, SettleOutcome::Acked(_)));
     low.store(false, Ordering::SeqCst);
     rig.enqueue("orders", "two").await;
+    rig.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn what_a_low_disk_still_accepts_does_not_stay_in_the_log() {
+    let low = Arc::new(AtomicBool::new(false));
+    let disk = Disk::watched({
+        let low = low.clone();
+        move || low.load(Ordering::SeqCst)
+    });
+    let clock = Clock::simulated(1_700_000_000_000);
+    let config = NodeConfig { clock, work: BlockingWork::Inline, ..NodeConfig::default() };
+    let rig = Rig::start_on(config, Arc::default(), Arc::default(), disk).await;
+    rig.enqueue("orders", "one").await;
+    let delivery = rig.receive("orders", 0).await.remove(0);
+    low.store(true, Ordering::SeqCst);
+    let begun = Instant::now();
+    // All but the first are refused, and each is in the log.
+    for _ in 0..1_000 {
+        rig.settle(&delivery, Verdict::Ack(Ack { output: vec![7; 64 << 10].into() })).await;
+    }
+    until_async("the log is purged", async || rig.handle.status().log_held_bytes < 32 << 20).await;
+    assert!(begun.elapsed() < Duration::from_secs(10), "it was purged for its age");
     rig.stop().await;
 }
 

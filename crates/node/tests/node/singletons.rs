@@ -8,7 +8,7 @@ use ticketrail_core::command::{
     Ack, AcquireSingleton, Fence, QueueSettings, ReleaseSingleton, RenewSingleton, SingletonRef, UpdateQueue, Verdict,
 };
 use ticketrail_core::reply::{Answered, SingletonLease, SingletonLost};
-use ticketrail_core::{Command, Rejection};
+use ticketrail_core::{Command, Rejection, RequestId};
 use ticketrail_node::Handle;
 use ticketrail_node::call::{AcquireCall, CallError, ReceiveCall};
 use ticketrail_poll::pass_async;
@@ -189,6 +189,49 @@ async fn waiting_for_a_singleton_writes_nothing_to_the_log() {
     }
     assert!(entries() - before <= idle + 1, "{} entries, but {idle} without callers", entries() - before);
     rig.call(release(first)).await.expect("released");
+    rig.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn callers_get_the_singleton_in_their_order_and_a_release_costs_one_proposal() {
+    const CALLERS: u64 = 500;
+    let rig = Rig::simulated().await;
+    let mut epoch = acquired(&rig.handle, MINUTE, Duration::ZERO).await.expect("a lease").epoch;
+    let mut waiting = Vec::new();
+    for _ in 0..CALLERS {
+        let handle = rig.handle.clone();
+        waiting.push(tokio::spawn(async move { acquired(&handle, MINUTE, MINUTE).await }));
+        pass_async(Duration::from_millis(10)).await;
+    }
+    // The first caller and one in the middle hang up.
+    [0, 200].into_iter().for_each(|caller| waiting.remove(caller).abort());
+    let before = rig.handle.status().log_held_bytes;
+    for caller in waiting {
+        rig.call(release(epoch)).await.expect("released");
+        epoch += 1;
+        assert_eq!(caller.await.expect("no panic").expect("a lease").epoch, epoch);
+    }
+    let each = (rig.handle.status().log_held_bytes - before) / CALLERS;
+    assert!(each < 500, "a release and an acquire have added {each} bytes to the log");
+    rig.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_repeat_leaves_the_line_when_its_first_attempt_gets_the_singleton() {
+    let rig = Rig::simulated().await;
+    let first = acquired(&rig.handle, MINUTE, Duration::ZERO).await.expect("a lease").epoch;
+    let id = Some(RequestId { token_low: 1, ..RequestId::default() });
+    let mut waiting = Vec::new();
+    for (id, repeat) in [(id, false), (None, false), (id, true)] {
+        let (handle, call) = (rig.handle.clone(), AcquireCall { id, repeat, ..acquire(MINUTE, MINUTE) });
+        waiting.push(tokio::spawn(async move { handle.acquire(call).await }));
+        pass_async(Duration::from_secs(1)).await;
+    }
+    rig.call(release(first)).await.expect("released");
+    let begun = Instant::now();
+    let repeat = waiting.remove(2).await.expect("no panic").expect("a lease").done.reply.answered;
+    assert!(matches!(&repeat, Some(Answered::SingletonLeased(lease)) if lease.epoch == first + 1), "{repeat:?}");
+    assert_eq!(begun.elapsed().as_secs(), 0);
     rig.stop().await;
 }
 

@@ -27,7 +27,7 @@ pub(crate) struct ClusterArgs {
 
 #[derive(Debug, Subcommand)]
 enum Verb {
-    /// Show the cluster: its leader, its term, and whether a majority is alive
+    /// Show the cluster: its leader, its term, and whether a majority is alive; a lost node shows after about 3 s
     Status,
     /// List the members
     #[command(visible_alias = "ls")]
@@ -260,7 +260,7 @@ pub(crate) async fn run(args: ClusterArgs, format: Format) -> Result<Exit, Failu
             let info = seen(&args.connection).await?;
             output::list(format, &MemberLine::of(&info))?;
             if let Some(trouble) = ClusterCard::new(&info).trouble() {
-                output::say(trouble);
+                output::say(format!("warning: {}", trouble.what));
             }
             Ok(Exit::Ok)
         }

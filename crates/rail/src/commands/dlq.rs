@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use clap::{Args, Subcommand};
 use serde::Serialize;
-use ticketrail_client::{Client, Error, MessageInfo, QueueInfo, Reason};
+use ticketrail_client::{Client, Error, MessageInfo, QueueInfo, QueueSettings, Reason};
 
 use super::msg::{Seen, State, looked_at_some};
 use crate::connect::{Connection, Scope};
@@ -138,7 +138,10 @@ fn meant(queue: &str, queues: &[QueueInfo]) -> Option<String> {
     if sources(queues).keys().any(|(_, name)| name == queue) || info.is_some_and(holds_dead_letters) {
         return Some(queue.to_owned());
     }
-    info.map(|info| dead_letter_queue(queue, &info.settings))
+    // A queue that was deleted has left its dead letters behind.
+    let default = dead_letter_queue(queue, &QueueSettings::default());
+    let left_behind = queues.iter().any(|info| info.name == default && holds_dead_letters(info)).then_some(default);
+    info.map(|info| dead_letter_queue(queue, &info.settings)).or(left_behind)
 }
 
 pub(crate) async fn run(args: DlqArgs, format: Format) -> Result<Exit, Failure> {
@@ -154,22 +157,20 @@ pub(crate) async fn run(args: DlqArgs, format: Format) -> Result<Exit, Failure> 
         Verb::Show { queue, code, state, limit } => show(&client, &queue, code, state, limit, format).await?,
         Verb::Causes { queue } => causes(&client, &queue, format).await?,
         Verb::Redrive(args) => {
-            let name = existing(&client, &args.which.queue).await?;
+            let Found { name, depth, .. } = find(&client, &args.which.queue).await?;
             let dead = client.dead_letters(&name);
-            return args.which.run(&dead, args.call(&name, &dead), "move", format).await;
+            return args.which.run(&dead, depth.map(|_| args.call(&name, &dead)), "move", format).await;
         }
         Verb::Discard(which) => {
-            let name = existing(&client, &which.queue).await?;
+            let Found { name, depth, .. } = find(&client, &which.queue).await?;
             let dead = client.dead_letters(&name);
-            return which.run(&dead, which.select(&name, dead.discard()), "delete", format).await;
+            return which.run(&dead, depth.map(|_| which.select(&name, dead.discard())), "delete", format).await;
         }
         Verb::Tasks { queue } => {
             let found = match queue {
-                Some(queue) => match named_among_all(&client, &queue).await? {
-                    (name, all) if all.iter().any(|info| info.name == name) => {
-                        client.dead_letters(name).redrives().await?
-                    }
-                    _ => Vec::new(),
+                Some(queue) => match find(&client, &queue).await? {
+                    Found { name, depth: Some(_), .. } => client.dead_letters(name).redrives().await?,
+                    Found { depth: None, .. } => Vec::new(),
                 },
                 None => client.redrives().await?,
             };
@@ -180,7 +181,11 @@ pub(crate) async fn run(args: DlqArgs, format: Format) -> Result<Exit, Failure> 
             }
         }
         Verb::Cancel { queue } => {
-            let dead = client.dead_letters(existing(&client, &queue).await?);
+            let Found { name, depth, .. } = find(&client, &queue).await?;
+            if depth.is_none() {
+                return Err(Failure::plain(Exit::NotFound, format!("no dead letters in {name}")));
+            }
+            let dead = client.dead_letters(name);
             let number = dead.cancel().await?;
             let redrive = dead.redrives().await?.into_iter().find(|redrive| redrive.number == number);
             if let Some(redrive) = redrive {
@@ -191,16 +196,17 @@ pub(crate) async fn run(args: DlqArgs, format: Format) -> Result<Exit, Failure> 
     Ok(Exit::Ok)
 }
 
-/// The name of the dead-letter queue for `queue`. Fails if it does not exist: the first dead letter creates it.
-async fn existing(client: &Client, queue: &str) -> Result<String, Failure> {
-    match named_among_all(client, queue).await? {
-        (name, all) if all.iter().any(|info| info.name == name) => Ok(name),
-        (name, _) => Err(Failure::plain(Exit::NotFound, format!("no dead letters in {name}"))),
-    }
+/// A dead-letter queue.
+struct Found {
+    name: String,
+    /// Its messages. `None`: it does not exist yet. The first dead letter creates it.
+    depth: Option<u64>,
+    /// All queues of its namespace.
+    queues: Vec<QueueInfo>,
 }
 
-/// The name of the dead-letter queue for `queue`, which is the queue itself or its dead-letter queue, and all queues of the namespace.
-async fn named_among_all(client: &Client, queue: &str) -> Result<(String, Vec<QueueInfo>), Error> {
+/// The dead-letter queue for `queue`: the queue itself, or its dead-letter queue.
+async fn find(client: &Client, queue: &str) -> Result<Found, Error> {
     let admin = client.admin();
     let queues = match admin.queues().await {
         // A token for some names cannot list all.
@@ -212,7 +218,8 @@ async fn named_among_all(client: &Client, queue: &str) -> Result<(String, Vec<Qu
         // If the queue does not exist, this call fails and says so.
         None => dead_letter_queue(queue, &admin.queue(queue).await?.settings),
     };
-    Ok((name, queues))
+    let depth = queues.iter().find(|info| info.name == name).map(|info| info.stats.depth());
+    Ok(Found { name, depth, queues })
 }
 
 /// A queue and its dead-letter queue, if they exist.
@@ -230,8 +237,8 @@ async fn with_dead_letters(client: &Client, queue: &str) -> Result<Vec<QueueInfo
 }
 
 async fn causes(client: &Client, queue: &str, format: Format) -> Result<(), Failure> {
-    let (name, queues) = named_among_all(client, queue).await?;
-    let Some(there) = queues.iter().find(|info| info.name == name) else {
+    let Found { name, depth, queues } = find(client, queue).await?;
+    let Some(depth) = depth else {
         output::list::<CauseLine>(format, &[])?;
         output::say(format!("no dead letters in {name}"));
         return Ok(());
@@ -242,7 +249,7 @@ async fn causes(client: &Client, queue: &str, format: Format) -> Result<(), Fail
     let sources: BTreeSet<String> = causes.iter().map(|cause| cause.source_queue.clone()).collect();
     let lines: Vec<_> = causes.into_iter().map(CauseLine::new).collect();
     output::list(format, &lines)?;
-    match there.stats.depth().saturating_sub(counted) {
+    match depth.saturating_sub(counted) {
         0 if lines.is_empty() => output::say(format!("no dead letters in {name}")),
         0 => {}
         others => output::say(format!(
@@ -271,19 +278,18 @@ async fn show(
     limit: usize,
     format: Format,
 ) -> Result<(), Failure> {
-    let (name, queues) = named_among_all(client, queue).await?;
-    let there = queues.iter().find(|info| info.name == name);
+    let Found { name, depth, .. } = find(client, queue).await?;
     let has_code = |info: &MessageInfo| {
         let dead = info.message.dead_letter.as_ref();
         code.as_ref().is_none_or(|code| dead.is_some_and(|dead| dead.code == *code))
     };
-    let seen = match there {
+    let seen = match depth {
         Some(_) => looked_at_some(client, &name, state, |look| look, has_code, limit).await?,
         None => Seen { messages: Vec::new(), more: false },
     };
     let lines: Vec<_> = seen.messages.into_iter().map(DeadLine::new).collect();
     output::list(format, &lines)?;
-    let depth = there.map_or(0, |info| info.stats.depth());
+    let depth = depth.unwrap_or(0);
     match lines.len() {
         0 if depth == 0 => output::say(format!("no dead letters in {name}")),
         shown if seen.more => output::say(format!("{shown} of {depth} in {name} are shown: --limit shows more")),
@@ -297,7 +303,7 @@ async fn show(
 mod tests {
     use std::time::SystemTime;
 
-    use ticketrail_client::{QueueSettings, QueueStats};
+    use ticketrail_client::QueueStats;
 
     use super::*;
 
@@ -347,7 +353,7 @@ mod tests {
         assert_eq!(names, [("a.dlq", 2), ("morgue", 1)]);
         let meant = |name| meant(name, &queues);
         assert_eq!([meant("a.dlq"), meant("empty.dlq")].map(Option::unwrap), ["a.dlq", "empty.dlq"]);
-        assert_eq!([meant("b"), meant("b.dlq")].map(Option::unwrap), ["b.dlq", "b.dlq"]);
+        assert_eq!([meant("a"), meant("b"), meant("b.dlq")].map(Option::unwrap), ["a.dlq", "b.dlq", "b.dlq"]);
         assert_eq!(meant("nowhere"), None);
     }
 }

@@ -12,7 +12,7 @@ use crate::exit::{Exit, Failure};
 use crate::output::{self, Card, Format};
 use crate::parse;
 use crate::settings::SettingsArgs;
-use crate::view::queue::{QueueCard, QueueLine};
+use crate::view::queue::{QueueCard, QueueLine, dead_letter_queue};
 
 #[derive(Debug, Args)]
 pub(crate) struct QueueArgs {
@@ -163,6 +163,10 @@ async fn carry_out(admin: Admin, verb: Verb, format: Format) -> Result<Exit, Fai
             warn_of_sagas(&admin, &queue).await?;
             confirm(&sure, &format!("delete queue {queue} with its {depth} messages ({} leased)?", info.stats.leased))?;
             let messages = admin.delete_queue(&queue).await?;
+            if info.dead_letters > 0 {
+                let name = dead_letter_queue(&queue, &info.settings);
+                output::say(format!("dead letters stay: {name} has {}", info.dead_letters));
+            }
             output::card(format, &Gone { queue, messages })?;
             Ok(Exit::Ok)
         }

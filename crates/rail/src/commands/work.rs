@@ -162,7 +162,7 @@ pub(crate) async fn run(args: WorkArgs, format: Format) -> Result<Exit, Failure>
         let (command, codes) = (Arc::clone(&command), Arc::clone(&codes));
         async move {
             let id = task.message.id.clone();
-            let done = execute(&command, &codes, task).await;
+            let done = execute(&command, &codes, task, format).await;
             if let Err(error) = &done {
                 output::say(format!("{id}: {error}"));
             }
@@ -175,14 +175,20 @@ pub(crate) async fn run(args: WorkArgs, format: Format) -> Result<Exit, Failure>
 }
 
 /// Runs the command for one message.
-async fn execute(command: &str, codes: &[(i32, String)], task: Task) -> Result<Output, TaskError> {
+async fn execute(command: &str, codes: &[(i32, String)], task: Task, format: Format) -> Result<Output, TaskError> {
     // An undo has no output.
     let has_output = task.saga.as_ref().is_some_and(|step| !step.undo);
+    let stdout = match format {
+        _ if has_output => Stdio::piped(),
+        Format::Table => Stdio::inherit(),
+        // A program reads stdout, and expects the summary alone.
+        Format::Json | Format::Jsonl => std::io::stderr().into(),
+    };
     let spawned = Command::new("sh")
         .args(["-c", command])
         .envs(environment(&task))
         .stdin(Stdio::piped())
-        .stdout(if has_output { Stdio::piped() } else { Stdio::inherit() })
+        .stdout(stdout)
         .stderr(Stdio::piped())
         // Ctrl-C must reach only this worker, which lets the commands finish.
         .process_group(0)

@@ -88,7 +88,7 @@ impl Course for Run {
     async fn tick(&mut self) -> anyhow::Result<()> {
         tokio::time::sleep(READ_EVERY).await;
         self.tally.read()?;
-        self.board.show(&self.tally.standing());
+        self.board.show(&self.tally.counts());
         self.nodes.check()?;
         for worker in &mut self.workers {
             if let Some(status) = worker.process.ended()? {
@@ -143,7 +143,7 @@ impl Run {
         let unordered = self.nodes.stop().await;
         self.findings.extend(unordered);
         self.tally.read()?;
-        self.board.show(&self.tally.standing());
+        self.board.show(&self.tally.counts());
         self.board.finish();
         self.report(books, started)
     }
@@ -250,7 +250,7 @@ impl Run {
         let mut stuck = Stuck::after(STUCK_AFTER);
         while !self.tally.all_ended() {
             self.tick().await?;
-            if stuck.check(self.tally.standing().iter().sum()).is_err() {
+            if stuck.check(self.tally.counts().iter().sum()).is_err() {
                 self.board.event(format_args!("no order has come on for {STUCK_AFTER:?}: giving up"));
                 return Ok(());
             }

@@ -8,7 +8,7 @@ use ticketrail_demo::ledger::Tail;
 use super::ledger::{AckOutcome, ProducerLine, WorkerLine};
 use super::stage::Stage;
 
-/// The titles and colours of the counts in [`Tally::standing`].
+/// The titles and colours of the counts in [`Tally::counts`].
 pub(crate) const STATES: [(&str, &str); 6] = [
     ("acknowledged", "blue"),
     ("ordered", "blue"),
@@ -78,7 +78,7 @@ impl Tally {
     }
 
     /// How many orders are acknowledged, finished at each stage, and dead-lettered.
-    pub(crate) fn standing(&self) -> [usize; STATES.len()] {
+    pub(crate) fn counts(&self) -> [usize; STATES.len()] {
         let [ordered, paid, stocked, confirmed] =
             Stage::ALL.map(|stage| self.finished.get(&stage).map_or(0, BTreeSet::len));
         [self.acknowledged(), ordered, paid, stocked, confirmed, self.dead_lettered.len()]
@@ -101,7 +101,7 @@ impl Tally {
 
     /// Whether every order has passed the last stage or is dead-lettered.
     pub(crate) fn all_ended(&self) -> bool {
-        let [.., confirmed, dead_lettered] = self.standing();
+        let [.., confirmed, dead_lettered] = self.counts();
         confirmed + dead_lettered >= self.orders
     }
 
@@ -166,6 +166,6 @@ mod tests {
         assert!(tally.all_ended());
         assert!(tally.acknowledged_after(6) && !tally.acknowledged_after(7));
         assert!(tally.redelivered("m", 1) && !tally.redelivered("m", 2) && !tally.redelivered("q", 1));
-        assert_eq!(tally.standing(), [1, 1, 0, 0, 1, 0]);
+        assert_eq!(tally.counts(), [1, 1, 0, 0, 1, 0]);
     }
 }

@@ -405,6 +405,17 @@ fn a_queue_that_never_had_dead_letters_is_said_to_have_none() {
         server.rail(&["dlq", verb, "orders"]).ends(4).says("no dead letters in orders.dlq");
     }
     server.rail(&["dlq", "tasks", "orders"]).ends(0).says("no redrives yet");
+    assert_eq!(server.rail(&["dlq", "redrive", "orders", "--dry-run", "-o", "json"]).ends(0).json()["messages"], 0);
+}
+
+#[test]
+fn a_wrong_argument_is_told_in_json_too() {
+    let server = Server::start(&[]);
+    for format in [&["-o", "json"][..], &["-ojsonl"], &["--output=json"]] {
+        let refused = server.rail(&[&["msg", "send", "orders", "x", "--priority", "12"], format].concat()).ends(2);
+        let told: Value = serde_json::from_str(&refused.stderr).expect("JSON");
+        assert!(told["error"].as_str().is_some_and(|error| error.starts_with("invalid value '12'")), "{told}");
+    }
 }
 
 #[test]
@@ -416,11 +427,15 @@ fn dead_letters_stay_in_the_list_when_their_source_is_gone() {
     server.rail(&["msg", "nack", token, "--permanent"]).ends(0);
     let shown = |queue: &str| server.rail(&["dlq", "show", queue, "-n", "shop", "-o", "json"]).ends(0).json();
     assert_eq!((shown("orders")[0]["body"].as_str(), shown("orders.dlq")[0]["body"].as_str()), (Some("x"), Some("x")));
-    server.rail(&["queue", "delete", "orders", "-n", "shop", "--yes"]).ends(0);
-    assert_eq!(shown("orders.dlq")[0]["body"], "x");
+    server.rail(&["queue", "delete", "orders", "-n", "shop", "--yes"]).ends(0).says("orders.dlq has 1");
+    assert_eq!((shown("orders")[0]["body"].as_str(), shown("orders.dlq")[0]["body"].as_str()), (Some("x"), Some("x")));
+    server.rail(&["dlq", "redrive", "orders", "-n", "shop", "--yes"]).ends(4).says("queue is missing").says("--to");
     let listed = server.rail(&["dlq", "ls", "-A", "-o", "json"]).ends(0).json();
     assert_eq!((listed[0]["namespace"].as_str(), listed[0]["name"].as_str()), (Some("shop"), Some("orders.dlq")));
     assert!(server.rail(&["queue", "ls", "-A"]).ends(0).stdout.contains("shop/orders.dlq"));
+    server.rail(&["queue", "create", "again", "-n", "shop"]).ends(0);
+    let moved = server.rail(&["dlq", "redrive", "orders", "--to", "again", "-n", "shop", "--yes", "-o", "json"]);
+    assert_eq!(moved.ends(0).json()["messages"], 1);
 }
 
 #[test]
@@ -457,8 +472,8 @@ fn a_command_works_on_each_message() {
     let pid = nix::unistd::Pid::from_raw(i32::try_from(worker.id()).expect("a pid"));
     nix::sys::signal::kill(pid, nix::sys::signal::Signal::SIGTERM).expect("a signal");
     let ran = Ran::new(&["work"], worker.wait_with_output().expect("ended")).ends(0);
-    assert!(ran.stdout.contains("good orders ab 1\n") && ran.stdout.contains("fails orders ab 2\n"), "{}", ran.stdout);
-    let worked: Value = serde_json::from_str(ran.stdout.lines().last().expect("a summary")).expect("JSON");
+    assert!(ran.stderr.contains("good orders ab 1\n") && ran.stderr.contains("fails orders ab 2\n"), "{}", ran.stderr);
+    let worked: Value = serde_json::from_str(&ran.stdout).expect("the summary alone, in JSON");
     assert_eq!((worked["acked"].as_u64(), worked["rejected"].as_u64()), (Some(1), Some(2)));
     let dead = server.rail(&["dlq", "show", "orders", "-o", "json"]).ends(0).json();
     let failures: Vec<_> = (0..2).map(|n| (&dead[n]["history"][0]["code"], &dead[n]["history"][0]["text"])).collect();

@@ -30,6 +30,8 @@ pub(super) struct Line {
 struct Use {
     /// The number of calls in progress.
     calls: usize,
+    /// How many calls have begun, plus how many have ended, since [`Line::take_calls`].
+    events: u32,
     idle: Idle,
 }
 
@@ -51,7 +53,7 @@ impl Line {
         network_budget: Arc<Budget>,
         now: Instant,
     ) -> Arc<Self> {
-        let use_ = Mutex::new(Use { calls: 0, idle: Idle { called: false, since: now } });
+        let use_ = Mutex::new(Use { calls: 0, events: 0, idle: Idle { called: false, since: now } });
         Arc::new(Self { id, port, from, network_budget, use_, cut: AtomicBool::new(false), reader: AtomicWaker::new() })
     }
 
@@ -59,6 +61,12 @@ impl Line {
     pub(super) fn idle(&self) -> Option<Idle> {
         let use_ = self.use_.lock();
         (use_.calls == 0 && !self.is_cut()).then_some(use_.idle)
+    }
+
+    /// The calls in progress, and how many have begun or ended since the last time.
+    pub(super) fn take_calls(&self) -> (usize, u32) {
+        let mut use_ = self.use_.lock();
+        (use_.calls, std::mem::take(&mut use_.events))
     }
 
     /// Notes that bytes have arrived. This keeps a peer's connection from being idle: peers send all the time, and
@@ -105,7 +113,9 @@ pub(crate) struct Calling(Arc<Line>);
 
 impl Calling {
     pub(super) fn begin(line: &Arc<Line>) -> Self {
-        line.use_.lock().calls += 1;
+        let mut use_ = line.use_.lock();
+        use_.calls += 1;
+        use_.events = use_.events.saturating_add(1);
         Self(line.clone())
     }
 }
@@ -114,6 +124,7 @@ impl Drop for Calling {
     fn drop(&mut self) {
         let mut use_ = self.0.use_.lock();
         use_.calls -= 1;
+        use_.events = use_.events.saturating_add(1);
         use_.idle = Idle { called: true, since: self.0.port.clock.now() };
     }
 }

@@ -4,6 +4,9 @@
 //! a third. It must also work in short steps: each of many greedy connections gets little time in all, but uses up its slices.
 //! Otherwise it runs on the overflow threads until it has calmed down. It is not slowed down there. But it now waits only for other
 //! busy connections, and the kernel interrupts it when the main threads have work.
+//!
+//! A polite connection also uses up its slices once it has had to wait, because its calls have piled up. On the overflow threads it
+//! would wait even longer, and never come back. So small calls pay off its debt, as long as it has few of them at a time.
 
 use std::future::{Future, poll_fn};
 use std::ops::RangeInclusive;
@@ -88,6 +91,10 @@ const LONG_POLL: Duration = SLICE.saturating_sub(Duration::from_micros(200));
 const CREDIT: RangeInclusive<i64> = -10_000..=20_000;
 /// A connection with less credit is busy.
 const BUSY_CREDIT: i64 = -2_000;
+/// What the beginning or the end of a call pays off, in microseconds. A small call takes less time than that.
+const CALL_CREDIT: i64 = 200;
+/// With more calls in progress, they pay off nothing.
+const FEW_CALLS: usize = 128;
 /// A connection with more credit is known to be calm.
 const CALM_CREDIT: i64 = 1_000;
 /// Such a connection stays on the main threads until its network has used so many times its budget. A polite client may have the
@@ -148,6 +155,10 @@ impl Load {
         let micros = i64::try_from(time.as_micros()).unwrap_or(*CREDIT.end());
         self.credit =
             (self.credit + if time < LONG_POLL { micros } else { -micros }).clamp(*CREDIT.start(), *CREDIT.end());
+        let (calls, events) = self.line.take_calls();
+        if calls <= FEW_CALLS && self.credit < 0 {
+            self.credit = (self.credit + CALL_CREDIT * i64::from(events)).min(0);
+        }
         self.budget.spend(time, now);
         if self.budget.used(now) > 1.0 {
             self.busy_at = Some(now + time);
@@ -207,6 +218,7 @@ mod tests {
     use ticketrail_poll::until_async;
     use tokio::sync::{mpsc, oneshot};
 
+    use super::super::line::Calling;
     use super::super::tests::connections;
     use super::Threads::{Main, Overflow as Moved};
     use super::*;
@@ -234,6 +246,25 @@ mod tests {
         (0..30).for_each(|_| busy.spend(Moved, MS / 2, later));
         assert_eq!(places([&calm, &busy, &new, &other], later), [Main, Moved, Main, Main]);
         assert_eq!(busy.belongs_on(later + 2 * STAY), Main);
+    }
+
+    #[test]
+    fn a_connection_that_has_had_to_wait_comes_back_if_its_calls_are_small_and_few() {
+        let port = connections(3);
+        let place = |waiting: usize, calls_a_poll: usize| {
+            let mut now = Instant::now();
+            let mut load = Load::new(port.admit([10, 0, 0, 1].into()).expect("room"), now);
+            let _waiting: Vec<_> = (0..waiting).map(|_| Calling::begin(&load.line)).collect();
+            (0..9).for_each(|_| load.spend(Moved, MS, now));
+            assert_eq!(load.belongs_on(now), Moved);
+            for _ in 0..9 {
+                now += 100 * MS;
+                (0..calls_a_poll).for_each(|_| drop(Calling::begin(&load.line)));
+                load.spend(Moved, MS, now);
+            }
+            load.belongs_on(now)
+        };
+        assert_eq!([place(0, 8), place(0, 1), place(FEW_CALLS + 1, 8)], [Main, Moved, Moved]);
     }
 
     #[tokio::test]

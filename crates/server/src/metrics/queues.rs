@@ -33,12 +33,12 @@ const OTHER: &str = "_other";
 /// Reads the values of the queues, one reader at a time.
 #[derive(Default)]
 pub(super) struct Queues {
-    last: Mutex<Option<(u64, Arc<Figures>)>>,
+    last: Mutex<Option<(u64, Arc<QueueMetrics>)>>,
 }
 
 /// The values of all queues.
 #[derive(Debug, Default)]
-struct Figures {
+struct QueueMetrics {
     now: Timestamp,
     own: Vec<QueueInfo>,
     /// How many receives wait at each of them.
@@ -73,10 +73,10 @@ impl Queues {
     }
 }
 
-async fn read(node: &Handle) -> anyhow::Result<Figures> {
+async fn read(node: &Handle) -> anyhow::Result<QueueMetrics> {
     let (answer, _) = node.query(Query::Clock, Freshness::StaleOk).await?;
     let Answer::Clock(clock) = answer else { bail!("expected the clocks, but got {answer:?}") };
-    let mut figures = Figures { now: clock.cluster, ..Figures::default() };
+    let mut figures = QueueMetrics { now: clock.cluster, ..QueueMetrics::default() };
     let mut after: Option<QueueId> = None;
     let (mut named, mut namespaces) = (BTreeSet::new(), BTreeSet::new());
     loop {
@@ -102,7 +102,7 @@ async fn read(node: &Handle) -> anyhow::Result<Figures> {
     Ok(figures)
 }
 
-impl Figures {
+impl QueueMetrics {
     fn add(&mut self, queue: QueueInfo) {
         self.queues += 1;
         if self.own.len() < SERIES {
@@ -258,7 +258,7 @@ fn seconds(ms: u64) -> f64 {
     ms as f64 / 1_000.0
 }
 
-fn families(figures: &Figures) -> Vec<Family> {
+fn families(figures: &QueueMetrics) -> Vec<Family> {
     let messages = STATES.into_iter().flat_map(|(state, count)| {
         figures.gauges(|stats| Some(count(stats))).into_iter().map(move |(mut labels, count)| {
             labels.push(("state", state.to_owned()));
@@ -359,12 +359,12 @@ pub(super) fn of_one_queue() -> Vec<Family> {
         leased: 0,
         breaker,
     };
-    families(&Figures {
+    families(&QueueMetrics {
         own: vec![queue],
         waiting: vec![0],
         dependencies: vec![dependency],
         sagas: vec![Sagas::default()],
         schedules: vec![Runs::default()],
-        ..Figures::default()
+        ..QueueMetrics::default()
     })
 }

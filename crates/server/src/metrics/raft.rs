@@ -119,6 +119,12 @@ pub(super) fn families(status: &NodeStatus, groups: &[NodeStatus]) -> Vec<Family
             "The log entry at which the digest was taken: the first one of a minute, or the first one since the node started.",
             |status| status.digest.map(|sample| sample.index),
         ),
+        of_groups(
+            groups,
+            "ticketrail_entry_format",
+            "The format of log entries that the cluster uses. Once it has risen, no node can go back to a version without it.",
+            |status| status.entry_format.map(u64::from),
+        ),
         Family::counter("ticketrail_snapshots_sent", "Snapshots sent to other nodes.", status.snapshots_sent),
         Family::counter("ticketrail_snapshots_installed", "Snapshots installed here.", status.snapshots_installed),
         Family::gauge("ticketrail_disk_low", "1 while the disk is so full that enqueues are refused.", status.disk_low),

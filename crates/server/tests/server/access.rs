@@ -204,6 +204,24 @@ async fn the_console_asks_for_a_token_and_allows_what_it_allows() {
 }
 
 #[tokio::test]
+async fn a_receive_that_waits_ends_when_its_token_is_taken_back() {
+    let server = start().await;
+    let mut queues = server.queues().await;
+    let wait = Some(prost_types::Duration { seconds: 60, nanos: 0 });
+    let receive = v1::ReceiveRequest { queue: "orders".into(), wait, ..Default::default() };
+    let waiting = tokio::spawn(async move { queues.receive(with("kitchen", receive)).await });
+    until_async("it waits", async || {
+        let page = http::ask_with(&server.http(), "GET", "/metrics", "authorization: Bearer chief\r\n", "").await;
+        page.body.contains("\nticketrail_waiting_receives{group=\"1\"} 1\n")
+    })
+    .await;
+    let (_, hash) = HASHES.iter().find(|(name, _)| name.contains("kitchen")).expect("a token");
+    std::fs::write(server.dir.path().join("access.toml"), file().replace(hash, &"0".repeat(64))).expect("a file");
+    assert_eq!(waiting.await.expect("no panic").expect_err("a refusal").code(), Code::PermissionDenied);
+    server.stop().await;
+}
+
+#[tokio::test]
 async fn a_token_that_is_taken_back_stops_working_on_open_streams_too() {
     let server = start().await;
     let path = server.dir.path().join("access.toml");

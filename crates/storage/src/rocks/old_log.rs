@@ -46,7 +46,7 @@ pub(crate) fn convert(options: &LogOptions) -> Result<(), OpenError> {
 /// Writes all that the old log holds into a new log in `to`, and syncs it.
 fn copy(options: &LogOptions, to: &Path) -> Result<(), OpenError> {
     let corrupt = |reason: String| OpenError::corrupt(&options.dir, reason, TREAT_AS_LOST);
-    let refused = |error: rocksdb::Error| corrupt(format!("RocksDB says: {error}"));
+    let refused = |error: rocksdb::Error| OpenError::of_rocksdb(&options.dir, error.as_ref());
     let failed = |error| OpenError::io("write", to, &error);
     // By default, RocksDB drops all that follows a damaged record, votes included.
     let mut strict = Options::default();

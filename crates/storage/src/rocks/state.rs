@@ -51,7 +51,7 @@ pub struct RocksState {
     /// The thread that closes the generation which was live before the last install. Closing takes longer than an install
     /// may.
     closer: Mutex<Option<JoinHandle<()>>>,
-    /// Behind the databases, which are closed before the directory is unlocked.
+    /// Holds the lock of the directory. It is the last field, so the databases are closed before the lock is dropped.
     options: StateOptions,
 }
 

@@ -30,7 +30,7 @@ pub(super) fn run(core: &Core, writer: Writer, unused: SyncSender<PathBuf>) {
         let cost: usize = ops.iter().map(Op::cost).sum();
         committer.young_bytes += cost;
         let result = core.check().and_then(|()| committer.commit(&ops));
-        committer.settle(&ops, cost, &result);
+        committer.release_room(&ops, cost, &result);
         for done in ops.into_iter().filter_map(done) {
             call(core, done, &result);
         }
@@ -175,7 +175,7 @@ impl Committer<'_> {
     }
 
     /// Frees the room that the operations took in the queue and in memory. After a failure, poisons the log.
-    fn settle(&self, ops: &[Op], cost: usize, result: &Result<(), LogError>) {
+    fn release_room(&self, ops: &[Op], cost: usize, result: &Result<(), LogError>) {
         if let Err(LogError::Poisoned(reason) | LogError::Read(reason)) = result {
             self.core.poison(reason.clone());
         }

@@ -49,7 +49,8 @@ pub(super) fn open(options: &LogOptions) -> Result<Opened, OpenError> {
         let reason = match fs::metadata(&path).map(|found| found.len()) {
             Ok(found) if found == *length => continue,
             Ok(found) => format!("it has {found} bytes instead of {length}"),
-            Err(error) => format!("it is missing: {error}"),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => format!("it is missing: {error}"),
+            Err(error) => return Err(OpenError::io("read", &path, &error)),
         };
         return Err(OpenError::corrupt(&path, reason, TREAT_AS_LOST));
     }

@@ -387,6 +387,20 @@ fn a_damaged_state_is_refused() {
 }
 
 #[test]
+fn a_state_that_cannot_be_written_is_not_called_lost() {
+    let dir = tempfile::tempdir().unwrap();
+    drop(open_state(dir.path()).unwrap());
+    // This fails in RocksDB as a full disk does, also for root.
+    let lock = dir.path().join("1/1/LOCK");
+    fs::remove_file(&lock).unwrap();
+    fs::create_dir(&lock).unwrap();
+    let text = open_state(dir.path()).err().expect("a refusal").to_string();
+    assert!(text.contains("not full") && !text.contains("lost"), "{text}");
+    fs::remove_dir(&lock).unwrap();
+    open_state(dir.path()).unwrap();
+}
+
+#[test]
 fn a_state_of_another_group_is_refused() {
     let dir = tempfile::tempdir().unwrap();
     drop(open_state(dir.path()).unwrap());

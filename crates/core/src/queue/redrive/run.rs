@@ -178,7 +178,7 @@ fn deferred_place(txn: &Txn<'_>, queue: QueueId, sequence: u64) -> Result<Place,
 /// Whether a bound of the destination holds up a message. It does not hold up one for which its group waits.
 fn is_full(txn: &mut Txn<'_>, found: &StoredMessage, to: QueueId) -> Result<bool, Fault> {
     let queue = txn.existing_queue(to)?;
-    let over = bounds::over(&queue.config, &queue.record, found.message.size).is_some();
+    let over = bounds::exceeded_capacity(&queue.config, &queue.record, found.message.size).is_some();
     Ok(over && found.message.dead_letter.as_ref().is_none_or(|dead| dead.blocks != to.0))
 }
 
@@ -198,7 +198,7 @@ fn take_back(txn: &mut Txn<'_>, found: StoredMessage, to: QueueId) -> Result<(),
         dedup::resume(txn, &found.message.dedup_id, origin)?;
     }
     let queue = txn.queue_mut(to)?;
-    if bounds::over(&queue.config, &queue.record, size).is_some() {
+    if bounds::exceeded_capacity(&queue.config, &queue.record, size).is_some() {
         queue.record.over_bound = queue.record.over_bound.saturating_add(1);
     }
     queue.record.redriven = queue.record.redriven.saturating_add(1);

@@ -3,6 +3,9 @@
 //! It is weighted fair queueing (Demers, Keshav and Shenker, 1989), with a clock that counts what each address has been served.
 //! A caller's next request is due when the clock has advanced by its size, times the number of waiting callers of its address.
 //! So addresses get equal parts, and a small request passes the large ones that wait. A large one is never passed for ever.
+//!
+//! Small requests also use the room that a large one leaves while it waits. The clock does not count that. Beside many greedy callers,
+//! an equal part would be too little for a polite one.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -135,6 +138,12 @@ impl FairQueue {
         self.first.push_front(group);
     }
 
+    /// Puts a group back, behind the groups that were put back before.
+    pub(super) fn put_back_last(&mut self, group: RequestGroup) {
+        self.bytes += bytes_of(&group);
+        self.first.push_back(group);
+    }
+
     /// Takes the next group that need not wait for requests in flight.
     pub(super) fn pop_front(&mut self) -> Option<RequestGroup> {
         let group = self.first.pop_front().or_else(|| self.pop_due())?;
@@ -148,20 +157,43 @@ impl FairQueue {
         self.due.insert((self.served + size * callers as u64, self.arrivals), caller);
     }
 
+    /// Takes a small group that may pass the groups that were put back. It never passes one of its own caller.
+    pub(super) fn pop_small(&mut self) -> Option<RequestGroup> {
+        let (place, ..) = self.next_groups().find(|(_, of, group)| {
+            self.passage(group) == Passage::Small
+                && bytes_of(group) <= SMALL_BYTES
+                && self.first.iter().all(|put_back| caller(put_back) != *of)
+        })?;
+        let group = self.pop_at(place, false)?;
+        self.bytes -= bytes_of(&group);
+        Some(group)
+    }
+
+    /// The groups that are due first, each with its place and its caller.
+    fn next_groups(&self) -> impl Iterator<Item = ((u64, u64), Caller, &RequestGroup)> {
+        let due = self.due.iter().take(COMPARED);
+        due.filter_map(|(place, caller)| Some((*place, *caller, self.callers.get(caller)?.groups.front()?)))
+    }
+
     fn pop_due(&mut self) -> Option<RequestGroup> {
-        let next = |caller| self.callers.get(caller).and_then(|waiting| waiting.groups.front());
         // A group that waits for room in flight is passed only by small ones. Otherwise it might never fit.
         let mut is_room_kept = false;
-        let (&place, &caller) = self.due.iter().take(COMPARED).find(|(_, caller)| {
-            let passage = next(*caller).map(|group| self.passage(group));
-            is_room_kept |= passage == Some(Passage::NoRoom);
-            passage == Some(Passage::Small) || (passage == Some(Passage::Fits) && !is_room_kept)
+        let (place, ..) = self.next_groups().find(|(.., group)| {
+            let passage = self.passage(group);
+            is_room_kept |= passage == Passage::NoRoom;
+            passage == Passage::Small || (passage == Passage::Fits && !is_room_kept)
         })?;
-        self.due.remove(&place);
+        self.pop_at(place, !is_room_kept)
+    }
+
+    fn pop_at(&mut self, place: (u64, u64), moves_clock: bool) -> Option<RequestGroup> {
+        let caller = self.due.remove(&place)?;
         let waiting = self.callers.get_mut(&caller)?;
         let group = waiting.groups.pop_front()?;
         waiting.bytes -= bytes_of(&group);
-        self.served += size(&group).div_ceil(self.addresses.len() as u64);
+        if moves_clock {
+            self.served += size(&group).div_ceil(self.addresses.len() as u64);
+        }
         match waiting.groups.front().map(size) {
             Some(size) => self.schedule(caller, size),
             None => self.leave(caller),

@@ -186,6 +186,27 @@ fn many_greedy_producers_together_have_little_in_flight_and_a_small_request_pass
 }
 
 #[test]
+fn small_requests_share_the_entries_of_large_ones_and_pass_none_of_their_own_caller() {
+    let queue = ProposalQueue::new(usize::MAX);
+    let push = |session, body| queue.push_own(vec![of_session(session, body).0]);
+    (0..9)
+        .for_each(|_| (1..=32).for_each(|session| [LARGE_BYTES, 10].into_iter().for_each(|body| push(session, body))));
+    let mut last_was_large = [false; 33];
+    for _ in 0..200 {
+        // More than an equal part.
+        (0..8).for_each(|_| push(0, 1 << 10));
+        let entry = queue.take();
+        assert_eq!(entry.iter().filter(|pending| session(pending) == Some(0)).count(), 8);
+        for pending in entry.iter().filter(|pending| session(pending) != Some(0)) {
+            let was_large = &mut last_was_large[session(pending).expect("a session") as usize];
+            *was_large = !*was_large;
+            assert_eq!(pending.cost.memory >= LARGE_BYTES, *was_large, "a caller's requests keep their order");
+        }
+        queue.finished(&entry);
+    }
+}
+
+#[test]
 fn greedy_receivers_have_little_in_flight_unless_they_will_get_little() {
     let in_flight = |messages| {
         let queue = ProposalQueue::new(usize::MAX);

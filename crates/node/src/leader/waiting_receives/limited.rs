@@ -272,7 +272,7 @@ impl WaitingReceives {
         let asked_for = u64::from(waiter.receive.max).min(room);
         let dependencies: BTreeSet<u64> =
             found.limits.iter().map(|limit| limit.dependency_id).filter(|id| *id != 0).collect();
-        served.push(self.propose(waiter, queue, asked_for, dependencies));
+        served.push(self.request_for(waiter, queue, asked_for, dependencies));
         Turn::Served
     }
 }

@@ -485,7 +485,7 @@ impl Shared {
         let ForwardLimits { leader, seen, answer_by, .. } = bound;
         let room = match self.forwarding.room(kind, caller, bytes) {
             Ok(room) => room,
-            Err(queued_bytes) => return Attempt::Over(CallError::Overloaded { queued_bytes }),
+            Err(queued_bytes) => return Attempt::Failed(CallError::Overloaded { queued_bytes }),
         };
         let line = match self.line_to(&bound).await {
             Ok(line) => line,
@@ -497,7 +497,7 @@ impl Shared {
             biased;
             told = &mut asking.answer => attempt(told),
             () = self.forwarding.drained(), if kind == Kind::Poll => {
-                Attempt::Over(CallError::Unavailable(Unavailable::Draining))
+                Attempt::Failed(CallError::Unavailable(Unavailable::Draining))
             }
             () = self.superseded(leader, seen) => match timeout(LAST_WORD, &mut asking.answer).await {
                 Ok(told) => attempt(told),
@@ -505,7 +505,7 @@ impl Shared {
             },
             () = sleep_until(answer_by) => {
                 let unsent = line.withdraw(asking.call);
-                Attempt::Over(if unsent { CallError::Unavailable(Unavailable::NoQuorum) } else { CallError::Unknown })
+                Attempt::Failed(if unsent { CallError::Unavailable(Unavailable::NoQuorum) } else { CallError::Unknown })
             }
         }
     }
@@ -523,7 +523,7 @@ impl Shared {
                     return Ok(line.clone());
                 }
                 if inner.ended {
-                    return Err(Attempt::Over(CallError::Unavailable(Unavailable::Draining)));
+                    return Err(Attempt::Failed(CallError::Unavailable(Unavailable::Draining)));
                 }
             }
             if wanting.is_none() {

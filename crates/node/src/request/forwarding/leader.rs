@@ -239,7 +239,7 @@ impl Answering {
             Some(What::Cancel(_)) => self.calls.cancel(call),
             Some(_) if self.calls.count() >= CALLS => {
                 let queued_bytes = shared.queue.bytes();
-                let full: Attempt<Done> = Attempt::Over(CallError::Overloaded { queued_bytes });
+                let full: Attempt<Done> = Attempt::Failed(CallError::Overloaded { queued_bytes });
                 self.calls.start(call, async move { wire::of_done(full) });
             }
             Some(What::Propose(propose)) => {
@@ -266,8 +266,8 @@ impl Answering {
 
 /// The refusal if this node cannot serve the call. Nothing has happened then.
 fn not_here<T>(shared: &Shared) -> Option<Attempt<T>> {
-    if let Err(error) = shared.admit() {
-        return Some(Attempt::Over(error));
+    if let Err(error) = shared.ensure_serving() {
+        return Some(Attempt::Failed(error));
     }
     let raft_status = *shared.raft_status.borrow();
     match (shared.target(), raft_status.role) {
@@ -290,9 +290,9 @@ async fn propose_for(shared: &Arc<Shared>, propose: pb::Propose) -> Attempt<Done
     };
     let deadline = shared.config.clock.now() + Duration::from_millis(timeout_ms.min(limits::HOUR_MS));
     let Some(command) = &request.command else { return Attempt::Rejected(invalid("request", NO_COMMAND.into())) };
-    let admitted = match shared.check(command, request.id.as_ref(), repeat) {
+    let admitted = match shared.admit(command, request.id.as_ref(), repeat) {
         Ok(admitted) => admitted,
-        Err(error) => return Attempt::Over(error),
+        Err(error) => return Attempt::Failed(error),
     };
     shared.propose_here(request, None, repeat, admitted, deadline).await
 }
@@ -303,7 +303,7 @@ async fn poll_for(shared: Arc<Shared>, poll: pb::Poll) -> Outcome {
     let attempt = receive_for(&shared, poll).await;
     let tokens = match &attempt {
         Attempt::Done(deliveries) => deliveries.deliveries.iter().map(|delivery| delivery.token.clone()).collect(),
-        Attempt::Rejected(_) | Attempt::Elsewhere(_) | Attempt::InDoubt | Attempt::Over(_) => Vec::new(),
+        Attempt::Rejected(_) | Attempt::Elsewhere(_) | Attempt::InDoubt | Attempt::Failed(_) => Vec::new(),
     };
     let outcome = wire::of_deliveries(attempt);
     let size = match &outcome {
@@ -333,7 +333,7 @@ async fn receive_for(shared: &Arc<Shared>, poll: pb::Poll) -> Attempt<Deliveries
         return Attempt::Rejected(invalid("request", reason.into()));
     };
     if let Err(error) = Shared::check_receive(&receive) {
-        return Attempt::Over(error);
+        return Attempt::Failed(error);
     }
     let wait = Duration::from_millis(wait_ms.min(limits::WAIT_MAX_MS));
     let begun = shared.config.clock.now();

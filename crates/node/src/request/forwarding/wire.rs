@@ -58,7 +58,7 @@ fn outcome<T>(attempt: Attempt<T>, done: impl FnOnce(T) -> Outcome) -> Outcome {
         Attempt::Rejected(rejection) => rejected(rejection),
         Attempt::Elsewhere(leader) => refused(Why::NotLeader(leader.unwrap_or(0))),
         Attempt::InDoubt => unknown(),
-        Attempt::Over(error) => of_error(error),
+        Attempt::Failed(error) => of_error(error),
     }
 }
 
@@ -154,9 +154,9 @@ fn to_refusal<T>(pb::Refused { why }: pb::Refused) -> Attempt<T> {
         Some(Why::NotLeader(leader)) => Attempt::Elsewhere(Some(leader).filter(|leader| *leader != 0)),
         // The next leader may accept it.
         Some(Why::NoQuorum(_) | Why::Draining(_)) => Attempt::Elsewhere(None),
-        Some(Why::DiskLow(_)) => Attempt::Over(CallError::DiskLow),
+        Some(Why::DiskLow(_)) => Attempt::Failed(CallError::DiskLow),
         Some(Why::OverloadedBytes(bytes)) => {
-            Attempt::Over(CallError::Overloaded { queued_bytes: usize::try_from(bytes).unwrap_or(usize::MAX) })
+            Attempt::Failed(CallError::Overloaded { queued_bytes: usize::try_from(bytes).unwrap_or(usize::MAX) })
         }
         Some(Why::Unknown(_)) => Attempt::InDoubt,
         None => unreadable(&"a refusal of a newer version"),
@@ -166,7 +166,7 @@ fn to_refusal<T>(pb::Refused { why }: pb::Refused) -> Attempt<T> {
 /// An answer that this version cannot read. Another attempt would not help.
 fn unreadable<T>(error: &dyn std::fmt::Display) -> Attempt<T> {
     tracing::warn!(%error, "expected an answer of the leader that this version knows, but cannot read it; upgrade this node");
-    Attempt::Over(CallError::Unknown)
+    Attempt::Failed(CallError::Unknown)
 }
 
 fn of_delivery(delivery: Delivery) -> pb::PolledMessage {
@@ -321,7 +321,7 @@ mod tests {
     #[test]
     fn each_refusal_says_after_the_way_whether_anything_happened() {
         let way = |attempt| to_done(2, of_done(attempt));
-        let over = |error| way(Attempt::Over(error));
+        let over = |error| way(Attempt::Failed(error));
         let expired = Rejection::SessionExpired(Empty {});
         assert!(matches!(way(Attempt::Rejected(expired.clone())), Attempt::Rejected(got) if got == expired));
         assert!(matches!(over(CallError::Rejected(expired.clone())), Attempt::Rejected(got) if got == expired));
@@ -329,11 +329,11 @@ mod tests {
         assert!(matches!(way(Attempt::Elsewhere(None)), Attempt::Elsewhere(None)));
         assert!(matches!(over(CallError::Unavailable(Unavailable::Draining)), Attempt::Elsewhere(None)));
         assert!(matches!(over(CallError::Unavailable(Unavailable::NoQuorum)), Attempt::Elsewhere(None)));
-        assert!(matches!(over(CallError::DiskLow), Attempt::Over(CallError::DiskLow)));
+        assert!(matches!(over(CallError::DiskLow), Attempt::Failed(CallError::DiskLow)));
         let overloaded = CallError::Overloaded { queued_bytes: 9 };
-        assert!(matches!(over(overloaded.clone()), Attempt::Over(got) if got == overloaded));
+        assert!(matches!(over(overloaded.clone()), Attempt::Failed(got) if got == overloaded));
         for unknown in
-            [Attempt::InDoubt, Attempt::Over(CallError::Unknown), Attempt::Over(CallError::Broken("x".into()))]
+            [Attempt::InDoubt, Attempt::Failed(CallError::Unknown), Attempt::Failed(CallError::Broken("x".into()))]
         {
             assert!(matches!(way(unknown), Attempt::InDoubt));
         }

@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime};
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, ValueEnum};
 use ticketrail_client::command_line::command;
-use ticketrail_client::{DeadLetterReason, DeadLetters, Redrive, RedriveCall, RedriveState};
+use ticketrail_client::{DeadLetterReason, DeadLetters, Redrive, RedriveCall, RedriveCount, RedriveState};
 use tokio::time::sleep;
 
 use crate::confirm::{Sure, confirm};
@@ -147,15 +147,18 @@ impl Which {
             .because(self.reason.clone().unwrap_or_default(), author)
     }
 
-    /// Counts, asks, starts the redrive, and follows it to its end.
+    /// Counts, asks, starts the redrive, and follows it to its end. There is no `call` if the dead-letter queue does not exist.
     pub(super) async fn run(
         &self,
         dead: &DeadLetters,
-        call: RedriveCall,
+        call: Option<RedriveCall>,
         verb: &str,
         format: Format,
     ) -> Result<Exit, Failure> {
-        let count = call.count().await?;
+        let count = match &call {
+            Some(call) => call.count().await?,
+            None => RedriveCount::default(),
+        };
         let messages = self.max.map_or(count.messages, |max| max.min(count.messages));
         if self.dry_run {
             output::card(format, &CountCard::new(messages, &count))?;
@@ -165,10 +168,15 @@ impl Which {
             0 => String::new(),
             _ => format!(" ({} stay)", StayedView::new(&count.stayed)),
         };
-        if messages == 0 {
-            output::say(format!("no such dead letters{stay}"));
-            return Ok(Exit::NotFound);
-        }
+        let Some(call) = call.filter(|_| messages > 0) else {
+            let what = format!("no dead letters in {} to {verb}{stay}", dead.name());
+            let causes = command("dlq causes", &[dead.name()], "");
+            let next = match count.stayed.queue_missing {
+                0 => format!("see what is there with `{causes}`"),
+                _ => format!("create the queue that `{causes}` names, or move them to another one with --to QUEUE"),
+            };
+            return Err(Failure::new(Exit::NotFound, what, next));
+        };
         confirm(&self.sure, &format!("{verb} {messages} dead letters of {}?{stay}", self.queue))?;
         // Exactly the messages that were counted.
         let number = call.last_sequence(count.last_sequence).await?;

@@ -6,7 +6,7 @@ use std::io::{self, IsTerminal as _};
 use std::os::unix::process::ExitStatusExt as _;
 use std::pin::pin;
 use std::process::{ExitStatus, Stdio};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use clap::Args;
 use futures::future::select_all;
@@ -28,6 +28,8 @@ const PAUSE: Duration = Duration::from_secs(1);
 const ASKED_AT: u32 = 3;
 /// It is killed when less than this part is left.
 const KILLED_AT: u32 = 10;
+/// How often a waiting command says that no server answers.
+const SAY_AGAIN: Duration = Duration::from_secs(60);
 
 const HELP: &str = "\
 Start it on each machine that could do the work. One of them holds the singleton and runs the command; the others wait. The \
@@ -36,7 +38,7 @@ TICKETRAIL_NAMESPACE say where the singleton is. TICKETRAIL_FENCE makes `rail` r
 have taken over.
 
 While the command runs, the lease is renewed. If that fails, the command gets SIGTERM while a third of the lease is left, and \
-SIGKILL before the lease can run out. If an operator has released the singleton, it is killed at once.
+SIGKILL before the lease can run out. If an operator has released the singleton, it is killed at the next renewal.
 
 The lease is only a hint to the outside world: a machine can stop for minutes, and go on before it notices. A command also \
 outlives `rail` if that is killed with SIGKILL. So let your database compare the epochs: see docs/how-to/run-one-of-many.md.
@@ -145,13 +147,20 @@ async fn say_who_has_it(singleton: &Singleton) -> Result<Held, Error> {
 
 /// Waits for the singleton, also while no server answers.
 async fn acquire(singleton: &Singleton, args: &Run) -> Result<Held, Error> {
+    let mut said_at: Option<Instant> = None;
     loop {
         let mut acquire = singleton.acquire().ttl(args.ttl);
         if let Some(holder) = &args.holder {
             acquire = acquire.holder(holder);
         }
         match acquire.await {
-            Err(Error::Unavailable { .. } | Error::Unknown { .. }) => sleep(PAUSE).await,
+            Err(error @ (Error::Unavailable { .. } | Error::Unknown { .. })) => {
+                if said_at.is_none_or(|at| at.elapsed() >= SAY_AGAIN) {
+                    said_at = Some(Instant::now());
+                    output::say(format!("waits for singleton {}: {error}", singleton.name()));
+                }
+                sleep(PAUSE).await;
+            }
             done => return done,
         }
     }

@@ -17,7 +17,7 @@ use super::buffer::{self, Change, WriteBuffer};
 use super::options;
 use super::segments::segments;
 use crate::codec;
-use crate::error::{OpenError, TREAT_AS_LOST};
+use crate::error::OpenError;
 use crate::files;
 use crate::state::Applied;
 
@@ -118,9 +118,9 @@ impl Generation {
             .and_then(|database| {
                 DB::open_cf_descriptors(&database, dir.path(), options::families(options)).map_err(String::from)
             })
-            .map_err(|reason| corrupt(dir.path(), reason))?;
+            .map_err(|says| OpenError::of_rocksdb(dir.path(), &says))?;
         check_format(dir.path(), &db)?;
-        let applied = applied(&db).map_err(|reason| corrupt(dir.path(), reason))?;
+        let applied = applied(&db).map_err(|says| OpenError::of_rocksdb(dir.path(), &says))?;
         Ok((Generation::new(db, applied.clone(), number, dir), applied))
     }
 
@@ -131,9 +131,9 @@ impl Generation {
             .and_then(|database| {
                 DB::open_cf_descriptors_read_only(&database, dir, families, false).map_err(String::from)
             })
-            .map_err(|reason| corrupt(dir, reason))?;
+            .map_err(|says| OpenError::of_rocksdb(dir, &says))?;
         check_format(dir, &db)?;
-        let applied = applied(&db).map_err(|reason| corrupt(dir, reason))?;
+        let applied = applied(&db).map_err(|says| OpenError::of_rocksdb(dir, &says))?;
         let dir = OwnedDir::new(dir.to_path_buf());
         dir.set_stays(true);
         Ok((Generation::new(db, applied.clone(), 0, dir), applied))
@@ -307,7 +307,7 @@ pub(super) fn link(from: &Path, to: &Path) -> io::Result<()> {
 fn check_format(dir: &Path, db: &DB) -> Result<(), OpenError> {
     let format = family(db, options::META)
         .and_then(|meta| db.get_cf(meta, FORMAT_KEY).map_err(String::from))
-        .map_err(|reason| corrupt(dir, reason))?;
+        .map_err(|says| OpenError::of_rocksdb(dir, &says))?;
     match format.as_deref().and_then(|bytes| bytes.try_into().ok()).map(u32::from_be_bytes) {
         Some(found) if found > FORMAT => Err(OpenError::Newer { path: dir.to_path_buf(), found, known: FORMAT }),
         Some(_) => Ok(()),
@@ -347,10 +347,6 @@ fn name(of: Family) -> &'static str {
 
 fn family<'a>(db: &'a DB, name: &str) -> Result<&'a ColumnFamily, String> {
     db.cf_handle(name).ok_or_else(|| format!("it has no column family {name:?}"))
-}
-
-fn corrupt(dir: &Path, reason: String) -> OpenError {
-    OpenError::corrupt(dir, format!("RocksDB says: {reason}"), TREAT_AS_LOST)
 }
 
 #[cfg(test)]
