@@ -90,9 +90,9 @@ impl ProducerBuilder {
 /// names a later time: [`Refusal::retry_after`](crate::Refusal::retry_after) has it. Meanwhile [`Producer::send`] waits once
 /// too many messages are unconfirmed.
 ///
-/// Messages keep their order, with two exceptions. Those that were on their way when the queue became full, or when the
-/// connection was lost, may come before an earlier one that had to be sent again. And while the queue refuses only low
-/// priorities, the others do not wait for them. If the order matters, await each confirmation before the next send.
+/// Messages keep their order, with two exceptions. Those that were on their way when the queue became full, the leader
+/// changed or the connection was lost may come before an earlier one that had to be sent again. And while the queue refuses only
+/// low priorities, the others do not wait for them. If the order matters, await each confirmation before the next send.
 ///
 /// A dropped producer goes on in the background until every message is confirmed or past its deadline.
 /// [`Producer::close`] waits for that.

@@ -4,7 +4,7 @@
 
 use prost::Message as _;
 
-use crate::command::{Command, Commit, Enqueue, QueueRef, Request, SagaChange, SagaVerb};
+use crate::command::{Command, Commit, Enqueue, QueueRef, Request, SagaChange, SagaVerb, Verdict};
 use crate::limits;
 use crate::query::QueueInfo;
 use crate::queue::bounds::{self, IncomingMessage};
@@ -80,6 +80,22 @@ pub fn only_produces(command: &Command) -> bool {
 pub fn adds_data(commit: &Commit) -> bool {
     let starts = |part: &SagaChange| matches!(part.verb, Some(SagaVerb::Start(_)));
     !(commit.enqueue.is_empty() && commit.publish.is_empty()) || commit.saga.iter().any(starts)
+}
+
+/// The bytes of a command's large outputs, notes and definitions of sagas. They may need more room than the command frees, so a nearly
+/// full disk takes only some.
+pub fn large_records(command: &Command) -> usize {
+    let large = |bytes: usize| if bytes > limits::SMALL_RECORD_BYTES { bytes } else { 0 };
+    if let Command::Commit(Commit { settle, saga, fences, .. }) = command {
+        let outputs = settle.iter().map(|part| match &part.verdict {
+            Some(Verdict::Ack(ack)) => ack.output.len(),
+            Some(_) | None => 0,
+        });
+        let notes = fences.iter().filter_map(|fence| fence.note.as_ref()).map(|note| note.len());
+        let completes = saga.iter().filter(|part| matches!(part.verb, Some(SagaVerb::Complete(_))));
+        return outputs.chain(notes).chain(completes.map(SagaChange::encoded_len)).map(large).sum();
+    }
+    if matches!(command, Command::RenewSingleton(_) | Command::PutSaga(_)) { large(command.encoded_len()) } else { 0 }
 }
 
 /// Whether a command renews or closes a session. Then it needs no request id: to repeat it changes nothing.

@@ -65,7 +65,7 @@ pub enum Effect {
     ScheduleDue(u64),
     /// There is more to do: propose another `Tick` at once.
     TickAgain,
-    /// This singleton was acquired or released. Followers need this hint, too: callers that wait for a singleton wait there.
+    /// This singleton was acquired or released, or its lease was shortened. Followers need this hint, too: callers wait there.
     SingletonChanged(Box<SingletonRef>),
     /// The breaker of a dependency has opened or closed by itself, which the leader logs for people.
     BreakerChanged(Box<BreakerChange>),

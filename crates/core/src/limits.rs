@@ -63,6 +63,10 @@ pub const FAILURE_TEXT_BYTES: usize = 512;
 pub const NOTE_BYTES: usize = 512;
 /// The output of an ack.
 pub const OUTPUT_BYTES: usize = 64 << 10;
+/// An output or a note of up to this size is accepted however full the disk is.
+pub const SMALL_RECORD_BYTES: usize = 1 << 10;
+/// What larger ones may add while the disk is nearly full.
+pub const LOW_DISK_RECORD_BYTES: usize = 32 << 20;
 /// The priority of a message that sets none.
 pub const PRIORITY_DEFAULT: u8 = 4;
 /// The highest priority. The lowest is 0.

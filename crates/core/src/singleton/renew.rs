@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 
+use crate::apply::Effect;
 use crate::command::SingletonRef;
 use crate::fault::Error;
 use crate::keys;
@@ -38,7 +39,12 @@ pub(crate) fn run(txn: &mut Txn<'_>, command: &RenewSingleton) -> Result<Answere
     if command.ttl_ms != 0 {
         record.ttl_ms = command.ttl_ms;
     }
-    record.end_ms = txn.header.lease_ms.saturating_add(record.ttl_ms);
+    let end_ms = txn.header.lease_ms.saturating_add(record.ttl_ms);
+    if end_ms < record.end_ms {
+        // Callers that wait sleep until the end that they have read.
+        txn.effects.push(Effect::SingletonChanged(Box::new(name.clone())));
+    }
+    record.end_ms = end_ms;
     if let Some(note) = &command.note {
         record.note = note.clone();
     }

@@ -29,7 +29,7 @@ impl WatchedSingletons {
         SingletonWatch { all: self.clone(), name, changed: watched.changed.subscribe(), line: watched.line.clone() }
     }
 
-    /// This singleton was acquired or released.
+    /// This singleton has changed.
     pub(crate) fn wake(&self, name: &SingletonRef) {
         if let Some(watched) = self.0.lock().get(name) {
             watched.changed.send_replace(());
@@ -42,8 +42,8 @@ impl WatchedSingletons {
     }
 }
 
-/// Notifies each time a singleton may have been acquired or released in this node's applied state, and when the node shuts down. A
-/// lease that ends by itself is not notified.
+/// Notifies each time a singleton may have been acquired or released in this node's applied state, or its lease shortened, and when
+/// the node shuts down. A lease that ends by itself is not notified.
 #[derive(Debug)]
 pub struct SingletonWatch {
     all: WatchedSingletons,

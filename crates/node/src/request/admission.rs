@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use ticketrail_core::admission::{self, Demand, Room};
 use ticketrail_core::command::{Commit, Fence, QueueRef, Receive, UseFormat};
 use ticketrail_core::reply::Invalid;
-use ticketrail_core::{Command, Rejection, RequestId};
+use ticketrail_core::{Command, Rejection, RequestId, limits};
 
 use crate::call::{CallError, Unavailable};
 use crate::request::shared::Shared;
@@ -96,7 +96,7 @@ impl Shared {
     pub(crate) fn admit(&self, command: &Command, id: Option<&RequestId>, repeat: bool) -> Result<Admitted, CallError> {
         let Command::Commit(commit) = command else {
             let starts_runs = matches!(command, Command::PutSchedule(_) | Command::TriggerSchedule(_));
-            if starts_runs && self.has_no_room() && self.may_refuse(id, repeat, &[])? {
+            if self.lacks_room(command, starts_runs) && self.may_refuse(id, repeat, &[])? {
                 return Err(CallError::DiskLow);
             }
             return Ok(Admitted { demands: Vec::new(), delivering: Vec::new(), dedup_ids: Vec::new() });
@@ -110,7 +110,7 @@ impl Shared {
             delivering.push(known.delivers);
             may_pass_a_bound |= !admits;
         }
-        let refusal = if admission::adds_data(commit) && self.has_no_room() {
+        let refusal = if self.lacks_room(command, admission::adds_data(commit)) {
             Some(CallError::DiskLow)
         } else if let Err(too_large) = admission::check_batch(commit) {
             Some(CallError::Rejected(too_large))
@@ -127,6 +127,19 @@ impl Shared {
             return Err(refusal);
         }
         Ok(Admitted { demands, delivering, dedup_ids })
+    }
+
+    /// Whether the disks are too full for a command (docs/adr/0044-a-low-disk.md).
+    fn lacks_room(&self, command: &Command, adds_messages: bool) -> bool {
+        let bytes = admission::large_records(command);
+        if !adds_messages && bytes == 0 {
+            return false;
+        }
+        if !self.has_no_room() {
+            self.disk.has_room_again();
+            return false;
+        }
+        adds_messages || !self.disk.try_add(bytes, limits::LOW_DISK_RECORD_BYTES)
     }
 
     /// Whether a refusal would be true when it says that nothing happened.

@@ -2,15 +2,20 @@
 
 use std::fmt;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 /// Tells whether the disk is nearly full. It is asked for each enqueue, so it must answer from memory.
 #[derive(Clone)]
-pub struct Disk(Arc<dyn Fn() -> bool + Send + Sync>);
+pub struct Disk {
+    is_low: Arc<dyn Fn() -> bool + Send + Sync>,
+    /// The bytes that were added since there last was room. All Raft groups share the count.
+    added: Arc<AtomicUsize>,
+}
 
 impl Disk {
     /// Calls `is_low` each time.
     pub fn watched(is_low: impl Fn() -> bool + Send + Sync + 'static) -> Self {
-        Self(Arc::new(is_low))
+        Self { is_low: Arc::new(is_low), added: Arc::default() }
     }
 
     /// For a store that is not on a disk. It is never full.
@@ -20,7 +25,18 @@ impl Disk {
 
     /// Whether the disk is nearly full.
     pub(crate) fn is_low(&self) -> bool {
-        (self.0)()
+        (self.is_low)()
+    }
+
+    /// Counts `bytes` that are added although there is no room, unless that makes more than `most`. Returns whether they were counted.
+    pub(crate) fn try_add(&self, bytes: usize, most: usize) -> bool {
+        let sum = |added: usize| Some(added + bytes).filter(|sum| *sum <= most);
+        self.added.fetch_update(Ordering::Relaxed, Ordering::Relaxed, sum).is_ok()
+    }
+
+    /// There is room again, so the count begins anew.
+    pub(crate) fn has_room_again(&self) {
+        self.added.store(0, Ordering::Relaxed);
     }
 }
 

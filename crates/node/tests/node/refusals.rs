@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use ticketrail_core::command::{Ack, QueueSettings, Verdict};
 use ticketrail_core::reply::SettleOutcome;
-use ticketrail_core::{Rejection, RequestId};
+use ticketrail_core::{Rejection, RequestId, limits};
 use ticketrail_node::call::{Call, CallError};
 use ticketrail_node::{BlockingWork, Clock, Disk, NodeConfig};
 use tokio::time::Instant;
 
-use crate::rig::{Rig, SOON, call, enqueue, enqueued, receive};
+use crate::rig::{Rig, SOON, call, enqueue, enqueued, receive, settle};
 use ticketrail_poll::{until, until_async};
 
 #[tokio::test]
@@ -63,7 +63,7 @@ async fn never_one_message_over_a_bound_however_many_come_at_once() {
 }
 
 #[tokio::test]
-async fn a_low_disk_refuses_enqueues_and_nothing_else() {
+async fn a_low_disk_refuses_enqueues_and_takes_acks() {
     let low = Arc::new(AtomicBool::new(false));
     let disk = Disk::watched({
         let low = low.clone();
@@ -82,7 +82,7 @@ async fn a_low_disk_refuses_enqueues_and_nothing_else() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_a_low_disk_still_accepts_does_not_stay_in_the_log() {
+async fn what_a_low_disk_still_accepts_is_bounded() {
     let low = Arc::new(AtomicBool::new(false));
     let disk = Disk::watched({
         let low = low.clone();
@@ -95,12 +95,21 @@ async fn what_a_low_disk_still_accepts_does_not_stay_in_the_log() {
     let delivery = rig.receive("orders", 0).await.remove(0);
     low.store(true, Ordering::SeqCst);
     let begun = Instant::now();
-    // All but the first are refused, and each is in the log.
+    // `apply` refuses all but the first, and each is in the log.
+    let ack = |bytes| settle(&delivery, Verdict::Ack(Ack { output: vec![7; bytes].into() }));
+    for _ in 0..limits::LOW_DISK_RECORD_BYTES / limits::OUTPUT_BYTES {
+        rig.call(ack(limits::OUTPUT_BYTES)).await.expect("within the allowance");
+    }
+    assert_eq!(rig.call(ack(limits::OUTPUT_BYTES)).await, Err(CallError::DiskLow));
     for _ in 0..1_000 {
-        rig.settle(&delivery, Verdict::Ack(Ack { output: vec![7; 64 << 10].into() })).await;
+        rig.call(ack(limits::SMALL_RECORD_BYTES)).await.expect("a small output");
     }
     until_async("the log is purged", async || rig.handle.status().log_held_bytes < 32 << 20).await;
     assert!(begun.elapsed() < Duration::from_secs(10), "it was purged for its age");
+    for is_low in [false, true] {
+        low.store(is_low, Ordering::SeqCst);
+        rig.call(ack(limits::OUTPUT_BYTES)).await.expect("room, and then a new allowance");
+    }
     rig.stop().await;
 }
 

@@ -127,6 +127,15 @@ async fn a_caller_gets_the_singleton_when_it_is_released_or_its_lease_ends() {
     // This lease is not renewed.
     acquired(&rig.handle, MINUTE, MINUTE).await.expect("a lease");
     assert_eq!(begun.elapsed().as_secs(), 30);
+
+    // This one is shortened while a caller waits.
+    let handle = rig.handle.clone();
+    let next = tokio::spawn(async move { acquired(&handle, MINUTE, MINUTE).await });
+    pass_async(Duration::from_secs(5)).await;
+    let renew = RenewSingleton { singleton: Some(relay()), epoch: second + 1, ttl_ms: 1_000, note: None };
+    rig.call(Command::RenewSingleton(renew)).await.expect("renewed");
+    next.await.expect("no panic").expect("a lease");
+    assert_eq!(begun.elapsed().as_secs(), 36);
     rig.stop().await;
 }
 
