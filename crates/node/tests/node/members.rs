@@ -100,8 +100,8 @@ async fn a_node_that_was_away_for_long_comes_back_by_snapshot() {
     until("the log to be purged", || cluster.running[&leader].status().purged_index > behind).await;
     cluster.start(away).await;
     cluster.agree().await;
-    assert_eq!(cluster.running[&away].status().snapshots_installed, 1);
-    // The leader counts the snapshot once the answer has arrived.
+    // The node counts the snapshot after its state has changed, and the leader once the answer has arrived.
+    until("one snapshot installed", || cluster.running[&away].status().snapshots_installed == 1).await;
     until("one snapshot sent", || cluster.running[&leader].status().snapshots_sent == 1).await;
     cluster.enqueue("orders", &["last"]).await;
     cluster.agree().await;
