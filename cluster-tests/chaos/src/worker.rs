@@ -36,6 +36,8 @@ pub enum Step {
         /// How often the message was delivered, this time included.
         count: u32,
     },
+    /// It has done the work, and will now call the server.
+    Worked(String),
     /// Its lease was extended.
     Extended(String),
     /// Its ack succeeded.
@@ -58,6 +60,7 @@ impl Step {
                 Some(count) => Step::Took { id, count },
                 None => Step::Odd(line.to_owned()),
             },
+            "worked" => Step::Worked(id),
             "extended" => Step::Extended(id),
             "acked" => Step::Acked(id),
             "extend-lost" => Step::ExtendLost(id),
@@ -121,6 +124,7 @@ async fn one(job: &Job, mut delivery: Delivery) -> anyhow::Result<()> {
     let id = delivery.message.id.clone();
     say(&format!("took {id} {}", delivery.receive_count));
     pass_async(job.work).await;
+    say(&format!("worked {id}"));
     match delivery.extend(Some(job.lease)).await {
         Ok(_) => say(&format!("extended {id}")),
         Err(error) => lost("extend", &id, &error)?,

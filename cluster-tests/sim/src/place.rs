@@ -25,6 +25,7 @@ use ticketrail_proto::v1::saga_service_server::SagaServiceServer;
 use ticketrail_proto::v1::schedule_service_server::ScheduleServiceServer;
 use ticketrail_proto::v1::singleton_service_server::SingletonServiceServer;
 use ticketrail_proto::v1::topic_service_server::TopicServiceServer;
+use ticketrail_storage::disk::DiskState;
 use ticketrail_storage::state::AnyState;
 use tokio::sync::{Notify, watch};
 use tonic::transport::Server;
@@ -197,7 +198,7 @@ impl Place {
             trace: self.trace.clone(),
         });
         let watched = self.disk.clone();
-        let watermark = Watermark::watched(move || watched.is_low());
+        let watermark = Watermark::watched(move || if watched.is_low() { DiskState::Low } else { DiskState::Ok });
         let second = AnyState::new(contents.second_state.clone());
         let states = (AnyState::new(state), Arc::new(move |_| Ok(second.clone())) as OpenState);
         let node = Node::start_on::<Simulated>(config, log, states, watermark).await?;

@@ -95,6 +95,8 @@ fn two_die(leads: bool) -> anyhow::Result<()> {
     let text = String::from_utf8_lossy(&refused.stderr).into_owned();
     ensure!(refused.status.code() == Some(6), "expected exit code 6, but {}: {text}", refused.status);
     ensure!(text.contains("majority") && !text.contains("rail dev"), "expected advice that fits, but: {text}");
+    let listed = cluster.rail(left, &["queue", "ls", "--stale-ok"])?;
+    ensure!(listed.status.success(), "expected a stale list, but: {}", String::from_utf8_lossy(&listed.stderr));
 
     cluster.start_all()?;
     cluster.until("all screens to be well again", |cluster| {

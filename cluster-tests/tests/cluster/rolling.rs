@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::ensure;
 use ticketrail_cluster_tests::cluster::Cluster;
-use ticketrail_cluster_tests::load::{Load, Plan};
+use ticketrail_cluster_tests::load::{Load, Plan, queue_stats};
 use ticketrail_cluster_tests::size::size;
 
 use crate::turns;
@@ -63,5 +63,28 @@ fn no_client_sees_a_rolling_restart() -> anyhow::Result<()> {
         stops.iter().max().map_or(0, Duration::as_millis),
         outages.iter().max().map_or(0, Duration::as_millis)
     );
+    Ok(())
+}
+
+/// A message that is leased while its node stops must reach a consumer or be released. Otherwise its lease would expire, which
+/// counts as a failure and can make it a dead letter.
+#[test]
+fn a_graceful_stop_lets_no_lease_expire() -> anyhow::Result<()> {
+    let _alone = turns::alone();
+    let mut cluster = Cluster::start(&[])?;
+    let addresses = cluster.addresses();
+    let lease = Duration::from_secs(20);
+    let plan = Plan { streamers: 2, per_second: Some(1_000), consumers: 8, lease, ..Plan::of("orders") };
+    let load = Load::start(&addresses, plan)?;
+    for _ in 0..6 {
+        load.until_more(500)?;
+        let at = cluster.leader()?.at;
+        cluster.node_mut(at)?.server.stop()?;
+        cluster.restart(at)?;
+        cluster.until("the node to be ready", |cluster| Ok(cluster.node(at)?.readiness().0.then_some(())))?;
+    }
+    load.finish()?;
+    let expired = queue_stats(&addresses, "orders")?.leases_expired;
+    ensure!(expired == 0, "expected no lease to expire, but {expired} have");
     Ok(())
 }

@@ -229,6 +229,13 @@ impl Refusal {
         Self::new(Code::ResourceExhausted, reason::RATE_LIMITED, text).retry_after(RATE_RETRY)
     }
 
+    /// Too many streams are open, of this address or in all.
+    pub(crate) fn too_many_streams() -> Self {
+        let text =
+            "expected fewer open streams, but your address or this server has as many as it may; end some, or retry";
+        Self::new(Code::ResourceExhausted, reason::RATE_LIMITED, text).retry_after(RATE_RETRY)
+    }
+
     /// Too many large requests wait to be decompressed.
     pub(crate) fn too_many_compressed() -> Self {
         let text = "expected fewer large compressed requests at one time; retry, or send this one without gzip";

@@ -159,7 +159,7 @@ impl Admin {
     /// # Errors
     /// As for every read.
     pub async fn queues(&self) -> Result<Vec<QueueInfo>, Error> {
-        self.listed(false).await
+        self.list_queues().all_pages().await
     }
 
     /// Lists the queues of all namespaces, by namespace and name.
@@ -167,25 +167,7 @@ impl Admin {
     /// # Errors
     /// As for every read.
     pub async fn all_queues(&self) -> Result<Vec<QueueInfo>, Error> {
-        let mut queues = self.listed(true).await?;
-        queues.sort_by(|one, other| (&one.namespace, &one.name).cmp(&(&other.namespace, &other.name)));
-        Ok(queues)
-    }
-
-    async fn listed(&self, all_namespaces: bool) -> Result<Vec<QueueInfo>, Error> {
-        let mut queues = Vec::new();
-        let mut call = self.list_queues().page_size(1_000);
-        if all_namespaces {
-            call = call.all_namespaces();
-        }
-        loop {
-            let page = call.clone().await?;
-            queues.extend(page.queues);
-            match page.next {
-                Some(token) => call = call.after(token),
-                None => return Ok(queues),
-            }
-        }
+        self.list_queues().all_namespaces().all_pages().await
     }
 
     /// Lists queues page by page, for programs that must not hold all of them at once. By default, it shows the first 100 of
@@ -240,6 +222,28 @@ impl ListQueues {
     pub fn after(mut self, token: impl Into<String>) -> Self {
         self.request.page_token = token.into();
         self
+    }
+
+    /// Allows a stale answer: the node answers from what it has applied. That also works without a leader.
+    pub fn stale_ok(mut self) -> Self {
+        self.request.stale_ok = true;
+        self
+    }
+
+    /// Reads all pages. Returns the queues by namespace and name.
+    ///
+    /// # Errors
+    /// As for every read.
+    pub async fn all_pages(self) -> Result<Vec<QueueInfo>, Error> {
+        let (mut queues, mut call) = (Vec::new(), self.page_size(1_000));
+        loop {
+            let page = call.clone().await?;
+            queues.extend(page.queues);
+            let Some(token) = page.next else { break };
+            call = call.after(token);
+        }
+        queues.sort_by(|one, other| (&one.namespace, &one.name).cmp(&(&other.namespace, &other.name)));
+        Ok(queues)
     }
 }
 

@@ -17,7 +17,7 @@ pub enum Error {
     #[error("{0}")]
     Refused(Refusal),
     /// No server accepted the call before its deadline. Nothing happened.
-    #[error("expected an answer within {:?}, but {last}; nothing happened", whole_ms(.waited))]
+    #[error("no server accepted the call within {:?}, so nothing happened: {last}", whole_ms(.waited))]
     Unavailable {
         /// How the last attempt ended.
         last: String,

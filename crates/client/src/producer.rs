@@ -260,7 +260,7 @@ impl Driver {
             let call = async |route: crate::routes::Route, requests| {
                 service!(QueueServiceClient, route.channel).produce(requests).await
             };
-            let ended = match ProduceLink::open(inner, || None, call).await {
+            let ended = match ProduceLink::open(inner, call).await {
                 Ok(link) => match self.drive(link).await {
                     Left::Done => return,
                     Left::Broken(ended) => ended,

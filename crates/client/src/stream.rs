@@ -33,10 +33,11 @@ pub(crate) struct Link<Req, Resp> {
 }
 
 impl<Req, Resp> Link<Req, Resp> {
-    /// Opens a stream to the leader, or to any node if the leader is unknown. `first` makes the first request.
+    /// Opens a stream to the leader, or to any node if the leader is unknown.
+    ///
+    /// No request is sent yet. A follower would carry it out, and its answer would be lost when the stream moves to the leader.
     pub(crate) async fn open<Fut>(
         inner: &Inner,
-        first: impl Fn() -> Option<Req>,
         call: impl Fn(Route, ReceiverStream<Req>) -> Fut,
     ) -> Result<Self, Ended>
     where
@@ -46,10 +47,6 @@ impl<Req, Resp> Link<Req, Resp> {
         loop {
             let route = inner.routes().route();
             let (outgoing, requests) = mpsc::channel(HANDED_OVER);
-            if let Some(first) = first() {
-                // This cannot fail: the channel is empty.
-                let _ = outgoing.try_send(first);
-            }
             let calling = call(route.clone(), ReceiverStream::new(requests));
             let calling = inner.routes().attend(&route, Duration::ZERO, calling);
             let status = match tokio::time::timeout(inner.policy().attempt_timeout, calling).await {

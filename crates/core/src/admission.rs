@@ -82,10 +82,10 @@ pub fn adds_data(commit: &Commit) -> bool {
     !(commit.enqueue.is_empty() && commit.publish.is_empty()) || commit.saga.iter().any(starts)
 }
 
-/// The bytes of a command's large outputs, notes and definitions of sagas. They may need more room than the command frees, so a nearly
-/// full disk takes only some.
-pub fn large_records(command: &Command) -> usize {
-    let large = |bytes: usize| if bytes > limits::SMALL_RECORD_BYTES { bytes } else { 0 };
+/// The bytes of a command's outputs, notes and definitions of sagas that have more than `small` bytes each. They may need more room
+/// than the command frees, so a nearly full disk takes only some.
+pub fn large_records(command: &Command, small: usize) -> usize {
+    let large = |bytes: usize| if bytes > small { bytes } else { 0 };
     if let Command::Commit(Commit { settle, saga, fences, .. }) = command {
         let outputs = settle.iter().map(|part| match &part.verdict {
             Some(Verdict::Ack(ack)) => ack.output.len(),
@@ -95,7 +95,35 @@ pub fn large_records(command: &Command) -> usize {
         let completes = saga.iter().filter(|part| matches!(part.verb, Some(SagaVerb::Complete(_))));
         return outputs.chain(notes).chain(completes.map(SagaChange::encoded_len)).map(large).sum();
     }
-    if matches!(command, Command::RenewSingleton(_) | Command::PutSaga(_)) { large(command.encoded_len()) } else { 0 }
+    if let Command::RenewSingleton(renew) = command {
+        return renew.note.as_ref().map_or(0, |note| large(note.len()));
+    }
+    if matches!(command, Command::PutSaga(_)) { large(command.encoded_len()) } else { 0 }
+}
+
+/// Removes the texts and the long codes from a command's failures, for a disk that is about to run out. Each message keeps many
+/// failures. To refuse the command would also refuse the acks in it, which make room.
+pub fn strip_failures(command: &mut Command) {
+    let Command::Commit(commit) = command else { return };
+    for part in &mut commit.settle {
+        let failure = match &mut part.verdict {
+            Some(Verdict::Retry(retry)) => retry.failure.as_mut(),
+            Some(Verdict::Reject(failure)) => Some(failure),
+            Some(Verdict::Unavailable(unavailable)) => Some(&mut unavailable.failure),
+            Some(Verdict::Ack(_) | Verdict::Release(_) | Verdict::Extend(_)) | None => None,
+        };
+        if let Some(failure) = failure {
+            failure.text.clear();
+            strip_name(&mut failure.code);
+        }
+    }
+}
+
+/// Removes a long code or name of a worker, for the same reason as [`strip_failures`].
+pub fn strip_name(name: &mut String) {
+    if name.len() > limits::TINY_NAME_BYTES {
+        name.clear();
+    }
 }
 
 /// Whether a command renews or closes a session. Then it needs no request id: to repeat it changes nothing.

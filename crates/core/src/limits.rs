@@ -63,10 +63,14 @@ pub const FAILURE_TEXT_BYTES: usize = 512;
 pub const NOTE_BYTES: usize = 512;
 /// The output of an ack.
 pub const OUTPUT_BYTES: usize = 64 << 10;
-/// An output or a note of up to this size is accepted however full the disk is.
+/// An output or a note of up to this size is accepted while the disk is nearly full.
 pub const SMALL_RECORD_BYTES: usize = 1 << 10;
 /// What larger ones may add while the disk is nearly full.
 pub const LOW_DISK_RECORD_BYTES: usize = 32 << 20;
+/// An output or a note of up to this size is accepted however full the disk is.
+pub const TINY_RECORD_BYTES: usize = 256;
+/// The code of a failure, and the name of a worker, are stored up to this size however full the disk is.
+pub const TINY_NAME_BYTES: usize = 32;
 /// The priority of a message that sets none.
 pub const PRIORITY_DEFAULT: u8 = 4;
 /// The highest priority. The lowest is 0.
@@ -298,6 +302,10 @@ pub const IN_PROGRESS_BYTES_ALL: usize = 256 << 20;
 pub const IN_PROGRESS_BYTES_MODEST: usize = 256 << 10;
 /// A connection with no more receives may pass the limit of its address by half.
 pub const RECEIVES_MODEST: usize = 32;
+/// Open streams of requests at one server, unless more receives may wait. An idle one takes about 10 KiB.
+pub const STREAMS: usize = 100_000;
+/// A connection with no more streams may pass the shared limits by half.
+pub const STREAMS_MODEST: usize = 32;
 /// A request is large from so many bytes of memory on.
 pub const LARGE_REQUEST_BYTES: usize = 64 << 10;
 /// Memory of one connection's large requests that are worked on at one time. Further ones wait. That keeps the log busy, and is

@@ -12,7 +12,7 @@ use ticketrail_storage::state::{AnyState, StateStore};
 use ticketrail_storage::{ClusterId, Identity, OpenError};
 use tokio::sync::{oneshot, watch};
 use tokio::task::JoinHandle;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 use tracing::Instrument as _;
 
 use crate::call::Freshness;
@@ -99,6 +99,21 @@ impl Node {
     /// correct.
     pub async fn failed(&self) -> String {
         self.first.shared.broken.wait().await
+    }
+
+    /// The first step of a shutdown. It ends long polls with `Draining`, refuses new ones, and waits up to two seconds for the
+    /// receives that are in the log. If their callers were dropped instead, the leases would have to be released while leadership
+    /// changes, and some would not be.
+    pub async fn finish_receives(&self) {
+        self.groups.running().for_each(|shared| shared.close_receives());
+        let finished = async {
+            while self.groups.running().any(|shared| shared.is_receiving()) {
+                sleep(Duration::from_millis(2)).await;
+            }
+        };
+        if timeout(Duration::from_secs(2), finished).await.is_err() {
+            tracing::warn!("receives have not ended in time: messages may stay leased until their leases end");
+        }
     }
 
     /// Shuts down in order. It hands leadership over, refuses new calls, ends long polls with `Draining`, waits for

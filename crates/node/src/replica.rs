@@ -12,7 +12,6 @@ use tokio::task::JoinHandle;
 use tokio::time::sleep;
 use tracing::Instrument as _;
 
-use crate::call::Unavailable;
 use crate::call::refusals::Refusals;
 use crate::call::sessions::Sessions;
 use crate::config::NodeConfig;
@@ -166,6 +165,7 @@ impl Replica {
             lead,
             cut_off,
             draining: AtomicBool::new(false),
+            receiving: Arc::default(),
             peering,
             snapshots,
             refusals: Refusals::default(),
@@ -201,9 +201,8 @@ impl Replica {
         let tasks = std::mem::take(&mut self.tasks);
         let shared = &self.shared;
         shared.draining.store(true, Ordering::SeqCst);
-        shared.waiting_receives.close(&Unavailable::Draining);
+        shared.close_receives();
         shared.hints.singletons.wake_all();
-        shared.forwarding.drain();
         self.drained().await;
         self.stop.send_replace(true);
         for task in tasks {
@@ -232,7 +231,8 @@ impl Replica {
         let deadline = shared.config.clock.now() + Duration::from_millis(shared.config.drain_ms);
         let busy = || {
             let proposing = shared.leads() && !(shared.queue.is_empty() && shared.progress.in_flight() == 0);
-            proposing || shared.forwarding.calls() > 0
+            // The leader may still answer a cancelled poll with leases, which this node must then release.
+            proposing || shared.forwarding.calls() + shared.forwarding.polls() > 0 || shared.releases.is_busy()
         };
         while busy() && shared.broken.reason().is_none() && shared.config.clock.now() < deadline {
             sleep(Duration::from_millis(2)).await;

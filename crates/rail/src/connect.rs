@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use clap::Args;
 use clap::builder::{OsStringValueParser, TypedValueParser};
-use ticketrail_client::{Admin, Client, ClientBuilder, Error, Fence, QueueInfo, RetryPolicy};
+use ticketrail_client::{Admin, Client, ClientBuilder, Error, Fence, ListQueues, QueueInfo, RetryPolicy};
 
 use crate::parse;
 
@@ -145,7 +145,12 @@ pub(crate) struct Scope {
 impl Scope {
     /// Lists the queues.
     pub(crate) async fn queues(self, admin: &Admin) -> Result<Vec<QueueInfo>, Error> {
-        if self.all_namespaces { admin.all_queues().await } else { admin.queues().await }
+        self.list(admin).all_pages().await
+    }
+
+    /// The request for the queues.
+    pub(crate) fn list(self, admin: &Admin) -> ListQueues {
+        if self.all_namespaces { admin.list_queues().all_namespaces() } else { admin.list_queues() }
     }
 
     /// The name of a queue in a table. It includes the namespace if there may be several.

@@ -278,7 +278,7 @@ fn judge(error: &Error) -> (Exit, Option<String>) {
         Reason::TooLate if refusal.metadata.contains_key("saga_id") => {
             "see where it is with `rail saga show`".to_owned()
         }
-        Reason::TooLate => "it is with a receiver or has finished: see `rail msg get`".to_owned(),
+        Reason::TooLate => "it is with a receiver, finished, or a dead letter: see `rail msg get`".to_owned(),
         Reason::NamespaceNotFound => "see which have defaults of their own with `rail namespace ls`".to_owned(),
         Reason::TopicNotFound => {
             "see what is there with `rail topic ls`, or make it with `rail topic create`".to_owned()
@@ -383,7 +383,7 @@ fn unavailable(reason: Option<&Reason>, last: &str) -> &'static str {
         None if last.contains("protocol error") => {
             "a server with a certificate wants https:// in --address, one without wants http://"
         }
-        None => "is the server running there? start one with `rail dev`, or name another with --address",
+        None => "start the server there, or name another with --address; for a first trial, `rail dev` starts one",
     }
 }
 

@@ -155,15 +155,15 @@ async fn run_node(
     };
     // The rest of `store` keeps the directory locked, so it must be dropped last.
     let disk = Arc::new(store.disk);
-    let is_low = {
+    let watched_disk = {
         let disk = disk.clone();
-        Disk::watched(move || storage::is_low(&disk))
+        Disk::watched(move || disk.state())
     };
     let node_config = NodeConfig { peering: Some(peering), ..node_config(config, &identity) };
     let syncs = store.log.syncs();
     let states = store.states;
     let open: OpenState = Arc::new(move |group| states.open(group).map(AnyState::new));
-    let node = Node::start(node_config, store.log, (store.state, open), is_low).await?;
+    let node = Node::start(node_config, store.log, (store.state, open), watched_disk).await?;
     http.board.running(Running { node: node.handle(), syncs });
     let mut tasks = JoinSet::new();
     tasks.spawn(storage::watch(disk));
@@ -306,14 +306,18 @@ async fn until_stopped(
     }
 }
 
-/// Stops gracefully: reports "not ready", ends the streams, drains and flushes the node, and closes the connections.
+/// Stops gracefully: reports "not ready", ends the receives and the streams, drains and flushes the node, and closes the connections.
 async fn stop(node: Node, serving: Serving) -> anyhow::Result<()> {
     let Serving { health, follower, closing, hang_up, mut server, ended } = serving;
     follower.abort();
     health.stop().await;
-    // Streams end before the node, so that the requests that they have read can still be done.
-    closing.send_replace(true);
-    let stopped = match timeout(NODE_STOP, node.shutdown()).await {
+    let stopping = async {
+        node.finish_receives().await;
+        // Streams end before the node, so that the requests that they have read can still be done.
+        closing.send_replace(true);
+        node.shutdown().await
+    };
+    let stopped = match timeout(NODE_STOP, stopping).await {
         Ok(stopped) => stopped.map_err(anyhow::Error::new),
         Err(_) => Err(anyhow!(
             "expected the node to stop within {NODE_STOP:?}, but it has not; the next start replays the log"

@@ -8,7 +8,7 @@ use std::time::Duration;
 use anyhow::Context as _;
 use nix::sys::statvfs::statvfs;
 use ticketrail_storage::dir::{DataDir, Store};
-use ticketrail_storage::disk::{DiskGuard, DiskOptions, DiskState};
+use ticketrail_storage::disk::{DiskGuard, DiskOptions};
 
 use crate::config::{Config, DISK_SLACK};
 
@@ -43,14 +43,6 @@ pub(crate) async fn watch(disk: Arc<DiskGuard>) {
             // The task did not run, because the runtime is ending.
             Err(_) => return,
         }
-    }
-}
-
-/// Whether free space is below the low mark.
-pub(crate) fn is_low(disk: &DiskGuard) -> bool {
-    match disk.state() {
-        DiskState::Ok => false,
-        DiskState::Low | DiskState::Critical => true,
     }
 }
 

@@ -4,7 +4,8 @@
 //! ```text
 //! free ≥ low + slack     Ok: the ballast is created again if it was deleted and still fits
 //! free < low             Low: accept no new messages; settling, deleting and compacting go on
-//! free < critical        Critical: as Low, and the ballast is deleted so that they can
+//! free < low / 2         VeryLow: as Low, and settlements store next to nothing
+//! free < critical        Critical: as VeryLow, and the ballast is deleted to make room for compactions
 //! ```
 
 use std::fs::{self, File};
@@ -26,6 +27,8 @@ pub enum DiskState {
     Ok,
     /// Less than `low`: accept no new messages.
     Low,
+    /// Less than half of `low`: store no outputs of some size, and no texts of failures.
+    VeryLow,
     /// Less than `critical`: the ballast has been deleted.
     Critical,
 }
@@ -110,7 +113,7 @@ impl DiskGuard {
         *state = next;
         match next {
             DiskState::Ok => self.put_back_ballast(free)?,
-            DiskState::Low => {}
+            DiskState::Low | DiskState::VeryLow => {}
             DiskState::Critical => self.release_ballast()?,
         }
         Ok(next)
@@ -144,6 +147,8 @@ impl DiskOptions {
         let below = |mark: u64, in_it: bool| free < if in_it { mark.saturating_add(self.slack) } else { mark };
         if below(self.critical, now == DiskState::Critical) {
             DiskState::Critical
+        } else if below(self.low / 2, now >= DiskState::VeryLow) {
+            DiskState::VeryLow
         } else if below(self.low, now >= DiskState::Low) {
             DiskState::Low
         } else {
@@ -197,9 +202,12 @@ mod tests {
         assert_eq!(look(1000 * KIB), (DiskState::Ok, true));
         assert_eq!(look(999 * KIB), (DiskState::Low, true));
         assert_eq!(look(1020 * KIB), (DiskState::Low, true));
+        assert_eq!(look(499 * KIB), (DiskState::VeryLow, true));
         assert_eq!(look(199 * KIB), (DiskState::Critical, false));
         assert_eq!(look(240 * KIB), (DiskState::Critical, false));
-        assert_eq!(look(299 * KIB), (DiskState::Low, false));
+        assert_eq!(look(299 * KIB), (DiskState::VeryLow, false));
+        assert_eq!(look(549 * KIB), (DiskState::VeryLow, false));
+        assert_eq!(look(550 * KIB), (DiskState::Low, false));
         assert_eq!(look(1049 * KIB), (DiskState::Low, false));
         assert_eq!(look(1050 * KIB), (DiskState::Ok, false), "the ballast does not fit yet");
         assert_eq!(look(1150 * KIB), (DiskState::Ok, true));

@@ -1,12 +1,12 @@
 //! Drill 7: workers are stopped with SIGSTOP while they have messages, for longer than their leases, and then continued.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::{BufRead as _, BufReader};
-use std::process::{Child, Command, Stdio};
-use std::sync::mpsc::{Receiver, sync_channel};
+use std::io::{BufRead as _, BufReader, ErrorKind};
+use std::process::{Child, ChildStdout, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, bail, ensure};
+use nix::fcntl::{FcntlArg, OFlag, fcntl};
 use nix::sys::signal::Signal;
 use ticketrail_client::Client;
 use ticketrail_cluster_tests::faults;
@@ -126,7 +126,8 @@ fn stop_for_longer_than_a_lease(scene: &mut Scene, victim: &mut Process) -> anyh
 struct Process {
     name: String,
     child: Child,
-    lines: Receiver<String>,
+    /// Reading does not block. The worker writes each line at once, so a read never ends within a line.
+    lines: BufReader<ChildStdout>,
     told: Vec<Step>,
     acked: Vec<String>,
     /// Refused calls, by message.
@@ -142,27 +143,23 @@ impl Process {
             .spawn()
             .context("start a worker")?;
         let out = child.stdout.take().context("expected the output of a worker")?;
-        let (sender, lines) = sync_channel(1_024);
-        std::thread::spawn(move || {
-            for line in BufReader::new(out).lines().map_while(Result::ok) {
-                if sender.send(line).is_err() {
-                    return;
-                }
-            }
-        });
-        let (told, acked) = (Vec::new(), Vec::new());
+        fcntl(&out, FcntlArg::F_SETFL(OFlag::O_NONBLOCK)).context("read the output of a worker without waiting")?;
+        let (lines, told, acked) = (BufReader::new(out), Vec::new(), Vec::new());
         Ok(Self { name: format!("worker {number}"), child, lines, told, acked, lost: BTreeMap::new() })
     }
 
-    /// Reads new reports.
+    /// Reads all that the worker has reported until now.
     fn read(&mut self) -> anyhow::Result<()> {
-        while let Ok(line) = self.lines.try_recv() {
-            let step = Step::parse(&line);
+        for line in (&mut self.lines).lines() {
+            let step = match line {
+                Err(error) if error.kind() == ErrorKind::WouldBlock => break,
+                line => Step::parse(&line?),
+            };
             match &step {
                 Step::Acked(id) => self.acked.push(id.clone()),
                 Step::ExtendLost(id) | Step::AckLost(id) => *self.lost.entry(id.clone()).or_default() += 1,
                 Step::Odd(text) => bail!("expected no error, but {} says: {text}", self.name),
-                Step::Took { .. } | Step::Extended(_) => {}
+                Step::Took { .. } | Step::Worked(_) | Step::Extended(_) => {}
             }
             self.told.push(step);
         }
@@ -170,7 +167,7 @@ impl Process {
     }
 
     /// Stops the worker if it is working on a message, and returns that message. This can only be checked after the
-    /// worker is stopped.
+    /// worker is stopped. If it has reported that the work is done, its extension may be on its way, and would not be late.
     fn hold_one(&mut self) -> anyhow::Result<Option<(String, u32)>> {
         self.read()?;
         let Some(Step::Took { .. }) = self.told.last() else { return Ok(None) };

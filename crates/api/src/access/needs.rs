@@ -102,12 +102,7 @@ pub(super) fn of_command(command: &Command) -> Result<Vec<Need<'_>>, Denied> {
         | Command::PauseQueue(PauseQueue { queue, .. })
         | Command::CloseQueue(CloseQueue { queue, .. })
         | Command::CancelRedrive(CancelRedrive { queue }) => on(Operate, queue.as_ref()),
-        Command::StartRedrive(StartRedrive { queue, destination, .. }) => {
-            let mut needs = on(Operate, queue.as_ref());
-            let queue = queue.as_ref().filter(|_| !destination.is_empty());
-            needs.extend(queue.map(|queue| Need::new(Send, &queue.namespace, destination)));
-            needs
-        }
+        Command::StartRedrive(task) => of_redrive(Operate, task),
         Command::SetNamespace(SetNamespace { namespace, .. })
         | Command::DeleteNamespace(DeleteNamespace { namespace }) => vec![Need::in_namespace(Configure, namespace)],
         Command::CreateTopic(CreateTopic { topic, .. }) | Command::DeleteTopic(DeleteTopic { topic }) => {
@@ -188,6 +183,13 @@ fn of_commit(commit: &Commit) -> Vec<Need<'_>> {
     needs
 }
 
+/// `verb` on the dead-letter queue, and `send` on a destination that the caller has chosen.
+fn of_redrive(verb: Verb, StartRedrive { queue, destination, .. }: &StartRedrive) -> Vec<Need<'_>> {
+    let Some(queue) = queue else { return Vec::new() };
+    let chosen = (!destination.is_empty()).then(|| Need::new(Verb::Send, &queue.namespace, destination));
+    std::iter::once(queue.needs(verb)).chain(chosen).collect()
+}
+
 /// An epoch proves nothing, because the error for a wrong one names the current one. So the caller needs what a holder needs.
 fn of_fences(fences: &[Fence]) -> impl Iterator<Item = Need<'_>> {
     fences.iter().map(|fence| fence.singleton.needs(Verb::Receive))
@@ -231,12 +233,8 @@ pub(super) fn of_query(query: &Query) -> Result<Vec<Need<'_>>, Denied> {
             // A count would confirm a guess at the contents of a message.
             let by_content =
                 task.filter.as_ref().is_some_and(|filter| !filter.tags.is_empty() || !filter.group.is_empty());
-            let source = task.queue.iter().map(|queue| queue.needs(if by_content { Read } else { View }));
             // It would also tell whether the destination exists.
-            let with_destination = task.queue.iter().filter(|_| !task.destination.is_empty());
-            Ok(source
-                .chain(with_destination.map(|queue| Need::new(Send, &queue.namespace, &task.destination)))
-                .collect())
+            Ok(of_redrive(if by_content { Read } else { View }, task))
         }
         Query::Peek { queue, .. } | Query::GetByDedupId { queue, .. } | Query::OutcomeByDedupId { queue, .. } => {
             one(queue.needs(Read))

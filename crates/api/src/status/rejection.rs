@@ -315,8 +315,11 @@ fn too_late(late: &LeaseLost) -> Refusal {
             "expected a message that nobody has received yet, but it is with a receiver, which has its lease number {count}; \
              let it finish, or tell the receiver"
         ),
-        None => "expected a message that nobody has received yet, but it has finished; only its dedup id is remembered"
-            .to_owned(),
+        None => {
+            "expected a message that nobody has received yet, but it has left the queue: it is finished, or a dead letter. \
+             Only its dedup id is remembered"
+                .to_owned()
+        }
     };
     let refusal = Refusal::new(Code::FailedPrecondition, reason::TOO_LATE, text);
     match late.receive_count {

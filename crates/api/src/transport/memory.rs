@@ -1,4 +1,4 @@
-//! Limits for what clients keep waiting: unfinished requests, unread answers, and receives. For the whole server, and for each
+//! Limits for what clients keep waiting: unfinished requests, unread answers, receives and streams. For the whole server, and for each
 //! connection or each address, so that no client can use up what the other clients need.
 
 use std::collections::HashMap;
@@ -34,6 +34,9 @@ struct ServerCounters {
     in_progress: AtomicUsize,
     /// The most receives of one address at one time.
     receives: usize,
+    /// Open streams of requests, and their limit.
+    streams: AtomicUsize,
+    max_streams: usize,
     /// The addresses that have a connection.
     addresses: Mutex<HashMap<IpAddr, Arc<Address>>>,
 }
@@ -51,6 +54,8 @@ struct Address {
     in_progress: AtomicUsize,
     /// Receives.
     receives: AtomicUsize,
+    /// Open streams of requests.
+    streams: AtomicUsize,
     /// Held by the one large compressed message that may wait for the thread that decompresses.
     inflating: tokio::sync::Mutex<()>,
     /// Held by the request with many fields that is decoded next.
@@ -73,6 +78,8 @@ impl Memory {
             waiting: AtomicUsize::new(0),
             in_progress: AtomicUsize::new(0),
             receives: waiting_receives.div_ceil(2),
+            streams: AtomicUsize::new(0),
+            max_streams: waiting_receives.max(limits::STREAMS),
             addresses: Mutex::default(),
         }))
     }
@@ -133,6 +140,7 @@ struct ConnectionCounters {
     waiting: AtomicUsize,
     in_progress: AtomicUsize,
     receives: AtomicUsize,
+    streams: AtomicUsize,
 }
 
 /// Adds to a counter unless the sum would exceed `most`.
@@ -286,6 +294,17 @@ impl Share {
         add_to_all(counters, 1, limits::RECEIVES_MODEST).then(|| Receiving(self.clone()))
     }
 
+    /// The counters of open streams, each with its limit.
+    fn streams(&self) -> [(&AtomicUsize, usize); 3] {
+        let Connection { all, address, own, .. } = &*self.0;
+        [(&own.streams, usize::MAX), (&address.streams, all.0.max_streams / 2), (&all.0.streams, all.0.max_streams)]
+    }
+
+    /// Counts a stream of requests. `None`: there are too many.
+    pub(super) fn open_stream(&self) -> Option<OpenStream> {
+        add_to_all(self.streams(), 1, limits::STREAMS_MODEST).then(|| OpenStream(self.clone()))
+    }
+
     /// The counters of the requests of streams, each with its limit.
     fn in_progress(&self) -> [(&AtomicUsize, usize); 3] {
         let Connection { all, address, own, .. } = &*self.0;
@@ -320,6 +339,18 @@ impl Drop for Charge {
     fn drop(&mut self) {
         for (bytes, _) in self.share.in_progress() {
             bytes.fetch_sub(self.bytes, Ordering::Relaxed);
+        }
+    }
+}
+
+/// A stream of requests that counts until it is dropped.
+#[derive(Debug)]
+pub(super) struct OpenStream(Share);
+
+impl Drop for OpenStream {
+    fn drop(&mut self) {
+        for (streams, _) in self.0.streams() {
+            streams.fetch_sub(1, Ordering::Relaxed);
         }
     }
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use ticketrail_core::limits;
 use tonic::{Request, Status, Streaming};
 
-use super::memory::{Charge, Share};
+use super::memory::{Charge, OpenStream, Share};
 use crate::status::Refusal;
 
 /// The requests of one stream. Each counts for its connection until it is answered.
@@ -16,6 +16,8 @@ pub(crate) struct Requests<T> {
     memory: fn(&T) -> usize,
     /// Each request in progress has a clone.
     stream: Arc<()>,
+    /// `None`: there were too many streams, so this one is refused.
+    open: Option<OpenStream>,
 }
 
 /// A request of a stream that is in progress. Dropping it frees its memory.
@@ -38,14 +40,18 @@ pub(crate) fn memory_with(parts: usize) -> usize {
 
 impl<T: prost::Message> Requests<T> {
     pub(crate) fn new(request: Request<Streaming<T>>, memory: fn(&T) -> usize) -> Self {
-        Self { share: Share::of(&request), incoming: request.into_inner(), memory, stream: Arc::default() }
+        let share = Share::of(&request);
+        Self { open: share.open_stream(), share, incoming: request.into_inner(), memory, stream: Arc::default() }
     }
 
-    /// The next request. `None`: the client has ended the stream. Fails if too much is in progress.
+    /// The next request. `None`: the client has ended the stream. Fails if too much is in progress, or if too many streams are open.
     ///
     /// While much is in progress, a stream has one request at a time. Then this never returns, and must be called again once an
     /// earlier request has ended.
     pub(crate) async fn next(&mut self) -> Result<Option<(T, InProgress)>, Status> {
+        if self.open.is_none() {
+            return Err(Refusal::too_many_streams().into());
+        }
         if Arc::strong_count(&self.stream) > 1 && !self.share.may_read_ahead() {
             std::future::pending::<()>().await;
         }
@@ -89,6 +95,19 @@ mod tests {
 
     fn read(stream: &mut Requests<Empty>) -> Vec<InProgress> {
         std::iter::from_fn(|| Some(stream.next().now_or_never()?.ok()??.1)).collect()
+    }
+
+    #[test]
+    fn one_address_cannot_open_all_streams() {
+        let memory = Memory::new(10);
+        let [greedy, modest, other] = [1, 1, 2].map(|host| memory.share(Some([10, 0, 0, host].into())));
+        let mut open: Vec<_> = (0..limits::STREAMS).map_while(|_| greedy.open_stream()).collect();
+        assert_eq!(open.len(), limits::STREAMS / 2);
+        let refused = stream(&greedy).next().now_or_never().and_then(Result::err).expect("a refusal");
+        assert!(refused.message().contains("fewer open streams"), "{refused}");
+        assert!(!read(&mut stream(&modest)).is_empty() && !read(&mut stream(&other)).is_empty());
+        open.pop();
+        assert!(!read(&mut stream(&greedy)).is_empty());
     }
 
     #[test]

@@ -229,20 +229,19 @@ impl Driver {
     }
 
     async fn open(&mut self) -> Result<Open, Ended> {
-        let credits = if self.stopped { 0 } else { self.free(0) };
-        let first = || {
-            Some(v1::ConsumeRequest {
-                start: Some(self.start.clone()),
-                add_credits: u32::try_from(credits).unwrap_or(u32::MAX),
-                stamp: self.stamp(),
-                ..Default::default()
-            })
-        };
-        let stamped_at = retry::now();
         let call = async |route: crate::routes::Route, requests| {
             service!(QueueServiceClient, route.channel).consume(requests).await
         };
-        let link = ConsumeLink::open(self.client.changing().inner, first, call).await?;
+        let link = ConsumeLink::open(self.client.changing().inner, call).await?;
+        let credits = if self.stopped { 0 } else { self.free(0) };
+        let stamped_at = retry::now();
+        // If this fails, the stream has ended, and `drive` hears why.
+        let _ = link.outgoing.try_send(v1::ConsumeRequest {
+            start: Some(self.start.clone()),
+            add_credits: u32::try_from(credits).unwrap_or(u32::MAX),
+            stamp: self.stamp(),
+            ..Default::default()
+        });
         Ok(Open { link, credits, drains: self.stopped, drained: self.stopped, stamped_at })
     }
 

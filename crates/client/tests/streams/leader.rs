@@ -27,14 +27,17 @@ async fn calls_and_streams_go_where_replies_say_that_the_leader_is() {
 }
 
 #[tokio::test]
-async fn a_stream_opened_elsewhere_moves_to_the_leader() {
+async fn a_stream_opened_elsewhere_moves_to_the_leader_and_leaves_no_leases_behind() {
     let (follower, leader) = (Server::start(LEASE).await, Server::start(LEASE).await);
     follower.lock().leader = Some(leader.address.to_string());
     leader.fill(["x".to_owned()]);
+    follower.fill(["x".to_owned()]);
     let mut consumer = client(&[follower.address, leader.address]).queue("orders").consumer();
     let delivery = consumer.next().await.expect("no error").expect("a delivery");
     delivery.ack().await.expect("acked");
     assert_eq!((follower.streams(), leader.streams()), (1, 1));
+    until("the end of the first stream", || follower.lock().closed == 1).await;
+    assert_eq!(follower.lock().most_leased, 0);
 }
 
 #[tokio::test]

@@ -62,6 +62,8 @@ pub(crate) struct Inner {
     /// How many settlements of one request fit into the log entry.
     pub(crate) fits: Option<usize>,
     pub(crate) streams: usize,
+    /// How many streams of deliveries their clients have closed.
+    pub(crate) closed: usize,
     /// How many of them, the first ones, get no more messages.
     ignored: usize,
     pub(crate) calls: usize,
@@ -476,7 +478,7 @@ impl QueueService for Server {
             inner.streams += 1;
             inner.streams
         };
-        tokio::spawn(async move {
+        let serving = async move {
             use v1::consume_response::Part;
             let say = async |part| answers.send(Ok(v1::ConsumeResponse { part: Some(part) })).await.is_ok();
             let refuse = server.lock().refuse.clone();
@@ -519,6 +521,11 @@ impl QueueService for Server {
                     () = answers.closed() => return,
                 }
             }
+        };
+        let server = self.clone();
+        tokio::spawn(async move {
+            serving.await;
+            server.lock().closed += 1;
         });
         Ok(self.answer(ReceiverStream::new(answered)))
     }

@@ -2,6 +2,7 @@
 //! counted. Singletons are released in the same way.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -28,6 +29,8 @@ pub(crate) struct LeaseReleases {
     tokens: Mutex<Vec<Bytes>>,
     singletons: Mutex<Vec<ReleaseSingleton>>,
     given: Notify,
+    /// Whether the command that [`next`](Self::next) returned last is still in progress.
+    is_returning: AtomicBool,
 }
 
 impl LeaseReleases {
@@ -38,7 +41,16 @@ impl LeaseReleases {
         broken: Arc<Broken>,
     ) -> Self {
         let (tokens, singletons) = (Mutex::default(), Mutex::default());
-        Self { state, queue, in_flight, broken, tokens, singletons, given: Notify::new() }
+        Self {
+            state,
+            queue,
+            in_flight,
+            broken,
+            tokens,
+            singletons,
+            given: Notify::new(),
+            is_returning: AtomicBool::new(false),
+        }
     }
 
     /// Proposes to release leases that this node granted to the request `id`. If the proposal is lost, the leases expire,
@@ -81,9 +93,16 @@ impl LeaseReleases {
         self.given.notify_one();
     }
 
+    /// Whether leases wait to be released through the leader, or are being released.
+    pub(crate) fn is_busy(&self) -> bool {
+        let are_waiting = !self.tokens.lock().is_empty() || !self.singletons.lock().is_empty();
+        are_waiting || self.is_returning.load(Ordering::SeqCst)
+    }
+
     /// The next leases to release through the leader, as one command. Waits until there are some.
     pub(crate) async fn next(&self) -> Command {
         loop {
+            self.is_returning.store(true, Ordering::SeqCst);
             if let Some(release) = self.singletons.lock().pop() {
                 tracing::debug!(epoch = release.epoch, "has the singleton of a caller that has gone released");
                 return Command::ReleaseSingleton(release);
@@ -97,6 +116,7 @@ impl LeaseReleases {
                 tracing::debug!(count = tokens.len(), "has the leases of a receiver that has gone released");
                 return commit(tokens);
             }
+            self.is_returning.store(false, Ordering::SeqCst);
             self.given.notified().await;
         }
     }

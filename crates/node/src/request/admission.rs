@@ -131,7 +131,10 @@ impl Shared {
 
     /// Whether the disks are too full for a command (docs/adr/0044-a-low-disk.md).
     fn lacks_room(&self, command: &Command, adds_messages: bool) -> bool {
-        let bytes = admission::large_records(command);
+        if self.disk.is_very_low() {
+            return adds_messages || admission::large_records(command, limits::TINY_RECORD_BYTES) > 0;
+        }
+        let bytes = admission::large_records(command, limits::SMALL_RECORD_BYTES);
         if !adds_messages && bytes == 0 {
             return false;
         }

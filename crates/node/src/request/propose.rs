@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use ticketrail_core::admission::is_about_a_session;
+use ticketrail_core::admission::{is_about_a_session, strip_failures};
 use ticketrail_core::planted::{Bug, is_planted};
 use ticketrail_core::{Rejection, Request};
 use tokio::time::timeout_at;
@@ -113,12 +113,15 @@ impl Shared {
     /// Makes one attempt at this node.
     pub(crate) async fn propose_here(
         self: &Arc<Self>,
-        request: Request,
+        mut request: Request,
         slot: Option<Slot>,
         repeat: bool,
         admitted: Admitted,
         deadline: Instant,
     ) -> Attempt<Done> {
+        if let Some(command) = request.command.as_mut().filter(|_| self.disk.is_very_low()) {
+            strip_failures(command);
+        }
         let ready: Vec<_> = admitted
             .demands
             .iter()

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use prost::Message as _;
+use ticketrail_core::admission::strip_name;
 use ticketrail_core::command::{Content, Receive};
 use ticketrail_core::query::{Delivery, dead_letter_info};
 use ticketrail_core::reply::{Answered, Handle, Received, Taken};
@@ -81,6 +82,7 @@ impl Shared {
         source: Source,
         mut call: ReceiveCall,
     ) -> Result<Deliveries, CallError> {
+        let _in_progress = Arc::clone(&self.receiving);
         self.ensure_serving()?;
         Self::check_receive(&call.receive)?;
         if !call.receive.fences.is_empty() {
@@ -209,7 +211,10 @@ impl Shared {
                 }
             };
             let (asked, waiting) = reply_channel();
-            let receive = receiving.call.receive.clone();
+            let mut receive = receiving.call.receive.clone();
+            if self.disk.is_very_low() {
+                strip_name(&mut receive.worker);
+            }
             let queues = receive.queues.clone();
             let proposed_at = Arc::new(OnceLock::new());
             let waiter = WaitingReceive {
@@ -238,6 +243,10 @@ impl Shared {
                 // An earlier attempt may have leased messages, and only `apply` knows. So this does not wait for new
                 // ones.
                 self.waiting_receives.propose_now(&ticket);
+                if receiving.repeat && id.is_none() {
+                    // The caller cannot ask again for those messages, so this also waits for the end of an election.
+                    wait_until += GRACE;
+                }
             } else {
                 for queue in &queues {
                     self.waiting_receives.serve(queue);

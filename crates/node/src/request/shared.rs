@@ -73,6 +73,8 @@ pub(crate) struct Shared {
     /// Whether this node is isolated: see `request::isolation`.
     pub(crate) cut_off: watch::Receiver<bool>,
     pub(crate) draining: AtomicBool,
+    /// Each receive of this node's own clients has a clone while it is in progress.
+    pub(crate) receiving: Arc<()>,
 }
 
 impl Shared {
@@ -90,6 +92,17 @@ impl Shared {
     /// Whether the node is shutting down and refuses new calls.
     pub(crate) fn is_draining(&self) -> bool {
         self.draining.load(Ordering::SeqCst)
+    }
+
+    /// Ends the receives that wait with `Draining`, and refuses later ones. A receive that is in the log still gets its messages.
+    pub(crate) fn close_receives(&self) {
+        self.waiting_receives.close(&Unavailable::Draining);
+        self.forwarding.drain();
+    }
+
+    /// Whether a client of this node has a receive in progress.
+    pub(crate) fn is_receiving(&self) -> bool {
+        Arc::strong_count(&self.receiving) > 1
     }
 
     /// Whether clients can be served here. Three things must be true: this node leads and has applied the entries

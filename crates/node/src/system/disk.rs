@@ -4,28 +4,35 @@ use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use ticketrail_storage::disk::DiskState;
+
 /// Tells whether the disk is nearly full. It is asked for each enqueue, so it must answer from memory.
 #[derive(Clone)]
 pub struct Disk {
-    is_low: Arc<dyn Fn() -> bool + Send + Sync>,
+    state: Arc<dyn Fn() -> DiskState + Send + Sync>,
     /// The bytes that were added since there last was room. All Raft groups share the count.
     added: Arc<AtomicUsize>,
 }
 
 impl Disk {
-    /// Calls `is_low` each time.
-    pub fn watched(is_low: impl Fn() -> bool + Send + Sync + 'static) -> Self {
-        Self { is_low: Arc::new(is_low), added: Arc::default() }
+    /// Calls `state` each time.
+    pub fn watched(state: impl Fn() -> DiskState + Send + Sync + 'static) -> Self {
+        Self { state: Arc::new(state), added: Arc::default() }
     }
 
     /// For a store that is not on a disk. It is never full.
     pub fn endless() -> Self {
-        Self::watched(|| false)
+        Self::watched(|| DiskState::Ok)
     }
 
     /// Whether the disk is nearly full.
     pub(crate) fn is_low(&self) -> bool {
-        (self.is_low)()
+        (self.state)() >= DiskState::Low
+    }
+
+    /// Whether the disk has gone on filling, although it takes no new messages.
+    pub(crate) fn is_very_low(&self) -> bool {
+        (self.state)() >= DiskState::VeryLow
     }
 
     /// Counts `bytes` that are added although there is no room, unless that makes more than `most`. Returns whether they were counted.
@@ -42,6 +49,6 @@ impl Disk {
 
 impl fmt::Debug for Disk {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(if self.is_low() { "Disk(low)" } else { "Disk(has room)" })
+        write!(f, "Disk({:?})", (self.state)())
     }
 }

@@ -4,11 +4,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use ticketrail_core::command::{Ack, QueueSettings, Verdict};
+use ticketrail_core::command::{Ack, Failure, QueueSettings, Retry, Verdict};
 use ticketrail_core::reply::SettleOutcome;
-use ticketrail_core::{Rejection, RequestId, limits};
-use ticketrail_node::call::{Call, CallError};
+use ticketrail_core::{Answer, Query, Rejection, RequestId, limits};
+use ticketrail_node::call::{Call, CallError, Freshness};
 use ticketrail_node::{BlockingWork, Clock, Disk, NodeConfig};
+use ticketrail_storage::disk::DiskState;
 use tokio::time::Instant;
 
 use crate::rig::{Rig, SOON, call, enqueue, enqueued, receive, settle};
@@ -67,7 +68,7 @@ async fn a_low_disk_refuses_enqueues_and_takes_acks() {
     let low = Arc::new(AtomicBool::new(false));
     let disk = Disk::watched({
         let low = low.clone();
-        move || low.load(Ordering::SeqCst)
+        move || if low.load(Ordering::SeqCst) { DiskState::Low } else { DiskState::Ok }
     });
     let rig = Rig::start_on(NodeConfig::default(), Arc::default(), Arc::default(), disk).await;
     rig.enqueue("orders", "one").await;
@@ -86,7 +87,7 @@ async fn what_a_low_disk_still_accepts_is_bounded() {
     let low = Arc::new(AtomicBool::new(false));
     let disk = Disk::watched({
         let low = low.clone();
-        move || low.load(Ordering::SeqCst)
+        move || if low.load(Ordering::SeqCst) { DiskState::Low } else { DiskState::Ok }
     });
     let clock = Clock::simulated(1_700_000_000_000);
     let config = NodeConfig { clock, work: BlockingWork::Inline, ..NodeConfig::default() };
@@ -110,6 +111,36 @@ async fn what_a_low_disk_still_accepts_is_bounded() {
         low.store(is_low, Ordering::SeqCst);
         rig.call(ack(limits::OUTPUT_BYTES)).await.expect("room, and then a new allowance");
     }
+    rig.stop().await;
+}
+
+#[tokio::test]
+async fn on_a_very_low_disk_settlements_store_next_to_nothing() {
+    let low = Arc::new(AtomicBool::new(false));
+    let disk = Disk::watched({
+        let low = low.clone();
+        move || if low.load(Ordering::SeqCst) { DiskState::VeryLow } else { DiskState::Ok }
+    });
+    let rig = Rig::start_on(NodeConfig::default(), Arc::default(), Arc::default(), disk).await;
+    rig.enqueue("orders", "one").await;
+    let long = "x".repeat(limits::TINY_NAME_BYTES + 1);
+    for (is_low, name) in [(false, long.as_str()), (true, "short"), (true, long.as_str())] {
+        low.store(is_low, Ordering::SeqCst);
+        let mut asking = receive("orders", 1, 20_000);
+        asking.receive.worker = name.to_owned();
+        let delivery = rig.receive_call(asking).await.expect("a delivery").deliveries.remove(0);
+        let failure = Some(Failure { code: name.to_owned(), text: "why".to_owned() });
+        rig.settle(&delivery, Verdict::Retry(Retry { failure, delay_ms: Some(0) })).await;
+    }
+    let delivery = rig.receive("orders", 20_000).await.remove(0);
+    let answer = rig.handle.query(Query::Get(delivery.id), Freshness::Linearizable).await.expect("an answer").0;
+    let Answer::Message(Some(message)) = answer else { panic!("expected a message, but got {answer:?}") };
+    let stored: Vec<_> = message.history.iter().map(|one| [&*one.worker, &*one.code, &*one.text]).collect();
+    assert_eq!(stored, [[&*long, &*long, "why"], ["short", "short", ""], ["", "", ""]]);
+    let ack = |bytes| settle(&delivery, Verdict::Ack(Ack { output: vec![7; bytes].into() }));
+    assert_eq!(rig.call(ack(limits::TINY_RECORD_BYTES + 1)).await, Err(CallError::DiskLow));
+    rig.call(ack(limits::TINY_RECORD_BYTES)).await.expect("a tiny output");
+    assert_eq!(rig.info("orders").await.expect("the queue").stats.acked, 1);
     rig.stop().await;
 }
 

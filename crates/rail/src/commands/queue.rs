@@ -39,6 +39,9 @@ enum Verb {
     Ls {
         #[command(flatten)]
         scope: Scope,
+        /// Show what the node knows, without asking the leader; this also works without a majority
+        #[arg(long)]
+        stale_ok: bool,
     },
     /// Show one queue: its settings and counters
     Show {
@@ -133,8 +136,9 @@ async fn carry_out(admin: Admin, verb: Verb, format: Format) -> Result<Exit, Fai
             }
             changed(&admin, &queue, format).await
         }
-        Verb::Ls { scope } => {
-            let queues = scope.queues(&admin).await?;
+        Verb::Ls { scope, stale_ok } => {
+            let list = scope.list(&admin);
+            let queues = if stale_ok { list.stale_ok() } else { list }.all_pages().await?;
             let lines: Vec<QueueLine> = queues.iter().map(|queue| QueueLine::new(queue, scope)).collect();
             output::list(format, &lines)?;
             if lines.is_empty() {

@@ -234,6 +234,8 @@ fn messages_are_cancelled_and_rescheduled() {
         (Some("cancelled"), Some("not_found"))
     );
     server.rail(&["msg", "reschedule", &id, "--delay", "5s"]).ends(4);
+    server.rail(&["msg", "cancel", "--queue", "mail", "--dedup", "o-1"]).ends(0);
+    server.rail(&["msg", "cancel", "--queue", "mial", "--dedup", "o-1"]).ends(4).says("mial");
     let lines =
         server.rail_with(&["msg", "send", "mail", "--lines", "--all-or-nothing", "-o", "json"], "a\nb\n").ends(0);
     assert_eq!(lines.json().as_array().map(Vec::len), Some(2));

@@ -334,14 +334,15 @@ impl LeaderStream {
 
     /// Passes an answer of the leader on to its attempt.
     fn told(&self, call: u64, outcome: Outcome) {
-        let out = self.inner.lock().calls.remove(&call);
-        let unread = match out.map(|out| out.owner) {
-            Some(Owner::Waiting(owner)) => match owner.send(CallAnswer::Answer(outcome)) {
+        // The call counts as in flight until its leases are handed on, because a shutdown waits for both.
+        let Some(UnansweredCall { owner, _room, .. }) = self.inner.lock().calls.remove(&call) else { return };
+        let unread = match owner {
+            Owner::Waiting(owner) => match owner.send(CallAnswer::Answer(outcome)) {
                 Err(CallAnswer::Answer(outcome)) => outcome,
                 Ok(()) | Err(CallAnswer::Unsent) => return,
             },
-            Some(Owner::Gone) => outcome,
-            Some(Owner::Moved) | None => return,
+            Owner::Gone => outcome,
+            Owner::Moved => return,
         };
         self.releases.give_back(wire::tokens(unread));
     }

@@ -4,7 +4,7 @@ use std::time::{Duration, SystemTime};
 
 use clap::Args;
 use serde::Serialize;
-use ticketrail_client::{Batch, Cancelled, Client, Refusal, Rescheduled, When};
+use ticketrail_client::{Batch, Cancelled, Client, Reason, Refusal, Rescheduled, When};
 
 use super::{Targets, judge};
 use crate::exit::{Exit, Failure, Said};
@@ -115,8 +115,16 @@ impl Row for ChangedLine {
 }
 
 pub(super) async fn cancel(client: &Client, args: Cancel, format: Format) -> Result<Exit, Failure> {
+    let queue = args.targets.queue.clone();
     let (names, targets): (Vec<_>, Vec<_>) = args.targets.each(client).into_iter().unzip();
     let Batch { results, .. } = client.cancel_batch(targets).await?;
+    // "Not found" is a success, so that a repeat does no harm. A mistyped queue must not look like that.
+    if let Some(queue) = queue.filter(|_| results.iter().all(|result| matches!(result, Ok(Cancelled::NotFound))))
+        && let Err(error) = client.admin().queue(&queue).await
+        && error.reason() == Some(&Reason::QueueNotFound)
+    {
+        return Err(error.into());
+    }
     let lines: Vec<_> = names.iter().zip(&results).map(|(name, result)| ChangedLine::cancelled(name, result)).collect();
     output::list(format, &lines)?;
     judge(format, results.iter().map(|result| result.as_ref().err()))

@@ -265,6 +265,27 @@ async fn a_grant_whose_answer_is_lost_is_the_repeats() {
 }
 
 #[tokio::test]
+async fn a_short_receive_whose_answer_is_lost_waits_for_the_next_leader() {
+    let (net, leader, follower) = pair(node(1)).await;
+    let first = follower.handle.receive(receive("orders", 0)).await.expect("an empty answer");
+    assert!(first.deliveries.is_empty());
+    call(&leader.handle, enqueue("orders", "one")).await.expect("an enqueue");
+    net.hold_answers(&address(1), true);
+    let handle = follower.handle.clone();
+    let poll = tokio::spawn(async move { handle.receive(receive("orders", 0)).await });
+    until("a lease", || leased(&leader) == 1).await;
+    follower.follows(None, 2);
+    net.cut(&address(1));
+    // The election takes longer than the caller wanted to wait for messages.
+    pass_async(Duration::from_millis(200)).await;
+    follower.follows(Some(1), 3);
+    let got = poll.await.expect("no panic").expect("a delivery");
+    assert_eq!((bodies(&got), got.deliveries[0].receive_count), (vec![&b"one"[..]], 1));
+    follower.stop().await;
+    leader.stop().await;
+}
+
+#[tokio::test]
 async fn a_number_that_a_node_gives_means_the_same_once_it_leads_itself() {
     let (net, leader, follower) = pair(node(1)).await;
     let first = follower.handle.receive(receive("orders", 0)).await.expect("an empty answer");

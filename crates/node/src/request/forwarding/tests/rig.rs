@@ -143,8 +143,7 @@ impl Follower {
     /// Makes the node refuse calls, as during a shutdown.
     pub(super) fn drain(&self) {
         self.shared.draining.store(true, Ordering::SeqCst);
-        self.shared.waiting_receives.close(&crate::call::Unavailable::Draining);
-        self.shared.forwarding.drain();
+        self.shared.close_receives();
     }
 
     pub(super) async fn stop(mut self) {
@@ -230,6 +229,7 @@ fn shared(net: &Net, config: NodeConfig, raft_status: watch::Receiver<RaftStatus
         lead: watch::channel(None).1,
         cut_off: watch::channel(false).1,
         draining: AtomicBool::new(false),
+        receiving: Arc::default(),
         peering: Peering::new(PeeringConfig::alone(), Box::new(MemMetadata::default())).expect("metadata in memory"),
         snapshots: SnapshotCounts::default(),
         backups: Arc::new(tokio::sync::Semaphore::new(1)),
