@@ -96,8 +96,11 @@ impl Shared {
     pub(crate) fn admit(&self, command: &Command, id: Option<&RequestId>, repeat: bool) -> Result<Admitted, CallError> {
         let Command::Commit(commit) = command else {
             let starts_runs = matches!(command, Command::PutSchedule(_) | Command::TriggerSchedule(_));
-            if self.lacks_room(command, starts_runs) && self.may_refuse(id, repeat, &[])? {
-                return Err(CallError::DiskLow);
+            if self.lacks_room(command, starts_runs) {
+                if self.may_refuse(id, repeat, &[])? {
+                    return Err(CallError::DiskLow);
+                }
+                self.refuse_on_very_low_disk(id, repeat)?;
             }
             return Ok(Admitted { demands: Vec::new(), delivering: Vec::new(), dedup_ids: Vec::new() });
         };
@@ -110,7 +113,8 @@ impl Shared {
             delivering.push(known.delivers);
             may_pass_a_bound |= !admits;
         }
-        let refusal = if self.lacks_room(command, admission::adds_data(commit)) {
+        let lacks_room = self.lacks_room(command, admission::adds_data(commit));
+        let refusal = if lacks_room {
             Some(CallError::DiskLow)
         } else if let Err(too_large) = admission::check_batch(commit) {
             Some(CallError::Rejected(too_large))
@@ -126,7 +130,19 @@ impl Shared {
             self.check_fences(&commit.fences, id, repeat)?;
             return Err(refusal);
         }
+        if lacks_room {
+            self.refuse_on_very_low_disk(id, repeat)?;
+        }
         Ok(Admitted { demands, delivering, dedup_ids })
+    }
+
+    /// A low disk lets repeats and known dedup ids pass, so that they get their true answers. But any request can claim to be a
+    /// repeat, or carry one known dedup id. So a very low disk lets only known request ids pass.
+    fn refuse_on_very_low_disk(&self, id: Option<&RequestId>, repeat: bool) -> Result<(), CallError> {
+        if self.disk.is_very_low() && self.may_refuse(id, false, &[])? {
+            return Err(self.final_error(CallError::DiskLow, repeat));
+        }
+        Ok(())
     }
 
     /// Whether the disks are too full for a command (docs/adr/0044-a-low-disk.md).

@@ -63,13 +63,15 @@ async fn never_one_message_over_a_bound_however_many_come_at_once() {
     rig.stop().await;
 }
 
+/// A disk with room, and the switch that puts it into `state`.
+fn disk_that_can_be(state: DiskState) -> (Arc<AtomicBool>, Disk) {
+    let switch = Arc::new(AtomicBool::new(false));
+    (switch.clone(), Disk::watched(move || if switch.load(Ordering::SeqCst) { state } else { DiskState::Ok }))
+}
+
 #[tokio::test]
 async fn a_low_disk_refuses_enqueues_and_takes_acks() {
-    let low = Arc::new(AtomicBool::new(false));
-    let disk = Disk::watched({
-        let low = low.clone();
-        move || if low.load(Ordering::SeqCst) { DiskState::Low } else { DiskState::Ok }
-    });
+    let (low, disk) = disk_that_can_be(DiskState::Low);
     let rig = Rig::start_on(NodeConfig::default(), Arc::default(), Arc::default(), disk).await;
     rig.enqueue("orders", "one").await;
     low.store(true, Ordering::SeqCst);
@@ -84,11 +86,7 @@ async fn a_low_disk_refuses_enqueues_and_takes_acks() {
 
 #[tokio::test(start_paused = true)]
 async fn what_a_low_disk_still_accepts_is_bounded() {
-    let low = Arc::new(AtomicBool::new(false));
-    let disk = Disk::watched({
-        let low = low.clone();
-        move || if low.load(Ordering::SeqCst) { DiskState::Low } else { DiskState::Ok }
-    });
+    let (low, disk) = disk_that_can_be(DiskState::Low);
     let clock = Clock::simulated(1_700_000_000_000);
     let config = NodeConfig { clock, work: BlockingWork::Inline, ..NodeConfig::default() };
     let rig = Rig::start_on(config, Arc::default(), Arc::default(), disk).await;
@@ -116,11 +114,7 @@ async fn what_a_low_disk_still_accepts_is_bounded() {
 
 #[tokio::test]
 async fn on_a_very_low_disk_settlements_store_next_to_nothing() {
-    let low = Arc::new(AtomicBool::new(false));
-    let disk = Disk::watched({
-        let low = low.clone();
-        move || if low.load(Ordering::SeqCst) { DiskState::VeryLow } else { DiskState::Ok }
-    });
+    let (low, disk) = disk_that_can_be(DiskState::VeryLow);
     let rig = Rig::start_on(NodeConfig::default(), Arc::default(), Arc::default(), disk).await;
     rig.enqueue("orders", "one").await;
     let long = "x".repeat(limits::TINY_NAME_BYTES + 1);
@@ -141,6 +135,22 @@ async fn on_a_very_low_disk_settlements_store_next_to_nothing() {
     assert_eq!(rig.call(ack(limits::TINY_RECORD_BYTES + 1)).await, Err(CallError::DiskLow));
     rig.call(ack(limits::TINY_RECORD_BYTES)).await.expect("a tiny output");
     assert_eq!(rig.info("orders").await.expect("the queue").stats.acked, 1);
+    rig.stop().await;
+}
+
+#[tokio::test]
+async fn a_very_low_disk_answers_true_repeats_and_stores_nothing_for_false_ones() {
+    let (low, disk) = disk_that_can_be(DiskState::VeryLow);
+    let rig = Rig::start_on(NodeConfig::default(), Arc::default(), Arc::default(), disk).await;
+    let session = rig.open_session().await;
+    let id = |seq| RequestId { session, seq, ..RequestId::default() };
+    rig.call_as(id(1), false, enqueue("orders", &["one"], 0)).await.expect("an enqueue");
+    low.store(true, Ordering::SeqCst);
+    let repeat = rig.call_as(id(1), true, enqueue("orders", &["one"], 0)).await.expect("the first outcome");
+    assert!(repeat.reply.replayed);
+    // Not `DiskLow`, which would say that no attempt has had an effect, or will have one.
+    assert_eq!(rig.call_as(id(2), true, enqueue("orders", &["two"], 0)).await, Err(CallError::Unknown));
+    assert_eq!(rig.info("orders").await.expect("the queue").stats.enqueued, 1);
     rig.stop().await;
 }
 
