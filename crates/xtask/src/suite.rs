@@ -56,7 +56,12 @@ pub(crate) fn run_tests_of_size(
     }
     let mut tally = counted(&mut command, &mut std::io::stdout(), skips_are_failures(), STRAGGLERS)?;
     // They tell why tests were skipped.
-    tally.failures.append(&mut problems);
+    if skips_are_failures() {
+        tally.failures.append(&mut problems);
+    }
+    for problem in problems {
+        eprintln!("tests were skipped: {problem}");
+    }
     Ok(tally)
 }
 

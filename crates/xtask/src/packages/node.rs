@@ -31,8 +31,8 @@ fn prepare(lists: &Path, folder: &Path) -> Result<(), String> {
     let asked = Command::new("node").arg("--version").stdin(Stdio::null()).output();
     let version = asked.map(|output| String::from_utf8_lossy(&output.stdout).trim().to_owned()).unwrap_or_default();
     if major(&version).is_none_or(|major| major < NODE) {
-        let found = if version.is_empty() { "there is none" } else { &version };
-        return Err(format!("they need Node {NODE} or later, and {found}"));
+        let found = if version.is_empty() { "none" } else { &version };
+        return Err(format!("they need Node {NODE} or later, and this machine has {found}"));
     }
     if is_installed(folder, &wanted) {
         return Ok(());
