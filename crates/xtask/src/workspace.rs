@@ -9,6 +9,9 @@ use cargo_metadata::{CargoOpt, DependencyKind, Message, Metadata, MetadataComman
 /// The environment variable that tells tests the path of a built `rail`.
 pub(crate) const RAIL_BIN: &str = "TICKETRAIL_TEST_RAIL_BIN";
 
+/// The package that gives others the features of the whole workspace, if it is selected beside them.
+pub(crate) const FEATURES: &str = "ticketrail-features";
+
 /// The folder with ccache's compilers. If it exists, it comes first on PATH.
 const CCACHE: &str = "/usr/lib/ccache";
 

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use cargo_metadata::{DependencyKind, Metadata};
 
 use super::table::{CRATES, IN_TESTS, ONLY, OPTIONAL, Row};
+use crate::workspace::FEATURES;
 
 /// The dependencies of the workspace.
 #[derive(Debug, Default)]
@@ -69,7 +70,9 @@ impl Graph {
 
     fn breaches_of(&self, row: &Row) -> Vec<String> {
         let mut breaches = Vec::new();
-        for arrow in self.arrows.iter().filter(|arrow| arrow.from == row.package) {
+        // That package has no code: it names others only for their features.
+        let is_used = |arrow: &&Arrow| !(arrow.test && arrow.from == FEATURES);
+        for arrow in self.arrows.iter().filter(|arrow| arrow.from == row.package).filter(is_used) {
             let (from, to) = (row.package, arrow.to.as_str());
             if self.members.contains(to) {
                 // A package may depend on itself in its tests, to switch on its own features.

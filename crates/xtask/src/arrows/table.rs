@@ -1,5 +1,7 @@
 //! The rules for crates. To change them is to change the design, so explain it in a decision record.
 
+use crate::workspace::FEATURES;
+
 /// A crate of the workspace, and its allowed dependencies.
 #[derive(Debug)]
 pub(super) struct Row {
@@ -159,6 +161,7 @@ pub(super) const CRATES: &[Row] = &[
         outside_in_tests: &[],
         never_reaches: &["librocksdb-sys", "openraft"],
     },
+    Row { package: FEATURES, uses: &[], outside: None, outside_in_tests: &[], never_reaches: &[] },
     Row {
         package: "ticketrail-pages",
         uses: &[],
