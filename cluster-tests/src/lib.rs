@@ -19,8 +19,9 @@ pub mod dockerfile;
 pub mod faults;
 pub mod load;
 pub mod monitoring;
-pub mod ports;
 pub mod replay;
 pub mod sagas;
 pub mod server;
 pub mod size;
+
+pub use ticketrail_demo::ports;

@@ -1,27 +1,37 @@
-//! The seeds of the gate.
+//! The short forms of the campaigns of `cargo xtask soak`.
 
 use std::process::Command;
 
-/// The seeds that once found something and two hundred more: nothing is broken, a sample is told twice alike, and every
-/// fault had its effect.
-#[test]
-fn two_hundred_seeds_break_nothing() {
-    let output = Command::new(env!("CARGO_BIN_EXE_sim")).args(["--seeds", "200"]).output().expect("the simulation");
+/// What the simulation says with `args`. It must succeed.
+fn sim(args: &[&str]) -> String {
+    let output = Command::new(env!("CARGO_BIN_EXE_sim")).args(args).output().expect("the simulation");
     let told = String::from_utf8_lossy(&output.stdout);
     println!("{told}");
     assert!(output.status.success(), "{}\n{told}\n{}", output.status, String::from_utf8_lossy(&output.stderr));
-    assert!(told.trim_end().ends_with(" passed, 0 failed"), "{told}");
+    told.trim_end().to_owned()
+}
+
+/// The seeds that once found something and thirty more: nothing is broken, and a sample is told twice alike.
+#[test]
+fn thirty_seeds_break_nothing() {
+    let told = sim(&["--seeds", "30"]);
+    assert!(told.ends_with(" passed, 0 failed"), "{told}");
     assert!(told.contains("control: without the seed's random numbers"), "{told}");
 }
 
 /// The short form of the crash matrix: every node reaches its point, and every saga ends as it must.
 #[test]
 fn a_crash_at_any_point_harms_no_saga() {
-    let output = Command::new(env!("CARGO_BIN_EXE_sim")).args(["matrix", "--short"]).output().expect("the simulation");
-    let told = String::from_utf8_lossy(&output.stdout);
-    println!("{told}");
-    assert!(output.status.success(), "{}\n{told}\n{}", output.status, String::from_utf8_lossy(&output.stderr));
-    assert!(told.trim_end().ends_with("11 passed, 0 failed"), "{told}");
+    let told = sim(&["matrix", "--short"]);
+    assert!(told.ends_with("11 passed, 0 failed"), "{told}");
+}
+
+/// One bug in the core, one in snapshots, and one in the durability of the log.
+#[test]
+fn planted_bugs_are_caught() {
+    let bugs = ["repeat-runs-again", "snapshot-without-sessions", "answer-before-sync"];
+    let told = sim(&[vec!["planted"], bugs.iter().flat_map(|bug| ["--bug", bug]).collect()].concat());
+    assert!(told.ends_with("3 passed, 0 failed"), "{told}");
 }
 
 /// The time is simulated, so the figures do not depend on the machine.

@@ -5,7 +5,7 @@
 
 use std::ffi::OsStr;
 use std::fs::{File, OpenOptions};
-use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::net::{Ipv4Addr, SocketAddr};
 use std::os::unix::process::ExitStatusExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{ExitStatus, Stdio};
@@ -17,6 +17,8 @@ use nix::unistd::Pid;
 use serde::de::DeserializeOwned;
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::process::{Child, ChildStdin, ChildStdout, Command};
+
+use crate::ports;
 
 /// The most time until a server is ready. It replays its log first.
 const READY_WITHIN: Duration = Duration::from_secs(30);
@@ -229,21 +231,19 @@ fn spawn(rail: &Path, dir: &Path, listen: SocketAddr, flags: &[String]) -> anyho
     start(rail, args.into_iter().chain(flags.iter().map(OsStr::new)), log(&dir.join("server.log"))?)
 }
 
-/// Finds free ports below the range that the system uses for outgoing connections. Otherwise, a client that reconnects
-/// while a server is down could get the server's port as its own, and keep it.
+/// Addresses on loopback with ports that are [free](ports::free).
 pub fn free_ports<const N: usize>() -> anyhow::Result<[SocketAddr; N]> {
-    let first = 20_000 + u16::try_from(std::process::id() % 10_000)?;
-    // All ports stay open until enough are found, so that none is found twice.
-    let held: Vec<TcpListener> = (first..first + 2_000)
-        .filter_map(|port| TcpListener::bind(SocketAddr::from((Ipv4Addr::LOCALHOST, port))).ok())
-        .take(N)
-        .collect();
-    let ports = held.iter().map(TcpListener::local_addr).collect::<Result<Vec<_>, _>>()?;
-    ports.try_into().ok().with_context(|| format!("expected {N} free ports between 20000 and 32000, but found fewer"))
+    let mut addresses = [SocketAddr::from((Ipv4Addr::LOCALHOST, 0)); N];
+    for address in &mut addresses {
+        address.set_port(ports::free()?);
+    }
+    Ok(addresses)
 }
 
 #[cfg(test)]
 mod tests {
+    use std::net::TcpListener;
+
     use super::*;
 
     #[test]

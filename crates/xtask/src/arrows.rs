@@ -1,10 +1,12 @@
 //! `cargo xtask arrows`: checks the dependencies between crates and folders.
 //!
 //! - [`table`]: the rules for crates; [`graph`]: the dependencies, and which of them break a rule;
+//! - [`features`]: the rule that keeps cargo from compiling a crate twice;
 //! - [`places`]: the rules for code: where a library or the clock may be used;
 //! - [`circles`]: the rule for the folders of a crate: no import cycles.
 
 mod circles;
+mod features;
 mod graph;
 mod places;
 mod table;
@@ -33,6 +35,7 @@ pub(crate) fn check(workspace: &Workspace) -> Result<(), String> {
     let graph = graph::Graph::of(&workspace.metadata()?);
     let tree = Tree::read(workspace.root())?;
     let mut breaches = graph.breaches();
+    breaches.extend(features::breaches(workspace)?);
     breaches.extend(places::breaches(&tree));
     breaches.extend(circles::breaches(&tree));
     if breaches.is_empty() { Ok(()) } else { Err(breaches.join("\n")) }

@@ -9,13 +9,16 @@ const USAGE: &str = include_str!("../../../cluster-tests/chaos/src/usage.txt");
 
 /// Builds the program, then replaces this process with it. Returns only if that fails.
 pub(crate) fn run(workspace: &Workspace, args: &[String]) -> Result<ExitCode, String> {
-    help_or_become(args, USAGE, || {
-        let dir = workspace.target().join("chaos");
-        std::fs::create_dir_all(&dir).map_err(|error| format!("expected to make {}, but {error}", dir.display()))?;
-        let rail = workspace.build_rail(Profile::Dev)?;
-        let chaos = workspace.build_as_for_tests("chaos", &[])?;
-        let mut command = Command::new(chaos);
-        command.arg("--rail").arg(rail).arg("--dir").arg(dir);
-        Ok(command)
-    })
+    help_or_become(args, USAGE, || drills(workspace))
+}
+
+/// The command that runs the drills, built.
+pub(crate) fn drills(workspace: &Workspace) -> Result<Command, String> {
+    let dir = workspace.target().join("chaos");
+    std::fs::create_dir_all(&dir).map_err(|error| format!("expected to make {}, but {error}", dir.display()))?;
+    let rail = workspace.build_rail(Profile::Dev)?;
+    let chaos = workspace.build_as_for_tests("chaos", &[])?;
+    let mut command = Command::new(chaos);
+    command.arg("--rail").arg(rail).arg("--dir").arg(dir);
+    Ok(command)
 }

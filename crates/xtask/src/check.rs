@@ -4,8 +4,9 @@ use std::collections::BTreeSet;
 use std::process::{Command, ExitCode, Stdio};
 
 use crate::report::Report;
-use crate::workspace::{Profile, Workspace};
-use crate::{arrows, suite};
+use crate::suite::Suite;
+use crate::workspace::{FEATURES, Workspace};
+use crate::{arrows, lint};
 
 /// The crate whose tests always run. They take seconds, and everything else depends on this crate.
 const ALWAYS_TESTED: &str = "ticketrail-core";
@@ -15,14 +16,6 @@ const CLUSTER_TESTS: &str = "ticketrail-cluster-tests";
 
 /// The crates whose tests run the program from outside.
 const DRIVE_RAIL: [&str; 3] = [CLUSTER_TESTS, "ticketrail-chaos", "ticketrail-quickcart"];
-
-/// Selected together with the crates that need RocksDB. Without it, cargo builds the dependencies of RocksDB's build
-/// script with fewer features, treats it as a different script, and compiles RocksDB again
-/// (docs/adr/0002-gate-on-a-bare-machine.md).
-const KEEPS_ROCKSDB: &str = "ticketrail-proto";
-
-/// The crates that need RocksDB and may be selected without [`KEEPS_ROCKSDB`].
-const BRING_ROCKSDB: [&str; 2] = ["ticketrail-storage", "ticketrail-node"];
 
 /// The branch to compare with.
 const TRUNK: &str = "main";
@@ -42,21 +35,12 @@ pub(crate) fn run(workspace: &Workspace) -> Result<ExitCode, String> {
         let clippy = ["--all-targets", "--", "-D", "warnings"];
         report.command("clippy", workspace.cargo("clippy").args(&selection).args(clippy));
     }
-    report.tests("tests", || {
-        let rail = match DRIVE_RAIL.iter().any(|package| touched.includes(package)) {
-            true => Some(workspace.build_rail(Profile::Dev)?),
-            false => None,
-        };
-        let tested = match &touched {
-            Touched::All => selection.clone(),
-            Touched::Packages(packages) => {
-                let mut packages = packages.clone();
-                packages.insert(ALWAYS_TESTED.to_owned());
-                self::selection(&Touched::Packages(packages))
-            }
-        };
-        suite::run_tests(workspace, &tested, rail.as_deref())
-    });
+    report.step("linters", || lint::check(workspace));
+    let tested = self::selection(&touched.clone().with(ALWAYS_TESTED));
+    let drives_rail = DRIVE_RAIL.iter().any(|package| touched.includes(package));
+    if let Some(suite) = Suite::build(workspace, &tested, drives_rail, &mut report) {
+        suite.run_all(&mut report);
+    }
     Ok(report.finish())
 }
 
@@ -70,6 +54,13 @@ enum Touched {
 }
 
 impl Touched {
+    fn with(mut self, package: &str) -> Touched {
+        if let Touched::Packages(packages) = &mut self {
+            packages.insert(package.to_owned());
+        }
+        self
+    }
+
     fn includes(&self, package: &str) -> bool {
         match self {
             Touched::All => true,
@@ -78,17 +69,17 @@ impl Touched {
     }
 }
 
-/// The arguments that select these packages for cargo.
+/// The arguments that select these packages for cargo, with the features of the whole workspace.
 fn selection(touched: &Touched) -> Vec<String> {
     match touched {
         Touched::All => vec!["--workspace".to_owned()],
-        Touched::Packages(packages) => {
-            let mut packages = packages.clone();
-            if BRING_ROCKSDB.iter().any(|package| packages.contains(*package)) {
-                packages.insert(KEEPS_ROCKSDB.to_owned());
-            }
-            packages.iter().map(|package| format!("--package={package}")).collect()
-        }
+        Touched::Packages(packages) if packages.is_empty() => Vec::new(),
+        Touched::Packages(packages) => packages
+            .iter()
+            .map(String::as_str)
+            .chain([FEATURES])
+            .map(|package| format!("--package={package}"))
+            .collect(),
     }
 }
 
@@ -100,7 +91,7 @@ fn touched(paths: &[String]) -> Touched {
         match (parts.next(), parts.next()) {
             (Some("crates"), Some("rail")) => packages.insert("ticketrail".to_owned()),
             (Some("crates"), Some(folder)) => packages.insert(format!("ticketrail-{folder}")),
-            (Some("cluster-tests"), None | Some("src" | "tests" | "interop" | "Cargo.toml")) => {
+            (Some("cluster-tests"), None | Some("src" | "tests" | "interop" | "fixtures" | "Cargo.toml")) => {
                 packages.insert(CLUSTER_TESTS.to_owned())
             }
             (Some("cluster-tests"), Some(folder)) => packages.insert(format!("ticketrail-{folder}")),
@@ -130,7 +121,7 @@ fn changed_paths(workspace: &Workspace) -> Option<Vec<String>> {
     let is_known = |path: &String| {
         let mut parts = path.splitn(3, '/');
         match (parts.next(), parts.next(), parts.next()) {
-            (Some("cluster-tests"), Some("src" | "tests" | "interop"), _) => true,
+            (Some("cluster-tests"), Some("src" | "tests" | "interop" | "fixtures"), _) => true,
             (Some(home @ ("crates" | "cluster-tests")), Some(folder), Some(_)) => {
                 workspace.root().join(home).join(folder).join("Cargo.toml").is_file()
             }
@@ -168,12 +159,12 @@ mod tests {
     }
 
     #[test]
-    fn a_crate_that_brings_rocksdb_is_not_selected_alone() {
+    fn no_crate_is_selected_without_the_features_of_the_workspace() {
         assert_eq!(
             selection(&packages(&["ticketrail-storage"])),
-            ["--package=ticketrail-proto", "--package=ticketrail-storage"]
+            ["--package=ticketrail-storage", "--package=ticketrail-features"]
         );
-        assert_eq!(selection(&packages(&["ticketrail-core"])), ["--package=ticketrail-core"]);
+        assert_eq!(selection(&packages(&[])), [""; 0]);
         assert_eq!(selection(&Touched::All), ["--workspace"]);
     }
 

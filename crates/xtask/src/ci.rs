@@ -5,7 +5,7 @@ use std::process::ExitCode;
 use crate::report::Report;
 use crate::suite;
 use crate::workspace::Workspace;
-use crate::{arrows, sim, site, tidy};
+use crate::{arrows, lint, sim, site, tidy};
 
 /// Runs every step, even if an earlier one has failed, and prints the summary line.
 pub(crate) fn run(workspace: &Workspace) -> Result<ExitCode, String> {
@@ -13,6 +13,7 @@ pub(crate) fn run(workspace: &Workspace) -> Result<ExitCode, String> {
     report.command("format", workspace.cargo("fmt").args(["--all", "--check"]));
     report.step("arrows", || arrows::check(workspace));
     report.step("tidy", || tidy::check(workspace));
+    report.step("linters", || lint::check(workspace));
     report.step("simulation without RocksDB", || sim::is_lean(workspace));
     // It must be possible to install the command line without a C++ compiler, and to build the simulation without RocksDB.
     let lean = ["--no-default-features", "--package"];

@@ -9,6 +9,8 @@ pub(crate) enum Command {
     Test,
     Check,
     Ci,
+    Soak,
+    Lint,
     Arrows,
     Tidy,
     Site,
@@ -27,6 +29,8 @@ impl Command {
         Command::Test,
         Command::Check,
         Command::Ci,
+        Command::Soak,
+        Command::Lint,
         Command::Arrows,
         Command::Tidy,
         Command::Site,
@@ -50,6 +54,8 @@ impl Command {
             Command::Test => "test",
             Command::Check => "check",
             Command::Ci => "ci",
+            Command::Soak => "soak",
+            Command::Lint => "lint",
             Command::Arrows => "arrows",
             Command::Tidy => "tidy",
             Command::Site => "site",
@@ -66,13 +72,20 @@ impl Command {
     pub(crate) fn passes_arguments(self) -> bool {
         match self {
             Command::Demo
+            | Command::Soak
             | Command::Bench
             | Command::CheckHistory
             | Command::Sim
             | Command::Planted
             | Command::Chaos
             | Command::Interop => true,
-            Command::Test | Command::Check | Command::Ci | Command::Arrows | Command::Tidy | Command::Site => false,
+            Command::Test
+            | Command::Check
+            | Command::Ci
+            | Command::Lint
+            | Command::Arrows
+            | Command::Tidy
+            | Command::Site => false,
         }
     }
 
@@ -80,8 +93,11 @@ impl Command {
     pub(crate) fn purpose(self) -> Option<Purpose> {
         match self {
             Command::Demo | Command::Bench => Some(Purpose::Build),
-            Command::Test | Command::Check | Command::Ci | Command::Chaos | Command::Interop => Some(Purpose::Test),
+            Command::Test | Command::Check | Command::Ci | Command::Soak | Command::Chaos | Command::Interop => {
+                Some(Purpose::Test)
+            }
             Command::Arrows
+            | Command::Lint
             | Command::Tidy
             | Command::Site
             | Command::CheckHistory
@@ -94,14 +110,19 @@ impl Command {
         match self {
             Command::Demo => "demo [args] | demo queues [args]",
             Command::Bench => "bench [peers | args of `rail bench`]",
+            Command::Soak => "soak [CAMPAIGN]...",
             Command::CheckHistory => "check-history DIR",
             Command::Sim => "sim [--seeds N] [--seed S]",
             Command::Planted => "planted [--bug NAME] [--seeds N]",
             Command::Chaos => "chaos [--drill NAME] [--seconds N]",
             Command::Interop => "interop [--times N] [--kill-leader 10s]",
-            Command::Test | Command::Check | Command::Ci | Command::Arrows | Command::Tidy | Command::Site => {
-                self.name()
-            }
+            Command::Test
+            | Command::Check
+            | Command::Ci
+            | Command::Lint
+            | Command::Arrows
+            | Command::Tidy
+            | Command::Site => self.name(),
         }
     }
 
@@ -111,6 +132,8 @@ impl Command {
             Command::Test => "all tests",
             Command::Check => "before each commit: format, clippy, arrows, tests of what was touched",
             Command::Ci => "the whole gate: lints, arrows, house rules, docs, all tests",
+            Command::Soak => "the long campaigns, of which the gate runs a short form",
+            Command::Lint => "linters and type checkers on what is not Rust",
             Command::Arrows => "which crate may depend on which, and where a library may be named",
             Command::Tidy => "house rules for the text of the tree",
             Command::Site => "the pages in docs/ as a site, with a search",
@@ -132,17 +155,18 @@ impl Command {
             }
             Command::Test => {
                 "Sets the machine up, builds `rail`, runs every test of every crate, doc tests included, and ends with\n\
-                 the line `N passed, N failed`. The tests find the program through TICKETRAIL_TEST_RAIL_BIN.\n\
+                 the time of each step and test program, and the line `N passed, N failed`. Test programs run side by\n\
+                 side. The tests find the program through TICKETRAIL_TEST_RAIL_BIN.\n\
                  A test that needs root and has none prints `skipped: needs root`; with CI=true a skip is a failure.\n\
                  A build that fails and a test program that dies each count as one failure.\n"
             }
             Command::Check => {
                 "A few minutes: cargo fmt --check, clippy (warnings are errors) on the crates that differ from `main`,\n\
-                 arrows, the tests of `core` and of those crates. Changes outside the crates count for all of them.\n"
+                 arrows, lint, the tests of `core` and of those crates. Changes outside the crates count for all of them.\n"
             }
             Command::Ci => {
-                "cargo fmt --check, arrows, tidy, site, clippy on everything (warnings are errors), a build of the command line\n\
-                 alone and of the storage without RocksDB, docs (warnings are errors), then `test`. A step that fails\n\
+                "cargo fmt --check, arrows, tidy, lint, site, clippy on everything (warnings are errors), a build of the command\n\
+                 line alone and of the storage without RocksDB, docs (warnings are errors), then `test`. A step that fails\n\
                  counts as one failure and the others still run. Prints the time of each, then `N passed, N failed`.\n"
             }
             Command::Arrows => {
@@ -188,6 +212,12 @@ impl Command {
                  `cargo xtask chaos --list` names them, `cargo xtask chaos --help` shows what can be set.\n"
             }
             Command::Interop => crate::interop::USAGE,
+            Command::Soak => crate::soak::USAGE,
+            Command::Lint => {
+                "Runs the usual linter of its language on each source file, and the usual type checker on those that are no\n\
+                 tests: ruff and mypy, ESLint and tsc, ShellCheck. Installs them if there is such a file. Files from before\n\
+                 this check are listed in crates/xtask/src/lint/exempt.txt. A language without a linter is a failure.\n"
+            }
         }
     }
 

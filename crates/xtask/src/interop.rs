@@ -4,8 +4,8 @@
 use std::process::ExitCode;
 
 use crate::report::Report;
-use crate::suite;
-use crate::workspace::{Profile, Workspace};
+use crate::suite::Suite;
+use crate::workspace::Workspace;
 
 /// The help text.
 pub(crate) const USAGE: &str = "\
@@ -106,16 +106,24 @@ pub(crate) fn run(workspace: &Workspace, args: &[String]) -> Result<ExitCode, St
         print!("{USAGE}");
         return Ok(ExitCode::SUCCESS);
     }
-    let options = Options::parse(args)?;
-    let rail = workspace.build_rail(Profile::Dev)?;
     let mut report = Report::default();
-    for Part { name, filter, sizes } in options.parts() {
-        // With the whole workspace, everything is built with the same features as for `cargo xtask test`.
-        let selection = ["--workspace", "--test=interop"].into_iter().chain(filter).map(str::to_owned);
-        let selection: Vec<String> = selection.collect();
-        report.tests(&name, || suite::run_tests_of_size(workspace, &selection, Some(&rail), &sizes));
-    }
+    add_runs(workspace, args, &mut report)?;
     Ok(report.finish())
+}
+
+/// Adds the runs that `args` ask for to `report`.
+pub(crate) fn add_runs(workspace: &Workspace, args: &[String], report: &mut Report) -> Result<(), String> {
+    let options = Options::parse(args)?;
+    // With the whole workspace, everything is built with the same features as for `cargo xtask test`.
+    let selection = ["--workspace", "--test=interop"].map(str::to_owned);
+    if let Some(suite) = Suite::build(workspace, &selection, true, report) {
+        for Part { name, filter, sizes } in options.parts() {
+            report.tests(&format!("interop, {name}"), || {
+                suite.run_one("cluster-tests/interop", filter.as_slice(), &sizes)
+            });
+        }
+    }
+    Ok(())
 }
 
 #[cfg(test)]

@@ -23,6 +23,11 @@ pub(crate) struct Tally {
 }
 
 impl Tally {
+    /// One failure, with its reason.
+    pub(crate) fn failure(reason: String) -> Tally {
+        Tally { failed: 1, failures: vec![reason], ..Tally::default() }
+    }
+
     /// Adds the results of another run.
     pub(crate) fn add(&mut self, other: Tally) {
         self.passed += other.passed;

@@ -3,12 +3,13 @@
 //! - [`help`]: the commands and their help texts;
 //! - [`setup`]: the programs and libraries that the commands need, and their installation;
 //! - [`workspace`]: paths, and calls of cargo; [`report`]: the steps of a run, their times, and the summary;
-//! - [`demo`], [`suite`] (`test`), [`check`], [`ci`], [`mod@bench`], [`check_history`], [`sim`], [`planted`],
+//! - [`demo`], [`suite`] (`test`), [`check`], [`ci`], [`soak`], [`mod@bench`], [`check_history`], [`sim`], [`planted`],
 //!   [`chaos`], [`interop`]: one command each;
 //!   [`peers`] (`bench peers`);
 //! - [`site`]: the pages in `docs/` as a site;
 //! - [`packages`]: packages from PyPI, npm and crates.io that tests need;
 //! - [`arrows`]: the rules for dependencies; [`tidy`]: the rules for the text of all files;
+//! - [`lint`]: the linters and type checkers for other languages than Rust;
 //! - [`tree`], [`rust_text`]: all files, and the code of a Rust file without its comments and strings;
 //! - [`libtest`]: reads the output of `cargo test`.
 
@@ -22,6 +23,7 @@ mod demo;
 mod help;
 mod interop;
 mod libtest;
+mod lint;
 mod packages;
 mod peers;
 mod planted;
@@ -30,6 +32,7 @@ mod rust_text;
 mod setup;
 mod sim;
 mod site;
+mod soak;
 mod suite;
 mod tidy;
 mod tree;
@@ -103,6 +106,8 @@ fn run(command: Command, args: &[String]) -> Result<ExitCode, String> {
         Command::Test => suite::run(&workspace),
         Command::Check => check::run(&workspace),
         Command::Ci => ci::run(&workspace),
+        Command::Soak => soak::run(&workspace, args),
+        Command::Lint => lint::run(&workspace),
         Command::Arrows => arrows::run(&workspace),
         Command::Tidy => tidy::run(&workspace),
         Command::Site => site::run(&workspace),

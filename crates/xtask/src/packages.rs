@@ -55,6 +55,16 @@ pub(crate) fn ensure(workspace: &Workspace) -> Installed {
     installed
 }
 
+/// The folder with `ruff` and `mypy`, which are installed next to the build.
+pub(crate) fn python_linters(workspace: &Workspace) -> Result<PathBuf, String> {
+    python::LINTERS.ensure(workspace)
+}
+
+/// The folder whose `node_modules` has ESLint and TypeScript, which are installed next to the build.
+pub(crate) fn node_linters(workspace: &Workspace) -> Result<PathBuf, String> {
+    node::ensure_list(workspace, "crates/xtask/src/lint/node", "node-linters")
+}
+
 /// The path of `mdbook`, which is installed next to the build if it is not on PATH.
 pub(crate) fn mdbook(workspace: &Workspace) -> Result<PathBuf, String> {
     if let Some(program) = find_program("mdbook") {

@@ -6,8 +6,9 @@ use std::time::{Duration, Instant};
 use crate::libtest::Tally;
 
 /// The results of a run so far.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct Report {
+    begun: Instant,
     steps: Vec<Step>,
     tally: Tally,
 }
@@ -18,27 +19,60 @@ struct Step {
     took: Duration,
     /// Why it failed.
     problem: Option<String>,
+    /// The times of its parts, the longest first.
+    parts: Vec<(String, Duration)>,
+}
+
+/// A part that takes less time than this is not listed.
+const WORTH_LISTING: Duration = Duration::from_secs(5);
+
+impl Default for Report {
+    fn default() -> Self {
+        Self { begun: Instant::now(), steps: Vec::new(), tally: Tally::default() }
+    }
 }
 
 impl Report {
-    /// Runs a step. If it fails, the run goes on.
-    pub(crate) fn step(&mut self, name: &str, work: impl FnOnce() -> Result<(), String>) {
+    /// Runs a step, and returns its result. If it fails, the run goes on.
+    pub(crate) fn step<T>(&mut self, name: &str, work: impl FnOnce() -> Result<T, String>) -> Option<T> {
         eprintln!("== {name}");
         let start = Instant::now();
-        let problem = work().err();
+        let result = work();
+        let problem = result.as_ref().err().cloned();
         if let Some(problem) = &problem {
             eprintln!("{name}: {problem}");
         }
-        self.steps.push(Step { name: name.to_owned(), took: start.elapsed(), problem });
+        self.steps.push(Step { name: name.to_owned(), took: start.elapsed(), problem, parts: Vec::new() });
+        result.ok()
+    }
+
+    /// Notes where the time of the last step went. Its parts may have run side by side.
+    pub(crate) fn break_down(&mut self, mut parts: Vec<(String, Duration)>) {
+        parts.retain(|(_, took)| *took >= WORTH_LISTING);
+        parts.sort_by_key(|(_, took)| std::cmp::Reverse(*took));
+        if let Some(step) = self.steps.last_mut() {
+            step.parts = parts.into_iter().map(|(name, took)| (format!("  {name}"), took)).collect();
+        }
+    }
+
+    /// Adds the steps of a report that was made beside this one.
+    pub(crate) fn add(&mut self, other: Report) {
+        self.steps.extend(other.steps);
+        self.tally.add(other.tally);
     }
 
     /// Runs a step that is a single command.
-    pub(crate) fn command(&mut self, name: &str, command: &mut Command) {
+    pub(crate) fn command(&mut self, name: &str, command: &mut Command) -> Option<()> {
         self.step(name, || match command.status() {
             Ok(status) if status.success() => Ok(()),
             Ok(status) => Err(format!("expected {command:?} to succeed, but it ended with {status}")),
             Err(error) => Err(format!("expected to start {command:?}, but it failed: {error}")),
-        });
+        })
+    }
+
+    /// Runs a command that counts as one test.
+    pub(crate) fn campaign(&mut self, name: &str, command: &mut Command) {
+        self.tally.passed += u64::from(self.command(name, command).is_some());
     }
 
     /// Runs a step that runs tests.
@@ -75,11 +109,17 @@ impl Report {
                 text.push_str(&format!("FAILED {}: {problem}\n\n", step.name));
             }
         }
-        let width = self.steps.iter().map(|step| step.name.len()).max().unwrap_or_default();
+        let parts = self.steps.iter().flat_map(|step| &step.parts).map(|(name, _)| name);
+        let width = self.steps.iter().map(|step| &step.name).chain(parts).map(String::len).max().unwrap_or_default();
+        let line = |name: &str, took: Duration, verdict: &str| {
+            format!("{name:width$}  {:>7.1} s{verdict}\n", took.as_secs_f64())
+        };
         for step in &self.steps {
             let verdict = if step.problem.is_none() { "" } else { "  FAILED" };
-            text.push_str(&format!("{:width$}  {:>7.1} s{verdict}\n", step.name, step.took.as_secs_f64()));
+            text.push_str(&line(&step.name, step.took, verdict));
+            text.extend(step.parts.iter().map(|(name, took)| line(name, *took, "")));
         }
+        text.push_str(&line("in all", self.begun.elapsed(), ""));
         if self.tally.skipped > 0 {
             text.push_str(&format!("{} skipped, see `skipped:` above\n", self.tally.skipped));
         }
@@ -96,7 +136,7 @@ mod tests {
     #[test]
     fn a_failed_step_counts_once_and_the_last_line_stands_alone() {
         let mut report = Report::default();
-        report.step("fmt", || Err("crooked".to_owned()));
+        report.step("fmt", || Err::<(), _>("crooked".to_owned()));
         report.step("arrows", || Ok(()));
         report.tests("tests", || {
             let failures = vec!["acks\n    assertion failed".to_owned()];
@@ -109,6 +149,16 @@ mod tests {
         assert!(text.contains("1 skipped"), "{text}");
         assert!(text.contains("FAILED fmt: crooked\n"), "{text}");
         assert!(text.contains("FAILED acks\n    assertion failed\n"), "{text}");
+    }
+
+    #[test]
+    fn the_longest_parts_of_a_step_stand_below_it() {
+        let mut report = Report::default();
+        report.step("tests", || Ok(()));
+        let parts = [("quick", 1), ("slow", 20), ("slowest", 300)];
+        report.break_down(parts.map(|(name, seconds)| (name.to_owned(), Duration::from_secs(seconds))).to_vec());
+        let (text, _) = report.summary();
+        assert!(text.contains(" s\n  slowest    300.0 s\n  slow        20.0 s\nin all "), "{text}");
     }
 
     #[test]

@@ -28,13 +28,8 @@ pub(crate) fn build(workspace: &Workspace, args: &[&str]) -> Result<PathBuf, Str
 
 /// Checks that the simulation can be built without RocksDB.
 pub(crate) fn is_lean(workspace: &Workspace) -> Result<(), String> {
-    let mut tree = workspace.cargo("tree");
-    tree.args(["--locked", "--package", "ticketrail-sim", "--edges", "normal,build", "--prefix", "none"]);
-    let output = tree.output().map_err(|error| format!("expected to start cargo tree, but it failed: {error}"))?;
-    if !output.status.success() {
-        return Err(format!("expected cargo tree to succeed, but {}", String::from_utf8_lossy(&output.stderr)));
-    }
-    if String::from_utf8_lossy(&output.stdout).lines().any(|line| line.starts_with(ROCKSDB)) {
+    let packages = workspace.packages_of(&["--package", "ticketrail-sim", "--edges", "normal,build"])?;
+    if packages.iter().any(|package| package.starts_with(ROCKSDB)) {
         return Err(format!("expected ticketrail-sim to build without {ROCKSDB}, but it brings it"));
     }
     Ok(())

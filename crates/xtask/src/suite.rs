@@ -1,171 +1,125 @@
-//! `cargo xtask test`: runs and counts all tests.
+//! `cargo xtask test`: builds all test programs once, runs them side by side, and counts the results.
+//!
+//! - [`programs`]: builds the test programs; [`lanes`]: which of them run at the same time;
+//! - [`counted`]: runs one, and counts its results.
 
-use std::io::{BufRead, BufReader, Write};
-use std::path::Path;
-use std::process::{ChildStdout, Command, ExitCode, Stdio};
-use std::sync::mpsc::{Receiver, RecvTimeoutError, sync_channel};
+mod counted;
+mod lanes;
+mod programs;
+
+use std::ffi::OsString;
+use std::process::{Command, ExitCode};
 use std::time::{Duration, Instant};
 
-use crate::libtest::{Reader, Tally};
+use self::lanes::Lane;
+use self::programs::Program;
+use crate::libtest::Tally;
 use crate::packages;
-use crate::planted;
 use crate::report::Report;
 use crate::workspace::{Profile, RAIL_BIN, Workspace};
 
-/// How long the output may stay open after cargo has ended. If it takes longer, a test has left a process behind.
+/// How long the output may stay open after a test program has ended. If it takes longer, a test has left a process behind.
 const STRAGGLERS: Duration = Duration::from_secs(5);
 
-/// The most lines that wait to be shown.
-const LINES_WAITING: usize = 1024;
-
-/// Builds `rail`, runs all tests, and prints the summary line.
+/// Builds and runs all tests, and prints the summary line.
 pub(crate) fn run(workspace: &Workspace) -> Result<ExitCode, String> {
     let mut report = Report::default();
     add_all_tests(workspace, &mut report);
     Ok(report.finish())
 }
 
-/// Adds three steps to `report`: building `rail`, all tests of the workspace, and the planted bugs.
+/// Adds the steps that build and run all tests of the workspace to `report`.
 pub(crate) fn add_all_tests(workspace: &Workspace, report: &mut Report) {
-    report.tests("tests", || {
-        let rail = workspace.build_rail(Profile::Dev)?;
-        run_tests(workspace, &["--workspace".to_owned()], Some(&rail))
-    });
-    report.step("planted bugs", || planted::few(workspace));
+    if let Some(suite) = Suite::build(workspace, &["--workspace".to_owned()], true, report) {
+        suite.run_all(report);
+    }
 }
 
-/// Runs the tests of the packages that `selection` names, shows their output, and counts the results.
-pub(crate) fn run_tests(workspace: &Workspace, selection: &[String], rail: Option<&Path>) -> Result<Tally, String> {
-    run_tests_of_size(workspace, selection, rail, &[])
+/// Test programs that are built, and what they need to run.
+pub(crate) struct Suite<'a> {
+    workspace: &'a Workspace,
+    /// The arguments that select the packages for cargo.
+    selection: &'a [String],
+    programs: Vec<Program>,
+    /// The variables that tell tests where `rail` and the installed packages are.
+    variables: Vec<(&'static str, OsString)>,
 }
 
-/// The same with variables that tell tests how large they are.
-pub(crate) fn run_tests_of_size(
-    workspace: &Workspace,
-    selection: &[String],
-    rail: Option<&Path>,
-    sizes: &[(&str, String)],
-) -> Result<Tally, String> {
-    let mut command = workspace.cargo("test");
-    command.args(selection).args(["--no-fail-fast", "--", "--show-output"]).envs(sizes.iter().cloned());
-    let mut problems = Vec::new();
-    if let Some(rail) = rail {
-        let installed = packages::ensure(workspace);
-        command.env(RAIL_BIN, rail).envs(installed.folders);
-        problems = installed.problems;
+impl<'a> Suite<'a> {
+    /// Builds the tests that `selection` names, as a step of `report`. With `outside`, also builds `rail` and installs the packages
+    /// for tests that drive it from outside. `None`: the build failed.
+    pub(crate) fn build(
+        workspace: &'a Workspace,
+        selection: &'a [String],
+        outside: bool,
+        report: &mut Report,
+    ) -> Option<Self> {
+        let mut variables = Vec::new();
+        let programs = report.step("build", || {
+            let programs = programs::build(workspace, selection)?;
+            if outside {
+                variables.push((RAIL_BIN, workspace.build_rail(Profile::Dev)?.into()));
+            }
+            Ok(programs)
+        })?;
+        if outside {
+            report.step("packages", || {
+                let installed = packages::ensure(workspace);
+                variables.extend(installed.folders.into_iter().map(|(name, folder)| (name, folder.into())));
+                // They tell why tests will be skipped.
+                if skips_are_failures() && !installed.problems.is_empty() {
+                    return Err(installed.problems.join("\n"));
+                }
+                installed.problems.iter().for_each(|problem| eprintln!("tests will be skipped: {problem}"));
+                Ok(())
+            });
+        }
+        Some(Suite { workspace, selection, programs, variables })
     }
-    let mut tally = counted(&mut command, &mut std::io::stdout(), skips_are_failures(), STRAGGLERS)?;
-    // They tell why tests were skipped.
-    if skips_are_failures() {
-        tally.failures.append(&mut problems);
+
+    /// Runs all programs and the doc tests, side by side, as a step of `report`.
+    pub(crate) fn run_all(&self, report: &mut Report) {
+        let mut docs = self.workspace.cargo("test");
+        docs.args(self.selection).args(["--doc", "--no-fail-fast", "--"]);
+        let programs = self.programs.iter().map(|program| (program.name.as_str(), program.command()));
+        let jobs = programs.chain([(lanes::DOC_TESTS, docs)]).collect();
+        let mut parts = Vec::new();
+        report.tests("tests", || {
+            let mut all = Tally::default();
+            for (name, took, tally) in lanes::run(jobs, |name, command| self.run_quietly(name, command)) {
+                parts.push((name.to_owned(), took));
+                all.add(tally);
+            }
+            Ok(all)
+        });
+        report.break_down(parts);
     }
-    for problem in problems {
-        eprintln!("tests were skipped: {problem}");
+
+    /// Runs the program `name`, and shows its output as it comes. `args` are for libtest; `sizes` tell tests how large they are.
+    pub(crate) fn run_one(&self, name: &str, args: &[&str], sizes: &[(&str, String)]) -> Result<Tally, String> {
+        let program = self.programs.iter().find(|program| program.name == name);
+        let mut command =
+            program.ok_or_else(|| format!("expected the test program {name}, but it is not built"))?.command();
+        self.count(command.args(args).envs(sizes.iter().cloned()), &mut std::io::stdout())
     }
-    Ok(tally)
+
+    /// Runs a program, and shows its output at its end, so that it does not mix with that of others.
+    fn run_quietly<'n>(&self, name: &'n str, command: Command) -> (&'n str, Duration, Tally) {
+        let (begun, mut output) = (Instant::now(), Vec::new());
+        let tally = self.count(&mut Lane::of(name).prepare(command), &mut output);
+        let mut tally = tally.unwrap_or_else(Tally::failure);
+        tally.failures.iter_mut().for_each(|failure| failure.insert_str(0, &format!("{name}: ")));
+        println!("-- {name}{}", String::from_utf8_lossy(&output));
+        (name, begun.elapsed(), tally)
+    }
+
+    fn count(&self, command: &mut Command, out: &mut dyn std::io::Write) -> Result<Tally, String> {
+        command.arg("--show-output").envs(self.variables.iter().cloned());
+        counted::counted(command, out, skips_are_failures(), STRAGGLERS)
+    }
 }
 
 /// Whether a skipped test counts as a failure, as it does in CI.
 fn skips_are_failures() -> bool {
     std::env::var_os("CI").is_some_and(|value| value == "true")
-}
-
-/// Runs `command`, shows its output on `out` as it comes, and counts the results. After `command` has ended, it waits
-/// at most `stragglers` until the output is closed.
-fn counted(command: &mut Command, out: &mut dyn Write, strict: bool, stragglers: Duration) -> Result<Tally, String> {
-    let mut child = command
-        .stdout(Stdio::piped())
-        .spawn()
-        .map_err(|error| format!("expected to start {command:?}, but it failed: {error}"))?;
-    let output = child.stdout.take().ok_or("expected the output of cargo test, but it has none")?;
-    let lines = lines_of(output);
-    let mut reader = Reader::new(strict);
-    let mut ended: Option<Instant> = None;
-    let mut left_open = false;
-    loop {
-        match lines.recv_timeout(Duration::from_millis(100)) {
-            Ok(line) => show(out, &reader.line(&line))?,
-            Err(RecvTimeoutError::Disconnected) => break,
-            Err(RecvTimeoutError::Timeout) => {
-                let exited = child.try_wait().map_err(|error| format!("expected to ask for cargo, but {error}"))?;
-                if exited.is_some() && ended.get_or_insert_with(Instant::now).elapsed() > stragglers {
-                    left_open = true;
-                    break;
-                }
-            }
-        }
-    }
-    let status = child.wait().map_err(|error| format!("expected cargo to end, but waiting failed: {error}"))?;
-    let mut tally = reader.finish(status.success());
-    if left_open {
-        eprintln!("expected all processes of the tests to have ended, but one still holds their output open");
-        tally.failed += 1;
-    }
-    Ok(tally)
-}
-
-/// Reads lines in a separate thread, so that a process that was left behind cannot block this one for ever.
-fn lines_of(output: ChildStdout) -> Receiver<String> {
-    let (sender, receiver) = sync_channel(LINES_WAITING);
-    std::thread::spawn(move || {
-        let mut input = BufReader::new(output);
-        let mut bytes = Vec::new();
-        loop {
-            bytes.clear();
-            match input.read_until(b'\n', &mut bytes) {
-                Ok(0) | Err(_) => return,
-                Ok(_) => {}
-            }
-            let line = String::from_utf8_lossy(&bytes);
-            if sender.send(line.trim_end_matches(['\n', '\r']).to_owned()).is_err() {
-                return;
-            }
-        }
-    });
-    receiver
-}
-
-fn show(out: &mut dyn Write, lines: &[String]) -> Result<(), String> {
-    for line in lines {
-        writeln!(out, "{line}").map_err(|error| format!("expected to write to the terminal, but {error}"))?;
-    }
-    out.flush().map_err(|error| format!("expected to write to the terminal, but {error}"))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// The shown lines and the counted results for `script`. The lines do not go to stdout, because the results of
-    /// these tests are counted there.
-    fn shell(script: &str) -> (String, (u64, u64, u64)) {
-        let mut shown = Vec::new();
-        let mut command = Command::new("sh");
-        let tally = counted(command.args(["-c", script]), &mut shown, false, Duration::from_millis(200));
-        (String::from_utf8(shown).expect("text"), tally.expect("a shell runs").counts())
-    }
-
-    const PASSED: &str =
-        "test result: ok. 1 passed; 0 failed; 0 ignored; 0 measured; 0 filtered out; finished in 0.00s";
-
-    #[test]
-    fn the_output_of_a_real_process_is_counted() {
-        let (shown, tally) = shell(&format!("echo 'running 1 test'; echo '{PASSED}'"));
-        assert_eq!(shown, format!("running 1 test\n{PASSED}\n"));
-        assert_eq!(tally, (1, 0, 0));
-    }
-
-    #[test]
-    fn a_build_that_fails_is_one_failure() {
-        assert_eq!(shell("exit 101").1, (0, 1, 0));
-    }
-
-    #[test]
-    fn a_process_left_behind_ends_the_wait_and_is_a_failure() {
-        let begun = Instant::now();
-        let (shown, tally) = shell(&format!("sleep 4 & echo '{PASSED}'; exit 0"));
-        assert_eq!(shown, format!("{PASSED}\n"));
-        assert_eq!(tally, (1, 1, 0));
-        assert!(begun.elapsed() < Duration::from_secs(4), "{:?}", begun.elapsed());
-    }
 }

@@ -1,10 +1,11 @@
 //! The paths of the workspace, and calls of cargo.
 
+use std::collections::BTreeSet;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode, Stdio};
 
-use cargo_metadata::{CargoOpt, DependencyKind, Message, Metadata, MetadataCommand};
+use cargo_metadata::{Artifact, CargoOpt, DependencyKind, Message, Metadata, MetadataCommand};
 
 /// The environment variable that tells tests the path of a built `rail`.
 pub(crate) const RAIL_BIN: &str = "TICKETRAIL_TEST_RAIL_BIN";
@@ -88,6 +89,18 @@ impl Workspace {
             .map_err(|error| format!("expected the dependency graph, but cargo metadata failed: {error}"))
     }
 
+    /// The packages that `cargo tree` finds with `args`, each as `NAME VERSION: FEATURES`.
+    pub(crate) fn packages_of(&self, args: &[&str]) -> Result<BTreeSet<String>, String> {
+        let mut tree = self.cargo("tree");
+        tree.args(["--locked", "--prefix", "none", "--format", "{p}: {f}"]).args(args);
+        let output = tree.output().map_err(|error| format!("expected to start cargo tree, but it failed: {error}"))?;
+        if !output.status.success() {
+            return Err(format!("expected cargo tree to succeed, but {}", String::from_utf8_lossy(&output.stderr)));
+        }
+        let text = String::from_utf8_lossy(&output.stdout);
+        Ok(text.lines().map(|line| line.trim_end_matches(" (*)").to_owned()).collect())
+    }
+
     /// Builds `rail` and returns its path.
     pub(crate) fn build_rail(&self, profile: Profile) -> Result<PathBuf, String> {
         match profile {
@@ -119,26 +132,46 @@ fn test_features(metadata: &Metadata) -> Vec<String> {
 
 /// Runs cargo, and returns the path of the program or test program `name` that it built. `command` must ask for messages in JSON.
 pub(crate) fn built(command: &mut Command, name: &str) -> Result<PathBuf, String> {
+    let named = artifacts(command, &format!("`{name}`"))?.into_iter().filter(|artifact| artifact.target.name == name);
+    let program = named.filter_map(|artifact| artifact.executable).next_back();
+    program.map(Into::into).ok_or_else(|| format!("expected cargo to name the program `{name}`, but it did not"))
+}
+
+/// Runs cargo to build `what`, and returns all that the build consists of. `command` must ask for messages in JSON.
+pub(crate) fn artifacts(command: &mut Command, what: &str) -> Result<Vec<Artifact>, String> {
     let mut child = command
         .stdout(Stdio::piped())
         .spawn()
         .map_err(|error| format!("expected to start cargo, but it failed: {error}"))?;
     let output = child.stdout.take().ok_or("expected the output of cargo, but it has none")?;
-    let mut program = None;
+    let mut artifacts = Vec::new();
     for message in Message::parse_stream(std::io::BufReader::new(output)) {
         let message = message.map_err(|error| format!("expected cargo's messages, but reading failed: {error}"))?;
-        if let Message::CompilerArtifact(artifact) = message
-            && artifact.target.name == name
-            && let Some(path) = artifact.executable
-        {
-            program = Some(path.into_std_path_buf());
+        if let Message::CompilerArtifact(artifact) = message {
+            artifacts.push(artifact);
         }
     }
     let status = child.wait().map_err(|error| format!("expected cargo to end, but waiting failed: {error}"))?;
     if !status.success() {
-        return Err(format!("expected `{name}` to build, but cargo failed; its messages stand above"));
+        return Err(format!("expected {what} to build, but cargo failed; its messages stand above"));
     }
-    program.ok_or_else(|| format!("expected cargo to name the program `{name}`, but it did not"))
+    Ok(artifacts)
+}
+
+/// The same command, which gets only the processor time that other programs leave.
+pub(crate) fn at_low_priority(command: &Command) -> Command {
+    let mut nice = Command::new("nice");
+    nice.args(["-n", "19"]).arg(command.get_program()).args(command.get_args()).stdin(Stdio::null());
+    if let Some(folder) = command.get_current_dir() {
+        nice.current_dir(folder);
+    }
+    for (name, value) in command.get_envs() {
+        match value {
+            Some(value) => nice.env(name, value),
+            None => nice.env_remove(name),
+        };
+    }
+    nice
 }
 
 /// Replaces this process with a program. Returns only if that fails.

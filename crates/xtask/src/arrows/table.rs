@@ -25,7 +25,7 @@ pub(super) struct Row {
 /// server ──► console ──► client: the console is a client like any other (record 0028)
 /// rail ──► outbox ──► client;  rail, peers ──► bench ──► client (record 0035)
 /// quickcart ──► client: the example is a client like any other;  rail, quickcart ──► demo (record 0024)
-/// cluster-tests ──► client, audit, disk; and storage, core, node to open the directory of a stopped node;  peers ──► client
+/// cluster-tests ──► client, audit, disk, demo; and storage, core, node to open the directory of a stopped node;  peers ──► client
 /// chaos ──► cluster-tests, client, history, load
 /// audit ──► history; and storage, core, without RocksDB
 /// sim ──► api, node, storage, core, proto, without RocksDB
@@ -258,6 +258,7 @@ pub(super) const CRATES: &[Row] = &[
             "ticketrail-node",
             "ticketrail-audit",
             "ticketrail-certificates",
+            "ticketrail-demo",
             "ticketrail-disk",
             "ticketrail-poll",
             "ticketrail-proto",

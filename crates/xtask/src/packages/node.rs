@@ -19,9 +19,14 @@ const NODE: u32 = 20;
 
 /// Returns the folder, and installs the packages if needed.
 pub(super) fn ensure(workspace: &Workspace) -> Result<PathBuf, String> {
-    let folder = workspace.target().join("node-packages");
-    prepare(&workspace.root().join(LISTS), &folder)
-        .map_err(|problem| format!("expected the packages of {LISTS}, but {problem}"))?;
+    ensure_list(workspace, LISTS, "node-packages")
+}
+
+/// The same for the list in the folder `lists`, which is installed in `folder` next to the build.
+pub(super) fn ensure_list(workspace: &Workspace, lists: &str, folder: &str) -> Result<PathBuf, String> {
+    let folder = workspace.target().join(folder);
+    prepare(&workspace.root().join(lists), &folder)
+        .map_err(|problem| format!("expected the packages of {lists}, but {problem}"))?;
     Ok(folder)
 }
 

@@ -39,6 +39,10 @@ pub(super) const KUBEMQ: Packages = Packages {
     sources: &["kubemq"],
 };
 
+/// The linter and the type checker for Python. No test uses them.
+pub(super) const LINTERS: Packages =
+    Packages { variable: "", list: "crates/xtask/src/lint/requirements.txt", folder: "python-linters", sources: &[] };
+
 impl Packages {
     /// Returns the folder of the programs, and installs them if needed.
     pub(super) fn ensure(&self, workspace: &Workspace) -> Result<PathBuf, String> {

@@ -1,0 +1,83 @@
+//! `cargo xtask soak`: the long campaigns. The gate runs a short form of each.
+
+use std::process::{Command, ExitCode};
+
+use crate::report::Report;
+use crate::workspace::{Workspace, at_low_priority};
+use crate::{chaos, interop, planted, sim};
+
+/// The help text.
+pub(crate) const USAGE: &str = "\
+Runs these campaigns, or those that are named, and ends with the time of each and `N passed, N failed`. A campaign
+counts as one, except for interop, whose tests are counted. The drills need root.
+
+  seeds     the seeds that once found something, and 200 more  (cargo xtask sim --seeds 200)
+  matrix    a power cut at each point of each ack of a saga    (cargo xtask sim matrix)
+  planted   each planted bug must be caught by a seed          (cargo xtask planted)
+  drills    every drill, with a few rounds of its fault        (cargo xtask chaos --short)
+  interop   other projects' clients, also while leaders die    (cargo xtask interop --kill-leader 10s)
+
+The first three are simulated, and run at low priority beside the others. The commands in brackets can run longer.
+";
+
+const CAMPAIGNS: [&str; 5] = ["seeds", "matrix", "planted", "drills", "interop"];
+
+/// Runs the campaigns that `args` name, or all, and prints the summary line.
+pub(crate) fn run(workspace: &Workspace, args: &[String]) -> Result<ExitCode, String> {
+    if args.iter().any(|arg| arg == "--help" || arg == "-h") {
+        print!("{USAGE}");
+        return Ok(ExitCode::SUCCESS);
+    }
+    let chosen = chosen(args)?;
+    // All is built first, so that no compiler runs beside a drill.
+    let drills = chosen.contains(&"drills").then(|| chaos::drills(workspace)).transpose()?;
+    let hunt = planted::hunt(workspace)?;
+    let sim = |args: &[&str]| -> Result<Command, String> {
+        let mut command = Command::new(sim::build(workspace, &[])?);
+        command.args(args);
+        Ok(command)
+    };
+    let simulated = [("seeds", sim(&["--seeds", "200"])?), ("matrix", sim(&["matrix"])?), ("planted", hunt)];
+    let mut report = Report::default();
+    std::thread::scope(|scope| {
+        let beside = scope.spawn(|| {
+            let mut report = Report::default();
+            for (name, command) in simulated.iter().filter(|(name, _)| chosen.contains(name)) {
+                report.campaign(name, &mut at_low_priority(command));
+            }
+            report
+        });
+        if let Some(mut drills) = drills {
+            report.campaign("drills", drills.arg("--short"));
+        }
+        if chosen.contains(&"interop") {
+            interop::add_runs(workspace, &["--kill-leader", "10s"].map(str::to_owned), &mut report)?;
+        }
+        beside.join().map(|beside| report.add(beside)).map_err(|_| "expected the simulations to end".to_owned())
+    })?;
+    Ok(report.finish())
+}
+
+/// The campaigns that `args` name; all, if they name none.
+fn chosen(args: &[String]) -> Result<Vec<&'static str>, String> {
+    let named = |arg: &String| {
+        let known = CAMPAIGNS.into_iter().find(|name| name == arg);
+        known.ok_or_else(|| format!("expected one of {}, but got `{arg}`", CAMPAIGNS.join(", ")))
+    };
+    if args.is_empty() { Ok(CAMPAIGNS.to_vec()) } else { args.iter().map(named).collect() }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn all_campaigns_run_unless_some_are_named() {
+        assert_eq!(chosen(&[]), Ok(CAMPAIGNS.to_vec()));
+        assert_eq!(chosen(&["drills".to_owned()]), Ok(vec!["drills"]));
+        assert!(
+            chosen(&["drill".to_owned()]).is_err_and(|problem| problem.contains("drills, interop, but got `drill`"))
+        );
+        assert!(CAMPAIGNS.iter().all(|name| USAGE.contains(&format!("\n  {name} "))));
+    }
+}
