@@ -21,8 +21,8 @@ const CCACHE: &str = "/usr/lib/ccache";
 pub(crate) struct Workspace {
     root: PathBuf,
     target: PathBuf,
-    /// The features of our crates that only tests turn on, each as `crate/feature`.
-    test_features: Vec<String>,
+    /// The features of our crates that only tests turn on, as `crate/feature` with commas between.
+    test_features: String,
 }
 
 /// The profile of a build.
@@ -44,7 +44,7 @@ impl Workspace {
                 .exec()
                 .map_err(|error| format!("expected to read the workspace, but cargo metadata failed: {error}"))?;
         Ok(Workspace {
-            test_features: test_features(&metadata),
+            test_features: test_features(&metadata).join(","),
             root: metadata.workspace_root.into_std_path_buf(),
             target: metadata.target_directory.into_std_path_buf(),
         })
@@ -112,7 +112,12 @@ impl Workspace {
     /// Builds the program `name` with the features that `cargo test --workspace` uses, so that no crate is compiled twice.
     /// Returns its path. `args` are further arguments for cargo.
     pub(crate) fn build_as_for_tests(&self, name: &str, args: &[&str]) -> Result<PathBuf, String> {
-        self.build(name, &[&["--workspace", "--features", &self.test_features.join(",")], args].concat())
+        self.build(name, &[&self.as_for_tests(), args].concat())
+    }
+
+    /// The arguments for cargo that give programs the features of the tests.
+    pub(crate) fn as_for_tests(&self) -> [&str; 3] {
+        ["--workspace", "--features", &self.test_features]
     }
 
     /// Builds the program `name` and returns its path. `args` select the packages and the profile.

@@ -4,14 +4,19 @@ use std::collections::BTreeSet;
 
 use crate::workspace::{FEATURES, Workspace};
 
-/// Returns one line for each package that cargo would compile again when only some packages are selected.
+/// Returns one line for each package that cargo would compile again: for the tests of some packages, or for a program like `rail`.
 pub(super) fn breaches(workspace: &Workspace) -> Result<Vec<String>, String> {
     let packages = |selection: &str| workspace.packages_of(&["--edges", "normal,build,dev", selection]);
-    Ok(differences(&packages("--workspace")?, &packages(&format!("--package={FEATURES}"))?))
+    let whole = packages("--workspace")?;
+    let programs = workspace.packages_of(&[&["--edges", "normal,build"], &workspace.as_for_tests()[..]].concat())?;
+    Ok([packages(&format!("--package={FEATURES}"))?, programs]
+        .iter()
+        .flat_map(|some| differences(&whole, some))
+        .collect())
 }
 
 fn differences(whole: &BTreeSet<String>, selected: &BTreeSet<String>) -> Vec<String> {
-    let advice = format!("add what turns them on to the [dev-dependencies] of {FEATURES}");
+    let advice = format!("turn them on in the [dev-dependencies] of {FEATURES}, and in `Workspace::as_for_tests`");
     let others = selected.difference(whole);
     others.map(|package| format!("{package}: expected the features of the whole workspace; {advice}")).collect()
 }
