@@ -61,6 +61,7 @@ mod error;
 mod find;
 mod message;
 mod namespace;
+mod old_names;
 mod position;
 mod producer;
 mod queue;
@@ -101,6 +102,8 @@ pub use message::{
     MessageRetry, MessageState, NewMessage, Outcome,
 };
 pub use namespace::NamespaceInfo;
+#[allow(deprecated, reason = "this is where they are offered")]
+pub use old_names::{DeadReason, Output, Target};
 pub use position::{Batch, Position};
 pub use producer::{Confirm, Producer, ProducerBuilder};
 pub use queue::{Peek, PeekPage, Queue};

@@ -106,6 +106,9 @@ pub struct Output {
     pub(crate) commit: Option<Result<v1::CommitRequest, String>>,
 }
 
+// A commit has no floating-point field, so every output equals itself.
+impl Eq for Output {}
+
 impl Output {
     /// `output` as JSON.
     ///

@@ -5,6 +5,8 @@
 
 use tonic::Code;
 
+pub use crate::old_names::reason::*;
+
 /// The domain of every reason below.
 pub const DOMAIN: &str = "ticketrail";
 
