@@ -10,7 +10,8 @@
 //! - [`recover`]: recovers a cluster that has lost its majority, from the disk of a stopped node; [`backup`]: makes a new cluster
 //!   from a backup;
 //! - `http`: the port for probes and metrics; `phase`: what the server is doing; `probes`: liveness and readiness;
-//!   `metrics`: the metrics; `traces`: spans for a collector.
+//!   `metrics`: the metrics; `traces`: spans for a collector;
+//! - `old_names`: deprecated names of settings and metrics.
 
 mod access;
 pub mod backup;
@@ -23,6 +24,7 @@ mod json;
 mod listen;
 mod local;
 mod metrics;
+mod old_names;
 mod peers;
 mod phase;
 mod probes;

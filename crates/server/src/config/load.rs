@@ -10,6 +10,7 @@ use figment::{Figment, Metadata, Profile, Provider};
 use ticketrail_node::Secret;
 
 use super::{Config, Overrides};
+use crate::old_names;
 
 const PREFIX: &str = "TICKETRAIL_";
 const ENVIRONMENT: &str = "the environment";
@@ -81,28 +82,46 @@ impl Config {
     ) -> Result<Self, ConfigError> {
         let mut figment = Figment::from(Serialized::defaults(Config::defaults()));
         if let Some(path) = file {
-            if let Err(error) = std::fs::metadata(path) {
-                return Err(ConfigError::File { path: path.to_path_buf(), reason: error.to_string() });
-            }
-            let toml = Toml::file_exact(path);
-            let layers =
-                toml.data().map_err(|e| ConfigError::File { path: path.to_path_buf(), reason: e.kind.to_string() })?;
-            let origin = format!("the file {}", path.display());
-            for key in layers.values().flat_map(Dict::keys) {
-                known(key, &origin, |name| name.to_owned())?;
-            }
-            figment = figment.merge(toml);
+            figment = figment.merge(File::read(path)?);
         }
         let mut environment = Environment::read(environment)?;
         let peer_secret = environment.take_secret()?;
-        for key in environment.values.keys() {
-            known(key, ENVIRONMENT, variable)?;
-        }
+        check_keys(&mut environment.values, ENVIRONMENT, variable)?;
         let figment = figment.merge(environment).merge(Serialized::defaults(overrides));
         let mut config: Config = figment.extract_lossy().map_err(value_error)?;
         config.peer_secret = peer_secret;
         config.check()?;
         Ok(config)
+    }
+}
+
+/// The values of a TOML file, under their current keys.
+struct File {
+    metadata: Metadata,
+    layers: Map<Profile, Dict>,
+}
+
+impl File {
+    fn read(path: &Path) -> Result<Self, ConfigError> {
+        let unreadable = |reason| ConfigError::File { path: path.to_path_buf(), reason };
+        std::fs::metadata(path).map_err(|error| unreadable(error.to_string()))?;
+        let toml = Toml::file_exact(path);
+        let mut layers = toml.data().map_err(|error| unreadable(error.kind.to_string()))?;
+        let origin = format!("the file {}", path.display());
+        for values in layers.values_mut() {
+            check_keys(values, &origin, str::to_owned)?;
+        }
+        Ok(Self { metadata: toml.metadata(), layers })
+    }
+}
+
+impl Provider for File {
+    fn metadata(&self) -> Metadata {
+        self.metadata.clone()
+    }
+
+    fn data(&self) -> Result<Map<Profile, Dict>, figment::Error> {
+        Ok(self.layers.clone())
     }
 }
 
@@ -163,8 +182,22 @@ impl Provider for Environment {
     }
 }
 
-/// Refuses an unknown key. `show` formats a key's name as its source writes it.
-fn known(key: &str, origin: &str, show: impl Fn(&str) -> String) -> Result<(), ConfigError> {
+/// Gives the deprecated keys of one source their new names, and refuses unknown keys. This comes before the sources are
+/// combined, so that their precedence holds for both names. `show` formats a key's name as its source writes it.
+fn check_keys(values: &mut Dict, origin: &str, show: fn(&str) -> String) -> Result<(), ConfigError> {
+    for (old, new) in old_names::KEYS {
+        let Some(value) = values.remove(old) else { continue };
+        if *values.entry(new.to_owned()).or_insert_with(|| value.clone()) != value {
+            let (old, new) = (show(old), show(new));
+            let reason = format!("expected one value, but its new name {new} has another; remove {old}");
+            return Err(ConfigError::Value { key: old, origin: origin.to_owned(), reason });
+        }
+    }
+    values.keys().try_for_each(|key| known(key, origin, show))
+}
+
+/// Refuses an unknown key.
+fn known(key: &str, origin: &str, show: fn(&str) -> String) -> Result<(), ConfigError> {
     let names = || Config::KEYS.iter().map(|key| key.name);
     if names().any(|name| name == key) {
         return Ok(());
@@ -292,6 +325,33 @@ mod tests {
             ..Config::defaults()
         };
         assert_eq!(config, expected);
+    }
+
+    #[test]
+    fn an_old_key_has_the_precedence_of_its_source() {
+        let (old, new) = ("TICKETRAIL_PARKED_RECEIVES", "TICKETRAIL_MAX_WAITING_RECEIVES");
+        let value = |text, variables: &[(&str, &str)], max_waiting_receives| {
+            let overrides = Overrides { max_waiting_receives, ..Overrides::default() };
+            load(text, variables, overrides).unwrap().max_waiting_receives
+        };
+        assert_eq!(value("parked_receives = 1", &[], None), 1);
+        assert_eq!(value("parked_receives = 1", &[(new, "2")], None), 2);
+        assert_eq!(value("max_waiting_receives = 1", &[(old, "2")], None), 2);
+        assert_eq!(value("parked_receives = 1", &[(old, "2")], Some(3)), 3);
+        assert_eq!(value("parked_receives = 1\nmax_waiting_receives = 1", &[], None), 1);
+        assert_eq!(value("", &[(old, "2"), (new, "2")], None), 2);
+    }
+
+    #[test]
+    fn both_names_of_a_key_in_one_source_must_agree() {
+        let in_file = load("parked_receives = 1\nmax_waiting_receives = 2", &[], Overrides::default()).unwrap_err();
+        assert!(in_file.to_string().starts_with("parked_receives in the file /"), "{in_file}");
+        let variables = [("TICKETRAIL_PARKED_RECEIVES", "1"), ("TICKETRAIL_MAX_WAITING_RECEIVES", "2")];
+        assert_eq!(
+            load("", &variables, Overrides::default()).unwrap_err().to_string(),
+            "TICKETRAIL_PARKED_RECEIVES in the environment: expected one value, but its new name \
+             TICKETRAIL_MAX_WAITING_RECEIVES has another; remove TICKETRAIL_PARKED_RECEIVES"
+        );
     }
 
     #[test]
