@@ -4,6 +4,7 @@
 //! - `demo`: `rail demo`;
 //! - [`exit`]: exit codes, and errors that say what to do next; [`output`] and [`view`]: printing; [`parse`],
 //!   [`connect`]: parsing; [`settings`]: a queue's settings on the command line, in files and in output;
+//! - [`old_names`]: deprecated flags and keys;
 //! - [`process_group`]: the commands that `rail` starts for its user;
 //! - [`topology`]: queues and namespaces in a file, and how they differ from those of the server; [`saga_file`]: definitions of
 //!   sagas in a file.
@@ -16,6 +17,7 @@ mod connect;
 #[cfg(feature = "server")]
 mod demo;
 mod exit;
+mod old_names;
 mod output;
 mod parse;
 mod process_group;

@@ -6,6 +6,8 @@ use std::time::{Duration, SystemTime};
 use clap::ValueEnum;
 use serde::Serialize;
 
+use crate::old_names::{Renamed, WithOldKeys};
+
 /// The output format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, ValueEnum)]
 pub(crate) enum Format {
@@ -22,12 +24,16 @@ pub(crate) enum Format {
 pub(crate) trait Row: Serialize {
     /// The headings of the columns.
     const COLUMNS: &'static [&'static str];
+    /// The deprecated keys that its JSON has beside the new ones.
+    const OLD_KEYS: Renamed = &[];
     /// The cells of the row, one for each column.
     fn cells(&self) -> Vec<String>;
 }
 
 /// One object with all its fields.
 pub(crate) trait Card: Serialize {
+    /// The deprecated keys that its JSON has beside the new ones.
+    const OLD_KEYS: Renamed = &[];
     /// The names and values, in the order in which they are printed.
     fn fields(&self) -> Vec<(&'static str, String)>;
 }
@@ -62,22 +68,24 @@ pub(crate) fn card<C: Card>(format: Format, card: &C) -> io::Result<()> {
 }
 
 pub(crate) fn list_text<R: Row>(format: Format, rows: &[R]) -> io::Result<String> {
+    let json = || rows.iter().map(|row| WithOldKeys(row, R::OLD_KEYS)).collect::<Vec<_>>();
     Ok(match format {
         Format::Table => table(R::COLUMNS.iter().map(|head| (*head).to_owned()), rows.iter().map(Row::cells)),
-        Format::Json => serde_json::to_string_pretty(rows)? + "\n",
-        Format::Jsonl => lines(rows)?,
+        Format::Json => serde_json::to_string_pretty(&json())? + "\n",
+        Format::Jsonl => lines(&json())?,
     })
 }
 
 fn card_text<C: Card>(format: Format, card: &C) -> io::Result<String> {
+    let json = WithOldKeys(card, C::OLD_KEYS);
     Ok(match format {
         Format::Table => {
             let fields = card.fields();
             let width = fields.iter().map(|(name, _)| name.len()).max().unwrap_or(0);
             fields.iter().map(|(name, value)| format!("{name:width$}  {}\n", one_line(value))).collect()
         }
-        Format::Json => serde_json::to_string_pretty(card)? + "\n",
-        Format::Jsonl => lines(std::slice::from_ref(card))?,
+        Format::Json => serde_json::to_string_pretty(&json)? + "\n",
+        Format::Jsonl => lines(&[json])?,
     })
 }
 

@@ -8,6 +8,7 @@ use clap::{Args, ValueEnum};
 use serde_json::{Value, json};
 use ticketrail_client::{OnExhausted, OnExpired, OnGroupFailure, QueueSettings, ShedRule};
 
+use crate::old_names;
 use crate::output;
 use crate::parse;
 
@@ -397,9 +398,32 @@ pub(crate) fn named(name: &str) -> Result<&'static Setting, String> {
 pub(crate) fn read(table: &serde_json::Map<String, Value>) -> Result<QueueSettings, String> {
     let mut settings = QueueSettings::default();
     for (name, value) in table {
-        named(name)?.read(&mut settings, value)?;
+        match old_names::FILE_KEYS.iter().find(|(old, _)| old == name) {
+            Some((old, new)) => read_renamed(&mut settings, table, old, named(new)?)?,
+            None => named(name)?.read(&mut settings, value)?,
+        }
     }
     Ok(settings)
+}
+
+/// Reads `setting` under its deprecated name `old`. If the table has the new name too, both must mean the same.
+fn read_renamed(
+    settings: &mut QueueSettings,
+    table: &serde_json::Map<String, Value>,
+    old: &str,
+    setting: &Setting,
+) -> Result<(), String> {
+    let mut read = |name: &str| -> Result<Option<Value>, String> {
+        let Some(value) = table.get(name) else { return Ok(None) };
+        (setting.set)(settings, value).map_err(|wrong| format!("{name}: {wrong}, but got {value}"))?;
+        Ok(setting.value(settings))
+    };
+    match (read(old)?, read(setting.name)?) {
+        (Some(first), Some(second)) if first != second => {
+            Err(format!("{old}: expected one value, but its new name {} has another; remove {old}", setting.name))
+        }
+        _ => Ok(()),
+    }
 }
 
 /// Writes the settings to a table for a file. Absent settings and empty texts are left out.

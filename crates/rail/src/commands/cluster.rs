@@ -12,6 +12,7 @@ use crate::commands::recover;
 use crate::confirm::{Sure, confirm};
 use crate::connect::Connection;
 use crate::exit::{Exit, Failure};
+use crate::old_names::{self, Renamed};
 use crate::output::{self, Card, Format, Row, timestamp};
 
 /// How long another node may take to answer whether it knows a leader.
@@ -156,6 +157,8 @@ impl ClusterCard {
 }
 
 impl Card for ClusterCard {
+    const OLD_KEYS: Renamed = old_names::CLUSTER;
+
     fn fields(&self) -> Vec<(&'static str, String)> {
         let leader = match (self.leader_id, self.leader_name.as_deref()) {
             (Some(node), Some(name)) if !name.is_empty() => format!("{node} ({name})"),
@@ -226,6 +229,7 @@ impl MemberLine {
 }
 
 impl Row for MemberLine {
+    const OLD_KEYS: Renamed = old_names::MEMBER;
     const COLUMNS: &'static [&'static str] = &["NODE", "NAME", "ROLE", "STATE", "BEHIND", "PEERS AT", "CLIENTS AT"];
 
     fn cells(&self) -> Vec<String> {

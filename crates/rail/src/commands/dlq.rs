@@ -11,6 +11,7 @@ use ticketrail_client::{Client, Error, MessageInfo, QueueInfo, QueueSettings, Re
 use super::msg::{Seen, State, looked_at_some};
 use crate::connect::{Connection, Scope};
 use crate::exit::{Exit, Failure};
+use crate::old_names::{self, Renamed};
 use crate::output::{self, Format, Row, millis, short};
 use crate::view::dead_letter::{CauseLine, RedriveCard};
 use crate::view::message::DeadLine;
@@ -81,6 +82,7 @@ struct DlqLine {
 }
 
 impl Row for DlqLine {
+    const OLD_KEYS: Renamed = old_names::DEAD_LETTER_QUEUE;
     const COLUMNS: &'static [&'static str] = &["NAME", "MESSAGES", "OLDEST", "SOURCES"];
 
     fn cells(&self) -> Vec<String> {

@@ -12,6 +12,7 @@ use tokio::sync::oneshot;
 use crate::clock::monotonic;
 use crate::connect::{Connection, Scope};
 use crate::exit::{Exit, Failure};
+use crate::old_names::{self, Renamed};
 use crate::output::{self, Format, Row, millis, short};
 use crate::parse;
 use crate::view::queue::{is_held, marked, rate_text};
@@ -137,6 +138,7 @@ impl TopLine {
 }
 
 impl Row for TopLine {
+    const OLD_KEYS: Renamed = old_names::QUEUE_LINE;
     const COLUMNS: &'static [&'static str] =
         &["NAME", "READY", "LEASED", "DELAYED", "BLOCKED", "OLDEST", "IN/S", "OUT/S", "DEAD"];
 

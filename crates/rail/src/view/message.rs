@@ -10,6 +10,7 @@ use ticketrail_client::{
 use super::delivery::StepView;
 use super::ms;
 use super::queue::HeldByView;
+use crate::old_names::{self, Renamed};
 use crate::output::{Card, Row, cut, millis, timestamp};
 use crate::parse;
 
@@ -38,6 +39,7 @@ pub(crate) struct MessageView {
     reply_to: String,
     group: String,
     priority: u32,
+    #[serde(serialize_with = "old_names::dead_letter")]
     dead_letter: Option<DeadLetterView>,
     /// The event that the message is a copy of.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -234,6 +236,7 @@ impl MessageCard {
 }
 
 impl Row for MessageCard {
+    const OLD_KEYS: Renamed = old_names::MESSAGE;
     const COLUMNS: &'static [&'static str] = &["ID", "STATE", "RECEIVED", "FAILED", "AVAILABLE", "ENQUEUED", "BODY"];
 
     fn cells(&self) -> Vec<String> {
@@ -255,6 +258,7 @@ impl Row for MessageCard {
 pub(crate) struct FoundCard(pub(crate) MessageCard);
 
 impl Row for FoundCard {
+    const OLD_KEYS: Renamed = old_names::MESSAGE;
     const COLUMNS: &'static [&'static str] = &["QUEUE", "ID", "STATE", "FAILED", "AVAILABLE", "BODY"];
 
     fn cells(&self) -> Vec<String> {
@@ -287,6 +291,8 @@ fn group(group: &str, position: Option<u64>) -> String {
 }
 
 impl Card for MessageCard {
+    const OLD_KEYS: Renamed = old_names::MESSAGE;
+
     fn fields(&self) -> Vec<(&'static str, String)> {
         let message = &self.message;
         let mut fields = vec![
@@ -427,6 +433,7 @@ impl DeadLine {
 }
 
 impl Row for DeadLine {
+    const OLD_KEYS: Renamed = old_names::MESSAGE;
     const COLUMNS: &'static [&'static str] =
         &["ID", "DIED", "FROM", "REASON", "RECEIVED", "CODE", "LAST FAILURE", "BODY"];
 

@@ -6,6 +6,7 @@ use ticketrail_client::{BreakerState, DeliveryLimit, HeldBy, LimitKind, Pause, Q
 
 use super::ms;
 use crate::connect::Scope;
+use crate::old_names::{self, Renamed};
 use crate::output::{Card, Row, millis, short, timestamp};
 use crate::settings::{self, SETTINGS};
 
@@ -62,6 +63,7 @@ impl QueueLine {
 }
 
 impl Row for QueueLine {
+    const OLD_KEYS: Renamed = old_names::QUEUE_LINE;
     const COLUMNS: &'static [&'static str] = &["NAME", "READY", "LEASED", "DELAYED", "BLOCKED", "OLDEST", "DEAD"];
 
     fn cells(&self) -> Vec<String> {
@@ -100,9 +102,11 @@ pub(crate) struct QueueCard {
     pause: Option<PauseView>,
     limits: Vec<LimitView>,
     dead_letters: u64,
+    #[serde(serialize_with = "old_names::settings")]
     settings: Map<String, Value>,
     #[serde(skip)]
     said: QueueSettings,
+    #[serde(serialize_with = "old_names::stats")]
     stats: StatsView,
 }
 
@@ -346,6 +350,8 @@ impl StatsView {
 }
 
 impl Card for QueueCard {
+    const OLD_KEYS: Renamed = old_names::QUEUE;
+
     fn fields(&self) -> Vec<(&'static str, String)> {
         let stats = &self.stats;
         let delivery = match &self.pause {

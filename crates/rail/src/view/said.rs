@@ -35,6 +35,11 @@ pub(crate) struct SaidMessage {
     expires_at: Option<String>,
     retry: Option<SaidRetry>,
     dead_letter_queue: String,
+    /// The deprecated name of `available_at`. It counts only in a line from before the new name.
+    due_at: Option<String>,
+    /// Marks a line from after the new name. There `due_at` is a copy, which a script that changes or removes
+    /// `available_at` leaves behind.
+    holds: Option<IgnoredAny>,
 
     #[serde(rename = "id")]
     _id: IgnoredAny,
@@ -58,12 +63,14 @@ pub(crate) struct SaidMessage {
     _receive_count: IgnoredAny,
     #[serde(rename = "failures")]
     _failures: IgnoredAny,
-    #[serde(rename = "holds")]
-    _holds: IgnoredAny,
     #[serde(rename = "redrives")]
     _redrives: IgnoredAny,
     #[serde(rename = "group_position")]
     _group_position: IgnoredAny,
+    #[serde(rename = "line")]
+    _line: IgnoredAny,
+    #[serde(rename = "lease_left_ms")]
+    _lease_left_ms: IgnoredAny,
     #[serde(rename = "lease")]
     _lease: IgnoredAny,
     #[serde(rename = "lease_remaining_ms")]
@@ -119,7 +126,8 @@ impl SaidMessage {
         if let Some(priority) = self.priority {
             message = message.priority(priority);
         }
-        match (self.delay_ms, self.available_at) {
+        let due_at = self.due_at.filter(|_| self.holds.is_none() && self.delay_ms.is_none());
+        match (self.delay_ms, self.available_at.or(due_at)) {
             (Some(delay), None) => message = message.delay(Duration::from_millis(delay)),
             (None, Some(at)) => message = message.available_at(parse::time(&at)?),
             (Some(_), Some(_)) => return Err("expected delay_ms or available_at, but got both".to_owned()),
@@ -170,6 +178,19 @@ mod tests {
             .dead_letter_queue("morgue");
         assert_eq!(SaidMessage::parse(line), Ok(expected));
         assert_eq!(SaidMessage::parse(br#"{"body":"x"}"#), Ok(NewMessage::new("x")));
+    }
+
+    #[test]
+    fn the_old_name_of_the_time_counts_only_in_an_old_line() {
+        let parse = |fields: &str| {
+            let line = format!(r#"{{"body":"x","due_at":"2030-01-01T00:00:00Z","line":1,"lease_left_ms":5{fields}}}"#);
+            SaidMessage::parse(line.as_bytes()).expect("a message")
+        };
+        let at = |text| NewMessage::new("x").available_at(parse::time(text).expect("a time"));
+        assert_eq!(parse(""), at("2030-01-01T00:00:00Z"));
+        assert_eq!(parse(r#","holds":0"#), NewMessage::new("x"));
+        assert_eq!(parse(r#","holds":0,"available_at":"2031-01-01T00:00:00Z""#), at("2031-01-01T00:00:00Z"));
+        assert_eq!(parse(r#","delay_ms":7"#), NewMessage::new("x").delay(Duration::from_millis(7)));
     }
 
     #[test]

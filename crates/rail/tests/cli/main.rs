@@ -4,6 +4,8 @@ mod backups;
 mod curl;
 mod dependencies;
 mod find;
+mod old_scripts;
+mod old_sdk;
 mod saga_workers;
 mod sagas;
 mod schedules;

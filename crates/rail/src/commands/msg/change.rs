@@ -8,6 +8,7 @@ use ticketrail_client::{Batch, Cancelled, Client, Reason, Refusal, Rescheduled, 
 
 use super::{Targets, judge};
 use crate::exit::{Exit, Failure, Said};
+use crate::old_names::{self, Renamed};
 use crate::output::{self, Format, Row, timestamp};
 use crate::parse;
 
@@ -101,6 +102,7 @@ impl ChangedLine {
 }
 
 impl Row for ChangedLine {
+    const OLD_KEYS: Renamed = old_names::CHANGED;
     const COLUMNS: &'static [&'static str] = &["MESSAGE", "OUTCOME", "ID", "AVAILABLE", "REASON"];
 
     fn cells(&self) -> Vec<String> {

@@ -11,6 +11,7 @@ use ticketrail_client::{Batch, Client, Refusal, Settled, Settlement};
 use super::judge;
 use super::send::read;
 use crate::exit::{Exit, Failure, Said};
+use crate::old_names::{self, Renamed};
 use crate::output::{self, Format, Row, millis, timestamp};
 use crate::parse;
 
@@ -160,6 +161,7 @@ impl SettledLine {
 }
 
 impl Row for SettledLine {
+    const OLD_KEYS: Renamed = old_names::SETTLED;
     const COLUMNS: &'static [&'static str] = &["OUTCOME", "AVAILABLE", "REASON", "TOKEN"];
 
     fn cells(&self) -> Vec<String> {
@@ -202,6 +204,7 @@ struct ExtendedLine {
 }
 
 impl Row for ExtendedLine {
+    const OLD_KEYS: Renamed = old_names::LEASE;
     const COLUMNS: &'static [&'static str] = &["LEASE", "TOKEN"];
 
     fn cells(&self) -> Vec<String> {

@@ -1,0 +1,83 @@
+//! Deprecated names of flags, of keys in files and of keys in JSON, as commit f353e50a has them. Scripts that use them go on
+//! working. docs/how-to/upgrade.md lists them.
+
+use clap::Command;
+use serde::ser::Error as _;
+use serde::{Serialize, Serializer};
+use serde_json::{Map, Value};
+
+/// Pairs of names: the old one, then the new one.
+pub(crate) type Renamed = &'static [(&'static str, &'static str)];
+
+const FLAGS: Renamed = &[("retain-done", "outcome-retention"), ("parked-receives", "max-waiting-receives")];
+
+/// Settings of a queue in a file. They are read and never written: a file with both names could not be edited in one place.
+pub(crate) const FILE_KEYS: Renamed = &[("retain_done", "outcome_retention")];
+
+// Keys in JSON, by what is printed. `rail msg send --jsonl` must accept those of messages and deliveries: see `view::said`.
+pub(crate) const QUEUE_LINE: Renamed = &[("oldest_ms", "oldest_ready_age_ms"), ("dead", "dead_letters")];
+pub(crate) const QUEUE: Renamed = &[("dead", "dead_letters")];
+pub(crate) const DEAD_LETTER_QUEUE: Renamed = &[("oldest_ms", "oldest_ready_age_ms")];
+pub(crate) const MESSAGE: Renamed = &[("due_at", "available_at"), ("line", "group_position")];
+pub(crate) const LEASE: Renamed = &[("lease_left_ms", "lease_remaining_ms")];
+pub(crate) const SETTLED: Renamed = &[("due_at", "available_at")];
+pub(crate) const CHANGED: Renamed = &[("target", "message")];
+pub(crate) const CLUSTER: Renamed = &[("leader", "leader_id")];
+pub(crate) const MEMBER: Renamed = &[("node", "node_id")];
+
+/// Serializes the `settings` of a queue.
+pub(crate) fn settings<S: Serializer>(settings: &impl Serialize, serializer: S) -> Result<S::Ok, S::Error> {
+    WithOldKeys(settings, &[("retain_done_ms", "outcome_retention_ms")]).serialize(serializer)
+}
+
+/// Serializes the `stats` of a queue.
+pub(crate) fn stats<S: Serializer>(stats: &impl Serialize, serializer: S) -> Result<S::Ok, S::Error> {
+    const STATS: Renamed = &[
+        ("received", "delivered"),
+        ("lease_expired", "leases_expired"),
+        ("retained", "outcomes"),
+        ("oldest_parked_at", "oldest_delayed_head_at"),
+        ("oldest_parked_age_ms", "oldest_delayed_head_age_ms"),
+    ];
+    WithOldKeys(stats, STATS).serialize(serializer)
+}
+
+/// Serializes the `dead_letter` of a message.
+pub(crate) fn dead_letter<S: Serializer>(dead: &Option<impl Serialize>, serializer: S) -> Result<S::Ok, S::Error> {
+    dead.as_ref().map(|dead| WithOldKeys(dead, &[("at", "dead_lettered_at")])).serialize(serializer)
+}
+
+/// Gives each renamed flag of `command` and its subcommands the old name as a hidden alias. Both names together are an
+/// error, like any flag that is given twice.
+pub(crate) fn alias_flags(command: Command) -> Command {
+    command.mut_subcommands(alias_flags).mut_args(|arg| {
+        match FLAGS.iter().find(|(_, new)| arg.get_long() == Some(new)) {
+            Some((old, _)) => arg.alias(*old),
+            None => arg,
+        }
+    })
+}
+
+/// An object, followed by its renamed keys under their old names.
+pub(crate) struct WithOldKeys<'a, T>(pub(crate) &'a T, pub(crate) Renamed);
+
+impl<T: Serialize> Serialize for WithOldKeys<'_, T> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        /// Keeps the keys of the object in their order, which a `Value` would not.
+        #[derive(Serialize)]
+        struct Both<'a, T> {
+            #[serde(flatten)]
+            new: &'a T,
+            #[serde(flatten)]
+            old: Map<String, Value>,
+        }
+
+        let Self(new, renamed) = *self;
+        if renamed.is_empty() {
+            return new.serialize(serializer);
+        }
+        let values = serde_json::to_value(new).map_err(S::Error::custom)?;
+        let old = renamed.iter().filter_map(|(old, new)| Some(((*old).to_owned(), values.get(new)?.clone())));
+        Both { new, old: old.collect() }.serialize(serializer)
+    }
+}
