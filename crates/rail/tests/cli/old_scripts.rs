@@ -76,7 +76,7 @@ fn write(server: &Server, name: &str, text: &str) -> String {
 fn an_export_applies() {
     let server = Server::start(&[]);
     let file = write(&server, "export.toml", EXPORT);
-    server.rail(&["apply", "-f", &file]).ends(0);
+    server.rail(&["apply", "-f", &file, "--yes"]).ends(0);
     assert_eq!(server.rail(&["diff", "-f", &file, "-o", "json"]).ends(0).json(), Value::Array(Vec::new()));
     let orders = server.rail(&["queue", "show", "orders", "-o", "json"]).ends(0).json();
     assert_eq!(orders["settings"]["outcome_retention_ms"], 3_600_000);
@@ -91,7 +91,7 @@ fn both_names_of_a_setting_must_agree() {
     let server = Server::start(&[]);
     let apply = |settings: &str| {
         let file = write(&server, "queues.yaml", &format!("queues:\n  orders: {{{settings}}}\n"));
-        server.rail(&["apply", "-f", &file])
+        server.rail(&["apply", "-f", &file, "--yes"])
     };
     apply("retain_done: 1h, outcome_retention: 60m").ends(0);
     apply("retain_done: 1h, outcome_retention: 2h").ends(2).says("remove retain_done");
