@@ -63,6 +63,12 @@ pub enum Crash {
         /// Decides which pages and changes.
         seed: u64,
     },
+    /// The new size of each file, but only some of its dirty sectors (512 B): the first ones, or any. The others have their
+    /// old content, and zeros beyond the old size, as in space that ext4 has reserved. Names as with `Torn`.
+    Sectors {
+        /// Decides which sectors and changes.
+        seed: u64,
+    },
 }
 
 /// A command for the disk.
@@ -134,6 +140,7 @@ impl fmt::Display for Command {
             Command::Crash(Crash::NoDir) => write!(f, "crash-nodir"),
             Command::Crash(Crash::Torn { seed }) => write!(f, "crash-torn {seed}"),
             Command::Crash(Crash::Reordered { seed }) => write!(f, "crash-reorder {seed}"),
+            Command::Crash(Crash::Sectors { seed }) => write!(f, "crash-sectors {seed}"),
             Command::Lie(on) => write!(f, "lie {}", if *on { "on" } else { "off" }),
             Command::Eio { op, paths, chance } => write!(f, "eio {op} {paths} {chance}"),
             Command::FsyncGate(paths) => write!(f, "fsyncgate {paths}"),
@@ -157,6 +164,7 @@ impl FromStr for Command {
             ["crash-nodir"] => Command::Crash(Crash::NoDir),
             ["crash-torn", seed] => Command::Crash(Crash::Torn { seed: number(seed)? }),
             ["crash-reorder", seed] => Command::Crash(Crash::Reordered { seed: number(seed)? }),
+            ["crash-sectors", seed] => Command::Crash(Crash::Sectors { seed: number(seed)? }),
             ["lie", "on"] => Command::Lie(true),
             ["lie", "off"] => Command::Lie(false),
             ["eio", op, paths, chance] => {
@@ -187,6 +195,7 @@ pub const COMMANDS: &str = "\
   crash-nodir             the same, and no name whose directory was not fsynced after it
   crash-torn SEED         of each file the first writes, one of them torn at 512 B or 4 KiB
   crash-reorder SEED      of each file some of its dirty pages of 4 KiB
+  crash-sectors SEED      of each file its new size, and some of its dirty sectors of 512 B
   lie on|off              fsync answers OK and does nothing
   eio OP REGEX P          OP on matching paths fails with EIO, with the probability P
   fsyncgate REGEX         one fsync fails, its dirty pages are taken for clean and are never written
@@ -218,6 +227,7 @@ mod tests {
             "crash-nodir",
             "crash-torn 7",
             "crash-reorder 8",
+            "crash-sectors 9",
             "lie on",
             "lie off",
             "eio fsync ^raft/.*\\.log$ 0.5",

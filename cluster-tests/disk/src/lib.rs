@@ -9,7 +9,7 @@
 //!
 //! A command causes a power loss ([`Crash`]). Kill the processes that use the disk first; handles that were open then
 //! fail with EIO. A process that waits for an fsync dies only when the fsync has ended. To lose the power in the middle
-//! of an fsync, cut the power ([`Command::Cut`]), then kill the process, then crash the disk. There are four kinds of
+//! of an fsync, cut the power ([`Command::Cut`]), then kill the process, then crash the disk. There are five kinds of
 //! power loss, because real disks and file systems treat unsynced data in different ways: see [`Crash`].
 //! `sync(2)` and `syncfs(2)` never reach a file system in user space, so they make nothing durable here.
 //!

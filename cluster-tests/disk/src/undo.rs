@@ -156,23 +156,23 @@ impl Undo {
         file.set_len(size)
     }
 
-    /// The pages that the changes touch, within the size of the file.
-    fn pages(&self, size: u64) -> BTreeSet<u64> {
-        let mut pages = BTreeSet::new();
+    /// The pages or sectors, of `unit` bytes each, that the changes touch within the size of the file.
+    fn touched(&self, unit: u64, size: u64) -> BTreeSet<u64> {
+        let mut touched = BTreeSet::new();
         for record in &self.records {
             let end = record.offset.saturating_add(record.len).min(size);
             if record.offset < end {
-                pages.extend(record.offset / PAGE..=(end - 1) / PAGE);
+                touched.extend(record.offset / unit..=(end - 1) / unit);
             }
         }
-        pages
+        touched
     }
 
     /// Applies a failed fsync. The kernel then treats the pages as clean: processes still read what they wrote, but the
     /// disk does not have it, and only another write to the same page can bring it there.
     pub(crate) fn drop_pages(&mut self, file: &File) -> io::Result<()> {
         let size = file.metadata()?.len();
-        let mut pages = self.pages(size);
+        let mut pages = self.touched(PAGE, size);
         let live = read_pages(file, &pages, size)?;
         self.roll_back(file, 0)?;
         let durable = file.metadata()?.len();
@@ -222,7 +222,7 @@ impl Undo {
     /// Applies a power loss after which any of the dirty pages are on the disk. A truncation may be on it too.
     pub(crate) fn crash_reordered(&mut self, file: &File, rng: &mut Rng) -> io::Result<()> {
         let live_size = file.metadata()?.len();
-        let pages = self.pages(live_size).into_iter().filter(|_| rng.coin()).collect();
+        let pages = self.touched(PAGE, live_size).into_iter().filter(|_| rng.coin()).collect();
         let kept = read_pages(file, &pages, live_size)?;
         self.roll_back(file, 0)?;
         if live_size < file.metadata()?.len() && rng.coin() {
@@ -237,6 +237,24 @@ impl Undo {
             file.write_all_at(&bytes, page * PAGE)?;
         }
         self.end(file)
+    }
+
+    /// Applies a power loss after which the new size is on the disk, and the first or any of the dirty sectors.
+    pub(crate) fn crash_sectors(&mut self, file: &File, rng: &mut Rng) -> io::Result<()> {
+        if self.records.is_empty() {
+            return self.end(file);
+        }
+        let size = file.metadata()?.len();
+        let mut sectors = Vec::from_iter(self.touched(SECTOR, size));
+        if rng.coin() {
+            sectors.truncate(rng.below(sectors.len() as u64 + 1) as usize);
+        } else {
+            sectors.retain(|_| rng.coin());
+        }
+        let kept = sectors.iter().map(|sector| read(file, sector * SECTOR, SECTOR)).collect::<io::Result<Vec<_>>>()?;
+        self.crash(file)?;
+        file.set_len(size)?;
+        sectors.iter().zip(kept).try_for_each(|(sector, bytes)| file.write_all_at(&bytes, sector * SECTOR))
     }
 }
 

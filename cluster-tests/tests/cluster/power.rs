@@ -3,7 +3,6 @@
 //! `TICKETRAIL_TEST_POWER_LOSSES` says how often, 2 by default; `TICKETRAIL_TEST_POWER_SEED` is the first seed.
 
 use std::fs;
-use std::path::Path;
 use std::time::Instant;
 
 use anyhow::{Context as _, ensure};
@@ -11,7 +10,7 @@ use ticketrail_cluster_tests::cluster::Cluster;
 use ticketrail_cluster_tests::faults::needs_root;
 use ticketrail_cluster_tests::load::{self, Load, Plan};
 use ticketrail_cluster_tests::replay;
-use ticketrail_cluster_tests::server::Refusal;
+use ticketrail_cluster_tests::server::Server;
 use ticketrail_cluster_tests::size::size;
 use ticketrail_disk::{Command, Crash, LossyDisk, Stats};
 use ticketrail_poll::{DEADLINE, poll};
@@ -59,34 +58,6 @@ impl Rig {
         Ok(())
     }
 
-    /// Starts all nodes. A node that refuses its disk, as only those that `may` are allowed to, joins with an empty one; returns
-    /// who did.
-    fn start(&mut self, may: impl Fn(usize) -> bool) -> anyhow::Result<Vec<usize>> {
-        let mut refused = Vec::new();
-        for at in 0..self.cluster.nodes.len() {
-            self.cluster.spawn(at)?;
-        }
-        for at in 0..self.cluster.nodes.len() {
-            let server = &mut self.cluster.node_mut(at)?.server;
-            let Err(error) = server.until_ready() else { continue };
-            ensure!(may(at), "node {at}: {error:#}");
-            Refusal { status: server.wait()?, log: server.log_of_this_life() }.check(HOLE)?;
-            refused.push(at);
-        }
-        self.cluster.leader()?;
-        for at in &refused {
-            empty(&self.cluster.node(*at)?.server.data_dir())?;
-            self.cluster.restart(*at)?;
-            let id = self.cluster.node(*at)?.id();
-            self.cluster.until_members("three voters", |members| {
-                members.len() == 3
-                    && members.iter().all(|member| member.votes() && member.alive)
-                    && members.iter().any(|member| Some(member.node) == id)
-            })?;
-        }
-        Ok(refused)
-    }
-
     /// Waits until there is something to lose.
     fn until_at_risk(&self) -> anyhow::Result<()> {
         let dirty = || self.stats().iter().map(|stats| stats.dirty_bytes).sum::<u64>();
@@ -98,19 +69,6 @@ impl Rig {
     }
 }
 
-/// Empties a directory that is a mount.
-fn empty(dir: &Path) -> anyhow::Result<()> {
-    for entry in fs::read_dir(dir)? {
-        let entry = entry?;
-        if entry.file_type()?.is_dir() {
-            fs::remove_dir_all(entry.path())?;
-        } else {
-            fs::remove_file(entry.path())?;
-        }
-    }
-    Ok(())
-}
-
 impl Drop for Rig {
     fn drop(&mut self) {
         // No process may use a disk when it is unmounted, and each must be before its directory is removed.
@@ -119,21 +77,18 @@ impl Drop for Rig {
     }
 }
 
-/// One disk has written its pages in any order, the others in theirs; each disk is the one now and then.
+/// In each round one disk tears its writes by sectors. The other ways take turns, and so do the disks.
 fn way(at: usize, round: u64, seed: u64) -> Crash {
     let turn = at as u64 + round;
     let seed = seed + 3 * round + at as u64;
     match (turn % 3, round % 2) {
-        (0, _) => Crash::Reordered { seed },
-        (1, 0) | (2, 1) => Crash::Torn { seed },
+        (0, _) => Crash::Sectors { seed },
+        (1, 0) => Crash::Torn { seed },
         (1, _) => Crash::NoDir,
-        _ => Crash::Plain,
+        (_, 0) => Crash::Plain,
+        _ => Crash::Reordered { seed },
     }
 }
-
-/// A disk that wrote its pages in any order may have a hole in what was not fsynced of its log. That looks like damage,
-/// and the node refuses it: decision 0003. Its peers replace it.
-const HOLE: &[&str] = &["checksum mismatch", "empty the data directory and let the node join again"];
 
 #[test]
 fn power_losses_of_all_nodes_lose_nothing_acknowledged() -> anyhow::Result<()> {
@@ -148,7 +103,6 @@ fn power_losses_of_all_nodes_lose_nothing_acknowledged() -> anyhow::Result<()> {
     let kept = Load::start(&addresses, Plan { callers: 3, streamers: 2, ..Plan::of("kept") })?;
     let worked = Plan { callers: 2, streamers: 1, unconfirmed: 64, consumers: 1, receivers: 1, ..Plan::of("worked") };
     let worked = Load::start(&addresses, worked)?;
-    let mut replaced = Vec::new();
     for round in 0..losses {
         kept.until_more(MESSAGES)?;
         worked.until_more(50)?;
@@ -159,9 +113,7 @@ fn power_losses_of_all_nodes_lose_nothing_acknowledged() -> anyhow::Result<()> {
         let at_risk: Vec<u64> =
             rig.stats().iter().zip(&before).map(|(after, before)| after.bytes_at_risk - before.bytes_at_risk).collect();
         let lost = Instant::now();
-        let may = |at: usize| matches!(way(at, round, seed), Crash::Reordered { .. });
-        replaced.extend(rig.start(may).with_context(|| format!("round {round}, seed {seed}, after {ways:?}"))?);
-        let leader = rig.cluster.leader()?;
+        let leader = rig.cluster.start_all().with_context(|| format!("round {round}, seed {seed}, after {ways:?}"))?;
         println!(
             "round {round}: {ways:?}, {at_risk:?} bytes not durable; {} leads after {} ms in term {}",
             leader.at,
@@ -177,9 +129,7 @@ fn power_losses_of_all_nodes_lose_nothing_acknowledged() -> anyhow::Result<()> {
     kept.check_drained(&drained).with_context(|| format!("seed {seed}"))?;
 
     let agreed = rig.cluster.stop_and_compare()?;
-    // One whose log goes back to its first entry.
-    let whole = (0..3).find(|at| !replaced.contains(at));
-    let whole = whole.map(|at| replay::check_dir(&rig.cluster.node(at)?.server.data_dir())).transpose()?;
+    let whole = replay::check_dir(&rig.cluster.node(0)?.server.data_dir())?;
     let at_risk: u64 = rig.stats().iter().map(|stats| stats.bytes_at_risk).sum();
     // An fsync may have ended between the look and the cut, but not each time.
     ensure!(at_risk >= losses * AT_RISK / 2, "expected disks with something to lose, but {at_risk} bytes in all");
@@ -188,20 +138,53 @@ fn power_losses_of_all_nodes_lose_nothing_acknowledged() -> anyhow::Result<()> {
         println!("disk {at}: {stats}");
     }
     println!(
-        "{losses} power losses of all three, {} disks refused for a hole and replaced, {} acknowledged, {} of them drained, {} finished; lost 0, doubled 0; {} records \
+        "{losses} power losses of all three, {} acknowledged, {} of them drained, {} finished; lost 0, doubled 0; {} records \
          the same on all three, {} entries replayed to the hash {:016x}",
-        replaced.len(),
         kept.acknowledged() + worked.acknowledged(),
         drained.ids.len(),
         worked.finished.len(),
         agreed.records,
-        whole.map_or(0, |whole| whole.entries),
+        whole.entries,
         agreed.clock.digest,
     );
     Ok(())
 }
 
-/// That the test above can fail: on disks that lie about fsync, messages are lost, or the nodes refuse to start.
+/// A node that stands alone has no peer that could replace its disk.
+#[test]
+fn a_single_node_starts_after_writes_that_were_torn_by_sectors() -> anyhow::Result<()> {
+    if !needs_root() {
+        return Ok(());
+    }
+    let _alone = turns::alone();
+    let losses: u64 = size("TICKETRAIL_TEST_POWER_LOSSES", 2)?;
+    let first: u64 = size("TICKETRAIL_TEST_POWER_SEED", 1)?;
+    let dir = tempfile::tempdir()?;
+    let (backing, data) = (dir.path().join("backing"), dir.path().join("data"));
+    fs::create_dir(&backing)?;
+    fs::create_dir(&data)?;
+    let disk = LossyDisk::mount(&backing, &data)?;
+    disk.run(&SLOW.parse()?)?;
+    let mut server = Server::start(dir.path(), &[])?;
+    let addresses = [server.url()];
+    let kept = Load::start(&addresses, Plan { callers: 3, streamers: 2, ..Plan::of("kept") })?;
+    for seed in first..first + 2 * losses {
+        kept.until_more(100)?;
+        poll(DEADLINE, || Ok((disk.stats().dirty_bytes >= AT_RISK).then_some(())))?;
+        disk.cut()?;
+        server.kill_9()?;
+        disk.crash(Crash::Sectors { seed })?;
+        server.restart().with_context(|| format!("seed {seed}"))?;
+    }
+    kept.until_more(100)?;
+    let kept = kept.stop()?;
+    kept.check_no_error()?;
+    kept.check_drained(&load::drain(&addresses, "kept")?)?;
+    println!("{} starts dropped a torn write", server.log().matches("is incomplete and is dropped").count());
+    Ok(())
+}
+
+/// That the tests above can fail: on disks that lie about fsync, messages are lost, or the nodes refuse to start.
 #[test]
 fn on_disks_that_lie_a_power_loss_is_noticed() -> anyhow::Result<()> {
     if !needs_root() {

@@ -9,6 +9,7 @@ mod index;
 mod open;
 mod options;
 mod syncs;
+mod torn;
 
 use std::ops::Range;
 use std::path::PathBuf;
@@ -19,7 +20,7 @@ use parking_lot::{Condvar, Mutex};
 use ticketrail_core::GroupId;
 
 pub(crate) use self::files::{Writer, list};
-pub(crate) use self::index::{Append, Batch, Change, Committed, Kind};
+pub(crate) use self::index::{Append, Change, Committed, Kind};
 pub use self::options::LogOptions;
 pub use self::syncs::Syncs;
 

@@ -47,10 +47,11 @@ fn lose_power(scene: &mut Scene, victim: usize) -> anyhow::Result<()> {
     let leader = scene.world.cluster.leader()?;
     let led = if leader.at == victim { ", which led," } else { "" };
     let seed = scene.dice.throw();
-    let crash = match scene.dice.below(4) {
+    let crash = match scene.dice.below(5) {
         0 => Crash::Plain,
         1 => Crash::NoDir,
         2 => Crash::Torn { seed },
+        3 => Crash::Sectors { seed },
         _ => Crash::Reordered { seed },
     };
     scene.forget_outage()?;

@@ -18,7 +18,7 @@ impl Disk {
         let (kept, seed) = match crash {
             Crash::Plain => (Kept::All, 0),
             Crash::NoDir => (Kept::Fsynced, 0),
-            Crash::Torn { seed } => (Kept::First, seed),
+            Crash::Torn { seed } | Crash::Sectors { seed } => (Kept::First, seed),
             Crash::Reordered { seed } => (Kept::FirstInEach, seed),
         };
         let mut rng = Rng::new(seed);
@@ -54,6 +54,7 @@ impl Disk {
                 Crash::Plain | Crash::NoDir => undo.crash(file)?,
                 Crash::Torn { .. } => undo.crash_torn(file, rng)?,
                 Crash::Reordered { .. } => undo.crash_reordered(file, rng)?,
+                Crash::Sectors { .. } => undo.crash_sectors(file, rng)?,
             }
             Ok(file.metadata()?.len())
         })?;

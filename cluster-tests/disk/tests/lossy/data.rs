@@ -125,6 +125,26 @@ fn a_reordering_crash_keeps_any_pages() -> anyhow::Result<()> {
 }
 
 #[test]
+fn a_crash_by_sectors_keeps_the_size_and_has_zeros_for_what_is_lost() -> anyhow::Result<()> {
+    let Some(rig) = Rig::new()? else { return Ok(()) };
+    let mut seen = BTreeSet::new();
+    for seed in 0..60 {
+        let name = format!("f{seed}");
+        rig.durable(&name, &[1; 100])?.write_all_at(&[2; 1_400], 100)?;
+        rig.crash(Crash::Sectors { seed })?;
+        let left = rig.content(&name).unwrap();
+        ensure!(left.len() == 1_500 && left[..100] == [1; 100], "expected the new size and all that was synced");
+        let sectors = [&left[100..512], &left[512..1_024], &left[1_024..]];
+        ensure!(sectors.iter().all(|bytes| bytes.iter().all(|byte| *byte == bytes[0])), "expected whole sectors");
+        seen.insert(sectors.map(|bytes| bytes[0]));
+    }
+    for pattern in [[0, 0, 0], [2, 0, 0], [2, 0, 2], [0, 2, 2], [2, 2, 2]] {
+        ensure!(seen.contains(&pattern), "expected {pattern:?} among {seen:?}");
+    }
+    Ok(())
+}
+
+#[test]
 fn after_a_crash_all_that_is_left_is_durable() -> anyhow::Result<()> {
     let Some(rig) = Rig::new()? else { return Ok(()) };
     for seed in 0..10 {

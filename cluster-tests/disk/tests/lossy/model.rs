@@ -73,6 +73,14 @@ impl Bytes {
         })
     }
 
+    /// Whether a crash that keeps the size and any sectors may leave `left`.
+    fn may_lack_sectors_as(&self, left: &[u8]) -> bool {
+        let (mut old, new) = (self.states[0].clone(), self.now());
+        old.resize(new.len(), 0);
+        let mut sectors = left.chunks(SECTOR).zip(old.chunks(SECTOR).zip(new.chunks(SECTOR)));
+        left.len() == new.len() && sectors.all(|(left, (old, new))| left == old || left == new)
+    }
+
     /// Whether a crash that keeps any pages may leave `left`.
     fn may_be_reordered_to(&self, left: &[u8]) -> bool {
         let (old, new) = (&self.states[0], self.now());
@@ -294,7 +302,7 @@ fn take_over(rig: &Rig, model: &mut Model, crash: Crash) -> anyhow::Result<()> {
             Crash::Plain => names == *directory.now(),
             Crash::NoDir => names == directory.states[0],
             // A file that was renamed into it may be there before its turn.
-            Crash::Torn { .. } | Crash::Reordered { .. } => {
+            Crash::Torn { .. } | Crash::Reordered { .. } | Crash::Sectors { .. } => {
                 directory.states.contains(&names) || model.moves.iter().any(|moved| moved.to == dir)
             }
         };
@@ -306,6 +314,7 @@ fn take_over(rig: &Rig, model: &mut Model, crash: Crash) -> anyhow::Result<()> {
             Crash::Plain | Crash::NoDir => *left == bytes.states[0],
             Crash::Torn { .. } => bytes.may_be_torn_to(left),
             Crash::Reordered { .. } => bytes.may_be_reordered_to(left),
+            Crash::Sectors { .. } => bytes.may_lack_sectors_as(left),
         };
         let sizes: Vec<_> = bytes.states.iter().map(Vec::len).collect();
         ensure!(right, "expected other bytes in inode {ino} after states of {sizes:?}, but found {}", left.len());
@@ -335,10 +344,11 @@ fn run(seed: u64) -> anyhow::Result<Option<u64>> {
         for nth in 0..OPERATIONS {
             operate(&rig, &mut model, &mut draw).with_context(|| format!("round {round}, operation {nth}"))?;
         }
-        let crash = match draw.below(4) {
+        let crash = match draw.below(5) {
             0 => Crash::Plain,
             1 => Crash::NoDir,
             2 => Crash::Torn { seed: draw.below(1_000) },
+            3 => Crash::Sectors { seed: draw.below(1_000) },
             _ => Crash::Reordered { seed: draw.below(1_000) },
         };
         rig.crash(crash)?;

@@ -91,6 +91,6 @@ pub(crate) fn sync(path: &Path) -> anyhow::Result<()> {
 
 /// Each kind of crash, those with seeds `seeds` times.
 pub(crate) fn crashes(seeds: u64) -> impl Iterator<Item = Crash> {
-    let seeded = (0..seeds).flat_map(|seed| [Crash::Torn { seed }, Crash::Reordered { seed }]);
+    let seeded = (0..seeds).flat_map(|seed| [Crash::Torn { seed }, Crash::Reordered { seed }, Crash::Sectors { seed }]);
     [Crash::Plain, Crash::NoDir].into_iter().chain(seeded)
 }

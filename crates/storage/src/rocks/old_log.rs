@@ -8,7 +8,7 @@ use rocksdb::{DB, DBRecoveryMode, IteratorMode, Options};
 use crate::codec::decode;
 use crate::error::{OpenError, TREAT_AS_LOST};
 use crate::files;
-use crate::segment::{Append, Batch, Change, Committed, Kind, LogOptions, SegmentLog, Writer, list};
+use crate::segment::{Append, Change, Committed, Kind, LogOptions, SegmentLog, Writer, list};
 
 /// The entries. The key is `group | index` in big endian.
 const LOG: &str = "log";
@@ -62,7 +62,7 @@ fn copy(options: &LogOptions, to: &Path) -> Result<(), OpenError> {
         for pair in db.iterator_cf(family(name)?, IteratorMode::Start) {
             let (key, value) = pair.map_err(refused)?;
             if !matches!(&*key, b"format" | b"owner") {
-                writer.write(&Batch { changes: vec![change(&key, value).map_err(corrupt)?] }).map_err(failed)?;
+                writer.write(vec![change(&key, value).map_err(corrupt)?]).map_err(failed)?;
             }
         }
     }

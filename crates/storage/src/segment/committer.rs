@@ -9,7 +9,7 @@ use ticketrail_core::GroupId;
 
 use super::core::{Core, Op};
 use super::files::Writer;
-use super::index::{Append, Batch, Change, Committed, Kind};
+use super::index::{Append, Change, Committed, Kind};
 use crate::codec::{StoredPurged, StoredRecord};
 use crate::log::{Done, LogError};
 
@@ -63,7 +63,7 @@ fn done(op: Op) -> Option<Done> {
 }
 
 /// The operations as they are written.
-fn batch(ops: &[Op]) -> Batch {
+fn changes(ops: &[Op]) -> Vec<Change> {
     let mut changes = Vec::new();
     let mut add = |group: &GroupId, kind| changes.push(Change { group: group.0, kind: Some(kind) });
     for op in ops {
@@ -84,7 +84,7 @@ fn batch(ops: &[Op]) -> Batch {
             }
         }
     }
-    Batch { changes }
+    changes
 }
 
 impl Committer<'_> {
@@ -130,7 +130,7 @@ impl Committer<'_> {
     fn write(&mut self, ops: &[Op]) -> Result<(), String> {
         let failed = |error| format!("a write in {} failed: {error}", self.core.options.dir.display());
         let begun = Instant::now();
-        let bytes = self.writer.write(&batch(ops)).map_err(failed)?;
+        let bytes = self.writer.write(changes(ops)).map_err(failed)?;
         if ops.iter().any(Op::wants_sync) {
             self.writer.sync().map_err(failed)?;
             self.core.syncs.note(begun.elapsed(), bytes, ops.iter().map(Op::entries).sum());

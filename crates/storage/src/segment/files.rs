@@ -13,7 +13,7 @@ use ticketrail_core::GroupId;
 
 use super::frame;
 use super::group::{Budget, Counted};
-use super::index::{Batch, Extent, FORMAT, Index, Kind};
+use super::index::{Batch, Change, Extent, FORMAT, Index, Kind, Written};
 use crate::files;
 
 /// The newest segment leaves the page cache in pieces of so many bytes. No page of the kernel is larger.
@@ -104,6 +104,8 @@ pub(crate) struct Writer {
     file: File,
     /// Bytes in the newest segment.
     length: u64,
+    /// So many of them are synced.
+    synced: u64,
     /// So many of them have left the page cache.
     uncached: u64,
     /// A segment is closed once it has so many bytes.
@@ -148,24 +150,27 @@ impl Writer {
         // If something else fills the disk, the reserved space carries the log until the ballast is given up. The log also
         // works without it, so an error does not matter.
         let _ = fallocate(&file, FallocateFlags::FALLOC_FL_KEEP_SIZE, 0, segment_bytes.cast_signed());
-        Writer { segments, file, length, uncached: 0, segment_bytes, frame: Vec::new() }
+        Writer { segments, file, length, synced: length, uncached: 0, segment_bytes, frame: Vec::new() }
     }
 
-    /// Writes a batch without a sync. Returns its size in bytes.
-    pub(crate) fn write(&mut self, batch: &Batch) -> io::Result<usize> {
+    /// Writes `changes` as one batch, without a sync. Returns its size in bytes.
+    pub(crate) fn write(&mut self, changes: Vec<Change>) -> io::Result<usize> {
         if self.length >= self.segment_bytes {
             self.start_next()?;
         }
-        frame::encode(batch, &mut self.frame)?;
+        let batch = Batch { changes, written: Some(Written { synced: self.synced, offset: self.length }) };
+        frame::encode(&batch, &mut self.frame)?;
         self.file.write_all(&self.frame)?;
-        self.segments.index.lock().add(batch, self.length);
+        self.segments.index.lock().add(&batch, self.length);
         self.length += self.frame.len() as u64;
         Ok(self.frame.len())
     }
 
     /// Syncs all that was written.
-    pub(crate) fn sync(&self) -> io::Result<()> {
-        self.file.sync_data()
+    pub(crate) fn sync(&mut self) -> io::Result<()> {
+        self.file.sync_data()?;
+        self.synced = self.length;
+        Ok(())
     }
 
     /// Takes what is synced out of the page cache. The newest entries are in memory anyway, and older ones are seldom read.
@@ -194,7 +199,7 @@ impl Writer {
     }
 
     /// The files that can be deleted now, because their entries are removed for good.
-    pub(super) fn take_unused(&self) -> io::Result<Vec<PathBuf>> {
+    pub(super) fn take_unused(&mut self) -> io::Result<Vec<PathBuf>> {
         let unused = self.segments.index.lock().take_unused();
         if !unused.is_empty() {
             // If a crash undid the purge, the log would miss these files.

@@ -13,7 +13,7 @@ use bytes::Bytes;
 use prost::Message;
 
 /// Bytes before the body.
-const HEADER: usize = 12;
+pub(super) const HEADER: usize = 12;
 
 /// Replaces the content of `frame` by the frame of `body`.
 pub(super) fn encode(body: &impl Message, frame: &mut Vec<u8>) -> io::Result<()> {
@@ -34,13 +34,22 @@ pub(super) fn read(file: &mut impl Read) -> io::Result<Bytes> {
     let mismatch = || io::Error::new(io::ErrorKind::InvalidData, "checksum mismatch");
     let mut header = [[0; 4]; 3];
     file.read_exact(header.as_flattened_mut())?;
-    let [length, of_body, of_header] = header.map(u32::from_le_bytes);
-    if crc32fast::hash(header[..2].as_flattened()) != of_header {
-        return Err(mismatch());
-    }
+    let (length, of_body) = parse(header).ok_or_else(mismatch)?;
     let mut body = vec![0; length as usize];
     file.read_exact(&mut body)?;
     if crc32fast::hash(&body) == of_body { Ok(body.into()) } else { Err(mismatch()) }
+}
+
+/// The length of the frame that `bytes` begin with, header included. `None`: they begin with no intact header.
+pub(super) fn length(bytes: &[u8]) -> Option<usize> {
+    let (length, _) = parse(*bytes.as_chunks().0.first_chunk()?)?;
+    Some(HEADER + length as usize)
+}
+
+/// The length and the checksum of the body, if the header is intact.
+fn parse(header: [[u8; 4]; 3]) -> Option<(u32, u32)> {
+    let [length, of_body, of_header] = header.map(u32::from_le_bytes);
+    (crc32fast::hash(header[..2].as_flattened()) == of_header).then_some((length, of_body))
 }
 
 #[cfg(test)]

@@ -17,9 +17,23 @@ const EXTENT_BYTES: u64 = 256 << 10;
 
 /// The changes of one write.
 #[derive(Clone, PartialEq, Message)]
-pub(crate) struct Batch {
+pub(super) struct Batch {
     #[prost(message, repeated, tag = "1")]
-    pub(crate) changes: Vec<Change>,
+    pub(super) changes: Vec<Change>,
+    /// Set by the writer. Version 0.1.0 neither writes nor reads it.
+    #[prost(message, optional, tag = "2")]
+    pub(super) written: Option<Written>,
+}
+
+/// The newest segment at the moment when a batch was written to it.
+#[derive(Clone, Copy, PartialEq, Message)]
+pub(super) struct Written {
+    /// So many bytes were synced.
+    #[prost(uint64, tag = "1")]
+    pub(super) synced: u64,
+    /// Where the frame of the batch begins, in bytes.
+    #[prost(uint64, tag = "2")]
+    pub(super) offset: u64,
 }
 
 /// A change of one group's log.
@@ -113,6 +127,13 @@ pub(super) struct Extent {
     pub(super) skip: u32,
 }
 
+impl Batch {
+    /// Whether a caller waited for its sync.
+    pub(super) fn has_entry_or_vote(&self) -> bool {
+        self.changes.iter().any(|change| matches!(change.kind, Some(Kind::Append(_) | Kind::Vote(_))))
+    }
+}
+
 impl Index {
     /// Records a batch that is at `offset` in the newest segment.
     pub(super) fn add(&mut self, batch: &Batch, offset: u64) {
@@ -194,7 +215,7 @@ mod tests {
         let mut index =
             Index { format: FORMAT, owner: "n".into(), newest: 3, closed: [(2, 99)].into(), ..Index::default() };
         for (kind, bytes) in kinds {
-            let batch = Batch { changes: vec![Change { group: 1, kind: Some(kind) }] };
+            let batch = Batch { changes: vec![Change { group: 1, kind: Some(kind) }], written: None };
             assert_eq!(batch.encode_to_vec(), [&[10, bytes.len() as u8 + 2, 8, 1], bytes].concat());
             index.add(&batch, 50);
         }
@@ -205,5 +226,7 @@ mod tests {
             &[34, 8, 8, 9, 16, 10, 24, 3, 32, 50, 40, 1],
         ];
         assert_eq!(index.encode_to_vec(), expected.concat());
+        let batch = Batch { changes: Vec::new(), written: Some(Written { synced: 40, offset: 50 }) };
+        assert_eq!(batch.encode_to_vec(), [18, 4, 8, 40, 16, 50]);
     }
 }

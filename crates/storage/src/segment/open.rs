@@ -11,7 +11,7 @@ use ticketrail_core::GroupId;
 use super::files::{Segments, Writer, list, path};
 use super::group::{Counted, Found, Group};
 use super::index::{Batch, FORMAT, GroupIndex, Index};
-use super::{LogOptions, delete, frame};
+use super::{LogOptions, delete, frame, torn};
 use crate::error::{OpenError, TREAT_AS_LOST};
 use crate::files;
 use crate::log::{LogId, Vote};
@@ -21,6 +21,16 @@ pub(super) struct Opened {
     pub(super) writer: Writer,
     pub(super) groups: BTreeMap<GroupId, Group>,
     pub(super) marks: Watermarks,
+}
+
+/// What the newest segment holds.
+struct Newest {
+    /// The index of the whole log.
+    index: Index,
+    /// The segment up to the first frame that is torn.
+    content: Vec<u8>,
+    /// How many bytes follow.
+    torn_bytes: usize,
 }
 
 /// Opens the log, or creates it if there is none, and compares it with its watermark.
@@ -43,7 +53,7 @@ pub(super) fn open(options: &LogOptions) -> Result<Opened, OpenError> {
     let (marks, numbers) = (marks.unwrap_or_default(), list(dir).map_err(|error| OpenError::io("list", dir, &error))?);
     let corrupt = |reason: String| OpenError::corrupt(dir, reason, TREAT_AS_LOST);
     let newest = *numbers.iter().max().ok_or_else(|| corrupt("it holds no file of a log".into()))?;
-    let (index, content) = read_newest(options, newest)?;
+    let Newest { index, content, torn_bytes } = read_newest(options, newest)?;
     for (segment, length) in &index.closed {
         let path = path(dir, *segment);
         let reason = match fs::metadata(&path).map(|found| found.len()) {
@@ -61,6 +71,13 @@ pub(super) fn open(options: &LogOptions) -> Result<Opened, OpenError> {
     }
     for (group, mark) in &marks {
         check_mark(options, &segments, *group, mark, found.get(group))?;
+    }
+    if torn_bytes > 0 {
+        tracing::warn!(
+            file = %path(dir, newest).display(),
+            bytes = torn_bytes,
+            "the last write of the raft log is incomplete and is dropped; that is usual after a crash"
+        );
     }
     // All that was read counts as synced from now on, purges included.
     let writer = Writer::resume(segments, &content, options.segment_bytes)
@@ -85,8 +102,8 @@ fn owner(options: &LogOptions) -> String {
     options.owner.map(|owner| owner.owner()).unwrap_or_default()
 }
 
-/// Reads the newest segment. Returns the index of the whole log, and the segment up to the end of its last complete frame.
-fn read_newest(options: &LogOptions, newest: u64) -> Result<(Index, Vec<u8>), OpenError> {
+/// Reads the newest segment. Its first frame was synced before the file got its name, so that one is never torn.
+fn read_newest(options: &LogOptions, newest: u64) -> Result<Newest, OpenError> {
     let path = path(&options.dir, newest);
     let corrupt = |at: usize, error: io::Error| {
         OpenError::corrupt(&path, format!("it is damaged at byte {at}: {error}"), TREAT_AS_LOST)
@@ -115,19 +132,15 @@ fn read_newest(options: &LogOptions, newest: u64) -> Result<(Index, Vec<u8>), Op
         let at = content.len() - rest.len();
         match frame::read(&mut rest).and_then(|body| Ok(Batch::decode(body)?)) {
             Ok(batch) => index.add(&batch, at as u64),
-            // A crash may leave a part of the last write, or zeros in its place. The watermark tells if more is missing.
-            Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => break at,
-            Err(_) if content[at..].iter().all(|byte| *byte == 0) => break at,
+            // The log ends here, or a crash has left parts of its last writes. The watermark tells if more is missing.
+            Err(_) if torn::is_torn(&content, at) => break at,
             Err(error) => return Err(corrupt(at, error)),
         }
     };
-    if complete < content.len() {
-        let (file, bytes) = (path.display(), content.len() - complete);
-        tracing::warn!(%file, bytes, "the last write of the raft log is incomplete and is dropped; that is usual after a crash");
-    }
+    let torn_bytes = content.len() - complete;
     content.truncate(complete);
     index.take_unused();
-    Ok((index, content))
+    Ok(Newest { index, content, torn_bytes })
 }
 
 /// The positions of a group, with its first and last entry.

@@ -122,15 +122,17 @@ fn zeros_and_garbage_are_refused_but_for_zeros_behind_the_end() {
     let dir = tempfile::tempdir().unwrap();
     log_of_40(dir.path(), 1);
     let len = fs::metadata(largest(&dir.path().join("raft"), ".log")).unwrap().len();
-    let overwritten = |at, byte| {
-        after(dir.path(), |wal| {
-            fs::File::options().write(true).open(wal).unwrap().write_all_at(&[byte; 4096], at).unwrap()
-        })
+    let overwritten = |dir: &Path, at, byte| {
+        after(dir, |wal| fs::File::options().write(true).open(wal).unwrap().write_all_at(&[byte; 4096], at).unwrap())
     };
-    assert_eq!(overwritten(len, 0), Ok(Some(39)));
-    for (at, byte) in [(len / 2, 0), (len - 500, 0), (len, 0xa5)] {
-        assert!(matches!(overwritten(at, byte), Err(OpenError::Corrupt { .. })), "{byte} at {at} of {len}");
+    assert_eq!(overwritten(dir.path(), len, 0), Ok(Some(39)));
+    for (at, byte) in [(len / 2, 0), (len - 500, 0xa5), (len, 0xa5)] {
+        assert!(matches!(overwritten(dir.path(), at, byte), Err(OpenError::Corrupt { .. })), "{byte} at {at} of {len}");
     }
+    // Zeros over the end of the last frame are what a torn write leaves. Only the watermark knows that it was synced.
+    let marked = tempfile::tempdir().unwrap();
+    log_of_40(marked.path(), 40);
+    assert!(matches!(overwritten(marked.path(), len - 600, 0), Err(OpenError::Behind { .. })));
 }
 
 #[test]

@@ -16,3 +16,5 @@ mod directory;
 mod kill;
 #[cfg(feature = "rocksdb")]
 mod log_files;
+#[cfg(feature = "rocksdb")]
+mod torn;
