@@ -1,4 +1,5 @@
 //! Writes that a power failure has torn by sectors. The log opens without them, unless they are known to have been synced.
+//! The state makes no write that could be torn in a file that a start reads.
 
 use std::fs;
 use std::ops::Range;
@@ -7,10 +8,12 @@ use std::thread;
 use std::time::Instant;
 
 use tempfile::TempDir;
-use ticketrail_core::GroupId;
+use ticketrail_core::{GroupId, Write};
 use ticketrail_storage::OpenError;
 use ticketrail_storage::log::RaftLog as _;
+use ticketrail_storage::rocks::{RocksState, StateOptions};
 use ticketrail_storage::segment::{LogOptions, SegmentLog};
+use ticketrail_storage::state::{Applied, StateStore as _};
 
 use crate::log_files::options;
 use crate::model::{DEADLINE, Op, call_durably, id, record};
@@ -157,4 +160,27 @@ fn zeros_that_are_no_sector_are_damage() {
     for lost in [start + 1..end, start..end - 1] {
         assert!(matches!(written.open_without(Some(lost)), Err(OpenError::Corrupt { .. })));
     }
+}
+
+#[test]
+fn the_manifest_that_a_start_would_read_is_never_written_to() {
+    let dir = tempfile::tempdir().unwrap();
+    let state = RocksState::open(StateOptions::new(dir.path().join("1"), GROUP)).unwrap();
+    let (database, mut manifests) = (dir.path().join("1/1"), Vec::new());
+    // That is enough for compactions, and for the garbage collection of blobs.
+    for index in 0..12 {
+        let name = fs::read_to_string(database.join("CURRENT")).unwrap();
+        // A compaction may have replaced it by now.
+        if let Ok(file) = fs::File::open(database.join(name.trim())) {
+            manifests.push((file.metadata().unwrap().len(), file));
+        }
+        let put = Write::Put { key: "m".into(), value: vec![index as u8; 2_000].into() };
+        state
+            .commit(&[put].into_iter().collect(), &Applied { last: Some(id(1, index)), ..Applied::default() })
+            .unwrap();
+        state.flush().unwrap();
+    }
+    drop(state);
+    assert!(!manifests.is_empty());
+    assert!(manifests.iter().all(|(length, file)| file.metadata().unwrap().len() == *length), "{manifests:?}");
 }

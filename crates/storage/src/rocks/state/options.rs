@@ -71,9 +71,14 @@ impl std::fmt::Debug for StateOptions {
 
 pub(super) fn database(options: &StateOptions) -> Result<Options, String> {
     // Closing a state must not wait for a flush. The log replays what is not flushed, and an orderly shutdown flushes
-    // first. The Rust bindings have no setter for this option.
-    let mut db =
-        Options::default().get_options_from_string("avoid_flush_during_shutdown=true").map_err(String::from)?;
+    // first. The Rust bindings have no setter for this option, nor for the second one.
+    let mut db = Options::default()
+        .get_options_from_string("avoid_flush_during_shutdown=true;max_manifest_space_amp_pct=0")
+        .map_err(String::from)?;
+    // RocksDB refuses a manifest whose last record a power failure has torn. So the manifest may not grow, by the percentage
+    // above or by this size: each change writes a new one, which counts only once it is synced.
+    db.set_max_manifest_file_size(1);
+    db.set_manifest_preallocation_size(0);
     // Without a write-ahead log, the column families only stay consistent if they are flushed together.
     db.set_atomic_flush(true);
     db.set_db_write_buffer_size(options.memtable_bytes);
