@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use ticketrail_core::GroupId;
-use ticketrail_storage::log::{Done, LogError, LogId, LogRecord, LogState, Payload, RaftLog, Vote};
+use ticketrail_storage::log::{Done, LogError, LogId, LogRecord, LogState, Payload, RaftLog, StateChecksum, Vote};
 use ticketrail_storage::mem::MemLog;
 
 /// The points on the way of an entry, in order. Between two stages there is one point: after the proposal is before the append.
@@ -248,6 +248,16 @@ impl RaftLog for GatedLog {
             self.log.save_committed(group, committed);
             self.gate.passes_index(Point::Committed, index);
         }
+    }
+
+    fn save_checksum(&self, group: GroupId, checksum: StateChecksum) {
+        if self.gate.is_on() {
+            self.log.save_checksum(group, checksum);
+        }
+    }
+
+    fn checksums(&self, group: GroupId) -> Vec<StateChecksum> {
+        self.log.checksums(group)
     }
 
     fn truncate_after(&self, group: GroupId, last: Option<LogId>) -> Result<(), LogError> {

@@ -20,6 +20,7 @@ mod python_participant;
 mod raft_groups;
 mod recovery;
 mod redrives;
+mod replays;
 mod rolling;
 mod sagas;
 mod secret;

@@ -74,6 +74,7 @@ pub use reply::{Answered, BreakerChange, Effect, Fault, Outcome, Rejection, Repl
 pub use schedule::due::next_schedule;
 pub use schedule::target::{PLANNED_AT_HEADER, SCHEDULE_HEADER};
 pub use session::share_of;
+pub use state::digest::state_checksum;
 pub use state::inline_key::InlineKey;
 pub use state::view::{self, MemView, View, ViewError};
 pub use state::writes::{self, Write, WriteSet};

@@ -1,6 +1,6 @@
 //! The applied state: what `apply` reads ([`view`]), what it writes ([`writes`]), and one entry at work in between.
 
-mod digest;
+pub(crate) mod digest;
 pub(crate) mod header;
 pub(crate) mod inline_key;
 pub(crate) mod overlay;

@@ -9,7 +9,7 @@ pub enum StartError {
     /// Raft could not start.
     #[error(transparent)]
     Raft(#[from] RaftStartError),
-    /// The disk belongs to another node, or has lost data.
+    /// The disk belongs to another node or has lost data, or its log does not replay to the state that the node had.
     #[error("{0}")]
     Disk(String),
     /// The files beside the stores cannot be read.

@@ -1,5 +1,6 @@
 //! A node: the type that owns a replica of each Raft group.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -24,6 +25,7 @@ use crate::peer::addresses::Addresses;
 use crate::peer::connections::Peers;
 use crate::peer::members::{Member, Members};
 use crate::raft::apply_hints::ApplyHints;
+use crate::raft::consensus::AppliedState as _;
 use crate::raft::{self, Production, Runtime};
 use crate::replica::{Common, Replica};
 use crate::request::raft_groups::RaftGroups;
@@ -35,6 +37,9 @@ const LOOK_EVERY: Duration = Duration::from_millis(200);
 
 /// Opens the applied state of an added Raft group, or creates it. It is called once for each group, and may block.
 pub type OpenState = Arc<dyn Fn(GroupId) -> Result<AnyState, OpenError> + Send + Sync>;
+
+/// The applied state of a group, with the hints that its replay has left.
+type Replayed = (AnyState, Arc<ApplyHints>);
 
 /// A member of a cluster. It owns all its tasks. End it with [`Node::shutdown`]. If it is dropped instead, its tasks end
 /// soon, as after a power failure.
@@ -50,6 +55,8 @@ impl Node {
     /// Starts a node on its stores: the log of all Raft groups, the state of the first, and a way to those of the others.
     /// `config` says who its peers are. If the stores are empty, the node founds the cluster, if that is its part, or waits
     /// until it is added.
+    ///
+    /// Refuses to start if the replay of the log gives another state than the node had before.
     pub async fn start(
         config: NodeConfig,
         log: Arc<dyn RaftLog>,
@@ -77,16 +84,18 @@ impl Node {
             appended: Arc::default(),
             snapshots: raft::SnapshotCounts::default(),
         };
+        let state = replay(&common, GroupId::FIRST, (state, Arc::default())).await?;
+        let replayed = replay_added_groups(&common, &open, &state).await?;
         let me = (config.node_id, config.cluster_id, GroupId::FIRST);
         let ways = (peering.config().connector.clone(), Addresses::new(&peering.config().peers));
         let peers = |members| Peers::new(me, config.clock, disk, ways, members);
         let check = |members: &Members, initialized| check_disk(&identity, peering.member(), members, initialized);
-        let mut first = Replica::start::<R>(common.clone(), (state, ApplyHints::default()), peers, check).await?;
+        let mut first = Replica::start::<R>(common.clone(), state, peers, check).await?;
         peering.begin(first.initialized).await?;
         first.spawn(IdentityCheck { peering: peering.clone(), log, identity }.run());
         first.spawn(controller::run(peering));
         let (groups, (adding, ended)) = (RaftGroups::new(first.shared.clone()), oneshot::channel());
-        let added = tokio::spawn(start_added_groups::<R>(common, open, groups.clone(), ended));
+        let added = tokio::spawn(start_added_groups::<R>(common, (open, replayed), groups.clone(), ended));
         Ok(Node { groups, first, added, adding })
     }
 
@@ -131,10 +140,45 @@ impl Node {
     }
 }
 
+/// Replays the log of a group as far as it has checksums, and compares.
+async fn replay(common: &Common, group: GroupId, (state, hints): Replayed) -> Result<Replayed, StartError> {
+    let log = common.log.clone();
+    let replaying = move || raft::replay::checked(group, log, &state, &hints).map(|()| (state, hints));
+    common.config.work.run(replaying).await.map_err(|error| StartError::Disk(error.to_string()))
+}
+
+/// Replays the added groups that have run here. No group may start before that: it could switch to a newer format, and so
+/// lock out the version that is needed for another group.
+async fn replay_added_groups(
+    common: &Common,
+    open: &OpenState,
+    (first, hints): &Replayed,
+) -> Result<BTreeMap<GroupId, Replayed>, StartError> {
+    let listed = first.added_groups().map_err(|fault| StartError::Disk(fault.to_string()))?;
+    let mut replayed = BTreeMap::new();
+    for group in listed.into_iter().map(|added| GroupId(added.group)) {
+        if !common.log.checksums(group).is_empty() {
+            replayed.insert(group, open_added(common, open.clone(), group, hints).await?);
+        }
+    }
+    Ok(replayed)
+}
+
+/// Opens the state of an added group, and replays its log. `first` are the hints of the first group.
+async fn open_added(
+    common: &Common,
+    open: OpenState,
+    group: GroupId,
+    first: &ApplyHints,
+) -> Result<Replayed, StartError> {
+    let state = common.config.work.run(move || open(group)).await.map_err(BootstrapError::from)?;
+    replay(common, group, (state, Arc::new(first.sibling()))).await
+}
+
 /// Starts each group that the state of the first one lists, until `ended`. Returns their replicas.
 async fn start_added_groups<R: Runtime>(
     common: Common,
-    open: OpenState,
+    (open, mut replayed): (OpenState, BTreeMap<GroupId, Replayed>),
     groups: Arc<RaftGroups>,
     mut ended: oneshot::Receiver<()>,
 ) -> Vec<Replica> {
@@ -142,7 +186,8 @@ async fn start_added_groups<R: Runtime>(
     while let Ok(listed) = first.state.added_groups().map_err(|fault| first.fault(&fault)) {
         for added in listed.into_iter().skip(replicas.len()) {
             let group = GroupId(added.group);
-            let starting = start_added::<R>(common.clone(), open.clone(), first.clone(), added);
+            let starting =
+                start_added::<R>(common.clone(), (open.clone(), replayed.remove(&group)), first.clone(), added);
             match starting.instrument(tracing::error_span!("raft", %group)).await {
                 Ok(replica) => {
                     groups.insert(group, replica.shared.clone());
@@ -163,17 +208,20 @@ async fn start_added_groups<R: Runtime>(
 
 async fn start_added<R: Runtime>(
     common: Common,
-    open: OpenState,
+    (open, replayed): (OpenState, Option<Replayed>),
     first: Arc<Shared>,
     AddRaftGroup { group, voters }: AddRaftGroup,
 ) -> Result<Replica, StartError> {
     let group = GroupId(group);
-    let state = common.config.work.run(move || open(group)).await.map_err(BootstrapError::from)?;
+    let state = match replayed {
+        Some(state) => state,
+        None => open_added(&common, open, group, &first.hints).await?,
+    };
     if voters.contains(&common.config.node_id) {
         raft::found(group, &voters, &*common.log).await.map_err(|error| StartError::Disk(error.to_string()))?;
     }
     let peers = |members| first.peers.in_group(group, members);
-    let mut replica = Replica::start::<R>(common, (state, first.hints.sibling()), peers, |_, _| Ok(())).await?;
+    let mut replica = Replica::start::<R>(common, state, peers, |_, _| Ok(())).await?;
     replica.spawn(added_group::follow(first.peering.clone(), group, move || {
         let first = first.clone();
         async move { first.query(Query::Clock, Freshness::Linearizable).await.is_ok() }

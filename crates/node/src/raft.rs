@@ -7,6 +7,7 @@
 //! - `snapshot`, `send`, `receive`: take, send and receive snapshots.
 //! - `apply_hints`: what `apply` reports to the leader's tasks: leases, timers, queues with new messages. `singleton_watch`: what
 //!   it reports to callers that wait for a singleton.
+//! - `replay`: applies the log again at a start, and refuses another result than before. `overlay`: its writes until then.
 //! - `digest`: samples by which replicas are compared.
 //! - `recover`: makes a group with a single voter from the stores of one node, or from a backup.
 //! - `codec`, `wire`: convert openraft's types for the disk and for the network. `types`, `leader_id`: the types that
@@ -20,9 +21,11 @@ mod leader_id;
 mod log;
 pub(crate) mod log_retention;
 mod network;
+mod overlay;
 mod plausibility;
 mod receive;
 mod recover;
+pub(crate) mod replay;
 mod runtime;
 mod send;
 mod service;
@@ -163,7 +166,7 @@ pub(crate) async fn start<R: Runtime>(
     let Dependencies { hints, broken, peers, acknowledged, members, cleared, snapshots, appended } = dependencies;
     let log = LogStorage::new(log, peers.group()).counted_in(appended);
     log.cut_replaced(state.applied().last).map_err(RaftStartError::Stores)?;
-    let state_machine = StateMachine::<R>::new(state.clone(), hints, broken.clone(), config.work)?;
+    let state_machine = StateMachine::<R>::new(state.clone(), log.clone(), hints, broken.clone(), config.work)?;
     let raft_config = Arc::new(raft_config(config)?);
     let rate = config.snapshot_bytes_per_second;
     let known: Arc<dyn Fn() -> LocalState + Send + Sync> = {

@@ -79,14 +79,14 @@ impl Replica {
     /// Starts the group of `peers`. Before any peer is answered, `check` gets the members, and whether the log holds anything.
     pub(crate) async fn start<R: Runtime>(
         common: Common,
-        (state, hints): (AnyState, ApplyHints),
+        (state, hints): (AnyState, Arc<ApplyHints>),
         peers: impl FnOnce(watch::Receiver<Arc<Members>>) -> Peers,
         check: impl FnOnce(&Members, bool) -> Result<(), StartError>,
     ) -> Result<Replica, StartError> {
         let Common { config, log, disk, peering, broken, cleared, appended, snapshots } = common;
         let started = config.clock.now();
         let (members, group) = watch::channel(Arc::new(Members::default()));
-        let (peers, hints) = (Arc::new(peers(group.clone())), Arc::new(hints));
+        let peers = Arc::new(peers(group.clone()));
         let acknowledged = Arc::new(AcknowledgedIndexes::default());
         let dependencies = raft::Dependencies {
             hints: hints.clone(),

@@ -1,18 +1,23 @@
 //! Examines the disk of a stopped node. If its cluster has lost the majority for good, makes a new cluster from that disk.
 
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use ticketrail_core::GroupId;
 use ticketrail_node::recovery::{self, Holdings};
 use ticketrail_storage::dir::{DataDir, Store};
 use ticketrail_storage::disk::DiskOptions;
-use ticketrail_storage::log::{LogId, RaftLog as _};
+use ticketrail_storage::log::{LogId, RaftLog};
 use ticketrail_storage::metadata::{NodeMetadata as _, Recovery};
+use ticketrail_storage::rocks::RocksState;
 use ticketrail_storage::{Identity, OpenError};
 
 /// No limits for free space: nothing is served here.
 pub(crate) const UNGUARDED: DiskOptions = DiskOptions { low: 0, critical: 0, slack: 0, ballast: 0 };
+
+/// The log and the state of a Raft group.
+type Stores = (Arc<dyn RaftLog>, Arc<RocksState>);
 
 /// Why a disk cannot be examined or recovered. The disk is unchanged.
 #[derive(Debug, thiserror::Error)]
@@ -154,19 +159,32 @@ impl StoppedNode {
 
     /// Makes this node the only voter of a new cluster, which continues from the state on this disk. After a crash at
     /// any point, the disk is either unchanged or fully recovered. Blocks.
+    ///
+    /// Fails if the replay of the log gives another state than the node had.
     pub fn recover(self) -> Result<Recovered, RecoverError> {
+        self.recover_by(recovery::make)
+    }
+
+    /// As [`StoppedNode::recover`], but takes whatever state the replay gives.
+    pub fn recover_unchecked(self) -> Result<Recovered, RecoverError> {
+        self.recover_by(recovery::make_unchecked)
+    }
+
+    fn recover_by(
+        self,
+        make: impl Fn(GroupId, u64, Stores, Stores) -> Result<(), recovery::NotRecovered>,
+    ) -> Result<Recovered, RecoverError> {
         let Self { store, identity, recoveries, holdings, added: _ } = self;
         let failed = |error: recovery::NotRecovered| RecoverError::Failed(error.into());
         let new = store.dir().begin_exchange()?;
         let named = recovery::name(&identity, &recoveries, &holdings, &mut new.metadata()).map_err(failed)?;
         let new = new.open_store(UNGUARDED)?;
         let (old_state, new_state) = (store.state.clone(), new.state.clone());
-        recovery::make(GroupId::FIRST, identity.node, (store.log.clone(), old_state), (new.log.clone(), new_state))
+        make(GroupId::FIRST, identity.node, (store.log.clone(), old_state), (new.log.clone(), new_state))
             .map_err(failed)?;
         for group in recovery::added_groups(&new.state).map_err(|error| failed(error.into()))? {
             let (old_state, new_state) = (store.states.open(group)?, new.states.open(group)?);
-            recovery::make(group, identity.node, (store.log.clone(), old_state), (new.log.clone(), new_state))
-                .map_err(failed)?;
+            make(group, identity.node, (store.log.clone(), old_state), (new.log.clone(), new_state)).map_err(failed)?;
         }
         let (new, old) = (new.close(), store.close());
         let dir = old.exchange(new)?;

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use prost::Message;
 
-use crate::log::{LeaderId, LogId, LogRecord, Payload, Vote};
+use crate::log::{LeaderId, LogId, LogRecord, Payload, StateChecksum, Vote};
 use crate::state::Applied;
 
 const FORMAT: u8 = 1;
@@ -57,6 +57,14 @@ pub(crate) struct StoredPurged {
     pub(crate) total: u64,
 }
 
+#[derive(Clone, Copy, PartialEq, Message)]
+pub(crate) struct StoredChecksum {
+    #[prost(message, required, tag = "1")]
+    at: StoredLogId,
+    #[prost(fixed64, tag = "2")]
+    value: u64,
+}
+
 #[derive(Clone, PartialEq, Message)]
 struct StoredApplied {
     #[prost(message, optional, tag = "1")]
@@ -74,6 +82,18 @@ impl From<LogId> for StoredLogId {
 impl From<StoredLogId> for LogId {
     fn from(id: StoredLogId) -> Self {
         LogId { leader: LeaderId { term: id.term, node: id.node }, index: id.index }
+    }
+}
+
+impl From<StateChecksum> for StoredChecksum {
+    fn from(checksum: StateChecksum) -> Self {
+        StoredChecksum { at: checksum.at.into(), value: checksum.value }
+    }
+}
+
+impl From<StoredChecksum> for StateChecksum {
+    fn from(checksum: StoredChecksum) -> Self {
+        StateChecksum::new(checksum.at.into(), checksum.value)
     }
 }
 

@@ -95,6 +95,23 @@ pub struct LogState {
     pub committed: Option<LogId>,
 }
 
+/// What the applied state of a group was after an entry. A replay of the log must give the same.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct StateChecksum {
+    /// The entry.
+    pub at: LogId,
+    /// The value of [`ticketrail_core::state_checksum`].
+    pub value: u64,
+}
+
+impl StateChecksum {
+    /// The state after the entry `at` had the checksum `value`.
+    pub fn new(at: LogId, value: u64) -> Self {
+        Self { at, value }
+    }
+}
+
 /// Called once, when an operation and all operations before it are synced, or have failed for good.
 pub type Done = Box<dyn FnOnce(Result<(), LogError>) + Send + 'static>;
 
@@ -131,6 +148,15 @@ pub trait RaftLog: Send + Sync + 'static {
 
     /// Saves the committed position, after the entries that it refers to. It does not cause a sync.
     fn save_committed(&self, group: GroupId, committed: Option<LogId>);
+
+    /// Saves a checksum of the applied state, after the entries that it covers. It replaces those of the same and of later
+    /// entries. It does not cause a sync, and a log may drop it.
+    fn save_checksum(&self, _group: GroupId, _checksum: StateChecksum) {}
+
+    /// The checksums that the log has kept, oldest first. It may hold their entries no longer.
+    fn checksums(&self, _group: GroupId) -> Vec<StateChecksum> {
+        Vec::new()
+    }
 
     /// Removes all entries after `last`. `None`: removes all entries. First lowers the watermark on the disk.
     fn truncate_after(&self, group: GroupId, last: Option<LogId>) -> Result<(), LogError>;

@@ -27,7 +27,7 @@ pub use self::syncs::Syncs;
 use self::core::{Core, Marks, Op, State};
 use self::group::{Budget, Counted, Located, Place, RECORD_OVERHEAD};
 use crate::error::{OpenError, TREAT_AS_LOST};
-use crate::log::{Done, LogError, LogId, LogRecord, LogState, RaftLog, Vote, check_consecutive};
+use crate::log::{Done, LogError, LogId, LogRecord, LogState, RaftLog, StateChecksum, Vote, check_consecutive};
 
 /// The Raft log of all groups in segment files.
 ///
@@ -226,6 +226,15 @@ impl RaftLog for SegmentLog {
             }
             Ok(Some(Op::Committed { group, committed }))
         });
+    }
+
+    fn save_checksum(&self, group: GroupId, checksum: StateChecksum) {
+        // If the log has failed, the next append reports it.
+        let _ = self.submit(0, |state| state.check().map(|()| Some(Op::Checksum { group, checksum })));
+    }
+
+    fn checksums(&self, group: GroupId) -> Vec<StateChecksum> {
+        self.core.segments.index.lock().groups.get(&group.0).map(|held| held.checksums()).unwrap_or_default()
     }
 
     fn truncate_after(&self, group: GroupId, last: Option<LogId>) -> Result<(), LogError> {

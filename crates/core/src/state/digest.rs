@@ -5,11 +5,19 @@
 
 use std::hash::Hasher as _;
 
+use bytes::Bytes;
 use siphasher::sip::SipHasher13;
 use twox_hash::XxHash3_64;
 
-use crate::state::header::Header;
+use crate::state::header::{Header, header_key};
+use crate::state::view::{View, ViewError};
 use crate::state::writes::{Write, WriteSet};
+
+/// A checksum of the whole state, for the price of one read: the hash of the header, which has the clocks, the counters and the
+/// digest of all other writes. Nodes store it, so its value for a state must never change.
+pub fn state_checksum(view: &dyn View) -> Result<u64, ViewError> {
+    Ok(XxHash3_64::oneshot(&view.get(&Bytes::from(header_key()))?.unwrap_or_default()))
+}
 
 /// The digest after `writes`. `header` has the one before them.
 pub(super) fn after(header: &Header, writes: &WriteSet) -> u64 {
@@ -72,6 +80,14 @@ mod tests {
             let all = writes.flat_map(|write| [7, 8].map(|before| digest(format, before, vec![write.clone()])));
             assert_eq!(all.collect::<BTreeSet<_>>().len(), 2 * 2_005, "in format {format}");
         }
+    }
+
+    #[test]
+    fn the_checksum_of_a_state_never_changes() {
+        let mut view = crate::MemView::new();
+        assert_eq!(state_checksum(&view), Ok(0x2d06_8005_38d3_94c2));
+        view.commit(&[Write::Put { key: header_key().into(), value: "abc".into() }].into_iter().collect());
+        assert_eq!(state_checksum(&view), Ok(0x78af_5f94_892f_3950));
     }
 
     #[test]

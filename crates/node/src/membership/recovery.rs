@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use ticketrail_core::command::Pause;
 use ticketrail_core::{GroupId, limits};
-use ticketrail_storage::log::RaftLog;
+use ticketrail_storage::log::{RaftLog, StateChecksum};
 use ticketrail_storage::metadata::{NodeMetadata, Recovery};
 use ticketrail_storage::state::{AnyState, StateStore};
 use ticketrail_storage::{ClusterId, Identity, OpenError};
@@ -96,14 +96,36 @@ pub fn restore(
 }
 
 /// Makes one Raft group of the new cluster in the empty stores `new`, from the contents of `old`. Each pair is the log and the state.
+///
+/// Fails if the replay of the old log gives another state than the old node had.
 pub fn make(
     group: GroupId,
     node: u64,
     old: (Arc<dyn RaftLog>, Arc<impl StateStore>),
     new: (Arc<dyn RaftLog>, Arc<impl StateStore>),
 ) -> Result<(), NotRecovered> {
-    let ((old_log, old_state), (log, state)) = (old, new);
-    let begin = raft::recover((group, node), (old_log, &AnyState::new(old_state)), (&*log, &AnyState::new(state)))?;
+    let checksums = old.0.checksums(group);
+    make_with(&checksums, (group, node), old, new)
+}
+
+/// As [`make`], but takes whatever state the replay gives.
+pub fn make_unchecked(
+    group: GroupId,
+    node: u64,
+    old: (Arc<dyn RaftLog>, Arc<impl StateStore>),
+    new: (Arc<dyn RaftLog>, Arc<impl StateStore>),
+) -> Result<(), NotRecovered> {
+    make_with(&[], (group, node), old, new)
+}
+
+fn make_with(
+    checksums: &[StateChecksum],
+    (group, node): (GroupId, u64),
+    (old_log, old_state): (Arc<dyn RaftLog>, Arc<impl StateStore>),
+    (log, state): (Arc<dyn RaftLog>, Arc<impl StateStore>),
+) -> Result<(), NotRecovered> {
+    let begin =
+        raft::recover((group, node), (old_log, &AnyState::new(old_state)), (&*log, &AnyState::new(state)), checksums)?;
     tracing::info!(%group, node, index = begin.index, term = begin.leader.term, "made a cluster of one voter");
     Ok(())
 }

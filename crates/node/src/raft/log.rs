@@ -70,6 +70,11 @@ impl LogStorage {
         self.log.held_bytes(self.group)
     }
 
+    /// As [`RaftLog::save_checksum`].
+    pub(crate) fn save_checksum(&self, checksum: store::StateChecksum) {
+        self.log.save_checksum(self.group, checksum);
+    }
+
     /// Removes log entries that a snapshot has replaced. A snapshot is installed before the log is cut. A crash between the
     /// two leaves entries of an earlier leader from `applied` on, the last entry in the state. openraft would take that for
     /// a corrupt store. If the log ends before `applied`, openraft handles it.

@@ -13,11 +13,12 @@ use ticketrail_core::command::Pause;
 use ticketrail_core::{
     Entry, GroupId, LogPosition, RestoreCommands, RestoreStep, Timestamp, next_after_loss, skip_lost_ids,
 };
-use ticketrail_storage::log::{LeaderId, LogError, LogId, RaftLog, Vote};
+use ticketrail_storage::log::{LeaderId, LogError, LogId, RaftLog, StateChecksum, Vote};
 use ticketrail_storage::state::{AnyState, Applied, StateError};
 
 use super::codec::{self, CodecError};
 use super::log::LogStorage;
+use super::replay::{self, ReplayError};
 use super::state_machine::Applier;
 use super::types::{Membership, StoredMembership};
 use crate::peer::members::{Member, Members};
@@ -79,6 +80,12 @@ impl From<CodecError> for RecoverError {
     }
 }
 
+impl From<ReplayError> for RecoverError {
+    fn from(error: ReplayError) -> Self {
+        Self::Damaged(error.to_string())
+    }
+}
+
 /// Reads what the stores of a stopped replica hold.
 pub(crate) fn holdings(group: GroupId, log: &dyn RaftLog, state: &AnyState) -> Result<Holdings, RecoverError> {
     let (held, applied) = (log.state(group), state.applied());
@@ -116,10 +123,13 @@ pub(crate) fn holdings(group: GroupId, log: &dyn RaftLog, state: &AnyState) -> R
 ///
 /// The new group numbers its entries, terms and ids from far beyond anything that the lost disks can have held. So it
 /// never gives out a number that a client was already told.
+///
+/// `checksums` are those that the replay of `old_log` must meet.
 pub(crate) fn recover(
     (group, node): (GroupId, u64),
     (old_log, old_state): (Arc<dyn RaftLog>, &AnyState),
     (log, state): (&dyn RaftLog, &AnyState),
+    checksums: &[StateChecksum],
 ) -> Result<LogId, RecoverError> {
     LogStorage::new(old_log.clone(), group).cut_replaced(old_state.applied().last).map_err(RecoverError::Damaged)?;
     let Holdings { last, term, members, .. } = holdings(group, &*old_log, old_state)?;
@@ -129,6 +139,7 @@ pub(crate) fn recover(
         if group == GroupId::FIRST { members.nodes.get(&node).ok_or(RecoverError::NoMember(node))? } else { &unnamed };
     state.install(&old_state.checkpoint()?)?;
     let applier = Applier { store: state.clone(), hints: Arc::new(ApplyHints::default()) };
+    replay::up_to_each(checksums, group, &*old_log, &applier)?;
     let mut encoded = state.applied().membership;
     each_entry(group, &*old_log, state.applied().last, |entry| {
         applier.apply(entry, &mut encoded).map(drop).map_err(|error| error.to_string())

@@ -1,5 +1,6 @@
 //! openraft's state machine: `ticketrail_core::apply` on a state store.
 
+use std::error::Error;
 use std::io;
 use std::sync::Arc;
 
@@ -9,10 +10,12 @@ use futures::{Stream, TryStreamExt as _};
 use openraft::storage::{ApplyResponder, EntryResponder, RaftStateMachine};
 use openraft::{AsyncRuntime, EntryPayload, OptionalSend};
 use ticketrail_core::command::EntryError;
-use ticketrail_core::{LogPosition, WriteSet};
+use ticketrail_core::{Effect, LogPosition, View, WriteSet, state_checksum};
+use ticketrail_storage::log::StateChecksum;
 use ticketrail_storage::state::{AnyState, Applied};
 
 use super::codec::{log_id_from_store, log_id_to_store, stored_membership_from_bytes, stored_membership_to_bytes};
+use super::log::LogStorage;
 use super::snapshot::{FlushBuilder, SnapshotData, meta};
 use super::types::{Entry, LogId, Replies, Snapshot, SnapshotMeta, StoredMembership, Types};
 use crate::raft::apply_hints::ApplyHints;
@@ -58,13 +61,14 @@ struct Unreadable(EntryError);
 impl<R: AsyncRuntime> StateMachine<R> {
     pub(crate) fn new(
         store: AnyState,
+        log: LogStorage,
         hints: Arc<ApplyHints>,
         broken: Arc<Broken>,
         work: BlockingWork,
     ) -> Result<Self, WorkerError> {
         let applier = Applier { store: store.clone(), hints: hints.clone() };
         let worker = Worker::new(work, "apply", move |chunk: Chunk<R>| {
-            let result = applier.apply_all(chunk.entries);
+            let result = applier.apply_all(chunk.entries, &log);
             // openraft waits for each batch, unless it has stopped.
             let _ = chunk.done.send(result);
         })?;
@@ -87,6 +91,37 @@ impl<R: AsyncRuntime> StateMachine<R> {
     }
 }
 
+/// What an entry does to a state. Nothing of it is committed yet.
+pub(super) struct Evaluated {
+    pub(super) writes: WriteSet,
+    applied: Applied,
+    /// `None`: the entry is one of Raft's own.
+    proposed_at_ms: Option<u64>,
+    effects: Vec<Effect>,
+    replies: Replies,
+}
+
+impl Evaluated {
+    /// Evaluates `entry` on `view`. `membership` is the one of the state, and becomes the one after the entry.
+    pub(super) fn of(entry: Entry, view: &dyn View, membership: &mut Bytes) -> Result<Self, Box<dyn Error>> {
+        let last = Some(log_id_to_store(&entry.log_id));
+        let position = LogPosition { term: entry.log_id.leader_id.term, index: entry.log_id.index };
+        let (proposed_at_ms, writes, effects, replies) = match entry.payload {
+            EntryPayload::Blank => Default::default(),
+            EntryPayload::Membership(new) => {
+                *membership = stored_membership_to_bytes(&StoredMembership::new(Some(entry.log_id), new));
+                Default::default()
+            }
+            EntryPayload::Normal(proposal) => {
+                let entry = ticketrail_core::Entry::from_bytes(proposal.0).map_err(Unreadable)?;
+                let outcome = ticketrail_core::apply(view, position, &entry)?;
+                (Some(entry.proposed_at_ms), outcome.writes, outcome.effects, Replies(outcome.replies))
+            }
+        };
+        Ok(Self { writes, applied: Applied { last, membership: membership.clone() }, proposed_at_ms, effects, replies })
+    }
+}
+
 /// Applies entries on the worker thread.
 pub(super) struct Applier {
     pub(super) store: AnyState,
@@ -94,10 +129,13 @@ pub(super) struct Applier {
 }
 
 impl Applier {
+    /// Applies a batch, and leaves a checksum of the result in `log`.
     fn apply_all<R: AsyncRuntime>(
         &self,
         entries: Vec<(Entry, Option<ApplyResponder<Types<R>>>)>,
+        log: &LogStorage,
     ) -> Result<(), ApplyError> {
+        let Some(last) = entries.last().map(|(entry, _)| log_id_to_store(&entry.log_id)) else { return Ok(()) };
         let mut membership = self.store.applied().membership;
         for (entry, responder) in entries {
             let index = entry.log_id.index;
@@ -108,31 +146,23 @@ impl Applier {
                 responder.send(replies);
             }
         }
+        let checksum = self.store.read(|view| Ok(state_checksum(view)?));
+        let checksum = checksum.map_err(|fault| ApplyError { index: last.index, reason: fault.to_string() })?;
+        log.save_checksum(StateChecksum::new(last, checksum));
         Ok(())
     }
 
-    pub(super) fn apply(&self, entry: Entry, membership: &mut Bytes) -> Result<Replies, Box<dyn std::error::Error>> {
-        let last = Some(log_id_to_store(&entry.log_id));
-        let position = LogPosition { term: entry.log_id.leader_id.term, index: entry.log_id.index };
-        match entry.payload {
-            EntryPayload::Blank => {
-                self.store.commit(&WriteSet::new(), &Applied { last, membership: membership.clone() })?;
-                Ok(Replies::default())
-            }
-            EntryPayload::Membership(new) => {
-                *membership = stored_membership_to_bytes(&StoredMembership::new(Some(entry.log_id), new));
-                self.store.commit(&WriteSet::new(), &Applied { last, membership: membership.clone() })?;
-                Ok(Replies::default())
-            }
-            EntryPayload::Normal(proposal) => {
-                let entry = ticketrail_core::Entry::from_bytes(proposal.0).map_err(Unreadable)?;
-                let outcome = self.store.read(|view| ticketrail_core::apply(view, position, &entry))?;
-                self.store.commit(&outcome.writes, &Applied { last, membership: membership.clone() })?;
-                self.hints.digest.applied(entry.proposed_at_ms, &self.store)?;
-                self.hints.applied(outcome.effects);
-                Ok(Replies(outcome.replies))
-            }
+    pub(super) fn apply(&self, entry: Entry, membership: &mut Bytes) -> Result<Replies, Box<dyn Error>> {
+        self.commit(self.store.read(|view| Ok(Evaluated::of(entry, view, membership)))??)
+    }
+
+    pub(super) fn commit(&self, entry: Evaluated) -> Result<Replies, Box<dyn Error>> {
+        self.store.commit(&entry.writes, &entry.applied)?;
+        if let Some(proposed_at_ms) = entry.proposed_at_ms {
+            self.hints.digest.applied(proposed_at_ms, &self.store)?;
+            self.hints.applied(entry.effects);
         }
+        Ok(entry.replies)
     }
 }
 

@@ -19,8 +19,9 @@ type Config = Types<Production>;
 type Stores = (LogStorage, StateMachine<Production>);
 
 fn adapters(log: Arc<impl RaftLog>, state: Arc<impl StateStore>, work: BlockingWork) -> Stores {
-    let machine = StateMachine::new(AnyState::new(state), Arc::default(), Arc::default(), work).expect("a thread");
-    (LogStorage::new(log, GroupId::FIRST), machine)
+    let log = LogStorage::new(log, GroupId::FIRST);
+    let machine = StateMachine::new(AnyState::new(state), log.clone(), Arc::default(), Arc::default(), work);
+    (log, machine.expect("a thread"))
 }
 
 struct InMemory(BlockingWork);

@@ -13,6 +13,7 @@ mod polls;
 mod queues;
 mod recovery;
 mod refusals;
+mod replay;
 mod restarts;
 mod rig;
 mod schedules;

@@ -22,6 +22,9 @@ pub(crate) struct RecoverArgs {
     /// The id of the lost cluster, instead of typing it when asked
     #[arg(long, value_name = "ID")]
     cluster_id: Option<String>,
+    /// Take the state that the log replays to, even if the node had another one; also on a node that stands alone
+    #[arg(long)]
+    accept_replay: bool,
     #[command(flatten)]
     sure: Sure,
 }
@@ -199,7 +202,7 @@ pub(crate) fn run(args: RecoverArgs, format: Format) -> Result<Exit, Failure> {
         ));
     }
     // An added Raft group may still need other voters.
-    if voters(&survey) < 2 && survey.added_groups.is_empty() {
+    if voters(&survey) < 2 && survey.added_groups.is_empty() && !args.accept_replay {
         return Err(Failure::new(
             Exit::Conflict,
             "expected a cluster that has lost its majority, but this node is its only voter",
@@ -208,7 +211,7 @@ pub(crate) fn run(args: RecoverArgs, format: Format) -> Result<Exit, Failure> {
     }
     output::say(warning(&survey, &card));
     check_id(&args, &survey)?;
-    let recovered = node.recover()?;
+    let recovered = if args.accept_replay { node.recover_unchecked()? } else { node.recover()? };
     let Survey { cluster_id: recovered_from, node, .. } = survey;
     output::say(format!(
         "node {node} is the only voter now. Start it, and wait until it serves; then start the others with empty data directories"

@@ -7,7 +7,7 @@ use std::task::{Context, Poll, Waker};
 use parking_lot::Mutex;
 use ticketrail_core::GroupId;
 
-use crate::log::{Done, LogError, LogId, LogRecord, LogState, RaftLog, Vote};
+use crate::log::{Done, LogError, LogId, LogRecord, LogState, RaftLog, StateChecksum, Vote};
 
 /// The Raft log of all groups in memory. It keeps a live part, and a synced part that survives a crash. It has no threads:
 /// everything, callbacks included, runs on the caller's thread.
@@ -25,6 +25,8 @@ struct Inner {
     durable: Groups,
     /// Operations that are in `live` and not yet in `durable`.
     pending: VecDeque<(Op, Option<Done>)>,
+    /// They are no operations, so that tests need not count them. A crash keeps those of entries that stay committed.
+    checksums: BTreeMap<GroupId, Vec<StateChecksum>>,
     held: bool,
     /// Woken when an operation waits for a sync.
     syncer: Option<Waker>,
@@ -107,7 +109,12 @@ impl MemLog {
         for (op, _) in inner.pending.iter().take(count) {
             op.apply(&mut groups);
         }
-        MemLog { inner: Mutex::new(Inner { live: groups.clone(), durable: groups, ..Inner::default() }) }
+        let mut checksums = inner.checksums.clone();
+        for (group, kept) in &mut checksums {
+            let committed = groups.get(group).and_then(|group| group.committed);
+            kept.retain(|checksum| Some(checksum.at) <= committed);
+        }
+        MemLog { inner: Mutex::new(Inner { live: groups.clone(), durable: groups, checksums, ..Inner::default() }) }
     }
 
     /// Carries out `op`. With `done`, it must be synced.
@@ -220,11 +227,23 @@ impl RaftLog for MemLog {
         let _ = self.submit(Op::Committed { group, committed }, None);
     }
 
+    fn save_checksum(&self, group: GroupId, checksum: StateChecksum) {
+        let mut inner = self.inner.lock();
+        let kept = inner.checksums.entry(group).or_default();
+        kept.truncate(kept.partition_point(|old| old.at.index < checksum.at.index));
+        kept.push(checksum);
+    }
+
+    fn checksums(&self, group: GroupId) -> Vec<StateChecksum> {
+        self.inner.lock().checksums.get(&group).cloned().unwrap_or_default()
+    }
+
     fn truncate_after(&self, group: GroupId, last: Option<LogId>) -> Result<(), LogError> {
         self.submit(Op::Truncate { group, last }, None)
     }
 
     fn purge(&self, group: GroupId, upto: LogId) -> Result<(), LogError> {
+        self.inner.lock().checksums.entry(group).or_default().retain(|checksum| checksum.at.index > upto.index);
         self.submit(Op::Purge { group, upto }, None)
     }
 

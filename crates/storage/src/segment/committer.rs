@@ -3,7 +3,7 @@
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::PathBuf;
 use std::sync::mpsc::SyncSender;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use ticketrail_core::GroupId;
 
@@ -12,6 +12,9 @@ use super::files::Writer;
 use super::index::{Append, Change, Committed, Kind};
 use crate::codec::{StoredPurged, StoredRecord};
 use crate::log::{Done, LogError};
+
+/// How long after a write the committer looks for checksums by itself. A process that is killed can lose those of this time.
+const LINGER: Duration = Duration::from_millis(2);
 
 struct Committer<'a> {
     core: &'a Core,
@@ -58,7 +61,7 @@ fn call(core: &Core, done: Done, result: &Result<(), LogError>) {
 fn done(op: Op) -> Option<Done> {
     match op {
         Op::Append { done, .. } | Op::Vote { done, .. } => Some(done),
-        Op::Committed { .. } | Op::Truncate { .. } | Op::Purge { .. } => None,
+        Op::Committed { .. } | Op::Truncate { .. } | Op::Purge { .. } | Op::Checksum { .. } => None,
     }
 }
 
@@ -82,6 +85,7 @@ fn changes(ops: &[Op]) -> Vec<Change> {
             Op::Purge { group, upto, total } => {
                 add(group, Kind::Purge(StoredPurged { last: (*upto).into(), total: *total }))
             }
+            Op::Checksum { group, checksum } => add(group, Kind::Checksum((*checksum).into())),
         }
     }
     changes
@@ -91,6 +95,7 @@ impl Committer<'_> {
     /// Waits for operations, and takes as many as fit into one batch. `None`: the log is closing.
     fn take(&mut self) -> Option<Vec<Op>> {
         let mut state = self.core.state.lock();
+        let lingers_until = Instant::now() + LINGER;
         loop {
             let now = Instant::now();
             if now >= self.ages_at {
@@ -103,7 +108,9 @@ impl Committer<'_> {
             if state.closing {
                 return None;
             }
-            self.core.queued.wait_until(&mut state, self.ages_at);
+            state.lingers = now < lingers_until;
+            let until = if state.lingers { lingers_until } else { self.ages_at };
+            self.core.queued.wait_until(&mut state, until);
         }
         let options = &self.core.options;
         let mut ops = Vec::new();
@@ -169,7 +176,7 @@ impl Committer<'_> {
                         group.cut_written(*cut);
                     }
                 }
-                Op::Committed { .. } | Op::Purge { .. } => {}
+                Op::Committed { .. } | Op::Purge { .. } | Op::Checksum { .. } => {}
             }
         }
     }

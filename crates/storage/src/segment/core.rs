@@ -11,7 +11,7 @@ use super::LogOptions;
 use super::files::Segments;
 use super::group::{Counted, Group};
 use super::syncs::Syncs;
-use crate::log::{Done, LogError, LogId, Vote};
+use crate::log::{Done, LogError, LogId, StateChecksum, Vote};
 use crate::watermark::{self, Watermarks};
 
 /// Bytes that an operation takes in the queue in addition to its entries.
@@ -24,13 +24,16 @@ pub(super) enum Op {
     Committed { group: GroupId, committed: Option<LogId> },
     Truncate { group: GroupId, cut: Option<LogId>, removed: std::ops::Range<u64> },
     Purge { group: GroupId, upto: LogId, total: u64 },
+    Checksum { group: GroupId, checksum: StateChecksum },
 }
 
 impl Op {
     pub(super) fn cost(&self) -> usize {
         match self {
             Op::Append { records, .. } => OP_OVERHEAD + records.iter().map(Counted::cost).sum::<usize>(),
-            Op::Vote { .. } | Op::Committed { .. } | Op::Truncate { .. } | Op::Purge { .. } => OP_OVERHEAD,
+            Op::Vote { .. } | Op::Committed { .. } | Op::Truncate { .. } | Op::Purge { .. } | Op::Checksum { .. } => {
+                OP_OVERHEAD
+            }
         }
     }
 
@@ -38,7 +41,7 @@ impl Op {
     pub(super) fn entries(&self) -> usize {
         match self {
             Op::Append { records, .. } => records.len(),
-            Op::Vote { .. } | Op::Committed { .. } | Op::Truncate { .. } | Op::Purge { .. } => 0,
+            Op::Vote { .. } | Op::Committed { .. } | Op::Truncate { .. } | Op::Purge { .. } | Op::Checksum { .. } => 0,
         }
     }
 
@@ -46,7 +49,7 @@ impl Op {
     pub(super) fn wants_sync(&self) -> bool {
         match self {
             Op::Append { .. } | Op::Vote { .. } => true,
-            Op::Committed { .. } | Op::Truncate { .. } | Op::Purge { .. } => false,
+            Op::Committed { .. } | Op::Truncate { .. } | Op::Purge { .. } | Op::Checksum { .. } => false,
         }
     }
 }
@@ -62,6 +65,8 @@ pub(super) struct State {
     pub(super) tail_bytes: usize,
     pub(super) poisoned: Option<String>,
     pub(super) closing: bool,
+    /// Whether the committer will look at the queue in a moment, without being woken.
+    pub(super) lingers: bool,
 }
 
 impl State {
@@ -137,9 +142,13 @@ impl Core {
     }
 
     pub(super) fn enqueue(&self, state: &mut MutexGuard<'_, State>, op: Op) {
+        // On a busy node a checksum goes with the next write, and costs neither a switch of threads nor a system call.
+        let can_wait = state.lingers && matches!(op, Op::Checksum { .. });
         state.queued_bytes += op.cost();
         state.queue.push_back(op);
-        self.queued.notify_one();
+        if !can_wait {
+            self.queued.notify_one();
+        }
     }
 
     /// Writes and syncs the watermarks if they have changed.

@@ -6,14 +6,17 @@ use std::ops::Range;
 
 use prost::{Message, Oneof};
 
-use crate::codec::{StoredLogId, StoredPurged, StoredRecord, StoredVote};
-use crate::log::LogId;
+use crate::codec::{StoredChecksum, StoredLogId, StoredPurged, StoredRecord, StoredVote};
+use crate::log::{LogId, StateChecksum};
 
 /// The format of the log as a whole. Format 1 was a RocksDB.
 pub(super) const FORMAT: u32 = 2;
 
 /// An extent begins after so many bytes. A reader skips at most as many, and the index of 2 GiB has 8,192 extents.
 const EXTENT_BYTES: u64 = 256 << 10;
+
+/// The index keeps a group's last checksum from each stretch of so many bytes. A replay holds the writes of one in memory.
+const STRETCH_BYTES: u64 = 1 << 20;
 
 /// The changes of one write.
 #[derive(Clone, PartialEq, Message)]
@@ -41,7 +44,7 @@ pub(super) struct Written {
 pub(crate) struct Change {
     #[prost(uint32, tag = "1")]
     pub(crate) group: u32,
-    #[prost(oneof = "Kind", tags = "2, 3, 4, 5, 6")]
+    #[prost(oneof = "Kind", tags = "2, 3, 4, 5, 6, 7")]
     pub(crate) kind: Option<Kind>,
 }
 
@@ -58,6 +61,9 @@ pub(crate) enum Kind {
     Truncate(u64),
     #[prost(message, tag = "6")]
     Purge(StoredPurged),
+    /// Version 0.1.0 skips it.
+    #[prost(message, tag = "7")]
+    Checksum(StoredChecksum),
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -108,6 +114,21 @@ pub(super) struct GroupIndex {
     /// Whether removed entries follow the last extent in its file. Then it cannot grow.
     #[prost(bool, tag = "5")]
     truncated: bool,
+    /// Checksums of the applied state, in the order of their entries. Version 0.1.0 drops them when it begins a segment.
+    #[prost(message, repeated, tag = "6")]
+    checksums: Vec<KeptChecksum>,
+}
+
+/// A checksum, and where it was written.
+#[derive(Clone, Copy, PartialEq, Message)]
+struct KeptChecksum {
+    #[prost(message, required, tag = "1")]
+    checksum: StoredChecksum,
+    #[prost(uint64, tag = "2")]
+    segment: u64,
+    /// The number of the stretch in that segment.
+    #[prost(uint64, tag = "3")]
+    stretch: u64,
 }
 
 /// Entries with `first <= index < end` that follow each other in one segment, from a position on.
@@ -156,8 +177,17 @@ impl Index {
                     group.truncated = true;
                 }
                 Some(Kind::Purge(purged)) => {
-                    group.extents = group.within(LogId::from(purged.last).index.saturating_add(1)..u64::MAX);
+                    let first = LogId::from(purged.last).index.saturating_add(1);
+                    group.extents = group.within(first..u64::MAX);
+                    group.checksums.retain(|kept| kept.index() >= first);
                     group.purged = Some(*purged);
+                }
+                Some(Kind::Checksum(checksum)) => {
+                    group.keep(KeptChecksum {
+                        checksum: *checksum,
+                        segment: self.newest,
+                        stretch: offset / STRETCH_BYTES,
+                    });
                 }
                 None => {}
             }
@@ -183,6 +213,19 @@ impl GroupIndex {
         }
     }
 
+    fn keep(&mut self, new: KeptChecksum) {
+        let is_replaced = |old: &mut KeptChecksum| {
+            old.index() >= new.index() || (old.segment, old.stretch) == (new.segment, new.stretch)
+        };
+        while self.checksums.pop_if(is_replaced).is_some() {}
+        self.checksums.push(new);
+    }
+
+    /// The checksums of the applied state, oldest first.
+    pub(super) fn checksums(&self) -> Vec<StateChecksum> {
+        self.checksums.iter().map(|kept| kept.checksum.into()).collect()
+    }
+
     /// The extents of the entries in `range`.
     pub(super) fn within(&self, range: Range<u64>) -> Vec<Extent> {
         let from = self.extents.partition_point(|extent| extent.end <= range.start);
@@ -192,6 +235,12 @@ impl GroupIndex {
             ..*extent
         };
         self.extents[from..].iter().map(cut).take_while(|extent| extent.first < extent.end).collect()
+    }
+}
+
+impl KeptChecksum {
+    fn index(&self) -> u64 {
+        StateChecksum::from(self.checksum).at.index
     }
 }
 
@@ -228,5 +277,16 @@ mod tests {
         assert_eq!(index.encode_to_vec(), expected.concat());
         let batch = Batch { changes: Vec::new(), written: Some(Written { synced: 40, offset: 50 }) };
         assert_eq!(batch.encode_to_vec(), [18, 4, 8, 40, 16, 50]);
+    }
+
+    #[test]
+    fn checksums_keep_their_bytes_for_ever() {
+        let at = LogId { leader: LeaderId { term: 4, node: 2 }, index: 8 };
+        let change = Change { group: 1, kind: Some(Kind::Checksum(StateChecksum::new(at, 9).into())) };
+        let checksum = [17, 10, 6, 8, 4, 16, 2, 24, 8, 17, 9, 0, 0, 0, 0, 0, 0, 0];
+        assert_eq!(change.encode_to_vec(), [&[8, 1, 58][..], &checksum].concat());
+        let mut index = Index { newest: 3, ..Index::default() };
+        index.add(&Batch { changes: vec![change], written: None }, 5 << 20);
+        assert_eq!(index.groups[&1].encode_to_vec(), [&[50, 23, 10][..], &checksum, &[16, 3, 24, 5]].concat());
     }
 }

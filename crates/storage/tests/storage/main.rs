@@ -9,6 +9,8 @@ mod state_model;
 #[cfg(feature = "rocksdb")]
 mod checkpoint;
 #[cfg(feature = "rocksdb")]
+mod checksums;
+#[cfg(feature = "rocksdb")]
 mod damage;
 #[cfg(feature = "rocksdb")]
 mod directory;
