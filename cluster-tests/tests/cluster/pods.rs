@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, bail, ensure};
 use ticketrail_cluster_tests::cluster::Cluster;
 use ticketrail_cluster_tests::load::{self, Load, Plan};
+use ticketrail_cluster_tests::ports;
 use ticketrail_poll::poll;
 
 use crate::turns;
@@ -52,6 +53,34 @@ fn an_ordered_start_founds_one_cluster() -> anyhow::Result<()> {
     load::one_message(&cluster.addresses(), "orders")?;
     let ids = check_one_cluster(&cluster)?;
     println!("started one after the other: {} led as soon as all were there; members {ids:?}", leader.at);
+    Ok(())
+}
+
+#[test]
+fn a_restarted_node_is_not_ready_until_the_leader_reaches_it() -> anyhow::Result<()> {
+    let _turn = turns::together();
+    let mut cluster = Cluster::start(&[])?;
+    load::one_message(&cluster.addresses(), "orders")?;
+    let at = cluster.follower()?;
+    cluster.node_mut(at)?.server.kill_9()?;
+    // It reaches the others, but they look for it at its old address, as they do with a stale answer of DNS.
+    cluster.set_extra(&["--peer-listen", &format!("127.0.0.1:{}", ports::free()?)]);
+    cluster.spawn(at)?;
+    cluster.until("the node to give up waiting for a leader", |cluster| {
+        let node = cluster.node(at)?;
+        let (ready, page) = node.readiness();
+        ensure!(!ready, "expected a node that no leader reaches to be unready, but: {page}");
+        Ok(node.figures().filter(|figures| figures.get("ticketrail_node_isolated") == Some(1)))
+    })?;
+    ensure!(!cluster.node_mut(at)?.server.is_ready()?, "expected it not to say that it serves");
+
+    cluster.node_mut(at)?.server.kill_9()?;
+    cluster.set_extra(&[]);
+    cluster.spawn(at)?;
+    cluster.until("the node to be ready", |cluster| Ok(cluster.node(at)?.readiness().0.then_some(())))?;
+    // It counts toward the majority: another node may go.
+    cluster.node_mut((at + 1) % 3)?.server.kill_9()?;
+    load::one_message(&cluster.addresses(), "refunds")?;
     Ok(())
 }
 

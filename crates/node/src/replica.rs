@@ -1,7 +1,7 @@
 //! One Raft group on this node: starts its Raft and its tasks, and stops them.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use futures::future::BoxFuture;
@@ -141,6 +141,7 @@ impl Replica {
         let first_term = raft_status.borrow().term;
         let shared = Arc::new(Shared {
             first_term,
+            first_entry: OnceLock::new(),
             started,
             consensus,
             state,

@@ -1,7 +1,8 @@
 //! The answers to liveness and readiness probes.
 //!
 //! Liveness never depends on other nodes, because restarting a server that waits for a quorum does not help. Readiness
-//! is about this server: whether it serves calls, and whether a rolling restart may continue with the next server.
+//! is about this server: whether it serves calls, and whether a rolling restart may continue with the next server. For that it
+//! must count toward the majority: it votes, a leader has reached this process, and it has caught up.
 
 use std::fmt::Write as _;
 
@@ -35,9 +36,13 @@ pub(crate) struct NodeFacts {
     pub(crate) broken: Option<String>,
     pub(crate) draining: bool,
     pub(crate) role: Role,
+    pub(crate) is_voter: bool,
     pub(crate) leadership: Leadership,
     /// Whether the node has a session, which calls without a request id need.
     pub(crate) has_session: bool,
+    /// The entry that opened its first session.
+    pub(crate) first_session: Option<u64>,
+    /// The last entry that it knows to be committed, though it may not have it yet.
     pub(crate) committed: Option<u64>,
     pub(crate) applied: Option<u64>,
 }
@@ -61,9 +66,11 @@ impl From<NodeStatus> for NodeFacts {
             broken: status.broken,
             draining: status.draining,
             role: status.role,
+            is_voter: status.is_voter,
             leadership: status.leadership,
             has_session: status.has_session,
-            committed: status.committed_index,
+            first_session: status.first_session_index,
+            committed: status.committed_index.max(status.leader_applied_index),
             applied: status.applied_index,
         }
     }
@@ -131,7 +138,10 @@ fn member(node: &NodeFacts) -> Check {
     let failure = match node.role {
         Role::Learner => Some("expected a voter, but this node is still a learner"),
         Role::Stopped => Some("expected a voter, but this node's Raft has stopped"),
-        Role::Follower | Role::Candidate | Role::Leader => None,
+        Role::Follower | Role::Candidate | Role::Leader if node.is_voter => None,
+        Role::Follower | Role::Candidate | Role::Leader => {
+            Some("expected a voter, but this node is joining or leaving the voters")
+        }
     };
     check("voter", failure)
 }
@@ -154,10 +164,20 @@ fn session(node: &NodeFacts) -> Check {
     check("session", failure)
 }
 
+/// Heartbeats and entries come over different connections. Only an entry from after the start shows that entries arrive.
 fn caught_up(node: &NodeFacts) -> Check {
-    let lag = node.committed.unwrap_or(0).saturating_sub(node.applied.unwrap_or(0));
-    let failure = (lag > LAG_ENTRIES)
-        .then(|| format!("expected at most {LAG_ENTRIES} entries left to apply, but there are {lag}"));
+    let applied = node.applied.unwrap_or(0);
+    let lag = node.committed.unwrap_or(0).saturating_sub(applied);
+    let failure = match node.first_session {
+        _ if lag > LAG_ENTRIES => {
+            Some(format!("expected at most {LAG_ENTRIES} entries left to apply, but there are {lag}"))
+        }
+        Some(first) if applied < first => Some(format!(
+            "expected entry {first}, which was committed after this node's start, but it has applied only up to {applied}"
+        )),
+        // Until there is a session, that check fails.
+        Some(_) | None => None,
+    };
     check("caught-up", failure)
 }
 
@@ -194,8 +214,10 @@ mod tests {
             broken: None,
             draining: false,
             role: Role::Follower,
+            is_voter: true,
             leadership: Leadership::At(2),
             has_session: true,
+            first_session: Some(4_990),
             committed: Some(5_000),
             applied: Some(4_990),
         }
@@ -213,7 +235,7 @@ mod tests {
     fn each_reason_makes_a_node_unready_and_is_named() {
         let leading = NodeFacts { role: Role::Leader, leadership: Leadership::Here, ..follower() };
         let led = |leadership| NodeFacts { leadership, ..follower() };
-        let rows: [(NodeFacts, &[&str]); 12] = [
+        let rows: [(NodeFacts, &[&str]); 14] = [
             (follower(), &[]),
             (leading.clone(), &[]),
             (led(Leadership::Begins), &["leader"]),
@@ -224,12 +246,21 @@ mod tests {
             (NodeFacts { role: Role::Stopped, ..led(Leadership::Unknown) }, &["voter", "leader"]),
             (NodeFacts { has_session: false, ..follower() }, &["session"]),
             (NodeFacts { committed: Some(7_000), ..follower() }, &["caught-up"]),
+            (NodeFacts { first_session: Some(4_991), ..follower() }, &["caught-up"]),
+            (NodeFacts { is_voter: false, ..follower() }, &["voter"]),
             (NodeFacts { draining: true, ..leading }, &["not-stopping"]),
             (NodeFacts { broken: Some("its disk is gone".into()), ..follower() }, &["healthy"]),
         ];
         for (node, expected) in rows {
             assert_eq!(failed(&running(node.clone())), expected, "{node:?}");
         }
+    }
+
+    #[test]
+    fn the_lag_counts_from_what_the_leader_has() {
+        let (committed_index, applied_index, leader_applied_index) = (Some(10), Some(10), Some(5_000));
+        let status = NodeStatus { committed_index, applied_index, leader_applied_index, ..NodeStatus::default() };
+        assert!(caught_up(&status.into()).failure.is_some_and(|failure| failure.ends_with("there are 4990")));
     }
 
     #[test]

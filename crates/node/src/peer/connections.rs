@@ -214,7 +214,7 @@ pub(crate) struct Peers {
     pub(crate) addresses: Arc<Addresses>,
     channels: Arc<Mutex<Channels>>,
     heard: Mutex<BTreeMap<u64, Heard>>,
-    led_at: Mutex<Option<Instant>>,
+    led_at: watch::Sender<Option<Instant>>,
     /// Tells the last log entry that this node has applied, once Raft runs.
     applied: OnceLock<AppliedIndex>,
     /// The members that this node does not hear, if it leads.
@@ -257,7 +257,7 @@ impl Peers {
         (connector, addresses): (Connector, Addresses),
         members: watch::Receiver<Arc<Members>>,
     ) -> Self {
-        let (channels, heard, led_at) = (Arc::default(), Mutex::default(), Mutex::default());
+        let (channels, heard, led_at) = (Arc::default(), Mutex::default(), watch::Sender::new(None));
         let (applied, lost) = (OnceLock::new(), Mutex::default());
         Self {
             node,
@@ -451,12 +451,18 @@ impl Peers {
 
     /// Records that this node has just heard from a leader.
     pub(crate) fn note_led(&self) {
-        *self.led_at.lock() = Some(self.clock.now());
+        self.led_at.send_replace(Some(self.clock.now()));
     }
 
     /// When this node last heard from a leader.
     pub(crate) fn led_at(&self) -> Option<Instant> {
-        *self.led_at.lock()
+        *self.led_at.borrow()
+    }
+
+    /// Waits until this process has heard from a leader.
+    pub(crate) async fn led(&self) {
+        // The sender lives as long as `self`.
+        let _ = self.led_at.subscribe().wait_for(Option::is_some).await;
     }
 
     /// By how many milliseconds the lower median of all members' wall clocks is ahead of this node's. This node is

@@ -98,6 +98,18 @@ impl<R: Runtime> Service<R> {
     }
 }
 
+/// The answer to entries or to a heartbeat. Unless their term is over, this node has heard from a leader.
+fn answer_leader<R: AsyncRuntime>(
+    peers: &Peers,
+    from: u64,
+    result: &StreamAppendResult<Types<R>>,
+) -> pb::AppendResponse {
+    if !matches!(result, Err(StreamAppendError::HigherVote(_))) {
+        peers.note_led();
+    }
+    wire::append_result(peers.header(from), result)
+}
+
 fn stopped<R: AsyncRuntime>(error: &RaftError<Types<R>>) -> Status {
     Status::unavailable(format!("raft has stopped: {error}"))
 }
@@ -133,7 +145,7 @@ impl<R: Runtime> RaftService for Service<R> {
             Box::pin(self.enter(async { self.raft.stream_append(input) }).await);
         let peers = self.messages.peers.clone();
         let answers = results.map(move |result| match result {
-            Ok(result) => Ok(wire::append_result(peers.header(from), &result)),
+            Ok(result) => Ok(answer_leader::<R>(&peers, from, &result)),
             Err(error) => Err(fatal::<R>(&error)),
         });
         let last = futures::stream::once(async move { broken.lock().take() }).filter_map(futures::future::ready);
@@ -147,10 +159,7 @@ impl<R: Runtime> RaftService for Service<R> {
         let last: Option<LogId> = request.entries.last().map(|entry| entry.log_id).or(previous);
         let response = self.enter(self.raft.append_entries(request)).await.map_err(|error| stopped::<R>(&error))?;
         let result = response.into_stream_result(previous, last);
-        if !matches!(result, Err(StreamAppendError::HigherVote(_))) {
-            self.messages.peers.note_led();
-        }
-        Ok(Response::new(wire::append_result(self.messages.peers.header(from), &result)))
+        Ok(Response::new(answer_leader::<R>(&self.messages.peers, from, &result)))
     }
 
     async fn vote(&self, request: Request<pb::VoteRequest>) -> Result<Response<pb::VoteResponse>, Status> {

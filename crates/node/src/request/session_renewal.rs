@@ -37,6 +37,7 @@ async fn keep(shared: &Arc<Shared>) {
     loop {
         lead.mark_unchanged();
         raft_status.mark_unchanged();
+        let was_led = shared.has_heard_a_leader();
         // Sessions are opened ahead of need, so that the first call does not wait for one.
         for pool in pools {
             while pool.is_short() && can_ask(shared) {
@@ -51,6 +52,7 @@ async fn keep(shared: &Arc<Shared>) {
                     renew(shared, pool).await;
                 }
             }
+            () = shared.peers.led(), if !was_led => {}
             // These fail only when the node stops, which ends this task.
             Ok(()) = lead.changed() => {}
             Ok(()) = raft_status.changed() => {}
@@ -58,9 +60,10 @@ async fn keep(shared: &Arc<Shared>) {
     }
 }
 
-/// Whether there is a leader to ask: this node if it is ready, or another one.
+/// Whether there is a leader to ask: this node if it is ready, or another one that it has heard. A node without a session does not
+/// serve, so none begins to serve on the strength of a leader that it only remembers.
 fn can_ask(shared: &Shared) -> bool {
-    shared.leads() || matches!(shared.target(), Target::Remote(_))
+    shared.leads() || (shared.has_heard_a_leader() && matches!(shared.target(), Target::Remote(_)))
 }
 
 impl Shared {
@@ -97,6 +100,7 @@ async fn open(shared: &Arc<Shared>, pool: &Arc<Sessions>) {
     match propose(shared, OpenSession { renew: 0, session, share: None }).await {
         Attempt::Done(done) => {
             if let Some(Answered::SessionOpened(opened)) = done.reply.answered {
+                shared.first_entry.get_or_init(|| done.reply.index);
                 pool.add(opened.session, shared.config.clock.now());
             }
         }

@@ -1,8 +1,8 @@
 //! The state that a node's handles and tasks share.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use ticketrail_core::Fault;
 use tokio::sync::{Semaphore, watch};
@@ -39,6 +39,8 @@ pub(crate) struct Shared {
     pub(crate) started: Instant,
     /// The term that it knew then.
     pub(crate) first_term: u64,
+    /// The index of the first entry that this process has asked for: the one that opened its first session.
+    pub(crate) first_entry: OnceLock<u64>,
     pub(crate) consensus: Arc<dyn Consensus>,
     pub(crate) state: Arc<dyn AppliedState>,
     pub(crate) disk: Disk,
@@ -116,6 +118,12 @@ impl Shared {
     /// Whether this node leads, or follows a known leader, and is not isolated.
     pub(crate) fn reaches_leader(&self) -> bool {
         (self.leads() || matches!(self.target(), Target::Remote(_))) && !self.is_cut_off()
+    }
+
+    /// Whether this process has heard from a leader. Until then Raft names the leader that it remembers from its disk, and that
+    /// one may be gone, or may not reach this node.
+    pub(crate) fn has_heard_a_leader(&self) -> bool {
+        self.peers.led_at().is_some()
     }
 
     /// Whether enqueues are refused for lack of disk space. That is so when this node's disk is nearly full, or when

@@ -1,5 +1,6 @@
 //! What a node reports about itself.
 
+use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
 
 use crate::peer::members::ClusterView;
@@ -21,7 +22,7 @@ pub enum Leadership {
     NoQuorum,
     /// Another node led, but has not been heard for a while.
     Silent,
-    /// No leader is known.
+    /// No leader is known, or this process has not heard from one yet.
     #[default]
     Unknown,
 }
@@ -46,6 +47,8 @@ pub struct NodeStatus {
     pub cluster_id: [u8; 16],
     /// Its role in the Raft group. A leader that no quorum answers counts as a follower.
     pub role: Role,
+    /// Whether it has a vote. While the voters change, it must be among both the old and the new ones.
+    pub is_voter: bool,
     /// The newest term that it knows.
     pub term: u64,
     /// How many terms have begun since its start.
@@ -71,6 +74,11 @@ pub struct NodeStatus {
     pub committed_index: Option<u64>,
     /// The index of the last entry applied.
     pub applied_index: Option<u64>,
+    /// The index of the last entry that the leader has said it applied. `None`: unknown.
+    pub leader_applied_index: Option<u64>,
+    /// The index of the entry that opened its first session. That entry was committed after this process started, so a node that
+    /// has applied it gets entries from the leader, and has all that it missed. `None`: it has had no session yet.
+    pub first_session_index: Option<u64>,
     /// The index up to which the applied state is flushed to disk.
     pub flushed_index: Option<u64>,
     /// The index up to which the log is purged.
@@ -128,6 +136,9 @@ impl Shared {
             (Role::Leader, _) if self.leads() => Leadership::Here,
             (Role::Leader, _) => Leadership::Begins,
             (Role::Learner | Role::Follower | Role::Candidate, Some(_)) if self.is_cut_off() => Leadership::Silent,
+            (Role::Learner | Role::Follower | Role::Candidate, Some(_)) if !self.has_heard_a_leader() => {
+                Leadership::Unknown
+            }
             (Role::Learner | Role::Follower | Role::Candidate, Some(leader)) => Leadership::At(leader),
             (Role::Learner | Role::Follower | Role::Candidate, None) | (Role::Stopped, _) => Leadership::Unknown,
         }
@@ -154,14 +165,17 @@ impl Shared {
         let since = |then| u64::try_from(now.saturating_duration_since(then).as_millis()).unwrap_or(u64::MAX);
         let (leadership, leads) = (self.leadership(), self.leads());
         let scan = self.stalled_sagas.last().filter(|_| leads);
+        let (leader, members) = (leadership.leader(self.config.node_id), self.peers.members());
+        let votes_in = |voters: &BTreeSet<u64>| voters.contains(&self.config.node_id);
         NodeStatus {
             node_id: self.config.node_id,
             cluster_id: self.config.cluster_id,
             role: if leadership == Leadership::NoQuorum { Role::Follower } else { raft_status.role },
+            is_voter: !members.voters.is_empty() && members.voters.iter().all(votes_in),
             term: raft_status.term,
             elections: raft_status.term.saturating_sub(self.first_term),
             leadership,
-            leader: leadership.leader(self.config.node_id),
+            leader,
             serving: self.serves(),
             cut_off: self.is_cut_off(),
             leading: leadership == Leadership::Here,
@@ -169,6 +183,8 @@ impl Shared {
             last_log_index: log_metrics.last_log,
             committed_index: log_metrics.committed,
             applied_index: self.state.applied().map(|id| id.index),
+            leader_applied_index: leader.and_then(|leader| self.peers.applied_index(leader)),
+            first_session_index: self.first_entry.get().copied(),
             flushed_index: self.state.flushed().map(|id| id.index),
             purged_index: log_metrics.purged,
             log_held_bytes: self.consensus.held_bytes(),

@@ -200,9 +200,11 @@ fn shared(net: &Net, config: NodeConfig, raft_status: watch::Receiver<RaftStatus
     let identity = (config.node_id, config.cluster_id, GroupId::FIRST);
     let peers =
         Peers::new(identity, config.clock.clone(), Disk::endless(), (net.connector(), Addresses::default()), members);
+    peers.note_led();
     let started = config.clock.now();
     Arc::new(Shared {
         first_term: 0,
+        first_entry: std::sync::OnceLock::new(),
         started,
         consensus: Arc::new(Follows),
         state,
