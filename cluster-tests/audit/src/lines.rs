@@ -43,6 +43,7 @@ impl Lines {
             cp: Position { index: step.at.index, ordinal },
             term: step.at.term,
             st: step.entry.proposed_at_ms,
+            outage: step.entry.outage_ms,
             ts: at.cluster.0,
             lc: at.lease.0,
             rid: None,

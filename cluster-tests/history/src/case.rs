@@ -24,6 +24,8 @@ pub struct Case {
     pub meta: Meta,
     /// When there may have been no leader, in nanoseconds: from, to, and all such time before.
     outages: Vec<(u64, u64, u64)>,
+    /// The same for the times in which clients asked for changes in vain.
+    stalls: Vec<(u64, u64, u64)>,
     bounds: HashMap<u32, Bounds>,
     /// Queues from which messages may have been taken at most once without any client being told.
     takers: HashSet<u32>,
@@ -133,7 +135,21 @@ impl Case {
         // The answer to a repeat holds only what is still leased by then.
         let unheard = |op: &&OpRow| op.kind == Kind::Receive && (op.end != End::Ok || op.replayed);
         let first_unheard = story.ops.iter().filter(unheard).map(|op| op.t0).min().unwrap_or(u64::MAX);
-        Self { story, index, nemesis, chains, meta, outages, bounds, takers, swept, dead_letters, first_unheard }
+        let stalls = stalls(&story);
+        Self {
+            story,
+            index,
+            nemesis,
+            chains,
+            meta,
+            outages,
+            stalls,
+            bounds,
+            takers,
+            swept,
+            dead_letters,
+            first_unheard,
+        }
     }
 
     /// How far cluster time and the clients' clock may drift apart within `span` nanoseconds, jumps included.
@@ -144,11 +160,13 @@ impl Case {
 
     /// Nanoseconds between `from` and `to` in which there may have been no leader, so that the lease clock stood.
     pub fn leaderless(&self, from: u64, to: u64) -> u64 {
-        let until = |t: u64| {
-            let at = self.outages.partition_point(|(begin, _, _)| *begin < t);
-            self.outages[..at].last().map_or(0, |(begin, end, before)| before + t.min(*end).saturating_sub(*begin))
-        };
-        until(to).saturating_sub(until(from))
+        covered(&self.outages, from, to)
+    }
+
+    /// Nanoseconds between `from` and `to` in which clients asked for changes in vain, so that the lease clock may have stood.
+    /// An audit tells this exactly.
+    pub fn stalled(&self, from: u64, to: u64) -> u64 {
+        covered(&self.stalls, from, to)
     }
 
     /// What a queue's settings were during the run.
@@ -243,16 +261,45 @@ fn outages(story: &Story) -> Vec<(u64, u64, u64)> {
             *span = (span.0.min(op.t1), span.1.max(op.t0));
         }
     }
-    let mut outages: Vec<(u64, u64, u64)> = Vec::new();
+    // The last change of the old term came after its last operation began, the first of the new one before it ended.
+    summed(terms.values().zip(terms.values().skip(1)).map(|(earlier, later)| (earlier.1, later.0)))
+}
+
+/// The gaps between two answered changes in which a call for a change began that failed or was slow.
+fn stalls(story: &Story) -> Vec<(u64, u64, u64)> {
+    /// The lease clock runs through any shorter gap.
+    const GAP: u64 = 200 * MS;
+    const SLOW: u64 = 100 * MS;
+    let changes = || story.ops.iter().filter(|op| !op.kind.is_read());
+    let troubled = changes().filter(|op| !op.is_ok() || (op.kind != Kind::Receive && op.t1 - op.t0 > SLOW));
+    let troubled: std::collections::BTreeSet<u64> = troubled.map(|op| op.t0).collect();
+    let mut answered: Vec<_> =
+        changes().filter(|op| op.is_ok() && op.cp().is_some() && !op.replayed).map(|op| (op.t1, op.t0)).collect();
+    answered.sort_unstable();
+    let gaps = answered.windows(2).filter(|pair| pair[1].0 - pair[0].0 > GAP).map(|pair| (pair[0].1, pair[1].0));
+    summed(gaps.filter(|(from, to)| troubled.range(from..=to).next().is_some()))
+}
+
+/// Spans of time in order, each cut so that it begins after the one before, and with the sum of all before it.
+fn summed(spans: impl Iterator<Item = (u64, u64)>) -> Vec<(u64, u64, u64)> {
+    let mut summed: Vec<(u64, u64, u64)> = Vec::new();
     let mut before = 0;
-    for (earlier, later) in terms.values().zip(terms.values().skip(1)) {
-        // The last change of the old term came after its last operation began, the first of the new one before it ended.
-        let from = earlier.1.max(outages.last().map_or(0, |(_, to, _)| *to));
-        let to = later.0.max(from);
-        outages.push((from, to, before));
+    for (from, to) in spans {
+        let from = from.max(summed.last().map_or(0, |(_, to, _)| *to));
+        let to = to.max(from);
+        summed.push((from, to, before));
         before += to - from;
     }
-    outages
+    summed
+}
+
+/// How much of the time between `from` and `to` such spans cover.
+fn covered(spans: &[(u64, u64, u64)], from: u64, to: u64) -> u64 {
+    let until = |t: u64| {
+        let at = spans.partition_point(|(begin, _, _)| *begin < t);
+        spans[..at].last().map_or(0, |(begin, end, before)| before + t.min(*end).saturating_sub(*begin))
+    };
+    until(to).saturating_sub(until(from))
 }
 
 fn bounds(story: &Story) -> HashMap<u32, Bounds> {

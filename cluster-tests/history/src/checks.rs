@@ -131,7 +131,7 @@ pub fn all() -> Vec<Box<dyn Check>> {
         Box::new(refused::Refused),
         Box::new(unique::Unique::default()),
         Box::new(one_lease::OneLease),
-        Box::new(fencing::Fencing),
+        Box::new(fencing::Fencing::default()),
         Box::new(ack_final::AckFinal),
         Box::new(receive_count::ReceiveCount),
         Box::new(dead_letters::DeadLetters),

@@ -239,13 +239,13 @@ impl Model {
 
     /// Looks at the position and moves the clocks.
     fn enter(&mut self, line: &AuditLine) -> Step {
-        self.enter_at(line.cp, line.term, line.st)?;
+        self.enter_at(line.cp, line.term, line.st, line.outage)?;
         same("cluster time follows the entries' stamps", "cluster time", self.clock.cluster, line.ts)?;
-        same("the lease clock stops while there is no leader", "the lease clock", self.clock.lease, line.lc)
+        same("the lease clock stands still while nothing can commit", "the lease clock", self.clock.lease, line.lc)
     }
 
-    /// Goes to a position, of an entry of `term` that was stamped `stamp`.
-    fn enter_at(&mut self, cp: Position, term: u64, stamp: u64) -> Step {
+    /// Goes to a position, of an entry of `term` that was stamped `stamp` and tells of `outage`.
+    fn enter_at(&mut self, cp: Position, term: u64, stamp: u64, outage: u64) -> Step {
         let Position { index, ordinal } = cp;
         if index == self.at.index && self.at != Position::default() {
             same("requests of an entry follow each other", "the ordinal", self.at.ordinal + 1, ordinal)?;
@@ -263,7 +263,7 @@ impl Model {
                 let text = format!("expected term {} or a later one, but got {}", self.clock.term, term);
                 return wrong("terms never go back", text);
             }
-            self.clock.advance(term, stamp);
+            self.clock.advance(term, stamp, outage);
         }
         self.at = cp;
         Ok(())

@@ -36,6 +36,7 @@ const EFFECTS: &[&str] = &[
     "unsynced operations lost",
     "unflushed commits lost",
     "nodes that gave up",
+    "outages without an election",
     "log: expire",
     "seen: leases_lost",
     "seen: dead",

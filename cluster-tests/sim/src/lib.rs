@@ -6,6 +6,7 @@
 //! - [`nemesis`]: the faults;
 //! - [`schedules`]: schedules that run through all faults, and whether each planned time has one run; [`sagas`]: sagas, and
 //!   whether each has ended as it must; [`charges`]: a dependency with outages, redrives, and a singleton;
+//! - [`outages`]: whether the lease clock stands still while a leader can commit nothing;
 //! - [`raft_groups`]: a second Raft group through all faults, and what two groups carry;
 //! - [`truth`]: the committed entries, and whether the replicas agree; [`checks`]: what must hold at the end;
 //!   [`trace`]: all events with their times;
@@ -25,6 +26,7 @@ pub mod net;
 pub mod nodes;
 pub mod operator;
 pub mod options;
+pub mod outages;
 pub mod place;
 pub mod planted;
 pub mod raft_groups;

@@ -62,6 +62,9 @@ pub fn run(options: &Options, trace: &Trace, dir: &Path) -> Result<Verdict, Stri
     }
     recorder.finish().map_err(|error| error.to_string())?;
     breaches.extend(checks::replicas(&world));
+    let (ran_on, judged) = world.outages.check(&world.truth.clocks(), options.heartbeat_ms);
+    breaches.extend(ran_on);
+    counts.extend((judged > 0).then(|| ("outages without an election".to_owned(), judged)));
     let view = checks::view_of(&world, 0);
     match schedules::check(&view) {
         Ok((wrong, runs)) => {

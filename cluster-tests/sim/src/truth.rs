@@ -7,6 +7,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use siphasher::sip::SipHasher13;
+use ticketrail_audit::replay;
+use ticketrail_core::query::Clock;
 use ticketrail_core::{Command, GroupId, View, Write, WriteSet};
 use ticketrail_storage::log::{LogId, LogRecord, Payload, RaftLog as _};
 use ticketrail_storage::mem::{MemCheckpoint, MemIncoming, MemLog, MemState};
@@ -22,6 +24,8 @@ pub struct Truth(Arc<Mutex<Inner>>);
 #[derive(Default)]
 struct Inner {
     entries: BTreeMap<u64, Committed>,
+    /// The clocks after each entry of requests, by its index.
+    clocks: BTreeMap<u64, Clock>,
     leaders: BTreeMap<u64, u64>,
     breaches: Vec<String>,
     commands: BTreeMap<&'static str, u64>,
@@ -94,6 +98,11 @@ impl Truth {
     /// How often each command was committed.
     pub fn commands(&self) -> BTreeMap<&'static str, u64> {
         self.0.lock().commands.clone()
+    }
+
+    /// The clocks after each entry of requests, by its index.
+    pub fn clocks(&self) -> BTreeMap<u64, Clock> {
+        self.0.lock().clocks.clone()
     }
 
     /// All committed entries, in order.
@@ -237,6 +246,9 @@ impl StateStore for Witnessed {
                 self.truth.0.lock().breaches.push(breach);
             }
             self.truth.applied(&self.host, &self.log, at, writes, &self.trace);
+            if let Ok(clock) = self.state.read(replay::clock) {
+                self.truth.0.lock().clocks.insert(clock.index, clock);
+            }
         }
         self.gate.passes_index(Point::Applied, index);
         Ok(())

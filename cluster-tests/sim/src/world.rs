@@ -11,6 +11,7 @@ use turmoil::{Builder, Sim};
 use crate::net::Dialer;
 use crate::operator::Operator;
 use crate::options::Options;
+use crate::outages::Outages;
 use crate::place::{EPOCH_MS, Place};
 use crate::rng::Rng;
 use crate::trace::Trace;
@@ -34,6 +35,8 @@ pub struct World<'w> {
     pub trace: Trace,
     /// The committed entries.
     pub truth: Truth,
+    /// The times in which a leader could commit nothing.
+    pub outages: Outages,
     /// Cuts the power of a node at a chosen point.
     pub trap: Trap,
     /// Records the faults.
@@ -72,6 +75,7 @@ impl World<'_> {
             places: Vec::new(),
             clients: Vec::new(),
             truth: Truth::default(),
+            outages: Outages::default(),
             trap: Trap::default(),
             recorder,
             operator: Arc::new(Operator::new(&trace)),
@@ -233,6 +237,7 @@ impl World<'_> {
         for at in 0..self.places.len() {
             let Some(node) = self.places[at].node().filter(|_| self.is_up(at)) else { continue };
             let status = node.status();
+            self.outages.look(at, &status, self.sim.elapsed());
             if status.role != Role::Leader || status.leader != Some(status.node_id) {
                 continue;
             }

@@ -8,11 +8,11 @@ use prost::Message;
 use siphasher::sip::SipHasher13;
 
 use crate::command::{AuditNote, Command};
-use crate::time::Timestamp;
+use crate::time::{Stamp, Timestamp};
 
-/// The formats of entries that this version knows. An entry has the lowest format that has all of its requests
+/// The formats of entries that this version knows. An entry has the lowest format that has its stamp and all of its requests
 /// ([`Request::format`]), so that older versions can read as many entries as possible.
-pub const ENTRY_FORMATS: RangeInclusive<u32> = QUEUE_FORMAT..=TIMERS_FORMAT;
+pub const ENTRY_FORMATS: RangeInclusive<u32> = QUEUE_FORMAT..=OUTAGE_FORMAT;
 /// The format of entries about queues and sessions.
 pub(crate) const QUEUE_FORMAT: u32 = 1;
 /// The format of entries about topics, schedules and sagas.
@@ -30,6 +30,8 @@ pub(crate) const GROUPS_FORMAT: u32 = 6;
 pub(crate) const DIGEST_FORMAT: u32 = 7;
 /// The format of entries that fire timers ahead of their turn.
 pub(crate) const TIMERS_FORMAT: u32 = 8;
+/// The format of entries that tell of an outage within their term.
+pub(crate) const OUTAGE_FORMAT: u32 = 9;
 
 /// A log entry: a batch of requests that is synced to disk once.
 #[derive(Clone, PartialEq, prost::Message)]
@@ -43,6 +45,9 @@ pub struct Entry {
     /// The requests, applied in order.
     #[prost(message, repeated, tag = "3")]
     pub requests: Vec<Request>,
+    /// See [`Stamp::outage_ms`].
+    #[prost(uint64, tag = "4")]
+    pub outage_ms: u64,
 }
 
 /// Why bytes are not an entry of this version.
@@ -52,7 +57,7 @@ pub enum EntryError {
     #[error("expected a log entry, but it does not decode: {0}")]
     Decode(String),
     /// They have a newer format.
-    #[error("expected a log entry of format 1 to {TIMERS_FORMAT}, but it has format {0}; upgrade this node")]
+    #[error("expected a log entry of format 1 to {OUTAGE_FORMAT}, but it has format {0}; upgrade this node")]
     Format(u32),
     /// They hold a command of a newer version.
     #[error("expected a log entry of commands that this version knows, but request {0} has none; upgrade this node")]
@@ -60,10 +65,24 @@ pub enum EntryError {
 }
 
 impl Entry {
-    /// An entry of `requests`, stamped with `proposed_at`.
+    /// The first format in which a stamp may tell of an outage.
+    pub const FIRST_WITH_OUTAGES: u32 = OUTAGE_FORMAT;
+
+    /// An entry of `requests`, stamped with `proposed_at`, in a term without an outage.
     pub fn new(proposed_at: Timestamp, requests: Vec<Request>) -> Self {
-        let format = requests.iter().map(Request::format).max().unwrap_or(QUEUE_FORMAT);
-        Self { format, proposed_at_ms: proposed_at.0, requests }
+        Self::stamped(Stamp { at: proposed_at, outage_ms: 0 }, requests)
+    }
+
+    /// An entry of `requests` with this stamp.
+    pub fn stamped(stamp: Stamp, requests: Vec<Request>) -> Self {
+        let least = if stamp.outage_ms == 0 { QUEUE_FORMAT } else { OUTAGE_FORMAT };
+        let format = requests.iter().map(Request::format).fold(least, u32::max);
+        Self { format, proposed_at_ms: stamp.at.0, requests, outage_ms: stamp.outage_ms }
+    }
+
+    /// What its leader says of the time.
+    pub fn stamp(&self) -> Stamp {
+        Stamp { at: Timestamp(self.proposed_at_ms), outage_ms: self.outage_ms }
     }
 
     /// The bytes for the log.

@@ -79,7 +79,7 @@ pub use state::view::{self, MemView, View, ViewError};
 pub use state::writes::{self, Write, WriteSet};
 pub use time::overdue::{DueTimers, TimerOwner, due_timers};
 pub use time::tick::TimerKind;
-pub use time::{LeaseTime, Timestamp};
+pub use time::{LeaseTime, Stamp, Timestamp};
 
 /// The position of an entry in the log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]

@@ -266,7 +266,7 @@ pub const ENTRY_BYTES: usize = 8 << 20;
 pub const ENTRY_REQUESTS: usize = 256;
 /// Bytes at which the proposer closes an entry; one larger request may still be an entry of its own.
 pub const ENTRY_TARGET_BYTES: usize = 1 << 20;
-/// Cluster time that one entry of the same term may add. A machine's clock that leaps moves it by no more.
+/// Cluster time that one entry of the same term may add beside an outage. A machine's clock that leaps moves it by no more.
 pub const CLOCK_STEP_MS: u64 = 10_000;
 
 /// Requests of one stream that are read and not yet answered: enough to keep every entry full, and a quarter of a

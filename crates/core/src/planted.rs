@@ -80,6 +80,7 @@ bugs! {
     ReadWithoutIndex "read-without-index" "a leader answers reads without asking whether it still leads",
     RunsForgotten "runs-forgotten" "a run that starts late reckons the next one from now, so runs in between are left out",
     WallClockLeads "wall-clock-leads" "a new leader begins its time with its own wall clock alone",
+    OutageCounts "outage-counts" "the lease clock runs on while a leader keeps its term and can commit nothing",
     // In the participants of the simulation.
     UndoUnrecorded "undo-unrecorded" "an undo that finds nothing to undo records nothing, so the step can still come",
 }

@@ -28,6 +28,7 @@ pub use crate::queue::limit::{DeliveryLimit, LimitKind, QueueLimits};
 pub use crate::queue::redrive::RedriveState;
 pub use crate::queue::redrive::decision::Stayed;
 pub use crate::queue::redrive::info::{RedriveCount, RedriveInfo, RedrivePage};
+use crate::records::Header;
 use crate::rejection::Rejection;
 use crate::reply::{First, Received};
 pub use crate::saga::info::{
@@ -36,7 +37,7 @@ pub use crate::saga::info::{
     StalledSagas,
 };
 use crate::saga::{SagaKey, SagaName};
-use crate::time::{LeaseTime, Timestamp};
+use crate::time::{LeaseTime, Stamp, Timestamp, clock};
 pub use crate::topic::info::{SubscriptionInfo, TopicInfo, TopicStats};
 
 pub use crate::dependency::info::{BreakerInfo, BreakerState, DependencyInfo};
@@ -200,8 +201,8 @@ pub enum Query {
         queue: QueueRef,
         /// The leader's term.
         term: u64,
-        /// The leader's cluster time.
-        now: Timestamp,
+        /// The leader's stamp.
+        now: Stamp,
     },
     /// The messages of leases that were just granted. Leases that are not live any more are left out.
     Deliver(Received),
@@ -290,8 +291,8 @@ pub enum Query {
     Fences {
         /// The fences.
         fences: Vec<Fence>,
-        /// The leader's cluster time.
-        now: Timestamp,
+        /// The leader's stamp.
+        now: Stamp,
     },
 }
 
@@ -423,6 +424,8 @@ pub struct Clock {
     pub lease: LeaseTime,
     /// The term of the last entry.
     pub term: u64,
+    /// The [`Stamp::outage_ms`] of the last entry.
+    pub outage_ms: u64,
     /// The index of the last entry.
     pub index: u64,
     /// Whether the cluster has its secret.
@@ -433,6 +436,16 @@ pub struct Clock {
     pub entry_format: u32,
     /// Whether the state has the newest format that this version knows ([`UseFormat`](crate::command::UseFormat)).
     pub has_newest_format: bool,
+}
+
+impl Clock {
+    /// The lease clock after one more entry, of `term` and with this stamp.
+    pub fn lease_after(&self, term: u64, stamp: Stamp) -> LeaseTime {
+        let (cluster_ms, lease_ms, outage_ms) = (self.cluster.0, self.lease.0, self.outage_ms);
+        let mut header = Header { cluster_ms, lease_ms, outage_ms, term: self.term, ..Header::default() };
+        clock::advance(&mut header, term, stamp);
+        header.lease_now()
+    }
 }
 
 /// The state of a message.

@@ -11,9 +11,19 @@ use crate::limits::{DAY_MS, HOUR_MS};
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct Timestamp(pub u64);
 
-/// The lease clock: milliseconds for which the cluster has had a leader. It stops while there is none.
+/// The lease clock: milliseconds for which the cluster could commit entries. It stands still while it cannot.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct LeaseTime(pub u64);
+
+/// What a leader says of the time in an entry.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct Stamp {
+    /// Its cluster time.
+    pub at: Timestamp,
+    /// For how many milliseconds of its term nothing could commit, so far. It is a sum, so nothing is lost with an entry that
+    /// never gets into the log.
+    pub outage_ms: u64,
+}
 
 impl Timestamp {
     /// `ms` milliseconds later.

@@ -42,6 +42,7 @@ scripts! {
     breakers_open_by_hand
     cancel_takes_away
     clock_new_term
+    clock_outage
     clock_steps
     close_refuses_enqueues
     commit_falls_whole

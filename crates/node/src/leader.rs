@@ -1,6 +1,7 @@
 //! The work that only the leader does.
 //!
 //! - `leadership`: what a new leader does before it serves.
+//! - `term_clock`: the time that it stamps on entries, with the outages in which the lease clock stands still.
 //! - `proposal_queue`: requests that wait for their log entry. It refuses requests when it is full. (A full message queue
 //!   is refused in `request::admission`.)
 //! - `batching`: proposes the waiting requests, many in one log entry, and answers them.
@@ -23,4 +24,5 @@ pub(crate) mod proposal_queue;
 pub(crate) mod schedule_runner;
 pub(crate) mod scheduler;
 pub(crate) mod stalled_sagas;
+pub(crate) mod term_clock;
 pub(crate) mod waiting_receives;

@@ -19,7 +19,7 @@ use crate::error::{ShutdownError, StartError};
 use crate::leader::batching::{Progress, Proposer};
 use crate::leader::format_upgrade::FormatUpgrade;
 use crate::leader::in_flight::InFlight;
-use crate::leader::leadership::LeadershipTask;
+use crate::leader::leadership::{LeadershipTask, in_each_term};
 use crate::leader::lease_release::LeaseReleases;
 use crate::leader::proposal_queue::ProposalQueue;
 use crate::leader::schedule_runner::ScheduleRunner;
@@ -256,6 +256,7 @@ pub(crate) fn jobs(
         peers: shared.peers.clone(),
         broken: shared.broken.clone(),
         clock: shared.config.clock.clone(),
+        heartbeat: Duration::from_millis(shared.config.heartbeat_ms),
         random: shared.config.random.clone(),
         ahead,
         raft_status: shared.raft_status.clone(),
@@ -324,8 +325,11 @@ pub(crate) fn jobs(
         work: shared.config.work,
         clock: shared.config.clock.clone(),
     };
+    let (led_term, stopping, broken) = (shared.lead.clone(), stop.clone(), shared.broken.clone());
+    let term_clock = async move { in_each_term(led_term, stopping, &broken, |term| term.clock.keep_running()).await };
     vec![
         Box::pin(leading.run(stop.clone())),
+        Box::pin(term_clock),
         Box::pin(proposer.run(stop.clone())),
         Box::pin(shared.waiting_receives.clone().run(stop.clone())),
         Box::pin(scheduler.run(stop.clone())),

@@ -1,11 +1,38 @@
 //! I6: fencing, both ways. Only the live lease settles; and a live lease is not refused. The lease clock decides, which
-//! stops while there is no leader.
+//! stands still while nothing can commit.
+
+use std::collections::BTreeMap;
 
 use super::{After, Applying, Check, Findings};
 use crate::case::{Case, MS};
-use crate::format::{Applied, Command, SettleOutcome, Verdict};
+use crate::format::{Applied, AuditLine, Command, Position, SettleOutcome, Verdict};
 
-pub(super) struct Fencing;
+#[derive(Default)]
+pub(super) struct Fencing {
+    /// The term of the last line, and the outages that it told of.
+    told: (u64, u64),
+    /// By the index of each entry that tells of a new outage: the milliseconds of all outages up to it.
+    outages: BTreeMap<u64, u64>,
+}
+
+impl Fencing {
+    fn note_outage(&mut self, line: &AuditLine) {
+        let (term, outage) = std::mem::replace(&mut self.told, (line.term, line.outage));
+        if term == line.term && line.outage > outage {
+            self.outages.insert(line.cp.index, self.outages_until(line.cp.index).saturating_add(line.outage - outage));
+        }
+    }
+
+    fn outages_until(&self, index: u64) -> u64 {
+        self.outages.range(..=index).next_back().map_or(0, |(_, ms)| *ms)
+    }
+
+    /// Nanoseconds between two entries in which a leader could commit nothing.
+    fn outages_between(&self, from: Option<Position>, to: Option<Position>) -> u64 {
+        let until = |at: Option<Position>| at.map_or(0, |at| self.outages_until(at.index));
+        until(to).saturating_sub(until(from)).saturating_mul(MS)
+    }
+}
 
 impl Check for Fencing {
     fn name(&self) -> &'static str {
@@ -13,6 +40,7 @@ impl Check for Fencing {
     }
 
     fn applied(&mut self, at: &Applying<'_>, out: &mut Findings) {
+        self.note_outage(at.line);
         let (Command::Commit { s, .. }, Applied::Committed { s: outcomes, .. }) = (&at.line.c, &at.line.r) else {
             return;
         };
@@ -48,7 +76,7 @@ impl Check for Fencing {
         }
     }
 
-    fn end(&mut self, case: &Case, _: &After<'_>, out: &mut Findings) {
+    fn end(&mut self, case: &Case, after: &After<'_>, out: &mut Findings) {
         let story = &case.story;
         for (number, got) in (0u32..).zip(&story.got).filter(|(_, got)| !got.taken) {
             let receive = &story.ops[got.op as usize];
@@ -56,7 +84,12 @@ impl Check for Fencing {
             for settle in case.index.settles(number) {
                 let settle = &story.settles[*settle as usize];
                 let op = &story.ops[settle.op as usize];
+                let stood = match after.lines {
+                    0 => case.stalled(receive.t0, op.t0),
+                    1.. => self.outages_between(receive.cp(), op.cp()),
+                };
                 let slack = case.slack(until.saturating_sub(receive.t0)) + case.leaderless(receive.t0, op.t0);
+                let slack = slack.saturating_add(stood);
                 if settle.told.took_effect() {
                     out.expect(op.t0 <= until.saturating_add(slack), || {
                         let late = op.t0.saturating_sub(until) / MS;

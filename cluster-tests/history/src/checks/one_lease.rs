@@ -1,4 +1,4 @@
-//! I5: a message has one lease at a time. The lease clock decides, which stops while there is no leader.
+//! I5: a message has one lease at a time. The lease clock decides, which stands still while nothing can commit.
 
 use super::{After, Applying, Check, Findings};
 use crate::case::{Case, MS};

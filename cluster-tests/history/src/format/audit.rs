@@ -17,6 +17,9 @@ pub struct AuditLine {
     pub term: u64,
     /// The leader's stamp on the entry, in milliseconds since the Unix epoch.
     pub st: u64,
+    /// For how many milliseconds of the term nothing could commit so far, as the entry says.
+    #[serde(default, skip_serializing_if = "super::call::is_zero")]
+    pub outage: u64,
     /// Cluster time with the entry, in milliseconds.
     pub ts: u64,
     /// The lease clock with the entry, in milliseconds.

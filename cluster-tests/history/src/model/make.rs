@@ -40,12 +40,13 @@ impl Model {
     /// are made of.
     pub fn make(&mut self, asked: NewRequest, pick: Pick<'_>) -> Step<AuditLine> {
         let NewRequest { cp, term, stamp, rid, seen_below, command } = asked;
-        self.enter_at(cp, term, stamp)?;
+        self.enter_at(cp, term, stamp, 0)?;
         let ab = if rid.is_some_and(|rid| !rid.free) { seen_below } else { 0 };
         let line = |model: &Model, r: Applied, replay: Option<Position>| AuditLine {
             cp,
             term,
             st: stamp,
+            outage: 0,
             ts: model.clock.cluster,
             lc: model.clock.lease,
             rid,

@@ -172,6 +172,22 @@ fn fencing() {
     late(5_500, Verdict::Ack).flagged("I6 ", "ms after the lease");
     late(8_900, Verdict::Extend { lease: 5_000 }).passes("I6 ");
     late(9_500, Verdict::Extend { lease: 5_000 }).flagged("I6 ", "ms after the lease");
+    // While a call waited in vain the lease clock may have stood. An audit says for how long.
+    let stalled = |outage: Option<u64>| {
+        let mut hand = Hand::new();
+        hand.enqueue(0, 10, 1);
+        hand.receive(20, 30, delivery(1, 1, 100));
+        hand.enqueue(40, 7_010, 2);
+        hand.settle(7_500, 7_510, 100, Verdict::Ack, SettleOutcome::Acked);
+        for outage in outage.into_iter().flat_map(|outage| [0, 0, outage]) {
+            hand.applied(0, None, Command::Nothing, Applied::Nothing);
+            hand.audit.last_mut().expect("a line").outage = outage;
+        }
+        hand
+    };
+    stalled(None).passes("I6 ");
+    stalled(Some(6_000)).passes("I6 ");
+    stalled(Some(2_000)).flagged("I6 ", "ms after the lease");
     // While there was no leader the lease clock stood.
     let mut hand = Hand::new();
     hand.enqueue(0, 10, 1);

@@ -268,7 +268,7 @@ pub struct StepStatus {
     pub queue: String,
     /// The id of its live message; empty: it has none.
     pub message_id: String,
-    /// How long its window still lasts. The window stands still while there is no leader.
+    /// How long its window still lasts. The window stands still while the cluster can commit nothing.
     pub window_remaining: Option<Duration>,
     /// Its output; empty without [`GetCall::with_payloads`].
     pub output: Bytes,

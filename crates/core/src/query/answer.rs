@@ -130,6 +130,7 @@ fn clocks(txn: &Txn<'_>) -> Clock {
         cluster: header.now(),
         lease: header.lease_now(),
         term: header.term,
+        outage_ms: header.outage_ms,
         index: header.index,
         initialized: txn.secret().is_some(),
         digest: header.digest,

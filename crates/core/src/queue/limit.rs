@@ -8,7 +8,7 @@ use crate::queue::credit::{CreditRecord, DispatchRate};
 use crate::records::{DependencyRecord, Header};
 use crate::reply::Handle;
 use crate::state::Txn;
-use crate::time::{Timestamp, clock};
+use crate::time::{Stamp, Timestamp, clock};
 
 /// What may hold back the ready messages of a queue.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -134,7 +134,7 @@ pub(crate) fn spend(txn: &mut Txn<'_>, id: QueueId, count: usize, handles: &[Han
 }
 
 /// What a receive would find that the leader of `term` proposes at `now`.
-pub(crate) fn at(txn: &mut Txn<'_>, id: QueueId, term: u64, now: Timestamp) -> Result<QueueLimits, Fault> {
+pub(crate) fn at(txn: &mut Txn<'_>, id: QueueId, term: u64, now: Stamp) -> Result<QueueLimits, Fault> {
     clock::advance(&mut txn.header, term, now);
     let queue = txn.existing_queue(id)?;
     let ready = if queue.config.pause.is_some() { 0 } else { queue.record.ready };

@@ -1,4 +1,4 @@
-//! The clocks of a saga. What a step may take counts on the lease clock, which stops while there is no leader, so that no
+//! The clocks of a saga. What a step may take counts on the lease clock, which stands still in an outage, so that no
 //! outage of ours fails a step. All else counts on cluster time. Each is over when its timer has fired.
 
 use crate::apply::Effect;

@@ -15,7 +15,7 @@ use crate::time::{LeaseTime, Timestamp};
 
 /// The formats of the applied state that this version knows. A state has the lowest one that has all it needs, so that it can
 /// go back to an older version for as long as possible.
-pub(crate) const STATE_FORMATS: RangeInclusive<u32> = 2..=9;
+pub(crate) const STATE_FORMATS: RangeInclusive<u32> = 2..=10;
 
 /// The header. Every entry writes it.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
@@ -77,6 +77,9 @@ pub(crate) struct Header {
     /// The Raft groups after the first, in their order. Only the first group has this list.
     #[prost(message, repeated, tag = "24")]
     pub added_groups: Vec<AddRaftGroup>,
+    /// The [`Stamp::outage_ms`](crate::Stamp::outage_ms) of the last entry.
+    #[prost(uint64, tag = "25")]
+    pub outage_ms: u64,
     /// Topics now.
     #[prost(uint64, tag = "40")]
     pub topics: u64,

@@ -10,8 +10,8 @@ use ticketrail_core::query::{
 };
 use ticketrail_core::reply::{Answered, Handle, Received};
 use ticketrail_core::{
-    Answer, Effect, Entry, LogPosition, MemView, Outcome, Query, Rejection, Reply, Request, Timestamp, answer, apply,
-    invariants, next_due, next_schedule,
+    Answer, Effect, Entry, LogPosition, MemView, Outcome, Query, Rejection, Reply, Request, Stamp, Timestamp, answer,
+    apply, invariants, next_due, next_schedule,
 };
 use ticketrail_history::format::Rid;
 
@@ -32,6 +32,8 @@ pub(crate) struct Machine {
     pub(crate) term: u64,
     /// The stamp of the next entry.
     pub(crate) stamp: u64,
+    /// The term of the last outage, and the milliseconds of all outages in that term.
+    outages: (u64, u64),
 }
 
 /// What a refusal says it got is never what it says it expected.
@@ -64,6 +66,7 @@ impl Machine {
             effects: Vec::new(),
             term: 1,
             stamp: MORNING,
+            outages: (0, 0),
         }
     }
 
@@ -72,6 +75,16 @@ impl Machine {
         let mut machine = Self::bare();
         machine.propose(vec![init(7)])?;
         Ok(machine)
+    }
+
+    /// Time passes in which the leader keeps its term and can commit nothing. The state must have the newest format.
+    pub(crate) fn outage(&mut self, ms: u64) {
+        self.stamp += ms;
+        self.outages = (self.term, self.outage_ms() + ms);
+    }
+
+    fn outage_ms(&self) -> u64 {
+        if self.outages.0 == self.term { self.outages.1 } else { 0 }
     }
 
     /// The position of the next entry.
@@ -88,7 +101,7 @@ impl Machine {
     /// As `propose`; also gives the deliveries of each lease granted.
     pub(crate) fn propose_seen(&mut self, requests: Vec<Request>) -> Result<(Replies, Vec<Delivery>), String> {
         let at = self.next();
-        let entry = Entry::new(Timestamp(self.stamp), requests);
+        let entry = Entry::stamped(Stamp { at: Timestamp(self.stamp), outage_ms: self.outage_ms() }, requests);
         let read =
             Entry::from_bytes(entry.to_bytes()).map_err(|error| format!("the entry does not read back: {error}"))?;
         if read != entry {

@@ -87,7 +87,7 @@ impl Model {
         entry: &Entry,
         replies: &[Result<Reply, Rejection>],
     ) -> Result<(), String> {
-        self.clock.advance(at.term, entry.proposed_at_ms);
+        self.clock.advance(at.term, entry.proposed_at_ms, entry.outage_ms);
         self.index = at.index;
         let now = self.clock.cluster;
         for index in 0..self.queues.len() {

@@ -95,6 +95,11 @@ impl ScriptRunner {
                 self.machine.stamp += millis(need(args, "a duration")?)?;
                 Ok(String::new())
             }
+            // The leader keeps its term, and can commit nothing.
+            "outage" => {
+                self.machine.outage(millis(need(args, "a duration")?)?);
+                self.propose(vec![Request::anonymous(Command::Tick(Tick {}))])
+            }
             "leap" => {
                 self.machine.stamp = self.machine.stamp.saturating_add_signed(signed(need(args, "a duration")?)?);
                 self.propose(vec![Request::anonymous(Command::Tick(Tick {}))])

@@ -68,13 +68,15 @@ pub(crate) struct Proposer {
 /// An entry that was proposed and has no outcome yet.
 struct ProposedEntry {
     requests: Vec<PendingRequest>,
-    term: u64,
+    lead: LedTerm,
     outcome: ProposalOutcome,
 }
 
 impl ProposedEntry {
     async fn outcome(self) -> (Vec<PendingRequest>, u64, ProposalResult) {
-        (self.requests, self.term, self.outcome.0.await)
+        let result = self.outcome.0.await;
+        self.lead.clock.finished(matches!(result, ProposalResult::Applied { .. }));
+        (self.requests, self.lead.leader.term, result)
     }
 }
 
@@ -125,14 +127,15 @@ impl Proposer {
 
     async fn propose(&self, lead: &LedTerm, mut requests: Vec<PendingRequest>) -> ProposedEntry {
         let taken: Vec<Request> = requests.iter_mut().map(|pending| std::mem::take(&mut pending.request)).collect();
-        let entry = Entry::new(lead.clock.now(), taken);
+        let entry = Entry::stamped(lead.clock.stamp(), taken);
+        lead.clock.proposed();
         let bytes = entry.to_bytes();
         for (pending, request) in requests.iter_mut().zip(entry.requests) {
             pending.request = request;
         }
         *self.progress.last_proposed.lock() = self.clock.now();
         let outcome = self.consensus.propose(lead.leader, bytes).await;
-        ProposedEntry { requests, term: lead.leader.term, outcome }
+        ProposedEntry { requests, lead: lead.clone(), outcome }
     }
 
     fn finish(&self, requests: Vec<PendingRequest>, term: u64, proposed: ProposalResult) {

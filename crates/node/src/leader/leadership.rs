@@ -15,6 +15,7 @@ use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
 use crate::leader::proposal_queue::{PendingRequest, ProposalQueue};
+use crate::leader::term_clock::TermClock;
 use crate::peer::connections::Peers;
 use crate::raft::apply_hints::ApplyHints;
 use crate::raft::consensus::{AppliedState, Consensus, RaftStatus, ReadRefused};
@@ -35,8 +36,8 @@ const CLOCK_AHEAD: Duration = Duration::from_secs(5);
 #[derive(Debug, Clone)]
 pub(crate) struct LedTerm {
     pub(crate) leader: LeaderId,
-    /// The clock that stamps cluster time on the entries of this term.
-    pub(crate) clock: Arc<ClusterClock>,
+    /// The clock that stamps the entries of this term.
+    pub(crate) clock: Arc<TermClock>,
 }
 
 /// Runs `lead` in each term in which this node leads, until the node stops. When a term ends, what runs in it is dropped. A
@@ -86,6 +87,7 @@ pub(crate) struct LeadershipTask {
     pub(crate) peers: Arc<Peers>,
     pub(crate) broken: Arc<Broken>,
     pub(crate) clock: Clock,
+    pub(crate) heartbeat: Duration,
     pub(crate) random: Random,
     pub(crate) ahead: Ahead,
     pub(crate) raft_status: watch::Receiver<RaftStatus>,
@@ -156,7 +158,8 @@ impl LeadershipTask {
         }
         first.push(Command::Tick(Tick {}));
         self.queue.push_front(vec![first.into_iter().map(|command| PendingRequest::own(command).0).collect()]);
-        let clock = Arc::new(ClusterClock::start(self.clock.clone(), self.ahead.clone(), stored.cluster));
+        let clocks = (ClusterClock::start(self.clock.clone(), self.ahead.clone(), stored.cluster), self.clock.clone());
+        let clock = Arc::new(TermClock::start(clocks, self.heartbeat, self.consensus.clone(), self.state.clone()));
         tracing::info!(
             term = leader.term,
             index = stored.index,

@@ -10,7 +10,7 @@ use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use parking_lot::Mutex;
 use ticketrail_core::command::{Expire, ExpiredLease, FireTimers, Tick};
-use ticketrail_core::query::{Clock as StateClock, LeaseInfo};
+use ticketrail_core::query::LeaseInfo;
 use ticketrail_core::reply::Answered;
 use ticketrail_core::{Command, Fault, QueueId, TimerKind, limits};
 use tokio::sync::watch;
@@ -31,7 +31,7 @@ const IN_FLIGHT: usize = 2;
 /// The least time between two `Tick`s, unless the first one left timers that are still due.
 const TICK_EVERY: Duration = Duration::from_millis(50);
 /// After this long without a proposal, the leader proposes a `Tick`, so that the clocks in the state move on.
-const IDLE: Duration = Duration::from_secs(5);
+pub(crate) const IDLE: Duration = Duration::from_secs(5);
 /// The longest sleep. It is limited because cluster time may run a little faster than the clock that measures the sleep.
 const NAP: Duration = Duration::from_millis(1_000);
 /// Ticks are behind if the first timer has been due for this long, in milliseconds.
@@ -171,8 +171,8 @@ impl<'s> Term<'s> {
         self.tick_again |= told.tick_again;
         self.due_ms = self.due_ms.into_iter().chain(told.due_ms).min();
         let state = scheduler.state.clock()?;
-        let now_ms = self.led_term.clock.now().0;
-        let lease_ms = lease_clock(&state, now_ms, self.led_term.leader.term);
+        let stamp = self.led_term.clock.stamp();
+        let (now_ms, lease_ms) = (stamp.at.0, state.lease_after(self.led_term.leader.term, stamp).0);
         while self.expiries < IN_FLIGHT {
             let leases = scheduler.hints.take_leases(lease_ms, limits::EXPIRE_LEASES);
             if leases.is_empty() {
@@ -300,29 +300,5 @@ fn lease_of(info: &LeaseInfo) -> Lease {
         queue: info.queue,
         sequence: info.sequence,
         granted_index: info.granted_index,
-    }
-}
-
-/// The least value that the lease clock would have after an entry that is proposed now.
-fn lease_clock(state: &StateClock, now_ms: u64, term: u64) -> u64 {
-    if state.term != term {
-        return state.lease.0;
-    }
-    state.lease.0.saturating_add(now_ms.saturating_sub(state.cluster.0).min(limits::CLOCK_STEP_MS))
-}
-
-#[cfg(test)]
-mod tests {
-    use ticketrail_core::{LeaseTime, Timestamp};
-
-    use super::*;
-
-    #[test]
-    fn the_lease_clock_is_reckoned_as_apply_would_move_it() {
-        let state = StateClock { cluster: Timestamp(1_000), lease: LeaseTime(50), term: 3, ..StateClock::default() };
-        assert_eq!(lease_clock(&state, 1_700, 3), 750);
-        assert_eq!(lease_clock(&state, 900, 3), 50);
-        assert_eq!(lease_clock(&state, 3_600_000, 3), 10_050);
-        assert_eq!(lease_clock(&state, 1_700, 4), 50, "the first entry of a term adds nothing");
     }
 }

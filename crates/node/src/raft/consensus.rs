@@ -9,7 +9,9 @@ use futures::future::BoxFuture;
 use ticketrail_core::command::{AddRaftGroup, Fence, QueueRef};
 use ticketrail_core::query::{Clock, Delivery, LeaseInfo, QueueInfo, QueueLimits, ScheduleInfo, StalledSagas};
 use ticketrail_core::reply::Received;
-use ticketrail_core::{Answer, DueTimers, Fault, Query, QueueId, Rejection, Reply, RequestId, TimerKind, Timestamp};
+use ticketrail_core::{
+    Answer, DueTimers, Fault, Query, QueueId, Rejection, Reply, RequestId, Stamp, TimerKind, Timestamp,
+};
 use ticketrail_storage::log::{LeaderId, LogId};
 use ticketrail_storage::state::{AnyCheckpoint, AnyState, StateError};
 
@@ -226,7 +228,7 @@ pub(crate) trait AppliedState: Send + Sync + 'static {
     }
 
     /// What a receive would find in a queue that the leader of `term` proposes at `now`.
-    fn limits(&self, queue: &QueueRef, term: u64, now: Timestamp) -> Result<Option<QueueLimits>, Fault> {
+    fn limits(&self, queue: &QueueRef, term: u64, now: Stamp) -> Result<Option<QueueLimits>, Fault> {
         let answer = self.answer(&Query::Limits { queue: queue.clone(), term, now })?;
         if let Answer::Limits(limits) = answer { Ok(limits) } else { Err(mismatch("limits", &answer)) }
     }
@@ -265,7 +267,7 @@ pub(crate) trait AppliedState: Send + Sync + 'static {
     }
 
     /// The rejection of a request with these fences, if the leader proposed it at `now`. `None`: they hold.
-    fn lost_fence(&self, fences: &[Fence], now: Timestamp) -> Result<Option<Rejection>, Fault> {
+    fn lost_fence(&self, fences: &[Fence], now: Stamp) -> Result<Option<Rejection>, Fault> {
         let answer = self.answer(&Query::Fences { fences: fences.to_vec(), now })?;
         if let Answer::Rejection(lost) = answer { Ok(lost) } else { Err(mismatch("a word on fences", &answer)) }
     }

@@ -86,7 +86,7 @@ impl Shared {
         if fences.is_empty() || !self.may_refuse(id, repeat, &[])? {
             return Ok(());
         }
-        let now = self.lead.borrow().as_ref().map(|lead| lead.clock.now());
+        let now = self.lead.borrow().as_ref().map(|lead| lead.clock.stamp());
         let Some(now) = now else { return Ok(()) };
         let lost = self.state.lost_fence(fences, now).map_err(|fault| self.fault(&fault))?;
         lost.map_or(Ok(()), |lost| Err(CallError::Rejected(lost)))

@@ -10,6 +10,7 @@ use tokio::time::{sleep, timeout_at};
 
 use crate::call::caller::Source;
 use crate::call::{CallError, Freshness, Origin, Unavailable};
+use crate::leader::scheduler::IDLE;
 use crate::raft::consensus::ReadRefused;
 use crate::request::attempt::{Attempt, Route, Target};
 use crate::request::forwarding::follower::ForwardLimits;
@@ -20,6 +21,8 @@ use crate::system::clock::Instant;
 const WAIT: Duration = Duration::from_secs(5);
 /// The pause before this node asks again whether a quorum confirms it as the leader.
 const AGAIN: Duration = Duration::from_millis(20);
+/// By how much the `Tick` of an idle leader may be late on a healthy cluster.
+const TICK_LATE: Duration = Duration::from_secs(1);
 /// Up to this many messages are read on the caller's thread. Each takes about 10 µs.
 pub(crate) const FEW: usize = 32;
 
@@ -114,8 +117,8 @@ impl Shared {
             u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
         };
         if let Answer::Singletons(found) = &mut answer {
-            let since_ms = since_ms();
-            found.iter_mut().for_each(|info| info.remaining_ms = info.remaining_ms.saturating_sub(since_ms));
+            let ran_ms = self.lease_clock_ran_ms(since_ms())?;
+            found.iter_mut().for_each(|info| info.remaining_ms = info.remaining_ms.saturating_sub(ran_ms));
         }
         if let Answer::Clock(clock) = &mut answer {
             // A caller that computes an age needs the current time.
@@ -128,6 +131,16 @@ impl Shared {
             clock.cluster = clock.cluster.max(now);
         }
         Ok((answer, self.origin()))
+    }
+
+    /// How far the lease clock has run since the last applied entry, which came `since_ms` ago.
+    fn lease_clock_ran_ms(&self, since_ms: u64) -> Result<u64, CallError> {
+        let Some(lead) = self.lead.borrow().clone() else {
+            // Only the leader knows its outages. But if its regular entry is overdue, there was one.
+            return Ok(if Duration::from_millis(since_ms) > IDLE + TICK_LATE { 0 } else { since_ms });
+        };
+        let state = self.state.clock().map_err(|fault| self.fault(&fault))?;
+        Ok(state.lease_after(lead.leader.term, lead.clock.stamp()).since(state.lease))
     }
 
     /// Answers from the state as it is. A small query runs on the caller's thread, and a large one where it may block.

@@ -1,6 +1,6 @@
 //! Events that depend on the clock, and wall clocks that jump.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use ticketrail_core::command::{Extend, OnExpired, QueueSettings, Verdict};
 use ticketrail_core::reply::SettleOutcome;
@@ -144,6 +144,26 @@ async fn a_leap_between_two_lives_moves_cluster_time_and_no_lease() {
     let rig = rig.restart().await;
     rig.enqueue("orders", "two").await;
     assert!(rig.clocks().await.cluster >= after.cluster, "time never goes back");
+    rig.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_frozen_leader_moves_cluster_time_and_no_lease() {
+    const HOUR_MS: u64 = 3_600_000;
+    let rig = Rig::simulated().await;
+    rig.enqueue("orders", "one").await;
+    rig.call(enqueue("later", &["one"], HOUR_MS / 2)).await.expect("an enqueue");
+    let mut call = receive("orders", 1, 0);
+    call.receive.lease_ms = 1_000;
+    let got = rig.receive_call(call).await.expect("a receive").deliveries;
+    let before = rig.clocks().await;
+    // No task runs meanwhile.
+    tokio::time::advance(Duration::from_millis(HOUR_MS)).await;
+    let sent = rig.call(enqueue("other", &["one"], 0)).await.expect("an enqueue");
+    assert!(sent.reply.at_ms >= before.cluster.0 + HOUR_MS, "cluster time is right at once");
+    assert!(rig.clocks().await.lease.since(before.lease) <= 2 * rig.config.heartbeat_ms);
+    assert!(matches!(rig.ack(&got[0]).await, SettleOutcome::Acked(_)));
+    assert_eq!(rig.receive("later", 1_000).await.len(), 1, "it was due within that hour");
     rig.stop().await;
 }
 

@@ -13,7 +13,7 @@
 use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::time::Duration;
 
-use ticketrail_core::Timestamp;
+use ticketrail_core::Stamp;
 use ticketrail_core::command::QueueRef;
 
 use super::{Inner, WaitingReceives};
@@ -240,7 +240,7 @@ impl WaitingReceives {
             return if inner.lines.is_kept(queue, self.clock.now()) { Turn::Away } else { Turn::Idle };
         };
         let (term, now) =
-            self.lead.borrow().as_ref().map_or((0, Timestamp(0)), |lead| (lead.leader.term, lead.clock.now()));
+            self.lead.borrow().as_ref().map_or((0, Stamp::default()), |lead| (lead.leader.term, lead.clock.stamp()));
         let found = match self.state.limits(queue, term, now) {
             Ok(Some(found)) => found,
             Ok(None) => return Turn::Idle,
@@ -262,7 +262,7 @@ impl WaitingReceives {
             let free = limit.free.saturating_sub(taken);
             let has_others = line != Some(&held_by) && inner.first_in_line(&held_by).is_some();
             if free == 0 || has_others {
-                let wait = limit.more_at.map_or(LONGEST, |at| Duration::from_millis(at.since(now)));
+                let wait = limit.more_at.map_or(LONGEST, |at| Duration::from_millis(at.since(now.at)));
                 let wait = if free == 0 { wait.clamp(SHORTEST, LONGEST) } else { SHORTEST };
                 return Turn::Held(held_by, self.clock.now() + wait);
             }
