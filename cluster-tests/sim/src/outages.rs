@@ -38,8 +38,10 @@ impl Outages {
     pub fn look(&mut self, at: usize, status: &NodeStatus, now: Duration) {
         let (term, applied, appended) =
             (status.term, status.applied_index.unwrap_or(0), status.last_log_index.unwrap_or(0));
+        // After a restart the log may lack entries that were stamped before, and that others will commit.
+        let is_same_process = |outage: &Outage| outage.from + Duration::from_millis(status.uptime_ms + 1) >= now;
         match self.lasting.remove(&at) {
-            Some(outage) if (outage.term, outage.applied) == (term, applied) => {
+            Some(outage) if (outage.term, outage.applied) == (term, applied) && is_same_process(&outage) => {
                 self.lasting.insert(at, Outage { appended, to: now, ..outage });
             }
             ended => {
