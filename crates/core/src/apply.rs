@@ -4,6 +4,8 @@ use crate::command::{Command, DependencyRef, Failure, SingletonRef};
 use crate::dependency::bind;
 use crate::entry::{Entry, Request};
 use crate::fault::{Error, Fault};
+use crate::first_release::leftovers;
+use crate::first_release::rules::{self as first_release, Rules};
 use crate::ids::QueueId;
 use crate::keys::{self, Tag};
 use crate::queue::{
@@ -84,6 +86,10 @@ pub struct BreakerChange {
 /// is a [`Rejection`]. A [`Fault`] means that this replica's data is broken, and the node stops.
 pub fn apply(view: &dyn View, at: LogPosition, entry: &Entry) -> Result<Outcome, Fault> {
     let mut txn = Txn::begin(view, at)?;
+    txn.rules = Rules::of(entry, &txn.header);
+    if txn.rules == Rules::Current {
+        leftovers::drop_token_counts(&mut txn.header);
+    }
     clock::advance(&mut txn.header, at.term, Timestamp(entry.proposed_at_ms));
     let mut replies = Vec::with_capacity(entry.requests.len());
     for (ordinal, request) in (0u32..).zip(&entry.requests) {
@@ -112,7 +118,10 @@ fn handle(txn: &mut Txn<'_>, ordinal: u32, request: &Request) -> Result<Reply, E
             return Ok(reply);
         }
     }
-    let answered = run(txn, command)?;
+    let answered = match txn.rules {
+        Rules::FirstRelease => first_release::run(txn, ordinal, command)?,
+        Rules::Current => run(txn, command)?,
+    };
     if let Some(note) = &request.audit {
         audit::record::keep(txn, ordinal, note, command, &answered)?;
     }

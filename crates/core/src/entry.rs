@@ -8,6 +8,7 @@ use prost::Message;
 use siphasher::sip::SipHasher13;
 
 use crate::command::{AuditNote, Command};
+use crate::first_release::mark::MARKED_FORMAT;
 use crate::time::Timestamp;
 
 /// The formats of entries that this version knows. An entry has the lowest format that has all of its requests
@@ -34,7 +35,7 @@ pub(crate) const TIMERS_FORMAT: u32 = 8;
 /// A log entry: a batch of requests that is synced to disk once.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Entry {
-    /// The format's version, one of [`ENTRY_FORMATS`].
+    /// The format's version, one of [`ENTRY_FORMATS`], or the [mark](crate::first_release::mark) of the first release.
     #[prost(uint32, tag = "1")]
     pub format: u32,
     /// The leader's stamp, in milliseconds since the Unix epoch.
@@ -74,7 +75,7 @@ impl Entry {
     /// Reads what `to_bytes` wrote, without copying bodies.
     pub fn from_bytes(bytes: Bytes) -> Result<Self, EntryError> {
         let entry = Self::decode(bytes).map_err(|e| EntryError::Decode(e.to_string()))?;
-        if !ENTRY_FORMATS.contains(&entry.format) {
+        if !ENTRY_FORMATS.contains(&entry.format) && entry.format != MARKED_FORMAT {
             return Err(EntryError::Format(entry.format));
         }
         if let Some(unknown) = entry.requests.iter().position(|request| request.command.is_none()) {

@@ -6,6 +6,7 @@
 //! - `queue`, `topic`, `saga`, `schedule`, `singleton`, `dependency`, `session`, `namespace`, `cluster`, `audit` and `time` hold a
 //!   file for each verb or noun: its command, record, key and code;
 //! - [`admission`] says what the leader may refuse before it proposes a command;
+//! - [`first_release`] keeps the rules by which the entries of the first release are replayed;
 //! - [`ids`], [`names`] and [`limits`] are used everywhere.
 //!
 //! Pure: no IO, clock, randomness, threads, logging, floats or hash map iteration. The same view and entry give the
@@ -39,6 +40,7 @@ pub mod command;
 mod dependency;
 mod entry;
 mod fault;
+pub mod first_release;
 pub mod ids;
 #[allow(clippy::arithmetic_side_effects)] // on u64 counts of a test's state
 pub mod invariants;

@@ -67,7 +67,7 @@ pub(crate) fn set(txn: &mut Txn<'_>, command: &SetNamespace) -> Result<Answered,
     }
     // The limits are the same for every queue name.
     let sample = QueueRef { namespace: command.namespace.clone(), name: "a".into() };
-    settings::check(&sample, &settings::merge(&settings::defaults(), &defaults))?;
+    settings::check(&sample, &settings::merge(&txn.rules.queue_defaults(), &defaults))?;
     if is_new {
         if txn.header.namespaces >= limits::NAMESPACES {
             return Err(Rejection::NamespacesFull(LimitReached { limit: limits::NAMESPACES }).into());
@@ -93,8 +93,8 @@ pub(crate) fn delete(txn: &mut Txn<'_>, command: &DeleteNamespace) -> Result<Ans
 /// The settings of a new queue of a namespace, and whether an enqueue creates one.
 pub(crate) fn defaults(txn: &Txn<'_>, namespace: &str) -> Result<(QueueSettings, bool), Fault> {
     Ok(match find(txn, namespace)? {
-        Some(info) => (settings::merge(&settings::defaults(), &info.defaults), info.auto_create),
-        None => (settings::defaults(), true),
+        Some(info) => (settings::merge(&txn.rules.queue_defaults(), &info.defaults), info.auto_create),
+        None => (txn.rules.queue_defaults(), true),
     })
 }
 

@@ -38,6 +38,7 @@ pub(crate) mod transition;
 pub(crate) mod update;
 
 use crate::fault::Error;
+use crate::first_release::rules::{self as first_release, Rules};
 use crate::ids::QueueId;
 use crate::keys::{Builder, Key, Tag};
 use crate::names::{Namespace, QueueName};
@@ -91,6 +92,9 @@ pub(crate) fn find(txn: &mut Txn<'_>, queue: Option<&QueueRef>) -> Result<QueueI
         && let Some(id) = txn.queue_id(queue)?
     {
         return Ok(id);
+    }
+    if txn.rules == Rules::FirstRelease {
+        first_release::check_namespace_of(queue)?;
     }
     Err(Rejection::QueueNotFound(check_name(queue)?.clone()).into())
 }

@@ -9,6 +9,8 @@ use siphasher::sip::SipHasher13;
 
 use crate::entry::RequestId;
 use crate::fault::{Error, Fault};
+use crate::first_release::leftovers;
+use crate::first_release::rules::{self as first_release, Rules};
 use crate::keys::{self, Builder, Key, Tag};
 use crate::limits;
 use crate::rejection::{LimitReached, Rejection, invalid};
@@ -141,7 +143,10 @@ pub(crate) fn open(txn: &mut Txn<'_>, open: OpenSession) -> Result<Answered, Err
         if !is_live(txn, open.renew)? {
             return Err(Rejection::SessionExpired(Empty {}).into());
         }
-        txn.save_session(open.renew)?;
+        // The first release let a renewal stand that was refused for a full entry.
+        if txn.rules == Rules::Current {
+            txn.save_session(open.renew)?;
+        }
         touch(txn, &RequestId { session: open.renew, ..RequestId::default() })?;
         return Ok(Answered::SessionOpened(SessionOpened { session: open.renew }));
     }
@@ -238,6 +243,8 @@ fn end(txn: &mut Txn<'_>, id: u64) -> Result<(), Fault> {
     }
     txn.set_session(id, None);
     let Some(share) = share else {
+        let in_shares = shares(txn)?.held.into_iter().fold(0, u64::saturating_add);
+        leftovers::recount_sessions(&mut txn.header, in_shares);
         txn.header.node_sessions = txn.header.node_sessions.saturating_sub(1);
         return Ok(());
     };
@@ -288,7 +295,10 @@ pub(crate) fn fire_timer(txn: &mut Txn<'_>, id: u64) -> Result<(), Fault> {
     let Some(session) = txn.session(id)? else { return Ok(()) };
     let ends = session.record.active_ms.saturating_add(limits::SESSION_IDLE_MS);
     if ends <= now {
-        return end(txn, id);
+        return match txn.rules {
+            Rules::FirstRelease => first_release::end_session(txn, id),
+            Rules::Current => end(txn, id),
+        };
     }
     txn.overlay.put(keys::session_timer(ends, id), Vec::new());
     Ok(())

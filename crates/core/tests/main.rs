@@ -6,6 +6,7 @@ mod admission;
 mod audit;
 mod bounded;
 mod fair;
+mod first_release;
 mod golden;
 mod laws;
 mod partners;

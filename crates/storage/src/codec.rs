@@ -96,6 +96,23 @@ pub(crate) fn decode<M: Message + Default>(what: &str, bytes: impl Into<Bytes>) 
     M::decode(body).map_err(|error| format!("{what} makes no sense: {error}"))
 }
 
+/// The entry of the state machine in a record of a RocksDB, if it holds one.
+#[cfg(feature = "rocksdb")]
+pub(crate) fn entry_in(record: Box<[u8]>) -> Result<Option<Bytes>, String> {
+    let record: StoredRecord = decode("an entry", record)?;
+    Ok((record.kind == NORMAL).then_some(record.payload))
+}
+
+/// Such a record with its entry changed. The new entry must be as long as the old one, or the totals are wrong.
+#[cfg(feature = "rocksdb")]
+pub(crate) fn change_entry_in(record: Box<[u8]>, change: fn(Bytes) -> Bytes) -> Result<Box<[u8]>, String> {
+    let mut record: StoredRecord = decode("an entry", record)?;
+    if record.kind == NORMAL {
+        record.payload = change(record.payload);
+    }
+    Ok(encode(&record).into())
+}
+
 impl StoredRecord {
     pub(crate) fn of(record: &LogRecord, total: u64) -> StoredRecord {
         let (kind, payload) = match &record.payload {

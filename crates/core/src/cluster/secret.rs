@@ -50,13 +50,17 @@ impl Secret {
     /// Without the fixed half, some messages would use up their attempts early; without the drawn half, messages that
     /// failed together would all be tried again together.
     pub(crate) fn backoff_ms(&self, queue: QueueId, sequence: u64, failures: u32, ceiling: u64) -> u64 {
+        ceiling.saturating_sub(self.draw(queue, sequence, failures, ceiling / 2))
+    }
+
+    /// A number from 0 to `most` that depends only on the message and its number of failures.
+    pub(crate) fn draw(&self, queue: QueueId, sequence: u64, failures: u32, most: u64) -> u64 {
         let mut hasher = SipHasher24::new_with_key(&self.jitter);
         for number in [queue.0, sequence, u64::from(failures)] {
             hasher.write(&number.to_be_bytes());
         }
-        let (hash, drawn_from) = (u128::from(hasher.finish()), ceiling / 2);
-        let drawn = hash.wrapping_mul(u128::from(drawn_from).wrapping_add(1)) >> 64;
-        ceiling.saturating_sub(u64::try_from(drawn).unwrap_or(drawn_from))
+        let drawn = u128::from(hasher.finish()).wrapping_mul(u128::from(most).wrapping_add(1)) >> 64;
+        u64::try_from(drawn).unwrap_or(most)
     }
 }
 

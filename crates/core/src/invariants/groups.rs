@@ -1,15 +1,19 @@
 //! Every member of a group is its head or queued behind it. A group has one head, or a reason to wait. Only heads are
-//! ready, leased or delayed. Dead letters keep no order.
+//! ready, leased or delayed. Dead letters keep no order, unless the first release has put them in one.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::Image;
+use crate::first_release::leftovers;
 use crate::queue::message::position;
+use crate::records::MessageRecord;
 
 pub(super) fn check(image: &Image) -> Result<(), String> {
     let mut behind: BTreeSet<(u64, String, u64, u64)> = BTreeSet::new();
     let mut joined: BTreeMap<(u64, String), Vec<(u64, u64)>> = BTreeMap::new();
-    for (at, (_, message)) in image.live().filter(|(_, (_, message))| message.ordered_group().is_some()) {
+    let is_ordered =
+        |message: &MessageRecord| message.ordered_group().is_some() || leftovers::is_ordered_dead_letter(message);
+    for (at, (_, message)) in image.live().filter(|(_, (_, message))| is_ordered(message)) {
         let state = image.states.get(at);
         let position = position(message, state);
         let blocked = state.is_some_and(|state| state.blocked);
@@ -76,7 +80,7 @@ pub(super) fn check(image: &Image) -> Result<(), String> {
             return Err(format!("queue {id}: {} blocked groups counted, but found {blocked:?}", q.groups_blocked));
         }
         let waits_for = |group: &String| {
-            let holds = |(_, message): &(u8, crate::records::MessageRecord)| {
+            let holds = |(_, message): &(u8, MessageRecord)| {
                 message.group == *group && message.dead_letter.as_ref().is_some_and(|dead| dead.blocks == *id)
             };
             // Also if the dead letter was purged and waits for the sweep.

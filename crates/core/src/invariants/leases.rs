@@ -1,6 +1,7 @@
 //! Every lease has its message, copies it correctly, and ends at most 12 h after its grant.
 
 use super::Image;
+use crate::first_release::leftovers;
 use crate::limits;
 
 pub(super) fn check(image: &Image) -> Result<(), String> {
@@ -11,7 +12,7 @@ pub(super) fn check(image: &Image) -> Result<(), String> {
         if (lease.size, lease.body, lease.moved) != (message.size, message.body, message.origin.is_some()) {
             return Err(format!("the lease of {at:?} says {lease:?}, but the message says {message:?}"));
         }
-        if lease.needs_record != message.needs_record() {
+        if lease.needs_record != message.needs_record() && !leftovers::is_ordered_dead_letter(message) {
             return Err(format!(
                 "the lease of {at:?} says needs_record: {}, but the message says {message:?}",
                 lease.needs_record

@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 
 use super::Image;
+use crate::first_release::leftovers;
 use crate::limits;
 
 pub(super) fn check(image: &Image) -> Result<(), String> {
@@ -58,7 +59,10 @@ fn shares(image: &Image) -> Result<(), String> {
             return Err(format!("session {id} was last used before the session that share {share} gave up last"));
         }
     }
-    if (clients, nodes) != (image.header.sessions, image.header.node_sessions) {
+    // Those of the first release have no share, and may still be counted with the sessions of clients.
+    let may_be_old = image.sessions.values().filter(|session| leftovers::may_be_old_session(session)).count();
+    let old = image.header.sessions.saturating_sub(clients).min(u64::try_from(may_be_old).unwrap_or(0));
+    if (clients + old, nodes - old) != (image.header.sessions, image.header.node_sessions) {
         let (said, own) = (image.header.sessions, image.header.node_sessions);
         return Err(format!("{said} sessions and {own} of nodes counted, but found {clients} and {nodes}"));
     }

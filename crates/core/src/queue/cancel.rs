@@ -2,6 +2,7 @@
 
 use crate::command::QueueRef;
 use crate::fault::Error;
+use crate::first_release::rules::{self as first_release, Rules};
 use crate::ids::{PlaceRecord, QueueId};
 use crate::planted::{Bug, is_planted};
 use crate::query::MessageState;
@@ -67,8 +68,12 @@ fn resolve(txn: &mut Txn<'_>, target: Option<&Target>) -> Result<Resolved, Error
             return Err(invalid("target", "expected a message's id or a dedup id, but there are both").into());
         }
         (Some(id), _) => id.place().ok_or_else(|| {
-            let reason =
-                format!("expected a message id that a server made, but its third part is {}", id.space_priority);
+            let reason = match txn.rules {
+                Rules::FirstRelease => first_release::wrong_lane(id.space_priority),
+                Rules::Current => {
+                    format!("expected a message id that a server made, but its third part is {}", id.space_priority)
+                }
+            };
             invalid("message_id", reason)
         })?,
         (None, "") => return Err(neither().into()),

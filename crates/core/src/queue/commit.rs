@@ -2,6 +2,7 @@
 
 use crate::command::{Enqueue, Fence, Publish, QueueRef, Reschedule, SagaChange, SagaVerb, Settle, Target, Verdict};
 use crate::fault::Error;
+use crate::first_release::rules::Rules;
 use crate::ids::{LeaseToken, QueueId};
 use crate::limits;
 use crate::planted::{Bug, is_planted};
@@ -101,7 +102,7 @@ pub(crate) fn run(txn: &mut Txn<'_>, commit: &Commit) -> Result<Answered, Error>
     let fenced = commit.fences.first().map(|fence| fence.singleton.namespace.clone());
     let mut namespace = OneNamespace { atomic: commit.atomic, first: fenced };
     // Sagas start before the messages are acked. If an ack is refused, so is the whole commit.
-    let replaces_acked = replaces_acked(commit);
+    let replaces_acked = txn.rules == Rules::Current && replaces_acked(commit);
     for (number, part) in (0u32..).zip(&commit.saga) {
         let outcome = carry_out(txn, commit, Part::Saga(number), SagaOutcome::Rejected, |txn| {
             change::check_new(txn, part)?;

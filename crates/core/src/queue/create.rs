@@ -3,6 +3,7 @@
 use crate::command::{QueueRef, QueueSettings};
 use crate::dependency::bind;
 use crate::fault::Error;
+use crate::first_release::rules::{self as first_release, Rules};
 use crate::ids::{GroupId, QueueId};
 use crate::queue::bounds::{self, IncomingMessage};
 use crate::queue::rate::Delivering;
@@ -57,6 +58,9 @@ pub(crate) fn by_subscription(txn: &mut Txn<'_>, name: &QueueRef) -> Result<Queu
 }
 
 fn create(txn: &mut Txn<'_>, name: &QueueRef, settings: QueueSettings) -> Result<QueueId, Rejection> {
+    if txn.rules == Rules::FirstRelease {
+        first_release::check_room_in_name(name, &settings)?;
+    }
     settings::check(name, &settings)?;
     if txn.header.queues >= limits::QUEUES {
         return Err(Rejection::QueuesFull(LimitReached { limit: limits::QUEUES }));
@@ -67,7 +71,7 @@ fn create(txn: &mut Txn<'_>, name: &QueueRef, settings: QueueSettings) -> Result
 /// Creates a dead-letter queue. Nothing may stop the move of a dead letter: neither the limit on queues, nor a name
 /// that leaves no room for the suffix of another dead-letter queue.
 pub(crate) fn by_move(txn: &mut Txn<'_>, name: &QueueRef) -> QueueId {
-    add(txn, name, settings::defaults())
+    add(txn, name, txn.rules.queue_defaults())
 }
 
 fn add(txn: &mut Txn<'_>, name: &QueueRef, settings: QueueSettings) -> QueueId {

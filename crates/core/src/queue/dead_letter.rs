@@ -5,6 +5,7 @@ use bytes::Bytes;
 
 use crate::command::QueueRef;
 use crate::fault::Fault;
+use crate::first_release::rules::Rules;
 use crate::ids::{Place, QueueId};
 use crate::query::DeadReason;
 use crate::queue::group::Departure;
@@ -132,7 +133,7 @@ fn move_message(
     if !dead_letter.code.is_empty() {
         cause::count(txn, target, origin, &mut dead_letter, last)?;
     }
-    let message = MessageRecord {
+    let mut message = MessageRecord {
         enqueued_at_ms: now,
         origin: Some(origin),
         dead_letter: Some(dead_letter),
@@ -145,6 +146,9 @@ fn move_message(
         redriven_from: 0,
         ..found.message
     };
+    if txn.rules == Rules::FirstRelease {
+        message.dedup_id.clear();
+    }
     let to = put_moved(txn, target, place.priority, message, past)?;
     Ok(SettleOutcome::DeadLettered(DeadLettered { place: to.into() }))
 }

@@ -5,6 +5,7 @@
 use std::collections::BTreeSet;
 
 use crate::fault::Fault;
+use crate::first_release::rules::Rules;
 use crate::ids::{Place, PlaceRecord, QueueId};
 use crate::keys::{self, Builder, Key, Tag};
 use crate::planted::{Bug, is_planted};
@@ -184,6 +185,7 @@ pub(crate) fn finish(txn: &mut Txn<'_>, id: &str, origin: PlaceRecord, ended: En
     if record.over || txn.header.cluster_ms >= record.until_ms || is_planted(Bug::DedupForgotten) {
         return forget(txn, queue, id);
     }
+    let ended = if txn.rules == Rules::FirstRelease { Ended::default() } else { ended };
     txn.put(keys::dedup(queue, id), &DedupRecord { finished: true, ended: ended.into(), ..record });
     Ok(())
 }

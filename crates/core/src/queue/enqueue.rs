@@ -7,6 +7,7 @@ use prost::Message;
 
 use crate::command::{Content, QueueRef, RetryPolicy};
 use crate::fault::{Error, Fault};
+use crate::first_release::rules::{self as first_release, Rules};
 use crate::ids::{Place, PlaceRecord, QueueId, Space};
 use crate::names::QueueName;
 use crate::queue::bounds::IncomingMessage;
@@ -106,6 +107,9 @@ pub(crate) fn run(
     replaces_acked: bool,
 ) -> Result<Enqueued, Error> {
     let now = txn.header.cluster_ms;
+    if txn.rules == Rules::FirstRelease {
+        first_release::check_expiry(part, now)?;
+    }
     let content = check_limits(part, now)?;
     if !part.dead_letter_queue.is_empty() && name.is_some_and(|name| name.name == part.dead_letter_queue) {
         return Err(invalid("dead_letter_queue", "expected another queue, but it is the queue itself").into());
@@ -213,7 +217,7 @@ pub(crate) fn put_ready(
     mut message: MessageRecord,
     moved: Option<StateRecord>,
 ) -> Result<Place, Fault> {
-    let group = message.ordered_group().map(str::to_owned);
+    let group = message::ordered_group(txn, &message).map(str::to_owned);
     let is_head = match &group {
         Some(_) if message.position != 0 => true,
         Some(group) => {
@@ -243,7 +247,7 @@ pub(crate) fn put_ready(
 }
 
 /// When a message expires by its own time to live, if it is first ready at `available_at_ms`.
-fn expiry(part: &Enqueue, available_at_ms: u64) -> Option<u64> {
+pub(crate) fn expiry(part: &Enqueue, available_at_ms: u64) -> Option<u64> {
     let absolute = Some(part.expires_at_ms).filter(|at| *at > 0);
     after(available_at_ms, part.ttl_ms).into_iter().chain(absolute).min()
 }
@@ -288,8 +292,8 @@ fn check_expiry(part: &Enqueue, now: u64) -> Result<(), Rejection> {
     Err(invalid("expires_at", reason))
 }
 
-/// Checks an enqueue against the limits that no setting lifts.
-fn check_limits(part: &Enqueue, now: u64) -> Result<&Content, Rejection> {
+/// Checks the content and the times of an enqueue against their limits.
+pub(crate) fn check_content_and_times(part: &Enqueue, now: u64) -> Result<&Content, Rejection> {
     let Some(content) = &part.message else {
         return Err(invalid("message", "expected a message, but there is none"));
     };
@@ -302,6 +306,12 @@ fn check_limits(part: &Enqueue, now: u64) -> Result<&Content, Rejection> {
             return Err(invalid(field, reason));
         }
     }
+    Ok(content)
+}
+
+/// Checks an enqueue against the limits that no setting lifts.
+fn check_limits(part: &Enqueue, now: u64) -> Result<&Content, Rejection> {
+    let content = check_content_and_times(part, now)?;
     most("group", limits::ID_BYTES, part.group.len())?;
     most("dedup_id", limits::ID_BYTES, part.dedup_id.len())?;
     let highest = u32::from(limits::PRIORITY_MAX);

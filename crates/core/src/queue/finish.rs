@@ -76,7 +76,7 @@ pub(crate) fn follow_up(
         cause::leave(txn, place, dead)?;
         group::unblock(txn, dead, &message.group)?;
     }
-    match message.ordered_group() {
+    match message::ordered_group(txn, message) {
         Some(group) => group::leave(txn, place, group, departure),
         None => Ok(false),
     }
@@ -104,7 +104,7 @@ pub(crate) fn follow_up_swept(
     if txn.queue(place.queue)?.is_none() {
         return Ok(());
     }
-    if let Some(group) = message.ordered_group() {
+    if let Some(group) = message::ordered_group(txn, message) {
         group::forget(txn, place, group)?;
         if let Some(state) = state.filter(|state| state.blocked) {
             index::leave_group_queue(txn, place.queue, group, message::position(message, Some(&state)));

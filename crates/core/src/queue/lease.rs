@@ -4,6 +4,7 @@ use bytes::Bytes;
 
 use crate::cluster::secret::Secret;
 use crate::fault::{Error, Fault};
+use crate::first_release::rules::{self as first_release, Rules};
 use crate::ids::{LeaseToken, Place, PlaceRecord, QueueId};
 use crate::keys::{self, Builder, Key, Tag};
 use crate::limits;
@@ -115,6 +116,9 @@ pub(crate) fn live(txn: &mut Txn<'_>, handle: &Handle) -> Result<Option<LeaseRec
 
 /// The message whose lease `token` proves. An expired lease settles nothing, even if no entry has ended it yet.
 pub(crate) fn prove(txn: &mut Txn<'_>, token: &[u8]) -> Result<LeasedMessage, Error> {
+    if txn.rules == Rules::FirstRelease {
+        first_release::check_lease_token(token)?;
+    }
     let token = LeaseToken::from_bytes(token).map_err(|e| invalid("lease_token", e.to_string()))?;
     let LeaseToken { group, queue, sequence, hash } = token;
     let lost = |receive_count| Error::from(Rejection::LeaseLost(LeaseLost { receive_count }));

@@ -6,6 +6,7 @@ use bytes::Bytes;
 
 use crate::command::{RetryPolicy, ScheduleRef};
 use crate::fault::{Fault, broken};
+use crate::first_release::leftovers;
 use crate::ids::{Place, PlaceRecord, QueueId, Space};
 use crate::keys::{self, Builder, Key, Tag, rank};
 use crate::query::MessageState;
@@ -272,6 +273,16 @@ impl MessageRecord {
     pub(crate) fn is_expired(&self, now: u64) -> bool {
         self.expires_at_ms != 0 && now >= self.expires_at_ms
     }
+}
+
+/// [`MessageRecord::ordered_group`], with the dead letters that the first release has put in order.
+pub(crate) fn ordered_group<'m>(txn: &Txn<'_>, message: &'m MessageRecord) -> Option<&'m str> {
+    message.ordered_group().or_else(|| leftovers::group_of_dead_letter(txn, message))
+}
+
+/// [`MessageRecord::needs_record`], with these dead letters.
+pub(crate) fn needs_record(txn: &Txn<'_>, message: &MessageRecord) -> bool {
+    message.needs_record() || leftovers::group_of_dead_letter(txn, message).is_some()
 }
 
 /// The message at a place; `None`: there is none, or it was purged.

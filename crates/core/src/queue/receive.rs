@@ -12,6 +12,7 @@ use crate::apply::Effect;
 use crate::command::{Ack, Fence, QueueRef};
 use crate::dependency::bind;
 use crate::fault::{Error, Fault, broken};
+use crate::first_release::rules::{self as first_release, Rules};
 use crate::ids::{Place, PlaceRecord, QueueId};
 use crate::planted::{Bug, is_planted};
 use crate::query::{MessageState, answer, size};
@@ -138,7 +139,7 @@ pub(crate) fn run(txn: &mut Txn<'_>, command: &Receive) -> Result<Answered, Erro
     if command.auto_ack {
         refuse_dependencies(txn, &queues)?;
     }
-    let mut delivered = Delivered::new(command);
+    let mut delivered = Delivered::new(command, txn.rules);
     for id in queues {
         let serves = txn.queue(id)?.is_some_and(|q| q.config.pause.is_none() && q.record.ready > 0);
         if !serves {
@@ -183,13 +184,14 @@ struct Delivered {
 }
 
 impl Delivered {
-    fn new(command: &Receive) -> Self {
-        let max_bytes = match command.max_bytes {
-            0 => u64::try_from(limits::ANSWER_BYTES).unwrap_or(u64::MAX),
-            max_bytes => max_bytes,
+    fn new(command: &Receive, rules: Rules) -> Self {
+        let (bytes, default_bytes) = match rules {
+            Rules::FirstRelease => (0, first_release::RECEIVE_BYTES),
+            Rules::Current => (size::ENVELOPE, u64::try_from(limits::ANSWER_BYTES).unwrap_or(u64::MAX)),
         };
+        let max_bytes = if command.max_bytes == 0 { default_bytes } else { command.max_bytes };
         let max = usize::try_from(command.max).unwrap_or(limits::BATCH).min(limits::BATCH);
-        Self { received: Received::default(), count: 0, max, bytes: size::ENVELOPE, max_bytes, expired: 0 }
+        Self { received: Received::default(), count: 0, max, bytes, max_bytes, expired: 0 }
     }
 
     /// Whether a message that takes `bytes` of the answer fits. The first message always does.
@@ -317,7 +319,10 @@ fn deliver(
             message_ttl::end(txn, found)?;
             continue;
         }
-        let bytes = size::delivery(&message, &txn.existing_queue(id)?.config.name);
+        let bytes = match txn.rules {
+            Rules::FirstRelease => message.size,
+            Rules::Current => size::delivery(&message, &txn.existing_queue(id)?.config.name),
+        };
         if !delivered.fits(bytes) {
             return Ok(false);
         }
@@ -396,7 +401,7 @@ fn grant(
         moved: message.origin.is_some(),
         history,
         worker: worker.to_owned(),
-        needs_record: message.needs_record(),
+        needs_record: message::needs_record(txn, message),
         withdrawn: false,
     };
     index::put_lease(txn, place, &lease);

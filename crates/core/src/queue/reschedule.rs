@@ -2,10 +2,11 @@
 
 use crate::command::Target;
 use crate::fault::{Error, Fault};
+use crate::first_release::rules::Rules;
 use crate::ids::{Place, PlaceRecord, QueueId, Space};
 use crate::keys;
 use crate::query::MessageState;
-use crate::queue::message::StoredMessage;
+use crate::queue::message::{self, StoredMessage};
 use crate::queue::transition::{Cause, apply_transition};
 use crate::queue::{cancel, enqueue, group, index, retry};
 use crate::records::{MessageRecord, StateRecord};
@@ -56,7 +57,10 @@ pub(crate) fn run(txn: &mut Txn<'_>, part: &Reschedule) -> Result<(Enqueued, Que
     let due = now.saturating_add(part.delay_ms).max(part.deliver_at_ms);
     if found.message.is_expired(due) {
         let expires = found.message.expires_at_ms;
-        let got = enqueue::other_than(expires, due);
+        let got = match txn.rules {
+            Rules::FirstRelease => due.to_string(),
+            Rules::Current => enqueue::other_than(expires, due),
+        };
         let reason = format!("expected a time before the message expires, at {expires}, but got {got}");
         return Err(invalid("deliver_at", reason).into());
     }
@@ -111,7 +115,7 @@ fn delay(txn: &mut Txn<'_>, found: StoredMessage, due: u64) -> Result<(), Fault>
             let record = &mut txn.queue_mut(queue)?.record;
             apply_transition(record, queue, Some(MessageState::Ready), Cause::Rescheduled, 0)?;
             let position = found.position();
-            let grouped = found.message.ordered_group().is_some();
+            let grouped = message::ordered_group(txn, &found.message).is_some();
             index::delay(txn, place, StateRecord { position, grouped, ..state }, due)
         }
     }
@@ -129,7 +133,7 @@ fn leave_fresh_lane(txn: &mut Txn<'_>, found: &StoredMessage) -> Result<Place, F
     txn.overlay.delete(keys::message(before));
     index::put_message(txn, place, &message)?;
     index::put_moved(txn, origin, place);
-    if let Some(group) = message.ordered_group() {
+    if let Some(group) = message::ordered_group(txn, &message) {
         group::replace_head(txn, PlaceRecord::from(before), place, group)?;
     }
     Ok(place)

@@ -2,6 +2,7 @@
 
 use crate::command::{Failure, OnExhausted, Verdict};
 use crate::fault::Fault;
+use crate::first_release::rules::{self as first_release, Rules};
 use crate::ids::{Place, QueueId};
 use crate::keys::{self, Builder, Key, Tag};
 use crate::limits;
@@ -184,7 +185,10 @@ pub(crate) fn back_off(
         None if first_expiry => 0,
         None => {
             let ceiling = policy.backoff_ceiling_ms(state.failures);
-            txn.secret().map_or(ceiling, |s| s.backoff_ms(place.queue, place.sequence, state.failures, ceiling))
+            txn.secret().map_or(ceiling, |secret| match txn.rules {
+                Rules::FirstRelease => first_release::backoff_ms(&secret, place, state.failures, ceiling),
+                Rules::Current => secret.backoff_ms(place.queue, place.sequence, state.failures, ceiling),
+            })
         }
     };
     delay(txn, leased, state, delay_ms)

@@ -323,7 +323,7 @@ pub(crate) fn state(txn: &Txn<'_>, leased: &LeasedMessage) -> Result<StateRecord
     // A message that joined its group at the enqueue has its position in its own record.
     if leased.lease.needs_record && !state.grouped {
         let message = message(txn, leased)?;
-        state.grouped = message.ordered_group().is_some();
+        state.grouped = message::ordered_group(txn, &message).is_some();
         state.position = message.position;
     }
     Ok(state)

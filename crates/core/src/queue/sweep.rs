@@ -131,7 +131,7 @@ fn delete(
     }
     index::delete_message(txn, place, state.is_some(), state.map_or(0, |s| s.history), message.origin);
     message::delete_content(txn, message.body, message.shared)?;
-    if message.needs_record() {
+    if message::needs_record(txn, &message) {
         finish::follow_up_swept(txn, place, &message, state)?;
     }
     Ok(())

@@ -135,7 +135,7 @@ pub(crate) fn remember(txn: &mut Txn<'_>, id: &RequestId, reply: &mut Reply) -> 
 
 /// Calls `store` with the outcome of a request as it is stored: without messages. A repeat reads the leased ones again, and
 /// those that were acked as they were received are delivered only once.
-pub(super) fn with_outcome<T>(id: &RequestId, reply: &mut Reply, store: impl FnOnce(&OutcomeRecord) -> T) -> T {
+pub(crate) fn with_outcome<T>(id: &RequestId, reply: &mut Reply, store: impl FnOnce(&OutcomeRecord) -> T) -> T {
     let messages = match &mut reply.answered {
         Some(Answered::Received(Received { taken, records, .. })) => (std::mem::take(taken), std::mem::take(records)),
         Some(_) | None => Default::default(),

@@ -5,6 +5,7 @@ use prost::Message;
 
 use crate::entry::RequestId;
 use crate::fault::{Error, Fault};
+use crate::first_release::rules::{self as first_release, Rules};
 use crate::keys::{self, Builder, Key, Tag};
 use crate::limits;
 use crate::planted::{Bug, is_planted};
@@ -20,7 +21,9 @@ pub(crate) struct TokenBucket {
     /// The bucket: the lease clock divided by [`crate::limits::TOKEN_BUCKET_MS`].
     #[prost(uint64, tag = "1")]
     pub bucket: u64,
-    // 2: how many.
+    /// How many there are. Only the first release counted them.
+    #[prost(uint64, tag = "2")]
+    pub count: u64,
     /// Their bytes, keys included.
     #[prost(uint64, tag = "3")]
     pub bytes: u64,
@@ -67,8 +70,12 @@ pub(crate) fn find(txn: &mut Txn<'_>, id: &RequestId) -> Result<Option<Reply>, E
     {
         return outcomes::repeat(txn, id, outcome).map(Some);
     }
-    // The same rule as for sessions: a share may hold as much as is free.
     let oldest = oldest(txn);
+    if txn.rules == Rules::FirstRelease {
+        first_release::check_room_for_token(&txn.header, oldest)?;
+        return Ok(None);
+    }
+    // The same rule as for sessions: a share may hold as much as is free.
     let held = live(&share(txn, id)?.buckets, oldest);
     if held >= limits::TOKEN_OUTCOME_BYTES.saturating_sub(live(&txn.header.token_buckets, oldest)) {
         return Err(Rejection::RequestIdsFull(LimitReached { limit: limits::TOKEN_OUTCOME_BYTES }).into());
@@ -88,7 +95,11 @@ fn live(buckets: &[TokenBucket], oldest: u64) -> u64 {
 
 /// The oldest bucket that still counts.
 fn oldest(txn: &Txn<'_>) -> u64 {
-    bucket(txn).saturating_sub(BUCKETS.saturating_sub(1))
+    let buckets = match txn.rules {
+        Rules::FirstRelease => first_release::TOKEN_BUCKETS,
+        Rules::Current => BUCKETS,
+    };
+    bucket(txn).saturating_sub(buckets.saturating_sub(1))
 }
 
 fn stored(txn: &Txn<'_>, high: u64, low: u64) -> Result<Option<OutcomeRecord>, Fault> {
@@ -108,6 +119,10 @@ pub(crate) fn remember(txn: &mut Txn<'_>, id: &RequestId, reply: &mut Reply) -> 
         return Ok(());
     }
     let now = bucket(txn);
+    if txn.rules == Rules::FirstRelease {
+        first_release::remember_token(txn, now, id, reply);
+        return Ok(());
+    }
     let key = keys::token(now, id.token_high, id.token_low);
     let value = outcomes::with_outcome(id, reply, OutcomeRecord::encode_to_vec);
     let bytes = u64::try_from(key.len().saturating_add(value.len())).unwrap_or(u64::MAX);
@@ -124,7 +139,7 @@ pub(crate) fn remember(txn: &mut Txn<'_>, id: &RequestId, reply: &mut Reply) -> 
 fn count(buckets: &mut Vec<TokenBucket>, now: u64, bytes: u64) {
     match buckets.iter_mut().find(|known| known.bucket == now) {
         Some(known) => known.bytes = known.bytes.saturating_add(bytes),
-        None => buckets.push(TokenBucket { bucket: now, bytes }),
+        None => buckets.push(TokenBucket { bucket: now, count: 0, bytes }),
     }
 }
 
@@ -156,7 +171,7 @@ mod tests {
 
     /// A state in which the shares from 0 on hold so many bytes in the current bucket.
     fn held(shares: &[u64]) -> MemView {
-        let bucket = |bytes| vec![TokenBucket { bucket: 9, bytes }];
+        let bucket = |bytes| vec![TokenBucket { bucket: 9, count: 0, bytes }];
         let token_buckets = bucket(shares.iter().sum());
         let lease_ms = 9 * limits::TOKEN_BUCKET_MS;
         let header = Header { format: 3, lease_ms, token_buckets, ..Header::default() };

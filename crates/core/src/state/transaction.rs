@@ -11,6 +11,7 @@ use crate::apply::Effect;
 use crate::cluster::secret::Secret;
 use crate::command::{DependencyRef, QueueRef};
 use crate::fault::{Fault, broken};
+use crate::first_release::rules::Rules;
 use crate::ids::QueueId;
 use crate::limits::TickShare;
 use crate::queue::rate::Delivering;
@@ -105,6 +106,8 @@ pub(crate) struct Txn<'v> {
     before: Before,
     /// The versions of sagas' definitions that this entry has read.
     pub plans: Plans,
+    /// By whose rules the entry is applied.
+    pub rules: Rules,
 }
 
 /// Up to where some work may fill the entry.
@@ -151,6 +154,7 @@ impl<'v> Txn<'v> {
             dependencies: BTreeMap::new(),
             before: Before::default(),
             plans: Plans::default(),
+            rules: Rules::Current,
         })
     }
 

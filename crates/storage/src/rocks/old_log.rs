@@ -1,11 +1,13 @@
-//! Converts a Raft log of format 1, which was a RocksDB, to segment files (docs/adr/0035-speed.md).
+//! Converts a Raft log of format 1, which was a RocksDB, to segment files (docs/adr/0035-speed.md). The entries of the first
+//! release get their [`mark`] on the way.
 
 use std::fs;
 use std::path::Path;
 
 use rocksdb::{DB, DBRecoveryMode, IteratorMode, Options};
+use ticketrail_core::first_release::mark;
 
-use crate::codec::decode;
+use crate::codec::{change_entry_in, decode, entry_in};
 use crate::error::{OpenError, TREAT_AS_LOST};
 use crate::files;
 use crate::segment::{Append, Batch, Change, Committed, Kind, LogOptions, SegmentLog, Writer, list};
@@ -55,12 +57,19 @@ fn copy(options: &LogOptions, to: &Path) -> Result<(), OpenError> {
     strict.set_max_open_files(128);
     let db = DB::open_cf_for_read_only(&strict, &options.dir, [LOG, META], false).map_err(refused)?;
     let family = |name| db.cf_handle(name).ok_or_else(|| corrupt(format!("it has no column family {name:?}")));
+    let mut is_of_first_release = true;
+    for pair in db.iterator_cf(family(LOG)?, IteratorMode::Start) {
+        is_of_first_release &= entry_in(pair.map_err(refused)?.1).map_err(corrupt)?.is_none_or(mark::is_possible);
+    }
     let owner = db.get_cf(family(META)?, b"owner").map_err(refused)?.unwrap_or_default();
     let mut writer =
         Writer::create(to, String::from_utf8_lossy(&owner).into(), options.segment_bytes).map_err(failed)?;
     for name in [META, LOG] {
         for pair in db.iterator_cf(family(name)?, IteratorMode::Start) {
-            let (key, value) = pair.map_err(refused)?;
+            let (key, mut value) = pair.map_err(refused)?;
+            if name == LOG && is_of_first_release {
+                value = change_entry_in(value, mark::marked).map_err(corrupt)?;
+            }
             if !matches!(&*key, b"format" | b"owner") {
                 writer.write(&Batch { changes: vec![change(&key, value).map_err(corrupt)?] }).map_err(failed)?;
             }

@@ -2,9 +2,11 @@
 
 use crate::command::StartRedrive;
 use crate::fault::Fault;
+use crate::first_release::leftovers;
 use crate::ids::{Place, PlaceRecord, QueueId};
 use crate::planted::{Bug, is_planted};
 use crate::queue::dead_letter::{Past, put_moved};
+use crate::queue::group::Departure;
 use crate::queue::lanes::fresh_place;
 use crate::queue::message::{self, StoredMessage};
 use crate::queue::redrive::decision::{self, Decision, Obstacle};
@@ -188,6 +190,9 @@ fn take_back(txn: &mut Txn<'_>, found: StoredMessage, to: QueueId) -> Result<(),
     apply_transition(&mut txn.queue_mut(place.queue)?.record, place.queue, Some(found.status), Cause::MovedOut, size)?;
     let past = Past::read(txn, &found)?;
     finish::remove(txn, &found)?;
+    if let Some(group) = leftovers::group_of_dead_letter(txn, &found.message) {
+        group::leave(txn, place, group, Departure::Finished)?;
+    }
     let origin = found.message.origin_or(place);
     let mut position = None;
     if let Some(dead) = &found.message.dead_letter {
