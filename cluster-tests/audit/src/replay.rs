@@ -3,6 +3,7 @@
 //! with each other.
 
 use anyhow::{Context, bail, ensure};
+use ticketrail_core::first_release::mark::MARKED_FORMAT;
 use ticketrail_core::query::Clock;
 use ticketrail_core::{Answer, MemView, Query, View, Write, answer, invariants};
 use ticketrail_storage::log::RaftLog;
@@ -34,10 +35,16 @@ pub fn check(log: &impl RaftLog, state: &impl StateStore) -> anyhow::Result<Repl
     let on_disk = state.read(clock)?;
     ensure_whole(log)?;
     let mut view = MemView::new();
-    let Walked { entries, requests } = walk(&mut view, log, 0, on_disk.index, |_| Ok(()))?;
+    let mut is_from_first_release = false;
+    let Walked { entries, requests } = walk(&mut view, log, 0, on_disk.index, |step| {
+        is_from_first_release |= step.entry.format == MARKED_FORMAT;
+        Ok(())
+    })?;
     let replayed = clock(&view)?;
     ensure!(replayed == on_disk, "expected {replayed:?} from a replay, but the disk has {on_disk:?}");
-    invariants::check_all(&view).map_err(anyhow::Error::msg)?;
+    let check_all =
+        if is_from_first_release { invariants::check_all_since_first_release } else { invariants::check_all };
+    check_all(&view).map_err(anyhow::Error::msg)?;
     Ok(Replay { entries, requests, clock: on_disk, state: view })
 }
 

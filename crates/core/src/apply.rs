@@ -86,12 +86,12 @@ pub struct BreakerChange {
 /// is a [`Rejection`]. A [`Fault`] means that this replica's data is broken, and the node stops.
 pub fn apply(view: &dyn View, at: LogPosition, entry: &Entry) -> Result<Outcome, Fault> {
     let mut txn = Txn::begin(view, at)?;
+    clock::advance(&mut txn.header, at.term, Timestamp(entry.proposed_at_ms));
+    let mut replies = Vec::with_capacity(entry.requests.len());
     txn.rules = Rules::of(entry, &txn.header);
     if txn.rules == Rules::Current {
         leftovers::drop_token_counts(&mut txn.header);
     }
-    clock::advance(&mut txn.header, at.term, Timestamp(entry.proposed_at_ms));
-    let mut replies = Vec::with_capacity(entry.requests.len());
     for (ordinal, request) in (0u32..).zip(&entry.requests) {
         txn.savepoint();
         replies.push(match handle(&mut txn, ordinal, request) {

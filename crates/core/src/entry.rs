@@ -8,7 +8,6 @@ use prost::Message;
 use siphasher::sip::SipHasher13;
 
 use crate::command::{AuditNote, Command};
-use crate::first_release::mark::MARKED_FORMAT;
 use crate::time::Timestamp;
 
 /// The formats of entries that this version knows. An entry has the lowest format that has all of its requests
@@ -75,7 +74,8 @@ impl Entry {
     /// Reads what `to_bytes` wrote, without copying bodies.
     pub fn from_bytes(bytes: Bytes) -> Result<Self, EntryError> {
         let entry = Self::decode(bytes).map_err(|e| EntryError::Decode(e.to_string()))?;
-        if !ENTRY_FORMATS.contains(&entry.format) && entry.format != MARKED_FORMAT {
+        let is_marked = entry.format == crate::first_release::mark::MARKED_FORMAT;
+        if !ENTRY_FORMATS.contains(&entry.format) && !is_marked {
             return Err(EntryError::Format(entry.format));
         }
         if let Some(unknown) = entry.requests.iter().position(|request| request.command.is_none()) {

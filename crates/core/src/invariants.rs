@@ -36,7 +36,16 @@ use crate::state::view::MemView;
 
 /// Checks every property. The error names the first one that does not hold, and where.
 pub fn check_all(view: &MemView) -> Result<(), String> {
-    let image = Image::read(view)?;
+    check(Image::read(view)?)
+}
+
+/// The same for a state that the first release has begun: it put dead letters in order, and counted sessions and outcomes in
+/// other ways.
+pub fn check_all_since_first_release(view: &MemView) -> Result<(), String> {
+    check(Image { is_from_first_release: true, ..Image::read(view)? })
+}
+
+fn check(image: Image) -> Result<(), String> {
     conservation::check(&image)?;
     counters::check(&image)?;
     lanes::check(&image)?;
@@ -62,6 +71,7 @@ type At = (u64, u64);
 /// A whole state, decoded.
 #[derive(Default)]
 struct Image {
+    is_from_first_release: bool,
     header: Header,
     queues: BTreeMap<u64, QueueRecord>,
     configs: BTreeMap<u64, ConfigRecord>,

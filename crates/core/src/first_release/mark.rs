@@ -11,7 +11,7 @@ use crate::entry::{ENTRY_FORMATS, Entry, QUEUE_FORMAT, Request};
 
 /// What a marked entry has in place of format 1. Releases without the old rules refuse it as too new. It takes one byte, as
 /// 1 does, so the sizes that a log has noted stay true.
-pub(crate) const MARKED_FORMAT: u32 = 127;
+pub const MARKED_FORMAT: u32 = 127;
 const _: () = assert!(*ENTRY_FORMATS.end() < MARKED_FORMAT);
 
 /// How an encoded entry begins: field 1, and the format.

@@ -47,7 +47,9 @@ pub(super) fn check(image: &Image) -> Result<(), String> {
         let found = image.tokens.get(&bucket.bucket).copied().unwrap_or_default();
         let shares = image.token_shares.values().flat_map(|share| &share.buckets);
         let counted: u64 = shares.filter(|known| known.bucket == bucket.bucket).map(|known| known.bytes).sum();
-        if (found, counted) != (bucket.bytes, bucket.bytes) {
+        // The first release did not count the bytes of its outcomes.
+        let has_uncounted = image.is_from_first_release && found > bucket.bytes;
+        if counted != bucket.bytes || (found != bucket.bytes && !has_uncounted) {
             return Err(format!("{bucket:?} counted, but {found} bytes found, and {counted} by shares"));
         }
     }

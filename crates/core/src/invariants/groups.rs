@@ -11,8 +11,9 @@ use crate::records::MessageRecord;
 pub(super) fn check(image: &Image) -> Result<(), String> {
     let mut behind: BTreeSet<(u64, String, u64, u64)> = BTreeSet::new();
     let mut joined: BTreeMap<(u64, String), Vec<(u64, u64)>> = BTreeMap::new();
-    let is_ordered =
-        |message: &MessageRecord| message.ordered_group().is_some() || leftovers::is_ordered_dead_letter(message);
+    let is_ordered = |message: &MessageRecord| {
+        message.ordered_group().is_some() || (image.is_from_first_release && leftovers::is_ordered_dead_letter(message))
+    };
     for (at, (_, message)) in image.live().filter(|(_, (_, message))| is_ordered(message)) {
         let state = image.states.get(at);
         let position = position(message, state);

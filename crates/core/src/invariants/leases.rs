@@ -12,7 +12,8 @@ pub(super) fn check(image: &Image) -> Result<(), String> {
         if (lease.size, lease.body, lease.moved) != (message.size, message.body, message.origin.is_some()) {
             return Err(format!("the lease of {at:?} says {lease:?}, but the message says {message:?}"));
         }
-        if lease.needs_record != message.needs_record() && !leftovers::is_ordered_dead_letter(message) {
+        let may_differ = image.is_from_first_release && leftovers::is_ordered_dead_letter(message);
+        if lease.needs_record != message.needs_record() && !may_differ {
             return Err(format!(
                 "the lease of {at:?} says needs_record: {}, but the message says {message:?}",
                 lease.needs_record

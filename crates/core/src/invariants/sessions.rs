@@ -60,7 +60,11 @@ fn shares(image: &Image) -> Result<(), String> {
         }
     }
     // Those of the first release have no share, and may still be counted with the sessions of clients.
-    let may_be_old = image.sessions.values().filter(|session| leftovers::may_be_old_session(session)).count();
+    let may_be_old = image
+        .sessions
+        .values()
+        .filter(|session| image.is_from_first_release && leftovers::may_be_old_session(session))
+        .count();
     let old = image.header.sessions.saturating_sub(clients).min(u64::try_from(may_be_old).unwrap_or(0));
     if (clients + old, nodes - old) != (image.header.sessions, image.header.node_sessions) {
         let (said, own) = (image.header.sessions, image.header.node_sessions);

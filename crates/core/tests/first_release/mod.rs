@@ -39,7 +39,7 @@ fn each_entry_gives_the_digest_that_it_gave() {
         view.commit(&outcome.writes);
         assert_eq!(clock(&view).digest, digest, "entry {entries}: {entry:?} gave {:?}", outcome.replies);
         if rest.first().is_none_or(|begins| *begins == 1) {
-            invariants::check_all(&view).unwrap();
+            invariants::check_all_since_first_release(&view).unwrap();
         }
         entries += 1;
     }
@@ -119,7 +119,7 @@ fn dead_letters_that_wait_in_a_group_get_their_turn() {
     let mut machine = Machine::with_dead_letters();
     machine.upgrade(UseFormat::newest());
     assert_eq!(machine.empty("orders.dlq"), 3);
-    invariants::check_all(&machine.view).unwrap();
+    invariants::check_all_since_first_release(&machine.view).unwrap();
 }
 
 #[test]
@@ -132,7 +132,7 @@ fn a_redrive_of_their_head_lets_the_others_go_on() {
         ..StartRedrive::default()
     }));
     machine.does(Command::Tick(Tick {}));
-    invariants::check_all(&machine.view).unwrap();
+    invariants::check_all_since_first_release(&machine.view).unwrap();
     assert_eq!((machine.empty("orders"), machine.empty("orders.dlq")), (1, 2));
 }
 
@@ -157,6 +157,6 @@ fn old_sessions_leave_the_count_when_they_end() {
         }
         machine.now_ms += limits::CLOCK_STEP_MS;
         machine.does(Command::Tick(Tick {}));
-        invariants::check_all(&machine.view).unwrap();
+        invariants::check_all_since_first_release(&machine.view).unwrap();
     }
 }
