@@ -8,6 +8,7 @@
 //! - [`deployment`], [`dockerfile`]: reads `deploy/` and holds it against our rules;
 //! - [`monitoring`]: reads the alerts and dashboards of `deploy/`;
 //! - [`ports`]: finds free ones;
+//! - [`release`]: what a release has left on its disk, and what it answered;
 //! - [`replay`]: replays a stopped node's log and compares the result with its state; compares replicas;
 //! - [`sagas`]: the same for sagas, with their workers;
 //! - [`size`]: how large a test is.
@@ -20,6 +21,7 @@ pub mod faults;
 pub mod load;
 pub mod monitoring;
 pub mod ports;
+pub mod release;
 pub mod replay;
 pub mod sagas;
 pub mod server;

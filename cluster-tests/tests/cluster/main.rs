@@ -20,6 +20,7 @@ mod python_participant;
 mod raft_groups;
 mod recovery;
 mod redrives;
+mod releases;
 mod rolling;
 mod sagas;
 mod secret;
