@@ -36,7 +36,7 @@ pub(crate) const OUTAGE_FORMAT: u32 = 9;
 /// A log entry: a batch of requests that is synced to disk once.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Entry {
-    /// The format's version, one of [`ENTRY_FORMATS`].
+    /// The format's version, one of [`ENTRY_FORMATS`], or the [mark](crate::first_release::mark) of the first release.
     #[prost(uint32, tag = "1")]
     pub format: u32,
     /// The leader's stamp, in milliseconds since the Unix epoch.
@@ -93,7 +93,8 @@ impl Entry {
     /// Reads what `to_bytes` wrote, without copying bodies.
     pub fn from_bytes(bytes: Bytes) -> Result<Self, EntryError> {
         let entry = Self::decode(bytes).map_err(|e| EntryError::Decode(e.to_string()))?;
-        if !ENTRY_FORMATS.contains(&entry.format) {
+        let is_marked = entry.format == crate::first_release::mark::MARKED_FORMAT;
+        if !ENTRY_FORMATS.contains(&entry.format) && !is_marked {
             return Err(EntryError::Format(entry.format));
         }
         if let Some(unknown) = entry.requests.iter().position(|request| request.command.is_none()) {
