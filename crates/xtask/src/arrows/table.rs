@@ -170,6 +170,13 @@ pub(super) const CRATES: &[Row] = &[
         never_reaches: &[],
     },
     Row {
+        package: "ticketrail-baselines",
+        uses: &["ticketrail-poll", "ticketrail-postgres"],
+        outside: Some(&["anyhow", "regex", "serde_json", "tempfile", "tokio"]),
+        outside_in_tests: &[],
+        never_reaches: &["librocksdb-sys", "openraft", "tonic"],
+    },
+    Row {
         package: "ticketrail-poll",
         uses: &[],
         outside: Some(&["anyhow", "tokio"]),
@@ -284,6 +291,7 @@ pub(super) const IN_TESTS: &[(&str, &[&str])] = &[
     ),
     ("ticketrail-certificates", &["ticketrail-node", "ticketrail-server"]),
     ("ticketrail-pages", &["ticketrail-proto", "ticketrail-server", "ticketrail"]),
+    ("ticketrail-baselines", &["ticketrail"]),
     // The page of errors: each reason has its meaning there, and `rail` says what to do.
     ("ticketrail-proto", &["ticketrail"]),
     ("ticketrail-postgres", &["ticketrail-client", "ticketrail-outbox", "ticketrail-cluster-tests"]),
