@@ -1,5 +1,6 @@
-//! `rail demo`, small: its faults take effect, its audit is clean, and it cleans up.
+//! `rail demo`, small: its faults take effect, its audit is clean, its report has the keys of each release, and it cleans up.
 
+use std::path::Path;
 use std::process::Command;
 
 use serde_json::Value;
@@ -15,6 +16,8 @@ fn a_small_demo_loses_nothing_and_leaves_nothing() {
     let said = String::from_utf8_lossy(&output.stderr);
     assert_eq!(output.status.code(), Some(0), "{said}\n{}", String::from_utf8_lossy(&output.stdout));
     let report: Value = serde_json::from_slice(&output.stdout).expect("json");
+    let baselines = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../cluster-tests/baselines");
+    assert_eq!(ticketrail_baselines::check_demo(&baselines, &report).expect("the baselines"), [""; 0]);
     for none in ["lost", "finished_twice", "findings", "invalid"] {
         assert_eq!(report[none].as_array().map(Vec::len), Some(0), "{none}: {report}");
     }

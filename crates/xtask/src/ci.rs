@@ -24,6 +24,7 @@ pub(crate) fn run(workspace: &Workspace) -> Result<ExitCode, String> {
     // This does not set RUSTFLAGS, because that would compile RocksDB again.
     report.command("docs", doc.args(["--workspace", "--no-deps"]).env("RUSTDOCFLAGS", "-D warnings"));
     suite::add_all_tests(workspace, &mut report);
+    report.step("baselines", || crate::baselines::check(workspace));
     report.step("site", || site::build(workspace).map(drop));
     Ok(report.finish())
 }

@@ -18,6 +18,7 @@ pub(crate) enum Command {
     Planted,
     Chaos,
     Interop,
+    Baselines,
 }
 
 impl Command {
@@ -36,6 +37,7 @@ impl Command {
         Command::Planted,
         Command::Chaos,
         Command::Interop,
+        Command::Baselines,
     ];
 
     /// The command with this name.
@@ -59,6 +61,7 @@ impl Command {
             Command::CheckHistory => "check-history",
             Command::Chaos => "chaos",
             Command::Interop => "interop",
+            Command::Baselines => "baselines",
         }
     }
 
@@ -71,6 +74,7 @@ impl Command {
             | Command::Sim
             | Command::Planted
             | Command::Chaos
+            | Command::Baselines
             | Command::Interop => true,
             Command::Test | Command::Check | Command::Ci | Command::Arrows | Command::Tidy | Command::Site => false,
         }
@@ -79,6 +83,7 @@ impl Command {
     /// Why it needs more than Rust on this machine. The machine is checked first. `None`: it needs only Rust.
     pub(crate) fn purpose(self) -> Option<Purpose> {
         match self {
+            Command::Baselines => Some(Purpose::Test),
             Command::Demo | Command::Bench => Some(Purpose::Build),
             Command::Test | Command::Check | Command::Ci | Command::Chaos | Command::Interop => Some(Purpose::Test),
             Command::Arrows
@@ -99,6 +104,7 @@ impl Command {
             Command::Planted => "planted [--bug NAME] [--seeds N]",
             Command::Chaos => "chaos [--drill NAME] [--seconds N]",
             Command::Interop => "interop [--times N] [--kill-leader 10s]",
+            Command::Baselines => "baselines [record RELEASE]",
             Command::Test | Command::Check | Command::Ci | Command::Arrows | Command::Tidy | Command::Site => {
                 self.name()
             }
@@ -120,6 +126,7 @@ impl Command {
             Command::Planted => "bugs on purpose, and which seed of the simulation catches each",
             Command::Chaos => "drills: three nodes under load, with something going wrong",
             Command::Interop => "clients of other projects, unmodified, against real servers",
+            Command::Baselines => "whether all that was released is still there",
         }
     }
 
@@ -188,6 +195,7 @@ impl Command {
                  `cargo xtask chaos --list` names them, `cargo xtask chaos --help` shows what can be set.\n"
             }
             Command::Interop => crate::interop::USAGE,
+            Command::Baselines => crate::baselines::USAGE,
         }
     }
 

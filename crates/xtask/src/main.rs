@@ -6,6 +6,7 @@
 //! - [`demo`], [`suite`] (`test`), [`check`], [`ci`], [`mod@bench`], [`check_history`], [`sim`], [`planted`],
 //!   [`chaos`], [`interop`]: one command each;
 //!   [`peers`] (`bench peers`);
+//! - [`baselines`]: whether all that was released is still there;
 //! - [`site`]: the pages in `docs/` as a site;
 //! - [`packages`]: packages from PyPI, npm and crates.io that tests need;
 //! - [`arrows`]: the rules for dependencies; [`tidy`]: the rules for the text of all files;
@@ -13,6 +14,7 @@
 //! - [`libtest`]: reads the output of `cargo test`.
 
 mod arrows;
+mod baselines;
 mod bench;
 mod chaos;
 mod check;
@@ -105,6 +107,7 @@ fn run(command: Command, args: &[String]) -> Result<ExitCode, String> {
         Command::Ci => ci::run(&workspace),
         Command::Arrows => arrows::run(&workspace),
         Command::Tidy => tidy::run(&workspace),
+        Command::Baselines => baselines::run(&workspace, args),
         Command::Site => site::run(&workspace),
         Command::Bench => bench::run(&workspace, args),
         Command::CheckHistory => check_history::run(&workspace, args),

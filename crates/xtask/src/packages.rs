@@ -2,7 +2,8 @@
 //! contain everything they need, so the tests use no network:
 //!
 //! - [`python`]: programs that check the files in `deploy/`, and KubeMQ's SDK for Python;
-//! - [`conda`]: Helm and Docker Compose, which check the files in `deploy/`, too, and mdBook, which builds the site;
+//! - [`conda`]: Helm and Docker Compose, which check the files in `deploy/`, too; mdBook, which builds the site; and buf,
+//!   which compares the protos with those of the releases;
 //! - [`node`]: KubeMQ's SDK for Node, and Connect's client;
 //! - [`kubemq_rust`]: KubeMQ's SDK for Rust.
 
@@ -57,11 +58,16 @@ pub(crate) fn ensure(workspace: &Workspace) -> Installed {
 
 /// The path of `mdbook`, which is installed next to the build if it is not on PATH.
 pub(crate) fn mdbook(workspace: &Workspace) -> Result<PathBuf, String> {
-    if let Some(program) = find_program("mdbook") {
+    program(workspace, "mdbook")
+}
+
+/// The path of a program of `deploy/programs.txt`, which is installed next to the build if it is not on PATH.
+pub(crate) fn program(workspace: &Workspace, name: &str) -> Result<PathBuf, String> {
+    if let Some(program) = find_program(name) {
         return Ok(program);
     }
     let python = python::DEPLOY_TOOLS.ensure(workspace)?;
-    Ok(conda::ensure(workspace, &python)?.join("mdbook"))
+    Ok(conda::ensure(workspace, &python)?.join(name))
 }
 
 /// Whether exactly the packages in the list `wanted` are installed in `folder`.

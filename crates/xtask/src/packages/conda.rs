@@ -1,6 +1,6 @@
-//! Programs from conda-forge for the files in `deploy/` and for the site: neither Debian nor PyPI has them from their makers. A
-//! Python package of conda's own makers installs them, so conda itself is not needed. If that fails, micromamba is asked, if it is
-//! on PATH: it may know a mirror.
+//! Programs from conda-forge for the files in `deploy/`, the site and the protos: neither Debian nor PyPI has them from their
+//! makers. A Python package of conda's own makers installs them, so conda itself is not needed. If that fails, micromamba is asked,
+//! if it is on PATH: it may know a mirror.
 
 use std::fs;
 use std::path::{Path, PathBuf};
