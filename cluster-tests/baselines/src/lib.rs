@@ -186,3 +186,16 @@ fn rust_files(folder: &Path) -> anyhow::Result<Vec<(PathBuf, String)>> {
 fn regex(pattern: &str) -> regex::Regex {
     regex::Regex::new(pattern).expect("a valid pattern")
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_key_that_the_report_of_the_demo_has_lost_is_named() {
+        let report = serde_json::json!({"findings": []});
+        let lines = check_demo(Path::new(env!("CARGO_MANIFEST_DIR")), &report).expect("the baselines");
+        assert!(lines.contains(&"0.1.0, demo: `demo .lost` is gone; it was `array`".to_owned()), "{lines:?}");
+        assert!(lines.iter().all(|line| !line.contains("`demo .findings`")), "{lines:?}");
+    }
+}
