@@ -20,6 +20,7 @@ pub(crate) enum Command {
     Planted,
     Chaos,
     Interop,
+    Baselines,
 }
 
 impl Command {
@@ -40,6 +41,7 @@ impl Command {
         Command::Planted,
         Command::Chaos,
         Command::Interop,
+        Command::Baselines,
     ];
 
     /// The command with this name.
@@ -65,6 +67,7 @@ impl Command {
             Command::CheckHistory => "check-history",
             Command::Chaos => "chaos",
             Command::Interop => "interop",
+            Command::Baselines => "baselines",
         }
     }
 
@@ -78,6 +81,7 @@ impl Command {
             | Command::Sim
             | Command::Planted
             | Command::Chaos
+            | Command::Baselines
             | Command::Interop => true,
             Command::Test
             | Command::Check
@@ -93,9 +97,13 @@ impl Command {
     pub(crate) fn purpose(self) -> Option<Purpose> {
         match self {
             Command::Demo | Command::Bench => Some(Purpose::Build),
-            Command::Test | Command::Check | Command::Ci | Command::Soak | Command::Chaos | Command::Interop => {
-                Some(Purpose::Test)
-            }
+            Command::Test
+            | Command::Check
+            | Command::Ci
+            | Command::Soak
+            | Command::Chaos
+            | Command::Interop
+            | Command::Baselines => Some(Purpose::Test),
             Command::Arrows
             | Command::Lint
             | Command::Tidy
@@ -116,6 +124,7 @@ impl Command {
             Command::Planted => "planted [--bug NAME] [--seeds N]",
             Command::Chaos => "chaos [--drill NAME] [--seconds N]",
             Command::Interop => "interop [--times N] [--kill-leader 10s]",
+            Command::Baselines => "baselines [record RELEASE]",
             Command::Test
             | Command::Check
             | Command::Ci
@@ -143,6 +152,7 @@ impl Command {
             Command::Planted => "bugs on purpose, and which seed of the simulation catches each",
             Command::Chaos => "drills: three nodes under load, with something going wrong",
             Command::Interop => "clients of other projects, unmodified, against real servers",
+            Command::Baselines => "whether all that was released is still there",
         }
     }
 
@@ -165,8 +175,8 @@ impl Command {
                  arrows, lint, the tests of `core` and of those crates. Changes outside the crates count for all of them.\n"
             }
             Command::Ci => {
-                "cargo fmt --check, arrows, tidy, lint, site, clippy on everything (warnings are errors), a build of the command\n\
-                 line alone and of the storage without RocksDB, docs (warnings are errors), then `test`. A step that fails\n\
+                "cargo fmt --check, arrows, tidy, lint, site, baselines, clippy on everything, a build of the command line alone\n\
+                 and of the storage without RocksDB, docs, then `test`. Warnings are errors. A step that fails\n\
                  counts as one failure and the others still run. Prints the time of each, then `N passed, N failed`.\n"
             }
             Command::Arrows => {
@@ -212,6 +222,7 @@ impl Command {
                  `cargo xtask chaos --list` names them, `cargo xtask chaos --help` shows what can be set.\n"
             }
             Command::Interop => crate::interop::USAGE,
+            Command::Baselines => crate::baselines::USAGE,
             Command::Soak => crate::soak::USAGE,
             Command::Lint => {
                 "Runs the usual linter of its language on each source file, and the usual type checker on those that are no\n\
