@@ -127,10 +127,8 @@ impl Writer<'_> {
     }
 
     fn output(self, signature: &Value) -> Result<String> {
-        match &signature["output"] {
-            Value::Null => Ok(String::new()),
-            output => Ok(format!(" -> {}", self.of_type(output)?)),
-        }
+        let output = &signature["output"];
+        Ok(if output.is_null() { String::new() } else { format!(" -> {}", self.of_type(output)?) })
     }
 
     fn types(self, types: &Value) -> Result<String> {
