@@ -13,9 +13,6 @@ use crate::turns;
 
 const FIXTURE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/fixtures/first-format.tar.gz");
 
-/// Fields in the output of `rail` that got other names before the first release.
-const RENAMED: [(&str, &str); 3] = [("due_at", "available_at"), ("line", "group_position"), ("at", "dead_lettered_at")];
-
 /// Runs `rail`, and returns what it prints as JSON.
 fn ask(server: &Server, line: &str) -> anyhow::Result<Value> {
     let output =
@@ -28,8 +25,7 @@ fn ask(server: &Server, line: &str) -> anyhow::Result<Value> {
 fn includes(new: &Value, old: &Value) -> bool {
     match (new, old) {
         (Value::Object(_), Value::Object(old)) => old.iter().all(|(field, old)| {
-            let renamed = || new.get(RENAMED.iter().find(|(before, _)| before == field)?.1);
-            new.get(field).or_else(renamed).is_some_and(|new| match field.as_str() {
+            new.get(field).is_some_and(|new| match field.as_str() {
                 // The lease runs on from the moment at which the server leads.
                 "remaining_ms" => {
                     new.as_i64().zip(old.as_i64()).is_some_and(|(new, old)| (0..60_000).contains(&(old - new)))

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::process::{Command, ExitCode};
 
 use crate::packages;
-use crate::workspace::{FEATURES, Profile, Workspace, help_or_become};
+use crate::workspace::{FEATURES, Profile, Workspace, help_or_become, succeeds};
 
 /// The help text.
 pub(crate) const USAGE: &str = "\
@@ -20,7 +20,7 @@ pub(crate) fn run(workspace: &Workspace, args: &[String]) -> Result<ExitCode, St
 
 /// The step of the gate. The program prints the breaches.
 pub(crate) fn check(workspace: &Workspace) -> Result<(), String> {
-    succeeds(&mut program(workspace)?, "the comparison with the releases")
+    succeeds(&mut program(workspace)?)
 }
 
 fn program(workspace: &Workspace) -> Result<Command, String> {
@@ -41,13 +41,5 @@ fn describe_sdk(workspace: &Workspace) -> Result<PathBuf, String> {
     let mut cargo = workspace.cargo("test");
     cargo.args(["--quiet", "--doc", "--package", FEATURES, "--package", "ticketrail-client"]);
     cargo.env("RUSTDOC", workspace.root().join("cluster-tests/baselines/rustdoc-json"));
-    succeeds(cargo.env("TICKETRAIL_TEST_RUSTDOC_JSON", folder), "the description of the SDK").map(|()| json)
-}
-
-fn succeeds(command: &mut Command, what: &str) -> Result<(), String> {
-    match command.status() {
-        Ok(status) if status.success() => Ok(()),
-        Ok(status) => Err(format!("expected {what} to succeed, but it ended with {status}; its messages stand above")),
-        Err(error) => Err(format!("expected to start {what}, but {error}")),
-    }
+    succeeds(cargo.env("TICKETRAIL_TEST_RUSTDOC_JSON", folder)).map(|()| json)
 }

@@ -5,7 +5,7 @@ use std::process::ExitCode;
 use crate::report::Report;
 use crate::suite;
 use crate::workspace::Workspace;
-use crate::{arrows, lint, sim, site, tidy};
+use crate::{arrows, baselines, lint, sim, site, tidy};
 
 /// Runs every step, even if an earlier one has failed, and prints the summary line.
 pub(crate) fn run(workspace: &Workspace) -> Result<ExitCode, String> {
@@ -25,7 +25,7 @@ pub(crate) fn run(workspace: &Workspace) -> Result<ExitCode, String> {
     // This does not set RUSTFLAGS, because that would compile RocksDB again.
     report.command("docs", doc.args(["--workspace", "--no-deps"]).env("RUSTDOCFLAGS", "-D warnings"));
     suite::add_all_tests(workspace, &mut report);
-    report.step("baselines", || crate::baselines::check(workspace));
+    report.step("baselines", || baselines::check(workspace));
     report.step("site", || site::build(workspace).map(drop));
     Ok(report.finish())
 }

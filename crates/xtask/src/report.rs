@@ -4,6 +4,7 @@ use std::process::{Command, ExitCode};
 use std::time::{Duration, Instant};
 
 use crate::libtest::Tally;
+use crate::workspace::succeeds;
 
 /// The results of a run so far.
 #[derive(Debug)]
@@ -63,11 +64,7 @@ impl Report {
 
     /// Runs a step that is a single command.
     pub(crate) fn command(&mut self, name: &str, command: &mut Command) -> Option<()> {
-        self.step(name, || match command.status() {
-            Ok(status) if status.success() => Ok(()),
-            Ok(status) => Err(format!("expected {command:?} to succeed, but it ended with {status}")),
-            Err(error) => Err(format!("expected to start {command:?}, but it failed: {error}")),
-        })
+        self.step(name, || succeeds(command))
     }
 
     /// Runs a command that counts as one test.

@@ -163,6 +163,15 @@ pub(crate) fn artifacts(command: &mut Command, what: &str) -> Result<Vec<Artifac
     Ok(artifacts)
 }
 
+/// Runs `command`, and fails unless it succeeds.
+pub(crate) fn succeeds(command: &mut Command) -> Result<(), String> {
+    match command.status() {
+        Ok(status) if status.success() => Ok(()),
+        Ok(status) => Err(format!("expected {command:?} to succeed, but it ended with {status}")),
+        Err(error) => Err(format!("expected to start {command:?}, but it failed: {error}")),
+    }
+}
+
 /// The same command, which gets only the processor time that other programs leave.
 pub(crate) fn at_low_priority(command: &Command) -> Command {
     let mut nice = Command::new("nice");

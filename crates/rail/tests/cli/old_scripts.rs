@@ -105,8 +105,7 @@ fn a_setting_of_the_server_counts_as_key_flag_and_variable() {
     let dir = tempfile::tempdir().expect("a directory");
     std::fs::write(dir.path().join("old.toml"), "parked_receives = 7\n").expect("written");
     let variable = [("TICKETRAIL_PARKED_RECEIVES", "7")];
-    let sources: [(&[&str], &[(&str, &str)]); 3] =
-        [(&["--config", "old.toml"], &[]), (&["--parked-receives", "7"], &[]), (&[], &variable)];
+    let sources = [(&["--config", "old.toml"][..], &[][..]), (&["--parked-receives", "7"], &[]), (&[], &variable)];
     for (flags, variables) in sources {
         let mut serve = Command::new(RAIL);
         serve.args(["serve", "--print-config"]).args(flags).envs(variables.iter().copied()).current_dir(dir.path());

@@ -26,6 +26,7 @@ async fn a_producer_delays_cancels_and_meets_a_full_queue() -> anyhow::Result<()
     let client = client(&server);
     client.admin().create_queue("orders", QueueSettings { max_depth: Some(2), ..QueueSettings::default() }).await?;
     let orders = client.queue("orders");
+    #[expect(clippy::disallowed_methods, reason = "a user's program reads the clock")]
     let later = SystemTime::now() + Duration::from_secs(3_600);
     let first = orders.send("first").deliver_at(later).await?;
     let second = orders.send(NewMessage::new("second").dedup("second").deliver_at(later)).await?;

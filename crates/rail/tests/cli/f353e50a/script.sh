@@ -20,7 +20,7 @@ quiet namespace set shop --retain-done 2h "${retries[@]}"
 json queue create orders --retain-done 30m "${retries[@]}"
 json queue update orders --retain-done 1h
 
-quiet msg send orders done
+quiet msg send orders 'done'
 receive orders
 json msg extend "$token" --lease 30s
 json msg ack "$token"
