@@ -44,7 +44,10 @@ impl Cluster {
     pub(crate) async fn all_vote(&self) {
         until_async("the votes of those that run", async || {
             let members = self.running[&self.leader().await].node.handle().cluster().members;
-            members.len() == self.running.len() && members.iter().all(|member| member.voter && member.alive)
+            // While the voters change, the list has the new ones already, but a majority of the old ones is still needed.
+            let has_changed = self.running.values().all(|running| running.status().is_voter);
+            let all_vote = members.iter().all(|member| member.voter && member.alive);
+            members.len() == self.running.len() && all_vote && has_changed
         })
         .await;
     }

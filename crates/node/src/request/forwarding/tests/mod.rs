@@ -254,7 +254,7 @@ async fn a_grant_whose_answer_is_lost_is_the_repeats() {
     let poll = tokio::spawn(async move { handle.receive(receive("orders", 20_000)).await });
     until("a waiter receive", || leader.handle.status().waiting_receives == 1).await;
     call(&leader.handle, enqueue("orders", "one")).await.expect("an enqueue");
-    until("a lease", || leased(&leader) == 1).await;
+    until("an answer on its way", || leased(&leader) == 1 && net.holds(&address(1), "one")).await;
     net.cut(&address(1));
     let got = poll.await.expect("no panic").expect("a delivery");
     assert_eq!((bodies(&got), got.deliveries[0].receive_count), (vec![&b"one"[..]], 1));
@@ -273,7 +273,8 @@ async fn a_short_receive_whose_answer_is_lost_waits_for_the_next_leader() {
     net.hold_answers(&address(1), true);
     let handle = follower.handle.clone();
     let poll = tokio::spawn(async move { handle.receive(receive("orders", 0)).await });
-    until("a lease", || leased(&leader) == 1).await;
+    // A lease whose answer the leader has not sent yet is released when the link is cut.
+    until("an answer on its way", || leased(&leader) == 1 && net.holds(&address(1), "one")).await;
     follower.follows(None, 2);
     net.cut(&address(1));
     // The election takes longer than the caller wanted to wait for messages.

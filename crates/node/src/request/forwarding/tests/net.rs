@@ -30,6 +30,7 @@ struct Host {
 struct Wire {
     pumps: JoinSet<()>,
     held: watch::Sender<bool>,
+    kept: Arc<Mutex<Vec<u8>>>,
 }
 
 impl Net {
@@ -61,6 +62,12 @@ impl Net {
         }
     }
 
+    /// Whether the host has sent an answer with `text` in it, which is held back.
+    pub(super) fn holds(&self, address: &str, text: &str) -> bool {
+        let has_text = |wire: &Wire| wire.kept.lock().windows(text.len()).any(|bytes| bytes == text.as_bytes());
+        self.0.lock().get(address).is_some_and(|host| host.wires.iter().any(has_text))
+    }
+
     /// How many connections were ever made to a host.
     pub(super) fn connections(&self, address: &str) -> usize {
         self.0.lock().get(address).map_or(0, |host| host.made)
@@ -85,10 +92,10 @@ impl Net {
         let accept = self.0.lock().get_mut(address).map(|host| {
             let (held, holding) = watch::channel(false);
             let ((near_in, near_out), (far_in, far_out)) = (split(near_end), split(far_end));
-            let mut pumps = JoinSet::new();
-            pumps.spawn(pump(near_in, far_out, watch::channel(false).1));
-            pumps.spawn(pump(far_in, near_out, holding));
-            host.wires.push(Wire { pumps, held });
+            let (mut pumps, kept) = (JoinSet::new(), Arc::<Mutex<Vec<u8>>>::default());
+            pumps.spawn(pump(near_in, far_out, watch::channel(false).1, Arc::default()));
+            pumps.spawn(pump(far_in, near_out, holding, kept.clone()));
+            host.wires.push(Wire { pumps, held, kept });
             host.made += 1;
             host.accept.clone()
         });
@@ -100,14 +107,30 @@ impl Net {
     }
 }
 
-/// Copies bytes one way until either end is gone.
-async fn pump(mut from: ReadHalf<DuplexStream>, mut to: WriteHalf<DuplexStream>, mut held: watch::Receiver<bool>) {
+/// Copies bytes one way until either end is gone. What it holds back is in `kept`.
+async fn pump(
+    mut from: ReadHalf<DuplexStream>,
+    mut to: WriteHalf<DuplexStream>,
+    mut held: watch::Receiver<bool>,
+    kept: Arc<Mutex<Vec<u8>>>,
+) {
     let mut bytes = vec![0; 1 << 16];
-    while let Ok(count @ 1..) = from.read(&mut bytes).await {
-        // Without its sender the switch holds nothing back any more.
-        let _ = held.wait_for(|held| !held).await;
-        if to.write_all(&bytes[..count]).await.is_err() {
-            return;
+    let mut is_open = true;
+    while is_open || !kept.lock().is_empty() {
+        let has_bytes = !kept.lock().is_empty();
+        tokio::select! {
+            biased;
+            // Without its sender the switch holds nothing back any more.
+            () = async { drop(held.wait_for(|held| !held).await) }, if has_bytes => {
+                let bytes = std::mem::take(&mut *kept.lock());
+                if to.write_all(&bytes).await.is_err() {
+                    return;
+                }
+            }
+            read = from.read(&mut bytes), if is_open => match read {
+                Ok(count @ 1..) => kept.lock().extend(&bytes[..count]),
+                Ok(0) | Err(_) => is_open = false,
+            },
         }
     }
 }
