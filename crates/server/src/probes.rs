@@ -175,7 +175,9 @@ fn caught_up(node: &NodeFacts) -> Check {
         Some(first) if applied < first => Some(format!(
             "expected entry {first}, which was committed after this node's start, but it has applied only up to {applied}"
         )),
-        // Until there is a session, that check fails.
+        None if !node.has_session => {
+            Some("expected an entry that was committed after this node's start, but it knows none".to_owned())
+        }
         Some(_) | None => None,
     };
     check("caught-up", failure)
@@ -235,7 +237,7 @@ mod tests {
     fn each_reason_makes_a_node_unready_and_is_named() {
         let leading = NodeFacts { role: Role::Leader, leadership: Leadership::Here, ..follower() };
         let led = |leadership| NodeFacts { leadership, ..follower() };
-        let rows: [(NodeFacts, &[&str]); 14] = [
+        let rows: [(NodeFacts, &[&str]); 15] = [
             (follower(), &[]),
             (leading.clone(), &[]),
             (led(Leadership::Begins), &["leader"]),
@@ -247,6 +249,7 @@ mod tests {
             (NodeFacts { has_session: false, ..follower() }, &["session"]),
             (NodeFacts { committed: Some(7_000), ..follower() }, &["caught-up"]),
             (NodeFacts { first_session: Some(4_991), ..follower() }, &["caught-up"]),
+            (NodeFacts { has_session: false, first_session: None, ..follower() }, &["session", "caught-up"]),
             (NodeFacts { is_voter: false, ..follower() }, &["voter"]),
             (NodeFacts { draining: true, ..leading }, &["not-stopping"]),
             (NodeFacts { broken: Some("its disk is gone".into()), ..follower() }, &["healthy"]),
