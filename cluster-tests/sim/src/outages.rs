@@ -16,6 +16,8 @@ const SLACK_MS: u64 = 10;
 /// A time in which a leader had entries in its log and applied none.
 #[derive(Debug, Clone, Copy)]
 struct Outage {
+    /// How often the leader's host had started.
+    boots: u64,
     term: u64,
     /// The last entry that it had applied.
     applied: u64,
@@ -34,20 +36,19 @@ pub struct Outages {
 }
 
 impl Outages {
-    /// Looks at the node of a place.
-    pub fn look(&mut self, at: usize, status: &NodeStatus, now: Duration) {
+    /// Looks at the node of a place, whose host has started `boots` times.
+    pub fn look(&mut self, at: usize, boots: u64, status: &NodeStatus, now: Duration) {
         let (term, applied, appended) =
             (status.term, status.applied_index.unwrap_or(0), status.last_log_index.unwrap_or(0));
-        // After a restart the log may lack entries that were stamped before, and that others will commit.
-        let is_same_process = |outage: &Outage| outage.from + Duration::from_millis(status.uptime_ms + 1) >= now;
         match self.lasting.remove(&at) {
-            Some(outage) if (outage.term, outage.applied) == (term, applied) && is_same_process(&outage) => {
+            // After a restart the log may lack entries that were stamped before, and that others will commit.
+            Some(outage) if (outage.boots, outage.term, outage.applied) == (boots, term, applied) => {
                 self.lasting.insert(at, Outage { appended, to: now, ..outage });
             }
             ended => {
                 self.over.extend(ended.filter(|outage| outage.to > outage.from));
                 if status.leading && appended > applied {
-                    self.lasting.insert(at, Outage { term, applied, appended, from: now, to: now });
+                    self.lasting.insert(at, Outage { boots, term, applied, appended, from: now, to: now });
                 }
             }
         }

@@ -103,6 +103,11 @@ impl Place {
         }
     }
 
+    /// How often its host has started.
+    pub fn boots(&self) -> u64 {
+        self.boots.load(Ordering::Relaxed)
+    }
+
     /// The node, if it is running.
     pub fn node(&self) -> Option<Handle> {
         self.running.lock().node.clone()

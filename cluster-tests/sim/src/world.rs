@@ -237,7 +237,7 @@ impl World<'_> {
         for at in 0..self.places.len() {
             let Some(node) = self.places[at].node().filter(|_| self.is_up(at)) else { continue };
             let status = node.status();
-            self.outages.look(at, &status, self.sim.elapsed());
+            self.outages.look(at, self.places[at].boots(), &status, self.sim.elapsed());
             if status.role != Role::Leader || status.leader != Some(status.node_id) {
                 continue;
             }
