@@ -117,7 +117,7 @@ pub(crate) fn ensure(workspace: &Workspace, purpose: Purpose) -> Result<(), Stri
     }
     if !has_built_rocksdb(workspace.target()) {
         eprintln!(
-            "A first build compiles RocksDB: about 12 minutes on two cores with all the rest, once for each profile. \
+            "A first build compiles RocksDB: about 15 minutes on two cores with all the rest, once for each profile. \
              Later builds take seconds."
         );
     }
