@@ -22,6 +22,7 @@ pub(super) struct Row {
 /// ```text
 /// rail ──► server ──► api ──► node ──► storage ──► core    (server also ──► storage: record 0007)
 ///   └──► client ──► proto          api, node ──► proto, cron
+/// rail, server, api, cron ──► input: what people save and type has one meaning (record 0056)
 /// server ──► console ──► client: the console is a client like any other (record 0028)
 /// rail ──► outbox ──► client;  rail, peers ──► bench ──► client (record 0035)
 /// quickcart ──► client: the example is a client like any other;  rail, quickcart ──► demo (record 0024)
@@ -46,6 +47,13 @@ pub(super) const CRATES: &[Row] = &[
         uses: &[],
         outside: Some(&["croner", "humantime", "jiff", "thiserror"]),
         outside_in_tests: &["proptest"],
+        never_reaches: &["tokio", "tonic", "librocksdb-sys"],
+    },
+    Row {
+        package: "ticketrail-input",
+        uses: &[],
+        outside: Some(&["encoding_rs", "humantime", "jiff", "serde", "serde-saphyr", "toml"]),
+        outside_in_tests: &[],
         never_reaches: &["tokio", "tonic", "librocksdb-sys"],
     },
     Row {

@@ -1,0 +1,145 @@
+//! YAML as a tree.
+
+use std::fmt;
+
+use serde::de::{Deserialize, Deserializer, MapAccess, SeqAccess, Visitor};
+use serde_saphyr::{Error, NonFiniteFloatPolicy, Spanned};
+
+use super::{Entry, Node, Plain, Value};
+use crate::{Mistake, quoted};
+
+/// The most values, once aliases are expanded. A few lines of aliases can stand for billions.
+const NODES: usize = 1_000_000;
+
+pub(super) fn parse(text: &str) -> Result<Node, Mistake> {
+    let options = serde_saphyr::options! {
+        // Many queues may share the settings of one anchor.
+        budget: serde_saphyr::budget! {
+            enforce_alias_anchor_ratio: false,
+            max_aliases: NODES,
+            max_merge_keys: NODES,
+            max_nodes: NODES,
+            max_events: 2 * NODES,
+        },
+        non_finite_float_policy: NonFiniteFloatPolicy::PassThrough,
+        with_snippet: false,
+    };
+    let documents: Vec<Spanned<Parsed>> =
+        serde_saphyr::from_multiple_with_options(text, options).map_err(|error| mistake(text, &error))?;
+    let mut documents = documents.into_iter().map(|it| node(text, it)).filter(|it| it.value != Value::Nothing);
+    let first = documents.next().unwrap_or(Node { line: 1, value: Value::Nothing });
+    match documents.next() {
+        None => Ok(first),
+        Some(second) => {
+            Err(Mistake::new(second.line, "expected one document, but a second one begins here; give each a file"))
+        }
+    }
+}
+
+fn mistake(text: &str, error: &Error) -> Mistake {
+    let line = error.location().map_or(0, |at| at.line());
+    let written = usize::try_from(line).ok().and_then(|line| text.lines().nth(line.checked_sub(1)?));
+    let what = if let Error::DuplicateMappingKey { key, .. } = error {
+        format!("the key {} is given twice", quoted(key.as_deref().unwrap_or_default()))
+    } else if written.is_some_and(|line| line.trim_start_matches(' ').starts_with('\t')) {
+        "this line is indented with a tab; use spaces".to_owned()
+    } else if let Error::ExternalMessage { msg, .. } = error {
+        format!("this line is not: {msg}")
+    } else if matches!(error, Error::UnknownAnchor { .. }) {
+        "this alias has no anchor; put a text that begins with * in quotes".to_owned()
+    } else if matches!(error, Error::MergeValueNotMapOrSeqOfMaps { .. }) {
+        "what follows << is not a table".to_owned()
+    } else if matches!(error, Error::Budget { .. } | Error::AliasReplayLimitExceeded { .. } | Error::AliasError { .. })
+    {
+        format!("it is nested too deeply, or has more than {NODES} values with its aliases expanded")
+    } else {
+        "a key or value here cannot be read; put texts with { } [ ] or : in quotes".to_owned()
+    };
+    Mistake::new(line, format!("expected YAML, but {what}"))
+}
+
+/// A value as the parser gives it.
+enum Parsed {
+    Nothing,
+    Text(String),
+    Plain(Plain),
+    List(Vec<Spanned<Parsed>>),
+    Table(Vec<(Spanned<String>, Spanned<Parsed>)>),
+}
+
+fn node(text: &str, Spanned { value, referenced, defined, .. }: Spanned<Parsed>) -> Node {
+    let value = match value {
+        Parsed::Nothing => Value::Nothing,
+        Parsed::Text(text) => Value::Text(text),
+        Parsed::Plain(plain) => {
+            let span = defined.span();
+            let written = || {
+                let start = usize::try_from(span.byte_offset()?).ok()?;
+                text.get(start..start + usize::try_from(span.byte_len()?).ok()?)
+            };
+            Value::Plain(plain, written().unwrap_or_default().to_owned())
+        }
+        Parsed::List(items) => Value::List(items.into_iter().map(|item| node(text, item)).collect()),
+        Parsed::Table(entries) => {
+            let entry = |(key, value): (Spanned<String>, _)| Entry {
+                line: key.referenced.line(),
+                key: key.value,
+                node: node(text, value),
+            };
+            Value::Table(entries.into_iter().map(entry).collect())
+        }
+    };
+    Node { line: referenced.line(), value }
+}
+
+impl<'de> Deserialize<'de> for Parsed {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_any(Any)
+    }
+}
+
+struct Any;
+
+impl<'de> Visitor<'de> for Any {
+    type Value = Parsed;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a value")
+    }
+
+    fn visit_unit<E>(self) -> Result<Parsed, E> {
+        Ok(Parsed::Nothing)
+    }
+
+    fn visit_none<E>(self) -> Result<Parsed, E> {
+        Ok(Parsed::Nothing)
+    }
+
+    fn visit_bool<E>(self, flag: bool) -> Result<Parsed, E> {
+        Ok(Parsed::Plain(Plain::Flag(flag)))
+    }
+
+    fn visit_i64<E>(self, number: i64) -> Result<Parsed, E> {
+        Ok(Parsed::Plain(Plain::Whole(number.into())))
+    }
+
+    fn visit_u64<E>(self, number: u64) -> Result<Parsed, E> {
+        Ok(Parsed::Plain(Plain::Whole(number.into())))
+    }
+
+    fn visit_f64<E>(self, number: f64) -> Result<Parsed, E> {
+        Ok(Parsed::Plain(Plain::Real(number)))
+    }
+
+    fn visit_str<E>(self, text: &str) -> Result<Parsed, E> {
+        Ok(Parsed::Text(text.to_owned()))
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<Parsed, A::Error> {
+        std::iter::from_fn(|| items.next_element().transpose()).collect::<Result<_, _>>().map(Parsed::List)
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, mut entries: A) -> Result<Parsed, A::Error> {
+        std::iter::from_fn(|| entries.next_entry().transpose()).collect::<Result<_, _>>().map(Parsed::Table)
+    }
+}

@@ -1,0 +1,69 @@
+//! Reads a whole input, up to a limit.
+
+use std::fmt;
+use std::fs::File;
+use std::io::{self, ErrorKind, Read};
+use std::path::Path;
+
+use crate::size_text;
+
+/// Why an input was not read.
+#[derive(Debug)]
+#[non_exhaustive]
+pub enum ReadError {
+    /// The operating system refuses.
+    Io(io::Error),
+    /// It has more bytes than this limit.
+    TooLarge(u64),
+}
+
+impl fmt::Display for ReadError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let error = match self {
+            Self::TooLarge(limit) => return write!(f, "expected at most {}, but it is larger", size_text(*limit)),
+            Self::Io(error) => error,
+        };
+        let plain = [
+            (ErrorKind::NotFound, "there is no such file"),
+            (ErrorKind::PermissionDenied, "this user may not read it"),
+            (ErrorKind::IsADirectory, "it is a directory"),
+        ];
+        match plain.into_iter().find(|(kind, _)| *kind == error.kind()) {
+            Some((_, why)) => write!(f, "expected to read it, but {why}"),
+            None => write!(f, "expected to read it, but that failed: {error}"),
+        }
+    }
+}
+
+impl std::error::Error for ReadError {}
+
+/// Reads `input` to its end. It stops as soon as there are more than `limit` bytes.
+pub fn read(input: impl Read, limit: u64) -> Result<Vec<u8>, ReadError> {
+    let mut bytes = Vec::new();
+    let length = input.take(limit.saturating_add(1)).read_to_end(&mut bytes).map_err(ReadError::Io)?;
+    if length as u64 > limit { Err(ReadError::TooLarge(limit)) } else { Ok(bytes) }
+}
+
+/// The same for a file, which may be a pipe or a device.
+pub fn read_file(path: &Path, limit: u64) -> Result<Vec<u8>, ReadError> {
+    read(File::open(path).map_err(ReadError::Io)?, limit)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_input_without_an_end_is_refused_at_the_limit() {
+        assert_eq!(read(io::repeat(b'y').take(1_024), 1_024).expect("at the limit").len(), 1_024);
+        let error = read(io::repeat(b'y'), 1_024).expect_err("endless");
+        assert_eq!(error.to_string(), "expected at most 1 KiB, but it is larger");
+    }
+
+    #[test]
+    fn what_is_no_file_is_named() {
+        let here = Path::new(env!("CARGO_MANIFEST_DIR"));
+        assert!(read_file(here, 1).is_err_and(|error| error.to_string().ends_with("it is a directory")));
+        assert!(read_file(&here.join("none"), 1).is_err_and(|error| error.to_string().ends_with("no such file")));
+    }
+}
