@@ -5,8 +5,7 @@ use std::collections::btree_map::Entry;
 use std::time::Duration;
 
 use ticketrail_core::command::{
-    CloseQueue, CreateQueue, DeleteNamespace, DeleteQueue, PauseQueue, PurgeQueue, QueueRef, QueueSettings,
-    SetNamespace, UpdateQueue,
+    CloseQueue, CreateQueue, DeleteNamespace, DeleteQueue, PauseQueue, PurgeQueue, QueueRef, QueueSettings, UpdateQueue,
 };
 use ticketrail_core::query::{NamespaceInfo, QueueInfo};
 use ticketrail_core::reply::Removed;
@@ -17,17 +16,18 @@ use ticketrail_proto::v1::admin_service_server::AdminService;
 use ticketrail_proto::{reason, v1};
 use tonic::{Request, Response, Status};
 
-use crate::About;
 use crate::audit::{self, Asker};
 use crate::call::{self, Changed};
-use crate::convert::{audit_log, field, find, node, settings};
+use crate::convert::{audit_log, change, field, find, node, settings};
 use crate::status::{FieldError, Refusal};
+use crate::{About, Settings, validate};
 
 /// The service. It is cheap to clone.
 #[derive(Clone)]
 pub struct AdminApi {
     handle: Handle,
     about: About,
+    settings: Settings,
 }
 
 /// The queue that a change is for, and its caller.
@@ -40,7 +40,12 @@ struct Target {
 impl AdminApi {
     /// The service for the node behind `handle`. `about` describes the server.
     pub fn new(handle: Handle, about: About) -> Self {
-        Self { handle, about }
+        Self { handle, about, settings: Settings::default() }
+    }
+
+    /// The same for a server whose settings are not the defaults.
+    pub fn with_settings(self, settings: Settings) -> Self {
+        Self { settings, ..self }
     }
 
     async fn change(&self, target: Target, command: impl FnOnce(QueueRef) -> Command) -> Result<Changed, Refusal> {
@@ -285,21 +290,24 @@ impl AdminService for AdminApi {
         request: Request<v1::SetNamespaceRequest>,
     ) -> Result<Response<v1::SetNamespaceResponse>, Status> {
         let asker = Asker::of(&request);
-        let v1::SetNamespaceRequest { request_id, namespace, defaults, auto_create, validate_only } =
-            request.into_inner();
-        let namespace = field::namespace(namespace)?;
-        if defaults.is_none() && auto_create.is_none() {
-            let reason = "expected defaults or auto_create, but there is neither; to remove the stored defaults, call DeleteNamespace";
-            return Err(Refusal::from(FieldError::new("defaults", reason)).into());
-        }
-        let defaults = defaults.map(|given| settings::defaults(Some(given))).transpose()?;
-        let command = Command::SetNamespace(SetNamespace { namespace, defaults, auto_create });
+        let mut request = request.into_inner();
+        let (request_id, validate_only) = (request.request_id.take(), request.validate_only);
+        let command = change::set_namespace(request)?;
         if validate_only {
             call::validate(&self.handle, command, asker.timeout).await?;
             return Ok(Response::new(Default::default()));
         }
         let position = self.change_namespace(command, request_id, asker).await?;
         Ok(Response::new(v1::SetNamespaceResponse { position: Some(position) }))
+    }
+
+    async fn validate_changes(
+        &self,
+        request: Request<v1::ValidateChangesRequest>,
+    ) -> Result<Response<v1::ValidateChangesResponse>, Status> {
+        let timeout = call::timeout(request.metadata());
+        let refused = validate::changes(&self.handle, self.settings, request.into_inner(), timeout).await?;
+        Ok(Response::new(v1::ValidateChangesResponse { refused }))
     }
 
     async fn delete_namespace(

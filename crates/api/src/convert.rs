@@ -13,6 +13,7 @@
 
 pub(crate) mod audit_log;
 pub(crate) mod cancel;
+pub(crate) mod change;
 pub(crate) mod commit;
 pub(crate) mod dead_letter;
 pub(crate) mod dependency;

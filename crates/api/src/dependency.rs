@@ -1,6 +1,6 @@
 //! `DependencyService`: what queues need, with its limits and its breaker.
 
-use ticketrail_core::command::{ByHand, DeleteDependency, PutDependency, SetBreaker};
+use ticketrail_core::command::{ByHand, DeleteDependency, SetBreaker};
 use ticketrail_core::{Answer, Answered, Command, Query, Rejection};
 use ticketrail_node::Handle;
 use ticketrail_proto::v1;
@@ -9,7 +9,7 @@ use tonic::{Request, Response, Status};
 
 use crate::audit::{self, Asker};
 use crate::call::{self, Changed};
-use crate::convert::{dependency, field};
+use crate::convert::{change, dependency, field};
 use crate::status::Refusal;
 
 /// The service. It is cheap to clone.
@@ -44,13 +44,10 @@ impl DependencyService for DependencyApi {
         request: Request<v1::PutDependencyRequest>,
     ) -> Result<Response<v1::PutDependencyResponse>, Status> {
         let asker = Asker::of(&request);
-        let v1::PutDependencyRequest { namespace, dependency, request_id, settings } = request.into_inner();
-        let put = PutDependency {
-            dependency: Some(field::dependency(namespace, dependency)?),
-            settings: Some(dependency::settings(settings.unwrap_or_default())?),
-        };
-        let Changed { position, answered } =
-            audit::propose(&self.handle, Command::PutDependency(put), request_id, asker).await?;
+        let mut request = request.into_inner();
+        let request_id = request.request_id.take();
+        let command = change::put_dependency(request)?;
+        let Changed { position, answered } = audit::propose(&self.handle, command, request_id, asker).await?;
         let Answered::DependencyPut(put) = answered else { return Err(Refusal::mismatch("a dependency").into()) };
         Ok(Response::new(v1::PutDependencyResponse { position: Some(position), created: put.created }))
     }

@@ -38,6 +38,7 @@ mod status;
 mod stream;
 mod topic;
 mod transport;
+mod validate;
 
 pub use access::{
     Access, CertificateNames, Identity, Permission, Quota, QuotaRefusals, Quotas, Rules, TokenHash, Verb,

@@ -1,6 +1,6 @@
 //! `TopicService`: topics, their subscriptions, and the events that are published to them.
 
-use ticketrail_core::command::{Commit, CreateTopic, DeleteTopic, Subscribe, Unsubscribe};
+use ticketrail_core::command::{Commit, DeleteTopic};
 use ticketrail_core::{Answer, Answered, Command, Query};
 use ticketrail_node::Handle;
 use ticketrail_proto::v1;
@@ -10,7 +10,7 @@ use tonic::{Request, Response, Status};
 use crate::Settings;
 use crate::audit::{self, Asker};
 use crate::call::{self, Changed};
-use crate::convert::{field, singleton, topic};
+use crate::convert::{change, field, singleton, topic};
 use crate::queue::each;
 use crate::status::Refusal;
 
@@ -35,10 +35,9 @@ impl TopicService for TopicApi {
         request: Request<v1::CreateTopicRequest>,
     ) -> Result<Response<v1::CreateTopicResponse>, Status> {
         let asker = Asker::of(&request);
-        let v1::CreateTopicRequest { request_id, namespace, topic, dedup_window } = request.into_inner();
-        let topic = Some(topic::topic(namespace, topic)?);
-        let dedup_window_ms = topic::dedup_window(dedup_window)?;
-        let command = Command::CreateTopic(CreateTopic { topic, dedup_window_ms });
+        let mut request = request.into_inner();
+        let request_id = request.request_id.take();
+        let command = change::create_topic(request)?;
         let Changed { position, answered } = audit::propose(&self.handle, command, request_id, asker).await?;
         let Answered::TopicCreated(done) = answered else { return Err(Refusal::mismatch("a topic made").into()) };
         Ok(Response::new(v1::CreateTopicResponse { position: Some(position), created: done.is_new }))
@@ -96,14 +95,9 @@ impl TopicService for TopicApi {
         request: Request<v1::SubscribeRequest>,
     ) -> Result<Response<v1::SubscribeResponse>, Status> {
         let asker = Asker::of(&request);
-        let v1::SubscribeRequest { request_id, namespace, topic, queue, filter, on_full } = request.into_inner();
-        let command = Command::Subscribe(Subscribe {
-            topic: Some(topic::topic(namespace, topic)?),
-            queue: field::queue_name("queue", queue)?,
-            filter: filter.map(topic::filter),
-            on_full: topic::on_full(on_full)?.into(),
-            auto_create: self.settings.auto_create,
-        });
+        let mut request = request.into_inner();
+        let request_id = request.request_id.take();
+        let command = change::subscribe(request, self.settings.auto_create)?;
         let Changed { position, answered } = audit::propose(&self.handle, command, request_id, asker).await?;
         let Answered::Subscribed(done) = answered else { return Err(Refusal::mismatch("a subscription").into()) };
         Ok(Response::new(v1::SubscribeResponse { position: Some(position), created: done.is_new }))
@@ -114,9 +108,9 @@ impl TopicService for TopicApi {
         request: Request<v1::UnsubscribeRequest>,
     ) -> Result<Response<v1::UnsubscribeResponse>, Status> {
         let asker = Asker::of(&request);
-        let v1::UnsubscribeRequest { request_id, namespace, topic, queue } = request.into_inner();
-        let topic = Some(topic::topic(namespace, topic)?);
-        let command = Command::Unsubscribe(Unsubscribe { topic, queue: field::queue_name("queue", queue)? });
+        let mut request = request.into_inner();
+        let request_id = request.request_id.take();
+        let command = change::unsubscribe(request)?;
         let Changed { position, answered } = audit::propose(&self.handle, command, request_id, asker).await?;
         let Answered::Unsubscribed(_) = answered else {
             return Err(Refusal::mismatch("the end of a subscription").into());

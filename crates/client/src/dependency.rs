@@ -162,7 +162,7 @@ pub struct DependencySettings {
 }
 
 impl DependencySettings {
-    fn into_wire(self) -> v1::DependencySettings {
+    pub(crate) fn into_wire(self) -> v1::DependencySettings {
         v1::DependencySettings {
             max_leased: self.max_leased,
             rate: self.rate,

@@ -122,7 +122,7 @@ pub use tonic::Code;
 pub use topic::{
     EventFilter, EventHeader, NewEvent, OnFull, Published, Subscription, TagCondition, Topic, TopicInfo, TopicStats,
 };
-pub use validate::Validate;
+pub use validate::{Plan, Validate};
 pub use worker::{Output, Task, TaskError, Worked, Worker, stop_signal};
 
 /// Compiles the program of the tutorial together with the examples of this crate.

@@ -305,7 +305,7 @@ impl EventFilter {
         self
     }
 
-    fn into_wire(self) -> v1::EventFilter {
+    pub(crate) fn into_wire(self) -> v1::EventFilter {
         let condition = |TagCondition { tag, any_of, prefixes }| v1::TagCondition { tag, any_of, prefixes };
         v1::EventFilter { types: self.types, tags: self.tags.into_iter().map(condition).collect() }
     }
@@ -341,7 +341,7 @@ impl OnFull {
         }
     }
 
-    fn to_wire(self) -> v1::OnFull {
+    pub(crate) fn to_wire(self) -> v1::OnFull {
         match self {
             OnFull::Grow => v1::OnFull::Grow,
             OnFull::Refuse => v1::OnFull::Refuse,

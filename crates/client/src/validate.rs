@@ -1,11 +1,14 @@
 //! Validations: whether the server would refuse a change.
 
+mod plan;
+
 use ticketrail_proto::v1;
 use ticketrail_proto::v1::admin_service_client::AdminServiceClient;
 
+pub use self::plan::Plan;
 use crate::call::service;
 use crate::settings::QueueSettings;
-use crate::{Client, Error};
+use crate::{Client, Error, Refusal};
 
 /// Checks changes on the server without making them. Each method fails as the change itself would fail now.
 ///
@@ -29,6 +32,21 @@ impl<'a> Validate<'a> {
 
     pub(crate) fn client(&self) -> &Client {
         self.client
+    }
+
+    /// Which changes of a plan for the client's namespace would be refused, each with its position from 0. Each is checked as if
+    /// those before it had been made.
+    ///
+    /// # Errors
+    /// As for every read; also if a permission or a quota does not suffice, or if there are more than 10,000 changes. A server of
+    /// 0.1.0 refuses with [`Code::Unimplemented`](crate::Code::Unimplemented).
+    pub async fn plan(&self, plan: Plan) -> Result<Vec<(usize, Refusal)>, Error> {
+        let request =
+            v1::ValidateChangesRequest { namespace: self.client.namespace().to_owned(), changes: plan.changes };
+        let send = async |channel, request| service!(AdminServiceClient, channel).validate_changes(request).await;
+        let answer = self.client.reading().read(|| request.clone(), send).await?;
+        let read = |it: v1::RefusedChange| (it.index as usize, Refusal::from_item(it.error.unwrap_or_default()));
+        Ok(answer.refused.into_iter().map(read).collect())
     }
 
     /// Whether [`Admin::create_queue`](crate::Admin::create_queue) would succeed.

@@ -144,6 +144,8 @@ pub enum Query {
     },
     /// Whether `apply` would reject a command now. Nothing changes.
     Validate(Box<Command>),
+    /// Which of these commands `apply` would reject now, each after those before it. Nothing changes.
+    ValidateAll(Vec<Command>),
     /// How many things a command would create, and how many there are already.
     Count(Box<Census>),
     /// One namespace, if it has its own defaults.
@@ -358,6 +360,8 @@ pub enum Answer {
     FirstMessage(Option<FirstMessage>),
     /// To `Validate` and `Fences`; `None`: the command would be carried out.
     Rejection(Option<Rejection>),
+    /// To `ValidateAll`, one for each command.
+    Rejections(Vec<Option<Rejection>>),
     /// To `Saga`.
     Saga(Option<Box<SagaInfo>>),
     /// To `Sagas`.

@@ -239,6 +239,12 @@ impl Handle {
             let patience = Patience { repeat: false, timeout: VALIDATION };
             self.groups.serving(command, false).await?.take_turns(&self.groups, &**guard, command, patience).await?;
         }
+        if let Query::ValidateAll(commands) = &query
+            && let Some(first) = commands.first()
+        {
+            let patience = Patience { repeat: false, timeout: VALIDATION };
+            self.groups.serving(first, false).await?.fit_together(&self.groups, &**guard, commands, patience).await?;
+        }
         let (answer, origin) = self.groups.query(self.source, self.group, query, freshness).await?;
         if let Answer::Message(Some(info)) = &answer
             && guard.read_message(&info.queue).is_err()

@@ -185,7 +185,7 @@ pub(crate) async fn services(
         DeadLetterServiceServer: DeadLetterApi::new;
         SingletonServiceServer: |node| SingletonApi::new(node, singletons.clone());
         DependencyServiceServer: DependencyApi::new;
-        AdminServiceServer: |node| AdminApi::new(node, about.clone());
+        AdminServiceServer: |node| AdminApi::new(node, about.clone()).with_settings(settings);
         ClusterServiceServer: |node| ClusterApi::new(node, cluster.clone());
     }
     // KEDA sends its token in the request, so this service identifies the caller itself.

@@ -225,6 +225,7 @@ pub(super) fn of_query(query: &Query) -> Result<Vec<Need<'_>>, Denied> {
         // What every client needs to know.
         Query::Clock | Query::Namespace(_) | Query::Get(_) | Query::Outcome(_) => Ok(Vec::new()),
         Query::Validate(command) => of_command(command),
+        Query::ValidateAll(commands) => Ok(commands.iter().map(of_command).collect::<Result<Vec<_>, _>>()?.concat()),
         Query::AllQueues { .. } | Query::Namespaces { .. } => one(Need::everywhere(View)),
         Query::AuditRecords { filter, .. } if filter.namespace.is_empty() => one(Need::everywhere(View)),
         Query::AuditRecords { filter, .. } => one(Need::in_namespace(View, &filter.namespace)),

@@ -125,6 +125,10 @@ impl Query {
     pub fn raft_group(&self) -> Result<Option<GroupId>, Rejection> {
         let namespace = match self {
             Query::Validate(command) => return command.raft_group(),
+            Query::ValidateAll(commands) => {
+                let groups: Vec<_> = commands.iter().map(Command::raft_group).collect::<Result<_, _>>()?;
+                return only(groups.into_iter().flatten());
+            }
             Query::Get(id) | Query::Outcome(id) => return Ok(Some(id.origin.queue.group())),
             Query::QueueById(queue) => return Ok(Some(queue.group())),
             Query::CountRedrive { task, .. } => return Ok(group_of!(task.queue)),

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use prost::Message;
 
-use crate::command::{Content, QueueRef};
+use crate::command::{Command, Content, QueueRef};
 use crate::fault::{Error, Fault, broken};
 use crate::ids::{MessageId, Place, PlaceRecord, QueueId};
 use crate::keys::{self, Tag};
@@ -18,6 +18,7 @@ use crate::records::{
     DeadLetterRecord, DedupRecord, DelayedHeadRecord, FailureRecord, LeaseRecord, MessageRecord, QueueRecord,
     RetainedOutcomeRecord, ReturnRecord, StateRecord, decode,
 };
+use crate::rejection::Rejection;
 use crate::reply::Received;
 use crate::saga::{self, show, stalled};
 use crate::session::{outcomes, request_token};
@@ -69,6 +70,9 @@ pub fn query(view: &dyn View, query: &Query) -> Result<Answer, Fault> {
         }
         Query::FirstMessage { queue, dedup_id } => Answer::FirstMessage(first_message(txn, queue, dedup_id)?),
         Query::Validate(command) => refusal(apply::run(txn, command))?,
+        Query::ValidateAll(commands) => {
+            Answer::Rejections(commands.iter().map(|command| try_out(txn, command)).collect::<Result<_, _>>()?)
+        }
         Query::Count(census) => Answer::Counted(census::count(txn, census)?),
         Query::Namespace(name) => Answer::Namespaces(namespace::find(txn, name)?.into_iter().collect()),
         Query::Namespaces { after, limit } => Answer::Namespaces(namespace::list(txn, after, *limit)?),
@@ -120,6 +124,19 @@ fn refusal<T>(result: Result<T, Error>) -> Result<Answer, Fault> {
     match result {
         Ok(_) => Ok(Answer::Rejection(None)),
         Err(Error::Rejected(rejection)) => Ok(Answer::Rejection(Some(rejection))),
+        Err(Error::Fault(fault)) => Err(fault),
+    }
+}
+
+/// Carries a command out in the transaction, unless it is rejected.
+fn try_out(txn: &mut Txn<'_>, command: &Command) -> Result<Option<Rejection>, Fault> {
+    txn.savepoint();
+    match apply::run(txn, command) {
+        Ok(_) => Ok(None),
+        Err(Error::Rejected(rejection)) => {
+            txn.rollback();
+            Ok(Some(rejection))
+        }
         Err(Error::Fault(fault)) => Err(fault),
     }
 }

@@ -346,6 +346,7 @@ fn mismatch(expected: &'static str, answer: &Answer) -> Fault {
         Answer::FirstMessage(_) => "a remembered message",
         Answer::Findings(_) => "what a search finds",
         Answer::Rejection(_) => "whether a command would be rejected",
+        Answer::Rejections(_) => "which commands would be rejected",
         Answer::Seen(_) => "whether a request was seen",
         Answer::Saga(_) => "a saga",
         Answer::Sagas(_) => "sagas",

@@ -67,6 +67,28 @@ impl Shared {
         turns.map_err(|error| self.final_error(error, patience.repeat))
     }
 
+    /// Checks all that these commands would create, together, against the quotas of the client.
+    pub(crate) async fn fit_together(
+        self: &Arc<Self>,
+        groups: &RaftGroups,
+        guard: &dyn Guard,
+        commands: &[Command],
+        patience: Patience,
+    ) -> Result<(), CallError> {
+        let mut by_kind: Vec<Creation> = Vec::new();
+        for creation in commands.iter().flat_map(|command| guard.creations(command)) {
+            match by_kind.iter_mut().find(|known| known.census.kind == creation.census.kind) {
+                Some(known) => {
+                    known.census.used.extend(creation.census.used);
+                    known.census.auto_create &= creation.census.auto_create;
+                }
+                None => by_kind.push(creation),
+            }
+        }
+        let turns = self.turns(groups, by_kind, patience).await;
+        turns.map(drop).map_err(|error| self.final_error(error, patience.repeat))
+    }
+
     async fn turns(
         self: &Arc<Self>,
         groups: &RaftGroups,

@@ -59,6 +59,7 @@ fn is_small(query: &Query) -> bool {
         | Query::Fences { .. } => true,
         Query::Deliver(received) => received.handles.len() <= FEW,
         Query::Count(census) => census.among.is_empty(),
+        Query::ValidateAll(commands) => commands.len() <= FEW,
         // They may look at many messages or records before they find one, or list up to 1,000 causes.
         Query::Peek { .. }
         | Query::Find { .. }

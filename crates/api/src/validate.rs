@@ -1,0 +1,51 @@
+//! Checks many changes of the configuration together, and makes none.
+
+use std::time::Duration;
+
+use ticketrail_core::{Answer, Query};
+use ticketrail_node::Handle;
+use ticketrail_node::call::Freshness;
+use ticketrail_proto::v1;
+
+use crate::convert::{change, field};
+use crate::status::{FieldError, Refusal};
+use crate::{Settings, call};
+
+/// The most changes in one request. Their effects are all in memory at one time.
+const CHANGES: usize = 10_000;
+
+/// The changes that would be refused.
+pub(crate) async fn changes(
+    handle: &Handle,
+    settings: Settings,
+    v1::ValidateChangesRequest { namespace, changes }: v1::ValidateChangesRequest,
+    timeout: Duration,
+) -> Result<Vec<v1::RefusedChange>, Refusal> {
+    let namespace = field::namespace(namespace)?;
+    if changes.len() > CHANGES {
+        let reason = format!("expected at most {CHANGES} changes, but got {}", changes.len());
+        return Err(FieldError::new("changes", reason).of_limit(CHANGES as u64).into());
+    }
+    let (mut refused, mut indexes, mut commands) = (Vec::new(), Vec::new(), Vec::new());
+    let mut refuse = |index, why: Refusal| refused.push(v1::RefusedChange { index, error: Some(why.into_item()) });
+    for (index, planned) in (0..).zip(changes) {
+        match change::planned(planned, namespace.clone(), settings.auto_create) {
+            Ok(command) => {
+                indexes.push(index);
+                commands.push(command);
+            }
+            Err(error) => refuse(index, error.into()),
+        }
+    }
+    if !commands.is_empty() {
+        let (answer, _) = call::ask(handle, Query::ValidateAll(commands), Freshness::Linearizable, timeout).await?;
+        let Answer::Rejections(rejections) = answer else { return Err(Refusal::mismatch("a validation")) };
+        for (index, rejection) in indexes.into_iter().zip(rejections) {
+            if let Some(rejection) = rejection {
+                refuse(index, Refusal::from(&rejection));
+            }
+        }
+    }
+    refused.sort_by_key(|change| change.index);
+    Ok(refused)
+}
