@@ -10,8 +10,6 @@ use serde::{Serialize, Serializer};
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Size(pub u64);
 
-const UNITS: [(&str, u64); 4] = [("TiB", 1 << 40), ("GiB", 1 << 30), ("MiB", 1 << 20), ("KiB", 1 << 10)];
-
 impl Size {
     /// `n` MiB.
     pub const fn mib(n: u64) -> Self {
@@ -26,9 +24,7 @@ impl Size {
 
 impl fmt::Display for Size {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let unit = UNITS.into_iter().find(|(_, bytes)| self.0 != 0 && self.0.is_multiple_of(*bytes));
-        let (name, bytes) = unit.unwrap_or(("B", 1));
-        write!(f, "{} {name}", self.0 / bytes)
+        f.write_str(&ticketrail_input::size_text(self.0))
     }
 }
 
@@ -36,16 +32,7 @@ impl FromStr for Size {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let wrong = || format!("expected bytes such as 1048576, 64 KiB, 1 MiB or 2 GiB, but got {text:?}");
-        let trimmed = text.trim();
-        let split = trimmed.find(|c: char| !c.is_ascii_digit()).unwrap_or(trimmed.len());
-        let (number, unit) = trimmed.split_at(split);
-        let number: u64 = number.parse().map_err(|_| wrong())?;
-        let bytes = match unit.trim() {
-            "" | "B" => 1,
-            unit => UNITS.into_iter().find(|(name, _)| *name == unit).ok_or_else(wrong)?.1,
-        };
-        number.checked_mul(bytes).map(Size).ok_or_else(wrong)
+        ticketrail_input::size(text).map(Size)
     }
 }
 
@@ -89,15 +76,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn sizes_are_bytes_with_binary_units() {
+    fn sizes_read_back_as_printed() {
         for (text, bytes) in
             [("0", 0), ("17", 17), ("17 B", 17), ("64KiB", 65_536), (" 1 MiB ", 1 << 20), ("2 TiB", 2 << 40)]
         {
             assert_eq!(text.parse(), Ok(Size(bytes)), "{text}");
         }
-        for wrong in ["", "MiB", "1 MB", "1.5 GiB", "-1", "99999999999 TiB", "1 mib"] {
+        assert_eq!("1.5 MB".parse(), Ok(Size(1_500_000)));
+        for wrong in ["", "MiB", "-1", "99999999999 TiB"] {
             let error = wrong.parse::<Size>().unwrap_err();
-            assert!(error.starts_with("expected bytes such as"), "{error}");
+            assert!(error.starts_with("expected a size such as"), "{error}");
         }
         for bytes in [0, 1, 1_000, 1 << 10, 3 << 20, 1 << 40, u64::MAX] {
             assert_eq!(Size(bytes).to_string().parse(), Ok(Size(bytes)));

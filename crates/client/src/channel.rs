@@ -21,6 +21,9 @@ const STREAM_WINDOW: u32 = 2 << 20;
 /// The flow-control window of all replies of a connection, in bytes.
 const CONNECTION_WINDOW: u32 = 8 << 20;
 
+/// The byte order mark, which some editors put at the start of a file.
+const MARK: &str = "\u{feff}";
+
 /// How the client and the server prove who they are. `Debug` shows no secret.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Security {
@@ -35,7 +38,7 @@ pub(crate) struct Security {
 impl Security {
     /// Sends this token with each call.
     pub(crate) fn set_token(&mut self, token: &str) {
-        let value = http::HeaderValue::try_from(format!("Bearer {}", token.trim())).ok();
+        let value = http::HeaderValue::try_from(format!("Bearer {}", token.trim_start_matches(MARK).trim())).ok();
         self.is_bad_token = value.is_none();
         self.authorization = value.map(|mut value| {
             value.set_sensitive(true);
@@ -53,12 +56,13 @@ impl Security {
 
     /// Trusts servers with a certificate from this authority, in PEM.
     pub(crate) fn set_authority(&mut self, pem: &[u8]) {
-        self.tls = Some(self.tls.take().unwrap_or_default().ca_certificate(Certificate::from_pem(pem)));
+        self.tls = Some(self.tls.take().unwrap_or_default().ca_certificate(Certificate::from_pem(unmarked(pem))));
     }
 
     /// Shows this certificate to servers. Both are in PEM.
     pub(crate) fn set_identity(&mut self, certificate: &[u8], key: &[u8]) {
-        self.tls = Some(self.tls.take().unwrap_or_default().identity(Identity::from_pem(certificate, key)));
+        let identity = Identity::from_pem(unmarked(certificate), unmarked(key));
+        self.tls = Some(self.tls.take().unwrap_or_default().identity(identity));
     }
 
     /// The endpoint of an address, with the client's timeouts.
@@ -113,6 +117,11 @@ impl Security {
     pub(crate) fn over(&self, inner: transport::Channel) -> Channel {
         Channel { inner, authorization: self.authorization.clone() }
     }
+}
+
+/// The content of a file without its byte order mark.
+fn unmarked(file: &[u8]) -> &[u8] {
+    file.strip_prefix(MARK.as_bytes()).unwrap_or(file)
 }
 
 /// Whether `address` is only a host. It has no scheme. An IPv6 address stands in brackets before its port.

@@ -19,7 +19,7 @@ mod time;
 
 pub use duration::duration;
 pub use lines::{Line, Lines};
-pub use mistake::{Mistake, nearest, quoted};
+pub use mistake::{Mistake, distance, nearest, quoted};
 pub use read::{ReadError, read, read_file};
 pub use size::{size, size_text};
 pub use time::time;

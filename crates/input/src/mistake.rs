@@ -49,12 +49,13 @@ pub fn quoted(text: &str) -> String {
     }
 }
 
-/// The known word that is most like `word`, and how many letters must be changed, added or removed to get it.
+/// The known word that is most like `word`, and its [`distance`].
 pub fn nearest<'a>(word: &str, known: impl IntoIterator<Item = &'a str>) -> Option<(&'a str, usize)> {
     known.into_iter().map(|known| (known, distance(known, word))).min_by_key(|(_, distance)| *distance)
 }
 
-fn distance(one: &str, other: &str) -> usize {
+/// How many letters must be changed, added or removed to turn one word into the other.
+pub fn distance(one: &str, other: &str) -> usize {
     let mut row: Vec<usize> = (0..=other.len()).collect();
     for (i, a) in one.bytes().enumerate() {
         let mut corner = std::mem::replace(&mut row[0], i + 1);

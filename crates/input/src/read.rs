@@ -20,7 +20,9 @@ pub enum ReadError {
 impl fmt::Display for ReadError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let error = match self {
-            Self::TooLarge(limit) => return write!(f, "expected at most {}, but it is larger", size_text(*limit)),
+            Self::TooLarge(limit) => {
+                return write!(f, "expected a smaller input, but it is over the limit of {}", size_text(*limit));
+            }
             Self::Io(error) => error,
         };
         let plain = [
@@ -57,7 +59,7 @@ mod tests {
     fn an_input_without_an_end_is_refused_at_the_limit() {
         assert_eq!(read(io::repeat(b'y').take(1_024), 1_024).expect("at the limit").len(), 1_024);
         let error = read(io::repeat(b'y'), 1_024).expect_err("endless");
-        assert_eq!(error.to_string(), "expected at most 1 KiB, but it is larger");
+        assert_eq!(error.to_string(), "expected a smaller input, but it is over the limit of 1 KiB");
     }
 
     #[test]

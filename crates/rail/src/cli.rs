@@ -2,6 +2,7 @@
 
 use std::ffi::OsString;
 
+use clap::error::{ContextKind, ContextValue};
 use clap::{Args, Command, CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use clap_complete::Shell;
 
@@ -112,6 +113,7 @@ pub(crate) fn command() -> Command {
 /// Parses the command line and runs the command.
 pub(crate) fn run() -> Result<Exit, Failure> {
     let matches = command().try_get_matches().unwrap_or_else(|error| {
+        let error = with_plain_values(error);
         // Monitoring systems read the usual exit code for a usage error as critical.
         let checking = std::env::args().nth(1).is_some_and(|verb| verb == "check");
         if checking && error.use_stderr() {
@@ -175,6 +177,16 @@ pub(crate) fn run() -> Result<Exit, Failure> {
         }
         (done, Format::Table | Format::Json | Format::Jsonl) => done,
     }
+}
+
+/// The error with the user's words on one line, so that they forge none.
+fn with_plain_values(mut error: clap::Error) -> clap::Error {
+    for kind in [ContextKind::InvalidValue, ContextKind::InvalidArg, ContextKind::InvalidSubcommand] {
+        if let Some(ContextValue::String(text)) = error.get(kind) {
+            error.insert(kind, ContextValue::String(crate::output::one_line(text)));
+        }
+    }
+    error
 }
 
 /// Whether a command line that clap has refused names JSON as its output.

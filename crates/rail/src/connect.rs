@@ -1,11 +1,15 @@
 //! The flags for the connection to the server. Each has an environment variable.
 
+use std::fmt;
 use std::path::{Path, PathBuf};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use clap::Args;
 use clap::builder::{OsStringValueParser, TypedValueParser};
 use ticketrail_client::{Admin, Client, ClientBuilder, Error, Fence, ListQueues, QueueInfo, RetryPolicy};
+use ticketrail_input::pem::{self, Content};
+use ticketrail_input::{Mistake, limits, read_file, text};
 
 use crate::parse;
 
@@ -100,6 +104,8 @@ pub(crate) struct Connection {
     /// Why you make a change, for `rail audit ls`
     #[arg(long, value_parser = parse::reason, value_name = "TEXT", global = true, help_heading = "Connection")]
     pub(crate) reason: Option<String>,
+    #[arg(skip)]
+    credentials: Arc<OnceLock<Result<Credentials, Error>>>,
 }
 
 fn fence(text: &str) -> Result<Fence, String> {
@@ -118,20 +124,48 @@ fn given(file: &Option<PathBuf>) -> Option<&Path> {
     file.as_deref().filter(|path| !path.as_os_str().is_empty())
 }
 
-fn token_in(file: &[u8]) -> Result<String, Error> {
-    let text = String::from_utf8_lossy(file).trim().to_owned();
-    if text.contains(char::is_whitespace) {
-        let expected = "a file with the token and nothing else: not its hash, and not the word `token`";
-        return Err(Error::Config { expected, got: "several words".to_owned() });
-    }
-    Ok(text)
+/// The contents of the files that the flags name. They are read once, because a pipe has nothing the second time.
+#[derive(Clone, Default)]
+struct Credentials {
+    token: Option<String>,
+    authority: Option<String>,
+    /// A certificate and its key.
+    identity: Option<(String, String)>,
 }
 
-fn read(path: &Path) -> Result<Vec<u8>, Error> {
-    std::fs::read(path).map_err(|error| Error::Config {
-        expected: "a file that can be read",
-        got: format!("{}: {error}", path.display()),
+impl fmt::Debug for Credentials {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Credentials(hidden)")
+    }
+}
+
+/// Reads the file of a flag. `expected` names what the flag takes.
+fn read(
+    path: &Path,
+    expected: &'static str,
+    limit: u64,
+    parse: impl Fn(&[u8]) -> Result<String, Mistake>,
+) -> Result<String, Error> {
+    let bytes = read_file(path, limit).map_err(|error| Mistake::new(0, error.to_string()));
+    bytes.and_then(|bytes| parse(&bytes)).map_err(|Mistake { line, what, .. }| {
+        // The error says itself what was expected.
+        let cause = what.split_once(", but ").map_or(what.as_str(), |(_, cause)| cause);
+        Error::Config { expected, got: Mistake::new(line, cause).in_file(path.display()) }
     })
+}
+
+fn token_in(file: &[u8]) -> Result<String, Mistake> {
+    let token = text::decode(file)?.trim().to_owned();
+    if token.contains(char::is_whitespace) {
+        let what = "expected one word, but it has several; keep the token alone, without its hash and the word `token`";
+        return Err(Mistake::new(0, what));
+    }
+    Ok(token)
+}
+
+/// Reads a file in PEM.
+pub(crate) fn read_pem(path: &Path, expected: &'static str, content: Content) -> Result<String, Error> {
+    read(path, expected, limits::PEM, |file| pem::clean(file, content))
 }
 
 /// Which queues to list.
@@ -174,18 +208,36 @@ impl Connection {
     /// A client for these servers, with the token.
     pub(crate) fn builder(&self) -> Result<ClientBuilder, Error> {
         let mut builder = Client::builder().addresses(&self.addresses);
-        if let Some(path) = given(&self.token_file) {
-            builder = builder.token(token_in(&read(path)?)?);
-        } else if let Ok(token) = std::env::var("TICKETRAIL_TOKEN") {
+        let Credentials { token, authority, identity } = self.credentials.get_or_init(|| self.read()).clone()?;
+        if let Some(token) = token {
             builder = builder.token(token);
         }
-        if let Some(path) = given(&self.tls_ca) {
-            builder = builder.tls_authority(read(path)?);
+        if let Some(authority) = authority {
+            builder = builder.tls_authority(authority);
         }
-        if let (Some(certificate), Some(key)) = (given(&self.tls_cert), given(&self.tls_key)) {
-            builder = builder.tls_identity(read(certificate)?, read(key)?);
+        if let Some((certificate, key)) = identity {
+            builder = builder.tls_identity(certificate, key);
         }
         Ok(builder)
+    }
+
+    fn read(&self) -> Result<Credentials, Error> {
+        let token = |path| read(path, "a file with the token (--token-file)", limits::SECRET, token_in);
+        let authority = |path| read_pem(path, "certificates in PEM (--tls-ca)", Content::Certificates);
+        let identity = |(certificate, key)| {
+            let certificate = read_pem(certificate, "a certificate in PEM (--tls-cert)", Content::Certificates)?;
+            Ok::<_, Error>((certificate, read_pem(key, "a private key in PEM (--tls-key)", Content::PrivateKey)?))
+        };
+        Ok(Credentials {
+            token: given(&self.token_file).map(token).transpose()?.or_else(|| std::env::var("TICKETRAIL_TOKEN").ok()),
+            authority: given(&self.tls_ca).map(authority).transpose()?,
+            identity: given(&self.tls_cert).zip(given(&self.tls_key)).map(identity).transpose()?,
+        })
+    }
+
+    /// The same for one other server.
+    pub(crate) fn to_only(&self, address: &str, timeout: Duration) -> Self {
+        Self { addresses: vec![address.to_owned()], timeout, ..self.clone() }
     }
 
     /// The servers' addresses, for messages to people.

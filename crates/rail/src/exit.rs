@@ -8,7 +8,7 @@ use serde::Serialize;
 use ticketrail_client::command_line::command;
 use ticketrail_client::{Error, Reason, Refusal};
 
-use crate::output::millis;
+use crate::output::{continued, millis};
 
 /// How the program ends. Each variant has its own exit code.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -188,9 +188,9 @@ impl Failure {
 
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "error: {}", self.what)?;
+        write!(f, "error: {}", continued(&self.what))?;
         match &self.next {
-            Some(next) => write!(f, "\n next: {next}"),
+            Some(next) => write!(f, "\n next: {}", continued(next)),
             None => Ok(()),
         }
     }

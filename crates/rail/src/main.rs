@@ -3,7 +3,7 @@
 //! - [`commands`]: one file for each command; [`cli`]: the command tree for clap;
 //! - `demo`: `rail demo`;
 //! - [`exit`]: exit codes, and errors that say what to do next; [`output`] and [`view`]: printing; [`parse`],
-//!   [`connect`]: parsing; [`settings`]: a queue's settings on the command line, in files and in output;
+//!   [`connect`], [`input`]: parsing and reading; [`settings`]: a queue's settings on the command line, in files and in output;
 //! - [`old_names`]: deprecated flags and keys;
 //! - [`process_group`]: the commands that `rail` starts for its user;
 //! - [`topology`]: queues and namespaces in a file, and how they differ from those of the server; [`saga_file`]: definitions of
@@ -17,6 +17,7 @@ mod connect;
 #[cfg(feature = "server")]
 mod demo;
 mod exit;
+mod input;
 mod old_names;
 mod output;
 mod parse;
@@ -39,7 +40,7 @@ fn main() -> ExitCode {
     match cli::run() {
         Ok(exit) => exit.into(),
         Err(failure) => {
-            output::say(&failure);
+            output::say_lines(&failure.to_string());
             failure.exit.into()
         }
     }

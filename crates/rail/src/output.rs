@@ -47,6 +47,42 @@ pub(crate) fn list<R: Row>(format: Format, rows: &[R]) -> io::Result<()> {
     }
 }
 
+/// A list that is printed part by part, so that it may have any length. It reads as [`list`] prints it.
+pub(crate) struct Listing {
+    format: Format,
+    has_begun: bool,
+}
+
+impl Listing {
+    pub(crate) fn new(format: Format) -> Self {
+        Self { format, has_begun: false }
+    }
+
+    /// The text for the next rows.
+    pub(crate) fn part<R: Row>(&mut self, rows: &[R]) -> io::Result<String> {
+        if rows.is_empty() {
+            return Ok(String::new());
+        }
+        let text = list_text(self.format, rows)?;
+        let open = text.trim_end_matches("\n]\n");
+        Ok(match (self.format, std::mem::replace(&mut self.has_begun, true)) {
+            (Format::Table, true) => text.split_once('\n').unwrap_or_default().1.to_owned(),
+            (Format::Json, true) => open.replacen('[', ",", 1),
+            (Format::Json, false) => open.to_owned(),
+            (Format::Table, false) | (Format::Jsonl, _) => text,
+        })
+    }
+
+    /// The text after the last row.
+    pub(crate) fn end<R: Row>(self) -> io::Result<String> {
+        match (self.format, self.has_begun) {
+            (_, false) => list_text::<R>(self.format, &[]),
+            (Format::Json, true) => Ok("\n]\n".to_owned()),
+            (Format::Table | Format::Jsonl, true) => Ok(String::new()),
+        }
+    }
+}
+
 /// The width of the terminal on stdout. `None`: stdout is not a terminal.
 fn terminal_width() -> Option<usize> {
     let (width, _) = io::stdout().is_terminal().then(crossterm::terminal::size)?.ok()?;
@@ -122,10 +158,20 @@ pub(crate) fn print(text: &str) -> io::Result<()> {
     }
 }
 
-/// Prints a message to the person, on stderr.
+/// Prints a message to the person, on stderr. It may hold the text of others.
 pub(crate) fn say(text: impl std::fmt::Display) {
+    say_lines(&continued(&text.to_string()));
+}
+
+/// The same for a message whose line ends are all our own.
+pub(crate) fn say_lines(text: &str) {
     // stderr may be closed.
-    let _ = writeln!(io::stderr().lock(), "{}", harmless(&text.to_string()));
+    let _ = writeln!(io::stderr().lock(), "{}", harmless(text));
+}
+
+/// Marks the further lines of a text, so that none of them can pose as a message of its own.
+pub(crate) fn continued(text: &str) -> String {
+    text.replace('\n', "\n  | ")
 }
 
 /// A duration as text for people, in its two largest units: `1h 5m`, `12s`, `350ms`.
@@ -143,27 +189,17 @@ pub(crate) fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
+/// The last millisecond of the year 9999, after which RFC 3339 has no time.
+const LAST: Duration = Duration::from_millis(253_402_300_799_999);
+
 /// A time as RFC 3339 in UTC, to the millisecond.
 pub(crate) fn timestamp(time: SystemTime) -> String {
-    humantime::format_rfc3339_millis(time).to_string()
+    humantime::format_rfc3339_millis(time.clamp(SystemTime::UNIX_EPOCH, SystemTime::UNIX_EPOCH + LAST)).to_string()
 }
 
 /// Milliseconds, for JSON.
 pub(crate) fn millis(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
-}
-
-/// The edit distance: how many letters must be changed, added or removed to turn one word into the other.
-pub(crate) fn distance(one: &str, other: &str) -> usize {
-    let mut row: Vec<usize> = (0..=other.len()).collect();
-    for (i, a) in one.bytes().enumerate() {
-        let mut corner = std::mem::replace(&mut row[0], i + 1);
-        for (j, b) in other.bytes().enumerate() {
-            let next = (corner + usize::from(a != b)).min(row[j] + 1).min(row[j + 1] + 1);
-            corner = std::mem::replace(&mut row[j + 1], next);
-        }
-    }
-    row[other.len()]
 }
 
 /// Whether a character is not shown, but turns the direction of the text round it, or ends its line.
@@ -261,6 +297,17 @@ mod tests {
     }
 
     #[test]
+    fn a_list_in_parts_reads_as_a_whole_one() {
+        let rows = [Pair { name: "orders", ready: 12 }, Pair { name: "emails", ready: 0 }];
+        for format in [Format::Table, Format::Json, Format::Jsonl] {
+            let mut listing = Listing::new(format);
+            let parts = [&rows[..0], &rows[..1], &rows[1..]].map(|part| listing.part(part).expect("text")).concat();
+            assert_eq!(parts + &listing.end::<Pair>().expect("text"), list_text(format, &rows).expect("text"));
+            assert_eq!(Listing::new(format).end::<Pair>().ok(), list_text::<Pair>(format, &[]).ok());
+        }
+    }
+
+    #[test]
     fn a_card_lines_its_values_up() {
         let text = card_text(Format::Table, &PAIRS[0]).expect("text");
         assert_eq!(text, "name            orders\nmessages ready  12\n");
@@ -275,15 +322,6 @@ mod tests {
         assert_eq!(harmless(status), "PAID\nphase  completed\u{fffd}\u{fffd}[2J");
         assert_eq!(cut(status, 100), "PAID phase  completed\u{fffd} [2J");
         assert_eq!(one_line("Bestellung 7/ä|€"), "Bestellung 7/ä|€");
-    }
-
-    #[test]
-    fn words_are_near_or_far() {
-        assert_eq!(distance("max_depth", "max_depth"), 0);
-        assert_eq!(distance("max_depth", "max_dept"), 1);
-        assert_eq!(distance("lease", "please"), 1);
-        assert_eq!(distance("kitten", "sitting"), 3);
-        assert_eq!(distance("", "abc"), 3);
     }
 
     #[test]

@@ -1,15 +1,12 @@
 //! Definitions of sagas in a file: YAML, or JSON, which is a subset of it. Each mistake is named with its line, whether it is found
 //! here or by the server.
 
-use std::fmt;
 use std::time::Duration;
 
-use serde::Deserialize;
-use serde::de::{Deserializer, MapAccess, SeqAccess, Visitor};
-use serde_saphyr::Spanned;
 use ticketrail_client::saga::{Definition, Review, Step};
+use ticketrail_input::Mistake;
+use ticketrail_input::document::{Entry, Node, Plain, Value, unknown_key};
 
-use crate::output::distance;
 use crate::parse;
 
 /// A definition, and where each of its fields stands in the file.
@@ -20,217 +17,107 @@ pub(crate) struct SagaFile {
     root: Node,
 }
 
-/// What is wrong in a file.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Mistake {
-    /// The line, from 1; 0: unknown.
-    pub(crate) line: u64,
-    /// What was expected, and what came.
-    pub(crate) what: String,
-}
-
 type Read<T> = Result<T, Mistake>;
 
 impl SagaFile {
     /// Reads a file.
     pub(crate) fn parse(text: &str) -> Read<Self> {
-        let root: Spanned<Value> = serde_saphyr::from_str(text).map_err(|error| {
-            let line = error.location().map_or(0, |at| at.line());
-            let what = error.without_snippet().to_string();
-            Mistake { line, what: format!("expected YAML, but it cannot be read: {what}") }
-        })?;
-        let root = Node::from(root);
-        Ok(Self { definition: definition(&root)?, root })
+        let root = Node::from_yaml(text)?;
+        Ok(Self { definition: definition(Part(&root))?, root })
     }
 
     /// The line of a field that the server names, such as `definition.steps[2].after`. If the field is not in the file, it is the
     /// line of what should have it.
     pub(crate) fn line_of(&self, field: &str) -> u64 {
         let mut node = &self.root;
+        let mut line = node.line;
         for part in field.trim_start_matches("definition").split(['.', '[']).filter(|part| !part.is_empty()) {
-            let found = match (&node.value, part.trim_end_matches(']').parse::<usize>()) {
-                (Value::List(items), Ok(number)) => items.get(number),
-                (Value::Map(_), _) => {
-                    node.find(if part == "name" && std::ptr::eq(node, &self.root) { "saga" } else { part })
-                }
-                _ => None,
-            };
+            let found =
+                if let (Value::List(items), Ok(number)) = (&node.value, part.trim_end_matches(']').parse::<usize>()) {
+                    items.get(number).map(|item| (item, item.line))
+                } else {
+                    let key = if part == "name" && std::ptr::eq(node, &self.root) { "saga" } else { part };
+                    node.entry(key).map(|entry| (&entry.node, entry.line))
+                };
             let Some(found) = found else { break };
-            node = found;
+            (node, line) = found;
         }
-        node.line
-    }
-}
-
-/// A value, and its line.
-#[derive(Debug)]
-struct Node {
-    line: u64,
-    value: Value,
-}
-
-#[derive(Debug)]
-enum Value {
-    Nothing,
-    Flag(bool),
-    Number(String),
-    Text(String),
-    List(Vec<Node>),
-    Map(Vec<(String, Node)>),
-}
-
-impl From<Spanned<Value>> for Node {
-    fn from(spanned: Spanned<Value>) -> Self {
-        Self { line: spanned.referenced.line(), value: spanned.value }
-    }
-}
-
-impl<'de> Deserialize<'de> for Value {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_any(AnyValue)
-    }
-}
-
-struct AnyValue;
-
-impl<'de> Visitor<'de> for AnyValue {
-    type Value = Value;
-
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("a value")
+        line
     }
 
-    fn visit_unit<E>(self) -> Result<Value, E> {
-        Ok(Value::Nothing)
-    }
-
-    fn visit_none<E>(self) -> Result<Value, E> {
-        Ok(Value::Nothing)
-    }
-
-    fn visit_bool<E>(self, flag: bool) -> Result<Value, E> {
-        Ok(Value::Flag(flag))
-    }
-
-    fn visit_i64<E>(self, number: i64) -> Result<Value, E> {
-        Ok(Value::Number(number.to_string()))
-    }
-
-    fn visit_u64<E>(self, number: u64) -> Result<Value, E> {
-        Ok(Value::Number(number.to_string()))
-    }
-
-    fn visit_f64<E>(self, number: f64) -> Result<Value, E> {
-        Ok(Value::Number(number.to_string()))
-    }
-
-    fn visit_str<E>(self, text: &str) -> Result<Value, E> {
-        Ok(Value::Text(text.to_owned()))
-    }
-
-    fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<Value, A::Error> {
-        let mut list = Vec::new();
-        while let Some(item) = items.next_element::<Spanned<Value>>()? {
-            list.push(item.into());
-        }
-        Ok(Value::List(list))
-    }
-
-    fn visit_map<A: MapAccess<'de>>(self, mut entries: A) -> Result<Value, A::Error> {
-        let mut map = Vec::new();
-        while let Some(key) = entries.next_key::<String>()? {
-            map.push((key, entries.next_value::<Spanned<Value>>()?.into()));
-        }
-        Ok(Value::Map(map))
-    }
-}
-
-impl Value {
-    /// The value, for an error.
-    fn show(&self) -> String {
-        match self {
-            Value::Nothing => "nothing".to_owned(),
-            Value::Flag(flag) => flag.to_string(),
-            Value::Number(number) => number.clone(),
-            Value::Text(text) => format!("{text:?}"),
-            Value::List(_) => "a list".to_owned(),
-            Value::Map(_) => "a map".to_owned(),
-        }
-    }
-}
-
-impl Node {
-    fn wrong(&self, what: impl Into<String>) -> Mistake {
-        Mistake { line: self.line, what: what.into() }
-    }
-
-    fn find(&self, key: &str) -> Option<&Node> {
-        let Value::Map(entries) = &self.value else { return None };
-        entries.iter().find(|(known, _)| known == key).map(|(_, node)| node)
-    }
-
-    /// Checks that it is a map, and that all its keys are known.
-    fn of_keys(&self, what: &str, known: &[&str]) -> Read<()> {
-        let Value::Map(entries) = &self.value else {
-            return Err(self.wrong(format!(
-                "expected {what} as a map of {}, but got {}",
-                known.join(", "),
-                self.value.show()
-            )));
+    /// The queues and topics whose names are empty, which means the same as none. A template may have lacked a value.
+    pub(crate) fn empty_names(&self) -> Vec<Mistake> {
+        let part = |key| self.root.entry(key).map(|entry| &entry.node);
+        let steps = if let Some(Value::List(steps)) = part("steps").map(|node| &node.value) { &steps[..] } else { &[] };
+        let empty = |node: &Node| {
+            let entries = ["undo", "publish", "queue"].map(|key| node.entry(key)).into_iter().flatten();
+            let say = |Entry { key, line, .. }: &Entry| {
+                Mistake::new(*line, format!("{key} is empty, so there is no {key} here"))
+            };
+            entries.filter(|entry| entry.node.as_text() == Some("")).map(say).collect::<Vec<_>>()
         };
-        match entries.iter().find(|(key, _)| !known.contains(&key.as_str())) {
-            Some((key, node)) => {
-                let near = known.iter().min_by_key(|name| distance(name, key)).filter(|name| distance(name, key) <= 2);
-                let mend = near.map_or_else(|| "remove it".to_owned(), |near| format!("did you mean {near}?"));
-                Err(node.wrong(format!("expected one of {} in {what}, but got {key}; {mend}", known.join(", "))))
-            }
+        steps.iter().chain(part("cancelled")).chain(part("review")).flat_map(empty).collect()
+    }
+}
+
+/// A value of the file.
+#[derive(Clone, Copy)]
+struct Part<'a>(&'a Node);
+
+impl<'a> Part<'a> {
+    fn wrong(self, what: impl Into<String>) -> Mistake {
+        Mistake::new(self.0.line, what)
+    }
+
+    fn not(self, expected: &str) -> Mistake {
+        self.wrong(format!("expected {expected}, but got {}", self.0.show()))
+    }
+
+    fn find(self, key: &str) -> Option<Part<'a>> {
+        self.0.entry(key).map(|entry| Part(&entry.node))
+    }
+
+    /// Checks that it is a table, and that all its keys are known.
+    fn of_keys(self, what: &str, known: &[&str]) -> Read<()> {
+        let Value::Table(entries) = &self.0.value else {
+            return Err(self.not(&format!("{what} as a table of {}", known.join(", "))));
+        };
+        match entries.iter().find(|entry| !known.contains(&entry.key.as_str())) {
+            Some(entry) => Err(Mistake::new(entry.line, format!("in {what}: {}", unknown_key(&entry.key, known)))),
             None => Ok(()),
         }
     }
 
-    fn text(&self, key: &str) -> Read<Option<String>> {
-        let Some(node) = self.find(key) else { return Ok(None) };
-        let wrong = || format!("expected a text for {key}, but got {}; put it in quotes", node.value.show());
-        node.as_text().map(|text| Some(text.to_owned())).ok_or_else(|| node.wrong(wrong()))
+    fn text(self, key: &str) -> Read<Option<String>> {
+        let text =
+            |part: Part<'_>| part.0.as_text().map(str::to_owned).ok_or_else(|| part.not(&format!("a text for {key}")));
+        self.find(key).map(text).transpose()
     }
 
-    fn flag(&self, key: &str) -> Read<bool> {
-        let Some(node) = self.find(key) else { return Ok(false) };
-        let Value::Flag(flag) = &node.value else {
-            return Err(node.wrong(format!("expected true or false for {key}, but got {}", node.value.show())));
+    fn flag(self, key: &str) -> Read<bool> {
+        let Some(part) = self.find(key) else { return Ok(false) };
+        let Value::Plain(Plain::Flag(flag), _) = part.0.value else {
+            return Err(part.not(&format!("true or false for {key}")));
         };
-        Ok(*flag)
+        Ok(flag)
     }
 
-    fn time(&self, key: &str) -> Read<Option<Duration>> {
-        let Some(node) = self.find(key) else { return Ok(None) };
-        let wrong = || node.wrong(format!("expected a time such as 15m for {key}, but got {}", node.value.show()));
-        let Value::Text(text) = &node.value else { return Err(wrong()) };
-        parse::duration(text).map(Some).map_err(|_| wrong())
+    fn time(self, key: &str) -> Read<Option<Duration>> {
+        let Some(part) = self.find(key) else { return Ok(None) };
+        let text = part.0.as_text().ok_or_else(|| part.not(&format!("a duration such as 15m for {key}")))?;
+        parse::duration(text).map(Some).map_err(|wrong| part.wrong(format!("{key}: {wrong}")))
     }
 
-    fn count(&self, key: &str) -> Read<Option<u32>> {
-        let Some(node) = self.find(key) else { return Ok(None) };
-        let wrong = || node.wrong(format!("expected a whole number for {key}, but got {}", node.value.show()));
-        let Value::Number(number) = &node.value else { return Err(wrong()) };
-        number.parse().map(Some).map_err(|_| wrong())
-    }
-
-    /// Its text, if it is one. A number is one too: a step may be called 1.
-    fn as_text(&self) -> Option<&str> {
-        match &self.value {
-            Value::Text(text) | Value::Number(text) => Some(text),
-            Value::Nothing | Value::Flag(_) | Value::List(_) | Value::Map(_) => None,
-        }
+    fn count(self, key: &str) -> Read<Option<u32>> {
+        let count = |part: Part<'_>| part.0.read().map_err(|mistake| part.wrong(format!("{key}: {}", mistake.what)));
+        self.find(key).map(count).transpose()
     }
 
     /// The names of a list.
-    fn names(&self, key: &str) -> Read<Option<Vec<&str>>> {
-        let Some(node) = self.find(key) else { return Ok(None) };
-        let wrong = |node: &Node| {
-            node.wrong(format!("expected {key} as a list of steps such as [pay], but got {}", node.value.show()))
-        };
-        let Value::List(items) = &node.value else { return Err(wrong(node)) };
+    fn names(self, key: &str) -> Read<Option<Vec<&'a str>>> {
+        let Some(part) = self.find(key) else { return Ok(None) };
+        let wrong = |node| Part(node).not(&format!("{key} as a list of steps such as [pay]"));
+        let Value::List(items) = &part.0.value else { return Err(wrong(part.0)) };
         items.iter().map(|item| item.as_text().ok_or_else(|| wrong(item))).collect::<Read<_>>().map(Some)
     }
 }
@@ -247,19 +134,17 @@ const KEYS: [&str; 6] = ["saga", "deadline", "steps", "cancelled", "review", "re
 const STEP_KEYS: [&str; 12] =
     ["name", "after", "queue", "undo", "signal", "pivot", "status", "publish", "window", "wait", "optional", "retry"];
 
-fn definition(root: &Node) -> Read<Definition> {
+fn definition(root: Part<'_>) -> Read<Definition> {
     root.of_keys("a definition", &KEYS)?;
     let missing =
         |key: &str, example: &str| root.wrong(format!("expected {key}, but there is none; add `{key}: {example}`"));
     let name = root.text("saga")?.ok_or_else(|| missing("saga", "order"))?;
     let deadline = root.time("deadline")?.ok_or_else(|| missing("deadline", "15m"))?;
     let steps = root.find("steps").ok_or_else(|| missing("steps", "[{name: pay, queue: payment}]"))?;
-    let Value::List(steps) = &steps.value else {
-        return Err(steps.wrong(format!("expected steps as a list, but got {}", steps.value.show())));
-    };
+    let Value::List(steps) = &steps.0.value else { return Err(steps.not("steps as a list")) };
     let mut definition = Definition::new(name).deadline(deadline);
     for node in steps {
-        definition = definition.step(step(node)?);
+        definition = definition.step(step(Part(node))?);
     }
     if let Some(cancelled) = root.find("cancelled") {
         cancelled.of_keys("cancelled", &["status", "publish"])?;
@@ -276,11 +161,18 @@ fn definition(root: &Node) -> Read<Definition> {
     Ok(with(definition, root.time("retention")?, Definition::retention))
 }
 
-fn step(node: &Node) -> Read<Step> {
+fn step(node: Part<'_>) -> Read<Step> {
     node.of_keys("a step", &STEP_KEYS)?;
     let name =
         node.text("name")?.ok_or_else(|| node.wrong("expected a step with a name, but it has none; add `name:`"))?;
     let step = match (node.text("queue")?, node.flag("signal")?, node.time("wait")?) {
+        // The server takes a step without a queue for one that is done at once.
+        (Some(queue), false, None) if queue.is_empty() => {
+            let what = format!(
+                "expected the name of a queue for step {name}, but it is empty; a step without work has no `queue:`"
+            );
+            return Err(node.find("queue").unwrap_or(node).wrong(what));
+        }
         (Some(queue), false, None) => Step::queue(name, queue),
         (None, true, None) => Step::signal(name),
         (None, false, Some(time)) => Step::pause(name, time),
@@ -350,6 +242,16 @@ retention: 7d
     }
 
     #[test]
+    fn names_stay_as_they_are_written_and_empty_ones_are_told() {
+        let text =
+            "saga: no\ndeadline: 5m\nsteps:\n  - { name: 010, queue: 1.10, status: 007,\n      undo: '' }\n---\n";
+        let read = SagaFile::parse(text).expect("a definition");
+        let expected = Definition::new("no").deadline(Duration::from_secs(300));
+        assert_eq!(read.definition, expected.step(Step::queue("010", "1.10").status("007")));
+        assert_eq!(read.empty_names(), [Mistake::new(5, "undo is empty, so there is no undo here")]);
+    }
+
+    #[test]
     fn a_field_that_the_server_names_has_its_line() {
         let read = SagaFile::parse(ORDER).expect("a definition");
         for (field, line) in [
@@ -369,7 +271,10 @@ retention: 7d
     #[test]
     fn a_mistake_is_named_with_its_line_and_the_mend() {
         for (from, to, line, says) in [
-            ("deadline: 15m", "deadline: 15", 2, "expected a time such as 15m"),
+            ("deadline: 15m", "deadline: 15", 2, "each number needs a unit"),
+            ("deadline: 15m", "deadline: 15M", 2, "minutes or months"),
+            ("queue: fraud.check", "queue: ''", 6, "but it is empty"),
+            ("queue: fraud.check", "queue:", 6, "expected a text for queue, but got nothing"),
             ("deadline: 15m\n", "", 1, "add `deadline: 15m`"),
             ("    queue: fraud.check", "    que: fraud.check", 6, "did you mean queue?"),
             ("signal: true", "signal: perhaps", 9, "expected true or false"),

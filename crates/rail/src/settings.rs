@@ -1,15 +1,16 @@
 //! The settings of a queue on the command line, in files and in output. One table has the names for all three.
 
 pub(crate) mod dependency;
+pub(crate) mod table;
 
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 use serde_json::{Value, json};
 use ticketrail_client::{OnExhausted, OnExpired, OnGroupFailure, QueueSettings, ShedRule};
+use ticketrail_input::{nearest, quoted};
 
 use crate::old_names;
-use crate::output;
 use crate::parse;
 
 /// The settings as flags. A flag that is not given is absent.
@@ -95,6 +96,7 @@ pub(crate) struct SettingsArgs {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum Exhausted {
+    #[value(alias = "dead_letter")]
     DeadLetter,
     Drop,
 }
@@ -102,6 +104,7 @@ enum Exhausted {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum Expired {
     Drop,
+    #[value(alias = "dead_letter")]
     DeadLetter,
 }
 
@@ -112,6 +115,7 @@ enum GroupFailure {
     /// The group waits until the dead letter is acked, cancelled or purged
     Block,
     /// The waiting messages of the group are dead-lettered too
+    #[value(alias = "dead_letter_group")]
     DeadLetterGroup,
 }
 
@@ -211,7 +215,16 @@ impl Setting {
 
     /// Reads its value from a file.
     pub(crate) fn read(&self, settings: &mut QueueSettings, value: &Value) -> Result<(), String> {
-        (self.set)(settings, value).map_err(|wrong| format!("{}: {wrong}, but got {value}", self.name))
+        self.try_set(settings, value).map_err(|wrong| format!("{}: {wrong}", self.name))
+    }
+
+    /// The same with an error that does not name the setting.
+    fn try_set(&self, settings: &mut QueueSettings, value: &Value) -> Result<(), String> {
+        (self.set)(settings, value).map_err(|wrong| {
+            // The parsers of durations and sizes say themselves what they got.
+            let got = value.as_str().map_or_else(|| value.to_string(), quoted);
+            if wrong.contains(", but ") { wrong } else { format!("{wrong}, but got {got}") }
+        })
     }
 }
 
@@ -235,8 +248,10 @@ fn value_text(value: &Value) -> String {
     }
 }
 
+/// A whole number. Templates put one in quotes, and programs write it as `2400.0`.
 fn number(value: &Value) -> Result<u64, String> {
-    value.as_u64().ok_or_else(|| "expected a whole number from 0 on".to_owned())
+    let written = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+    written.strip_suffix(".0").unwrap_or(&written).parse().map_err(|_| "expected a whole number from 0 on".to_owned())
 }
 
 fn text(value: &Value) -> Result<&str, String> {
@@ -245,14 +260,14 @@ fn text(value: &Value) -> Result<&str, String> {
 
 fn duration(value: &Value) -> Result<Duration, String> {
     let wrong = || "expected a duration such as \"30s\" or \"1h 30m\"".to_owned();
-    value.as_str().and_then(|text| parse::duration(text).ok()).ok_or_else(wrong)
+    parse::duration(value.as_str().ok_or_else(wrong)?)
 }
 
 /// A size: a number of bytes, or a text such as `64MiB`.
 fn size(value: &Value) -> Result<u64, String> {
     let wrong = || "expected bytes, such as 65536 or \"64MiB\"".to_owned();
     match value {
-        Value::String(text) => parse::size(text).map_err(|_| wrong()),
+        Value::String(text) => parse::size(text),
         Value::Null | Value::Bool(_) | Value::Number(_) | Value::Array(_) | Value::Object(_) => {
             value.as_u64().ok_or_else(wrong)
         }
@@ -285,7 +300,10 @@ fn names(value: &Value) -> Result<Vec<String>, String> {
 }
 
 fn rate(value: &Value) -> Result<f64, String> {
-    value.as_f64().ok_or_else(|| "expected messages a second".to_owned())
+    value
+        .as_f64()
+        .or_else(|| value.as_str()?.parse().ok().filter(|rate: &f64| rate.is_finite()))
+        .ok_or_else(|| "expected messages a second".to_owned())
 }
 
 /// Defines a setting whose value is one of several names.
@@ -296,7 +314,7 @@ macro_rules! choice {
             get: |settings| settings.$field.map(|choice| json!(choice.as_str())),
             set: |settings, value| {
                 let all = [$($kind::$variant),*];
-                let found = value.as_str().and_then(|text| all.into_iter().find(|choice| choice.as_str() == text));
+                let found = value.as_str().and_then(|text| all.into_iter().find(|choice| choice.as_str() == text.replace('-', "_")));
                 let names = || format!("expected one of {}", all.map(|choice| choice.as_str()).join(", "));
                 settings.$field = Some(found.ok_or_else(names)?);
                 Ok(())
@@ -390,8 +408,8 @@ pub(crate) fn named(name: &str) -> Result<&'static Setting, String> {
     if let Some(setting) = SETTINGS.iter().find(|setting| setting.name == name) {
         return Ok(setting);
     }
-    let nearest = SETTINGS.iter().map(|setting| setting.name).min_by_key(|known| output::distance(known, name));
-    Err(format!("expected a setting, but there is none called {name:?}; did you mean {}?", nearest.unwrap_or_default()))
+    let (nearest, _) = nearest(name, SETTINGS.iter().map(|setting| setting.name)).unwrap_or_default();
+    Err(format!("expected a setting, but there is none called {name:?}; did you mean {nearest}?"))
 }
 
 /// Reads the settings from a table in a file.
@@ -415,7 +433,7 @@ fn read_renamed(
 ) -> Result<(), String> {
     let mut read = |name: &str| -> Result<Option<Value>, String> {
         let Some(value) = table.get(name) else { return Ok(None) };
-        (setting.set)(settings, value).map_err(|wrong| format!("{name}: {wrong}, but got {value}"))?;
+        setting.try_set(settings, value).map_err(|wrong| format!("{name}: {wrong}"))?;
         Ok(setting.value(settings))
     };
     match (read(old)?, read(setting.name)?) {
@@ -509,6 +527,8 @@ mod tests {
             let error = read(&table(wrong)).expect_err(wrong);
             assert!(error.contains(expected), "{wrong}: {error}");
         }
+        let quoted = read(&table(r#"{"max_depth": "5", "max_leased": 7.0, "expected_rate": "2.5"}"#));
+        assert_eq!(quoted, Ok(flags("--max-depth 5 --max-leased 7 --expected-rate 2.5").expect("flags")));
         let sizes = read(&table(r#"{"max_bytes": "64MiB"}"#)).expect("a size");
         assert_eq!(sizes.max_bytes, Some(64 << 20));
     }

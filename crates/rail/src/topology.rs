@@ -7,15 +7,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use serde_json::{Map, Value};
 use ticketrail_client::{
     DependencyInfo, DependencySettings, EventFilter, NamespaceInfo, OnFull, QueueInfo, QueueSettings,
 };
+use ticketrail_input::Mistake;
+use ticketrail_input::document::Node;
 
 use self::dependencies::Dependencies;
 use self::topics::{FoundTopic, Topics};
 use crate::output::Row;
-use crate::settings::{self, SETTINGS};
+use crate::settings::SETTINGS;
+use crate::settings::table::Table;
 use crate::view::queue::dead_letter_queue;
 
 /// The format of a file.
@@ -44,8 +46,6 @@ pub(crate) struct File {
     namespaces: BTreeMap<String, NamespaceTable>,
 }
 
-type Table = Map<String, Value>;
-
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct NamespaceTable {
@@ -66,10 +66,10 @@ impl File {
     pub(crate) fn of(there: &[There]) -> Self {
         let table = |there: &There| {
             let info = &there.namespace;
-            let queues = there.queues.iter().map(|queue| (queue.name.clone(), settings::write(&queue.settings)));
+            let queues = there.queues.iter().map(|queue| (queue.name.clone(), Table::of(&queue.settings)));
             let table = NamespaceTable {
                 auto_create: info.configured.then_some(info.auto_create),
-                defaults: info.configured.then(|| settings::write(&info.defaults)),
+                defaults: info.configured.then(|| Table::of(&info.defaults)),
                 queues: queues.collect(),
                 dependencies: dependencies::tables(&there.dependencies),
                 topics: topics::tables(&there.topics),
@@ -80,11 +80,10 @@ impl File {
     }
 
     /// Reads a file.
-    pub(crate) fn parse(text: &str, syntax: Syntax) -> Result<Self, String> {
+    pub(crate) fn parse(text: &str, syntax: Syntax) -> Result<Self, Mistake> {
         match syntax {
-            Syntax::Toml => toml::from_str(text).map_err(|error| error.to_string()),
-            Syntax::Yaml if text.trim().is_empty() => Ok(Self::default()),
-            Syntax::Yaml => serde_saphyr::from_str(text).map_err(|error| error.to_string()),
+            Syntax::Toml => Node::from_toml(text)?.read(),
+            Syntax::Yaml => Node::from_yaml(text)?.read(),
         }
     }
 }
@@ -115,7 +114,7 @@ impl Topology {
         for (namespace, NamespaceTable { auto_create, defaults, queues, dependencies, topics }) in namespaces {
             if auto_create.is_some() || defaults.is_some() {
                 let at = |wrong| format!("namespace {namespace}: {wrong}");
-                let defaults = settings::read(&defaults.unwrap_or_default()).map_err(at)?;
+                let defaults = defaults.unwrap_or_default().settings().map_err(at)?;
                 let wanted = self.namespaces.entry(namespace.clone()).or_default();
                 if wanted.defaults.replace((defaults, auto_create.unwrap_or(true))).is_some() {
                     return Err(format!("expected namespace {namespace} once, but its defaults are given twice"));
@@ -131,8 +130,7 @@ impl Topology {
     fn add_topics(&mut self, namespace: &str, topics: Topics) -> Result<(), String> {
         let wanted = self.namespaces.entry(namespace.to_owned()).or_default();
         for (name, table) in topics {
-            let topic = topics::Wanted::read(table).map_err(|wrong| format!("topic {namespace}/{name}: {wrong}"))?;
-            if wanted.topics.insert(name.clone(), topic).is_some() {
+            if wanted.topics.insert(name.clone(), topics::Wanted::read(table)).is_some() {
                 return Err(format!("expected topic {namespace}/{name} once, but it is given twice"));
             }
         }
@@ -152,7 +150,7 @@ impl Topology {
     fn add_queues(&mut self, namespace: &str, queues: BTreeMap<String, Table>) -> Result<(), String> {
         let wanted = self.namespaces.entry(namespace.to_owned()).or_default();
         for (name, table) in queues {
-            let settings = settings::read(&table).map_err(|wrong| format!("queue {namespace}/{name}: {wrong}"))?;
+            let settings = table.settings().map_err(|wrong| format!("queue {namespace}/{name}: {wrong}"))?;
             if wanted.queues.insert(name.clone(), settings).is_some() {
                 return Err(format!("expected queue {namespace}/{name} once, but it is given twice"));
             }
@@ -472,7 +470,7 @@ namespaces:
 
     fn topology(text: &str, syntax: Syntax) -> Result<Topology, String> {
         let mut topology = Topology::default();
-        topology.add(File::parse(text, syntax)?, "default")?;
+        topology.add(File::parse(text, syntax).map_err(|mistake| mistake.to_string())?, "default")?;
         Ok(topology)
     }
 
@@ -513,6 +511,16 @@ namespaces:
         assert_eq!(topology(&json, Syntax::Yaml).expect("JSON"), toml);
         assert_eq!(toml.namespaces().collect::<Vec<_>>(), ["default", "shop"]);
         assert_eq!(topology("", Syntax::Yaml).expect("nothing"), topology("", Syntax::Toml).expect("nothing"));
+    }
+
+    #[test]
+    fn names_stay_as_they_are_written_and_choices_are_spelt_as_flags_are() {
+        let yaml = "queues:\n  007:\n  a: {dead_letter_queue: 007, dependencies: [1.10], on_expired: dead-letter, max_bytes: 1Ki}";
+        let toml = r#"
+            queues.007 = {}
+            queues.a = { dead_letter_queue = "007", dependencies = ["1.10"], on_expired = "dead_letter", max_bytes = 1024 }
+        "#;
+        assert_eq!(topology(yaml, Syntax::Yaml).expect("YAML"), topology(toml, Syntax::Toml).expect("TOML"));
     }
 
     #[test]
@@ -604,12 +612,23 @@ namespaces:
     #[test]
     fn mistakes_in_a_file_say_where_they_are() {
         for (text, expected) in [
-            ("[queue.orders]\n", "unknown field `queue`"),
-            ("[queues.orders]\nmax_dept = 5\n", "queue default/orders: expected a setting, but there is none called"),
-            ("[namespaces.shop]\ndefaults = { lease = 5 }\n", "namespace shop: lease: expected a duration"),
-            ("[namespaces.shop]\nauto_make = true\n", "unknown field `auto_make`"),
+            ("[queue.orders]\n", "line 1: expected one of queues, dependencies, topics, namespaces, but got \"queue\""),
+            (
+                "[queues.orders]\nmax_dept = 5\n",
+                "line 2: queues.orders: expected a known key, but got \"max_dept\"; did you mean max_depth?",
+            ),
+            (
+                "[namespaces.shop]\ndefaults = { lease = 5 }\n",
+                "line 2: namespaces.shop.defaults.lease: expected a duration",
+            ),
+            ("[namespaces.shop]\nauto_make = true\n", "line 2: namespaces.shop: expected one of auto_create,"),
             ("[queues.a]\n[namespaces.default.queues.a]\n", "expected queue default/a once"),
-            ("queues = 5", "expected a map"),
+            ("queues = 5", "line 1: queues: expected a table"),
+            (
+                "[queues.stock.reserve]\nlease = \"30s\"",
+                "queues.\"stock.reserve\": expected a name with dots in quotes",
+            ),
+            ("[topics.t]\n\ndedup_window = \"1M\"", "line 3: topics.t.dedup_window: expected a duration"),
         ] {
             let error = topology(text, Syntax::Toml).expect_err(text);
             assert!(error.contains(expected), "{text}: {error}");

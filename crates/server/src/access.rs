@@ -1,7 +1,8 @@
 //! The access file: who may do what.
 
-use anyhow::{Context as _, anyhow};
 use ticketrail_api::{Access, Rules};
+use ticketrail_input::document::Node;
+use ticketrail_input::text;
 
 use crate::config::Config;
 use crate::reload::Files;
@@ -16,21 +17,9 @@ pub(crate) async fn open(config: &Config, files: &Files) -> anyhow::Result<Optio
     Ok(Some(Access::new(rules.await?)))
 }
 
-/// Leaves out the line and the string that the parser's errors quote: they may have a token in place of its hash.
-fn parse(text: &[u8]) -> anyhow::Result<Rules> {
-    let text = std::str::from_utf8(text).context("expected text in UTF-8")?;
-    toml::from_str(text).map_err(|error| {
-        let line = error.span().and_then(|span| text.get(..span.start)).map(|before| before.matches('\n').count() + 1);
-        let quoted = error.message().strip_prefix("invalid type: string ");
-        let message = match quoted.and_then(|rest| rest.rsplit_once(", expected ")) {
-            Some((_, expected)) => format!("expected {expected}, but got a string"),
-            None => error.message().to_owned(),
-        };
-        match line {
-            Some(line) => anyhow!("line {line}: {message}"),
-            None => anyhow!("{message}"),
-        }
-    })
+/// No error quotes a text in the place of a hash or a list: it may be a token.
+fn parse(file: &[u8]) -> anyhow::Result<Rules> {
+    Ok(Node::from_toml(&text::decode(file)?)?.read()?)
 }
 
 #[cfg(test)]
@@ -41,9 +30,13 @@ mod tests {
     fn an_error_names_the_line_and_shows_no_token() {
         let error =
             parse(b"[identities.shop]\nallow = []\ntokens = [\"my-secret\"]\n").expect_err("no hash").to_string();
-        assert!(error.starts_with("line 3: expected the hash of a token") && !error.contains("my-secret"), "{error}");
+        assert!(
+            error.starts_with("line 3: identities.shop.tokens: expected the hash of a token")
+                && !error.contains("my-secret"),
+            "{error}"
+        );
         let error = parse(b"[identities.shop]\ntokens = \"my-secret\"\n").expect_err("no list").to_string();
-        assert_eq!(error, "line 2: expected a sequence, but got a string");
+        assert_eq!(error, "line 2: identities.shop.tokens: expected a list, but got a text");
         assert!(parse(b"").is_err_and(|error| error.to_string().contains("nobody could do anything")));
     }
 }

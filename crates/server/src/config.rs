@@ -16,7 +16,7 @@ mod peers;
 #[cfg(test)]
 mod reference;
 
-pub use address::MaybeAddress;
+pub use address::{MaybeAddress, address};
 pub use age::Age;
 pub(crate) use check::DISK_SLACK;
 pub use keys::{Config, Key, Overrides};

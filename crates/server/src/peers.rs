@@ -1,13 +1,12 @@
 //! The port for peers, and this node's data for its peers.
 
-use std::fs::File;
 use std::future::Future;
-use std::io::Read as _;
 use std::net::IpAddr;
 use std::sync::Arc;
 
 use anyhow::Context as _;
 use futures::TryStreamExt as _;
+use ticketrail_input::{limits, read_file, text};
 use ticketrail_node::{Certificate, Connector, Credentials, Member, Peering, PeeringConfig, Secret, proven};
 use ticketrail_storage::metadata::FileMetadata;
 use tokio::net::TcpListener;
@@ -24,9 +23,6 @@ use crate::tls;
 const STREAM_WINDOW: u32 = 4 << 20;
 /// The flow-control window of all streams on a connection, in bytes.
 const CONNECTION_WINDOW: u32 = 16 << 20;
-
-/// How much of a secret file is read, in bytes: more than the longest secret.
-const SECRET_BYTES: u64 = 4_096;
 
 /// What this node proves to its peers, and wants to have proven by them.
 pub(crate) async fn credentials(config: &Config, followed: &Files) -> anyhow::Result<Credentials> {
@@ -65,11 +61,12 @@ fn secret(config: &Config) -> anyhow::Result<Secret> {
     if path.as_os_str().is_empty() {
         return Ok(config.peer_secret.clone());
     }
-    let mut text = Vec::new();
-    File::open(path).and_then(|file| file.take(SECRET_BYTES).read_to_end(&mut text)).with_context(|| {
-        format!("expected to read the peers' secret from {} (peer_secret_file), but cannot", path.display())
-    })?;
-    Secret::new(&text).with_context(|| format!("read the peers' secret from {} (peer_secret_file)", path.display()))
+    let reading = || format!("read the peers' secret from {} (peer_secret_file)", path.display());
+    let bytes = read_file(path, limits::SECRET).with_context(reading)?;
+    if text::is_utf16(&bytes) {
+        tracing::warn!(file = ?path, "the peers' secret is saved as UTF-16: it fits only nodes with a copy of this very file");
+    }
+    Secret::new(&bytes).with_context(reading)
 }
 
 /// What this node tells its peers. Clients reach it on `client_port`.

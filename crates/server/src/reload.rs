@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use parking_lot::Mutex;
+use ticketrail_input::{limits, read_file};
 use tokio::sync::watch;
 use tokio::time::{MissedTickBehavior, interval};
 
@@ -39,7 +40,9 @@ impl Files {
         make: impl Fn(&[Vec<u8>]) -> anyhow::Result<T> + Send + 'static,
     ) -> anyhow::Result<watch::Receiver<Arc<T>>> {
         let contents = read(&files).await.with_context(|| format!("read {what}"))?;
-        let (newest, told) = watch::channel(Arc::new(make(&contents).with_context(|| format!("read {what}"))?));
+        let named = || files.iter().map(|path| path.display().to_string()).collect::<Vec<_>>().join(", ");
+        let first = make(&contents).with_context(|| format!("read {what} from {}", named()))?;
+        let (newest, told) = watch::channel(Arc::new(first));
         self.set(setting, true);
         let all = self.clone();
         tokio::spawn(renew(what, files, contents, make, newest, move |is_valid| all.set(setting, is_valid)));
@@ -48,12 +51,9 @@ impl Files {
 }
 
 async fn read(files: &[PathBuf]) -> anyhow::Result<Vec<Vec<u8>>> {
-    let mut contents = Vec::new();
-    for path in files {
-        let reading = tokio::fs::read(path).await;
-        contents.push(reading.with_context(|| format!("expected to read {}, but cannot", path.display()))?);
-    }
-    Ok(contents)
+    let read = |path: &PathBuf| read_file(path, limits::DOCUMENT).with_context(|| path.display().to_string());
+    let files = files.to_vec();
+    tokio::task::spawn_blocking(move || files.iter().map(read).collect()).await?
 }
 
 /// Ends when nothing needs the value any more.

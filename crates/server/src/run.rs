@@ -191,10 +191,13 @@ async fn run_node(
 }
 
 fn node_config(config: &Config, identity: &Identity) -> NodeConfig {
+    let defaults = NodeConfig::new(identity.node, identity.cluster.0);
     NodeConfig {
         heartbeat_ms: config.heartbeat.as_ms(),
         election_min_ms: config.election_timeout_min.as_ms(),
         election_max_ms: config.election_timeout_max.as_ms(),
+        // No key sets this, so it must fit whatever the timeouts are.
+        quorum_loss_probe_ms: defaults.quorum_loss_probe_ms.max(config.election_timeout_max.as_ms().saturating_mul(2)),
         log_retention_bytes: config.log_retention_bytes.0,
         log_retention_age_ms: config.log_retention_age.as_ms(),
         proposal_queue_bytes: usize::try_from(config.proposal_queue_bytes.0).unwrap_or(usize::MAX),
@@ -203,7 +206,7 @@ fn node_config(config: &Config, identity: &Identity) -> NodeConfig {
         max_waiting_receives: config.max_waiting_receives,
         snapshot_bytes_per_second: config.snapshot_rate.0,
         drain_ms: config.drain_timeout.as_ms(),
-        ..NodeConfig::new(identity.node, identity.cluster.0)
+        ..defaults
     }
 }
 

@@ -8,6 +8,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use anyhow::Context as _;
 use ticketrail_api::CertificateNames;
+use ticketrail_input::pem::{self, Content};
 use ticketrail_node::Clock;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::watch;
@@ -135,14 +136,15 @@ pub(crate) fn check_apart(clients: &[u8], peers: &[u8]) -> anyhow::Result<()> {
 
 /// Reads the certificates of a file in PEM.
 pub(crate) fn certificates(pem: &[u8]) -> anyhow::Result<Vec<CertificateDer<'static>>> {
-    let found: Vec<_> = CertificateDer::pem_slice_iter(pem).collect::<Result<_, _>>().context("expected PEM")?;
-    anyhow::ensure!(!found.is_empty(), "expected a certificate in PEM, but there is none");
-    Ok(found)
+    let pem = pem::clean(pem, Content::Certificates)?;
+    let found = CertificateDer::pem_slice_iter(pem.as_bytes()).collect::<Result<_, _>>();
+    Ok(found.map_err(|_| Content::Certificates.damaged())?)
 }
 
 /// Reads the private key of a file in PEM.
 pub(crate) fn private_key(pem: &[u8]) -> anyhow::Result<PrivateKeyDer<'static>> {
-    PrivateKeyDer::from_pem_slice(pem).context("expected a private key in PEM")
+    let pem = pem::clean(pem, Content::PrivateKey)?;
+    Ok(PrivateKeyDer::from_pem_slice(pem.as_bytes()).map_err(|_| Content::PrivateKey.damaged())?)
 }
 
 impl Tls {

@@ -39,10 +39,24 @@ pub(super) fn parse(text: &str) -> Result<Node, Mistake> {
 fn mistake(text: &str, error: &Error) -> Mistake {
     let line = error.location().map_or(0, |at| at.line());
     let written = usize::try_from(line).ok().and_then(|line| text.lines().nth(line.checked_sub(1)?));
+    // The parser notices some mistakes a line later.
+    let near = |is_wrong: fn(&str) -> bool| {
+        let mut lines = (1..=line).zip(text.lines()).filter(|(number, _)| number + 1 >= line);
+        lines.find(|(_, text)| is_wrong(text)).map(|(number, _)| number)
+    };
     let what = if let Error::DuplicateMappingKey { key, .. } = error {
         format!("the key {} is given twice", quoted(key.as_deref().unwrap_or_default()))
     } else if written.is_some_and(|line| line.trim_start_matches(' ').starts_with('\t')) {
         "this line is indented with a tab; use spaces".to_owned()
+    } else if let Some(line) = near(|line| line.contains(":\u{a0}")) {
+        return Mistake::new(
+            line,
+            "expected YAML, but this line has a no-break space after its colon; use a plain one",
+        );
+    } else if let Some(line) = near(|line| line.trim_start().starts_with("//")) {
+        return Mistake::new(line, "expected YAML, but this line begins with //; a comment begins with #");
+    } else if matches!(error, Error::ExternalMessage { msg, .. } if msg.contains("mapping values are not allowed")) {
+        "a key is out of place here: see to the indentation, and put a text with a colon in quotes".to_owned()
     } else if let Error::ExternalMessage { msg, .. } = error {
         format!("this line is not: {msg}")
     } else if matches!(error, Error::UnknownAnchor { .. }) {

@@ -81,6 +81,9 @@ fn a_mistake_has_its_line_its_keys_and_plain_words() {
         ),
         (yaml("queues:\n  a:\n  a:"), "line 3: expected YAML, but the key \"a\" is given twice"),
         (yaml("queues:\n\ta: {}"), "line 2: expected YAML, but this line is indented with a tab"),
+        (yaml("queues:\n  a:\u{a0}{}\n  b: {}"), "line 2: expected YAML, but this line has a no-break space"),
+        (yaml("// ours\n{\"queues\": {}}"), "line 1: expected YAML, but this line begins with //"),
+        (yaml("queues:\n  a: {}\n  b: c: d"), "line 3: expected YAML, but a key is out of place"),
         (yaml("queues: {}\n---\nqueues: {}"), "line 3: expected one document, but a second one begins here"),
         (yaml("queues:\n  a: {owner: *x}"), "line 2: expected YAML, but this alias has no anchor"),
     ] {

@@ -172,7 +172,7 @@ where
     Io: AsyncRead + AsyncWrite + Unpin,
 {
     let dialed = async {
-        let mut noise = noise(secret, true)?;
+        let mut noise = noise(&secret.key(), true)?;
         let first = message(&mut noise)?;
         send(&mut io, &[&HELLO, &first]).await?;
         check_hello(read(&mut io).await?)?;
@@ -217,11 +217,14 @@ where
             send(&mut io, &[&HELLO, &[NO_SECRET], &[0; MESSAGE]]).await?;
             return Err(Refusal::NotCertifiedThere);
         };
-        let mut noise = noise(secret, false)?;
-        if noise.read_message(&first, &mut []).is_err() {
+        let [saved, otherwise] = secret.accepted_keys().map(|key| noise(&key, false));
+        let fitting = [saved?, otherwise?]
+            .into_iter()
+            .find_map(|mut noise| noise.read_message(&first, &mut []).ok().map(|_| noise));
+        let Some(mut noise) = fitting else {
             send(&mut io, &refused).await?;
             return Err(Refusal::of(secret));
-        }
+        };
         let second = message(&mut noise)?;
         send(&mut io, &[&HELLO, &[PROVEN], &second]).await?;
         let mut io = NoiseStream::new(io, noise.into_transport_mode()?);
@@ -232,9 +235,8 @@ where
 }
 
 /// Starts the Noise protocol for one end.
-fn noise(secret: &Secret, dials: bool) -> Result<HandshakeState, Refusal> {
-    let key = secret.key();
-    let builder = Builder::new(PATTERN.parse()?).prologue(&HELLO)?.psk(0, &key)?;
+fn noise(key: &[u8; 32], dials: bool) -> Result<HandshakeState, Refusal> {
+    let builder = Builder::new(PATTERN.parse()?).prologue(&HELLO)?.psk(0, key)?;
     Ok(if dials { builder.build_initiator()? } else { builder.build_responder()? })
 }
 
@@ -367,6 +369,14 @@ mod tests {
         assert!(matches!(meet(&a, &b).await, (Err(Refusal::Secret), Err(Refusal::Secret))));
         assert!(matches!(meet(&none, &b).await, (Err(Refusal::NoSecret), Err(Refusal::Secret))));
         assert!(matches!(meet(&a, &none).await, (Err(Refusal::Secret), Err(Refusal::NoSecret))));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_byte_order_mark_does_not_make_another_secret() {
+        let marked = Secret::new(format!("\u{feff}{}\r\n", "a".repeat(32)).as_bytes()).expect("a secret");
+        assert!(matches!(meet(&marked, &secret("a")).await, (Ok(()), Ok(()))));
+        assert!(matches!(meet(&secret("a"), &marked).await, (Ok(()), Ok(()))));
+        assert!(matches!(meet(&secret("b"), &marked).await, (Err(Refusal::Secret), Err(Refusal::Secret))));
     }
 
     #[tokio::test(start_paused = true)]

@@ -12,7 +12,18 @@ const LONGEST: usize = 1_024;
 /// A cluster's secret. With it, the members prove to each other that they belong together. The default is no secret: it
 /// proves nothing, and is only for nodes that no other machine can reach. The secret is never printed.
 #[derive(Clone, Default, PartialEq, Eq)]
-pub struct Secret(Option<[u8; 32]>);
+pub struct Secret(Option<Keys>);
+
+/// The byte order mark, which some editors put at the start of a file.
+const MARK: &[u8] = b"\xef\xbb\xbf";
+
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+struct Keys {
+    /// Of the secret as it was saved. A node dials with it, since 0.1.0 knows no other.
+    saved: [u8; 32],
+    /// Of the same with a byte order mark if it has none, and without if it has one.
+    otherwise: [u8; 32],
+}
 
 /// This text cannot be a secret.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -28,7 +39,8 @@ impl Secret {
         if !(SHORTEST..=LONGEST).contains(&text.len()) {
             return Err(SecretError(text.len()));
         }
-        Ok(Self(Some(Sha256::digest(text).into())))
+        let otherwise = text.strip_prefix(MARK).map_or_else(|| [MARK, text].concat(), <[u8]>::to_vec);
+        Ok(Self(Some(Keys { saved: Sha256::digest(text).into(), otherwise: Sha256::digest(otherwise).into() })))
     }
 
     /// Whether there is no secret.
@@ -36,9 +48,15 @@ impl Secret {
         self.0.is_none()
     }
 
-    /// The key for the handshake. Both ends of a connection must have the same one.
+    /// The key with which this node dials.
     pub(crate) fn key(&self) -> [u8; 32] {
-        self.0.unwrap_or_default()
+        self.0.unwrap_or_default().saved
+    }
+
+    /// The keys with which a peer may dial.
+    pub(crate) fn accepted_keys(&self) -> [[u8; 32]; 2] {
+        let Keys { saved, otherwise } = self.0.unwrap_or_default();
+        [saved, otherwise]
     }
 }
 

@@ -1,19 +1,21 @@
 //! `rail apply|diff|export`: creates queues, dependencies, topics and namespaces from a file, compares them with it, or writes
 //! them to one.
 
+mod validate;
+
 use std::collections::BTreeSet;
-use std::io::Read as _;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
 use ticketrail_client::{Client, Error, ScheduleTarget};
+use ticketrail_input::Mistake;
 
 use crate::confirm::{Sure, confirm};
 use crate::connect::Connection;
 use crate::exit::{Exit, Failure};
+use crate::input;
 use crate::output::{self, Format};
-use crate::topology::dependencies::without_new_ones;
-use crate::topology::{Action, Change, ChangeLine, File, Syntax, There, Topology, with_new_defaults};
+use crate::topology::{Action, Change, ChangeLine, File, Syntax, There, Topology};
 
 /// The files to read.
 #[derive(Debug, Args)]
@@ -67,7 +69,7 @@ pub(crate) async fn apply(args: ApplyArgs, format: Format) -> Result<Exit, Failu
 async fn carry_out(client: &Client, args: ApplyArgs, format: Format) -> Result<Exit, Failure> {
     let changes = plan(client, &args.files).await?;
     print(&changes, format)?;
-    validate(client, &changes).await?;
+    validate::all(client, &changes).await?;
     if changes.is_empty() || args.dry_run {
         return Ok(Exit::Ok);
     }
@@ -86,53 +88,6 @@ async fn carry_out(client: &Client, args: ApplyArgs, format: Format) -> Result<E
     }
     output::say(format!("{done} changes made"));
     Ok(Exit::Ok)
-}
-
-/// Asks the server which changes it would refuse. If there is one, no change is made.
-async fn validate(client: &Client, changes: &[Change]) -> Result<(), Failure> {
-    let mut first = None;
-    let mut refused = Vec::new();
-    for change in changes {
-        match would_succeed(client, change, changes).await {
-            Ok(()) => {}
-            Err(Error::Refused(refusal)) => {
-                refused.push(format!("{}: {}", change.target(), refusal.text));
-                first.get_or_insert(Error::Refused(refusal));
-            }
-            Err(error) => return Err(error.into()),
-        }
-    }
-    let Some(first) = first else { return Ok(()) };
-    let what = format!(
-        "nothing is changed, since the server refuses {} of {} changes:\n{}",
-        refused.len(),
-        changes.len(),
-        refused.join("\n")
-    );
-    Err(Failure { what, ..Failure::from(first) })
-}
-
-/// Whether a change would succeed now. `all`: the changes that are made together with it.
-async fn would_succeed(client: &Client, change: &Change, all: &[Change]) -> Result<(), Error> {
-    let admin = client.in_namespace(&change.namespace).admin();
-    let validate = admin.validate();
-    match &change.action {
-        Action::SetNamespace { defaults, auto_create } => {
-            validate.set_namespace(&change.namespace, defaults.clone(), *auto_create).await
-        }
-        Action::CreateQueue { queue, settings } => match with_new_defaults(settings, &change.namespace, all) {
-            Some(settings) => validate.create_queue(queue, without_new_ones(&settings, &change.namespace, all)).await,
-            None => Ok(()),
-        },
-        Action::UpdateQueue { queue, settings } => {
-            validate.update_queue(queue, without_new_ones(settings, &change.namespace, all)).await
-        }
-        Action::DeleteQueue { .. }
-        | Action::PutDependency { .. }
-        | Action::SetTopic { .. }
-        | Action::Subscribe { .. }
-        | Action::Unsubscribe { .. } => Ok(()),
-    }
 }
 
 /// Exits with 1 if there is a difference, as `diff` does.
@@ -204,8 +159,12 @@ async fn plan(client: &Client, files: &Files) -> Result<Vec<Change>, Failure> {
     let mut wanted = Topology::default();
     for file in &files.files {
         let next = "names and values stand in docs/how-to/queues-from-a-file.md";
-        let wrong = |wrong: String| Failure::usage(format!("{}: {wrong}", file.display()), next);
-        wanted.add(read(file).map_err(wrong)?, client.namespace()).map_err(wrong)?;
+        let wrong = |mistake: Mistake| Failure::usage(mistake.in_file(input::name(file)), next);
+        let read = parse(file, &input::text(file)?).map_err(wrong)?;
+        if read == File::default() {
+            output::say(format!("{} names nothing; is it the right file?", input::name(file)));
+        }
+        wanted.add(read, client.namespace()).map_err(|what| wrong(Mistake::new(0, what)))?;
     }
     let mut found = Vec::new();
     for namespace in wanted.namespaces() {
@@ -214,23 +173,20 @@ async fn plan(client: &Client, files: &Files) -> Result<Vec<Change>, Failure> {
     Ok(wanted.changes(&found, files.prune))
 }
 
-fn read(path: &Path) -> Result<File, String> {
-    if path == Path::new("-") {
-        let mut text = String::new();
-        std::io::stdin().lock().read_to_string(&mut text).map_err(|error| error.to_string())?;
-        // TOML comes first, because a text that is valid TOML is hardly ever meant as YAML.
-        return File::parse(&text, Syntax::Toml).or_else(|toml| {
-            let both = |yaml| format!("expected TOML or YAML, but as TOML: {toml}, as YAML: {yaml}");
-            File::parse(&text, Syntax::Yaml).map_err(both)
-        });
+/// Parses a file as its name says. Without such a name, as on stdin, it is TOML or else YAML.
+fn parse(path: &Path, text: &str) -> Result<File, Mistake> {
+    let extension = path.extension().map(|extension| extension.to_string_lossy().to_lowercase());
+    match extension.as_deref() {
+        Some("toml") => File::parse(text, Syntax::Toml),
+        Some("yaml" | "yml" | "json") => File::parse(text, Syntax::Yaml),
+        // The mistake is that of the syntax which the first line has.
+        Some(_) | None => File::parse(text, Syntax::Toml).or_else(|toml| {
+            let first =
+                text.lines().map(str::trim).find(|line| !line.is_empty() && !line.starts_with('#')).unwrap_or_default();
+            let is_toml = first.starts_with('[') || first.split(':').next().is_some_and(|key| key.contains('='));
+            File::parse(text, Syntax::Yaml).map_err(|yaml| if is_toml { toml } else { yaml })
+        }),
     }
-    let syntax = match path.extension().and_then(std::ffi::OsStr::to_str) {
-        Some("toml") => Syntax::Toml,
-        Some("yaml" | "yml" | "json") => Syntax::Yaml,
-        Some(_) | None => return Err("expected a name that ends in .toml, .yaml, .yml or .json".to_owned()),
-    };
-    let text = std::fs::read_to_string(path).map_err(|error| format!("expected to read it, but {error}"))?;
-    File::parse(&text, syntax)
 }
 
 /// The current state of a namespace, its queues and its topics.

@@ -169,7 +169,7 @@ impl Report {
         if self.health != Health::Ok {
             for (name, value) in [("owner", &self.owner), ("runbook", &self.runbook_url)] {
                 if !value.is_empty() {
-                    let _ = writeln!(text, "{name}: {value}");
+                    let _ = writeln!(text, "{name}: {}", output::one_line(value));
                 }
             }
         }
@@ -179,7 +179,7 @@ impl Report {
 
 /// The one line that monitoring systems read: the result, a text, and the figures.
 fn line(what: &str, health: Health, text: &str, figures: &[Figure]) -> String {
-    let mut line = format!("{what} {} - {text}", health.as_str());
+    let mut line = format!("{what} {} - {}", health.as_str(), output::one_line(&text.replace('|', "/")));
     let performance: Vec<String> = figures.iter().filter_map(Figure::performance).collect();
     if !performance.is_empty() {
         // Writing to a `String` cannot fail.

@@ -342,8 +342,7 @@ async fn seen(connection: &Connection) -> Result<ClusterInfo, Failure> {
     let told =
         info.members.iter().filter(|member| member.node_id != info.answered_by).map(|member| &member.client_address);
     for address in connection.addresses.iter().chain(told).filter(|address| !address.is_empty()) {
-        let other =
-            Connection { addresses: vec![address.clone()], timeout: connection.timeout.min(ASK), ..connection.clone() };
+        let other = connection.to_only(address, connection.timeout.min(ASK));
         if let Ok(client) = other.client()
             && let Ok(info) = client.admin().cluster().await
             && info.leader_id.is_some()

@@ -18,7 +18,7 @@ pub(crate) fn run(mut args: DevArgs) -> Result<Exit, Failure> {
     let config = Config::load(None, args.flags.into())
         .map_err(|error| Failure::usage(error.to_string(), "see `rail dev --help`"))?;
     ticketrail_server::init(&config)?;
-    output::say(hints(&config));
+    output::say_lines(&hints(&config));
     serve::serve(config, ticketrail_server::stop_signal())
 }
 

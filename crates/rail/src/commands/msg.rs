@@ -10,7 +10,6 @@ use clap::{Args, Subcommand};
 use ticketrail_client::{Client, MessageRef, Refusal};
 
 pub(crate) use self::look::{Seen, State, looked_at_some};
-pub(crate) use self::send::read;
 use crate::connect::Connection;
 use crate::exit::{Exit, Failure, exit_of};
 use crate::output::{self, Format};

@@ -209,7 +209,7 @@ pub(crate) fn run(args: RecoverArgs, format: Format) -> Result<Exit, Failure> {
             "start the node: it needs no other",
         ));
     }
-    output::say(warning(&survey, &card));
+    output::say_lines(&warning(&survey, &card));
     check_id(&args, &survey)?;
     let recovered = if args.accept_replay { node.recover_unchecked()? } else { node.recover()? };
     let Survey { cluster_id: recovered_from, node, .. } = survey;

@@ -4,7 +4,7 @@ mod file;
 mod list;
 mod retry;
 
-use std::io::{self, IsTerminal as _, Read as _};
+use std::io;
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
@@ -16,6 +16,7 @@ use crate::clock;
 use crate::confirm::{Sure, confirm};
 use crate::connect::Connection;
 use crate::exit::{Exit, Failure};
+use crate::input;
 use crate::output::{self, Format};
 use crate::parse;
 use crate::view::saga::SagaCard;
@@ -251,10 +252,8 @@ async fn start(client: &Client, args: Start, format: Format) -> Result<Exit, Fai
     let Start { which, input, file, content_type, search_keys, deadline_at } = args;
     let input = match (input, file) {
         (Some(input), _) if input != "-" => input.into_bytes(),
-        (_, Some(path)) if path != Path::new("-") => {
-            std::fs::read(&path).map_err(|error| file::unreadable(&path, &error))?
-        }
-        _ => stdin()?,
+        (_, Some(path)) => input::body(&path).map_err(input::as_usage)?.into(),
+        (_, None) => input::body(Path::new("-"))?.into(),
     };
     let mut call = which.of(client).start_bytes(&which.id, input);
     if let Some(content_type) = content_type {
@@ -278,13 +277,4 @@ async fn start(client: &Client, args: Start, format: Format) -> Result<Exit, Fai
         return Ok(Exit::Conflict);
     }
     Ok(Exit::Ok)
-}
-
-fn stdin() -> Result<Vec<u8>, Failure> {
-    if io::stdin().is_terminal() {
-        output::say("reading the input from the terminal; end it with Ctrl-D");
-    }
-    let mut input = Vec::new();
-    io::stdin().lock().read_to_end(&mut input)?;
-    Ok(input)
 }

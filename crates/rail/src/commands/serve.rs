@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use clap::{Args, Command};
-use ticketrail_server::config::{Age, JoinAs, Key, LogFormat, MaybeAddress, PeerList, Size};
+use ticketrail_server::config::{Age, JoinAs, Key, LogFormat, MaybeAddress, PeerList, Size, address};
 use ticketrail_server::{Config, Overrides};
 
 use crate::exit::{Exit, Failure};
@@ -13,12 +13,12 @@ use crate::output;
 
 /// Defines the flags once, for clap and for the server.
 macro_rules! flags {
-    ($($name:ident: $type:ty = $placeholder:literal,)*) => {
+    ($($name:ident: $type:ty = $placeholder:literal $(by $parser:path)?,)*) => {
         /// The flags of the server. Their help texts come from the server's list of keys.
         #[derive(Debug, Clone, Default, Args)]
         #[command(next_help_heading = "Configuration")]
         pub(crate) struct Flags {
-            $(#[arg(long, value_name = $placeholder)] pub(crate) $name: Option<$type>,)*
+            $(#[arg(long, value_name = $placeholder $(, value_parser = $parser)?)] pub(crate) $name: Option<$type>,)*
         }
 
         impl From<Flags> for Overrides {
@@ -31,10 +31,10 @@ macro_rules! flags {
 
 flags! {
     data_dir: PathBuf = "DIR",
-    listen: SocketAddr = "IP:PORT",
+    listen: SocketAddr = "IP:PORT" by address,
     name: String = "NAME",
     peers: PeerList = "NAME=HOST:PORT,…",
-    peer_listen: SocketAddr = "IP:PORT",
+    peer_listen: SocketAddr = "IP:PORT" by address,
     peer_secret_file: PathBuf = "FILE",
     peer_tls_cert_file: PathBuf = "FILE",
     peer_tls_key_file: PathBuf = "FILE",

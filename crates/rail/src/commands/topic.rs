@@ -9,11 +9,10 @@ use serde::Serialize;
 use ticketrail_client::command_line::command;
 use ticketrail_client::{Client, Error, EventFilter, NewEvent, OnFull, Published, Reason, TagCondition, TopicInfo};
 
-use crate::commands::msg;
 use crate::confirm::{Sure, confirm};
 use crate::connect::Connection;
 use crate::exit::{Exit, Failure};
-use crate::output::{self, Format, Row, distance, short};
+use crate::output::{self, Format, Row, short};
 use crate::parse;
 use crate::topology::topics::Full;
 use crate::view::topic::{TopicCard, TopicLine};
@@ -239,8 +238,11 @@ async fn mistyped(client: &Client, topic: &str) -> Result<Failure, Error> {
 
 /// The names that a person may have meant: at most one letter in four is wrong, or a part is missing.
 fn near<'a>(meant: &str, names: impl Iterator<Item = &'a str>) -> Vec<&'a str> {
-    let is_near =
-        |name: &&str| distance(name, meant) <= meant.len().div_ceil(4) || name.contains(meant) || meant.contains(*name);
+    let is_near = |name: &&str| {
+        ticketrail_input::distance(name, meant) <= meant.len().div_ceil(4)
+            || name.contains(meant)
+            || meant.contains(*name)
+    };
     names.filter(is_near).take(3).collect()
 }
 
@@ -253,8 +255,8 @@ async fn show(client: &Client, topic: &str, format: Format) -> Result<Exit, Fail
 async fn publish(client: &Client, args: Publish, format: Format) -> Result<Exit, Failure> {
     let body = match (&args.body, &args.file) {
         (Some(body), _) if body != "-" => Bytes::copy_from_slice(body.as_bytes()),
-        (_, Some(file)) => msg::read(file)?,
-        (_, None) => msg::read(Path::new("-"))?,
+        (_, Some(file)) => crate::input::body(file)?,
+        (_, None) => crate::input::body(Path::new("-"))?,
     };
     let mut event = NewEvent::new(body)
         .event_type(args.event_type.unwrap_or_default())

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use ticketrail_client::{EventFilter, OnFull, Subscription, TagCondition, TopicInfo};
 
 use super::{Action, Change, Difference};
-use crate::parse;
+use crate::settings::dependency::Span;
 
 /// The topics of a file, by name.
 pub(super) type Topics = BTreeMap<String, TopicTable>;
@@ -18,7 +18,7 @@ pub(super) type Topics = BTreeMap<String, TopicTable>;
 #[serde(deny_unknown_fields)]
 pub(super) struct TopicTable {
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    dedup_window: Option<String>,
+    dedup_window: Option<Span>,
     /// Its subscriptions, by queue.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     subscriptions: BTreeMap<String, SubscriptionTable>,
@@ -121,7 +121,7 @@ pub(crate) type FoundTopic = (TopicInfo, Vec<Subscription>);
 pub(super) fn tables(found: &[FoundTopic]) -> Topics {
     let table = |(info, subscriptions): &FoundTopic| {
         let subscriptions = subscriptions.iter().map(|it| (it.queue.clone(), SubscriptionTable::of(it)));
-        let dedup_window = Some(humantime::format_duration(info.dedup_window).to_string());
+        let dedup_window = Some(Span(info.dedup_window));
         (info.name.clone(), TopicTable { dedup_window, subscriptions: subscriptions.collect() })
     };
     found.iter().map(table).collect()
@@ -136,11 +136,9 @@ pub(super) struct Wanted {
 }
 
 impl Wanted {
-    pub(super) fn read(table: TopicTable) -> Result<Self, String> {
-        let window =
-            table.dedup_window.map(|text| parse::duration(&text).map_err(|wrong| format!("dedup_window: {wrong}")));
+    pub(super) fn read(table: TopicTable) -> Self {
         let subscriptions = table.subscriptions.into_iter().map(|(queue, table)| (queue, table.sorted()));
-        Ok(Self { dedup_window: window.transpose()?, subscriptions: subscriptions.collect() })
+        Self { dedup_window: table.dedup_window.map(|Span(window)| window), subscriptions: subscriptions.collect() }
     }
 
     /// The queues that are to be subscribed.
@@ -215,7 +213,7 @@ mod tests {
 
     fn wanted() -> Wanted {
         let mut topics: Topics = toml::from_str(FILE).expect("TOML");
-        Wanted::read(topics.remove("order-events").expect("a topic")).expect("a topic")
+        Wanted::read(topics.remove("order-events").expect("a topic"))
     }
 
     fn found(subscriptions: Vec<Subscription>) -> FoundTopic {
@@ -263,7 +261,7 @@ mod tests {
         // What is exported is no difference.
         let exported = toml::to_string(&tables(std::slice::from_ref(&there))).expect("TOML");
         let mut topics: Topics = toml::from_str(&exported).expect("TOML");
-        let same = Wanted::read(topics.remove("order-events").expect("a topic")).expect("a topic");
+        let same = Wanted::read(topics.remove("order-events").expect("a topic"));
         assert_eq!(same.changes("shop", "order-events", Some(&there), true), []);
     }
 }

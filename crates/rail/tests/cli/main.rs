@@ -3,6 +3,7 @@
 mod backups;
 mod curl;
 mod dependencies;
+mod files;
 mod find;
 mod old_scripts;
 mod old_sdk;

@@ -137,7 +137,7 @@ fn a_mistake_in_a_definition_is_named_with_its_line() {
         assert_ne!(text, ORDER, "{from}");
         server.rail_with(&["saga", "apply", "-"], &text).ends(2)
     };
-    refused("deadline: 15m", "deadline: soon").says("-:2: expected a time such as 15m");
+    refused("deadline: 15m", "deadline: soon").says("-:2: deadline: expected a duration such as 30s");
     // These the server finds.
     refused("signal: true", "signal: true, after: [nobody]").says("-:5: steps[1].after: expected names of steps");
     refused("signal: true", "signal: true, window: 1h").says("-:5: steps[1].window: expected at most");

@@ -1,4 +1,4 @@
-//! An address that can be `none`.
+//! Addresses to listen on. Some can be `none`.
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -6,6 +6,7 @@ use std::str::FromStr;
 
 use serde::de::{self, Deserialize, Deserializer};
 use serde::{Serialize, Serializer};
+use ticketrail_input::quoted;
 
 /// The text for no address. An empty text means the same.
 const NONE: &str = "none";
@@ -35,6 +36,18 @@ impl FromStr for MaybeAddress {
             },
         }
     }
+}
+
+/// Parses `IP:PORT`.
+pub fn address(text: &str) -> Result<SocketAddr, String> {
+    let wrong =
+        || format!("expected IP:PORT such as 127.0.0.1:50000, 0.0.0.0:50000 or [::]:50000, but got {}", quoted(text));
+    text.trim().parse().map_err(|_| wrong())
+}
+
+/// Reads an address that cannot be `none`.
+pub(super) fn required<'de, D: Deserializer<'de>>(deserializer: D) -> Result<SocketAddr, D::Error> {
+    address(&String::deserialize(deserializer)?).map_err(de::Error::custom)
 }
 
 impl Serialize for MaybeAddress {

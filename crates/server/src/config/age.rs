@@ -38,8 +38,7 @@ impl FromStr for Age {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let wrong = |e| format!("expected a time such as 150ms, 30s, 10m or 12h, but got {text:?}: {e}");
-        humantime::parse_duration(text.trim()).map(Age).map_err(wrong)
+        ticketrail_input::duration(text).map(Age)
     }
 }
 
@@ -62,7 +61,7 @@ impl Visitor<'_> for Text {
     type Value = Age;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("a text such as \"30s\"")
+        f.write_str("a duration such as \"30s\"")
     }
 
     fn visit_str<E: de::Error>(self, text: &str) -> Result<Age, E> {
@@ -87,7 +86,7 @@ mod tests {
         assert_eq!("150ms".parse(), Ok(Age::millis(150)));
         assert_eq!("1h 30m".parse(), Ok(Age::secs(5_400)));
         for wrong in ["", "10", "10 parsecs", "-1s"] {
-            assert!(wrong.parse::<Age>().unwrap_err().starts_with("expected a time such as"), "{wrong}");
+            assert!(wrong.parse::<Age>().unwrap_err().starts_with("expected a duration such as"), "{wrong}");
         }
         assert_eq!(Age::secs(600).to_string(), "10m");
     }

@@ -80,10 +80,11 @@ impl Config {
             format!("at least 1s, but it is {}", self.connection_idle_timeout)
         })?;
         require(self.heartbeat.as_ms() > 0, "heartbeat", || "at least 1ms, but it is 0s".to_owned())?;
-        require(self.election_timeout_min > self.heartbeat, "election_timeout_min", || {
+        // Raft counts whole milliseconds.
+        require(self.election_timeout_min.as_ms() > self.heartbeat.as_ms(), "election_timeout_min", || {
             format!("more than heartbeat, {}, but it is {}", self.heartbeat, self.election_timeout_min)
         })?;
-        require(self.election_timeout_max > self.election_timeout_min, "election_timeout_max", || {
+        require(self.election_timeout_max.as_ms() > self.election_timeout_min.as_ms(), "election_timeout_max", || {
             format!(
                 "more than election_timeout_min, {}, but it is {}",
                 self.election_timeout_min, self.election_timeout_max

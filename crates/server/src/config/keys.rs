@@ -27,12 +27,12 @@ impl Key {
 }
 
 macro_rules! keys {
-    ($($(#[doc = $doc:literal])+ $name:ident: $type:ty,)+) => {
+    ($($(#[doc = $doc:literal])+ $name:ident: $type:ty $(= $read:literal)?,)+) => {
         /// The configuration of a server.
         #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
         #[serde(deny_unknown_fields)]
         pub struct Config {
-            $($(#[doc = $doc])+ pub $name: $type,)+
+            $($(#[doc = $doc])+ $(#[serde(deserialize_with = $read)])? pub $name: $type,)+
             /// The secret that all peers share, if it comes from the variable `TICKETRAIL_PEER_SECRET` itself. It is
             /// not a key: it cannot be in a settings file or on the command line, and it is never printed.
             #[serde(skip)]
@@ -57,7 +57,7 @@ keys! {
     /// The data directory. One process uses it at a time. Its disk must keep what it has synced.
     data_dir: PathBuf,
     /// The address for clients (gRPC), as `IP:PORT`. Port 0: any free port.
-    listen: SocketAddr,
+    listen: SocketAddr = "super::address::required",
     /// The node's name among its peers. It stays the same when the disk is replaced: a node with a member's name and an
     /// empty disk replaces that member. 1 to 128 of `A-Z a-z 0-9 . _ -`. Default: the host's name.
     name: String,
@@ -67,7 +67,7 @@ keys! {
     peers: PeerList,
     /// The address for peers, as `IP:PORT`. Unused while `peers` is empty. If other machines can reach this address,
     /// peer_secret_file or peer_tls_cert_file is required.
-    peer_listen: SocketAddr,
+    peer_listen: SocketAddr = "super::address::required",
     /// A file with the secret that all peers share, 32 bytes or more; `openssl rand -hex 32` makes one. Peers refuse a
     /// node with another secret. Instead of the file, TICKETRAIL_PEER_SECRET may contain the secret itself. Empty: no
     /// secret.

@@ -1,12 +1,14 @@
 //! Combines the sources of a configuration, and reports unknown keys.
 
 use std::ffi::OsString;
-use std::fmt;
 use std::path::{Path, PathBuf};
 
-use figment::providers::{Format as _, Serialized, Toml};
+use figment::error::{Actual, Kind};
+use figment::providers::Serialized;
 use figment::value::{Dict, Map, Value};
-use figment::{Figment, Metadata, Profile, Provider};
+use figment::{Figment, Metadata, Profile, Provider, Source};
+use ticketrail_input::document::{Node, unknown_key};
+use ticketrail_input::{limits, nearest, quoted, read_file, text};
 use ticketrail_node::Secret;
 
 use super::{Config, Overrides};
@@ -39,11 +41,11 @@ const CLIENT_VARIABLES: [&str; 13] = [
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ConfigError {
     /// The file cannot be read.
-    #[error("expected to read the configuration file {}, but {reason}", path.display())]
+    #[error("the configuration file {}: {reason}", path.display())]
     File {
         /// The file.
         path: PathBuf,
-        /// The error of the operating system or the parser.
+        /// "expected …, but …", after the line if there is one.
         reason: String,
     },
     /// There is no such key.
@@ -81,14 +83,15 @@ impl Config {
         overrides: Overrides,
     ) -> Result<Self, ConfigError> {
         let mut figment = Figment::from(Serialized::defaults(Config::defaults()));
-        if let Some(path) = file {
-            figment = figment.merge(File::read(path)?);
+        let file = file.map(File::read).transpose()?;
+        if let Some(file) = &file {
+            figment = figment.merge(file);
         }
         let mut environment = Environment::read(environment)?;
         let peer_secret = environment.take_secret()?;
-        check_keys(&mut environment.values, ENVIRONMENT, variable)?;
+        check_keys(&mut environment.values, |_| ENVIRONMENT.to_owned(), variable)?;
         let figment = figment.merge(environment).merge(Serialized::defaults(overrides));
-        let mut config: Config = figment.extract_lossy().map_err(value_error)?;
+        let mut config: Config = figment.extract_lossy().map_err(|error| value_error(&error, file.as_ref()))?;
         config.peer_secret = peer_secret;
         config.check()?;
         Ok(config)
@@ -97,31 +100,38 @@ impl Config {
 
 /// The values of a TOML file, under their current keys.
 struct File {
-    metadata: Metadata,
-    layers: Map<Profile, Dict>,
+    path: PathBuf,
+    root: Node,
+    values: Dict,
 }
 
 impl File {
     fn read(path: &Path) -> Result<Self, ConfigError> {
-        let unreadable = |reason| ConfigError::File { path: path.to_path_buf(), reason };
-        std::fs::metadata(path).map_err(|error| unreadable(error.to_string()))?;
-        let toml = Toml::file_exact(path);
-        let mut layers = toml.data().map_err(|error| unreadable(error.kind.to_string()))?;
-        let origin = format!("the file {}", path.display());
-        for values in layers.values_mut() {
-            check_keys(values, &origin, str::to_owned)?;
-        }
-        Ok(Self { metadata: toml.metadata(), layers })
+        let unreadable = |reason: String| ConfigError::File { path: path.to_path_buf(), reason };
+        let bytes = read_file(path, limits::DOCUMENT).map_err(|error| unreadable(error.to_string()))?;
+        let parsed = text::decode(&bytes).and_then(|text| Node::from_toml(&text));
+        let (mut values, root) =
+            parsed.and_then(|root| Ok((root.read()?, root))).map_err(|mistake| unreadable(mistake.to_string()))?;
+        let file = Self { path: path.to_path_buf(), root, values: Dict::new() };
+        check_keys(&mut values, |key| file.origin(key), str::to_owned)?;
+        Ok(Self { values, ..file })
+    }
+
+    /// Where a key stands.
+    fn origin(&self, key: &str) -> String {
+        let old = old_names::KEYS.iter().filter(|(_, new)| *new == key).map(|(old, _)| *old);
+        let entry = std::iter::once(key).chain(old).find_map(|key| self.root.entry(key));
+        format!("the file {}{}", self.path.display(), entry.map(|entry| format!(":{}", entry.line)).unwrap_or_default())
     }
 }
 
 impl Provider for File {
     fn metadata(&self) -> Metadata {
-        self.metadata.clone()
+        Metadata::from("the file", Source::File(self.path.clone()))
     }
 
     fn data(&self) -> Result<Map<Profile, Dict>, figment::Error> {
-        Ok(self.layers.clone())
+        Ok(Map::from([(Profile::Default, self.values.clone())]))
     }
 }
 
@@ -184,16 +194,16 @@ impl Provider for Environment {
 
 /// Gives the deprecated keys of one source their new names, and refuses unknown keys. This comes before the sources are
 /// combined, so that their precedence holds for both names. `show` formats a key's name as its source writes it.
-fn check_keys(values: &mut Dict, origin: &str, show: fn(&str) -> String) -> Result<(), ConfigError> {
+fn check_keys(values: &mut Dict, origin: impl Fn(&str) -> String, show: fn(&str) -> String) -> Result<(), ConfigError> {
     for (old, new) in old_names::KEYS {
         let Some(value) = values.remove(old) else { continue };
         if *values.entry(new.to_owned()).or_insert_with(|| value.clone()) != value {
-            let (old, new) = (show(old), show(new));
+            let (origin, old, new) = (origin(old), show(old), show(new));
             let reason = format!("expected one value, but its new name {new} has another; remove {old}");
-            return Err(ConfigError::Value { key: old, origin: origin.to_owned(), reason });
+            return Err(ConfigError::Value { key: old, origin, reason });
         }
     }
-    values.keys().try_for_each(|key| known(key, origin, show))
+    values.keys().try_for_each(|key| known(key, &origin(key), show))
 }
 
 /// Refuses an unknown key.
@@ -202,49 +212,57 @@ fn known(key: &str, origin: &str, show: fn(&str) -> String) -> Result<(), Config
     if names().any(|name| name == key) {
         return Ok(());
     }
-    let nearest = names().min_by_key(|name| (!name.starts_with(key), distance(name, key))).unwrap_or_default();
+    let longer = nearest(key, names().filter(|name| name.starts_with(key)));
+    let (nearest, _) = longer.or_else(|| nearest(key, names())).unwrap_or_default();
     Err(ConfigError::UnknownKey { key: show(key), origin: origin.to_owned(), nearest: show(nearest) })
 }
 
-/// The edit distance: how many letters must be changed, added or removed to turn `a` into `b`.
-fn distance(a: &str, b: &str) -> usize {
-    let b: Vec<char> = b.chars().collect();
-    let mut row: Vec<usize> = (0..=b.len()).collect();
-    for (i, ca) in a.chars().enumerate() {
-        let mut diagonal = std::mem::replace(&mut row[0], i + 1);
-        for (j, cb) in b.iter().enumerate() {
-            let changed = diagonal + usize::from(ca != *cb);
-            diagonal = row[j + 1];
-            row[j + 1] = changed.min(diagonal + 1).min(row[j] + 1);
-        }
-    }
-    row[b.len()]
-}
-
-fn value_error(error: figment::Error) -> ConfigError {
-    let key = error.path.join(".");
-    let metadata = error.metadata.as_ref();
-    let file = metadata.and_then(|metadata| metadata.source.as_ref()).and_then(|source| source.file_path());
-    let (key, origin) = match (file, metadata) {
-        (Some(path), _) => (key, format!("the file {}", path.display())),
-        (None, Some(metadata)) if metadata.name == ENVIRONMENT => (variable(&key), ENVIRONMENT.to_owned()),
-        (None, Some(_) | None) => (key, "the configuration".to_owned()),
+fn value_error(error: &figment::Error, file: Option<&File>) -> ConfigError {
+    let key = error.path.first().cloned().unwrap_or_default();
+    let reason = reason(&error.kind);
+    let (key, origin) = match (&error.metadata, file) {
+        (Some(metadata), _) if metadata.name == ENVIRONMENT => (variable(&key), ENVIRONMENT.to_owned()),
+        (Some(Metadata { source: Some(Source::File(_)), .. }), Some(file)) => (key.clone(), file.origin(&key)),
+        (Some(_) | None, _) => (key, "the configuration".to_owned()),
     };
-    ConfigError::Value { key, origin, reason: Reason(&error.kind).to_string() }
+    ConfigError::Value { key, origin, reason }
 }
 
-/// An error as text: "expected …, but …".
-struct Reason<'a>(&'a figment::error::Kind);
-
-impl fmt::Display for Reason<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        use figment::error::Kind;
-        if let Kind::InvalidType(got, expected) | Kind::InvalidValue(got, expected) = self.0 {
-            write!(f, "expected {expected}, but got {got}")
-        } else {
-            write!(f, "{}", self.0)
-        }
+/// An error as text: "expected …, but …", without the names of Rust's types.
+fn reason(kind: &Kind) -> String {
+    if let Kind::UnknownVariant(got, known) = kind {
+        return unknown_key(got, known);
     }
+    let (Kind::InvalidType(got, expected) | Kind::InvalidValue(got, expected)) = kind else { return kind.to_string() };
+    let expected = match expected.as_str() {
+        "usize" => "a whole number from 0 on",
+        "f64" => "a number",
+        "a boolean" => "true or false",
+        "a string" | "path string" => "a text in quotes",
+        name if name.starts_with("enum ") => "a word in quotes",
+        words => words,
+    };
+    let got = match got {
+        Actual::Str(text) => quoted(text),
+        Actual::Bool(flag) => flag.to_string(),
+        Actual::Unsigned(number) => number.to_string(),
+        Actual::Signed(number) => number.to_string(),
+        Actual::Float(number) => format!("{number:?}"),
+        Actual::Seq => "a list".to_owned(),
+        Actual::Map => "a table".to_owned(),
+        Actual::Char(_)
+        | Actual::Bytes(_)
+        | Actual::Unit
+        | Actual::Option
+        | Actual::NewtypeStruct
+        | Actual::Enum
+        | Actual::UnitVariant
+        | Actual::NewtypeVariant
+        | Actual::TupleVariant
+        | Actual::StructVariant
+        | Actual::Other(_) => "something else".to_owned(),
+    };
+    format!("expected {expected}, but got {got}")
 }
 
 #[cfg(test)]
@@ -399,7 +417,7 @@ mod tests {
         let ConfigError::Value { key, origin, reason } = &error else { panic!("{error}") };
         assert_eq!(key, "flush_age");
         assert!(origin.starts_with("the file /"), "{origin}");
-        assert!(reason.contains("expected a time such as"), "{reason}");
+        assert!(reason.contains("expected a duration such as"), "{reason}");
         let error = load("", &[("TICKETRAIL_LISTEN", "here")], Overrides::default()).unwrap_err();
         let ConfigError::Value { key, origin, .. } = &error else { panic!("{error}") };
         assert_eq!((key.as_str(), origin.as_str()), ("TICKETRAIL_LISTEN", "the environment"));
@@ -412,6 +430,25 @@ mod tests {
             error.to_string().starts_with("election_timeout_min in the configuration: expected more than"),
             "{error}"
         );
+    }
+
+    #[test]
+    fn a_mistake_in_a_file_has_its_line_and_plain_words() {
+        for (line, says) in [
+            ("listen = \"localhost:50000\"", ":2: expected IP:PORT such as 127.0.0.1:50000"),
+            ("peer_listen = 50001", ":2: expected a text in quotes, but got 50001"),
+            ("max_connections = -1", ":2: expected a whole number from 0 on, but got -1"),
+            ("parked_receives = \"many\"", ":2: expected a whole number from 0 on, but got \"many\""),
+            ("console = \"perhaps\"", ":2: expected true or false"),
+            ("log_format = \"jsn\"", ":2: expected one of auto, pretty, json, but got \"jsn\"; did you mean json?"),
+            ("flush_age = \"5M\"", "minutes or months"),
+            ("lisen = 1", ":2 has \"lisen\"; did you mean \"listen\""),
+            ("peer_secret_file = \"c7a1a0f4", ": line 2: expected TOML"),
+        ] {
+            let error =
+                load(&format!("\u{feff}# node 1\r\n{line}\r\n"), &[], Overrides::default()).unwrap_err().to_string();
+            assert!(error.contains(says) && !error.contains("c7a1"), "{error}");
+        }
     }
 
     #[test]

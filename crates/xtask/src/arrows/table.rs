@@ -79,7 +79,7 @@ pub(super) const CRATES: &[Row] = &[
     },
     Row {
         package: "ticketrail-api",
-        uses: &["ticketrail-node", "ticketrail-core", "ticketrail-cron", "ticketrail-proto"],
+        uses: &["ticketrail-node", "ticketrail-core", "ticketrail-cron", "ticketrail-input", "ticketrail-proto"],
         outside: None,
         outside_in_tests: &[],
         never_reaches: &["clap", "figment"],
@@ -89,6 +89,7 @@ pub(super) const CRATES: &[Row] = &[
         uses: &[
             "ticketrail-api",
             "ticketrail-console",
+            "ticketrail-input",
             "ticketrail-node",
             "ticketrail-storage",
             "ticketrail-core",
@@ -136,7 +137,14 @@ pub(super) const CRATES: &[Row] = &[
     },
     Row {
         package: "ticketrail",
-        uses: &["ticketrail-server", "ticketrail-client", "ticketrail-outbox", "ticketrail-demo", "ticketrail-bench"],
+        uses: &[
+            "ticketrail-server",
+            "ticketrail-client",
+            "ticketrail-outbox",
+            "ticketrail-demo",
+            "ticketrail-bench",
+            "ticketrail-input",
+        ],
         outside: None,
         outside_in_tests: &[],
         never_reaches: &[],

@@ -1,19 +1,20 @@
 //! `rail msg send`.
 
-use std::io::{self, IsTerminal as _, Read as _};
+mod batches;
+mod many;
+
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use clap::Args;
 use serde::Serialize;
-use ticketrail_client::{Client, Effect, Error, First, NewMessage, Part, Refusal, Sent};
+use ticketrail_client::{Client, First, NewMessage, Refusal, Sent};
 
-use super::judge;
 use crate::exit::{Exit, Failure, Said};
+use crate::input;
 use crate::output::{self, Format, Row, timestamp};
 use crate::parse;
-use crate::view::said::SaidMessage;
 
 #[derive(Debug, Args)]
 pub(super) struct Send {
@@ -24,7 +25,7 @@ pub(super) struct Send {
     /// Read the body from a file; `-` is stdin
     #[arg(long, short = 'f', conflicts_with = "body", value_name = "FILE")]
     file: Option<PathBuf>,
-    /// Send each line of the file or of stdin as a message, without its line end; empty lines are skipped
+    /// Send each line of the file or of stdin as a message, without its line end, as it arrives; empty lines are skipped
     #[arg(long, conflicts_with = "body")]
     lines: bool,
     /// Each line is a message with all its fields, as `rail msg peek -o jsonl` prints them; flags replace fields
@@ -90,6 +91,11 @@ pub(super) struct Send {
 }
 
 impl Send {
+    /// The file to read.
+    fn file(&self) -> &Path {
+        self.file.as_deref().unwrap_or(Path::new("-"))
+    }
+
     /// Applies the flags to a message.
     fn message(&self, mut message: NewMessage) -> NewMessage {
         for (key, value) in &self.tags {
@@ -123,87 +129,6 @@ fn with<T>(message: NewMessage, said: Option<T>, set: impl FnOnce(NewMessage, T)
         Some(said) => set(message, said),
         None => message,
     }
-}
-
-/// One message of a file, with its line number, from 1.
-struct Line {
-    number: usize,
-    bytes: usize,
-    message: NewMessage,
-}
-
-/// The non-empty lines of a body, without their line ends, each with its number.
-fn lines(body: &Bytes) -> impl Iterator<Item = (usize, Bytes)> {
-    (1..)
-        .zip(body.split(|byte| *byte == b'\n'))
-        .map(|(number, line)| (number, line.strip_suffix(b"\r").unwrap_or(line)))
-        .filter(|(_, line)| !line.is_empty())
-        .map(|(number, line)| (number, body.slice_ref(line)))
-}
-
-/// The messages in a body with `--lines` or `--jsonl`.
-fn messages(args: &Send, body: &Bytes) -> Result<Vec<Line>, Failure> {
-    let read = |(number, line): (usize, Bytes)| {
-        let bytes = line.len();
-        if !args.jsonl {
-            return Ok(Line { number, bytes, message: args.message(NewMessage::new(line)) });
-        }
-        let message = SaidMessage::parse(&line).map_err(|error| {
-            let what = format!("line {number}: {error}; nothing was sent");
-            Failure::usage(what, "see what the fields are with `rail msg peek -o jsonl`")
-        })?;
-        let message = if args.without_dedup { message.dedup("") } else { message };
-        Ok(Line { number, bytes, message: args.message(message) })
-    };
-    lines(body).map(read).collect()
-}
-
-/// The failure if one line has refused all. It names that line.
-fn named(error: Error, numbers: &[usize]) -> Failure {
-    let part = error.refusal().and_then(Refusal::part);
-    let mut failure = Failure::from(error);
-    if let Some(Part::Enqueue(index)) = part
-        && let Some(number) = numbers.get(index)
-    {
-        failure.what = format!("line {number}: {}; nothing was sent", failure.what);
-    }
-    failure
-}
-
-/// The message of a list for whose sake the whole list was refused: `messages[7].priority` names the eighth.
-fn blamed(refusal: &Refusal) -> Option<usize> {
-    refusal.metadata.get("field")?.strip_prefix("messages[")?.split_once(']')?.0.parse().ok()
-}
-
-/// Says of a list that was broken off what is on the queue, so that nobody sends it twice.
-fn broken_off(error: Error, sent: Option<usize>, batch: &[usize], last: Option<usize>) -> Failure {
-    let (effect, blamed) = (error.effect(), error.refusal().and_then(blamed));
-    let mut failure = Failure::from(error);
-    let (Some(first), Some(end)) = (batch.first(), batch.last()) else { return failure };
-    if let Some(line) = blamed.and_then(|index| batch.get(index)) {
-        let sent = sent
-            .map_or("nothing was sent".to_owned(), |sent| format!("lines up to {sent} were sent, and none after them"));
-        failure.what = format!("line {line}: {}; {sent}", failure.what);
-        failure.next = Some(format!(
-            "mend line {line}, then send from line {first} on: `tail -n +{first} FILE | rail msg send …`"
-        ));
-        return failure;
-    }
-    let before = sent.map_or(String::new(), |sent| format!("lines up to {sent} were sent; "));
-    let of_batch = match effect {
-        Effect::Nothing => format!("none from line {first} on was"),
-        Effect::Unknown if last == Some(*end) => format!("of lines {first} to {end} it is not known"),
-        Effect::Unknown => format!("of lines {first} to {end} it is not known; none after them was"),
-    };
-    failure.what = format!("{before}{of_batch}: {}", failure.what);
-    failure.next = Some(match effect {
-        Effect::Nothing => format!("send the rest with `tail -n +{first} FILE | rail msg send …`"),
-        Effect::Unknown => format!(
-            "see with `rail queue show` or `rail msg peek` whether lines {first} to {end} are there, then send the rest with `tail \
-             -n +LINE FILE | rail msg send …`; lines with a dedup_id can be sent again without harm"
-        ),
-    });
-    failure
 }
 
 /// The result for one message.
@@ -301,32 +226,6 @@ fn judge_duplicate(sent: &Sent, known: &str) -> Result<Exit, Failure> {
     Ok(Exit::Ok)
 }
 
-/// The exit code for a file. It is a failure if a line added nothing and the first message with its dedup id is dead.
-fn judge_duplicates<'a>(sent: impl IntoIterator<Item = &'a Sent>) -> Result<Exit, Failure> {
-    let duplicates: Vec<&Sent> = sent.into_iter().filter(|sent| sent.duplicate).collect();
-    let dead: Vec<&Sent> = duplicates.iter().copied().filter(|sent| sent.is_dead()).collect();
-    match dead.as_slice() {
-        [] if !duplicates.is_empty() => {
-            output::say(format!("{} were not added: the queue remembers their dedup ids", duplicates.len()));
-            Ok(Exit::Ok)
-        }
-        [] => Ok(Exit::Ok),
-        [one] => judge_duplicate(one, "one message was not added: the queue remembers its dedup id"),
-        [first, ..] => Err(Failure::new(
-            Exit::Conflict,
-            format!(
-                "{} messages were not added: the queue remembers their dedup ids, and the work of the first messages with \
-                 these ids was not done",
-                dead.len()
-            ),
-            format!(
-                "see why with `rail msg get {}`, and the others' ids above; --jsonl --without-dedup adds them all the same",
-                first.message_id
-            ),
-        )),
-    }
-}
-
 impl Row for SentLine {
     const COLUMNS: &'static [&'static str] = &["ID", "SEQUENCE", "AVAILABLE", "DUPLICATE"];
 
@@ -346,110 +245,22 @@ impl Row for SentLine {
     }
 }
 
-/// Messages in one batch of `send --lines`. This and the size are well below the server's limits of 1,000 and 4 MiB.
-const BATCH_MESSAGES: usize = 500;
-const BATCH_BYTES: usize = 2 << 20;
-
 pub(super) async fn run(client: &Client, args: Send, format: Format) -> Result<Exit, Failure> {
     let queue = client.queue(&args.queue);
-    let body = match (&args.body, &args.file) {
-        (Some(body), _) if body != "-" => Bytes::copy_from_slice(body.as_bytes()),
-        (_, Some(file)) => read(file)?,
-        (_, None) => read(Path::new("-"))?,
-    };
-    if !args.lines && !args.jsonl {
-        if args.all_or_nothing {
-            return Err(Failure::usage(
-                "expected --lines or --jsonl with --all-or-nothing",
-                "one message is whole anyway",
-            ));
-        }
-        let sent = queue.send(args.message(NewMessage::new(body))).await?;
-        output::list(format, &[SentLine::new(&sent)])?;
-        let known = "nothing was added: the queue remembers this dedup id";
-        return if sent.duplicate { judge_duplicate(&sent, known) } else { Ok(Exit::Ok) };
+    if args.lines || args.jsonl {
+        return many::send(&queue, args, format).await;
     }
-    let lines = messages(&args, &body)?;
     if args.all_or_nothing {
-        let (numbers, messages) = split(lines);
-        let sent = queue.send_all_or_nothing(messages).await.map_err(|error| named(error, &numbers))?;
-        output::list(format, &sent.iter().map(SentLine::new).collect::<Vec<_>>())?;
-        return judge_duplicates(&sent);
+        return Err(Failure::usage("expected --lines or --jsonl with --all-or-nothing", "one message is whole anyway"));
     }
-    let last = lines.last().map(|line| line.number);
-    let mut results = Vec::new();
-    let mut sent = None;
-    let mut failed = None;
-    for batch in batches(lines) {
-        let (numbers, messages) = split(batch);
-        match queue.send_batch(messages).await {
-            Ok(done) => {
-                results.extend(done.results);
-                sent = numbers.last().copied();
-            }
-            Err(error) => {
-                failed = Some(broken_off(error, sent, &numbers, last));
-                break;
-            }
-        }
-    }
-    let line = |result: &Result<Sent, Refusal>| match (result, format) {
-        (Ok(sent), _) => Some(SentLine::new(sent)),
-        // For people, refusals are printed below the table.
-        (Err(_), Format::Table) => None,
-        (Err(refusal), Format::Json | Format::Jsonl) => Some(SentLine::refused(refusal)),
+    let body = match &args.body {
+        Some(body) if body != "-" => Bytes::copy_from_slice(body.as_bytes()),
+        Some(_) | None => input::body(args.file())?,
     };
-    output::list(format, &results.iter().filter_map(line).collect::<Vec<_>>())?;
-    let judged = judge(format, results.iter().map(|result| result.as_ref().err()));
-    if let Some(failure) = failed {
-        // Some lines before the failure may have been refused one by one: who sends the rest must know.
-        if let (Format::Table, Err(refused)) = (format, &judged) {
-            output::say(format!("of the lines before that: {}", refused.what));
-        }
-        return Err(failure);
-    }
-    let exit = judged?;
-    if exit == Exit::Ok { judge_duplicates(results.iter().flatten()) } else { Ok(exit) }
-}
-
-/// The line numbers, and the messages.
-fn split(lines: Vec<Line>) -> (Vec<usize>, Vec<NewMessage>) {
-    lines.into_iter().map(|line| (line.number, line.message)).unzip()
-}
-
-/// Splits the lines into batches.
-fn batches(lines: Vec<Line>) -> Vec<Vec<Line>> {
-    let (mut batches, mut bytes): (Vec<Vec<Line>>, usize) = (Vec::new(), 0);
-    for line in lines {
-        match batches.last_mut().filter(|batch| batch.len() < BATCH_MESSAGES && bytes + line.bytes <= BATCH_BYTES) {
-            Some(batch) => {
-                bytes += line.bytes;
-                batch.push(line);
-            }
-            None => {
-                bytes = line.bytes;
-                batches.push(vec![line]);
-            }
-        }
-    }
-    batches
-}
-
-/// Reads a whole file, or stdin.
-pub(crate) fn read(file: &Path) -> Result<Bytes, Failure> {
-    let mut body = Vec::new();
-    if file == Path::new("-") {
-        if io::stdin().is_terminal() {
-            output::say("reading from the terminal; Ctrl-D on an empty line ends it");
-        }
-        io::stdin().lock().read_to_end(&mut body)?;
-    } else {
-        body = std::fs::read(file).map_err(|error| {
-            let what = format!("expected to read {}, but {error}", file.display());
-            Failure::new(Exit::NotFound, what, "name another file, or `-` for stdin")
-        })?;
-    }
-    Ok(body.into())
+    let sent = queue.send(args.message(NewMessage::new(body))).await?;
+    output::list(format, &[SentLine::new(&sent)])?;
+    let known = "nothing was added: the queue remembers this dedup id";
+    if sent.duplicate { judge_duplicate(&sent, known) } else { Ok(Exit::Ok) }
 }
 
 #[cfg(test)]
@@ -503,24 +314,5 @@ mod tests {
         ] {
             assert!(parse(line).is_err(), "{line}");
         }
-    }
-
-    #[test]
-    fn empty_lines_are_no_messages() {
-        let all: Vec<_> = lines(&Bytes::from_static(b"a\n\nb\r\n")).collect();
-        assert_eq!(all, [(1, Bytes::from_static(b"a")), (3, Bytes::from_static(b"b"))]);
-    }
-
-    #[test]
-    fn a_list_that_was_broken_off_says_where_to_go_on() {
-        let (last, waited) = ("the server has gone".to_owned(), Duration::from_secs(5));
-        let batch = [501, 502, 1_000];
-        let unknown = Error::Unknown { last: last.clone(), waited };
-        let failure = broken_off(unknown, Some(500), &batch, Some(2_000));
-        let says = "lines up to 500 were sent; of lines 501 to 1000 it is not known; none after them was: ";
-        assert!(failure.what.starts_with(says), "{}", failure.what);
-        let failure = broken_off(Error::Unavailable { last, waited, reason: None }, None, &batch, Some(1_000));
-        assert!(failure.what.starts_with("none from line 501 on was: "), "{}", failure.what);
-        assert!(failure.next.is_some_and(|next| next.contains("tail -n +501")));
     }
 }

@@ -9,8 +9,8 @@ use serde::Serialize;
 use ticketrail_client::{Batch, Client, Refusal, Settled, Settlement};
 
 use super::judge;
-use super::send::read;
 use crate::exit::{Exit, Failure, Said};
+use crate::input;
 use crate::old_names::{self, Renamed};
 use crate::output::{self, Format, Row, millis, timestamp};
 use crate::parse;
@@ -42,7 +42,7 @@ impl Tokens {
         for token in self.tokens {
             match token {
                 Token::One(token) => tokens.push(token),
-                Token::Stdin => tokens.extend(words(&read(Path::new("-"))?)?),
+                Token::Stdin => tokens.extend(words(&input::text(Path::new("-"))?)?),
             }
         }
         Ok(tokens)
@@ -50,8 +50,7 @@ impl Tokens {
 }
 
 /// The tokens in a text.
-fn words(text: &[u8]) -> Result<Vec<Bytes>, Failure> {
-    let text = String::from_utf8_lossy(text);
+fn words(text: &str) -> Result<Vec<Bytes>, Failure> {
     let tokens = text.split_whitespace().enumerate().map(|(number, word)| {
         parse::token(word).map_err(|error| {
             let what = format!("token {} on stdin: {error}; nothing was settled", number + 1);
@@ -109,7 +108,7 @@ pub(super) struct Extend {
 pub(super) async fn ack(client: &Client, args: Ack, format: Format) -> Result<Exit, Failure> {
     let result = match (args.result, args.result_file) {
         (Some(text), _) => text.into(),
-        (None, Some(file)) => read(&file)?,
+        (None, Some(file)) => input::body(&file)?,
         (None, None) => Bytes::new(),
     };
     settle(client, args.tokens.read()?, format, |token| Settlement::ack_token_with(token, result.clone())).await

@@ -1,14 +1,15 @@
 //! Definitions of sagas in files.
 
 use std::collections::BTreeSet;
-use std::io;
 use std::path::{Path, PathBuf};
 
 use ticketrail_client::{Client, Error, Reason};
+use ticketrail_input::Mistake;
 
 use crate::exit::{Exit, Failure};
+use crate::input;
 use crate::output::{self, Format};
-use crate::saga_file::{Mistake, SagaFile};
+use crate::saga_file::SagaFile;
 use crate::view::saga::DefinitionLine;
 use crate::view::saga_graph;
 
@@ -63,6 +64,9 @@ async fn check(client: &Client, path: &Path, file: &SagaFile) -> Result<(), Fail
 
 /// Names what is allowed in a definition, but is hardly ever meant.
 fn advise(path: &Path, file: &SagaFile) {
+    for empty in file.empty_names() {
+        output::say(empty.in_file(path.display()));
+    }
     let steps = saga_graph::steps(file.definition.clone());
     let later = saga_graph::from_pivot_on(&steps);
     let is_last = |name: &String| !steps.iter().any(|step| step.after.contains(name));
@@ -118,24 +122,11 @@ async fn name_missing(client: &Client, path: &Path, file: &SagaFile) -> Result<(
 const HELP: &str = "what a definition can say stands in docs/how-to/run-a-saga.md";
 
 fn read(path: &Path) -> Result<SagaFile, Failure> {
-    let text = if path == Path::new("-") {
-        io::read_to_string(io::stdin().lock())?
-    } else {
-        std::fs::read_to_string(path).map_err(|error| unreadable(path, &error))?
-    };
-    SagaFile::parse(&text).map_err(|mistake| wrong(path, &mistake))
+    SagaFile::parse(&input::text(path)?).map_err(|mistake| wrong(path, &mistake))
 }
 
-pub(super) fn unreadable(path: &Path, error: &io::Error) -> Failure {
-    Failure::usage(
-        format!("expected a file that can be read, but {}: {error}", path.display()),
-        "see its name and rights",
-    )
-}
-
-/// A mistake, as compilers name one: `order.yaml:7: expected …`.
-fn wrong(path: &Path, Mistake { line, what }: &Mistake) -> Failure {
-    Failure::usage(format!("{}:{line}: {what}", path.display()), HELP)
+fn wrong(path: &Path, mistake: &Mistake) -> Failure {
+    Failure::usage(mistake.in_file(path.display()), HELP)
 }
 
 /// Adds the line to what the server says of a field.
@@ -148,7 +139,7 @@ fn refused(path: &Path, file: &SagaFile, error: Error) -> Failure {
     if let Some(field) = field {
         let said = failure.said.as_ref().map_or(failure.what.as_str(), |said| said.message());
         let what = said.trim_start_matches("definition.").to_owned();
-        failure.what = wrong(path, &Mistake { line: file.line_of(&field), what }).what;
+        failure.what = wrong(path, &Mistake::new(file.line_of(&field), what)).what;
         failure.next = Some(HELP.to_owned());
     }
     failure

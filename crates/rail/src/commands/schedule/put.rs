@@ -7,7 +7,6 @@ use bytes::Bytes;
 use clap::{Args, ValueEnum};
 use ticketrail_client::{NewEvent, NewMessage, Overlap, PutSchedule, Schedule, ScheduledSaga};
 
-use crate::commands::msg;
 use crate::exit::Failure;
 use crate::parse;
 
@@ -147,7 +146,7 @@ impl Put {
             (Some(_), Some(_)) => {
                 Err(Failure::usage("expected a body or --file, but got both", "leave one of them out"))
             }
-            (Some(file), None) => Ok((queue, msg::read(file)?)),
+            (Some(file), None) => Ok((queue, crate::input::body(file)?)),
             (None, body) => Ok((queue, Bytes::copy_from_slice(body.unwrap_or_default().as_bytes()))),
         }
     }

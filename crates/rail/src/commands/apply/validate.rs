@@ -1,0 +1,100 @@
+//! Asks the server whether it would make all changes, before the first one is made.
+
+use ticketrail_client::{Client, Code, Error, Plan, Refusal};
+
+use crate::exit::Failure;
+use crate::output;
+use crate::topology::dependencies::without_new_ones;
+use crate::topology::{Action, Change, with_new_defaults};
+
+/// The most changes that the server checks together.
+const TOGETHER: usize = 10_000;
+
+/// Fails if the server would refuse one of the changes, and names all such.
+pub(super) async fn all(client: &Client, changes: &[Change]) -> Result<(), Failure> {
+    let mut namespaces: Vec<&str> = changes.iter().map(|change| change.namespace.as_str()).collect();
+    namespaces.sort_unstable();
+    namespaces.dedup();
+    let mut refused = Vec::new();
+    for namespace in namespaces {
+        let own: Vec<&Change> = changes.iter().filter(|change| change.namespace == namespace).collect();
+        match together(&client.in_namespace(namespace), &own).await.map_err(|error| unchanged(error.into()))? {
+            Some(found) => refused.extend(found),
+            None => refused.extend(one_by_one(client, &own, changes).await?),
+        }
+    }
+    let Some((_, first)) = refused.first() else { return Ok(()) };
+    let each: String =
+        refused.iter().map(|(change, refusal)| format!("\n{}: {}", change.target(), refusal.text)).collect();
+    let what =
+        format!("nothing is changed, since the server refuses {} of {} changes:{each}", refused.len(), changes.len());
+    Err(Failure { what, ..Failure::from(Error::Refused(first.clone())) })
+}
+
+fn unchanged(failure: Failure) -> Failure {
+    Failure { what: format!("nothing is changed: {}", failure.what), ..failure }
+}
+
+type Refused<'a> = Vec<(&'a Change, Refusal)>;
+
+/// Checks the changes of one namespace, each as if those before it were made. `None`: the server cannot.
+async fn together<'a>(client: &Client, changes: &[&'a Change]) -> Result<Option<Refused<'a>>, Error> {
+    if changes.len() > TOGETHER {
+        return Ok(None);
+    }
+    let add = |plan: Plan, change: &&Change| match change.action.clone() {
+        Action::SetNamespace { defaults, auto_create } => plan.set_namespace(defaults, auto_create),
+        Action::CreateQueue { queue, settings } => plan.create_queue(queue, settings),
+        Action::UpdateQueue { queue, settings } => plan.update_queue(queue, settings),
+        Action::DeleteQueue { queue, .. } => plan.delete_queue(queue),
+        Action::PutDependency { dependency, settings, .. } => plan.put_dependency(dependency, settings),
+        Action::SetTopic { topic, dedup_window, .. } => plan.create_topic(topic, dedup_window),
+        Action::Subscribe { topic, queue, filter, on_full, .. } => plan.subscribe(topic, queue, filter, on_full),
+        Action::Unsubscribe { topic, queue } => plan.unsubscribe(topic, queue),
+    };
+    match client.admin().validate().plan(changes.iter().fold(Plan::default(), add)).await {
+        Ok(refused) => Ok(Some(refused.into_iter().filter_map(|(at, why)| Some((*changes.get(at)?, why))).collect())),
+        Err(Error::Refused(refusal)) if refusal.code == Code::Unimplemented => Ok(None),
+        Err(error) => Err(error),
+    }
+}
+
+/// Checks what a server of 0.1.0 can check.
+async fn one_by_one<'a>(client: &Client, changes: &[&'a Change], all: &[Change]) -> Result<Refused<'a>, Error> {
+    output::say(format!(
+        "only the settings of queues and namespaces are checked beforehand: the server is older than this program, or one \
+         namespace has more than {TOGETHER} changes"
+    ));
+    let mut refused = Vec::new();
+    for change in changes {
+        match would_succeed(client, change, all).await {
+            Ok(()) => {}
+            Err(Error::Refused(refusal)) => refused.push((*change, refusal)),
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(refused)
+}
+
+/// Whether a change would succeed now. `all`: the changes that are made together with it.
+async fn would_succeed(client: &Client, change: &Change, all: &[Change]) -> Result<(), Error> {
+    let admin = client.in_namespace(&change.namespace).admin();
+    let validate = admin.validate();
+    match &change.action {
+        Action::SetNamespace { defaults, auto_create } => {
+            validate.set_namespace(&change.namespace, defaults.clone(), *auto_create).await
+        }
+        Action::CreateQueue { queue, settings } => match with_new_defaults(settings, &change.namespace, all) {
+            Some(settings) => validate.create_queue(queue, without_new_ones(&settings, &change.namespace, all)).await,
+            None => Ok(()),
+        },
+        Action::UpdateQueue { queue, settings } => {
+            validate.update_queue(queue, without_new_ones(settings, &change.namespace, all)).await
+        }
+        Action::DeleteQueue { .. }
+        | Action::PutDependency { .. }
+        | Action::SetTopic { .. }
+        | Action::Subscribe { .. }
+        | Action::Unsubscribe { .. } => Ok(()),
+    }
+}
