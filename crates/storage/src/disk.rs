@@ -7,12 +7,16 @@
 //! free < low / 2         VeryLow: as Low, and settlements store next to nothing
 //! free < critical        Critical: as VeryLow, and the ballast is deleted to make room for compactions
 //! ```
+//!
+//! Some file systems, such as ZFS, reserve no blocks for a file that has not been written. There the ballast is tried once.
 
 use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
 
+use nix::errno::Errno;
 use nix::fcntl::posix_fallocate;
 use nix::sys::statvfs::statvfs;
 use parking_lot::Mutex;
@@ -75,12 +79,27 @@ pub struct DiskGuard {
     ballast: PathBuf,
     options: DiskOptions,
     free: Box<dyn FreeSpace>,
+    reserve: Reserve,
+    /// Whether the file system has shown that it reserves nothing for the ballast.
+    reserves_nothing: AtomicBool,
     state: Mutex<DiskState>,
 }
+
+/// Asks the file system for the blocks of a file of this size.
+type Reserve = fn(&File, i64) -> nix::Result<()>;
 
 impl DiskGuard {
     /// Watches the disk whose free space `free` reports, and makes a first check. `ballast` is the ballast file.
     pub fn open(ballast: &Path, options: DiskOptions, free: Box<dyn FreeSpace>) -> Result<DiskGuard, OpenError> {
+        Self::open_with(ballast, options, free, |file, size| posix_fallocate(file, 0, size))
+    }
+
+    fn open_with(
+        ballast: &Path,
+        options: DiskOptions,
+        free: Box<dyn FreeSpace>,
+        reserve: Reserve,
+    ) -> Result<DiskGuard, OpenError> {
         let least = options.critical.saturating_add(options.ballast).saturating_add(options.slack);
         if options.low < least {
             return Err(OpenError::Io {
@@ -92,7 +111,14 @@ impl DiskGuard {
                 ),
             });
         }
-        let guard = DiskGuard { ballast: ballast.to_path_buf(), options, free, state: Mutex::new(DiskState::Ok) };
+        let guard = DiskGuard {
+            ballast: ballast.to_path_buf(),
+            options,
+            free,
+            reserve,
+            reserves_nothing: AtomicBool::new(false),
+            state: Mutex::new(DiskState::Ok),
+        };
         guard.check().map_err(|error| OpenError::io("look after", ballast, &error))?;
         Ok(guard)
     }
@@ -129,15 +155,27 @@ impl DiskGuard {
 
     fn put_back_ballast(&self, free: u64) -> io::Result<()> {
         let size = self.options.ballast;
-        let whole = fs::metadata(&self.ballast)
-            .is_ok_and(|found| found.len() == size && found.blocks().saturating_mul(512) >= size);
         let fits = free >= self.options.low.saturating_add(self.options.slack).saturating_add(size);
-        if size == 0 || whole || !fits {
+        if size == 0
+            || !fits
+            || self.reserves_nothing.load(Ordering::Relaxed)
+            || is_whole(&fs::metadata(&self.ballast), size)
+        {
             return Ok(());
         }
-        match allocate(&self.ballast, size) {
+        match allocate(&self.ballast, size, self.reserve) {
+            Ok(true) => Ok(()),
+            Ok(false) => {
+                self.reserves_nothing.store(true, Ordering::Relaxed);
+                tracing::warn!(
+                    path = %self.ballast.display(),
+                    "this file system reserves no space for the ballast, so deleting it will make no room on a full disk; \
+                     keep a reserve by the file system's own means, and set ballast_bytes to 0"
+                );
+                Ok(())
+            }
             Err(error) if error.kind() == io::ErrorKind::StorageFull => self.release_ballast(),
-            other => other,
+            Err(error) => Err(error),
         }
     }
 }
@@ -157,19 +195,28 @@ impl DiskOptions {
     }
 }
 
-/// Creates a file and allocates all of its blocks.
-fn allocate(path: &Path, size: u64) -> io::Result<()> {
+/// Whether a file has this size, and blocks for all of it.
+fn is_whole(file: &io::Result<fs::Metadata>, size: u64) -> bool {
+    file.as_ref().is_ok_and(|found| found.len() == size && found.blocks().saturating_mul(512) >= size)
+}
+
+/// Creates a file and asks for all of its blocks. Returns whether it got them.
+fn allocate(path: &Path, size: u64, reserve: Reserve) -> io::Result<bool> {
     let file = File::create(path)?;
-    let size = i64::try_from(size).map_err(|_| io::Error::from(io::ErrorKind::FileTooLarge))?;
-    posix_fallocate(&file, 0, size).map_err(io::Error::from)?;
+    match reserve(&file, i64::try_from(size).map_err(|_| io::Error::from(io::ErrorKind::FileTooLarge))?) {
+        // POSIX has both for a file system that cannot do it.
+        Ok(()) | Err(Errno::EOPNOTSUPP | Errno::EINVAL) => {}
+        Err(error) => return Err(error.into()),
+    }
     file.sync_all()?;
-    files::sync_dir(files::parent(path))
+    files::sync_dir(files::parent(path))?;
+    Ok(is_whole(&file.metadata(), size))
 }
 
 #[cfg(test)]
 mod tests {
     use std::sync::Arc;
-    use std::sync::atomic::{AtomicU64, Ordering};
+    use std::sync::atomic::AtomicU64;
 
     use super::*;
 
@@ -213,6 +260,26 @@ mod tests {
         assert_eq!(look(1150 * KIB), (DiskState::Ok, true));
         guard.release_ballast().unwrap();
         assert_eq!(look(1100 * KIB), (DiskState::Ok, false));
+    }
+
+    #[test]
+    fn a_ballast_that_reserves_nothing_is_made_once() {
+        let sparse: Reserve = |file, size| nix::unistd::ftruncate(file, size);
+        let unsupported: Reserve = |_, _| Err(Errno::EOPNOTSUPP);
+        for reserve in [sparse, unsupported] {
+            let dir = tempfile::tempdir().unwrap();
+            let ballast = dir.path().join("ballast");
+            let free = Pretend(Arc::new(AtomicU64::new(5000 * KIB)));
+            let guard = DiskGuard::open_with(&ballast, OPTIONS, Box::new(free.clone()), reserve).unwrap();
+            // To make it again would empty it.
+            fs::write(&ballast, "the first").unwrap();
+            assert_eq!(guard.check().unwrap(), DiskState::Ok);
+            assert_eq!(fs::read(&ballast).unwrap(), b"the first");
+            for (bytes, state) in [(100 * KIB, DiskState::Critical), (5000 * KIB, DiskState::Ok)] {
+                free.0.store(bytes, Ordering::SeqCst);
+                assert_eq!((guard.check().unwrap(), ballast.exists()), (state, false));
+            }
+        }
     }
 
     #[test]
