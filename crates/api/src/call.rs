@@ -155,7 +155,10 @@ pub(crate) async fn ask(
     within(timeout, handle.query(query, freshness)).await
 }
 
-async fn within<T>(timeout: Duration, read: impl Future<Output = Result<T, CallError>>) -> Result<T, Refusal> {
+pub(crate) async fn within<T>(
+    timeout: Duration,
+    read: impl Future<Output = Result<T, CallError>>,
+) -> Result<T, Refusal> {
     match tokio::time::timeout(timeout, read).await {
         // A read has no outcome that could be unknown, and no request id.
         Ok(Err(CallError::Unknown)) | Err(_) => Err(Refusal::read_timeout(timeout)),

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use ticketrail_core::command::{DeleteSchedule, PauseSchedule, ScheduleRef, TriggerSchedule};
+use ticketrail_core::command::{DeleteSchedule, PauseSchedule, PutSchedule, ScheduleRef, TriggerSchedule};
 use ticketrail_core::query::ScheduleInfo;
 use ticketrail_core::{Answer, Answered, Command, Query, Rejection};
 use ticketrail_node::Handle;
@@ -41,6 +41,14 @@ impl ScheduleApi {
         let Answer::Schedules(found) = answer else { return Err(Refusal::mismatch("a schedule")) };
         Ok((found.into_iter().next(), origin))
     }
+
+    /// The expression that a schedule has, for a caller who may replace it. `None`: there is no such schedule.
+    async fn stored_expression(&self, name: ScheduleRef, timeout: Duration) -> Result<Option<String>, Refusal> {
+        let put = Command::PutSchedule(PutSchedule { schedule: Some(name.clone()), ..PutSchedule::default() });
+        let (answer, _) = call::within(timeout, self.handle.query_to_check(&put, Query::Schedule(name))).await?;
+        let Answer::Schedules(found) = answer else { return Err(Refusal::mismatch("a schedule")) };
+        Ok(found.into_iter().next().map(|info| info.settings.expression))
+    }
 }
 
 #[tonic::async_trait]
@@ -53,8 +61,11 @@ impl ScheduleService for ScheduleApi {
         let timeout = asker.timeout;
         let v1::PutScheduleRequest { request_id, namespace, schedule, settings } = request.into_inner();
         let name = field::schedule(namespace, schedule)?;
+        let expression = settings.as_ref().map(|settings| settings.expression.clone()).unwrap_or_default();
+        let is_ambiguous = self.handle.run_apart(move || schedule::is_ambiguous(&expression)).await;
+        let stored = if is_ambiguous { self.stored_expression(name.clone(), timeout).await? } else { None };
         let (api, now, of) = (self.settings, self.handle.cluster_time(), name.clone());
-        let put = self.handle.run_apart(move || schedule::put(&api, of, settings, now)).await?;
+        let put = self.handle.run_apart(move || schedule::put(&api, of, settings, stored.as_deref(), now)).await?;
         let Changed { position, answered } =
             audit::propose(&self.handle, Command::PutSchedule(put), request_id, asker).await?;
         let Answered::SchedulePut(put) = answered else { return Err(Refusal::mismatch("a schedule stored").into()) };

@@ -228,6 +228,16 @@ impl Handle {
         }
     }
 
+    /// Answers a query that is needed to check `command`. The client must be allowed that change, and need not be allowed the
+    /// query, so the answer is not for its eyes.
+    pub async fn query_to_check(&self, command: &Command, query: Query) -> Result<(Answer, Origin), CallError> {
+        if let Some(guard) = &self.guard {
+            guard.change(command)?;
+            guard.take_read(&query, self.now())?;
+        }
+        self.groups.query(self.source, self.group, query, Freshness::Linearizable).await
+    }
+
     /// Answers a query. A message that the client may not see looks like one that does not exist.
     pub async fn query(&self, query: Query, freshness: Freshness) -> Result<(Answer, Origin), CallError> {
         let Some(guard) = &self.guard else {

@@ -5,7 +5,7 @@ mod target;
 use ticketrail_core::command::{Overlap, PutSchedule, ScheduleRef, ScheduleSettings, ScheduleTarget};
 use ticketrail_core::query::{RunInfo, RunOutcome, ScheduleInfo};
 use ticketrail_core::{Timestamp, limits};
-use ticketrail_cron::Timing;
+use ticketrail_cron::{Ambiguity, Timing, TimingError};
 use ticketrail_proto::v1;
 
 use super::field::{self, at_most, timestamp_of_ms};
@@ -20,11 +20,18 @@ pub(crate) const NEXT_RUNS: usize = 5;
 /// The time zone of an expression that names none.
 const UTC: &str = "UTC";
 
-/// The command that stores a schedule at `now`.
+/// Whether an expression means what it does only for a schedule that has it already.
+pub(crate) fn is_ambiguous(expression: &str) -> bool {
+    expression.trim().len() <= limits::FIELD_BYTES && Ambiguity::of(expression).is_some()
+}
+
+/// The command that stores a schedule at `now`. `stored` is the expression that the schedule has. It may keep that one even if
+/// it [is ambiguous](is_ambiguous): a deployment stores its schedules again and again.
 pub(crate) fn put(
     api: &Settings,
     schedule: ScheduleRef,
     wire: Option<v1::ScheduleSettings>,
+    stored: Option<&str>,
     now: Timestamp,
 ) -> Result<PutSchedule, FieldError> {
     let v1::ScheduleSettings { expression, time_zone, overlap, catch_up, start, end, target } =
@@ -35,7 +42,8 @@ pub(crate) fn put(
         None => Ok(0),
     };
     let (start_ms, end_ms) = (time("start", start)?, time("end", end)?);
-    let (expression, time_zone) = (expression.trim().to_owned(), named(time_zone));
+    let (expression, time_zone) = (expression.trim(), named(time_zone));
+    let expression = if stored == Some(expression) { expression.to_owned() } else { admit("settings.", expression)? };
     let mut timing = timing("settings.", &expression, &time_zone, start_ms)?;
     let counted_from_ms = if start_ms == 0 && timing.counts_from_start() { now.0 } else { 0 };
     if counted_from_ms != 0 {
@@ -71,12 +79,20 @@ fn named(time_zone: String) -> String {
     if time_zone.is_empty() { UTC.to_owned() } else { time_zone }
 }
 
-/// Reads an expression from the message whose fields begin with `at`.
-fn timing(at: &str, expression: &str, time_zone: &str, start_ms: u64) -> Result<Timing, FieldError> {
+/// Checks a new expression in the message whose fields begin with `at`. Returns it as it is to be stored.
+fn admit(at: &str, expression: &str) -> Result<String, FieldError> {
     at_most(format_args!("{at}expression"), "bytes", expression.len(), limits::FIELD_BYTES)?;
+    ticketrail_cron::admit(expression).map_err(|error| wrong(at, &error))
+}
+
+/// Reads an expression that is stored or admitted.
+fn timing(at: &str, expression: &str, time_zone: &str, start_ms: u64) -> Result<Timing, FieldError> {
     at_most(format_args!("{at}time_zone"), "bytes", time_zone.len(), limits::FIELD_BYTES)?;
-    Timing::new(expression, time_zone, start_ms)
-        .map_err(|error| FieldError::new(format!("{at}{}", error.field()), error.to_string()))
+    Timing::new(expression, time_zone, start_ms).map_err(|error| wrong(at, &error))
+}
+
+fn wrong(at: &str, error: &TimingError) -> FieldError {
+    FieldError::new(format!("{at}{}", error.field()), error.to_string())
 }
 
 fn overlap_of(wire: i32, target: &ScheduleTarget) -> Result<Overlap, FieldError> {
@@ -123,7 +139,7 @@ pub(crate) fn preview(
     count: usize,
     now: Timestamp,
 ) -> Result<Vec<prost_types::Timestamp>, FieldError> {
-    let expression = expression.trim();
+    let expression = &admit("", expression.trim())?;
     let mut timing = timing("", expression, &named(time_zone), 0)?;
     if timing.counts_from_start() {
         timing = self::timing("", expression, UTC, now.0)?;
@@ -245,8 +261,12 @@ mod tests {
     }
 
     fn read(wire: v1::ScheduleSettings) -> Result<PutSchedule, FieldError> {
+        read_over(None, wire)
+    }
+
+    fn read_over(stored: Option<&str>, wire: v1::ScheduleSettings) -> Result<PutSchedule, FieldError> {
         let name = ScheduleRef { namespace: "default".into(), name: "hourly".into() };
-        put(&Settings::default(), name, Some(wire), Timestamp(NOON))
+        put(&Settings::default(), name, Some(wire), stored, Timestamp(NOON))
     }
 
     /// The schedule that a command has stored.
@@ -349,6 +369,27 @@ mod tests {
         later.start = Some(timestamp_of_ms(NOON + HOUR));
         let put = read(later).unwrap();
         assert_eq!((put.start_ms, put.next_ms), (0, NOON + HOUR));
+    }
+
+    #[test]
+    fn only_a_schedule_that_has_an_ambiguous_expression_may_keep_it() {
+        // It is a Thursday, and the third Saturday is the 17th.
+        for (expression, next_ms) in [("0 0 12 ? * 6#3", NOON + 16 * 24 * HOUR), ("@every 60M", NOON + HOUR)] {
+            assert!(is_ambiguous(expression));
+            let again = read_over(Some(expression), wire(&format!(" {expression}"))).unwrap();
+            assert_eq!((again.next_ms, again.settings.unwrap().expression.as_str()), (next_ms, expression));
+            for stored in [None, Some("0 0 12 ? * 6#2")] {
+                let refusal = read_over(stored, wire(expression)).unwrap_err();
+                assert!(refusal.field == "settings.expression" && refusal.reason.contains("is ambiguous; write"));
+            }
+            assert_eq!(preview(expression, String::new(), 1, Timestamp(NOON)).unwrap_err().field, "expression");
+        }
+        // A stored one runs every day, a new one on Mondays.
+        let mondays = "0 12 */1 * MON";
+        assert!(is_ambiguous(mondays));
+        assert_eq!(read_over(Some(mondays), wire(mondays)).unwrap().next_ms, NOON + 24 * HOUR);
+        let new = read(wire(mondays)).unwrap();
+        assert_eq!((new.next_ms, new.settings.unwrap().expression.as_str()), (NOON + 4 * 24 * HOUR, "0 12 * * MON"));
     }
 
     #[test]

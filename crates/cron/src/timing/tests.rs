@@ -93,6 +93,7 @@ fn with_any_hour_real_time_counts() {
         every_two,
         ["10-25T00:00:00+02:00", "10-25T02:00:00+02:00", "10-25T02:00:00+01:00", "10-25T04:00:00+01:00"]
     );
+    assert_eq!(times("0 0 0/2 * * ?", "Europe/Berlin", "2026-10-25T00:00", 4), every_two);
     let lord_howe = times("*/20 * * * *", "Australia/Lord_Howe", "2026-10-04T01:40", 3);
     assert_eq!(lord_howe, ["10-04T01:40:00+10:30", "10-04T02:40:00+11:00", "10-04T03:00:00+11:00"]);
 }
@@ -146,7 +147,7 @@ fn a_refusal_says_what_is_wrong() {
     ] {
         assert_eq!(Timing::new(expression, "UTC", 0).unwrap_err().to_string(), text);
     }
-    for expression in ["", "* * * *", "* * * * * * *", "@reboot", "tomorrow"] {
+    for expression in ["", "* * * *", "* * * * * * * *", "@reboot", "tomorrow"] {
         let error = Timing::new(expression, "UTC", 0).unwrap_err();
         assert_eq!(error, TimingError::Shape(expression.to_owned()), "{expression}");
     }
@@ -158,6 +159,18 @@ fn a_refusal_says_what_is_wrong() {
     assert_eq!(error.field(), "time_zone");
     assert!(Timing::new("@daily", "", 0).is_err());
     assert!(Timing::new("@daily", "../../etc/passwd", 0).is_err());
+}
+
+#[test]
+fn a_hint_names_no_zone_with_other_times() {
+    for offset in ["GMT+2", "gmt-5", "UTC+2", "+02:00", "UTC-03:30", "Etc/UTC+1"] {
+        assert_eq!(Timing::new("@daily", offset, 0).unwrap_err(), TimingError::Offset(offset.to_owned()));
+    }
+    for (zone, hint) in [("WEST", None), ("ACT", None), ("Central", Some("Canada/Central or US/Central"))] {
+        let expected = TimingError::Zone { got: zone.to_owned(), hint: hint.map(str::to_owned) };
+        assert_eq!(Timing::new("@daily", zone, 0).unwrap_err(), expected);
+    }
+    assert_eq!(times("@daily", "Etc/GMT-2", "2026-07-01T00:00", 1), ["07-01T00:00:00+02:00"]);
 }
 
 fn expression() -> impl Strategy<Value = String> {

@@ -33,7 +33,7 @@ enum Verb {
     Dependencies(dependencies::Dependencies),
     /// Check for sagas that need a person, or that have not ended for too long
     Sagas(sagas::Sagas),
-    /// Check for schedules that are paused, overdue or over, whose last run failed, or whose target is missing
+    /// Check for schedules that are paused, overdue, over or ambiguous, whose last run failed, or whose target is missing
     Schedules(schedules::Schedules),
 }
 

@@ -5,6 +5,7 @@ use std::time::SystemTime;
 use serde::Serialize;
 use ticketrail_client::saga::SagaKey;
 use ticketrail_client::{ScheduleInfo, ScheduleRun, ScheduleTarget, Triggered};
+use ticketrail_cron::Ambiguity;
 
 use super::queue::{PauseView, marked};
 use crate::output::{Card, Row, cut, timestamp};
@@ -294,6 +295,7 @@ impl Card for ScheduleCard {
         if let Some(pause) = &self.pause {
             fields.push(("paused", pause.text()));
         }
+        fields.extend(Ambiguity::of(&self.expression).map(|ambiguity| ("ambiguous", ambiguity.to_string())));
         fields.extend([
             ("started ever", self.started.to_string()),
             ("skipped ever", self.skipped.to_string()),

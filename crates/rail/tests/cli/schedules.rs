@@ -87,6 +87,20 @@ fn a_check_names_the_schedules_with_a_problem() {
 }
 
 #[test]
+fn an_ambiguous_expression_is_refused_with_spellings_that_are_taken() {
+    let server = Server::start(&[]);
+    let put = |expression: &str| server.rail(&["schedule", "put", "report", expression, "reports", "-o", "json"]);
+    for (ambiguous, spelling) in [("0 0 9 ? * 2-6", "0 0 9 ? * MON-FRI"), ("@every 5M", "@every 5m")] {
+        put(ambiguous).ends(2).says(spelling);
+        server.rail(&["schedule", "next", "--expression", ambiguous]).ends(2).says(spelling);
+        assert_eq!(put(spelling).ends(0).json()["expression"], spelling);
+    }
+    assert_eq!(put("0 0/15 * * * ? *").ends(0).json()["expression"], "0 0/15 * * * ? *");
+    put("CRON_TZ=Europe/Berlin 30 2 * * *").ends(2).says("--time-zone");
+    server.rail(&["check", "schedules"]).ends(0);
+}
+
+#[test]
 fn a_wrong_expression_is_told_what_one_looks_like() {
     let server = Server::start(&[]);
     for wrong in ["0 25 * * *", "tomorrow", "0 0 31 4,6,9,11 *"] {

@@ -24,6 +24,7 @@ pub(super) struct Row {
 ///   └──► client ──► proto          api, node ──► proto, cron
 /// rail, server, api, cron ──► input: what people save and type has one meaning (record 0056)
 /// server ──► console ──► client: the console is a client like any other (record 0028)
+/// rail ──► cron: it names the ambiguous expressions of stored schedules (record 0055)
 /// rail ──► outbox ──► client;  rail, peers ──► bench ──► client (record 0035)
 /// quickcart ──► client: the example is a client like any other;  rail, quickcart ──► demo (record 0024)
 /// cluster-tests ──► client, audit, disk, demo; and storage, core, node to open the directory of a stopped node;  peers ──► client
@@ -44,8 +45,8 @@ pub(super) const CRATES: &[Row] = &[
     },
     Row {
         package: "ticketrail-cron",
-        uses: &[],
-        outside: Some(&["croner", "humantime", "jiff", "thiserror"]),
+        uses: &["ticketrail-input"],
+        outside: Some(&["croner", "jiff", "thiserror"]),
         outside_in_tests: &["proptest"],
         never_reaches: &["tokio", "tonic", "librocksdb-sys"],
     },
@@ -136,7 +137,14 @@ pub(super) const CRATES: &[Row] = &[
     },
     Row {
         package: "ticketrail",
-        uses: &["ticketrail-server", "ticketrail-client", "ticketrail-outbox", "ticketrail-demo", "ticketrail-bench"],
+        uses: &[
+            "ticketrail-server",
+            "ticketrail-client",
+            "ticketrail-outbox",
+            "ticketrail-demo",
+            "ticketrail-bench",
+            "ticketrail-cron",
+        ],
         outside: None,
         outside_in_tests: &[],
         never_reaches: &[],

@@ -6,6 +6,7 @@ use std::time::{Duration, SystemTime};
 use clap::Args;
 use serde::Serialize;
 use ticketrail_client::{Client, Error, Reason, RunOutcome, ScheduleInfo, ScheduleTarget};
+use ticketrail_cron::Ambiguity;
 
 use super::{Figure, Health, count, line, print};
 use crate::connect::Connection;
@@ -39,6 +40,9 @@ struct Thresholds {
     /// A pause is no problem
     #[arg(long)]
     allow_paused: bool,
+    /// An expression that other schedulers read differently is no problem
+    #[arg(long)]
+    allow_ambiguous: bool,
 }
 
 /// What is wrong with a schedule.
@@ -92,7 +96,10 @@ async fn look(connection: &Connection, args: &Schedules) -> Result<(usize, Vec<P
             None => problem(schedule, &args.thresholds, now),
             missing => missing,
         };
-        problems.extend(problem.map(|text| Problem { schedule: schedule.name.clone(), text }));
+        let texts: Vec<String> = problem.into_iter().chain(ambiguity(schedule, &args.thresholds)).collect();
+        if !texts.is_empty() {
+            problems.push(Problem { schedule: schedule.name.clone(), text: texts.join(", and ") });
+        }
     }
     Ok((schedules.len(), problems))
 }
@@ -148,6 +155,12 @@ fn problem(schedule: &ScheduleInfo, thresholds: &Thresholds, now: SystemTime) ->
     last.outcome.is_failure().then(|| format!("its last run failed: {}", last.outcome.as_str()))
 }
 
+/// Says so if the expression of a schedule may have been meant otherwise than it runs.
+fn ambiguity(schedule: &ScheduleInfo, thresholds: &Thresholds) -> Option<String> {
+    let ambiguity = Ambiguity::of(&schedule.expression).filter(|_| !thresholds.allow_ambiguous)?;
+    Some(format!("{:?} is ambiguous: {ambiguity}", schedule.expression))
+}
+
 /// How many problems the line names.
 const NAMED: usize = 5;
 
@@ -183,8 +196,14 @@ mod tests {
 
     use super::*;
 
-    const THRESHOLDS: Thresholds =
-        Thresholds { warn: 1, crit: Some(7), overdue: Duration::from_secs(60), skipped: 3, allow_paused: false };
+    const THRESHOLDS: Thresholds = Thresholds {
+        warn: 1,
+        crit: Some(7),
+        overdue: Duration::from_secs(60),
+        skipped: 3,
+        allow_paused: false,
+        allow_ambiguous: false,
+    };
 
     /// A time that many seconds after noon.
     fn at(seconds: u64) -> SystemTime {
@@ -241,6 +260,20 @@ mod tests {
         let paused = ScheduleInfo { pause: Some(pause), ..ended };
         assert_eq!(said(&paused, 0).as_deref(), Some("paused by kim: holidays"));
         assert_eq!(problem(&paused, &Thresholds { allow_paused: true, ..THRESHOLDS }, at(0)), None);
+    }
+
+    #[test]
+    fn an_ambiguous_expression_is_named_with_its_spellings() {
+        let fine = schedule(RunOutcome::Acked, 1);
+        assert_eq!(ambiguity(&fine, &THRESHOLDS), None);
+        let quartz = ScheduleInfo { expression: "0 0 9 ? * 2-6".to_owned(), ..fine };
+        assert_eq!(
+            ambiguity(&quartz, &THRESHOLDS).as_deref(),
+            Some(
+                r#""0 0 9 ? * 2-6" is ambiguous: it runs as "0 0 9 ? * TUE-SAT", but may mean "0 0 9 ? * MON-FRI" (as in Quartz)"#
+            )
+        );
+        assert_eq!(ambiguity(&quartz, &Thresholds { allow_ambiguous: true, ..THRESHOLDS }), None);
     }
 
     #[test]
