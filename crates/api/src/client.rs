@@ -11,7 +11,7 @@ use std::task::{Context, Poll};
 
 use ticketrail_core::limits;
 use ticketrail_node::Handle;
-use ticketrail_node::call::Observer;
+use ticketrail_node::call::{Observer, Requester};
 use ticketrail_proto::metadata;
 use tonic::body::Body;
 use tonic::codegen::http::HeaderMap;
@@ -47,8 +47,9 @@ pub(crate) fn identify(
     let Some(access) = access else { return Ok((node.for_client(address(extensions), None), None)) };
     let (client, identity) = access.client(headers, extensions.get::<CertificateNames>())?;
     let known = CallerIdentity { name: identity.name.as_str().into(), is_operator: identity.is_operator() };
+    let requester = Requester::identity(&identity.name);
     let client = client.begin_call(identity, node.now())?;
-    Ok((node.for_client(address(extensions), Some(Arc::new(client))), Some(known)))
+    Ok((node.for_client(address(extensions), Some(Arc::new(client))).counted_for(&requester), Some(known)))
 }
 
 fn address(extensions: &Extensions) -> Option<SocketAddr> {

@@ -225,14 +225,13 @@ impl Refusal {
 
     /// Too many receives of this address wait for messages.
     pub(crate) fn too_many_receives() -> Self {
-        let text = "expected fewer receives at one time from your address, but half of all places are yours; end some, or retry";
+        let text = "expected fewer receives at one time from your identity or address, but half of all places are yours; end some, or retry";
         Self::new(Code::ResourceExhausted, reason::RATE_LIMITED, text).retry_after(RATE_RETRY)
     }
 
     /// Too many streams are open, of this address or in all.
     pub(crate) fn too_many_streams() -> Self {
-        let text =
-            "expected fewer open streams, but your address or this server has as many as it may; end some, or retry";
+        let text = "expected fewer open streams, but your identity, your address or this server has as many as it may; end some, or retry";
         Self::new(Code::ResourceExhausted, reason::RATE_LIMITED, text).retry_after(RATE_RETRY)
     }
 

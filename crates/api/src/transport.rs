@@ -34,13 +34,13 @@ use tonic::codegen::{Service, http};
 use tower::Layer;
 
 use crate::status::Refusal;
-use crate::{leases, parse_timeout, status};
+use crate::{Access, leases, parse_timeout, status};
 
 use self::decoded_size::{DecodedSize, Types};
 use self::incoming::WholeMessages;
 use self::inflate::{Inflated, Inflater};
 pub(crate) use self::memory::{Held, Outbox, Receiving};
-pub use self::memory::{Memory, Share};
+pub use self::memory::{Memory, Partial, Share};
 pub(crate) use self::requests::{InProgress, Requests, memory_with};
 pub use self::spawner::Spawner;
 
@@ -70,6 +70,7 @@ pub struct TransportLayer {
     memory: Memory,
     methods: Arc<Methods>,
     inflater: Arc<Inflater>,
+    access: Option<Access>,
 }
 
 impl TransportLayer {
@@ -99,7 +100,12 @@ impl TransportLayer {
                 }
             }
         }
-        Ok(Self { memory, methods: Arc::new(methods), inflater: Arc::default() })
+        Ok(Self { memory, methods: Arc::new(methods), inflater: Arc::default(), access: None })
+    }
+
+    /// With `access`, a call that proves an identity counts for it, and not for its address.
+    pub fn with_access(self, access: Option<Access>) -> Self {
+        Self { access, ..self }
     }
 }
 
@@ -133,14 +139,14 @@ where
     }
 
     fn call(&mut self, mut request: http::Request<Body>) -> Self::Future {
-        let share = match request.extensions().get::<Share>() {
-            Some(share) => share.clone(),
-            None => {
-                let share = self.layer.memory.share(None);
-                request.extensions_mut().insert(share.clone());
-                share
-            }
-        };
+        let mut share = request.extensions_mut().remove::<Share>().unwrap_or_else(|| self.layer.memory.share(None));
+        // A stranger counts for its address, until its service refuses it.
+        if let Some(access) = &self.layer.access
+            && let Ok((_, identity)) = access.client(request.headers(), request.extensions().get())
+        {
+            share = share.for_identity(&identity.name);
+        }
+        request.extensions_mut().insert(share.clone());
         // Clients accept compressed answers by default. But only a client that compresses its own requests needs them.
         if !request.headers().contains_key("grpc-encoding") {
             request.headers_mut().remove("grpc-accept-encoding");

@@ -1,6 +1,6 @@
 //! The types of calls to a node and of the answers.
 //!
-//! `caller`: tells clients apart.
+//! `caller`: tells clients apart. `requester`: whom a call counts for in shared limits.
 //! `sessions`: the node's own sessions, for calls without a request id. `refusals`: counts refused calls for the metrics. `guard`:
 //! what a client may do. `quota`: how much. `observer`: gets each command of a client and its outcome, for traces.
 
@@ -9,6 +9,7 @@ pub(crate) mod guard;
 pub(crate) mod observer;
 pub(crate) mod quota;
 pub(crate) mod refusals;
+pub(crate) mod requester;
 pub(crate) mod sessions;
 
 use std::time::Duration;
@@ -20,6 +21,7 @@ use ticketrail_core::{Command, Rejection, Reply, RequestId};
 pub use self::guard::{Denied, Guard};
 pub use self::observer::{Observer, Outcome, WhenDone};
 pub use self::quota::{Creation, OverQuota, Refuse, Turns};
+pub use self::requester::{Requester, network};
 
 /// A command to put through the log.
 #[derive(Debug, Clone)]

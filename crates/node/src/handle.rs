@@ -1,7 +1,7 @@
 //! How callers reach a node.
 
 use std::future::pending;
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,15 +9,13 @@ use bytes::Bytes;
 use ticketrail_core::admission::is_about_a_session;
 use ticketrail_core::command::{QueueRef, SingletonRef};
 use ticketrail_core::reply::SingletonLease;
-use ticketrail_core::{
-    Answer, Command, GroupId, LeaseToken, MessageId, Query, QueueId, RequestId, Timestamp, share_of,
-};
+use ticketrail_core::{Answer, Command, GroupId, LeaseToken, MessageId, Query, QueueId, RequestId, Timestamp};
 
 use crate::call::caller::Source;
 use crate::call::refusals::Refused;
 use crate::call::{
     AcquireCall, Acquired, Call, CallError, Deliveries, Denied, Done, Freshness, Guard, Observer, Origin, Outcome,
-    ReceiveCall, WhenDone,
+    ReceiveCall, Requester, WhenDone,
 };
 use crate::membership::{ChangeError, MemberChange};
 use crate::peer::members::ClusterView;
@@ -79,8 +77,14 @@ impl Handle {
     /// A handle to the same node, for the client at `address`. `guard` decides what that client may do; `None`: it may do
     /// everything.
     pub fn for_client(&self, address: Option<SocketAddr>, guard: Option<Arc<dyn Guard>>) -> Self {
-        let source = address.map(|address| Source { share: share_at(address.ip()), port: address.port().into() });
+        let source =
+            address.map(|address| Source { share: Requester::at(address.ip()).share(), port: address.port().into() });
         Self { source: source.unwrap_or_default(), guard, ..Self::new(self.groups.clone()) }
+    }
+
+    /// The same handle. Its calls count for `requester` in shared limits, and not for the client's address.
+    pub fn counted_for(self, requester: &Requester) -> Self {
+        Self { source: Source { share: requester.share(), ..self.source }, ..self }
     }
 
     /// The same handle. From now on, `observer` gets its changes and receives.
@@ -370,14 +374,5 @@ impl Handle {
                 _ = self.first().broken.wait() => {}
             }
         }
-    }
-}
-
-/// The share of the limits to which a client address belongs. For IPv6 only the network counts, since each customer has a
-/// whole network.
-fn share_at(address: IpAddr) -> u32 {
-    match address.to_canonical() {
-        IpAddr::V4(address) => share_of(&address.octets()),
-        IpAddr::V6(address) => share_of(&(address.to_bits() >> 64).to_be_bytes()),
     }
 }

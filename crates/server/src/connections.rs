@@ -7,6 +7,7 @@
 //!
 //! - `files`: the limit of open files, and the share of each port;
 //! - `line`: the state of one connection;
+//! - `places`: the calls of the HTTP port, of which those that wait must leave room for the others;
 //! - `incoming`: connections as they are accepted;
 //! - `serve`: one task for each connection, so that an idle one can be closed gracefully;
 //! - `calls`: the calls of a connection run in that task too;
@@ -17,18 +18,20 @@ mod files;
 mod incoming;
 mod line;
 mod overflow;
+mod places;
 mod serve;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::ops::Bound;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
 use ticketrail_api::Memory;
 use ticketrail_node::Clock;
+use ticketrail_node::call::network;
 use tokio::time::Instant;
 
 pub(crate) use self::calls::CallSet;
@@ -36,10 +39,12 @@ pub(crate) use self::files::Ports;
 pub(crate) use self::incoming::{Connection, Incoming, Whence};
 pub(crate) use self::line::Calling;
 pub(crate) use self::overflow::Overflow;
+pub(crate) use self::places::{Place, Stay};
 pub(crate) use self::serve::{Ending, each, until_closed};
 
 use self::line::Line;
 use self::overflow::Budget;
+use self::places::Places;
 use crate::listen::Port;
 
 /// How far the limit may be passed for a moment. Connections that are closed are gone only after their tasks have run.
@@ -90,7 +95,13 @@ pub(crate) struct Connections {
     /// The port.
     pub(crate) port: Port,
     /// The most connections at one time.
-    pub(crate) most: usize,
+    most: usize,
+    /// The same at this time. It is less while another port needs the files.
+    room: AtomicUsize,
+    /// How many of them are kept for probes, for calls that do not wait, and for requesters with few calls.
+    reserve: usize,
+    /// The port that may use the files that this one does not, and the files of both.
+    borrower: Option<(Arc<Connections>, usize)>,
     /// How long a connection may be without a call.
     idle_timeout: Duration,
     clock: Clock,
@@ -99,6 +110,7 @@ pub(crate) struct Connections {
     overflowed: AtomicU64,
     closed: [AtomicU64; Why::ALL.len()],
     lines: Mutex<Lines>,
+    places: Mutex<Places>,
 }
 
 #[derive(Debug, Default)]
@@ -120,9 +132,16 @@ struct Lines {
 impl Connections {
     /// Starts without connections. Each new one gets a share of `memory`.
     pub(crate) fn new(port: Port, most: usize, idle_timeout: Duration, memory: Memory) -> Arc<Self> {
-        Arc::new(Self {
+        Arc::new(Self::alone(port, most, idle_timeout, memory))
+    }
+
+    fn alone(port: Port, most: usize, idle_timeout: Duration, memory: Memory) -> Self {
+        Self {
             port,
             most,
+            room: AtomicUsize::new(most),
+            reserve: 0,
+            borrower: None,
             idle_timeout,
             clock: Clock::system(),
             memory,
@@ -130,7 +149,43 @@ impl Connections {
             overflowed: AtomicU64::new(0),
             closed: [const { AtomicU64::new(0) }; Why::ALL.len()],
             lines: Mutex::default(),
-        })
+            places: Mutex::default(),
+        }
+    }
+
+    /// The ports for gRPC and for HTTP, with `files` for both. Each may have `most` connections, and HTTP a `reserve` more. If the files
+    /// are too few for that, HTTP has those that gRPC does not need, and always its reserve.
+    fn sharing(files: usize, most: usize, reserve: usize, idle_timeout: Duration, memory: &Memory) -> [Arc<Self>; 2] {
+        let http = Arc::new(Self { reserve, ..Self::alone(Port::Http, most + reserve, idle_timeout, memory.clone()) });
+        let clients = Self::alone(Port::Clients, most, idle_timeout, memory.clone());
+        [Arc::new(Self { borrower: Some((http.clone(), files)), ..clients }), http]
+    }
+
+    /// The most connections at this time.
+    pub(crate) fn room(&self) -> usize {
+        self.room.load(Ordering::Relaxed)
+    }
+
+    /// Gives the other port the files that are left beside so many `open` connections.
+    fn lend(&self, open: usize) {
+        let Some((borrower, files)) = &self.borrower else { return };
+        let room = files.saturating_sub(open).clamp(borrower.reserve, borrower.most);
+        if room < borrower.room.swap(room, Ordering::Relaxed) && borrower.give_back(room) {
+            borrower.count(Why::MadeRoom);
+        }
+    }
+
+    /// Closes a connection if there are too many for `room`, or if too many of them wait. Returns whether it did.
+    fn give_back(&self, room: usize) -> bool {
+        if self.places.lock().cut_beyond(Stay::Waiting.most(room, self.reserve)) {
+            return true;
+        }
+        let mut lines = self.lines.lock();
+        if lines.open.len() <= room {
+            return false;
+        }
+        let idlest = lines.idlest(self.clock.now());
+        idlest.or_else(|| lines.open.values().find(|line| !line.is_cut()).cloned()).map(|line| line.cut()).is_some()
     }
 
     /// How many connections are open.
@@ -163,11 +218,11 @@ impl Connections {
     fn admit(self: &Arc<Self>, from: IpAddr) -> Option<Arc<Line>> {
         let from = network(from);
         self.accepted.fetch_add(1, Ordering::Relaxed);
-        let now = self.clock.now();
+        let (now, most) = (self.clock.now(), self.room());
         let mut lines = self.lines.lock();
-        if lines.open.len() >= self.most {
+        if lines.open.len() >= most {
             let mut leaving = None;
-            if lines.open.len() < self.most + LEAVING {
+            if lines.open.len() < most + LEAVING {
                 leaving = lines.idlest(now).or_else(|| lines.of_the_greediest(from));
             }
             let why = if leaving.is_some() { Why::MadeRoom } else { Why::Full };
@@ -176,7 +231,7 @@ impl Connections {
                 lines.said = Some(now);
                 tracing::warn!(
                     port = self.port.name(),
-                    most = self.most,
+                    most,
                     open = lines.open.len(),
                     refused = leaving.is_none(),
                     "there are as many connections as there may be: idle ones make room for new ones; see \
@@ -190,6 +245,7 @@ impl Connections {
         let line = Line::new(lines.last, self.clone(), from, budget, now);
         lines.open.insert(line.id, line.clone());
         lines.count(from, |count| count + 1);
+        self.lend(lines.open.len());
         Some(line)
     }
 
@@ -199,14 +255,7 @@ impl Connections {
             lines.count(line.from, |count| count.saturating_sub(1));
         }
         lines.busy_until = None;
-    }
-}
-
-/// The network of an address. Its clients count together. A customer with IPv6 has a whole network of addresses.
-fn network(address: IpAddr) -> IpAddr {
-    match address.to_canonical() {
-        IpAddr::V6(address) => IpAddr::V6((address.to_bits() >> 64 << 64).into()),
-        address @ IpAddr::V4(_) => address,
+        self.lend(lines.open.len());
     }
 }
 
@@ -304,10 +353,6 @@ mod tests {
         assert!(port.admit(other(1)).is_none(), "it would have as many as the greediest");
         port.leave(&third);
         assert!(!port.lines.lock().budgets.contains_key(&other(2)), "no budget is kept without a connection");
-        assert_eq!(
-            network("2001:db8::1".parse().expect("an address")),
-            network("2001:db8::2".parse().expect("an address"))
-        );
     }
 
     #[tokio::test(start_paused = true)]

@@ -86,7 +86,7 @@ impl Services {
 }
 
 /// Speaks HTTP/2 on a connection. tonic's own server would start a task for each call.
-async fn answer_all<C, F>(connection: C, ending: Ending, answer: impl Fn(http::Request<Incoming>) -> F)
+pub(crate) async fn answer_all<C, F>(connection: C, ending: Ending, answer: impl Fn(http::Request<Incoming>) -> F)
 where
     C: AsyncRead + AsyncWrite + Unpin + 'static,
     F: Future<Output = http::Response<Body>> + Send + 'static,
@@ -166,6 +166,7 @@ pub(crate) async fn services(
     let (reporter, health_service) = tonic_health::server::health_reporter();
     let health = Health::new(reporter).await;
     let transport = TransportLayer::new(memory, &DESCRIPTIONS).context("read the descriptions of the services")?;
+    let transport = transport.with_access(access.clone());
     let mut routes = Routes::builder();
     macro_rules! serve {
         ($($server:ident: $make:expr;)*) => {

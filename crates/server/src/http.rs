@@ -3,38 +3,29 @@
 //! If the server has a certificate, the port speaks HTTPS. Probes and metrics get answers without encryption, too: Kubernetes and
 //! Prometheus need no other settings. The metrics have the names of queues, so with an access file they want a token.
 
-use std::pin::Pin;
+mod connection;
+
 use std::sync::Arc;
-use std::task::{Context, Poll};
 use std::time::Duration;
 
 use anyhow::{Context as _, anyhow};
 use axum::Router;
-use axum::body::HttpBody;
 use axum::extract::{RawQuery, Request, State};
 use axum::http::{Method, StatusCode, Uri, header};
 use axum::response::{IntoResponse, Redirect, Response};
 use axum::routing::get;
-use bytes::Bytes;
-use hyper::body::{Frame, SizeHint};
-use hyper::server::conn::http1::Builder;
-use hyper::service::service_fn;
-use hyper_util::rt::{TokioIo, TokioTimer};
-use parking_lot::Mutex;
 use ticketrail_api::Access;
 use ticketrail_console::Login;
 use ticketrail_node::Credentials;
-use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::{oneshot, watch};
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
-use tonic::Status;
-use tonic::transport::server::Connected;
-use tower::ServiceExt as _;
+use tonic::{Code, Status};
 
+use self::connection::answer_all;
 use crate::config::Config;
-use crate::connections::{self, Calling, Connection, Ending, Incoming, Overflow, Ports, Whence};
-use crate::json::Json;
+use crate::connections::{self, Connection, Ending, Incoming, Overflow, Ports, Whence};
+use crate::json::{Failure, Json};
 use crate::listen::Port;
 use crate::local::Local;
 use crate::metrics::calls::Calls;
@@ -48,8 +39,6 @@ use crate::tls::{Protocol, Tls};
 use crate::traces::Traces;
 use crate::{grpc, listen};
 
-/// How long a client may take to send the headers of its next request. A client that asks rarely connects again each time.
-const HEAD_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long an answer in progress may take after the server has stopped.
 const HANG_UP: Duration = Duration::from_secs(1);
 
@@ -96,10 +85,8 @@ impl Http {
     ) -> anyhow::Result<Self> {
         let ready = ReadyFile::prepare(&config.http_ready_file);
         let (board, calls) = (Board::new(), grpc::calls(traces)?);
-        let json = Arc::new(
-            Json::new(ports.http.most / 2, guards.access.clone(), calls.clone())
-                .context("read the descriptions of the services")?,
-        );
+        let json =
+            Arc::new(Json::new(guards.access.clone(), calls.clone()).context("read the descriptions of the services")?);
         let local = Local::default();
         let Some(address) = config.http_listen.0 else {
             return Ok(Self { board, calls, json, local, server: None, _ready: ready });
@@ -190,83 +177,17 @@ async fn serve(pages: Pages, connection: Connection, mut ending: Ending) {
         Pages::Encrypted { tls, all, plain } => (tls, all, plain),
     };
     let is_encrypted = tokio::select! {
-        first = timeout(HEAD_TIMEOUT, connection.begins_encrypted()) => first,
+        first = connection.begins_encrypted() => first,
         () = &mut ending => return,
     };
     match is_encrypted {
-        Ok(Ok(true)) => {}
-        Ok(Ok(false)) => return answer_all(plain, connection, ending).await,
-        // The client has disconnected, or says nothing.
-        Ok(Err(_)) | Err(_) => return,
+        Ok(true) => {}
+        Ok(false) => return answer_all(plain, connection, ending).await,
+        // The client has disconnected.
+        Err(_) => return,
     }
     if let Some(encrypted) = tls.accept(connection, Protocol::Http1, &mut ending).await {
         answer_all(all, encrypted, ending).await;
-    }
-}
-
-async fn answer_all<C>(router: Router, connection: C, ending: Ending)
-where
-    C: AsyncRead + AsyncWrite + Connected<ConnectInfo = Whence> + Unpin,
-{
-    let whence = connection.connect_info();
-    let service = service_fn(move |mut request: hyper::Request<hyper::body::Incoming>| {
-        let (router, calling) = (router.clone(), Arc::<Mutex<Option<Calling>>>::default());
-        request.extensions_mut().insert(whence.clone());
-        let request = request.map(|body| Arriving::new(body, whence.clone(), calling.clone()));
-        async move {
-            let response = router.oneshot(request).await;
-            calling.lock().take();
-            response
-        }
-    });
-    let mut http = Builder::new();
-    http.timer(TokioTimer::new()).header_read_timeout(HEAD_TIMEOUT);
-    let serving = http.serve_connection(TokioIo::new(connection), service);
-    connections::until_closed(serving, ending, |serving| serving.graceful_shutdown()).await;
-}
-
-/// The body of a request. Until all of it has arrived, its connection counts as idle, and makes room for others if there is none:
-/// otherwise clients that send only half of a request could keep probes out.
-struct Arriving {
-    body: hyper::body::Incoming,
-    whence: Whence,
-    calling: Arc<Mutex<Option<Calling>>>,
-}
-
-impl Arriving {
-    fn new(body: hyper::body::Incoming, whence: Whence, calling: Arc<Mutex<Option<Calling>>>) -> Self {
-        let arriving = Self { body, whence, calling };
-        arriving.look();
-        arriving
-    }
-
-    /// Counts the call if the request is complete.
-    fn look(&self) {
-        if self.body.is_end_stream() {
-            self.calling.lock().get_or_insert_with(|| self.whence.calls());
-        }
-    }
-}
-
-impl HttpBody for Arriving {
-    type Data = Bytes;
-    type Error = hyper::Error;
-
-    fn poll_frame(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, hyper::Error>>> {
-        let frame = Pin::new(&mut self.body).poll_frame(context);
-        self.look();
-        frame
-    }
-
-    fn is_end_stream(&self) -> bool {
-        self.body.is_end_stream()
-    }
-
-    fn size_hint(&self) -> SizeHint {
-        self.body.size_hint()
     }
 }
 
@@ -288,8 +209,8 @@ async fn wants_encryption(request: Request) -> Response {
         Some(host) => Redirect::temporary(&format!("https://{host}{path}")).into_response(),
         None => {
             let text = "expected https://, since this server has a certificate; only /livez, /readyz and /metrics are \
-                        also answered without encryption\n";
-            (StatusCode::FORBIDDEN, text).into_response()
+                        also answered without encryption";
+            Failure::new(Code::PermissionDenied, text).into_response()
         }
     }
 }
@@ -353,20 +274,24 @@ async fn openapi(State(seen): State<Seen>) -> Response {
 /// All other paths are calls.
 async fn call(State(seen): State<Seen>, request: Request) -> Response {
     if let Err(why) = ticketrail_console::check_call(&seen.names, request.headers()) {
-        return (StatusCode::FORBIDDEN, why + "\n").into_response();
+        return Failure::new(Code::PermissionDenied, why).into_response();
     }
     match seen.json.method(request.uri().path()) {
         Some(method) => seen.json.call(&method, request).await,
-        None => seen.json.no_method(request.uri().path()).unwrap_or_else(|| unknown(request.uri())),
+        None => seen.json.no_method(request.uri().path()).unwrap_or_else(|| unknown(request.method(), request.uri())),
     }
 }
 
-fn unknown(uri: &Uri) -> Response {
+/// A program that posts gets an error that it can read, and a person gets text.
+fn unknown(method: &Method, uri: &Uri) -> Response {
     let text = format!(
-        "expected /livez, /readyz, /metrics, /openapi.json, or a call such as /ticketrail.v1.QueueService/Enqueue, but got {}\n",
+        "expected /livez, /readyz, /metrics, /openapi.json, or a call such as /ticketrail.v1.QueueService/Enqueue, but got {}",
         uri.path()
     );
-    (StatusCode::NOT_FOUND, text).into_response()
+    if method == Method::POST {
+        return Failure::new(Code::Unimplemented, text).with_status(StatusCode::NOT_FOUND).into_response();
+    }
+    (StatusCode::NOT_FOUND, text + "\n").into_response()
 }
 
 #[cfg(test)]
@@ -376,6 +301,7 @@ mod tests {
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
     use tokio::net::{TcpListener, TcpStream};
 
+    use super::connection::HEAD_TIMEOUT;
     use super::*;
     use crate::connections::Connections;
 
@@ -387,7 +313,7 @@ mod tests {
         let mut incoming = Incoming::new(listener, port);
         let mut client = TcpStream::connect(address).await.expect("a connection");
         let connection = incoming.next().await.expect("never ends").expect("no error");
-        let pages = Pages::Plain(Router::new().fallback(async |uri: Uri| unknown(&uri)));
+        let pages = Pages::Plain(Router::new().fallback(async |uri: Uri| unknown(&Method::GET, &uri)));
         let serving = tokio::spawn(serve(pages, connection, Box::pin(std::future::pending())));
         let begun = tokio::time::Instant::now();
         for byte in b"GET /livez HTTP/1.1\r\nX: 0123456789".chunks(1) {

@@ -8,17 +8,20 @@
 //! [Connect protocol]: https://connectrpc.com/docs/protocol/#unary-request
 
 mod bytes_as_text;
+mod charset;
+mod coding;
 mod error;
 mod hints;
 mod openapi;
-mod places;
+mod request;
 
 use std::convert::Infallible;
 use std::pin::Pin;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use axum::http::{HeaderMap, Method, StatusCode, header};
+use axum::http::request::Parts;
+use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, header};
 use axum::response::{IntoResponse as _, Response};
 use bytes::{BufMut as _, Bytes, BytesMut};
 use futures::stream;
@@ -26,20 +29,17 @@ use http_body::Body as _;
 use parking_lot::Mutex;
 use prost::Message as _;
 use prost_reflect::{DescriptorPool, DynamicMessage, MethodDescriptor, SerializeOptions};
-use serde_json::Value;
-use ticketrail_api::{Access, MESSAGE_BYTES};
+use ticketrail_api::{Access, Partial, Share};
+use ticketrail_node::Clock;
 use ticketrail_proto::{FILE_DESCRIPTOR_SET, metadata};
-use tokio::sync::Semaphore;
-use tokio::task::spawn_blocking;
-use tokio::time::timeout;
 use tonic::body::Body;
 use tonic::codegen::{Service as _, http};
 use tonic::{Code, Status};
 use tower::util::BoxCloneService;
 
-use self::error::Failure;
-use self::places::Places;
-use crate::connections::Whence;
+pub(crate) use self::error::Failure;
+use self::request::{Form, QUICK, Reader};
+use crate::connections::{Place, Stay, Whence};
 use crate::metrics::calls::Calls;
 use crate::traces;
 
@@ -52,59 +52,40 @@ const PACKAGE: &str = "ticketrail.v1.";
 const JSON: &str = "application/json";
 /// The content type of requests and answers in protobuf.
 const PROTO: &str = "application/proto";
-/// The query that asks for bodies as text: `POST /ticketrail.v1.QueueService/Enqueue?text`.
-const TEXT: &str = "text";
-/// Requests up to this size, in bytes, are read at any time.
-const SMALL: usize = 64 << 10;
-/// How many larger ones are read at one time. Each may take up [`MESSAGE_BYTES`].
-const LARGE_AT_ONCE: usize = 4;
-/// The most values in a request. Each takes up to a kilobyte once it is read, though it may be sent in two bytes.
-const VALUES: usize = 100_000;
-/// JSON up to this size, in bytes, is translated at once. More would keep other calls waiting.
-const QUICK: usize = 8 << 10;
-/// How many larger requests are translated at one time, each in a thread of its own.
-const TRANSLATED_AT_ONCE: usize = 2;
-/// How long a client may take to send its request.
-const SEND_TIMEOUT: Duration = Duration::from_secs(30);
+/// The field of the requests that may wait. If it is absent, they do.
+const WAIT: &str = "wait";
 
 /// Translates calls. It answers `UNAVAILABLE` before the services are there, and after they have stopped.
 pub(crate) struct Json {
     pool: DescriptorPool,
-    grpc: Mutex<Option<Grpc>>,
-    /// Calls at one time. The other half of the port's connections is for probes.
-    calls: Places,
-    large: Semaphore,
-    translated: Semaphore,
+    /// The services, or why there are none.
+    grpc: Mutex<Result<Grpc, fn() -> Failure>>,
+    reader: Reader,
     access: Option<Access>,
-    /// Counts the calls of unknown callers, which do not reach the services.
+    /// Counts the calls that are refused before they reach the services.
     counted: Arc<Calls>,
+    clock: Clock,
     /// The description of all calls, once it was asked for.
     openapi: OnceLock<Bytes>,
 }
 
 impl Json {
-    /// `calls` may be in progress at one time. With `access`, requests of strangers are not translated.
-    pub(crate) fn new(
-        calls: usize,
-        access: Option<Access>,
-        counted: Arc<Calls>,
-    ) -> Result<Self, prost_reflect::DescriptorError> {
-        let pool = DescriptorPool::decode(FILE_DESCRIPTOR_SET)?;
+    /// With `access`, requests of strangers are not read.
+    pub(crate) fn new(access: Option<Access>, counted: Arc<Calls>) -> Result<Self, prost_reflect::DescriptorError> {
         Ok(Self {
-            pool,
-            grpc: Mutex::default(),
-            calls: Places::new(calls),
-            large: Semaphore::new(LARGE_AT_ONCE),
-            translated: Semaphore::new(TRANSLATED_AT_ONCE),
+            pool: DescriptorPool::decode(FILE_DESCRIPTOR_SET)?,
+            grpc: Mutex::new(Err(Failure::starting)),
+            reader: Reader::new(),
             access,
             counted,
+            clock: Clock::system(),
             openapi: OnceLock::new(),
         })
     }
 
     /// From now on, calls go to these services. `None`: they have stopped.
     pub(crate) fn serve(&self, grpc: Option<Grpc>) {
-        *self.grpc.lock() = grpc;
+        *self.grpc.lock() = grpc.ok_or(Failure::stopping);
     }
 
     /// The description of all calls.
@@ -128,185 +109,125 @@ impl Json {
 
     /// Carries out a call.
     pub(crate) async fn call(&self, method: &MethodDescriptor, request: axum::extract::Request) -> Response {
-        match self.carry_out(method, request).await {
-            Ok((kind, answer)) => ([(header::CONTENT_TYPE, kind)], answer).into_response(),
-            Err(failure) => failure.into_response(),
+        let (head, body) = request.into_parts();
+        match self.admit(method, &head, body).await {
+            Ok(call) => call.carry_out(method, head).await.unwrap_or_else(Failure::into_response),
+            Err(failure) => {
+                self.counted.refused(head.uri.path(), failure.code());
+                failure.into_response()
+            }
         }
     }
 
-    /// Returns the content type of the answer, and the answer.
-    async fn carry_out(
-        &self,
-        method: &MethodDescriptor,
-        request: axum::extract::Request,
-    ) -> Result<(&'static str, Bytes), Failure> {
-        let (mut head, body) = request.into_parts();
+    /// Checks a call, reads its request, and finds a place for it.
+    async fn admit(&self, method: &MethodDescriptor, head: &Parts, body: axum::body::Body) -> Result<Call, Failure> {
+        let begun = self.clock.now();
         let whence = head.extensions.get::<Whence>();
-        let caller = match &self.access {
-            Some(access) => access.check(&head.headers, whence.and_then(|whence| whence.certificate.as_ref())),
-            None => {
-                let address = whence.and_then(|whence| whence.tcp.remote_addr());
-                Ok(address.map(|address| address.ip().to_string()).unwrap_or_default())
-            }
+        let whence = whence.ok_or_else(|| Failure::new(Code::Internal, "expected a connection; this is a bug"))?;
+        let share = match &self.access {
+            Some(access) => whence.share.for_identity(&access.check(&head.headers, whence.certificate.as_ref())?),
+            None => whence.share.clone(),
         };
-        if let Err(refused) = &caller {
-            self.counted.refused(head.uri.path(), refused.code());
-        }
-        // Before anything is refused: the connection closes after an answer that comes too early, and a client that still sends does
-        // not see it.
-        let (body, caller) = self.read(&head.headers, body, caller).await?;
-        let _call = self.calls.take(caller).ok_or_else(|| {
-            let text =
-                "expected fewer of your calls at one time on this port; try again, or use gRPC, which has more room";
-            Failure::new(Code::ResourceExhausted, text)
-        })?;
         if method.is_client_streaming() || method.is_server_streaming() {
             let text = format!("expected a call with one answer, but {} is a stream: it needs gRPC", method.name());
             return Err(Failure::new(Code::Unimplemented, text));
         }
         if head.method != Method::POST {
-            let text = format!("expected POST, but got {}", head.method);
-            return Err(Failure::new(Code::Unimplemented, text).with_status(StatusCode::METHOD_NOT_ALLOWED));
+            let failure = Failure::new(Code::Unimplemented, format!("expected POST, but got {}", head.method));
+            return Err(failure.with_status(StatusCode::METHOD_NOT_ALLOWED).with_header(header::ALLOW, "POST"));
         }
-        let kind = head.headers.get(header::CONTENT_TYPE).and_then(|value| value.to_str().ok()).unwrap_or_default();
-        let named = kind.split(';').next().unwrap_or_default().trim();
-        // A page of another site cannot send either type without being allowed to.
-        let Some(kind) = [JSON, PROTO].into_iter().find(|known| named.eq_ignore_ascii_case(known)) else {
-            let text = format!("expected the header content-type: {JSON} (or {PROTO}), but got {kind:?}");
-            return Err(Failure::new(Code::InvalidArgument, text).with_status(StatusCode::UNSUPPORTED_MEDIA_TYPE));
-        };
-        if let Some(coding) = head.headers.get(header::CONTENT_ENCODING).filter(|coding| *coding != "identity") {
-            let text = format!("expected a request that is not compressed, but it has the content-encoding {coding:?}");
-            return Err(Failure::new(Code::Unimplemented, text).with_status(StatusCode::UNSUPPORTED_MEDIA_TYPE));
-        }
-        let is_text = head.uri.query().is_some_and(|query| query.split('&').any(|part| part == TEXT));
-        let asked = if kind == PROTO { body } else { self.translate(method, body, is_text).await? };
+        let (form, limit) = (Form::of(head)?, time_limit(&head.headers)?);
+        let (asked, counted) = self.reader.read(method, form, body, &share).await?;
+        let stay = stay(method, &asked);
+        let place = whence.place(&share, stay).ok_or_else(|| no_place(stay))?;
+        let grpc = self.grpc.lock().clone().map_err(|why| why())?;
+        // The client's clock has run while it sent the request.
+        let limit = limit.map(|limit| limit.saturating_sub(self.clock.now() - begun));
+        Ok(Call { grpc, form, asked, limit, share, _held: (place, counted) })
+    }
+}
+
+/// A call that the services are about to get.
+struct Call {
+    grpc: Grpc,
+    form: Form,
+    /// The request, as protobuf.
+    asked: Bytes,
+    /// How long the client still waits.
+    limit: Option<Duration>,
+    share: Share,
+    _held: (Place, Option<Partial>),
+}
+
+impl Call {
+    async fn carry_out(self, method: &MethodDescriptor, mut head: Parts) -> Result<Response, Failure> {
+        let Self { mut grpc, form, asked, limit, share, _held } = self;
         let mut frame = BytesMut::with_capacity(5);
         frame.put_u8(0);
         frame.put_u32(u32::try_from(asked.len()).unwrap_or(u32::MAX));
         let framed = stream::iter([frame.freeze(), asked].map(Ok::<_, Infallible>));
         let mut call = http::Request::post(head.uri.path()).header(header::CONTENT_TYPE, "application/grpc");
-        if let Some(limit) = time_limit(&head.headers)? {
-            call = call.header("grpc-timeout", limit);
+        if let Some(ms) = limit.map(|limit| limit.as_millis()) {
+            // gRPC has 8 digits.
+            call = call
+                .header("grpc-timeout", if ms < 100_000_000 { format!("{ms}m") } else { format!("{}S", ms / 1_000) });
         }
         for name in [header::AUTHORIZATION.as_str(), metadata::REASON, traces::PARENT, traces::STATE] {
             if let Some(value) = head.headers.remove(name) {
                 call = call.header(name, value);
             }
         }
+        let wants_gzip = form.coding.wants_gzip(&head.headers);
         let body = Body::new(axum::body::Body::from_stream(framed));
         let mut call = call.body(body).map_err(|error| Failure::new(Code::InvalidArgument, error.to_string()))?;
         // The client's address and its share of the memory.
         *call.extensions_mut() = head.extensions;
-        let grpc = self.grpc.lock().clone();
-        let mut grpc = grpc.ok_or_else(|| {
-            Failure::new(Code::Unavailable, "expected a node that serves, but this one starts or stops")
-        })?;
         let Ok(answer) = grpc.call(call).await;
         let answer = unframed(answer).await?;
-        Ok((kind, if kind == PROTO { answer } else { to_json(method, &answer, is_text)?.into() }))
-    }
-
-    /// Writes a request as protobuf.
-    async fn translate(&self, method: &MethodDescriptor, body: Bytes, is_text: bool) -> Result<Bytes, Failure> {
-        if body.len() <= QUICK {
-            return Ok(to_message(method, &body, is_text)?.encode_to_vec().into());
+        let mut answer = if form.kind == PROTO { answer } else { to_json(method, &answer, form.is_text)?.into() };
+        let mut headers = HeaderMap::from_iter([(header::CONTENT_TYPE, HeaderValue::from_static(form.kind))]);
+        if wants_gzip && let Some(packed) = coding::gzip(&answer) {
+            headers.insert(header::CONTENT_ENCODING, HeaderValue::from_static("gzip"));
+            answer = packed.into();
         }
-        let method = method.clone();
-        // It is never closed.
-        let _turn = self.translated.acquire().await.ok();
-        let translated = spawn_blocking(move || to_message(&method, &body, is_text).map(|asked| asked.encode_to_vec()));
-        match translated.await {
-            Ok(asked) => Ok(asked?.into()),
-            Err(_) => Err(Failure::new(Code::Unavailable, "expected a node that serves, but this one stops")),
-        }
-    }
-
-    /// Reads a request, and returns it with its caller. Only a few large ones are in memory at one time, and none of unknown callers.
-    async fn read(
-        &self,
-        headers: &HeaderMap,
-        body: axum::body::Body,
-        caller: Result<String, Status>,
-    ) -> Result<(Bytes, String), Failure> {
-        let length = headers.get(header::CONTENT_LENGTH).and_then(|value| value.to_str().ok()?.parse::<usize>().ok());
-        let is_small = length.is_some_and(|length| length <= SMALL);
-        if !is_small {
-            caller.clone()?;
-        }
-        // It is never closed.
-        let _turn = if is_small { None } else { self.large.acquire().await.ok() };
-        let most = if is_small { SMALL } else { MESSAGE_BYTES };
-        match timeout(SEND_TIMEOUT, axum::body::to_bytes(body, most)).await {
-            Ok(Ok(body)) => Ok((body, caller?)),
-            Ok(Err(error)) => {
-                let text = format!("expected at most {MESSAGE_BYTES} bytes, but: {error}");
-                Err(Failure::new(Code::InvalidArgument, text))
-            }
-            Err(_) => {
-                Err(Failure::new(Code::DeadlineExceeded, format!("expected the request within {SEND_TIMEOUT:?}")))
-            }
-        }
+        Ok((headers, share.unsent(answer)).into_response())
     }
 }
 
-/// The client's `connect-timeout-ms` as gRPC writes it.
-fn time_limit(headers: &HeaderMap) -> Result<Option<String>, Failure> {
+/// Whether a call may wait for a message or a singleton.
+fn stay(method: &MethodDescriptor, asked: &[u8]) -> Stay {
+    let Some(wait) = method.input().get_field_by_name(WAIT) else { return Stay::Brief };
+    let is_zero = |asked: DynamicMessage| {
+        asked.has_field(&wait) && asked.get_field(&wait).as_message().is_some_and(|wait| wait.encoded_len() == 0)
+    };
+    if asked.len() <= QUICK && DynamicMessage::decode(method.input(), asked).is_ok_and(is_zero) {
+        Stay::Brief
+    } else {
+        Stay::Waiting
+    }
+}
+
+fn no_place(stay: Stay) -> Failure {
+    let calls = match stay {
+        Stay::Brief => "calls at one time",
+        Stay::Waiting => "calls that wait",
+    };
+    let text = format!(
+        "expected fewer {calls} on this port, but your identity or address has all that it may; retry shortly, or raise \
+         max_connections and the limit of open files"
+    );
+    Failure::new(Code::ResourceExhausted, text)
+}
+
+/// The client's `connect-timeout-ms`.
+fn time_limit(headers: &HeaderMap) -> Result<Option<Duration>, Failure> {
     let Some(value) = headers.get("connect-timeout-ms") else { return Ok(None) };
     let ms =
         value.to_str().ok().filter(|text| (1..=10).contains(&text.len())).and_then(|text| text.parse::<u64>().ok());
     let ms = ms.ok_or_else(|| {
         Failure::new(Code::InvalidArgument, format!("expected a number in connect-timeout-ms, but got {value:?}"))
     })?;
-    // gRPC has 8 digits.
-    Ok(Some(if ms < 100_000_000 { format!("{ms}m") } else { format!("{}S", ms / 1_000) }))
-}
-
-/// How many values JSON has, about: its commas and opening brackets outside of texts.
-fn values(body: &[u8]) -> usize {
-    let (mut count, mut in_text, mut is_escaped) = (0, false, false);
-    for byte in body {
-        match byte {
-            _ if is_escaped => is_escaped = false,
-            b'\\' if in_text => is_escaped = true,
-            b'"' => in_text = !in_text,
-            b',' | b'[' | b'{' if !in_text => count += 1,
-            _ => {}
-        }
-    }
-    count
-}
-
-fn to_message(method: &MethodDescriptor, body: &[u8], is_text: bool) -> Result<DynamicMessage, Failure> {
-    let asked = method.input();
-    let wrong = |at: &str, names: Option<String>, error: serde_json::Error| {
-        let (name, error) = (asked.full_name(), error.to_string());
-        let hint = match error.as_str() {
-            duration if duration.contains("duration") => "a duration is text such as \"1.5s\"",
-            bytes if is_text && bytes.contains("base64") => "with ?text, bytes are one string: put JSON in quotes, too",
-            bytes if bytes.contains("base64") => "bytes are in base64, or plain text with ?text at the end of the path",
-            _ => names.as_deref().unwrap_or("/openapi.json has all names and types"),
-        };
-        Failure::new(Code::InvalidArgument, format!("expected {name} as JSON, but{at}: {error}; {hint}"))
-    };
-    let values = values(body);
-    if values > VALUES {
-        let text = format!("expected at most {VALUES} values in a request, but got {values}; send several requests");
-        return Err(Failure::new(Code::InvalidArgument, text));
-    }
-    let mut value = match body {
-        [] => Value::Object(Default::default()),
-        body => serde_json::from_slice(body).map_err(|error| wrong("", None, error))?,
-    };
-    if is_text {
-        bytes_as_text::read(&asked, &mut value);
-    }
-    let mut track = serde_path_to_error::Track::new();
-    let message = DynamicMessage::deserialize(asked.clone(), serde_path_to_error::Deserializer::new(value, &mut track));
-    message.map_err(|error| {
-        let path = track.path();
-        wrong(&format!(" at {path}"), hints::names_at(&asked, &path), error)
-    })
+    Ok(Some(Duration::from_millis(ms)))
 }
 
 fn to_json(method: &MethodDescriptor, answer: &[u8], is_text: bool) -> Result<Vec<u8>, Failure> {
@@ -342,16 +263,5 @@ async fn unframed(answer: http::Response<Body>) -> Result<Bytes, Failure> {
         Some(status) if status.code() == Code::Ok && bytes.len() >= 5 => Ok(bytes.split_off(5).freeze()),
         Some(status) if status.code() != Code::Ok => Err(status.into()),
         Some(_) | None => Err(Failure::new(Code::Internal, "expected an answer, but it was cut off")),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::values;
-
-    #[test]
-    fn values_are_counted_outside_of_texts() {
-        assert_eq!(values(br#"{"messages":[{},{"body":"a, [b] \" , {c"}]}"#), 5);
-        assert_eq!(values(b""), 0);
     }
 }

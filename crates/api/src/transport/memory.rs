@@ -1,19 +1,20 @@
 //! Limits for what clients keep waiting: unfinished requests, unread answers, receives and streams. For the whole server, and for each
-//! connection or each address, so that no client can use up what the other clients need.
+//! connection or each [`Requester`], so that no client can use up what the other clients need.
 
 use std::collections::HashMap;
 use std::net::IpAddr;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use ticketrail_core::limits;
+use ticketrail_node::call::Requester;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 use tokio::task::JoinSet;
-use tonic::{Request, Response};
+use tonic::{Request, Response, Status};
 
 use crate::status::Refusal;
 
@@ -32,18 +33,37 @@ struct ServerCounters {
     waiting: AtomicUsize,
     /// Bytes of the requests of streams that are in progress.
     in_progress: AtomicUsize,
-    /// The most receives of one address at one time.
+    /// The most receives of one requester at one time.
     receives: usize,
     /// Open streams of requests, and their limit.
     streams: AtomicUsize,
     max_streams: usize,
-    /// The addresses that have a connection.
-    addresses: Mutex<HashMap<IpAddr, Arc<Address>>>,
+    /// The addresses that have a connection, and the identities that have a call.
+    requesters: Mutex<HashMap<Requester, Weak<RequesterCounters>>>,
 }
 
-/// The counters of all connections of one address.
+/// The entry of a requester in the server's list. Dropping this removes it.
+#[derive(Debug)]
+struct Listed {
+    all: Memory,
+    requester: Requester,
+}
+
+impl Drop for Listed {
+    fn drop(&mut self) {
+        let mut requesters = self.all.0.requesters.lock();
+        // The requester may have come back, with new counters.
+        if requesters.get(&self.requester).is_some_and(|counters| counters.strong_count() == 0) {
+            requesters.remove(&self.requester);
+        }
+    }
+}
+
+/// The counters of all calls of one requester.
 #[derive(Debug, Default)]
-struct Address {
+struct RequesterCounters {
+    /// `None`: a connection that has no address.
+    listed: Option<Listed>,
     /// Bytes of unsent answers.
     unsent: AtomicUsize,
     /// Bytes of unfinished requests.
@@ -70,7 +90,7 @@ impl Default for Memory {
 }
 
 impl Memory {
-    /// For a node in which so many receives may wait for messages. One address gets half of them.
+    /// For a node in which so many receives may wait for messages. One requester gets half of them.
     pub fn new(waiting_receives: usize) -> Self {
         Self(Arc::new(ServerCounters {
             unsent: AtomicUsize::new(0),
@@ -80,16 +100,26 @@ impl Memory {
             receives: waiting_receives.div_ceil(2),
             streams: AtomicUsize::new(0),
             max_streams: waiting_receives.max(limits::STREAMS),
-            addresses: Mutex::default(),
+            requesters: Mutex::default(),
         }))
     }
 
     /// A share for one connection from this address. `None`: an address of its own.
     pub fn share(&self, from: Option<IpAddr>) -> Share {
-        let address = from.map(|from| Arc::clone(self.0.addresses.lock().entry(from).or_default())).unwrap_or_default();
+        let requester = from.map(|from| self.counters_of(Requester::at(from))).unwrap_or_default();
         let reads = Arc::new(Semaphore::new(limits::CONNECTION_READS));
         let (own, large) = (ConnectionCounters::default(), Arc::new(Semaphore::new(limits::CONNECTION_LARGE_BYTES)));
-        Share(Arc::new(Connection { all: self.clone(), from, address, own, room: Notify::new(), reads, large }))
+        Share(Arc::new(Connection { all: self.clone(), own, room: Notify::new(), reads, large }), requester)
+    }
+
+    fn counters_of(&self, requester: Requester) -> Arc<RequesterCounters> {
+        let mut requesters = self.0.requesters.lock();
+        requesters.get(&requester).and_then(Weak::upgrade).unwrap_or_else(|| {
+            let listed = Some(Listed { all: self.clone(), requester: requester.clone() });
+            let counters = Arc::new(RequesterCounters { listed, ..RequesterCounters::default() });
+            requesters.insert(requester, Arc::downgrade(&counters));
+            counters
+        })
     }
 
     /// Bytes of unsent answers.
@@ -103,15 +133,13 @@ impl Memory {
     }
 }
 
-/// The share of one connection. Clones share the same counters.
+/// The share of one connection, and of the requester that a call on it counts for. Clones share the same counters.
 #[derive(Debug, Clone)]
-pub struct Share(Arc<Connection>);
+pub struct Share(Arc<Connection>, Arc<RequesterCounters>);
 
 #[derive(Debug)]
 struct Connection {
     all: Memory,
-    from: Option<IpAddr>,
-    address: Arc<Address>,
     own: ConnectionCounters,
     /// Wakes waiting calls when an answer has been sent.
     room: Notify,
@@ -119,17 +147,6 @@ struct Connection {
     reads: Arc<Semaphore>,
     /// Limits the memory of the large requests that are worked on.
     large: Arc<Semaphore>,
-}
-
-impl Drop for Connection {
-    fn drop(&mut self) {
-        let Some(from) = &self.from else { return };
-        let mut addresses = self.all.0.addresses.lock();
-        // Only this connection and the map have it, and the lock keeps new ones away.
-        if Arc::strong_count(&self.address) == 2 {
-            addresses.remove(from);
-        }
-    }
 }
 
 /// The counters of one connection.
@@ -149,7 +166,7 @@ fn add(count: &AtomicUsize, more: usize, most: usize) -> bool {
     count.fetch_update(Ordering::Relaxed, Ordering::Relaxed, sum).is_ok()
 }
 
-/// Adds to the counters of a connection, its address and the server, each with its limit, or to none of them. The
+/// Adds to the counters of a connection, its requester and the server, each with its limit, or to none of them. The
 /// limits are half as large again while the connection's counter stays within `modest`.
 fn add_to_all<const N: usize>(counters: [(&AtomicUsize, usize); N], more: usize, modest: usize) -> bool {
     let is_modest = counters[0].0.load(Ordering::Relaxed).saturating_add(more) <= modest;
@@ -173,18 +190,43 @@ impl Share {
         request.extensions().get::<Share>().cloned().unwrap_or_default()
     }
 
-    /// Waits until no other message of this address is decompressed. So addresses take turns.
-    pub(super) async fn turn_to_inflate(&self) -> tokio::sync::MutexGuard<'_, ()> {
-        self.0.address.inflating.lock().await
+    /// The share for a call on the same connection that has proven this identity. A proxy's connection carries those of many.
+    pub fn for_identity(&self, name: &str) -> Self {
+        Self(self.0.clone(), self.0.all.counters_of(Requester::identity(name)))
+    }
+
+    /// Whom it counts for. `None`: a connection without an address.
+    pub fn requester(&self) -> Option<&Requester> {
+        self.1.listed.as_ref().map(|listed| &listed.requester)
+    }
+
+    /// Counts a request of which so many `bytes` have come, for a protocol other than gRPC.
+    ///
+    /// # Errors
+    /// `RESOURCE_EXHAUSTED`: there is no room for it.
+    pub fn partial(&self, bytes: usize) -> Result<Partial, Status> {
+        let mut partial = self.wait().ok_or_else(Refusal::too_many_requests)?;
+        partial.add(bytes)?;
+        Ok(partial)
+    }
+
+    /// Counts an answer in a protocol other than gRPC, until the last clone of the returned bytes is dropped.
+    pub fn unsent(&self, bytes: Bytes) -> Bytes {
+        Bytes::from_owner(Sending { _held: vec![self.hold_anyway(bytes.len())], bytes })
+    }
+
+    /// Waits until no other message of this requester is decompressed. So requesters take turns.
+    pub async fn turn_to_inflate(&self) -> tokio::sync::MutexGuard<'_, ()> {
+        self.1.inflating.lock().await
     }
 
     /// Waits for the end of a turn of this `length`. Work on a request with many fields blocks a thread that other calls share,
-    /// so the requests of one address take such turns first, one by one.
+    /// so the requests of one requester take such turns first, one by one.
     pub(super) fn turn_to_decode(&self, length: Duration) -> BoxFuture<'static, ()> {
-        let address = self.0.address.clone();
+        let requester = self.1.clone();
         // In a task, because a stream that is not polled would keep its turn. The task ends if the call is dropped.
         let mut task = JoinSet::from_iter([async move {
-            let _turn = address.decoding.lock().await;
+            let _turn = requester.decoding.lock().await;
             tokio::time::sleep(length).await;
         }]);
         Box::pin(async move { drop(task.join_next().await) })
@@ -231,16 +273,16 @@ impl Share {
 
     /// Whether another answer may start. A connection with no more unread than one small answer may always start one.
     pub(crate) fn has_room(&self) -> bool {
-        let Connection { all, address, own, .. } = &*self.0;
-        let [own, address] = [&own.unsent, &address.unsent].map(|unsent| unsent.load(Ordering::Relaxed));
-        let has_place = address < limits::UNSENT_BYTES_ALL / 2 && all.unsent_bytes() < limits::UNSENT_BYTES_ALL;
+        let (Connection { all, own, .. }, requester) = (&*self.0, &*self.1);
+        let [own, requester] = [&own.unsent, &requester.unsent].map(|unsent| unsent.load(Ordering::Relaxed));
+        let has_place = requester < limits::UNSENT_BYTES_ALL / 2 && all.unsent_bytes() < limits::UNSENT_BYTES_ALL;
         own <= limits::SMALL_ANSWER_BYTES || (own < limits::UNSENT_BYTES && has_place)
     }
 
     /// Whether the next answer may be large. Connections are cheap, so one large answer for each would have no bound.
     fn allows_large_answer(&self) -> bool {
-        let (Connection { all, address, .. }, most) = (&*self.0, limits::UNSENT_BYTES_ALL / 2 * 3);
-        address.unsent.load(Ordering::Relaxed) < most / 2 && all.unsent_bytes() < most
+        let (all, most) = (&self.0.all, limits::UNSENT_BYTES_ALL / 2 * 3);
+        self.1.unsent.load(Ordering::Relaxed) < most / 2 && all.unsent_bytes() < most
     }
 
     /// The `max_bytes` for a receive that has `asked` for so many. 0 stands for the default in both.
@@ -269,8 +311,8 @@ impl Share {
 
     /// The same for an answer that cannot be undone, so it ignores the limit.
     pub(crate) fn hold_anyway(&self, bytes: usize) -> Held {
-        let Connection { all, address, own, .. } = &*self.0;
-        for unsent in [&own.unsent, &address.unsent, &all.0.unsent] {
+        let (Connection { all, own, .. }, requester) = (&*self.0, &*self.1);
+        for unsent in [&own.unsent, &requester.unsent, &all.0.unsent] {
             unsent.fetch_add(bytes, Ordering::Relaxed);
         }
         Held { share: self.clone(), bytes }
@@ -278,26 +320,26 @@ impl Share {
 
     /// Counts an unfinished request. `None`: there are too many.
     pub(super) fn wait(&self) -> Option<Partial> {
-        let Connection { all, address, own, .. } = &*self.0;
+        let (Connection { all, own, .. }, requester) = (&*self.0, &*self.1);
         let counters = [
             (&own.waiting, limits::PARTIAL_CALLS_OF_ADDRESS),
-            (&address.waiting, limits::PARTIAL_CALLS_OF_ADDRESS),
+            (&requester.waiting, limits::PARTIAL_CALLS_OF_ADDRESS),
             (&all.0.waiting, limits::PARTIAL_CALLS),
         ];
         add_to_all(counters, 1, limits::PARTIAL_CALLS_MODEST).then(|| Partial { share: self.clone(), bytes: 0 })
     }
 
-    /// Counts a receive, which may wait for messages. `None`: too many of this address do.
+    /// Counts a receive, which may wait for messages. `None`: too many of this requester do.
     pub(crate) fn receive(&self) -> Option<Receiving> {
-        let Connection { all, address, own, .. } = &*self.0;
-        let counters = [(&own.receives, usize::MAX), (&address.receives, all.0.receives)];
+        let (Connection { all, own, .. }, requester) = (&*self.0, &*self.1);
+        let counters = [(&own.receives, usize::MAX), (&requester.receives, all.0.receives)];
         add_to_all(counters, 1, limits::RECEIVES_MODEST).then(|| Receiving(self.clone()))
     }
 
     /// The counters of open streams, each with its limit.
     fn streams(&self) -> [(&AtomicUsize, usize); 3] {
-        let Connection { all, address, own, .. } = &*self.0;
-        [(&own.streams, usize::MAX), (&address.streams, all.0.max_streams / 2), (&all.0.streams, all.0.max_streams)]
+        let (Connection { all, own, .. }, requester) = (&*self.0, &*self.1);
+        [(&own.streams, usize::MAX), (&requester.streams, all.0.max_streams / 2), (&all.0.streams, all.0.max_streams)]
     }
 
     /// Counts a stream of requests. `None`: there are too many.
@@ -307,10 +349,10 @@ impl Share {
 
     /// The counters of the requests of streams, each with its limit.
     fn in_progress(&self) -> [(&AtomicUsize, usize); 3] {
-        let Connection { all, address, own, .. } = &*self.0;
+        let (Connection { all, own, .. }, requester) = (&*self.0, &*self.1);
         [
             (&own.in_progress, limits::IN_PROGRESS_BYTES),
-            (&address.in_progress, limits::IN_PROGRESS_BYTES_ALL / 2),
+            (&requester.in_progress, limits::IN_PROGRESS_BYTES_ALL / 2),
             (&all.0.in_progress, limits::IN_PROGRESS_BYTES_ALL),
         ]
     }
@@ -362,7 +404,7 @@ pub(crate) struct Receiving(Share);
 impl Drop for Receiving {
     fn drop(&mut self) {
         self.0.0.own.receives.fetch_sub(1, Ordering::Relaxed);
-        self.0.0.address.receives.fetch_sub(1, Ordering::Relaxed);
+        self.0.1.receives.fetch_sub(1, Ordering::Relaxed);
     }
 }
 
@@ -388,8 +430,8 @@ impl Held {
 
 impl Drop for Held {
     fn drop(&mut self) {
-        let Connection { all, address, own, room, .. } = &*self.share.0;
-        for unsent in [&own.unsent, &address.unsent, &all.0.unsent] {
+        let (Connection { all, own, room, .. }, requester) = (&*self.share.0, &*self.share.1);
+        for unsent in [&own.unsent, &requester.unsent, &all.0.unsent] {
             unsent.fetch_sub(self.bytes, Ordering::Relaxed);
         }
         room.notify_waiters();
@@ -398,18 +440,26 @@ impl Drop for Held {
 
 /// An unfinished request.
 #[derive(Debug)]
-pub(super) struct Partial {
+pub struct Partial {
     share: Share,
     bytes: usize,
 }
 
 impl Partial {
+    /// Counts more bytes of the request.
+    ///
+    /// # Errors
+    /// `RESOURCE_EXHAUSTED`: there is no room for them.
+    pub fn add(&mut self, bytes: usize) -> Result<(), Status> {
+        if self.grow(bytes) { Ok(()) } else { Err(Refusal::too_many_requests().into()) }
+    }
+
     /// Counts more bytes of the request. Returns false if there is no room for them.
     pub(super) fn grow(&mut self, bytes: usize) -> bool {
-        let Connection { all, address, own, .. } = &*self.share.0;
+        let (Connection { all, own, .. }, requester) = (&*self.share.0, &*self.share.1);
         let counters = [
             (&own.partial, limits::PARTIAL_BYTES),
-            (&address.partial, limits::PARTIAL_BYTES_ALL / 2),
+            (&requester.partial, limits::PARTIAL_BYTES_ALL / 2),
             (&all.0.partial, limits::PARTIAL_BYTES_ALL),
         ];
         let has_room = add_to_all(counters, bytes, limits::PARTIAL_BYTES_MODEST);
@@ -420,11 +470,11 @@ impl Partial {
 
 impl Drop for Partial {
     fn drop(&mut self) {
-        let Connection { all, address, own, .. } = &*self.share.0;
-        for partial in [&own.partial, &address.partial, &all.0.partial] {
+        let (Connection { all, own, .. }, requester) = (&*self.share.0, &*self.share.1);
+        for partial in [&own.partial, &requester.partial, &all.0.partial] {
             partial.fetch_sub(self.bytes, Ordering::Relaxed);
         }
-        for waiting in [&own.waiting, &address.waiting, &all.0.waiting] {
+        for waiting in [&own.waiting, &requester.waiting, &all.0.waiting] {
             waiting.fetch_sub(1, Ordering::Relaxed);
         }
     }
@@ -517,7 +567,20 @@ mod tests {
         drop((waiting, modest, receives));
         assert!(second.wait().is_some() && second.receive().is_some());
         drop((first, second));
-        assert!(memory.0.addresses.lock().is_empty(), "no address is kept without a connection");
+        assert!(memory.0.requesters.lock().is_empty(), "no address is kept without a connection");
+    }
+
+    #[test]
+    fn a_network_of_ipv6_is_one_address_and_an_identity_goes_before_it() {
+        let memory = Memory::new(2);
+        let from = |address: &str| memory.share(Some(address.parse().expect("an address")));
+        let (proxy, neighbour, far) = (from("2001:db8::1"), from("2001:db8::2"), from("10.0.0.1"));
+        let _stranger = proxy.receive().expect("room");
+        assert!(neighbour.receive().is_none() && far.receive().is_some());
+        let _kitchen = proxy.for_identity("kitchen").receive().expect("room, although its address has none");
+        assert!(far.for_identity("kitchen").receive().is_none(), "it is the same from another address");
+        assert!(proxy.for_identity("bar").receive().is_some());
+        assert_eq!(memory.0.requesters.lock().len(), 3, "two addresses, and the identity that has a call");
     }
 
     #[test]

@@ -7,7 +7,7 @@ use ticketrail_core::RequestId;
 /// Where the calls of a client come from. The default is the node itself.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) struct Source {
-    /// The share of its address.
+    /// The share of its identity, or else of its address.
     pub(crate) share: u32,
     /// The port that it calls from.
     pub(crate) port: u32,
@@ -16,7 +16,7 @@ pub(crate) struct Source {
 /// A session of a client, or a connection whose calls have none. The default is the node itself.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
 pub(crate) struct Caller {
-    /// The share of its address.
+    /// The share of its identity, or else of its address.
     pub(crate) share: u32,
     /// Its number among the callers of that address.
     pub(crate) number: u64,

@@ -122,11 +122,12 @@ keys! {
     auto_create: bool,
     /// The largest body of a message, 1 B to 4 MiB.
     max_body_bytes: Size,
-    /// The most client connections at one time, at least 1. There are fewer if the limit of open files leaves no room
-    /// for them. When one more client connects, the connection that has been idle for longest is closed.
+    /// The most client connections at one time on each of the ports for gRPC and HTTP, at least 1. HTTP has up to 1,024 more
+    /// in reserve. There are fewer if the limit of open files leaves no room for them. When one more client connects, the
+    /// connection that has been idle for longest is closed.
     max_connections: usize,
-    /// How long a connection may be without a call before the server closes it, at least 1s. Clients reconnect by
-    /// themselves.
+    /// How long a connection for gRPC or HTTP may be without a call before the server closes it, at least 1s. Clients
+    /// reconnect by themselves.
     connection_idle_timeout: Age,
     /// Whether the server describes its API to tools such as grpcurl (gRPC reflection).
     reflection: bool,

@@ -20,7 +20,7 @@ const ADDED_GROUPS: usize = 7 * 96;
 const FEWEST: usize = 1_024;
 /// Connections from peers: three from each, and some that come back before their old ones are gone.
 const PEERS: usize = 256;
-/// Connections for probes, metrics and calls in JSON.
+/// Connections that the HTTP port always has, beside as many as the port for gRPC may have.
 const HTTP: usize = 1_024;
 
 /// The connections of all ports.
@@ -30,7 +30,7 @@ pub(crate) struct Ports {
     pub(crate) clients: Arc<Connections>,
     /// From peers.
     pub(crate) peers: Arc<Connections>,
-    /// From HTTP clients, for probes and metrics.
+    /// From HTTP clients, for probes, metrics and calls.
     pub(crate) http: Arc<Connections>,
     /// The memory for their requests and answers.
     pub(crate) memory: Memory,
@@ -46,6 +46,7 @@ impl Ports {
              LimitNOFILE= of systemd, or --ulimit nofile= of a container"
         );
         let [clients, peers, http] = divide(files, config.max_connections);
+        let both = shared(files) - peers;
         tracing::debug!(
             files,
             clients,
@@ -55,13 +56,8 @@ impl Ports {
         );
         let idle = Duration::from_millis(config.connection_idle_timeout.as_ms());
         let memory = Memory::new(config.max_waiting_receives);
-        let on = |port, most| Connections::new(port, most, idle, memory.clone());
-        Ok(Self {
-            clients: on(Port::Clients, clients),
-            peers: on(Port::Peers, peers),
-            http: on(Port::Http, http),
-            memory,
-        })
+        let [clients, http] = Connections::sharing(both, clients, http, idle, &memory);
+        Ok(Self { clients, peers: Connections::new(Port::Peers, peers, idle, memory.clone()), http, memory })
     }
 
     /// The connections of each port.
@@ -84,9 +80,14 @@ fn raise() -> anyhow::Result<usize> {
     Ok(usize::try_from(files).unwrap_or(usize::MAX))
 }
 
-/// The most connections of clients, peers and probes, if `files` may be open.
+/// How many of `files` are for connections.
+fn shared(files: usize) -> usize {
+    files.saturating_sub(RESERVED + ADDED_GROUPS.min(files.saturating_sub(FEWEST)))
+}
+
+/// The most connections of clients and peers, and the reserve of the HTTP port, if `files` may be open.
 fn divide(files: usize, max_connections: usize) -> [usize; 3] {
-    let shared = files.saturating_sub(RESERVED + ADDED_GROUPS.min(files.saturating_sub(FEWEST)));
+    let shared = shared(files);
     let (peers, http) = (PEERS.min(shared / 8), HTTP.min(shared / 8));
     [max_connections.min(shared - peers - http), peers, http]
 }

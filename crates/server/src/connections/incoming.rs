@@ -17,7 +17,7 @@ use tokio::time::{Instant, Sleep, sleep};
 use tonic::transport::server::{Connected, TcpConnectInfo};
 
 use super::line::{Calling, Line};
-use super::{Connections, SLICE, Why};
+use super::{Connections, Place, SLICE, Stay, Why};
 use crate::listen::Port;
 
 /// The length of the first bytes of HTTP/2, which every client must send.
@@ -168,6 +168,16 @@ impl Whence {
     /// Reports a new call on this connection.
     pub(crate) fn calls(&self) -> Calling {
         Calling::begin(&self.line)
+    }
+
+    /// Takes a place for a call on the HTTP port. `None`: there is none for the requester of `share`.
+    pub(crate) fn place(&self, share: &Share, stay: Stay) -> Option<Place> {
+        Place::take(&self.line, share.requester().cloned(), stay)
+    }
+
+    /// How long the connection may be without a call.
+    pub(crate) fn idle_timeout(&self) -> Duration {
+        self.line.port.idle_timeout
     }
 }
 

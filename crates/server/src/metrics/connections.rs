@@ -21,7 +21,7 @@ pub(super) fn families(ports: &Ports) -> [Family; 7] {
         Family::gauges(
             "ticketrail_connections_max",
             "Connections that there may be: past that, idle ones make room for new ones.",
-            ports.all().map(|port| (labels(port), port.most)),
+            ports.all().map(|port| (labels(port), port.room())),
         ),
         Family::counters(
             "ticketrail_connections_accepted",

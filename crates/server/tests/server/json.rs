@@ -136,7 +136,7 @@ async fn a_page_that_came_under_another_name_calls_nothing() {
 
 #[tokio::test]
 async fn requests_that_do_not_arrive_take_no_place() {
-    let server = Server::start().await;
+    let server = Server::start_with(|config| ticketrail_server::Config { max_connections: 10, ..config }).await;
     let mut halves = Vec::new();
     // More than the port has room for. Each new connection takes the place of one that has not sent its request.
     for _ in 0..1_100 {

@@ -18,6 +18,7 @@ mod events;
 mod exposition;
 mod harness;
 mod http;
+mod http_clients;
 mod json;
 mod kubemq;
 mod lifecycle;

@@ -1,0 +1,39 @@
+//! JSON as editors and shells save it: with a byte order mark, or in UTF-16.
+
+use std::borrow::Cow;
+
+use encoding_rs::{Encoding, UTF_8, UTF_16BE, UTF_16LE};
+use tonic::Code;
+
+use super::error::Failure;
+
+/// The charset that a `content-type` names, if it is known.
+pub(super) fn named_in(content_type: &str) -> Option<&'static Encoding> {
+    let mut parameters = content_type.split(';').filter_map(|parameter| parameter.split_once('='));
+    let (_, label) = parameters.find(|(name, _)| name.trim().eq_ignore_ascii_case("charset"))?;
+    Encoding::for_label(label.trim().trim_matches('"').as_bytes())
+}
+
+/// The text of a request. What its bytes show counts before the `named` charset, which many libraries add unasked.
+pub(super) fn decode<'a>(body: &'a [u8], named: Option<&'static Encoding>) -> Result<Cow<'a, str>, Failure> {
+    let wrong = |but: &str| Failure::new(Code::InvalidArgument, format!("expected JSON in UTF-8 or UTF-16, but {but}"));
+    // JSON begins with an ASCII character, so the zeros in its first bytes tell the encoding (RFC 4627, section 3).
+    let (encoding, text) = match body {
+        [0xFF, 0xFE, 0, 0, ..] | [0, 0, ..] | [_, 0, 0, 0, ..] => return Err(wrong("it is in UTF-32, or no text")),
+        [0x1F, 0x8B, ..] => return Err(wrong("it is compressed; add the header content-encoding: gzip")),
+        [0xEF, 0xBB, 0xBF, text @ ..] => (UTF_8, text),
+        [0xFF, 0xFE, text @ ..] | text @ [_, 0, ..] => (UTF_16LE, text),
+        [0xFE, 0xFF, text @ ..] | text @ [0, ..] => (UTF_16BE, text),
+        text => match str::from_utf8(text) {
+            Ok(text) => return Ok(text.into()),
+            Err(_) => (named.filter(|named| named.is_ascii_compatible()).unwrap_or(UTF_8), text),
+        },
+    };
+    encoding.decode_without_bom_handling_and_without_replacement(text).ok_or_else(|| {
+        if encoding != UTF_8 {
+            return wrong(&format!("it is damaged or cut off as {}", encoding.name()));
+        }
+        let line = 1 + text[..Encoding::utf8_valid_up_to(text)].iter().filter(|byte| **byte == b'\n').count();
+        wrong(&format!("line {line} is in another encoding; save it as UTF-8, or name its charset in content-type"))
+    })
+}
