@@ -4,7 +4,7 @@ use std::io::ErrorKind;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::time::Duration;
 
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::time::{sleep, timeout};
 
 /// What a port is for.
@@ -71,13 +71,17 @@ const TRIES: u32 = 260;
 /// The time between two tries.
 const PAUSE: Duration = Duration::from_millis(250);
 
+/// How many connections may wait to be accepted, as far as the system allows. A proxy opens hundreds at once. With the usual 128, the
+/// system would drop the others, and their clients would try again only after a second.
+const BACKLOG: u32 = 4_096;
+
 /// Listens on `address`.
 ///
 /// The port may be one of those that the system gives to outgoing connections. If such a connection has just had it, no process
 /// listens there, and the port is free within a minute: then this waits.
 pub(crate) async fn listen(address: SocketAddr, port: Port) -> Result<TcpListener, ListenError> {
     for tried in 0..TRIES {
-        match bind(address, port).await {
+        match bind(address, port) {
             Err(ListenError::InUse(..)) if !is_served(address).await => {
                 if tried == 0 {
                     tracing::warn!(%address, "a connection has just used this port: waits until it is free, at most a minute");
@@ -87,7 +91,7 @@ pub(crate) async fn listen(address: SocketAddr, port: Port) -> Result<TcpListene
             bound => return bound,
         }
     }
-    bind(address, port).await
+    bind(address, port)
 }
 
 /// Whether a process accepts connections at an address.
@@ -100,8 +104,14 @@ async fn is_served(address: SocketAddr) -> bool {
     !matches!(timeout(Duration::from_secs(1), connecting).await, Ok(Err(error)) if error.kind() == ErrorKind::ConnectionRefused)
 }
 
-async fn bind(address: SocketAddr, port: Port) -> Result<TcpListener, ListenError> {
-    TcpListener::bind(address).await.map_err(|error| {
+fn bind(address: SocketAddr, port: Port) -> Result<TcpListener, ListenError> {
+    let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() };
+    let listener = socket.and_then(|socket| {
+        socket.set_reuseaddr(true)?;
+        socket.bind(address)?;
+        socket.listen(BACKLOG)
+    });
+    listener.map_err(|error| {
         if error.kind() == ErrorKind::AddrInUse {
             ListenError::InUse(address, port)
         } else if error.kind() == ErrorKind::AddrNotAvailable {
@@ -133,6 +143,14 @@ mod tests {
         let listener = listening.await?.expect("the port is free");
         assert_eq!(listener.local_addr()?, address);
         Ok(())
+    }
+
+    #[tokio::test]
+    async fn a_burst_of_connections_waits_to_be_accepted() {
+        let listener = listen(HERE, Port::Http).await.expect("a port");
+        let address = listener.local_addr().expect("an address");
+        let burst = futures::future::try_join_all((0..200).map(|_| TcpStream::connect(address)));
+        timeout(ticketrail_poll::DEADLINE, burst).await.expect("none is dropped").expect("connections");
     }
 
     #[tokio::test]
