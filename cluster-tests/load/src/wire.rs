@@ -194,7 +194,16 @@ pub(crate) fn enqueue_result(result: v1::EnqueueResult) -> Result<EnqueueOutcome
 
 /// Converts a delivery. `several`: the receive names several queues.
 pub(crate) fn delivery(delivery: v1::Delivery, several: bool) -> Result<(Delivery, Bytes), Refusal> {
-    let v1::Delivery { message, lease_token, lease_remaining, receive_count, failures, saga: _, limited: _ } = delivery;
+    let v1::Delivery {
+        message,
+        lease_token,
+        lease_remaining,
+        receive_count,
+        failures,
+        saga: _,
+        limited: _,
+        own_limits_only: _,
+    } = delivery;
     let message = message.ok_or_else(|| nonsense("a delivery without a message"))?;
     let dead = message.dead_letter.map(|dead| DeadLetter {
         q: QueueName::new(&dead.source_namespace, &dead.source_queue),

@@ -296,6 +296,7 @@ pub(crate) fn delivery(delivery: Delivery) -> v1::Delivery {
         group,
         priority,
         limited,
+        own_limits_only,
         saga,
     } = delivery;
     let said = Said { content, enqueued_at_ms: enqueued_at.0, dead_letter, group, priority };
@@ -306,6 +307,7 @@ pub(crate) fn delivery(delivery: Delivery) -> v1::Delivery {
         receive_count,
         failures,
         limited,
+        own_limits_only,
         saga: saga.map(saga::delivery),
     }
 }

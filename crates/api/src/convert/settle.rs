@@ -60,10 +60,14 @@ pub(crate) fn settlement(at: &str, part: v1::Settlement) -> Result<Settle, Field
         Some(v1::settlement::Verdict::Reject(v1::Reject { code, text })) => {
             Verdict::Reject(failure(&format!("{at}.reject"), code, text)?)
         }
-        Some(v1::settlement::Verdict::Unavailable(v1::Unavailable { dependency, code, text })) => {
+        Some(v1::settlement::Verdict::Unavailable(v1::Unavailable { dependency, code, text, delay })) => {
             let at = format!("{at}.unavailable");
             let dependency = field::text(format_args!("{at}.dependency"), dependency, limits::NAME_BYTES)?;
-            Verdict::Unavailable(Unavailable { dependency, failure: failure(&at, code, text)? })
+            let delay_ms = match delay {
+                Some(delay) => field::duration_ms(&format!("{at}.delay"), &delay, 0, limits::DELAY_MAX_MS)?,
+                None => 0,
+            };
+            Verdict::Unavailable(Unavailable { dependency, failure: failure(&at, code, text)?, delay_ms })
         }
         Some(v1::settlement::Verdict::Release(v1::Release {})) => Verdict::Release(Release {}),
         Some(v1::settlement::Verdict::Extend(v1::Extend { lease })) => {
@@ -173,10 +177,14 @@ mod tests {
         let ack = |output: &'static [u8]| one(Wire::Ack(v1::Ack { output: output.into() }));
         assert_eq!(ack(b"").unwrap().verdict, Some(Verdict::Ack(Ack::default())));
         assert_eq!(ack(b"42").unwrap().verdict, Some(Verdict::Ack(Ack { output: Bytes::from_static(b"42") })));
-        let unavailable = v1::Unavailable { dependency: "bank".into(), code: "E7".into(), text: "no".into() };
+        let unavailable =
+            v1::Unavailable { dependency: "bank".into(), code: "E7".into(), text: "no".into(), delay: seconds(5) };
         let found = one(Wire::Unavailable(unavailable)).unwrap().verdict;
         let failure = Failure { code: "E7".into(), text: "no".into() };
-        assert_eq!(found, Some(Verdict::Unavailable(Unavailable { dependency: "bank".into(), failure })));
+        assert_eq!(
+            found,
+            Some(Verdict::Unavailable(Unavailable { dependency: "bank".into(), failure, delay_ms: 5_000 }))
+        );
         assert_eq!(one(Wire::Release(v1::Release {})).unwrap().verdict, Some(Verdict::Release(Release {})));
         let reject = v1::Reject { code: "c".into(), text: "t".into() };
         assert_eq!(one(Wire::Reject(reject)).unwrap().verdict, Some(Verdict::Reject(why())));

@@ -35,7 +35,7 @@ pub(crate) fn lease_ended(txn: &mut Txn<'_>, leased: &LeasedMessage, end: LeaseE
         let said = match end {
             LeaseEnd::Expired => Said::Unavailable(&expired),
             LeaseEnd::Settled(Verdict::Ack(_)) => Said::Works,
-            LeaseEnd::Settled(Verdict::Unavailable(Unavailable { dependency, failure })) => {
+            LeaseEnd::Settled(Verdict::Unavailable(Unavailable { dependency, failure, delay_ms: _ })) => {
                 if dependency.is_empty() || *dependency == name.name {
                     Said::Unavailable(failure)
                 } else {

@@ -501,6 +501,7 @@ fn deliver(txn: &mut Txn<'_>, Received { handles, records, .. }: &Received) -> R
             group: message.group,
             priority: place.priority,
             limited: config.settings.is_limited(),
+            own_limits_only: config.settings.is_limited() && config.settings.dependency_names().is_empty(),
             saga: message.saga.map(|of| saga::message::delivery(txn, &of)).transpose()?.flatten(),
         });
     }

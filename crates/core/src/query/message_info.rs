@@ -171,6 +171,8 @@ pub struct Delivery {
     pub priority: u8,
     /// Whether its queue has limits that count leases. Then its worker should hold no message that it does not work on.
     pub limited: bool,
+    /// Whether its queue has limits, but names no dependency.
+    pub own_limits_only: bool,
     /// What its worker gets of the saga to which it belongs.
     pub saga: Option<SagaDelivery>,
 }

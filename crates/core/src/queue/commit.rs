@@ -65,6 +65,11 @@ impl Commit {
         self.settle.iter().any(|part| matches!(part.verdict, Some(Verdict::Unavailable(_))))
     }
 
+    /// Whether a settlement says for how long a dependency is unavailable.
+    pub(crate) fn says_how_long(&self) -> bool {
+        self.settle.iter().any(|part| matches!(&part.verdict, Some(Verdict::Unavailable(said)) if said.delay_ms > 0))
+    }
+
     /// The queue of one of its enqueues; `None`: the commit names no such queue.
     pub(crate) fn queue_of(&self, part: &Enqueue) -> Option<&QueueRef> {
         self.queues.get(usize::try_from(part.queue).ok()?)

@@ -23,11 +23,13 @@ pub(crate) struct HoldsRecord {
     pub since_ms: u64,
 }
 
-/// Ends a lease, and holds its message. A failed probe waits from the next probe on, so that other messages go before it.
+/// Ends a lease, and holds its message, for `least_ms` or longer. A failed probe waits from the next probe on, so that other
+/// messages go before it.
 pub(crate) fn run(
     txn: &mut Txn<'_>,
     leased: &LeasedMessage,
     why: &Failure,
+    least_ms: u64,
     breakers: Breakers,
 ) -> Result<SettleOutcome, Fault> {
     let (now, place) = (txn.header.cluster_ms, leased.place);
@@ -53,5 +55,5 @@ pub(crate) fn run(
     let ceiling = policy.backoff_ceiling_ms(holds.count).min(limits::HOLD_BACKOFF_CAP_MS);
     let backoff_ms = txn.secret().map_or(ceiling, |s| s.backoff_ms(place.queue, place.sequence, holds.count, ceiling));
     let from_now_ms = breakers.next_probe_ms.saturating_sub(now);
-    retry::delay(txn, leased, state, from_now_ms.saturating_add(backoff_ms))
+    retry::delay(txn, leased, state, from_now_ms.saturating_add(backoff_ms).max(least_ms))
 }

@@ -71,7 +71,7 @@ pub(crate) fn run(txn: &mut Txn<'_>, command: &Expire) -> Result<Answered, Error
         } else if breakers.is_open {
             let record = &mut txn.queue_mut(queue)?.record;
             record.lease_expired = record.lease_expired.saturating_add(1);
-            hold::run(txn, &leased, &Failure::default(), breakers)?;
+            hold::run(txn, &leased, &Failure::default(), 0, breakers)?;
         } else {
             retry::back_off(txn, &leased, FailedAttempt::lease_expired(), None)?;
         }

@@ -93,6 +93,9 @@ pub struct Unavailable {
     /// What it said.
     #[prost(message, required, tag = "2")]
     pub failure: Failure,
+    /// The message is held for at least this many milliseconds.
+    #[prost(uint64, tag = "3")]
+    pub delay_ms: u64,
 }
 
 /// The message is given back.
@@ -191,7 +194,9 @@ pub(crate) fn run(txn: &mut Txn<'_>, part: &Settle) -> Result<SettleOutcome, Err
         {
             end_unwanted(txn, &leased, &FailedAttempt::of(verdict))?
         }
-        Verdict::Unavailable(unavailable) => hold::run(txn, &leased, &unavailable.failure, breakers)?,
+        Verdict::Unavailable(Unavailable { dependency: _, failure, delay_ms }) => {
+            hold::run(txn, &leased, failure, *delay_ms, breakers)?
+        }
         Verdict::Release(_) => release(txn, &leased)?,
         Verdict::Retry(retry) => {
             let failed = FailedAttempt::reported(FailureClass::Transient, retry.failure.as_ref());
@@ -216,11 +221,7 @@ fn check(part: &Settle) -> Result<&Verdict, Rejection> {
         Verdict::Ack(_) | Verdict::Release(_) => {}
         Verdict::Retry(retry) => {
             check_failure(retry.failure.as_ref())?;
-            let delay = retry.delay_ms.unwrap_or(0);
-            if delay > limits::DELAY_MAX_MS {
-                let reason = format!("expected at most {} ms, but got {delay}", limits::DELAY_MAX_MS);
-                return Err(invalid("delay", reason));
-            }
+            check_delay(retry.delay_ms.unwrap_or(0))?;
         }
         Verdict::Reject(failure) => check_failure(Some(failure))?,
         Verdict::Unavailable(unavailable) => {
@@ -229,10 +230,18 @@ fn check(part: &Settle) -> Result<&Verdict, Rejection> {
                 return Err(invalid("dependency", format!("expected at most {limit} bytes, but got {len}")));
             }
             check_failure(Some(&unavailable.failure))?;
+            check_delay(unavailable.delay_ms)?;
         }
         Verdict::Extend(extend) => lease::check_length(extend.lease_ms)?,
     }
     Ok(verdict)
+}
+
+fn check_delay(delay_ms: u64) -> Result<(), Rejection> {
+    if delay_ms > limits::DELAY_MAX_MS {
+        return Err(invalid("delay", format!("expected at most {} ms, but got {delay_ms}", limits::DELAY_MAX_MS)));
+    }
+    Ok(())
 }
 
 /// Checks what a worker says of a failure.

@@ -226,6 +226,7 @@ impl Machine {
             let queue = self.model.queues.iter_mut().find(|queue| queue.id == Some(handle.place.queue));
             let queue = queue.ok_or("a delivery of no queue")?;
             let (name, limited) = (queue.name.clone(), queue.settings.is_limited());
+            let own_limits_only = limited && queue.settings.dependency_names().is_empty();
             let message = queue.message_mut(handle.place.sequence).ok_or("a delivery of no message")?;
             let deadline = message.lease().map_or(0, |lease| lease.deadline);
             let expected = Delivery {
@@ -241,6 +242,7 @@ impl Machine {
                 group: message.group.clone(),
                 priority: message.priority,
                 limited,
+                own_limits_only,
                 saga: None,
             };
             equal("delivery", &expected, delivery)?;

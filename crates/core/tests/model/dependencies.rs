@@ -282,7 +282,7 @@ impl Model {
             let dependency = &mut self.dependencies[number];
             let signal = match verdict {
                 None => Some(Failure { code: "lease_expired".into(), text: String::new() }),
-                Some(Verdict::Unavailable(Unavailable { dependency: of, failure }))
+                Some(Verdict::Unavailable(Unavailable { dependency: of, failure, delay_ms: _ }))
                     if of.is_empty() || *of == dependency.name.name =>
                 {
                     Some(failure.clone())
@@ -333,6 +333,7 @@ impl Model {
         sequence: u64,
         heard: Heard,
         failure: &Failure,
+        least: u64,
         answer: Option<&SettleOutcome>,
     ) -> Then {
         let now = self.clock.cluster;
@@ -367,7 +368,7 @@ impl Model {
             Next::Waits(wait) if is_over => waits(now, &wait, answer),
             Next::Waits(wait) => {
                 let later = heard.next_probe.saturating_sub(now);
-                waits(now, &(wait.start() + later..=wait.end() + later), answer)
+                waits(now, &((wait.start() + later).max(least)..=(wait.end() + later).max(least)), answer)
             }
         };
         self.end(index, sequence, then)

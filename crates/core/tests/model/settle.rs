@@ -121,7 +121,7 @@ impl Model {
                 self.outcome(then, heard)?
             }
             Verdict::Unavailable(unavailable) => {
-                let then = self.hold(index, sequence, breakers, &unavailable.failure, heard);
+                let then = self.hold(index, sequence, breakers, &unavailable.failure, unavailable.delay_ms, heard);
                 self.outcome(then, heard)?
             }
             Verdict::Reject(Failure { code, text }) => {
@@ -185,7 +185,7 @@ impl Model {
             }
             let breakers = self.lease_ended(index, run_out.sequence, None);
             if breakers.is_open {
-                self.hold(index, run_out.sequence, breakers, &Failure::default(), None);
+                self.hold(index, run_out.sequence, breakers, &Failure::default(), 0, None);
                 continue;
             }
             let attempt =
@@ -351,6 +351,7 @@ fn check(verdict: &Verdict) -> Result<(), Rejection> {
         }
         Verdict::Reject(rejected) => failure(rejected),
         Verdict::Unavailable(unavailable) if unavailable.dependency.len() > 200 => Err(invalid("dependency")),
+        Verdict::Unavailable(unavailable) if unavailable.delay_ms > DELAY => Err(invalid("delay")),
         Verdict::Unavailable(unavailable) => failure(&unavailable.failure),
         Verdict::Extend(extend) => {
             if extend.lease_ms != 0 && !LEASES.contains(&extend.lease_ms) {

@@ -191,7 +191,7 @@ fn verdict() -> impl Strategy<Value = Verdict> {
         2 => Just(Verdict::Release(Release {})),
         2 => (0u8..6, failure_again).prop_map(|(of, failure)| {
             let dependency = ["gateway", "nobody"].get(of as usize).copied().unwrap_or_default().into();
-            Verdict::Unavailable(Unavailable { dependency, failure })
+            Verdict::Unavailable(Unavailable { dependency, failure, delay_ms: 0 })
         }),
         2 => extend.prop_map(|lease_ms| Verdict::Extend(Extend { lease_ms })),
     ]

@@ -192,7 +192,8 @@ impl ScriptRunner {
             "reject" => Verdict::Reject(failure),
             "unavailable" => {
                 let dependency = args.take_key("dependency").unwrap_or_default().into();
-                Verdict::Unavailable(Unavailable { dependency, failure })
+                let delay_ms = args.take_key("delay").map_or(Ok(0), millis)?;
+                Verdict::Unavailable(Unavailable { dependency, failure, delay_ms })
             }
             "release" => Verdict::Release(Release {}),
             _ => Verdict::Extend(Extend { lease_ms: args.take_key("lease").map_or(Ok(0), millis)? }),

@@ -428,6 +428,7 @@ fn delivery_of(taken: Taken) -> Result<Delivery, Fault> {
         group,
         priority: handle.place.place().map_or(limits::PRIORITY_DEFAULT, |place| place.priority),
         limited: false,
+        own_limits_only: false,
         // `apply` acks no message of a saga as it is received.
         saga: None,
     })

@@ -185,6 +185,7 @@ fn of_delivery(delivery: Delivery) -> pb::PolledMessage {
         group: delivery.group,
         priority: delivery.priority.into(),
         limited: delivery.limited,
+        own_limits_only: delivery.own_limits_only,
         saga: delivery.saga.map(of_saga),
     }
 }
@@ -203,6 +204,7 @@ fn to_delivery(message: pb::PolledMessage) -> Result<Delivery, String> {
         group: message.group,
         priority: u8::try_from(message.priority).map_err(|error| error.to_string())?,
         limited: message.limited,
+        own_limits_only: message.own_limits_only,
         saga: message.saga.map(to_saga),
     })
 }
@@ -282,6 +284,7 @@ mod tests {
             group: "table 4".into(),
             priority: 7,
             limited: true,
+            own_limits_only: true,
             saga: None,
         }
     }
