@@ -123,7 +123,7 @@ pub use topic::{
     EventFilter, EventHeader, NewEvent, OnFull, Published, Subscription, TagCondition, Topic, TopicInfo, TopicStats,
 };
 pub use validate::Validate;
-pub use worker::{Output, Task, TaskError, Worked, Worker, stop_signal};
+pub use worker::{Output, Task, TaskContext, TaskError, Worked, Worker, stop_signal};
 
 /// Compiles the program of the tutorial together with the examples of this crate.
 #[cfg(doctest)]

@@ -216,6 +216,7 @@ pub struct Delivery {
     pub saga: Option<SagaDelivery>,
     /// Whether the queue has limits that count leases. Then hold no message that you do not work on.
     pub limited: bool,
+    own_limits_only: bool,
     client: Client,
     /// The delivery's place in the consumer that received it. `None`: it did not come from a consumer, and is settled by a
     /// call.
@@ -234,6 +235,7 @@ impl Delivery {
             failures: delivery.failures,
             saga: delivery.saga.map(SagaDelivery::from_wire),
             limited: delivery.limited,
+            own_limits_only: delivery.own_limits_only,
             client: client.clone(),
             hold: None,
             lease_ends: from + remaining,
@@ -247,6 +249,17 @@ impl Delivery {
 
     pub(crate) fn client(&self) -> &Client {
         &self.client
+    }
+
+    /// Whether the queue names a dependency, whose breaker hears how its leases end. A server that does not tell is taken to
+    /// mean every queue with limits.
+    pub(crate) fn has_dependency(&self) -> bool {
+        self.limited && !self.own_limits_only
+    }
+
+    /// When the lease ends at the earliest.
+    pub(crate) fn lease_ends(&self) -> Instant {
+        self.lease_ends
     }
 
     fn settle(self, settlement: Settlement) -> Settling {

@@ -107,8 +107,17 @@ impl Settlement {
         code: impl Into<String>,
         text: impl Into<String>,
     ) -> Self {
-        let unavailable = v1::Unavailable { dependency: dependency.into(), code: code.into(), text: text.into() };
+        let unavailable =
+            v1::Unavailable { dependency: dependency.into(), code: code.into(), text: text.into(), delay: None };
         Self::new(token, Verdict::Unavailable(unavailable))
+    }
+
+    /// Holds the message for at least this long, if the settlement says that a dependency is unavailable.
+    pub(crate) fn held_for(mut self, delay: Duration) -> Self {
+        if let Some(Verdict::Unavailable(unavailable)) = &mut self.wire.verdict {
+            unavailable.delay = Some(wire::to_duration(delay));
+        }
+        self
     }
 
     /// The work was not done: the message is ready again at once, and no failure is counted.
@@ -128,7 +137,7 @@ pub(crate) fn said(settlement: &v1::Settlement) -> usize {
         Some(Verdict::Retry(v1::Retry { code, text, .. }) | Verdict::Reject(v1::Reject { code, text })) => {
             code.len() + text.len()
         }
-        Some(Verdict::Unavailable(v1::Unavailable { dependency, code, text })) => {
+        Some(Verdict::Unavailable(v1::Unavailable { dependency, code, text, delay: _ })) => {
             dependency.len() + code.len() + text.len()
         }
         Some(Verdict::Ack(v1::Ack { output })) => output.len(),

@@ -1,5 +1,6 @@
 //! Workers: they call a handler for each message, a limited number at a time.
 
+mod context;
 mod job;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -11,10 +12,11 @@ use bytes::Bytes;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use ticketrail_proto::v1;
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-use self::job::{Ended, Job, Options, Phase};
+pub use self::context::TaskContext;
+use self::job::{Ended, Job, Options, Phase, Slots};
 use crate::consumer::Report;
 use crate::message::Message;
 use crate::saga::SagaDelivery;
@@ -73,8 +75,8 @@ pub enum TaskError {
         dependency: String,
         /// An error text for people.
         text: String,
-        /// How long the handler's slot rests, at most 60 s. `None`: 1 s, and not at all if the queue has limits, because a
-        /// breaker slows its workers down by itself.
+        /// How long the handler's slot rests, at most 60 s. `None`: 1 s, and not at all if the queue names a dependency,
+        /// because a breaker slows its workers down by itself.
         pause: Option<Duration>,
     },
 }
@@ -251,6 +253,7 @@ pub struct Worker {
     timeout: Option<Duration>,
     name: Option<String>,
     drain: Duration,
+    grace: Duration,
     report: Report,
 }
 
@@ -267,6 +270,7 @@ impl Worker {
             timeout: None,
             name: None,
             drain: DRAIN,
+            grace: Duration::ZERO,
             report: Report::default(),
         }
     }
@@ -303,9 +307,9 @@ impl Worker {
         self
     }
 
-    /// The longest time for a handler. A handler that takes longer is dropped. If its queue has limits, the message counts as
-    /// [`TaskError::Unavailable`], because a partner that hangs is down; else as a failure with the code `TIMEOUT`. Default: no
-    /// limit.
+    /// The longest time for a handler. A handler that takes longer is dropped. If its queue names a dependency, the message
+    /// counts as [`TaskError::Unavailable`], because a partner that hangs is down; else as a failure with the code `TIMEOUT`.
+    /// Default: no limit.
     pub fn timeout(mut self, timeout: Duration) -> Self {
         self.timeout = Some(timeout);
         self
@@ -320,6 +324,13 @@ impl Worker {
     /// How long running handlers may go on after the worker is asked to stop. Default 20 s.
     pub fn drain(mut self, drain: Duration) -> Self {
         self.drain = drain;
+        self
+    }
+
+    /// How long a handler may go on after it is [asked to stop](TaskContext::stop_requested); then it is dropped. Its lease is
+    /// extended meanwhile, and its message is not settled before it has ended. Default: it is dropped at once.
+    pub fn grace(mut self, grace: Duration) -> Self {
+        self.grace = grace;
         self
     }
 
@@ -363,6 +374,48 @@ impl Worker {
         F: Future<Output = Result<O, TaskError>> + Send + 'static,
         O: Into<Output> + Send + 'static,
     {
+        self.run_with_context(move |task, _| handler(task), shutdown, std::future::pending()).await
+    }
+
+    /// As [`Worker::run`], for handlers whose work does not end when they are dropped, such as a child process. They get a
+    /// [`TaskContext`], and the time of [`Worker::grace`] to end their work. `end_drain` is awaited once `shutdown` has ended,
+    /// and cuts the drain time short.
+    ///
+    /// ```no_run
+    /// # use std::time::Duration;
+    /// # use ticketrail_client::{Client, Task, TaskContext, TaskError, stop_signal};
+    /// # async fn render(_: &Task) {}
+    /// # async fn cancel_render(_: &Task) {}
+    /// # async fn example(client: Client) -> Result<(), ticketrail_client::Error> {
+    /// let handler = |task: Task, context: TaskContext| async move {
+    ///     tokio::select! {
+    ///         () = render(&task) => Ok(()),
+    ///         () = context.stop_requested() => {
+    ///             cancel_render(&task).await;
+    ///             Err(TaskError::retry("STOPPED", "the render was cancelled"))
+    ///         }
+    ///     }
+    /// };
+    /// let worker = client.queue("films").worker().grace(Duration::from_secs(5));
+    /// // A second Ctrl-C ends the drain.
+    /// worker.run_with_context(handler, stop_signal(), stop_signal()).await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// As for [`Worker::run`].
+    pub async fn run_with_context<H, F, O>(
+        self,
+        handler: H,
+        shutdown: impl Future<Output = ()>,
+        end_drain: impl Future<Output = ()>,
+    ) -> Result<Worked, Error>
+    where
+        H: Fn(Task, TaskContext) -> F + Send + Sync + 'static,
+        F: Future<Output = Result<O, TaskError>> + Send + 'static,
+        O: Into<Output> + Send + 'static,
+    {
         let prefetch = self.prefetch.unwrap_or(usize::MAX).clamp(self.concurrency, 2 * self.concurrency);
         let mut builder = Consumer::builder(&self.queue).prefetch(prefetch);
         if let Some(name) = self.name {
@@ -377,9 +430,14 @@ impl Worker {
         builder.report = self.report;
         builder.at_work = self.concurrency;
         let mut consumer = builder.start();
-        let options = Options { lease: self.lease, stop_when_lost: self.stop_when_lost, timeout: self.timeout };
+        let options = Options {
+            lease: self.lease,
+            stop_when_lost: self.stop_when_lost,
+            timeout: self.timeout,
+            grace: self.grace,
+        };
         let (phase, phases) = watch::channel(Phase::Working);
-        let slots = Arc::new(Semaphore::new(self.concurrency));
+        let slots = Arc::new(Slots::new(self.concurrency));
         let handler = Arc::new(handler);
         let mut jobs = JoinSet::new();
         let mut worked = Worked::default();
@@ -395,7 +453,7 @@ impl Worker {
                         Ok(Some(delivery)) => {
                             let job = Job::new(delivery, options, Arc::clone(&slots), phases.clone());
                             let handler = Arc::clone(&handler);
-                            jobs.spawn(job.run(move |task| caught(handler, task)));
+                            jobs.spawn(job.run(move |task, context| caught(move |task| handler(task, context), task)));
                         }
                         Ok(None) => break,
                         Err(error) => {
@@ -408,13 +466,13 @@ impl Worker {
         }
         consumer.stop();
         phase.send_replace(Phase::Draining);
-        let mut drained = std::pin::pin!(tokio::time::sleep(self.drain));
+        let mut drained = std::pin::pin!(tokio::time::timeout(self.drain, end_drain));
         let mut cut = false;
         while !jobs.is_empty() {
             tokio::select! {
                 biased;
                 Some(ended) = jobs.join_next() => worked.count(ended.unwrap_or(Ended::Lost)),
-                () = &mut drained, if !cut => {
+                _ = &mut drained, if !cut => {
                     cut = true;
                     phase.send_replace(Phase::Cut);
                 }
@@ -429,9 +487,9 @@ impl Worker {
 }
 
 /// Runs a handler. A panic becomes an error that is worth another attempt.
-async fn caught<H, F, O>(handler: Arc<H>, task: Task) -> Result<Output, TaskError>
+async fn caught<H, F, O>(handler: H, task: Task) -> Result<Output, TaskError>
 where
-    H: Fn(Task) -> F,
+    H: FnOnce(Task) -> F,
     F: Future<Output = Result<O, TaskError>>,
     O: Into<Output>,
 {
@@ -504,13 +562,13 @@ mod tests {
             }
         };
         for (at_once, text) in [(true, "at once"), (false, "later 7")] {
-            let error = caught(Arc::new(panics(at_once)), task()).await.expect_err("a panic");
+            let error = caught(panics(at_once), task()).await.expect_err("a panic");
             assert!(
                 matches!(&error, TaskError::Retry { code, text: told, delay: None } if code == "PANIC" && told.contains(text)),
                 "{error:?}"
             );
         }
-        assert_eq!(caught(Arc::new(|_: Task| async { Ok(()) }), task()).await, Ok(Output::default()));
-        assert_eq!(caught(Arc::new(|_: Task| async { Ok("done") }), task()).await, Ok(Output::from("done")));
+        assert_eq!(caught(|_: Task| async { Ok(()) }, task()).await, Ok(Output::default()));
+        assert_eq!(caught(|_: Task| async { Ok("done") }, task()).await, Ok(Output::from("done")));
     }
 }

@@ -1,14 +1,16 @@
 //! One delivery, from its arrival to its settlement.
 
+use std::pin::pin;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::{Semaphore, SemaphorePermit, watch};
 
-use super::{OUTPUT, Output, PAUSE, PAUSE_MAX, Task, TaskError};
+use super::{OUTPUT, Output, PAUSE, PAUSE_MAX, Task, TaskContext, TaskError};
 use crate::error::{Error, Reason};
 use crate::receive::Delivery;
-use crate::{Commit, Settled, Settlement};
+use crate::settle::settle_one;
+use crate::{Commit, Settled, Settlement, retry};
 
 /// The phase of a worker.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -17,7 +19,7 @@ pub(super) enum Phase {
     Working,
     /// No more handlers start.
     Draining,
-    /// Running handlers are dropped.
+    /// Running handlers are stopped.
     Cut,
 }
 
@@ -48,44 +50,76 @@ pub(super) struct Options {
     pub(super) stop_when_lost: bool,
     /// The longest time for a handler. `None`: no limit.
     pub(super) timeout: Option<Duration>,
+    /// How long a handler may go on after it is asked to stop.
+    pub(super) grace: Duration,
 }
 
 /// The lease is over, and another worker may have the message.
 struct Lost;
 
+/// Why a handler is asked to stop.
+enum Interruption {
+    /// It has taken too long, and its message is settled with this.
+    Overdue(TaskError),
+    /// The drain time is over.
+    Cut,
+    /// Its lease is lost.
+    Lost,
+}
+
+/// The places of a worker's handlers.
+pub(super) struct Slots {
+    free: Semaphore,
+    /// No handler starts before this time: a partner has asked for a pause.
+    resume_at: watch::Sender<Instant>,
+}
+
+impl Slots {
+    pub(super) fn new(count: usize) -> Self {
+        Self { free: Semaphore::new(count), resume_at: watch::Sender::new(retry::now()) }
+    }
+
+    async fn acquire(&self) -> Option<SemaphorePermit<'_>> {
+        let place = self.free.acquire().await.ok();
+        loop {
+            let resume_at = *self.resume_at.borrow();
+            if resume_at <= retry::now() {
+                return place;
+            }
+            tokio::time::sleep_until(resume_at.into()).await;
+        }
+    }
+
+    fn pause(&self, pause: Duration) {
+        self.resume_at.send_modify(|at| *at = (retry::now() + pause).max(*at));
+    }
+}
+
 /// A delivery with the state that it shares with its worker.
 pub(super) struct Job {
     delivery: Delivery,
     options: Options,
-    slots: Arc<Semaphore>,
+    slots: Arc<Slots>,
     phases: watch::Receiver<Phase>,
 }
 
 impl Job {
-    pub(super) fn new(
-        delivery: Delivery,
-        options: Options,
-        slots: Arc<Semaphore>,
-        phases: watch::Receiver<Phase>,
-    ) -> Self {
+    pub(super) fn new(delivery: Delivery, options: Options, slots: Arc<Slots>, phases: watch::Receiver<Phase>) -> Self {
         Self { delivery, options, slots, phases }
     }
 
     /// Waits for a slot, runs the handler, and settles the message.
-    pub(super) async fn run<F>(self, handle: impl FnOnce(Task) -> F) -> Ended
+    pub(super) async fn run<F>(self, handle: impl FnOnce(Task, TaskContext) -> F) -> Ended
     where
         F: Future<Output = Result<Output, TaskError>>,
     {
-        let Self { mut delivery, options: Options { lease, stop_when_lost, timeout }, slots, mut phases } = self;
-        let is_limited = delivery.limited;
-        // The limits of a queue count leases, so no handler may go on without one.
-        let stop_when_lost = stop_when_lost || is_limited;
-        let draining = phases.clone();
+        let Self { mut delivery, options, slots, mut phases } = self;
+        let (lease, has_dependency) = (options.lease, delivery.has_dependency());
         let place = tokio::select! {
             biased;
             () = reached(&mut phases, Phase::Draining) => None,
-            place = slots.acquire() => place.ok(),
-            Lost = keep(&mut delivery, lease) => return Ended::Lost,
+            place = slots.acquire() => place,
+            Lost = keep(&mut delivery, lease, |_| {}) => return Ended::Lost,
         };
         let Some(_place) = place else { return settled(Ended::Released, delivery.release().await) };
         let task = Task {
@@ -94,42 +128,98 @@ impl Job {
             failures: delivery.failures,
             saga: delivery.saga.clone(),
         };
+        let context = TaskContext::new(delivery.lease_ends());
+        let handle = |task| handle(task, context.clone());
         #[cfg(feature = "opentelemetry")]
         let handle = move |task| crate::trace::process(task, handle);
-        let handled = tokio::select! {
-            biased;
-            handled = handle(task) => Some(handled),
-            over = overdue(timeout, is_limited) => Some(Err(over)),
-            () = reached(&mut phases, Phase::Cut) => None,
-            Lost = async {
-                match stop_when_lost {
-                    true => keep(&mut delivery, lease).await,
-                    false => match keep_or_go_on(&mut delivery, lease).await {},
-                }
-            } => return Ended::Lost,
+        let handled = match attend(handle(task), &mut delivery, options, &context, &mut phases).await {
+            Ok(handled) => handled,
+            Err(Interruption::Overdue(error)) => Err(error),
+            Err(Interruption::Cut) => return settled(Ended::Released, delivery.release().await),
+            Err(Interruption::Lost) => return Ended::Lost,
         };
         match handled {
-            Some(Ok(output)) => ack(delivery, lease, output).await,
-            Some(Err(TaskError::Retry { code, text, delay })) => {
+            Ok(output) => ack(delivery, lease, output).await,
+            Err(TaskError::Retry { code, text, delay }) => {
                 settled(Ended::Retried, delivery.retry(cut(code, CODE), cut(text, TEXT), delay).await)
             }
-            Some(Err(TaskError::Permanent { code, text })) => {
+            Err(TaskError::Permanent { code, text }) => {
                 settled(Ended::Rejected, delivery.reject(cut(code, CODE), cut(text, TEXT)).await)
             }
-            Some(Err(TaskError::Unavailable { dependency, text, pause })) => {
+            Err(TaskError::Unavailable { dependency, text, pause }) => {
                 // A breaker slows its workers down by itself. The message that comes next may be its probe.
-                let pause = pause.unwrap_or(if is_limited { Duration::ZERO } else { PAUSE }).min(PAUSE_MAX);
+                let pause = pause.unwrap_or(if has_dependency { Duration::ZERO } else { PAUSE }).min(PAUSE_MAX);
                 tracing::warn!(id = delivery.message.id, dependency, text, ?pause, "held: something is unavailable");
-                let ended = settled(Ended::Released, delivery.unavailable(dependency, cut(text, TEXT)).await);
-                let mut phases = draining;
+                let (text, delay) = (cut(text, TEXT), context.delay());
+                let held = if delay.is_zero() {
+                    delivery.unavailable(dependency, text).await
+                } else {
+                    slots.pause(delay.min(PAUSE_MAX));
+                    let unavailable = Settlement::unavailable(&delivery, dependency, text);
+                    hold(delivery, unavailable, delay).await
+                };
+                let ended = settled(Ended::Released, held);
                 tokio::select! {
                     () = tokio::time::sleep(pause) => {}
                     () = reached(&mut phases, Phase::Draining) => {}
                 }
                 ended
             }
-            None => settled(Ended::Released, delivery.release().await),
         }
+    }
+}
+
+/// Keeps the lease until a handler has ended. One that is asked to stop has its grace period, and of its result only success
+/// counts.
+async fn attend(
+    handler: impl Future<Output = Result<Output, TaskError>>,
+    delivery: &mut Delivery,
+    Options { lease, stop_when_lost, timeout, grace }: Options,
+    context: &TaskContext,
+    phases: &mut watch::Receiver<Phase>,
+) -> Result<Result<Output, TaskError>, Interruption> {
+    // The limits of a queue count leases, so no handler may go on without one.
+    let stop_when_lost = stop_when_lost || delivery.limited;
+    let has_dependency = delivery.has_dependency();
+    let mut handler = pin!(handler);
+    let mut lost = pin!(async {
+        let Lost = keep(delivery, lease, |ends| context.set_lease_ends(ends)).await;
+        context.set_lease_ends(retry::now());
+        if !stop_when_lost {
+            std::future::pending::<()>().await;
+        }
+    });
+    let mut why = tokio::select! {
+        biased;
+        handled = &mut handler => return Ok(handled),
+        error = overdue(timeout, has_dependency) => Interruption::Overdue(error),
+        () = reached(phases, Phase::Cut) => Interruption::Cut,
+        () = &mut lost => Interruption::Lost,
+    };
+    if grace.is_zero() {
+        return Err(why);
+    }
+    context.request_stop();
+    let mut ending = pin!(tokio::time::timeout(grace, handler));
+    loop {
+        let is_lost = matches!(why, Interruption::Lost);
+        tokio::select! {
+            biased;
+            ended = &mut ending => return match ended {
+                Ok(Ok(output)) if !is_lost => Ok(Ok(output)),
+                Ok(_) | Err(_) => Err(why),
+            },
+            () = &mut lost, if !is_lost => why = Interruption::Lost,
+        }
+    }
+}
+
+/// Holds a message for at least `delay`. A cluster in which an older server is left refuses the delay, and with it the whole
+/// request. So this has a request of its own, and is then sent without the delay.
+async fn hold(delivery: Delivery, unavailable: Settlement, delay: Duration) -> Result<Settled, Error> {
+    match settle_one(delivery.client(), unavailable.clone().held_for(delay)).await {
+        Err(error) if error.reason() != Some(&Reason::LeaseLost) => settle_one(delivery.client(), unavailable).await,
+        settled => settled,
     }
 }
 
@@ -177,11 +267,12 @@ async fn ack(mut delivery: Delivery, lease: Option<Duration>, output: Output) ->
 }
 
 /// Waits until a handler has taken too long.
-async fn overdue(timeout: Option<Duration>, is_limited: bool) -> TaskError {
+async fn overdue(timeout: Option<Duration>, has_dependency: bool) -> TaskError {
     let Some(timeout) = timeout else { return std::future::pending().await };
     tokio::time::sleep(timeout).await;
     let text = format!("the handler gave no answer within {timeout:?}");
-    if is_limited { TaskError::unavailable(text) } else { TaskError::retry("TIMEOUT", text) }
+    // Without a breaker, nothing would ever end the holds of a message that always hangs.
+    if has_dependency { TaskError::unavailable(text) } else { TaskError::retry("TIMEOUT", text) }
 }
 
 /// Waits until the worker has reached `phase`.
@@ -192,26 +283,31 @@ async fn reached(phases: &mut watch::Receiver<Phase>, phase: Phase) {
 
 /// Extends the lease. If it is lost, what goes on beside this is not disturbed.
 async fn keep_or_go_on(delivery: &mut Delivery, lease: Option<Duration>) -> std::convert::Infallible {
-    let Lost = keep(delivery, lease).await;
+    let Lost = keep(delivery, lease, |_| {}).await;
     std::future::pending().await
 }
 
-/// Extends the lease whenever a third of it is over, until it is lost.
-async fn keep(delivery: &mut Delivery, lease: Option<Duration>) -> Lost {
+/// Extends the lease whenever a third of it is over, until it is lost. `ends` hears of each new end.
+async fn keep(delivery: &mut Delivery, lease: Option<Duration>, ends: impl Fn(Instant)) -> Lost {
     let mut third = (lease.unwrap_or_else(|| delivery.lease_remaining()) / 3).max(LEAST);
     loop {
         // The lease has also run while the delivery was on its way.
         let two_thirds = third * 2;
         tokio::time::sleep(delivery.lease_remaining().saturating_sub(two_thirds).max(LEAST)).await;
         match delivery.extend(lease).await {
-            Ok(left) => third = (left / 3).max(LEAST),
+            Ok(left) => {
+                third = (left / 3).max(LEAST);
+                ends(delivery.lease_ends());
+            }
             Err(error) if error.reason() == Some(&Reason::LeaseLost) || delivery.lease_remaining().is_zero() => {
                 tracing::warn!(id = delivery.message.id, %error, "the lease is lost: another worker may have the message");
                 return Lost;
             }
             Err(error) if matches!(error.reason(), Some(Reason::SagaCancelling | Reason::StepOverdue)) => {
                 tracing::info!(id = delivery.message.id, %error, "the handler has a minute left at most");
-                tokio::time::sleep(delivery.lease_remaining().min(LAST_MINUTE)).await;
+                let left = delivery.lease_remaining().min(LAST_MINUTE);
+                ends(retry::now() + left);
+                tokio::time::sleep(left).await;
                 return Lost;
             }
             Err(error) => tracing::debug!(id = delivery.message.id, %error, "not extended yet"),

@@ -114,6 +114,7 @@ impl QueueService for Server {
             failures: 1,
             saga: None,
             limited: false,
+            own_limits_only: false,
         };
         self.note(|came| came.receives.push(request));
         let position = Some(v1::Position { index: 5, ..Default::default() });

@@ -89,6 +89,8 @@ pub(crate) struct Inner {
     pub(crate) refuse_commits: Option<Status>,
     /// Whether the queue has limits.
     pub(crate) limited: bool,
+    /// Whether it names no dependency beside them.
+    pub(crate) own_limits_only: bool,
 }
 
 #[derive(Clone)]
@@ -357,7 +359,7 @@ impl Server {
         let lease = self.lease;
         let mut inner = self.lock();
         let mut deliveries = Vec::new();
-        let (limited, now) = (inner.limited, Instant::now());
+        let (limited, own_limits_only, now) = (inner.limited, inner.own_limits_only, Instant::now());
         for (sequence, held) in &mut inner.messages {
             if deliveries.len() >= max {
                 break;
@@ -379,6 +381,7 @@ impl Server {
                 failures: 0,
                 saga: held.saga.clone(),
                 limited,
+                own_limits_only,
             });
         }
         let leased = inner.messages.values().filter(|held| matches!(held.state, State::Leased(at) if at >= now));

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use ticketrail_client::{Task, TaskError, Worker};
+use ticketrail_client::{Task, TaskContext, TaskError, Worker};
 use tokio::sync::{Semaphore, oneshot};
 
 use crate::server::{Server, State};
@@ -178,9 +178,12 @@ async fn no_message_of_a_limited_queue_waits_in_a_worker() {
 
 #[tokio::test]
 async fn a_handler_that_takes_too_long_says_that_its_partner_hangs() {
-    for (limited, verdict) in [(false, "retry TIMEOUT"), (true, "unavailable ")] {
+    for (limited, own_limits_only, verdict) in
+        [(false, false, "retry TIMEOUT"), (true, true, "retry TIMEOUT"), (true, false, "unavailable ")]
+    {
         let server = Server::start(LEASE).await;
         server.lock().limited = limited;
+        server.lock().own_limits_only = own_limits_only;
         server.fill(["x".to_owned()]);
         let (stop, stopped) = shutdown();
         let handler = |task: Task| async move {
@@ -192,6 +195,36 @@ async fn a_handler_that_takes_too_long_says_that_its_partner_hangs() {
         stop.send(()).expect("a worker");
         working.await.expect("joined").expect("worked");
         assert_eq!(server.verdicts(), [verdict, "ack"]);
+    }
+}
+
+#[tokio::test]
+async fn a_handler_that_is_asked_to_stop_keeps_its_message_until_it_has_ended() {
+    let lease = Duration::from_secs(1);
+    for (result, verdict) in [(Err(TaskError::permanent("LATE", "")), "retry TIMEOUT"), (Ok(()), "ack")] {
+        let server = Server::start(lease).await;
+        server.fill(["x".to_owned()]);
+        let (stop, stopped) = shutdown();
+        let go = Arc::new(Semaphore::new(0));
+        let handler = {
+            let go = Arc::clone(&go);
+            move |_: Task, context: TaskContext| {
+                let (go, result) = (Arc::clone(&go), result.clone());
+                async move {
+                    context.stop_requested().await;
+                    go.acquire().await.expect("open").forget();
+                    result
+                }
+            }
+        };
+        let worker = server.client().queue("orders").worker().timeout(Duration::from_millis(20)).grace(LEASE);
+        let working = tokio::spawn(worker.run_with_context(handler, stopped, std::future::pending()));
+        until("an extension", || server.extensions() >= 1).await;
+        assert!(server.verdicts().is_empty());
+        stop.send(()).expect("a worker");
+        go.add_permits(1);
+        working.await.expect("joined").expect("worked");
+        assert_eq!(server.verdicts()[0], verdict);
     }
 }
 
