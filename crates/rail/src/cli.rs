@@ -15,6 +15,7 @@ use crate::commands::{dev, serve};
 use crate::demo::{self, DemoArgs, producer::ProducerArgs, worker::WorkerArgs};
 use crate::exit::{self, Exit, Failure};
 use crate::output::Format;
+use crate::process_group::guard;
 
 /// Ticketrail: a durable, replicated work queue
 #[derive(Debug, Parser)]
@@ -54,8 +55,8 @@ enum Verb {
     Msg(msg::MsgArgs),
     /// Topics: publish events, subscribe queues to them
     Topic(topic::TopicArgs),
-    /// Run a command for each message of a queue
-    Work(work::WorkArgs),
+    /// Run a command for each message of a queue, or post it to a web service
+    Work(Box<work::WorkArgs>),
     /// Sagas: store definitions, start, show, complete, retry, cancel
     Saga(Box<saga::SagaArgs>),
     /// Dead letters: list, show, say why they died, move them back
@@ -93,6 +94,8 @@ enum Verb {
         /// The shell
         shell: Shell,
     },
+    #[command(name = guard::COMMAND, hide = true)]
+    Guard,
     #[cfg(feature = "server")]
     #[command(hide = true)]
     DemoProducer(ProducerArgs),
@@ -140,7 +143,7 @@ pub(crate) fn run() -> Result<Exit, Failure> {
         Verb::Dependency(args) => wait(dependency::run(args, format)),
         Verb::Msg(args) => wait(msg::run(args, format)),
         Verb::Topic(args) => wait(topic::run(args, format)),
-        Verb::Work(args) => wait(work::run(args, format)),
+        Verb::Work(args) => wait(work::run(*args, format)),
         Verb::Saga(args) => wait(saga::run(*args, format)),
         Verb::Dlq(args) => wait(dlq::run(args, format)),
         Verb::Schedule(args) => wait(schedule::run(args, format)),
@@ -163,6 +166,7 @@ pub(crate) fn run() -> Result<Exit, Failure> {
             crate::output::print(&String::from_utf8_lossy(&script))?;
             Ok(Exit::Ok)
         }
+        Verb::Guard => guard::run(),
         #[cfg(feature = "server")]
         Verb::DemoProducer(args) => wait(demo::producer::run(args)),
         #[cfg(feature = "server")]
@@ -380,6 +384,8 @@ mod tests {
             "rail cluster remove",
             "rail work orders",
             "rail work --exec ./cook",
+            "rail work orders --exec ./cook --url http://kitchen",
+            "rail work orders --exec ./cook --url-ca ca.pem",
             "rail msg ack",
             "rail msg ack not!base64",
             "rail msg nack AAAA --permanent --delay 5s",

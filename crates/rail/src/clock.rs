@@ -7,8 +7,8 @@ pub(crate) fn monotonic() -> Instant {
     Instant::now()
 }
 
-/// The wall clock, to tell people how much time is left.
-#[expect(clippy::disallowed_methods, reason = "no decision depends on what is shown")]
+/// The wall clock, to tell how much time is left until a date.
+#[expect(clippy::disallowed_methods, reason = "it is shown to people, or compared with a date from outside")]
 pub(crate) fn wall() -> SystemTime {
     SystemTime::now()
 }

@@ -127,7 +127,7 @@ fn token_in(file: &[u8]) -> Result<String, Error> {
     Ok(text)
 }
 
-fn read(path: &Path) -> Result<Vec<u8>, Error> {
+pub(crate) fn read(path: &Path) -> Result<Vec<u8>, Error> {
     std::fs::read(path).map_err(|error| Error::Config {
         expected: "a file that can be read",
         got: format!("{}: {error}", path.display()),

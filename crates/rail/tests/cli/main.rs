@@ -1,17 +1,21 @@
 //! `rail` against a server of its own: what commands print, and how they end.
 
+mod background;
 mod backups;
 mod curl;
 mod dependencies;
 mod find;
 mod old_scripts;
 mod old_sdk;
+mod process_groups;
 mod saga_workers;
 mod sagas;
 mod schedules;
 mod server;
 mod singletons;
 mod transcripts;
+mod work_environment;
+mod work_url;
 
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};

@@ -5,6 +5,8 @@ use std::io::{BufRead as _, BufReader, Write as _};
 use std::process::{Child, ChildStdin, Command, Output, Stdio};
 use std::thread::JoinHandle;
 
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
 use serde_json::Value;
 use ticketrail_poll::{DEADLINE, poll};
 
@@ -51,6 +53,10 @@ impl Server {
         // Its log is read to the end, so that it never waits for room.
         let log = Some(std::thread::spawn(move || lines.map_while(Result::ok).collect()));
         Self { process, stdin, address: format!("http://{address}"), log, dir }
+    }
+
+    pub(crate) fn signal(&self, signal: Signal) {
+        kill(Pid::from_raw(self.process.id().cast_signed()), signal).expect("a signal");
     }
 
     /// Where it answers over HTTP.

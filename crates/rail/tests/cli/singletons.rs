@@ -93,8 +93,9 @@ fn another_machine_runs_the_command_after_the_death_of_the_first() {
     assert!(other.runs().is_empty());
     let first = died.runs()[0];
     // The machine loses its power.
-    died.signal(Signal::SIGKILL);
+    died.signal(Signal::SIGSTOP);
     killpg(first.group, Signal::SIGKILL).expect("a signal");
+    died.signal(Signal::SIGKILL);
     died.ended();
 
     let second = poll(DEADLINE, || Ok(other.runs().first().copied())).expect("another run");
@@ -131,12 +132,12 @@ fn a_command_that_outlives_its_lease_changes_nothing() {
         &server,
         "a",
         &[],
-        &format!("echo $RAIL_SINGLETON $RAIL_EPOCH $$ >> runs; {send}; echo $? > code"),
+        &format!("echo $RAIL_SINGLETON $RAIL_EPOCH $$ >> runs; setsid sh -c '{send}; echo $? > code' & wait"),
     );
     poll(DEADLINE, || Ok(first.runs().first().copied())).expect("a run");
     let early = || server.rail(&["queue", "show", "log", "-o", "json"]).stdout.contains("\"enqueued\": 1");
     poll(DEADLINE, || Ok(early().then_some(()))).expect("a message of the holder");
-    // Nothing is left to end the command.
+    // Nothing ends a process that has left the command's group.
     first.signal(Signal::SIGKILL);
     let other = Machine::start(&server, "b", &[], WORK);
     poll(DEADLINE, || Ok(other.runs().first().copied())).expect("another run");

@@ -290,7 +290,7 @@ pub(super) const IN_TESTS: &[(&str, &[&str])] = &[
             "ticketrail",
         ],
     ),
-    ("ticketrail-certificates", &["ticketrail-node", "ticketrail-server"]),
+    ("ticketrail-certificates", &["ticketrail-node", "ticketrail-server", "ticketrail"]),
     ("ticketrail-pages", &["ticketrail-proto", "ticketrail-server", "ticketrail"]),
     ("ticketrail-baselines", &["ticketrail"]),
     // The page of errors: each reason has its meaning there, and `rail` says what to do.

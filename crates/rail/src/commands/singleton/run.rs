@@ -4,23 +4,19 @@ use std::ffi::OsString;
 use std::future::pending;
 use std::io::{self, IsTerminal as _};
 use std::os::unix::process::ExitStatusExt as _;
-use std::pin::pin;
-use std::process::{ExitStatus, Stdio};
+use std::process::{Command, ExitStatus, Stdio};
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use futures::future::select_all;
-use nix::sys::signal::Signal;
+use futures::StreamExt as _;
 use ticketrail_client::{Client, Error, Held, Reason, Singleton, SingletonInfo};
-use tokio::process::Command;
-use tokio::signal::unix::{self, SignalKind};
 use tokio::time::sleep;
 
 use crate::connect::Connection;
 use crate::exit::{Exit, Failure};
 use crate::output;
 use crate::parse;
-use crate::process_group::Group;
+use crate::process_group::{Cause, Children, Signals, Timing};
 
 /// The pause before the next run with `--forever`, and before the next try if no server answers.
 const PAUSE: Duration = Duration::from_secs(1);
@@ -37,14 +33,17 @@ command's environment has RAIL_SINGLETON, the name, and RAIL_EPOCH, a number tha
 TICKETRAIL_NAMESPACE say where the singleton is. TICKETRAIL_FENCE makes `rail` refuse to change messages once another holder may \
 have taken over.
 
+However the command ends, its whole process group gets SIGTERM, then SIGKILL, and is gone before the singleton is released. \
+That includes what it leaves in the background, and the command of a `rail` that is killed.
+
 While the command runs, the lease is renewed. If that fails, the command gets SIGTERM while a third of the lease is left, and \
-SIGKILL before the lease can run out. If an operator has released the singleton, it is killed at the next renewal.
+SIGKILL before the lease can run out. If an operator has released the singleton, it is ended at the next renewal.
 
-The lease is only a hint to the outside world: a machine can stop for minutes, and go on before it notices. A command also \
-outlives `rail` if that is killed with SIGKILL. So let your database compare the epochs: see docs/how-to/run-one-of-many.md.
+The lease is only a hint to the outside world: a machine can stop for minutes, and go on before it notices. So let your database \
+refuse an epoch that is lower than one it has seen.
 
-SIGTERM, SIGINT, SIGQUIT and SIGHUP go on to the command, and no further run starts after them. The exit code is that of the \
-command, or 128 and the number of the signal that ended it; 5 if the lease was lost.";
+SIGTERM, SIGINT, SIGQUIT and SIGHUP go on to the command, which then has --grace to end, and no further run starts after them. \
+The exit code is that of the command, or 128 and the number of the signal that ended it; 5 if the lease was lost.";
 
 #[derive(Debug, Args)]
 #[command(after_help = HELP)]
@@ -60,33 +59,12 @@ pub(super) struct Run {
     /// When the command has ended, wait for the singleton again, and run it again
     #[arg(long)]
     forever: bool,
+    /// How long the command's processes have after a stop, or after the command's own end, until SIGKILL
+    #[arg(long, value_parser = parse::duration, default_value = "10s", value_name = "DURATION")]
+    grace: Duration,
     /// The command and its arguments
     #[arg(last = true, required = true, value_name = "CMD")]
     command: Vec<OsString>,
-}
-
-/// Signals that end this program. They go on to the command.
-struct Signals([(unix::Signal, Signal); 4]);
-
-impl Signals {
-    fn new() -> io::Result<Self> {
-        Ok(Self([
-            (unix::signal(SignalKind::terminate())?, Signal::SIGTERM),
-            (unix::signal(SignalKind::interrupt())?, Signal::SIGINT),
-            (unix::signal(SignalKind::quit())?, Signal::SIGQUIT),
-            (unix::signal(SignalKind::hangup())?, Signal::SIGHUP),
-        ]))
-    }
-
-    async fn next(&mut self) -> Signal {
-        let each = self.0.iter_mut().map(|(signals, signal)| {
-            Box::pin(async {
-                signals.recv().await;
-                *signal
-            })
-        });
-        select_all(each).await.0
-    }
 }
 
 /// How a run of the command has ended.
@@ -102,14 +80,15 @@ pub(super) async fn run(client: &Client, connection: &Connection, args: Run) -> 
     let singleton = client.singleton(&args.singleton);
     let name = singleton.name();
     let mut signals = Signals::new()?;
+    let children = Children::new()?;
     loop {
         let held = tokio::select! {
             held = acquire(&singleton, &args) => held?,
             held = say_who_has_it(&singleton) => held?,
-            signal = signals.next() => return Ok(Exit::Command(killed_by(signal as i32))),
+            signal = signals.recv() => return Ok(Exit::Command(killed_by(signal as i32))),
         };
         output::say(format!("holds singleton {name} under epoch {}", held.epoch()));
-        let ended = execute(connection, &args, &held, &mut signals).await;
+        let ended = execute(connection, &args, &held, &children, &mut signals).await;
         if let Err(error) = held.release().await
             && error.reason() != Some(&Reason::SingletonLost)
         {
@@ -126,7 +105,7 @@ pub(super) async fn run(client: &Client, connection: &Connection, args: Run) -> 
         output::say(format!("the command has ended with {status}; it runs again at its next turn"));
         tokio::select! {
             () = sleep(PAUSE) => {}
-            signal = signals.next() => return Ok(Exit::Command(killed_by(signal as i32))),
+            signal = signals.recv() => return Ok(Exit::Command(killed_by(signal as i32))),
         }
     }
 }
@@ -166,11 +145,18 @@ async fn acquire(singleton: &Singleton, args: &Run) -> Result<Held, Error> {
     }
 }
 
-/// Runs the command once. It ends before the lease does.
-async fn execute(connection: &Connection, args: &Run, held: &Held, signals: &mut Signals) -> Result<Ended, Failure> {
+/// Runs the command once. Its whole process group is gone before the lease ends.
+async fn execute(
+    connection: &Connection,
+    args: &Run,
+    held: &Held,
+    children: &Children,
+    signals: &mut Signals,
+) -> Result<Ended, Failure> {
     let (program, rest) =
         args.command.split_first().ok_or_else(|| Failure::plain(Exit::Usage, "expected a command"))?;
-    let spawned = Command::new(program)
+    let mut command = Command::new(program);
+    command
         .args(rest)
         .env("RAIL_SINGLETON", &args.singleton)
         .env("RAIL_EPOCH", held.epoch().to_string())
@@ -179,40 +165,16 @@ async fn execute(connection: &Connection, args: &Run, held: &Held, signals: &mut
         .env("TICKETRAIL_NAMESPACE", &connection.namespace)
         .env("TICKETRAIL_FENCE", format!("{}:{}", args.singleton, held.epoch()))
         // The command is in a process group of its own, which may not read from a terminal.
-        .stdin(if io::stdin().is_terminal() { Stdio::null() } else { Stdio::inherit() })
-        .process_group(0)
-        .spawn();
-    let mut child = spawned.map_err(|error| {
+        .stdin(if io::stdin().is_terminal() { Stdio::null() } else { Stdio::inherit() });
+    let (group, _) = children.spawn(&mut command).map_err(|error| {
         let what = format!("expected to run {}, but {error}", program.display());
         Failure::plain(if error.kind() == io::ErrorKind::NotFound { Exit::NotFound } else { Exit::Failed }, what)
     })?;
-    let group = Group::of(&child);
-    let (mut is_asked, mut is_stopped) = (false, false);
-    let mut ends = pin!(held.ends_within(args.ttl / ASKED_AT));
-    let status = loop {
-        tokio::select! {
-            biased;
-            ended = child.wait() => break ended?,
-            signal = signals.next() => {
-                is_stopped = true;
-                group.signal(signal);
-            }
-            () = held.ends_within(args.ttl / KILLED_AT) => {
-                output::say("the lease is lost: kills the command");
-                // The processes that it has started must end, too.
-                drop(group);
-                let status = child.wait().await?;
-                return Ok(Ended { status, is_lost: true, is_stopped });
-            }
-            () = &mut ends, if !is_asked => {
-                output::say("the lease cannot be renewed: asks the command to end");
-                is_asked = true;
-                group.signal(Signal::SIGTERM);
-            }
-        }
-    };
-    group.has_ended();
-    Ok(Ended { status, is_lost: is_asked, is_stopped })
+    let timing = Timing { grace: args.grace, term_within: args.ttl / ASKED_AT, kill_within: args.ttl / KILLED_AT };
+    let lease_ends = || if held.is_lost() { Instant::now() } else { held.lease_ends() };
+    let mut is_stopped = false;
+    let ended = group.supervise("", timing, lease_ends, signals.inspect(|_| is_stopped = true)).await;
+    Ok(Ended { status: ended.status, is_lost: ended.cause == Some(Cause::Lease), is_stopped })
 }
 
 /// The exit code that a shell would give.
@@ -230,6 +192,8 @@ fn killed_by(signal: i32) -> u8 {
 
 #[cfg(test)]
 mod tests {
+    use nix::sys::signal::Signal;
+
     use super::*;
 
     #[test]
