@@ -140,7 +140,7 @@ impl fmt::Debug for Credentials {
 }
 
 /// Reads the file of a flag. `expected` names what the flag takes.
-fn read(
+pub(crate) fn read(
     path: &Path,
     expected: &'static str,
     limit: u64,
