@@ -198,7 +198,7 @@ fn a_service_that_cannot_be_reached_or_trusted_is_unavailable() {
     for (flags, why) in [
         (["--url-header", "Bearer secret"], "there is no colon"),
         (["--url-header", "Authorization: secret"], "a second one"),
-        (["--url-ca", "service.key"], "service.key has none"),
+        (["--url-ca", "service.key"], "service.key: it holds a private key"),
     ] {
         let mut worker = Background::rail(&server, &[&["work", "jobs", "--url", &url][..], &flags].concat());
         worker.ends(2);
