@@ -1,5 +1,8 @@
 //! A PostgreSQL server for one test: the real one, as Debian's package `postgresql` installs it.
 
+mod firewall;
+mod pooler;
+
 use std::ffi::OsStr;
 use std::fs;
 use std::net::TcpListener;
@@ -11,12 +14,15 @@ use tempfile::TempDir;
 use ticketrail_poll::until_some;
 use tokio_postgres::{Client, NoTls};
 
+pub use self::firewall::Firewall;
+pub use self::pooler::Pooler;
+
 /// Where Debian and its kin put the programs of each version.
 const VERSIONS: &str = "/usr/lib/postgresql";
 /// PostgreSQL refuses to run as root.
 const USER: &str = "postgres";
 
-/// A running server. It listens on a socket in its own folder, and on a port only after [`Database::with_tls`]. Dropping
+/// A running server. It listens on a socket in its own folder, and on a port only after [`Database::listen`]. Dropping
 /// this stops it.
 #[derive(Debug)]
 pub struct Database {
@@ -86,15 +92,33 @@ impl Database {
             .output()
             .expect("openssl runs");
         assert!(made.status.success(), "{}", String::from_utf8_lossy(&made.stderr));
-        let admitted = "local all all trust\nhostssl all all 127.0.0.1/32 trust\n";
-        fs::write(data.join("pg_hba.conf"), admitted).expect("written");
         let certificate = self.folder.path().join("server.crt");
         fs::copy(data.join("server.crt"), &certificate).expect("copied");
+        let admitted = "local all all trust\nhostssl all all 127.0.0.1/32 trust\n";
+        (self.listen(admitted, &["ssl=on"]).await, certificate)
+    }
+
+    /// Starts it again with this `pg_hba.conf` and these settings, and lets it listen on 127.0.0.1, too. Returns the port.
+    ///
+    /// # Panics
+    /// If it does not start.
+    pub async fn listen(&mut self, admitted: &str, settings: &[&str]) -> u16 {
+        fs::write(self.folder().join("data/pg_hba.conf"), admitted).expect("written");
         let free = TcpListener::bind("127.0.0.1:0").and_then(|listener| listener.local_addr());
         let port = free.expect("a free port").port();
-        self.settings = vec!["ssl=on".to_owned(), "listen_addresses=127.0.0.1".to_owned(), format!("port={port}")];
+        self.settings = vec!["listen_addresses=127.0.0.1".to_owned(), format!("port={port}")];
+        self.settings.extend(settings.iter().map(|setting| (*setting).to_owned()));
         self.restart().await;
-        (port, certificate)
+        port
+    }
+
+    /// The folder with its socket, and with its files in `data`.
+    pub fn folder(&self) -> &Path {
+        self.folder.path()
+    }
+
+    fn port(&self) -> &str {
+        self.settings.iter().find_map(|setting| setting.strip_prefix("port=")).unwrap_or("5432")
     }
 
     async fn answers(&self) {
@@ -103,8 +127,7 @@ impl Database {
 
     /// How to connect, as text.
     pub fn config(&self) -> String {
-        let port = self.settings.iter().find_map(|setting| setting.strip_prefix("port=")).unwrap_or("5432");
-        format!("host={} port={port} user=postgres dbname=postgres", self.folder.path().display())
+        format!("host={} port={} user=postgres dbname=postgres", self.folder.path().display(), self.port())
     }
 
     /// Connects to the server that `config` names.
@@ -135,6 +158,11 @@ impl Drop for Database {
         }
         let _ = self.server.wait();
     }
+}
+
+/// The `psql` of the server's version.
+pub fn psql() -> Command {
+    Command::new(programs().join("psql"))
 }
 
 fn is_root() -> bool {

@@ -114,12 +114,12 @@ impl Error {
     pub(crate) fn may_pass(&self, has_worked: bool) -> bool {
         match self {
             Error::NotInstalled | Error::Foreign { .. } => true,
-            Error::Denied { .. } | Error::Elsewhere { .. } => has_worked,
+            // A certificate may be missing for a moment while it is replaced.
+            Error::Denied { .. } | Error::Elsewhere { .. } | Error::Config { .. } => has_worked,
             Error::Database(_)
             | Error::Silence { .. }
             | Error::AtWork { .. }
             | Error::Shards { .. }
-            | Error::Config { .. }
             | Error::Client(_)
             | Error::ForeignNote { .. } => !self.is_final(),
         }
@@ -171,22 +171,42 @@ fn hint(error: &tokio_postgres::Error) -> &'static str {
         }
         Some(code) if *code == SqlState::TOO_MANY_CONNECTIONS => "raise max_connections, or close others",
         Some(_) => "see the log of PostgreSQL",
-        None if is(&["certificate"]) => {
-            "name a file with the certificate of its authority in SSL_CERT_FILE; the host must be as in the certificate"
+        None if is(&["server's certificate"]) => {
+            "see sslrootcert, which names the file of its authority, and whether the host is as in the certificate"
         }
-        None if is(&["does not support TLS"]) => {
-            "take sslmode=require out of --database-url, or switch on `ssl` in PostgreSQL"
-        }
+        None if is(&["does not support TLS"]) => "switch on `ssl` in PostgreSQL, or lower sslmode or PGSSLMODE",
+        None if is(&["TLS handshake"]) => "see the log of PostgreSQL; sslmode=disable connects without TLS",
+        None if is(&["channel_binding", "GSSAPI"]) => "let pg_hba.conf ask this role for scram-sha-256 over TLS",
+        None if is(&["target_session_attrs"]) => "name a server of that kind in --database-url",
         None if is(&["password missing"]) => PASSWORD,
         None => "see whether the database runs, and whether --database-url has its host and port",
     }
 }
 
-const PASSWORD: &str = "give the role's password in PGPASSWORD, or in the URL: postgres://role:password@host/name";
+const PASSWORD: &str =
+    "give the role's password in PGPASSWORD, in ~/.pgpass, or in the URL: postgres://role:password@host/name";
 const TLS: &str = "if PostgreSQL admits only encrypted connections, add sslmode=require to --database-url";
+
+impl From<ticketrail_conninfo::Error> for Error {
+    fn from(error: ticketrail_conninfo::Error) -> Self {
+        use ticketrail_conninfo::Error as Connect;
+        match error {
+            Connect::Invalid { expected, got } => Error::Config { expected, got },
+            Connect::Silence { seconds } => Error::Silence { seconds },
+            Connect::Failed(error) => Error::Database(error),
+            other => Error::Config { expected: "a connection", got: other.to_string() },
+        }
+    }
+}
 
 impl From<tokio_postgres::Error> for Error {
     fn from(error: tokio_postgres::Error) -> Self {
+        if error.as_db_error().is_some_and(|error| error.message().contains("not allowed in statement pooling mode")) {
+            return Error::Config {
+                expected: "PostgreSQL itself, or a pooler in session or transaction mode",
+                got: "a pooler in statement mode, which allows no transactions; nothing was changed".to_owned(),
+            };
+        }
         let missing = [&SqlState::UNDEFINED_TABLE, &SqlState::UNDEFINED_FUNCTION];
         match error.code() {
             Some(code) if missing.contains(&code) => Error::NotInstalled,

@@ -31,18 +31,20 @@
 //! ```
 
 mod database;
+mod encoding;
 mod error;
 mod note;
 mod pass;
 mod relay;
 mod row;
-mod tls;
+mod session;
 
 use std::time::Duration;
 
 use serde::Serialize;
 use ticketrail_client::Client;
-use tokio_postgres::Config;
+use ticketrail_conninfo::Conninfo;
+pub use ticketrail_conninfo::variable;
 
 use self::database::Database;
 pub use self::error::Error;
@@ -83,51 +85,31 @@ pub enum Installed {
 /// The table `ticketrail_outbox` of a PostgreSQL database.
 #[derive(Debug, Clone)]
 pub struct Outbox {
-    config: Config,
+    conninfo: Conninfo,
 }
 
 impl Outbox {
     /// The outbox in the database that `config` names, as `host=localhost user=shop dbname=shop`, or as a URL. This
-    /// connects to nothing yet. With `sslmode=require`, connections have TLS, and the server needs a certificate that the
-    /// system trusts, or that is in the file `SSL_CERT_FILE`.
+    /// connects to nothing yet. The parameters are those of `psql`, and mean the same.
     ///
     /// # Errors
-    /// [`Error::Config`] if `config` is not valid.
+    /// [`Error::Config`] if `config` is not valid, or has a parameter that is not supported.
     pub fn new(config: &str) -> Result<Self, Error> {
-        let wrong = |error: tokio_postgres::Error| Error::Config {
-            expected: "a database, as postgres://user@host/name or 'host=/run/postgresql dbname=shop'",
-            got: format!("another text ({})", error::with_causes(&error)),
-        };
-        Ok(Self { config: config.parse().map_err(wrong)? })
+        Ok(Self { conninfo: Conninfo::parse(config)? })
     }
 
-    /// Takes from the environment what the configuration lacks, as `psql` does: `PGHOST`, `PGPORT`, `PGUSER`, `PGPASSWORD`
-    /// and `PGDATABASE`. `variable` reads one of them.
+    /// Calls `warn` once for each thing about the connection that is probably not meant, such as a file that is named and missing.
+    pub fn warnings(self, warn: impl Fn(&str) + Send + Sync + 'static) -> Self {
+        Self { conninfo: self.conninfo.report(warn) }
+    }
+
+    /// Takes from the environment what the configuration lacks, as `psql` does: from the service file, the `PG*` variables, and
+    /// the files in `HOME`. `variable` reads one variable, as [`variable`] does.
     ///
     /// # Errors
-    /// [`Error::Config`] if `PGPORT` is no port.
-    pub fn environment(mut self, variable: impl Fn(&str) -> Option<String>) -> Result<Self, Error> {
-        let variable = |name| variable(name).filter(|value| !value.is_empty());
-        let config = &mut self.config;
-        if config.get_hosts().is_empty() && config.get_hostaddrs().is_empty() {
-            for host in variable("PGHOST").iter().flat_map(|hosts| hosts.split(',')) {
-                config.host(host);
-            }
-        }
-        if let (true, Some(port)) = (config.get_ports().is_empty(), variable("PGPORT")) {
-            let wrong = |_| Error::Config { expected: "a port in PGPORT", got: port.clone() };
-            config.port(port.parse().map_err(wrong)?);
-        }
-        if let (None, Some(user)) = (config.get_user(), variable("PGUSER")) {
-            config.user(user);
-        }
-        if let (None, Some(password)) = (config.get_password(), variable("PGPASSWORD")) {
-            config.password(password);
-        }
-        if let (None, Some(name)) = (config.get_dbname(), variable("PGDATABASE")) {
-            config.dbname(name);
-        }
-        Ok(self)
+    /// [`Error::Config`] if a value is not valid or not supported.
+    pub fn environment(self, variable: impl Fn(&str) -> Option<String>) -> Result<Self, Error> {
+        Ok(Self { conninfo: self.conninfo.environment(variable)? })
     }
 
     /// Creates the tables, unless they are there; `None`: with one shard. If they are there with another number of shards, this
@@ -138,7 +120,7 @@ impl Outbox {
     /// or if `shards` is out of its range: see [`schema`].
     pub async fn install(&self, shards: Option<u8>) -> Result<Installed, Error> {
         let schema = schema(shards.unwrap_or(1))?;
-        Database::open(&self.config).await?.install(&schema, shards).await
+        Database::open(&self.conninfo).await?.install(&schema, shards).await
     }
 
     /// Lets the next relay decide anew where the rows of this database go. Until then, only the place of the first relay will do.
@@ -147,7 +129,7 @@ impl Outbox {
     /// # Errors
     /// [`Error::AtWork`] if a relay works; otherwise as for [`Outbox::status`].
     pub async fn leave_home(&self) -> Result<Option<Home>, Error> {
-        Database::open(&self.config).await?.leave_home().await
+        Database::open(&self.conninfo).await?.leave_home().await
     }
 
     /// How many rows wait, since when, and which were refused for good.
@@ -155,7 +137,7 @@ impl Outbox {
     /// # Errors
     /// [`Error::NotInstalled`], [`Error::Foreign`], [`Error::Denied`], or if PostgreSQL does not answer.
     pub async fn status(&self) -> Result<Status, Error> {
-        Database::open(&self.config).await?.status().await
+        Database::open(&self.conninfo).await?.status().await
     }
 
     /// Has refused rows sent again; `None`: all of them. Returns how many they are. Each comes after the rows of its
@@ -164,7 +146,7 @@ impl Outbox {
     /// # Errors
     /// As for [`Outbox::status`].
     pub async fn retry(&self, ids: Option<&[i64]>) -> Result<u64, Error> {
-        Database::open(&self.config).await?.retry(ids).await
+        Database::open(&self.conninfo).await?.retry(ids).await
     }
 
     /// Deletes the rows that were published longer than `keep` ago, and returns how many they were. It goes in steps of
@@ -173,8 +155,8 @@ impl Outbox {
     /// # Errors
     /// As for [`Outbox::status`].
     pub async fn purge(&self, keep: Duration) -> Result<u64, Error> {
-        let database = Database::open(&self.config).await?;
-        database.check(&["SELECT", "DELETE"], &[]).await?;
+        let database = Database::open(&self.conninfo).await?;
+        database.check(&["SELECT", "DELETE"]).await?;
         let mut deleted = 0;
         loop {
             let (rows, may_be_more) = database.purge(keep).await?;
@@ -188,7 +170,7 @@ impl Outbox {
     /// A relay from this outbox to the client's namespace. The client's policy should have `wait_for_room` off:
     /// otherwise one full queue holds up all others.
     pub fn relay(&self, client: &Client) -> Relay {
-        Relay::new(self.config.clone(), client.clone())
+        Relay::new(self.conninfo.clone(), client.clone())
     }
 }
 
@@ -266,28 +248,4 @@ pub struct HeldUp {
     pub to: String,
     /// What it waits for, such as room in the queue.
     pub reason: String,
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_environment_gives_only_what_the_url_lacks() {
-        let variable = |name: &str| match name {
-            "PGHOST" => Some("db.example".to_owned()),
-            "PGPORT" => Some("5433".to_owned()),
-            "PGPASSWORD" => Some("secret".to_owned()),
-            "PGUSER" => Some("nobody".to_owned()),
-            _ => None,
-        };
-        let outbox =
-            Outbox::new("user=shop dbname=shop").and_then(|outbox| outbox.environment(variable)).expect("valid");
-        let config = outbox.config;
-        assert_eq!((config.get_user(), config.get_password()), (Some("shop"), Some(&b"secret"[..])));
-        assert_eq!(config.get_ports(), [5433]);
-        assert_eq!(config.get_hosts(), [tokio_postgres::config::Host::Tcp("db.example".to_owned())]);
-        let wrong = Outbox::new("").and_then(|outbox| outbox.environment(|_| Some("x".to_owned())));
-        assert!(matches!(wrong, Err(Error::Config { .. })));
-    }
 }

@@ -9,14 +9,16 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use ticketrail_client::{Client, Held, Reason, Refusal, Singleton};
+use ticketrail_conninfo::Conninfo;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, sleep_until, timeout};
-use tokio_postgres::Config;
 
 use crate::database::Database;
+use crate::encoding::shown;
 use crate::pass::{Pass, Verdict, without_place};
-use crate::row::{Destination, LARGEST, Row, RowKey};
+use crate::row::{Destination, Row, RowKey};
+use crate::session::SILENCE;
 use crate::{Error, Home, note};
 
 /// The pause before the next turn after a failure. It doubles each time, up to the cap.
@@ -42,7 +44,7 @@ const UNMARKED: usize = note::ROWS / 2;
 /// Brings rows from an outbox to Ticketrail; set the options, then call [`Relay::run`]. Start it on several machines:
 /// one of them works, the others wait.
 pub struct Relay {
-    config: Config,
+    conninfo: Conninfo,
     client: Client,
     singleton: String,
     ttl: Duration,
@@ -81,9 +83,9 @@ impl Counts {
 }
 
 impl Relay {
-    pub(crate) fn new(config: Config, client: Client) -> Self {
+    pub(crate) fn new(conninfo: Conninfo, client: Client) -> Self {
         Self {
-            config,
+            conninfo,
             client,
             singleton: "outbox".to_owned(),
             ttl: Duration::from_secs(15),
@@ -199,11 +201,7 @@ impl Relay {
     async fn shards(&self, mut stopped: watch::Receiver<bool>) -> Result<Option<i16>, Error> {
         let (mut backoff, mut said) = (BACKOFF, Said::default());
         loop {
-            let asked = async {
-                let database = Database::open(&self.config).await?;
-                database.check(&[], &[]).await?;
-                database.shards().await
-            };
+            let asked = async { Database::open(&self.conninfo).await?.check(&[]).await };
             let asked = tokio::select! {
                 asked = asked => asked,
                 () = is_true(&mut stopped) => return Ok(None),
@@ -309,7 +307,7 @@ impl Shard {
     }
 
     fn say(&self, text: &str) {
-        (self.relay.report)(&format!("{}: {text}", self.name));
+        (self.relay.report)(&format!("{}: {}", self.name, shown(text.as_bytes())));
     }
 
     /// Waits for the singleton, and works until it is lost, something fails, or the relay is asked to stop. Whatever
@@ -318,10 +316,21 @@ impl Shard {
         let singleton = self.relay.client.singleton(&self.name);
         let acquire = singleton.acquire().ttl(self.relay.ttl);
         let mut stopped = self.stopped.clone();
+        // A relay that cannot reach the database must not take the singleton from one that can.
+        let mut database = tokio::select! {
+            database = Database::open(&self.relay.conninfo) => Some(database?),
+            () = is_true(&mut stopped) => return Ok(()),
+        };
+        let waiting = async {
+            sleep(PATIENCE).await;
+            // The wait can last for weeks.
+            database = None;
+            self.say_what_it_waits_for(&singleton).await
+        };
         let held = tokio::select! {
             held = acquire.into_future() => held?,
             () = is_true(&mut stopped) => return Ok(()),
-            never = self.say_what_it_waits_for(&singleton) => match never {},
+            never = waiting => match never {},
         };
         self.say(&format!("works under epoch {}", held.epoch()));
         let working = Working::new(&self.relay.counts);
@@ -330,7 +339,7 @@ impl Shard {
             sleep(DRAIN).await;
         };
         let done = tokio::select! {
-            done = self.work(&held) => done,
+            done = self.work(&held, database) => done,
             never = self.purge() => match never {},
             () = held.lost() => {
                 self.say("the singleton is lost: another relay may go on");
@@ -351,7 +360,6 @@ impl Shard {
         let mut said = Said::default();
         let mut holder = None;
         loop {
-            sleep(PATIENCE).await;
             match timeout(PATIENCE, singleton.get()).await {
                 Ok(Ok(info)) if info.lease_remaining.is_some() => {
                     // It can be right for weeks, so it is said once.
@@ -374,11 +382,12 @@ impl Shard {
                     |text| self.say(text),
                 ),
             }
+            sleep(PATIENCE).await;
         }
     }
 
     /// Makes sure that the rows of this database go where this relay would bring them.
-    async fn check_home(&self, database: &Database) -> Result<(), Error> {
+    async fn check_home(&self, database: &mut Database) -> Result<(), Error> {
         let client = &self.relay.client;
         let cluster = client.admin().cluster().await?;
         let here = Home {
@@ -386,17 +395,28 @@ impl Shard {
             namespace: client.namespace().to_owned(),
             singleton: self.relay.singleton.clone(),
         };
-        database.check_home(&here, cluster.recovery.as_ref().map(|recovery| &*recovery.from_cluster_id)).await?;
-        // Since the relay works, the number cannot change.
-        let (expected, found) = (i32::from(self.shards), database.shards().await?);
-        if found == expected { Ok(()) } else { Err(Error::Shards { expected, found }) }
+        let former = cluster.recovery.as_ref().map(|recovery| &*recovery.from_cluster_id);
+        database.take_post(here, self.shards.into(), former).await
     }
 
-    /// Sends what waits, pass after pass.
-    async fn work(&self, held: &Held) -> Result<(), Error> {
+    /// Works under one epoch. `database`: a connection that was opened just now.
+    async fn work(&self, held: &Held, database: Option<Database>) -> Result<(), Error> {
         let sent = note::read(held.note()).ok_or_else(|| Error::ForeignNote { singleton: self.name.clone() })?;
-        let database = Database::open(&self.relay.config).await?;
-        self.check_home(&database).await?;
+        let mut database = match database {
+            Some(database) => database,
+            None => timeout(SILENCE, Database::open(&self.relay.conninfo))
+                .await
+                .map_err(|_| Error::Silence { seconds: SILENCE.as_secs() })??,
+        };
+        self.check_home(&mut database).await?;
+        tokio::select! {
+            done = self.passes(held, &database, sent) => done,
+            error = database.heartbeat() => Err(error),
+        }
+    }
+
+    /// Marks what the note names, and then sends what waits, pass after pass.
+    async fn passes(&self, held: &Held, database: &Database, sent: Vec<RowKey>) -> Result<(), Error> {
         let mut shift = Shift { held, database, unmarked: Vec::new(), left_out: HashMap::new(), said: Said::default() };
         let sent = shift.database.known(sent).await?;
         self.mark(&mut shift, sent).await?;
@@ -410,7 +430,7 @@ impl Shard {
             self.has_worked.store(true, Ordering::Relaxed);
             let read_for = begun.elapsed();
             rows.retain(|row| !shift.unmarked.contains(&row.key));
-            let rows = self.without_too_large(&mut shift, rows).await?;
+            let rows = self.without_flawed(&mut shift, rows).await?;
             let may_be_more = !rows.is_empty() && shift.unmarked.len() < UNMARKED;
             self.send(&mut shift, Pass::new(rows)).await?;
             // PostgreSQL reads for this relay at most half of the time.
@@ -438,14 +458,15 @@ impl Shard {
         Ok(())
     }
 
-    /// Refuses the rows whose body no server takes.
-    async fn without_too_large(&self, shift: &mut Shift<'_>, rows: Vec<Row>) -> Result<Vec<Row>, Error> {
-        let (fitting, too_large): (Vec<_>, Vec<_>) = rows.into_iter().partition(|row| row.too_large.is_none());
-        for row in too_large {
-            let bytes = row.too_large.unwrap_or_default();
-            self.refuse(shift, &row, &format!("body: expected at most {LARGEST} bytes, but got {bytes}")).await?;
+    /// Refuses the rows that no server takes.
+    async fn without_flawed(&self, shift: &mut Shift<'_>, mut rows: Vec<Row>) -> Result<Vec<Row>, Error> {
+        for row in &rows {
+            if let Some(flaw) = &row.flaw {
+                self.refuse(shift, row, flaw).await?;
+            }
         }
-        Ok(fitting)
+        rows.retain(|row| row.flaw.is_none());
+        Ok(rows)
     }
 
     async fn refuse(&self, shift: &mut Shift<'_>, row: &Row, why: &str) -> Result<(), Error> {
@@ -559,8 +580,8 @@ impl Shard {
     }
 
     async fn purge_all(&self) -> Result<(), Error> {
-        let database = Database::open(&self.relay.config).await?;
-        database.check(&["SELECT", "DELETE"], &[]).await?;
+        let database = Database::open(&self.relay.conninfo).await?;
+        database.check(&["SELECT", "DELETE"]).await?;
         while database.purge(self.relay.keep).await?.1 {
             sleep(PURGE_STEP).await;
         }
@@ -571,7 +592,7 @@ impl Shard {
 /// The work on a shard under one epoch.
 struct Shift<'a> {
     held: &'a Held,
-    database: Database,
+    database: &'a Database,
     /// Rows that are sent, but could not be marked yet.
     unmarked: Vec<RowKey>,
     left_out: HashMap<Destination, LeftOut>,

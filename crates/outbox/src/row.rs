@@ -7,12 +7,13 @@ use std::time::SystemTime;
 use ticketrail_client::{Commit, NewEvent, NewMessage};
 
 use crate::Error;
+use crate::encoding::shown;
 
 /// The header in which a receiver finds the event id.
 const EVENT_ID: &str = "event-id";
 
 /// The largest body that is read, in bytes: a request to the server has no room for more.
-pub(crate) const LARGEST: usize = 16 << 20;
+const LARGEST: usize = 16 << 20;
 
 /// Names a row. If PostgreSQL was set back to an older state, it gives the same ids to new rows, but never the same
 /// event ids.
@@ -40,8 +41,8 @@ impl Destination {
 impl fmt::Display for Destination {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Destination::Queue(name) => write!(f, "queue {name}"),
-            Destination::Topic(name) => write!(f, "topic {name}"),
+            Destination::Queue(name) => write!(f, "queue {}", shown(name.as_bytes())),
+            Destination::Topic(name) => write!(f, "topic {}", shown(name.as_bytes())),
         }
     }
 }
@@ -54,8 +55,8 @@ pub(crate) struct Row {
     pub(crate) aggregate: String,
     /// At least as many bytes as the server counts.
     pub(crate) bytes: usize,
-    /// The size of the body, if that is too large for any server. Then the body was not read, and the row must not be sent.
-    pub(crate) too_large: Option<usize>,
+    /// Why no server takes it. Then it was not read whole, and must not be sent.
+    pub(crate) flaw: Option<String>,
     content: Content,
 }
 
@@ -66,20 +67,21 @@ enum Content {
 }
 
 impl Row {
-    /// The columns from which [`Row::read`] makes a row. A body that is too large for any server is not read.
-    pub(crate) fn columns() -> String {
-        let texts = |column| {
+    /// The columns from which [`Row::read`] makes a row. `as_bytes` gives the SQL that reads a text. A body that is too large
+    /// for any server is not read.
+    pub(crate) fn columns(as_bytes: impl Fn(&str) -> String) -> String {
+        let object = |column| {
             format!(
                 "CASE WHEN {column} <> '{{}}' THEN \
                  (SELECT jsonb_object_agg(key, value)::text FROM jsonb_each_text({column}) WHERE value IS NOT NULL) END"
             )
         };
+        let texts = ["queue", "topic", "aggregate", "type", "content_type", &object("tags"), &object("headers")];
         format!(
-            "id, uuid_send(event_id), queue, topic, coalesce(aggregate, ''), type, content_type, \
-             CASE WHEN bytes <= {LARGEST} THEN body END, CASE WHEN bytes <= {LARGEST} THEN body_bytes END, {}, {}, \
+            "id, uuid_send(event_id), {}, CASE WHEN bytes <= {LARGEST} THEN coalesce({}, body_bytes) END, \
              priority, available_at, bytes",
-            texts("tags"),
-            texts("headers"),
+            texts.map(&as_bytes).join(", "),
+            as_bytes("body"),
         )
     }
 
@@ -87,20 +89,36 @@ impl Row {
         let event_id: &[u8] = row.try_get(1)?;
         let event_id = <[u8; 16]>::try_from(event_id)
             .map_err(|_| Error::Config { expected: "an event id of 16 bytes", got: event_id.len().to_string() })?;
-        let (queue, topic): (Option<String>, Option<String>) = (row.try_get(2)?, row.try_get(3)?);
-        let (aggregate, kind, content_type): (String, String, String) =
-            (row.try_get(4)?, row.try_get(5)?, row.try_get(6)?);
-        let (text, bytes): (Option<&str>, Option<&[u8]>) = (row.try_get(7)?, row.try_get(8)?);
-        let body = text.map(str::as_bytes).or(bytes).unwrap_or_default().to_vec();
-        let (tags, headers): (Option<&str>, Option<&str>) = (row.try_get(9)?, row.try_get(10)?);
-        let (tags, headers) = (tags.unwrap_or("{}"), headers.unwrap_or("{}"));
+        let mut flaw = None;
+        let mut text = |index: usize, column: &str| -> Result<Option<String>, Error> {
+            let Some(bytes) = row.try_get::<_, Option<&[u8]>>(index)? else { return Ok(None) };
+            if let Some(byte) = bytes.utf8_chunks().find_map(|chunk| chunk.invalid().first()) {
+                flaw.get_or_insert_with(|| format!("{column}: expected text in UTF-8, but got the byte {byte:#04x}"));
+            }
+            Ok(Some(String::from_utf8_lossy(bytes).into_owned()))
+        };
+        let (queue, topic) = (text(2, "queue")?, text(3, "topic")?);
+        let [aggregate, kind, content_type] =
+            [text(4, "aggregate")?, text(5, "type")?, text(6, "content_type")?].map(Option::unwrap_or_default);
+        let [tags, headers] =
+            [text(7, "tags")?, text(8, "headers")?].map(|json| json.unwrap_or_else(|| "{}".to_owned()));
+        // A body is bytes, so it goes out as it is.
+        let body = row.try_get::<_, Option<Vec<u8>>>(9)?.unwrap_or_default();
         let names = aggregate.len() + kind.len() + content_type.len() + EVENT_ID.len() + 36;
-        let body_bytes = usize::try_from(row.try_get::<_, i32>(13)?).unwrap_or_default();
+        let body_bytes = usize::try_from(row.try_get::<_, i32>(12)?).unwrap_or_default();
+        if body_bytes > LARGEST {
+            flaw = Some(format!("body: expected at most {LARGEST} bytes, but got {body_bytes}"));
+        }
         let bytes = body_bytes + tags.len() + headers.len() + names;
-        let mut headers = texts(headers)?;
+        // PostgreSQL has made numbers and all else to texts.
+        let [tags, mut headers] = [("tags", tags), ("headers", headers)].map(|(column, json)| {
+            serde_json::from_str(&json).unwrap_or_else(|_| {
+                flaw.get_or_insert_with(|| format!("{column}: expected a JSON object of texts, but got another text"));
+                BTreeMap::<String, String>::new()
+            })
+        });
         headers.insert(EVENT_ID.to_owned(), uuid(event_id));
-        let tags = texts(tags)?;
-        let (priority, available_at): (Option<i16>, Option<SystemTime>) = (row.try_get(11)?, row.try_get(12)?);
+        let (priority, available_at): (Option<i16>, Option<SystemTime>) = (row.try_get(10)?, row.try_get(11)?);
         let (to, content) = match topic {
             Some(topic) => {
                 let mut event =
@@ -125,8 +143,11 @@ impl Row {
                 (Destination::Queue(queue.unwrap_or_default()), Content::Message(message))
             }
         };
-        let too_large = Some(body_bytes).filter(|bytes| *bytes > LARGEST);
-        Ok(Self { key: RowKey { id: row.try_get(0)?, event_id }, to, aggregate, bytes, too_large, content })
+        Ok(Self { key: RowKey { id: row.try_get(0)?, event_id }, to, aggregate, bytes, flaw, content })
+    }
+
+    pub(crate) fn with_flaw(self, flaw: String) -> Self {
+        Self { flaw: Some(flaw), ..self }
     }
 
     /// Adds the row to a commit.
@@ -143,20 +164,8 @@ impl Row {
             Destination::Queue(_) => Content::Message(NewMessage::default()),
             Destination::Topic(_) => Content::Event(NewEvent::default()),
         };
-        Self {
-            key: RowKey { id, event_id: [0; 16] },
-            to,
-            aggregate: aggregate.to_owned(),
-            bytes,
-            too_large: None,
-            content,
-        }
+        Self { key: RowKey { id, event_id: [0; 16] }, to, aggregate: aggregate.to_owned(), bytes, flaw: None, content }
     }
-}
-
-/// Reads an object of texts. PostgreSQL has made numbers and all else to texts.
-fn texts(json: &str) -> Result<BTreeMap<String, String>, Error> {
-    serde_json::from_str(json).map_err(|_| Error::Config { expected: "a JSON object of texts", got: json.to_owned() })
 }
 
 /// A UUID as PostgreSQL writes it.

@@ -118,6 +118,15 @@ pub enum InboxError {
     #[error("expected an open inbox, but it is closed")]
     Closed,
     /// The database, or another store, reported an error.
-    #[error("expected the store of the inbox to answer, but {0}")]
+    #[error("expected the store of the inbox to answer, but {}", with_cause(&**.0))]
     Store(#[source] Box<dyn std::error::Error + Send + Sync>),
+}
+
+/// The driver of PostgreSQL says only "db error", and has the server's words in the cause.
+fn with_cause(error: &dyn std::error::Error) -> String {
+    let text = error.to_string();
+    match error.source().map(ToString::to_string) {
+        Some(cause) if !text.contains(&cause) => format!("{text}: {cause}"),
+        Some(_) | None => text,
+    }
 }

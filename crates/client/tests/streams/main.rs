@@ -1,6 +1,8 @@
 //! The SDK's streams against a small server of these tests, and against connections that are cut.
 
 mod consuming;
+#[cfg(feature = "postgres")]
+mod hosting;
 mod leader;
 mod participating;
 mod producing;

@@ -1,5 +1,6 @@
 //! `rail outbox run` between a real PostgreSQL and a real Ticketrail server: what arrives, whatever is killed.
 
+mod hosting;
 mod shop;
 
 use std::collections::BTreeSet;
@@ -599,13 +600,19 @@ async fn a_purge_finds_old_rows_behind_younger_ones() {
 async fn a_database_may_ask_for_tls() {
     let mut shop = Shop::open("1").await;
     let (port, certificate) = shop.database.with_tls().await;
-    let plain = format!("postgres://postgres@localhost:{port}/postgres");
-    let (code, said) = shop.refused(&["status", "--database-url", &plain]);
+    let url = format!("postgres://postgres@localhost:{port}/postgres");
+    let status = |variables: &[(&str, &str)]| {
+        let mut command = shop.command(&["status", "--database-url", &url]);
+        let output = command.env("HOME", shop.database.folder()).envs(variables.iter().copied()).output().expect("ran");
+        (output.status.code(), String::from_utf8(output.stderr).expect("text"))
+    };
+    assert_eq!(status(&[]), (Some(0), String::new()));
+    let (code, said) = status(&[("PGSSLMODE", "disable")]);
     assert!(code == Some(6) && said.contains("sslmode=require"), "{said}");
-    let encrypted = format!("{plain}?sslmode=require");
-    let (code, said) = shop.refused(&["status", "--database-url", &encrypted]);
-    assert!(code == Some(6) && said.contains("SSL_CERT_FILE"), "{said}");
-    let status = shop.command(&["status", "--database-url", &encrypted]).env("SSL_CERT_FILE", certificate).output();
-    let status = status.expect("ran");
-    assert!(status.status.success(), "{status:?}");
+    let (code, said) = status(&[("PGSSLMODE", "verify-full")]);
+    assert!(code == Some(2) && said.contains("PGSSLROOTCERT"), "{said}");
+    let (code, said) = status(&[("PGSSLROOTCERT", "system")]);
+    assert!(code == Some(6) && said.contains("not from an authority"), "{said}");
+    let certificate = certificate.to_str().expect("text");
+    assert_eq!(status(&[("PGSSLROOTCERT", "system"), ("SSL_CERT_FILE", certificate)]), (Some(0), String::new()));
 }

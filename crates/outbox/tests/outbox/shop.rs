@@ -165,8 +165,13 @@ impl Shop {
     /// Starts a relay. If it is killed, another one may go on after `ttl`.
     pub(crate) fn relay(&self, ttl: &str, args: &[&str]) -> Process {
         let mut command = self.command(&["run", "--ttl", ttl, "--poll", "10ms"]);
+        self.start(command.args(args))
+    }
+
+    /// Starts a command, and does not wait for it.
+    pub(crate) fn start(&self, command: &mut Command) -> Process {
         let log = format!("relay-{}", self.relays.fetch_add(1, Ordering::Relaxed));
-        Process::start(command.args(args).stdin(Stdio::null()), self.server.dir.path().join(log))
+        Process::start(command.stdin(Stdio::null()), self.server.dir.path().join(log))
     }
 
     /// Kills Ticketrail with SIGKILL, and starts it again on its data.

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use ticketrail_client::{RetryPolicy, stop_signal};
-use ticketrail_outbox::{Error, Installed, Outbox, schema};
+use ticketrail_outbox::{Error, Installed, Outbox, schema, variable};
 use tokio::net::TcpListener;
 
 use crate::connect::Connection;
@@ -39,8 +39,8 @@ const COMMIT: Duration = Duration::from_secs(30);
 #[derive(Debug, Args)]
 #[command(after_help = HELP)]
 pub(crate) struct OutboxArgs {
-    /// The database, as postgres://user@host/name or 'host=/run/postgresql dbname=shop'; with TLS if it has sslmode=require. What
-    /// it lacks comes from PGHOST, PGPORT, PGUSER, PGPASSWORD and PGDATABASE
+    /// The database, as psql takes it: postgres://user@host/name or 'host=/run/postgresql dbname=shop'. What it lacks comes from
+    /// the service file, the PG* variables and ~/.pgpass
     #[arg(long, env = "DATABASE_URL", hide_env_values = true, global = true, value_name = "URL")]
     database_url: Option<String>,
     #[command(subcommand)]
@@ -108,13 +108,15 @@ pub(crate) async fn run(args: OutboxArgs, format: Format) -> Result<Exit, Failur
         output::print(&schema(shards.unwrap_or(1))?)?;
         return Ok(Exit::Ok);
     }
-    let variable = |name: &str| std::env::var(name).ok();
-    // With a host in PGHOST, no URL is needed.
-    let Some(url) = args.database_url.or_else(|| variable("PGHOST").map(|_| String::new())) else {
+    // With one of these, no URL is needed.
+    let names = ["PGHOST", "PGHOSTADDR", "PGPORT", "PGDATABASE", "PGUSER", "PGSERVICE"];
+    let is_named = names.into_iter().any(|name| variable(name).is_some_and(|value| !value.is_empty()));
+    let Some(url) = args.database_url.filter(|url| !url.trim().is_empty()).or_else(|| is_named.then(String::new))
+    else {
         let next = "give it with --database-url, or in the environment as DATABASE_URL";
         return Err(Failure::usage("expected the URL of a database, but got none", next));
     };
-    let outbox = Outbox::new(&url)?.environment(variable)?;
+    let outbox = Outbox::new(&url)?.warnings(|text| output::say(format!("warning: {text}"))).environment(variable)?;
     match args.verb {
         Verb::Install { shards, print: _ } => {
             output::say(match outbox.install(shards).await? {

@@ -24,6 +24,7 @@ pub(super) struct Row {
 ///   └──► client ──► proto          api, node ──► proto, cron
 /// server ──► console ──► client: the console is a client like any other (record 0028)
 /// rail ──► outbox ──► client;  rail, peers ──► bench ──► client (record 0035)
+/// outbox, client ──► conninfo: connections to PostgreSQL (record 0050)
 /// quickcart ──► client: the example is a client like any other;  rail, quickcart ──► demo (record 0024)
 /// cluster-tests ──► client, audit, disk, demo; and storage, core, node to open the directory of a stopped node;  peers ──► client
 /// chaos ──► cluster-tests, client, history, load
@@ -98,8 +99,15 @@ pub(super) const CRATES: &[Row] = &[
         never_reaches: &["ticketrail-core", "librocksdb-sys", "openraft", "clap"],
     },
     Row {
+        package: "ticketrail-conninfo",
+        uses: &[],
+        outside: None,
+        outside_in_tests: &[],
+        never_reaches: &["librocksdb-sys", "openraft", "tonic", "clap"],
+    },
+    Row {
         package: "ticketrail-client",
-        uses: &["ticketrail-proto"],
+        uses: &["ticketrail-proto", "ticketrail-conninfo"],
         outside: None,
         outside_in_tests: &[],
         never_reaches: &["ticketrail-core", "librocksdb-sys", "openraft", "clap"],
@@ -113,16 +121,8 @@ pub(super) const CRATES: &[Row] = &[
     },
     Row {
         package: "ticketrail-outbox",
-        uses: &["ticketrail-client"],
-        outside: Some(&[
-            "rustls-native-certs",
-            "serde",
-            "serde_json",
-            "thiserror",
-            "tokio",
-            "tokio-postgres",
-            "tokio-rustls",
-        ]),
+        uses: &["ticketrail-client", "ticketrail-conninfo"],
+        outside: Some(&["serde", "serde_json", "thiserror", "tokio", "tokio-postgres", "tokio-stream"]),
         outside_in_tests: &["nix", "tempfile"],
         never_reaches: &["ticketrail-core", "librocksdb-sys", "openraft", "clap"],
     },
@@ -284,6 +284,7 @@ pub(super) const IN_TESTS: &[(&str, &[&str])] = &[
             "ticketrail-node",
             "ticketrail-server",
             "ticketrail-client",
+            "ticketrail-conninfo",
             "ticketrail-outbox",
             "ticketrail-console",
             "ticketrail-quickcart",
@@ -295,7 +296,10 @@ pub(super) const IN_TESTS: &[(&str, &[&str])] = &[
     ("ticketrail-baselines", &["ticketrail"]),
     // The page of errors: each reason has its meaning there, and `rail` says what to do.
     ("ticketrail-proto", &["ticketrail"]),
-    ("ticketrail-postgres", &["ticketrail-client", "ticketrail-outbox", "ticketrail-cluster-tests"]),
+    (
+        "ticketrail-postgres",
+        &["ticketrail-client", "ticketrail-conninfo", "ticketrail-outbox", "ticketrail-cluster-tests"],
+    ),
     // The server's tests of tokens and certificates: the SDK must send what the server wants.
     ("ticketrail-client", &["ticketrail-server"]),
     // The core's tests use its rules of a queue, which have no code in common with `core`.
@@ -352,6 +356,7 @@ pub(super) const OPTIONAL: &[(&str, &str)] = &[
     ("ticketrail", "ticketrail-server"),
     ("ticketrail-storage", "rocksdb"),
     ("ticketrail-peers", "async-nats"),
+    ("ticketrail-client", "ticketrail-conninfo"),
     ("ticketrail-client", "tokio-postgres"),
     ("ticketrail-client", "opentelemetry"),
 ];

@@ -2,12 +2,15 @@
 
 mod pool;
 
+use std::borrow::Cow;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
+use ticketrail_conninfo::Conninfo;
 use tokio_postgres::error::SqlState;
+use tokio_postgres::types::{ToSql, Type};
 use tokio_postgres::{Client, Row};
 
 use self::pool::{Connect, Pool, Pooled};
@@ -20,6 +23,8 @@ use crate::{Output, TaskError, retry};
 const CONNECTIONS: usize = 8;
 /// How long the inbox may stand still between two statements of its own.
 const IDLE: Duration = Duration::from_secs(60);
+/// How long the database may take for a statement of the inbox that waits for no lock.
+const SILENCE: Duration = Duration::from_secs(15);
 /// How long a rollback may take. It waits for the statement of a handler that was dropped.
 const ROLLBACK: Duration = Duration::from_secs(1);
 
@@ -27,6 +32,9 @@ const ROLLBACK: Duration = Duration::from_secs(1);
 ///
 /// With [`Participant::step_in_transaction`], the record of a call and your own changes are one transaction: either both
 /// happened, or neither.
+///
+/// It works through a pooler in transaction mode: it sets nothing outside its own transactions. These are `READ COMMITTED`, and
+/// are on disk when they end, whatever the defaults of the database say.
 ///
 /// ```no_run
 /// use ticketrail_client::saga::{Call, Participant, PostgresInbox, Transaction};
@@ -63,6 +71,8 @@ const ROLLBACK: Duration = Duration::from_secs(1);
 #[derive(Debug, Clone)]
 pub struct PostgresInbox {
     pool: Arc<Pool>,
+    /// Statements for the start of each transaction.
+    settings: Arc<str>,
 }
 
 impl PostgresInbox {
@@ -70,24 +80,28 @@ impl PostgresInbox {
     pub const SCHEMA: &str = include_str!("postgres.sql");
 
     /// An inbox in the database that `config` names, as `host=localhost user=shop dbname=shop`, or as a URL. It connects when
-    /// it is first used, without TLS, and opens up to 8 connections.
+    /// it is first used, and opens up to 8 connections.
+    ///
+    /// The parameters are those of `psql`, TLS included. What `config` lacks comes from the service file, the `PG*` variables,
+    /// `~/.pgpass` and `~/.postgresql`.
     ///
     /// # Errors
-    /// If `config` is not valid.
+    /// If `config` or a variable is not valid, or asks for something that is not supported.
     pub fn connect(config: &str) -> Result<Self, InboxError> {
-        let config: tokio_postgres::Config = config.parse().map_err(store)?;
-        Ok(Self::with_connector(CONNECTIONS, move || {
-            let config = config.clone();
-            async move {
-                let (client, connection) = config.connect(tokio_postgres::NoTls).await?;
-                // Ends with the client.
-                tokio::spawn(connection);
-                Ok(client)
-            }
-        }))
+        let conninfo = Conninfo::parse(config).map_err(no_connection)?.report(|text| tracing::warn!("{text}"));
+        let conninfo = conninfo.environment(ticketrail_conninfo::variable).map_err(no_connection)?;
+        let settings = conninfo.local_settings().into();
+        let connect: Connect = Box::new(move || {
+            let conninfo = conninfo.clone();
+            Box::pin(async move {
+                let connection = conninfo.connect("").await.map_err(no_connection)?;
+                Ok((connection.client, Some(connection.task)))
+            })
+        });
+        Ok(Self { pool: Arc::new(Pool::new(CONNECTIONS, connect)), settings })
     }
 
-    /// An inbox with connections of your own, such as ones with TLS. It opens up to `connections` at a time. `connect` must
+    /// An inbox with connections of your own, such as ones that log in with a token. It opens up to `connections` at a time. `connect` must
     /// also run the connection, in a task of its own.
     ///
     /// ```no_run
@@ -105,8 +119,11 @@ impl PostgresInbox {
         C: Fn() -> F + Send + Sync + 'static,
         F: Future<Output = Result<Client, tokio_postgres::Error>> + Send + 'static,
     {
-        let connect: Connect = Box::new(move || Box::pin(connect()));
-        Self { pool: Arc::new(Pool::new(connections, connect)) }
+        let connect: Connect = Box::new(move || {
+            let connecting = connect();
+            Box::pin(async move { Ok((connecting.await.map_err(store)?, None)) })
+        });
+        Self { pool: Arc::new(Pool::new(connections, connect)), settings: "".into() }
     }
 
     /// Creates the table, unless it exists. The user must be allowed to create tables.
@@ -117,7 +134,7 @@ impl PostgresInbox {
         // Two sessions that create the same table at once get an error. So they do it one after the other.
         let one_by_one = "SELECT pg_advisory_xact_lock(hashtext('ticketrail_inbox'));";
         let db = self.begin(IDLE).await?;
-        db.batch_execute(&[one_by_one, Self::SCHEMA].concat()).await.map_err(store)?;
+        db.within(IDLE, db.batch_execute(&[one_by_one, Self::SCHEMA].concat())).await?.map_err(store)?;
         db.commit().await
     }
 
@@ -131,7 +148,7 @@ impl PostgresInbox {
         let sql = "DELETE FROM ticketrail_inbox WHERE changed_at < now() - make_interval(secs => $1) AND \
                    (state IN ('failed', 'done', 'undone') OR changed_at < now() - interval '400 days')";
         let db = self.begin(IDLE).await?;
-        let forgotten = db.execute(sql, &[&keep.as_secs_f64()]).await.map_err(store)?;
+        let forgotten = db.execute_typed(sql, &[(&keep.as_secs_f64(), Type::FLOAT8)]).await.map_err(store)?;
         db.commit().await?;
         Ok(forgotten)
     }
@@ -139,13 +156,17 @@ impl PostgresInbox {
     /// Begins a transaction. PostgreSQL ends it if no statement comes for longer than `idle`: a worker that stands still, or
     /// whose machine is gone, must not lock a record for ever.
     async fn begin(&self, idle: Duration) -> Result<Transaction, InboxError> {
-        let pooled = self.pool.take().await.map_err(store)?;
+        let db = Transaction { pooled: Arc::new(self.pool.take().await?), lock_wait: idle.saturating_add(SILENCE) };
         // 0 would mean: never.
         let idle = i32::try_from(idle.as_millis()).unwrap_or(i32::MAX).max(1);
-        let begin =
-            format!("BEGIN ISOLATION LEVEL READ COMMITTED; SET LOCAL idle_in_transaction_session_timeout = {idle}");
-        pooled.client().batch_execute(&begin).await.map_err(store)?;
-        Ok(Transaction { pooled: Arc::new(pooled) })
+        // A record that PostgreSQL forgets in a crash would have a step carried out twice, or not undone.
+        let begin = format!(
+            "BEGIN ISOLATION LEVEL READ COMMITTED; SET LOCAL idle_in_transaction_session_timeout = {idle}; \
+             SELECT set_config('synchronous_commit', 'on', true) WHERE current_setting('synchronous_commit') = 'off'; {}",
+            self.settings
+        );
+        db.run(&begin).await?;
+        Ok(db)
     }
 }
 
@@ -164,9 +185,13 @@ impl Inbox for PostgresInbox {
 
 /// A transaction, for your own changes. It is committed when the handler has succeeded, and rolled back when it has failed. So
 /// neither commit nor keep it yourself. It has the methods of a [`tokio_postgres::Client`].
+///
+/// Behind a pooler, keep no prepared statement beyond the handler. `query_typed` and `execute_typed` prepare none.
 #[derive(Debug, Clone)]
 pub struct Transaction {
     pooled: Arc<Pooled>,
+    /// How long it waits for a record that another worker has locked.
+    lock_wait: Duration,
 }
 
 impl std::ops::Deref for Transaction {
@@ -178,9 +203,41 @@ impl std::ops::Deref for Transaction {
 }
 
 impl Transaction {
+    /// Waits for an answer, but not for ever: a firewall can forget a connection.
+    async fn within<T>(&self, limit: Duration, call: impl Future<Output = T>) -> Result<T, InboxError> {
+        tokio::time::timeout(limit, call).await.map_err(|_| {
+            self.pooled.abandon();
+            InboxError::Store(format!("PostgreSQL was silent for {} s", limit.as_secs()).into())
+        })
+    }
+
+    async fn run(&self, sql: &str) -> Result<(), InboxError> {
+        self.within(SILENCE, self.batch_execute(sql)).await?.map_err(store)
+    }
+
+    /// The key as it is stored: with escapes, if the encoding of the database lacks one of its characters.
+    async fn storable<'a>(&self, key: &'a str) -> Result<Cow<'a, str>, InboxError> {
+        if key.is_ascii() && !key.contains('\0') {
+            return Ok(key.into());
+        }
+        self.run("SAVEPOINT ticketrail_key").await?;
+        let tried = self.within(SILENCE, self.execute_typed("SELECT $1", &[(&key, Type::TEXT)])).await?;
+        let lacking = [SqlState::UNTRANSLATABLE_CHARACTER, SqlState::CHARACTER_NOT_IN_REPERTOIRE];
+        let stored = match tried {
+            Ok(_) => key.into(),
+            // No namespace has a backslash, so this is no other step's key.
+            Err(error) if error.code().is_some_and(|code| lacking.contains(code)) => {
+                format!("\\{}", key.escape_default()).into()
+            }
+            Err(error) => return Err(store(error)),
+        };
+        self.run("ROLLBACK TO ticketrail_key; RELEASE ticketrail_key").await?;
+        Ok(stored)
+    }
+
     /// Commits. Whenever neither this nor a rollback happens, the connection is closed, and PostgreSQL rolls back.
     async fn commit(self) -> Result<(), InboxError> {
-        self.batch_execute("COMMIT").await.map_err(store)?;
+        self.run("COMMIT").await?;
         self.give_back();
         Ok(())
     }
@@ -216,7 +273,9 @@ impl Inbox for Transaction {
         T: Send + 'static,
         F: FnOnce(Option<Record>, SystemTime) -> (Record, T) + Send + 'static,
     {
-        let row = self.query_one(LOCK, &[&key]).await.map_err(store)?;
+        let key = self.storable(key).await?;
+        let row =
+            self.within(self.lock_wait, self.query_typed_one(LOCK, &[(&key, Type::TEXT)])).await?.map_err(store)?;
         let before = read(&row)?;
         let (record, told) = change(before, row.try_get(6).map_err(store)?);
         let (mut repeated, mut result, mut since) = (false, None, None);
@@ -238,9 +297,16 @@ impl Inbox for Transaction {
             State::Undone => "undone",
         };
         let epoch = i64::try_from(record.epoch).unwrap_or(i64::MAX);
-        let values: [&(dyn tokio_postgres::types::ToSql + Sync); 7] =
-            [&key, &state, &repeated, &epoch, &result, &since, &record.changed_at];
-        self.execute(WRITE, &values).await.map_err(store)?;
+        let values: [(&(dyn ToSql + Sync), Type); 7] = [
+            (&key, Type::TEXT),
+            (&state, Type::TEXT),
+            (&repeated, Type::BOOL),
+            (&epoch, Type::INT8),
+            (&result, Type::BYTEA),
+            (&since, Type::TIMESTAMPTZ),
+            (&record.changed_at, Type::TIMESTAMPTZ),
+        ];
+        self.within(SILENCE, self.execute_typed(WRITE, &values)).await?.map_err(store)?;
         Ok(told)
     }
 }
@@ -265,6 +331,10 @@ fn read(row: &Row) -> Result<Option<Record>, InboxError> {
     let epoch: i64 = row.try_get(2).map_err(store)?;
     let changed_at = row.try_get(5).map_err(store)?;
     Ok(Some(Record { state, epoch: u64::try_from(epoch).unwrap_or_default(), changed_at }))
+}
+
+fn no_connection(error: ticketrail_conninfo::Error) -> InboxError {
+    if let ticketrail_conninfo::Error::Failed(error) = error { store(error) } else { InboxError::Store(error.into()) }
 }
 
 fn store(error: tokio_postgres::Error) -> InboxError {

@@ -5,15 +5,21 @@ use std::pin::Pin;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use tokio_postgres::{Client, Error};
+use tokio::task::AbortHandle;
+use tokio_postgres::Client;
+
+use crate::saga::inbox::InboxError;
+
+/// A connection, and its task if the inbox has started that.
+pub(super) type Link = (Client, Option<AbortHandle>);
 
 /// Opens a connection.
-pub(super) type Connect = Box<dyn Fn() -> Pin<Box<dyn Future<Output = Result<Client, Error>> + Send>> + Send + Sync>;
+pub(super) type Connect = Box<dyn Fn() -> Pin<Box<dyn Future<Output = Result<Link, InboxError>> + Send>> + Send + Sync>;
 
 pub(super) struct Pool {
     connect: Connect,
     /// Connections that are not in use.
-    idle: Arc<Mutex<Vec<Client>>>,
+    idle: Arc<Mutex<Vec<Link>>>,
     places: Arc<Semaphore>,
 }
 
@@ -24,15 +30,15 @@ impl Pool {
     }
 
     /// Waits for a place, and returns a connection.
-    pub(super) async fn take(&self) -> Result<Pooled, Error> {
+    pub(super) async fn take(&self) -> Result<Pooled, InboxError> {
         // Nobody closes the semaphore. Without a place, there would merely be one connection more.
         let place = Arc::clone(&self.places).acquire_owned().await.ok();
         let idle = self.idle.lock().unwrap_or_else(PoisonError::into_inner).pop();
-        let client = match idle.filter(|client| !client.is_closed()) {
-            Some(client) => client,
+        let link = match idle.filter(|(client, _)| !client.is_closed()) {
+            Some(link) => link,
             None => (self.connect)().await?,
         };
-        Ok(Pooled { client, idle: Arc::clone(&self.idle), _place: place })
+        Ok(Pooled { link, idle: Arc::clone(&self.idle), _place: place })
     }
 }
 
@@ -44,19 +50,27 @@ impl std::fmt::Debug for Pool {
 
 /// A connection in use. Dropping it closes it.
 pub(super) struct Pooled {
-    client: Client,
-    idle: Arc<Mutex<Vec<Client>>>,
+    link: Link,
+    idle: Arc<Mutex<Vec<Link>>>,
     _place: Option<OwnedSemaphorePermit>,
 }
 
 impl Pooled {
     pub(super) fn client(&self) -> &Client {
-        &self.client
+        &self.link.0
+    }
+
+    /// Ends a connection that has gone silent, and those that are not in use: they lead to the same server.
+    pub(super) fn abandon(&self) {
+        if let Some(task) = &self.link.1 {
+            task.abort();
+        }
+        self.idle.lock().unwrap_or_else(PoisonError::into_inner).clear();
     }
 
     /// Lets others use the connection. Its transaction must have ended.
     pub(super) fn give_back(self) {
-        self.idle.lock().unwrap_or_else(PoisonError::into_inner).push(self.client);
+        self.idle.lock().unwrap_or_else(PoisonError::into_inner).push(self.link);
     }
 }
 
