@@ -107,6 +107,12 @@ impl Conninfo {
             |(name, setting)| Some((setting, variable(name).filter(|value| !value.eq_ignore_ascii_case("default"))?));
         self.settings = SETTINGS.into_iter().filter_map(set).collect();
         self.check()?;
+        let has_authority = self.path("sslrootcert", ".postgresql/root.crt").is_some_and(|path| path.exists());
+        if self.text("sslmode") == Some("require") && !has_authority && variable("SSL_CERT_FILE").is_some() {
+            self.warn(
+                "sslmode=require accepts any certificate; SSL_CERT_FILE counts only with sslrootcert=system".into(),
+            );
+        }
         Ok(self)
     }
 

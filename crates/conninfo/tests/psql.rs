@@ -24,7 +24,7 @@ root() { openssl req -x509 $key -keyout $1.key -out $1.crt -subj /CN=$2; }
 issue() {
     openssl req -new $key -keyout $1.key -subj /CN=$2 -out $1.csr
     printf "$4" >$1.ext
-    openssl x509 -req -in $1.csr -CA $3.crt -CAkey $3.key -out $1.crt ${4:+-extfile $1.ext} $5
+    $6 openssl x509 -req -in $1.csr -CA $3.crt -CAkey $3.key -out $1.crt ${4:+-extfile $1.ext} $5
     if [ $3 != ca ]; then cat $3.crt >>$1.crt; fi
 }
 root ca ca; root other ca; root own localhost
@@ -32,7 +32,7 @@ issue middle middle ca basicConstraints=CA:TRUE
 issue usual db ca subjectAltName=DNS:localhost,DNS:*.db.example -sha384
 issue old localhost middle
 issue forged localhost usual
-issue expired localhost ca '' '-days -1'
+issue expired localhost ca '' '' 'faketime 2020-01-01'
 issue client_only localhost ca extendedKeyUsage=clientAuth
 issue card card ca
 openssl pkey -in card.key -outform DER -out card.der

@@ -111,7 +111,7 @@ pub(crate) fn command() -> Command {
 
 /// Parses the command line and runs the command.
 pub(crate) fn run() -> Result<Exit, Failure> {
-    let matches = command().try_get_matches().unwrap_or_else(|error| {
+    let matches = command().try_get_matches().map_err(outbox::without_password).unwrap_or_else(|error| {
         // Monitoring systems read the usual exit code for a usage error as critical.
         let checking = std::env::args().nth(1).is_some_and(|verb| verb == "check");
         if checking && error.use_stderr() {

@@ -46,6 +46,10 @@ async fn the_relay_works_through_a_pooler_and_leaves_nothing_on_its_connections(
     relay.stop();
     assert_eq!(by_aggregate(&shop.drain("orders").await), [("o-1", vec!["1", "2", "3"])].into());
 
+    for verb in ["status", "retry"] {
+        let (_, said) = shop.refused(&[verb, "postgres://shop:s3cret@pooler/shop"]);
+        assert!(said.contains("--database-url") && !said.contains("s3cret"), "{said}");
+    }
     for verb in ["install", "run"] {
         let (code, said) = shop.refused(&[verb, "--database-url", &statement]);
         assert!(code == Some(2) && said.contains("a pooler in statement mode"), "{said}");

@@ -614,5 +614,7 @@ async fn a_database_may_ask_for_tls() {
     let (code, said) = status(&[("PGSSLROOTCERT", "system")]);
     assert!(code == Some(6) && said.contains("not from an authority"), "{said}");
     let certificate = certificate.to_str().expect("text");
+    let (code, said) = status(&[("PGSSLMODE", "require"), ("SSL_CERT_FILE", certificate)]);
+    assert!(code == Some(0) && said.starts_with("warning: sslmode=require accepts any certificate"), "{said}");
     assert_eq!(status(&[("PGSSLROOTCERT", "system"), ("SSL_CERT_FILE", certificate)]), (Some(0), String::new()));
 }

@@ -4,6 +4,7 @@ mod metrics;
 
 use std::time::Duration;
 
+use clap::error::{ContextKind, ContextValue};
 use clap::{Args, Subcommand};
 use ticketrail_client::{RetryPolicy, stop_signal};
 use ticketrail_outbox::{Error, Installed, Outbox, schema, variable};
@@ -183,6 +184,18 @@ async fn relay(outbox: &Outbox, args: Run) -> Result<(), Failure> {
     };
     client.close().await;
     Ok(done?)
+}
+
+/// Keeps a usage error from quoting a connection string that stands in the wrong place: psql takes one without a flag.
+pub(crate) fn without_password(mut error: clap::Error) -> clap::Error {
+    for kind in [ContextKind::InvalidArg, ContextKind::InvalidValue, ContextKind::InvalidSubcommand] {
+        if let Some(ContextValue::String(text)) = error.get(kind)
+            && (text.contains("password=") || text.starts_with("postgres") && text.contains("://"))
+        {
+            error.insert(kind, ContextValue::String("(a database, which belongs after --database-url)".to_owned()));
+        }
+    }
+    error
 }
 
 /// A line of the relay's log.
