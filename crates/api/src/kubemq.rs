@@ -3,7 +3,9 @@
 //! - `message`: KubeMQ's messages as ours, and back;
 //! - `work`: what all calls do: send, take, settle;
 //! - `transaction`: the messages of one poll, until they are settled;
+//! - `renewal`: a worker keeps its messages while its stream is open;
 //! - `upstream`, `downstream`, `single`: the three kinds of streams with messages;
+//! - `sdk`, `spent`: what single SDKs need;
 //! - `events`: events, for all who subscribe to their channel;
 //! - `channel`: channels are created, deleted and listed by queries to a reserved name.
 //!
@@ -14,7 +16,10 @@ mod channel;
 mod downstream;
 mod events;
 mod message;
+mod renewal;
+mod sdk;
 mod single;
+mod spent;
 mod transaction;
 mod upstream;
 mod work;
@@ -41,6 +46,7 @@ use tokio::sync::mpsc;
 use tonic::{Request, Response, Status, Streaming};
 
 use self::events::presence::Subscribers;
+use self::spent::SpentStreams;
 use self::transaction::Transactions;
 use self::work::{Take, Work};
 use crate::audit::Asker;
@@ -62,6 +68,7 @@ const UNREAD_ANSWERS: usize = 16;
 pub struct KubemqApi {
     queue: QueueApi,
     transactions: Arc<Transactions>,
+    spent: Arc<SpentStreams>,
     /// When this server started, in milliseconds.
     started_ms: u64,
     subscribers: Arc<Subscribers>,
@@ -73,7 +80,7 @@ impl KubemqApi {
     pub fn new(queue: QueueApi) -> Self {
         let started_ms = queue.handle.cluster_time().0;
         let subscribers = Arc::new(Subscribers::new(started_ms));
-        Self { queue, transactions: Arc::default(), started_ms, subscribers }
+        Self { queue, transactions: Arc::default(), spent: Arc::default(), started_ms, subscribers }
     }
 
     /// The same service over another `queue`: that of one client. Transactions are shared, because clients settle messages on
@@ -223,7 +230,7 @@ impl Kubemq for KubemqApi {
         request: Request<Streaming<QueuesDownstreamRequest>>,
     ) -> Result<Response<Self::QueuesDownstreamStream>, Status> {
         let (sender, answers) = answers();
-        let stream = downstream::Downstream::new(self.work(), self.transactions.clone(), &request, sender);
+        let stream = downstream::Downstream::new(self, &request, sender);
         let outbox = stream.outbox();
         Spawner::of(&request).spawn(stream.serve(Requests::new(request, |_| memory_with(0))));
         let mut response: Response<Self::QueuesDownstreamStream> = Response::new(answers);

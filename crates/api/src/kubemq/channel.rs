@@ -140,7 +140,7 @@ async fn list(handle: &Handle, kind: Kind, search: &str, timeout: Duration) -> R
             let topics = topics(handle, timeout).await.map_err(text)?;
             let channels = topics.into_iter().map(|topic| (Events::of(topic.name.clone()), topic));
             let channels = channels.filter(|(channel, _)| channel.is_stored == (kind == Kind::EventsStore));
-            let channels = channels.filter(|(channel, _)| matches(search, &channel.name));
+            let channels = channels.filter(|(channel, _)| !channel.is_pattern() && matches(search, &channel.name));
             channels.map(|(channel, topic)| events_item(kind, &channel.name, &topic)).collect()
         }
     };

@@ -1,9 +1,9 @@
 //! `QueuesDownstream`: polls and settlements on one stream.
 //!
-//! The SDKs disagree about answers to settlements. Those for Rust and C++ take the next answer on the stream for that of their next poll,
-//! whatever it is, so they must get none. The one for Ruby waits for one. All others ignore them, or want only errors.
-//!
 //! Polls run beside each other. Settlements run one after the other, and a poll that comes after one waits for it.
+//!
+//! Several SDKs close a stream by cancelling it right behind their last acks. So a stream is read to its end, also when its client is
+//! gone.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,8 +18,13 @@ use ticketrail_proto::kubemq::{
     QueuesDownstreamRequest, QueuesDownstreamRequestType as Type, QueuesDownstreamResponse,
 };
 use tokio::sync::mpsc::Sender;
+use tokio::time::{sleep, sleep_until};
 use tonic::{Request, Status};
 
+use super::KubemqApi;
+use super::renewal::{self, CHECK_EVERY};
+use super::sdk::{Sdk, Wants};
+use super::spent::{Connection, Spent, SpentStreams};
 use super::transaction::{Transactions, Which};
 use super::work::{How, Lease, Take, Taken, Work, lease_ms, queue};
 use crate::status::Refusal;
@@ -27,30 +32,18 @@ use crate::transport::{Outbox, Requests, Share};
 
 /// The metadata of a poll that has the lease, in seconds.
 const VISIBILITY: &str = "visibility_seconds";
-
-/// Which settlements a client wants to have answered.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Wants {
-    Nothing,
-    Errors,
-    All,
-}
-
-impl Wants {
-    fn of(user_agent: &str) -> Self {
-        match user_agent {
-            ruby if ruby.starts_with("grpc-ruby") => Self::All,
-            blind if blind.starts_with("tonic/") || blind.contains("grpc-c++") => Self::Nothing,
-            _ => Self::Errors,
-        }
-    }
-}
+/// How long a server that stops waits for a settlement.
+const LAST_SETTLEMENT: Duration = Duration::from_secs(1);
 
 /// A stream, and its client.
 pub(super) struct Downstream {
     work: Work,
     transactions: Arc<Transactions>,
-    wants: Wants,
+    spent: Arc<SpentStreams>,
+    connection: Connection,
+    sdk: Sdk,
+    /// Whether a poll was answered.
+    has_polled: bool,
     /// The transactions that this stream has opened.
     own: Vec<String>,
     answers: Sender<Result<QueuesDownstreamResponse, Status>>,
@@ -66,15 +59,22 @@ struct Polled {
 
 impl Downstream {
     pub(super) fn new<T>(
-        work: Work,
-        transactions: Arc<Transactions>,
+        api: &KubemqApi,
         request: &Request<T>,
         answers: Sender<Result<QueuesDownstreamResponse, Status>>,
     ) -> Self {
-        let user_agent = request.metadata().get("user-agent").and_then(|value| value.to_str().ok());
-        let (share, outbox) = (Share::of(request), Outbox::default());
-        let wants = Wants::of(user_agent.unwrap_or_default());
-        Self { work, transactions, wants, own: Vec::new(), answers, share, outbox }
+        Self {
+            work: api.work(),
+            transactions: api.transactions.clone(),
+            spent: api.spent.clone(),
+            connection: request.remote_addr(),
+            sdk: Sdk::of(request),
+            has_polled: false,
+            own: Vec::new(),
+            answers,
+            share: Share::of(request),
+            outbox: Outbox::default(),
+        }
     }
 
     /// The unsent answers, for the response.
@@ -87,11 +87,23 @@ impl Downstream {
         let mut closing = self.work.queue.closing();
         let mut polls: FuturesUnordered<BoxFuture<'static, Polled>> = FuturesUnordered::new();
         let mut settling: Option<BoxFuture<'static, Option<QueuesDownstreamResponse>>> = None;
-        let (mut reads, mut is_orderly) = (true, false);
+        let mut renewing: Option<BoxFuture<'static, ()>> = None;
+        let mut next_check = self.work.queue.handle.now() + CHECK_EVERY;
+        let (mut reads, mut is_gone, mut is_orderly) = (true, false, false);
         while reads || !polls.is_empty() || settling.is_some() {
+            let is_settling = settling.is_some();
+            let mut spent = if polls.is_empty() && !is_settling { self.spent() } else { None };
             tokio::select! {
                 biased;
-                () = self.answers.closed() => break,
+                () = self.answers.closed(), if !is_gone => {
+                    is_gone = true;
+                    polls.clear();
+                }
+                Some(()) = OptionFuture::from(renewing.as_mut()), if renewing.is_some() => renewing = None,
+                () = sleep_until(next_check), if renewing.is_none() && !self.own.is_empty() => {
+                    next_check = self.work.queue.handle.now() + CHECK_EVERY;
+                    renewing = self.renew();
+                }
                 Some(answer) = OptionFuture::from(settling.as_mut()), if settling.is_some() => {
                     settling = None;
                     if let Some(answer) = answer {
@@ -102,13 +114,18 @@ impl Downstream {
                 request = incoming.next(), if reads && settling.is_none() && polls.len() < limits::STREAM_REQUESTS => {
                     match request {
                         Ok(Some((request, in_progress))) if request.request_type_data() == Type::Get => {
-                            let poll = poll(self.work.clone(), self.share.clone(), request);
-                            polls.push(Box::pin(in_progress.during(poll)));
+                            is_orderly = false;
+                            if !is_gone {
+                                let poll = poll(self.work.clone(), self.share.clone(), self.sdk, request);
+                                polls.push(Box::pin(in_progress.during(poll)));
+                            }
                         }
                         Ok(Some((request, in_progress))) => {
+                            is_orderly = request.request_type_data() == Type::CloseByClient;
                             settling = Some(Box::pin(in_progress.during(self.settle(request))));
                         }
-                        Ok(None) => (reads, is_orderly) = (false, true),
+                        // A stream that was cancelled ends in this way, too.
+                        Ok(None) => (reads, is_orderly) = (false, is_orderly || !is_gone),
                         Err(status) => {
                             // If the client does not read, the end of the stream tells it enough.
                             let _ = self.answers.try_send(Err(status));
@@ -116,7 +133,13 @@ impl Downstream {
                         }
                     }
                 }
-                () = closing.closed() => {
+                Some(()) = OptionFuture::from(spent.as_mut().map(Spent::displaced)) => break,
+                () = async {
+                    closing.closed().await;
+                    if is_settling {
+                        sleep(LAST_SETTLEMENT).await;
+                    }
+                } => {
                     // The client may still work on its messages. They stay leased, so that no other client works on them meanwhile.
                     // After an orderly end, or `CloseByServer`, SDKs would open the next stream on this connection at once, again
                     // and again. After an error they connect anew.
@@ -125,11 +148,34 @@ impl Downstream {
                 }
             }
         }
-        drop(polls);
+        drop((polls, renewing));
         let how = if is_orderly { How::Release } else { How::Vanished };
         for transaction in std::mem::take(&mut self.own) {
             self.work.settle_for_client(&self.transactions.close(&transaction), &how).await;
         }
+    }
+
+    /// Counts the stream as spent if its client has nothing left to do with it.
+    fn spent(&mut self) -> Option<Spent> {
+        if !self.sdk.abandons_streams() || !self.has_polled {
+            return None;
+        }
+        self.forget_transactions();
+        self.own.is_empty().then(|| self.spent.add(self.connection))
+    }
+
+    /// Forgets the transactions that are settled, or whose leases are over.
+    fn forget_transactions(&mut self) {
+        let now = self.work.queue.handle.now();
+        self.own.retain(|transaction| !self.transactions.forget_if_over(transaction, now));
+    }
+
+    /// Renews the leases that are due, if there are any.
+    fn renew(&mut self) -> Option<BoxFuture<'static, ()>> {
+        let (open, now) = (&self.transactions, self.work.queue.handle.now());
+        self.own.retain(|transaction| open.is_open(transaction));
+        let due: Vec<_> = self.own.iter().filter_map(|transaction| open.due(transaction, now)).collect();
+        if due.is_empty() { None } else { Some(Box::pin(renewal::renew(self.work.clone(), open.clone(), due))) }
     }
 
     async fn answer(&self, answer: QueuesDownstreamResponse) {
@@ -139,7 +185,8 @@ impl Downstream {
 
     /// Answers a poll, and opens its transaction.
     async fn polled(&mut self, Polled { request, taken }: Polled) {
-        let QueuesDownstreamRequest { request_id, auto_ack, .. } = request;
+        let QueuesDownstreamRequest { request_id, auto_ack, channel, metadata, .. } = request;
+        self.has_polled = true;
         let mut answer = reply(&request_id, Type::Get);
         let taken = match taken {
             Ok(taken) => taken,
@@ -148,11 +195,16 @@ impl Downstream {
         if self.answers.is_closed() {
             return self.work.give_back(&taken);
         }
+        self.forget_transactions();
         let now = self.work.queue.handle.now();
-        self.own.retain(|transaction| !self.transactions.forget_if_over(transaction, now));
         // An empty transaction has an id, too, but no message to settle.
         answer.transaction_id = request_id;
         if let Some(transaction) = self.transactions.open(&taken, now) {
+            if !metadata.contains_key(VISIBILITY)
+                && let Ok(queue) = queue(&channel)
+            {
+                self.transactions.keep(&transaction, queue, now);
+            }
             answer.transaction_id.clone_from(&transaction);
             self.own.push(transaction);
         }
@@ -164,7 +216,7 @@ impl Downstream {
 
     /// Carries out any request but a poll.
     fn settle(&self, request: QueuesDownstreamRequest) -> BoxFuture<'static, Option<QueuesDownstreamResponse>> {
-        let (work, open, wants) = (self.work.clone(), self.transactions.clone(), self.wants);
+        let (work, open, wants) = (self.work.clone(), self.transactions.clone(), self.sdk.wants());
         let own = self.own.clone();
         Box::pin(async move {
             let kind = request.request_type_data();
@@ -199,6 +251,10 @@ impl Downstream {
                 Ok(how) => carry_out(&work, &open, &id, &which, &how).await,
                 Err(error) => Err(error),
             };
+            if done.is_err() {
+                // Few clients learn of this, so none will settle these messages again.
+                open.give_up(&id, &which);
+            }
             match done {
                 Ok(transaction_complete) if wants == Wants::All => {
                     Some(QueuesDownstreamResponse { transaction_complete, ..answer })
@@ -227,12 +283,8 @@ async fn carry_out(work: &Work, open: &Transactions, id: &str, which: &Which, ho
     }
 }
 
-async fn poll(work: Work, share: Share, request: QueuesDownstreamRequest) -> Polled {
-    let wait = match u64::try_from(request.wait_timeout).unwrap_or(0) {
-        // The SDK for C++ sends seconds where milliseconds belong.
-        1..1_000 => Duration::from_secs(1),
-        wait => Duration::from_millis(wait),
-    };
+async fn poll(work: Work, share: Share, sdk: Sdk, request: QueuesDownstreamRequest) -> Polled {
+    let wait = sdk.wait(request.wait_timeout);
     let lease_ms =
         match request.metadata.get(VISIBILITY) {
             None => Ok(0),
@@ -272,18 +324,4 @@ fn refused(answer: QueuesDownstreamResponse, error: String) -> QueuesDownstreamR
 
 fn offsets(leases: &BTreeMap<u64, Lease>) -> Vec<i64> {
     leases.keys().filter_map(|sequence| i64::try_from(*sequence).ok()).collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn each_sdk_gets_the_answers_that_it_can_bear() {
-        assert_eq!(Wants::of("tonic/0.12.3"), Wants::Nothing);
-        assert_eq!(Wants::of("grpc-c++/1.60.0 grpc-c/38.0.0 (linux; chttp2)"), Wants::Nothing);
-        assert_eq!(Wants::of("grpc-ruby/1.66.0 grpc-c/43.0.0 (linux; chttp2)"), Wants::All);
-        assert_eq!(Wants::of("grpc-python/1.85.3 grpc-c/58.0.0 (linux; chttp2)"), Wants::Errors);
-        assert_eq!(Wants::of(""), Wants::Errors);
-    }
 }

@@ -4,16 +4,20 @@
 //! - `publishing`: events on their way to a topic;
 //! - `subscription`: the queue of a subscriber;
 //! - `presence`: a queue that is there only while its subscribers listen;
+//! - `generated_id`: subscribers that have a new client id at each start;
+//! - `wildcard`: subscriptions to all channels that match a pattern;
 //! - `listening`: the events of a subscriber, on their way to it.
 //!
 //! KubeMQ has two kinds of channels of events. What is published to `orders` reaches the subscribers that listen. What is stored in
 //! `orders` reaches those that are away, too, once they are back. The same name may be a channel of each kind, so the topics are
 //! `events:orders` and `orders`.
 
+mod generated_id;
 pub(super) mod listening;
 pub(super) mod presence;
 pub(super) mod publishing;
 mod subscription;
+mod wildcard;
 
 use ticketrail_core::command::TopicRef;
 
@@ -43,10 +47,10 @@ impl Channel {
         if name.is_empty() {
             return Err("Error 102: invalid channel value, cannot be empty".to_owned());
         }
-        if name.contains(['*', '>']) {
+        if wildcard::has_wildcard(&name) {
             return Err(format!(
-                "Error 107: invalid channel value: expected the name of one channel, but {name:?} has a wildcard; name each \
-                 channel"
+                "Error 107: invalid channel value: expected the name of one channel, but {name:?} has a wildcard; only \
+                 subscriptions to events that are not stored take wildcards"
             ));
         }
         if is_stored && name.starts_with(LIVE) {
@@ -59,7 +63,25 @@ impl Channel {
         let topic = topic::topic(String::new(), topic);
         let topic =
             topic.map_err(|error| format!("Error 102: invalid channel value: {}", Refusal::from(error).message))?;
-        Ok(Self { name, topic, is_stored })
+        let channel = Self { name, topic, is_stored };
+        if channel.is_pattern() {
+            return Err(format!(
+                "Error 102: invalid channel value: expected the name of a channel, but {:?} is reserved for subscriptions with \
+                 wildcards",
+                channel.name
+            ));
+        }
+        Ok(channel)
+    }
+
+    /// The channel, or the pattern of channels, that a subscriber names.
+    fn subscribed(name: String, is_stored: bool) -> Result<Self, String> {
+        if !is_stored && wildcard::has_wildcard(&name) { wildcard::channel(name) } else { Self::new(name, is_stored) }
+    }
+
+    /// Whether it stands for all channels that match a pattern.
+    pub(super) fn is_pattern(&self) -> bool {
+        self.topic.name.starts_with(wildcard::PATTERNS)
     }
 
     /// The channel behind a topic.

@@ -32,15 +32,16 @@ pub(super) async fn serve(
     let mut held: Option<Held> = None;
     loop {
         let ends = held.as_ref().map(|held| held.ends);
+        // A client that is gone may have settled its message before, so the stream is read to its end.
         let request = tokio::select! {
-            request = incoming.next() => request,
+            biased;
             () = sleep_until(ends.unwrap_or_else(|| work.queue.handle.now())), if ends.is_some() => {
                 let over = refused("", Type::ReceiveMessage, "Error 129: current visibility timer expired".to_owned());
                 let _ = answers.send(Ok(over)).await;
                 // The lease is over, too.
                 return;
             }
-            () = answers.closed() => break,
+            request = incoming.next() => request,
         };
         let (request, _in_progress) = match request {
             Ok(Some(request)) => request,
@@ -53,9 +54,10 @@ pub(super) async fn serve(
         };
         let (id, kind) = (request.request_id.clone(), request.stream_request_type_data());
         let done = tokio::select! {
-            done = carry_out(&work, &mut held, request) => done,
+            biased;
             // A message that is being taken goes back by itself.
-            () = answers.closed() => break,
+            () = answers.closed(), if kind == Type::ReceiveMessage => break,
+            done = carry_out(&work, &mut held, request) => done,
         };
         // A settlement ends the stream, and so does a wait without a message.
         let goes_on = held.is_some();
@@ -63,9 +65,7 @@ pub(super) async fn serve(
             Ok(message) => StreamQueueMessagesResponse { message, ..reply(&id, kind) },
             Err(error) => refused(&id, kind, error),
         };
-        if answers.send(Ok(answer)).await.is_err() {
-            break;
-        }
+        let _ = answers.send(Ok(answer)).await;
         if !goes_on {
             return;
         }

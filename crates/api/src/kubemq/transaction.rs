@@ -1,12 +1,14 @@
 //! Transactions: the messages of one poll, until they are settled. Any stream of this server can settle them, because some SDKs open a
 //! new stream for that. They end with the stream that polled.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use ticketrail_core::command::QueueRef;
 use tokio::time::Instant;
 
+use super::renewal::{Due, Renewal};
 use super::work::{Lease, Taken};
 
 /// All open transactions of this server, by their ids.
@@ -18,6 +20,10 @@ struct Open {
     leases: BTreeMap<u64, Lease>,
     /// When the last lease is over.
     ends: Instant,
+    /// `None`: the leases end when they are over.
+    renewal: Option<Renewal>,
+    /// The sequences of messages whose leases are not renewed any more.
+    lapsing: BTreeSet<u64>,
 }
 
 /// Which messages of a transaction a request is about.
@@ -39,8 +45,57 @@ impl Transactions {
         let id: String = token.iter().rev().take(16).map(|byte| format!("{byte:02x}")).collect();
         let longest = taken.iter().map(|taken| taken.remaining_ms).max().unwrap_or(0);
         let ends = now + Duration::from_millis(longest);
-        self.0.lock().insert(id.clone(), Open { leases, ends });
+        self.0.lock().insert(id.clone(), Open { leases, ends, renewal: None, lapsing: BTreeSet::new() });
         Some(id)
+    }
+
+    /// Has the leases of a transaction renewed. Its messages are from `queue`.
+    pub(super) fn keep(&self, id: &str, queue: QueueRef, now: Instant) {
+        if let Some(open) = self.0.lock().get_mut(id) {
+            open.renewal = Renewal::new(queue, open.ends.saturating_duration_since(now), now);
+        }
+    }
+
+    /// The leases of a transaction, if it is time to renew them.
+    pub(super) fn due(&self, id: &str, now: Instant) -> Option<Due> {
+        let all = self.0.lock();
+        let open = all.get(id)?;
+        let queue = open.renewal.as_ref().filter(|renewal| renewal.is_due(now))?.queue.clone();
+        let mut leases = open.leases.clone();
+        leases.retain(|sequence, _| !open.lapsing.contains(sequence));
+        (!leases.is_empty()).then(|| Due { transaction: id.to_owned(), queue, leases })
+    }
+
+    /// Notes that leases of a transaction were renewed.
+    pub(super) fn renewed(&self, id: &str, now: Instant) {
+        if let Some(Open { ends, renewal: Some(renewal), .. }) = self.0.lock().get_mut(id) {
+            *ends = renewal.renewed(now);
+        }
+    }
+
+    /// Lets the leases of some messages run out. Until then they can be settled.
+    pub(super) fn stop_renewing(&self, id: &str, sequences: impl IntoIterator<Item = u64>) {
+        if let Some(open) = self.0.lock().get_mut(id) {
+            open.lapsing.extend(sequences);
+        }
+    }
+
+    /// The same for the messages of a settlement that has failed.
+    pub(super) fn give_up(&self, id: &str, which: &Which) {
+        if let Some(Open { leases, lapsing, .. }) = self.0.lock().get_mut(id) {
+            match which {
+                Which::All => lapsing.extend(leases.keys()),
+                Which::Some(sequences) => {
+                    let sequences = sequences.iter().filter_map(|sequence| u64::try_from(*sequence).ok());
+                    lapsing.extend(sequences.filter(|sequence| leases.contains_key(sequence)));
+                }
+            }
+        }
+    }
+
+    /// Whether a transaction has unsettled messages.
+    pub(super) fn is_open(&self, id: &str) -> bool {
+        self.0.lock().contains_key(id)
     }
 
     /// The unsettled messages among `which`. If one of them is none of this transaction, it is named, too.
@@ -133,5 +188,21 @@ mod tests {
         tokio::time::advance(Duration::from_secs(1)).await;
         assert!(open.forget_if_over(&second, Instant::now()));
         assert!(open.close(&second).is_empty());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_renewed_transaction_outlives_its_first_lease() {
+        let (open, polled) = (Transactions::default(), Instant::now());
+        let after = |seconds| polled + Duration::from_secs(seconds);
+        let id = open.open(&taken(&[1, 2, 3]), polled).unwrap();
+        let due = |seconds| open.due(&id, after(seconds)).map(|due| due.leases.into_keys().collect::<Vec<_>>());
+        assert_eq!(due(10), None, "it is not kept");
+        open.keep(&id, QueueRef::default(), polled);
+        open.settled(&id, [1].into_iter());
+        open.stop_renewing(&id, [2]);
+        assert_eq!([due(0), due(10)], [None, Some(vec![3])]);
+        open.renewed(&id, after(10));
+        assert_eq!([due(11), due(30)], [None, Some(vec![3])]);
+        assert!(!open.forget_if_over(&id, after(69)) && open.forget_if_over(&id, after(70)));
     }
 }

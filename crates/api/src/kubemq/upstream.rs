@@ -24,11 +24,9 @@ pub(super) async fn serve(
     while reads || !sending.is_empty() {
         tokio::select! {
             biased;
-            () = answers.closed() => return,
             Some(answer) = sending.next(), if !sending.is_empty() => {
-                if answers.send(Ok(answer)).await.is_err() {
-                    return;
-                }
+                // A client that has gone wanted its messages to be sent all the same.
+                let _ = answers.send(Ok(answer)).await;
             }
             request = incoming.next(), if reads && sending.len() < limits::STREAM_REQUESTS => match request {
                 Ok(Some((request, in_progress))) => {

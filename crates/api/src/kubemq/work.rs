@@ -7,9 +7,10 @@ use bytes::Bytes;
 use ticketrail_core::command::{Ack, Commit, Extend, Failure, QueueRef, Receive, Release, Retry, Settle, Verdict};
 use ticketrail_core::query::{MessageInfo, Query};
 use ticketrail_core::reply::{Committed, EnqueueOutcome, SettleOutcome};
-use ticketrail_core::{Answer, MessageId, limits};
+use ticketrail_core::{Answer, Answered, Command, MessageId, limits};
 use ticketrail_node::call::{Freshness, ReceiveCall};
 use ticketrail_proto::kubemq::{QueueMessage, SendQueueMessageResult};
+use ticketrail_proto::reason;
 use tokio::time::sleep;
 use tonic::Code;
 
@@ -110,6 +111,43 @@ pub(super) fn queue(channel: &str) -> Result<QueueRef, String> {
 }
 
 impl Work {
+    /// The same for what the server does of its own accord, with no client's permissions or quotas.
+    pub(super) fn of_server(&self) -> Self {
+        let mut queue = self.queue.clone();
+        queue.handle = queue.handle.for_client(None, None);
+        Self { queue }
+    }
+
+    /// Makes an `attempt` with the time that is left, again and again while the cluster has no leader.
+    async fn patiently<T, F>(&self, timeout: Duration, attempt: impl Fn(Duration) -> F) -> Result<T, Refusal>
+    where
+        F: Future<Output = Result<T, Refusal>>,
+    {
+        let passes = |refusal: &Refusal| {
+            refusal.code == Code::Unavailable && ![reason::DRAINING, reason::BROKEN].contains(&refusal.reason)
+        };
+        let deadline = self.queue.handle.now() + timeout;
+        loop {
+            let left = deadline.saturating_duration_since(self.queue.handle.now());
+            match attempt(left).await {
+                Err(refusal) if passes(&refusal) && left > AGAIN => sleep(AGAIN).await,
+                done => return done,
+            }
+        }
+    }
+
+    /// Carries out a change other than a commit.
+    pub(super) async fn change(&self, command: Command, timeout: Duration) -> Result<Answered, Refusal> {
+        let propose = |left| call::propose(&self.queue.handle, command.clone(), None, left);
+        Ok(self.patiently(timeout, propose).await?.answered)
+    }
+
+    /// Reads what the cluster has committed.
+    pub(super) async fn query(&self, query: Query, timeout: Duration) -> Result<Answer, Refusal> {
+        let ask = |left| call::ask(&self.queue.handle, query.clone(), Freshness::Linearizable, left);
+        Ok(self.patiently(timeout, ask).await?.0)
+    }
+
     pub(super) async fn commit(&self, commit: Commit, timeout: Duration) -> Result<Committed, Refusal> {
         let deadline = self.queue.handle.now() + timeout;
         loop {
@@ -294,10 +332,9 @@ impl Work {
         })
     }
 
-    /// Reads what the cluster has committed.
+    /// [`Work::query`], with the text of a refusal.
     pub(super) async fn ask(&self, query: Query, timeout: Duration) -> Result<Answer, String> {
-        let asked = call::ask(&self.queue.handle, query, Freshness::Linearizable, timeout).await;
-        asked.map(|(answer, _)| answer).map_err(|refusal| refusal.message)
+        self.query(query, timeout).await.map_err(|refusal| refusal.message)
     }
 
     /// Gives messages back that no client has seen. Nothing is counted.

@@ -9,6 +9,7 @@ use ticketrail_proto::v1::topic_service_client::TopicServiceClient;
 use tonic::transport::Channel;
 use tonic::{Code, Status, Streaming};
 
+use crate::access;
 use crate::harness::*;
 
 type Client = KubemqClient<Channel>;
@@ -197,6 +198,91 @@ async fn stored_events_wait_for_their_subscriber() {
 }
 
 #[tokio::test]
+async fn a_wildcard_brings_the_events_of_all_channels_that_match() {
+    let server = Server::start().await;
+    let mut client = KubemqClient::new(server.channel().await);
+    let mut subscribers = Vec::new();
+    for (channel, group, expected) in [
+        ("orders.*", "", &["orders.paid", "orders.last"][..]),
+        ("orders.>", "audit", &["orders.paid", "orders.eu.paid", "orders.last"]),
+        ("*.last", "", &["orders.last"]),
+        ("orders.last", "", &["orders.last"]),
+    ] {
+        let events = subscribe(&mut client, subscription(channel, "one", group)).await.expect("a subscription");
+        subscribers.push((events, expected));
+    }
+    publish(&mut client, "orders.stored", true, &["stored"]).await;
+    for channel in ["orders", "orders.paid", "mail.paid", "orders.eu.paid", "orders.last"] {
+        publish(&mut client, channel, false, &[channel]).await;
+    }
+    for (mut events, expected) in subscribers {
+        for channel in expected {
+            let event = next(&mut events).await;
+            assert_eq!((event.channel.as_str(), &event.body[..]), (*channel, channel.as_bytes()));
+        }
+    }
+    until_async("nothing is left", async || queues(&server).await.is_empty() && listeners(&server).await == 0).await;
+    server.stop().await;
+}
+
+#[tokio::test]
+async fn a_wildcard_needs_a_permission_of_its_subscriber_and_none_of_publishers() {
+    // The token is `viewer`.
+    let identity = r#"
+        [identities.viewer]
+        tokens = ["sha256:d35ca5051b82ffc326a3b0b6574a9a3161dee16b9478a199ee39cd803ce5b799"]
+        allow = [
+            { verbs = ["send"], names = "events:orders.paid" },
+            { verbs = ["view", "receive", "configure"], names = "events::wildcard:orders.*" },
+            { verbs = ["view", "receive"], namespace = "kubemq" },
+        ]"#;
+    let server = access::start_with(identity).await;
+    let mut client = KubemqClient::new(server.channel().await);
+    let refused = client.subscribe_to_events(access::with("viewer", subscription(">", "one", ""))).await;
+    assert_eq!(refused.expect_err("a refusal").code(), Code::PermissionDenied);
+    let events = client.subscribe_to_events(access::with("viewer", subscription("orders.*", "one", ""))).await;
+    let mut events = events.expect("a subscription").into_inner();
+    for (channel, is_allowed) in [("orders.forged", false), ("orders.paid", true)] {
+        let event = Event { channel: channel.into(), body: "x".into(), ..Default::default() };
+        let answer = client.send_event(access::with("viewer", event)).await.expect("an answer").into_inner();
+        assert_eq!(answer.sent, is_allowed, "{answer:?}");
+    }
+    assert_eq!(next(&mut events).await.channel, "orders.paid");
+    server.stop().await;
+}
+
+#[tokio::test]
+async fn a_full_topic_drops_only_absent_subscribers_with_generated_ids() {
+    let server = Server::start().await;
+    let client = KubemqClient::new(server.channel().await);
+    let start = async |id: &str| subscribe(&mut client.clone(), stored("orders", id, Start::StartNewOnly)).await;
+    let generated = |number: u32| format!("{number:08x}-7425-40de-944b-e07fc1f90ae7");
+    let mut listening = start(&generated(0)).await.expect("a subscription");
+    for id in [generated(1), "kubemq-client-0a1b2c3d".to_owned()] {
+        drop(start(&id).await.expect("a subscription"));
+    }
+    let names: Vec<String> = (3..64).map(|number| format!("mail-{number}")).collect();
+    drop(futures::future::try_join_all(names.iter().map(|name| start(name))).await.expect("subscriptions"));
+    until_async("two have left", async || listeners(&server).await == 1).await;
+    publish(&mut client.clone(), "orders", true, &["a"]).await;
+
+    let (second, third) = (generated(2), generated(3));
+    let newcomers = tokio::try_join!(start(&second), start(&third)).expect("room for both");
+    let refused = start(&generated(4)).await.expect_err("all others listen, or have names");
+    assert!(refused.code() == Code::FailedPrecondition && refused.message().contains("64"), "{refused}");
+    drop(newcomers);
+    until_async("they have left", async || listeners(&server).await == 1).await;
+    let mut named = start("ledger").await.expect("room for a client with a name");
+    publish(&mut client.clone(), "orders", true, &["b"]).await;
+    assert_eq!(bodies(&mut named, 1).await, ["b"]);
+    assert_eq!(bodies(&mut listening, 2).await, ["a", "b"]);
+    let left = subscribed(&server, "orders").await;
+    assert!(names.iter().all(|name| left.contains(&format!("orders:client:{name}"))), "{left:?}");
+    assert_eq!(queues(&server).await.len(), 64);
+    server.stop().await;
+}
+
+#[tokio::test]
 async fn a_subscriber_is_told_that_its_server_stops() {
     let server = Server::start().await;
     let mut client = KubemqClient::new(server.channel().await);
@@ -211,8 +297,10 @@ async fn a_subscriber_is_told_that_its_server_stops() {
 async fn what_is_no_channel_of_events_says_so() {
     let server = Server::start().await;
     let mut client = KubemqClient::new(server.channel().await);
-    let refused = subscribe(&mut client, subscription("news.*", "one", "")).await.expect_err("a refusal");
-    assert!(refused.code() == Code::InvalidArgument && refused.message().contains("wildcard"), "{refused}");
+    for request in [stored("news.*", "one", Start::StartNewOnly), subscription("news*", "one", "")] {
+        let refused = subscribe(&mut client, request).await.expect_err("a refusal");
+        assert!(refused.code() == Code::InvalidArgument && refused.message().contains("wildcard"), "{refused}");
+    }
     let refused = client.subscribe_to_requests(subscription("news", "one", "")).await.expect_err("a refusal");
     assert!(refused.code() == Code::Unimplemented && refused.message().contains("queue"), "{refused}");
     let empty = client.send_event(Event { channel: "news".into(), ..Default::default() }).await.expect("an answer");

@@ -1,10 +1,13 @@
 //! KubeMQ's protocol, frame by frame: what its SDKs rely on, and what they do in bad moments. The parts:
 //!
 //! - [`queues`]: the edge cases of its queues, each with what KubeMQ does where we do something else;
-//! - [`streams`]: many streams, silent ones, large answers, and clients that end a stream early.
+//! - [`streams`]: many streams, silent ones, large answers, and clients that end a stream early;
+//! - [`sdks`]: the habits of the SDKs that cannot be installed as packages, some of them in the bare frames of [`wire`].
 
 mod queues;
+mod sdks;
 mod streams;
+mod wire;
 
 use std::time::{Duration, Instant};
 

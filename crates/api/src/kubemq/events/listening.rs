@@ -10,6 +10,7 @@ use futures::stream::unfold;
 use prost::Message as _;
 use ticketrail_core::command::Receive;
 use ticketrail_core::limits;
+use ticketrail_core::query::Delivery;
 use ticketrail_node::call::ReceiveCall;
 use ticketrail_proto::kubemq::subscribe::{EventsStoreType as Start, SubscribeType};
 use ticketrail_proto::kubemq::{EventReceive, QueueMessage, QueueMessageAttributes, Subscribe};
@@ -18,6 +19,7 @@ use tokio::time::sleep;
 use tonic::{Code, Request, Response, Status};
 
 use super::Channel;
+use super::generated_id::is_generated;
 use super::presence::{self, Presence, Subscribers};
 use super::subscription::Subscription;
 use crate::call;
@@ -66,15 +68,24 @@ pub(in crate::kubemq) async fn serve(
     let is_stored = is_stored(&request)?;
     let start = request.events_store_type_data();
     let Subscribe { client_id, channel, group, .. } = request;
-    let channel = Channel::new(channel, is_stored).map_err(Status::invalid_argument)?;
+    let channel = Channel::subscribed(channel, is_stored).map_err(Status::invalid_argument)?;
     let name = subscribers.name(work.queue.handle.status().node_id);
     // A client may listen to one channel several times, and each time it gets all events that are not stored.
     let client = if is_stored { &client_id } else { &name };
     let subscription = Subscription::new(work.clone(), channel.clone(), client, &group)?;
     let queue = subscription.queue.clone();
     let presence = if is_stored {
+        let presence = if group.is_empty() && is_generated(&client_id) {
+            // The server holds the singleton, and does so only for a client that may see the topic.
+            subscription.look(timeout).await?;
+            // This only keeps a full topic from dropping the subscription, so the client is served without it, too.
+            let of_server = Subscription { work: work.of_server(), ..subscription.clone() };
+            presence::listen(subscribers, of_server, &name, client_id.clone(), timeout).await.ok()
+        } else {
+            None
+        };
         subscription.resume(start, timeout).await?;
-        None
+        presence
     } else {
         Some(presence::listen(subscribers, subscription, &name, client_id.clone(), timeout).await?)
     };
@@ -163,16 +174,25 @@ impl Listening {
         let call = ReceiveCall { receive: self.receive.clone(), id: None, repeat: false, wait: WAIT, auto_create };
         let handle = &self.work.queue.handle;
         match handle.receive(call).await.map_err(|error| refused::counted(handle, error)) {
-            Ok(received) => self.ready = received.deliveries.into_iter().map(message::taken).collect(),
+            Ok(received) => self.ready = received.deliveries.into_iter().map(|event| self.taken(event)).collect(),
             Err(refusal) if passes(&refusal) => sleep(AGAIN).await,
             Err(refusal) => return Err(refusal),
         }
         Ok(())
     }
 
+    /// An event that was received, with the channel to which it was published.
+    fn taken(&self, event: Delivery) -> Taken {
+        let is_copy = self.channel.is_pattern() && !event.content.r#type.is_empty();
+        let channel = if is_copy { &event.content.r#type } else { &self.channel.name }.clone();
+        let mut taken = message::taken(event);
+        taken.message.channel = channel;
+        taken
+    }
+
     /// Gives an event to the transport.
     fn give(&mut self, Taken { lease, message, .. }: Taken) -> EventReceive {
-        let event = event(&self.channel.name, message);
+        let event = event(&message.channel.clone(), message);
         self.outbox.put(self.share.hold_anyway(event.encoded_len()));
         // An event that is not stored was acked as it was received.
         if !lease.token.is_empty() {

@@ -3,6 +3,9 @@
 //! Each subscriber holds a singleton whose name begins with that of its queue. The last subscriber of a queue deletes it when it leaves.
 //! A server that dies cannot do that for its subscribers. But their singletons run out, and then other subscribers delete the queues.
 //! Until then, the events in them expire.
+//!
+//! A subscriber of stored events with a generated id holds such a singleton, too. It only shows that the subscriber listens: its queue
+//! stays.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -12,13 +15,12 @@ use parking_lot::Mutex;
 use ticketrail_core::command::{AcquireSingleton, ReleaseSingleton, RenewSingleton, SingletonRef};
 use ticketrail_core::query::{Query, SingletonInfo};
 use ticketrail_core::{Answer, Answered, Command, limits};
-use ticketrail_node::call::Freshness;
 use ticketrail_proto::reason;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep};
 
+use super::is_of_subscriber;
 use super::subscription::Subscription;
-use crate::call;
 use crate::kubemq::work::{TIMEOUT, Work, shortened};
 use crate::status::Refusal;
 
@@ -30,6 +32,8 @@ const TTL_MS: u64 = 30_000;
 const RENEW_EVERY: Duration = Duration::from_millis(TTL_MS / 3);
 /// How many silent subscribers are seen to at one time. The next look finds the others.
 const SILENT: usize = 100;
+/// How many singletons are read first. Most prefixes have few or none, and a page does not end with its prefix.
+const FIRST_PAGE: usize = 16;
 
 /// What the subscribers of this server share.
 pub(in crate::kubemq) struct Subscribers {
@@ -104,8 +108,7 @@ impl Listener {
     async fn acquire(&mut self, timeout: Duration) -> Result<(), Refusal> {
         let (singleton, holder) = (Some(self.singleton.clone()), self.client.clone());
         let acquire = Command::AcquireSingleton(AcquireSingleton { singleton, holder, ttl_ms: TTL_MS });
-        let handle = &self.subscription.work.queue.handle;
-        let Answered::SingletonLeased(lease) = call::propose(handle, acquire, None, timeout).await?.answered else {
+        let Answered::SingletonLeased(lease) = self.subscription.work.change(acquire, timeout).await? else {
             return Err(Refusal::mismatch("a lease"));
         };
         self.epoch = lease.epoch;
@@ -115,6 +118,9 @@ impl Listener {
     async fn join(&self, timeout: Duration) -> Result<(), Refusal> {
         let Subscription { work, channel, queue } = &self.subscription;
         bury(work, &format!("{}:", channel.topic.name), timeout).await?;
+        if channel.is_stored {
+            return Ok(());
+        }
         if self.subscription.is_open(timeout).await?
             && !has_others(&self.subscription, &self.singleton, timeout).await?
         {
@@ -147,7 +153,7 @@ impl Listener {
             done => done?,
         }
         // The queue may be gone since then, or an operator has deleted the topic.
-        if !self.subscription.is_open(TIMEOUT).await? {
+        if !self.subscription.channel.is_stored && !self.subscription.is_open(TIMEOUT).await? {
             self.subscription.open(TIMEOUT).await?;
         }
         let Work { queue } = &self.subscription.work;
@@ -159,9 +165,13 @@ impl Listener {
 
     /// The subscriber leaves, and with the last one its queue goes.
     async fn leave(&self) {
+        let Subscription { work, channel, .. } = &self.subscription;
         let left = async {
+            if channel.is_stored {
+                return release(work, &self.singleton, self.epoch, true, TIMEOUT).await;
+            }
             // Of two members that leave at once, one must find that it is the last. So it looks for others when it is silent itself.
-            release(&self.subscription, &self.singleton, self.epoch, false, TIMEOUT).await?;
+            release(work, &self.singleton, self.epoch, false, TIMEOUT).await?;
             end(&self.subscription, &self.singleton, self.epoch, TIMEOUT).await
         };
         if let Err(Refusal { message, .. }) = left.await {
@@ -175,14 +185,16 @@ impl Listener {
 }
 
 /// The singletons of subscribers whose names begin with `prefix`.
-async fn singletons(work: &Work, prefix: &str, timeout: Duration) -> Result<Vec<SingletonInfo>, Refusal> {
+pub(super) async fn singletons(work: &Work, prefix: &str, timeout: Duration) -> Result<Vec<SingletonInfo>, Refusal> {
     let mut all: Vec<SingletonInfo> = Vec::new();
-    let mut after = prefix.to_owned();
+    let (mut after, mut limit) = (prefix.to_owned(), FIRST_PAGE);
     loop {
-        let query = Query::Singletons { namespace: NAMESPACE.to_owned(), after, limit: limits::PAGE };
-        let asked = call::ask(&work.queue.handle, query, Freshness::Linearizable, timeout).await?;
-        let Answer::Singletons(page) = asked.0 else { return Err(Refusal::mismatch("a page of singletons")) };
-        let is_last = page.len() < limits::PAGE;
+        let query = Query::Singletons { namespace: NAMESPACE.to_owned(), after, limit };
+        let Answer::Singletons(page) = work.query(query, timeout).await? else {
+            return Err(Refusal::mismatch("a page of singletons"));
+        };
+        let is_last = page.len() < limit;
+        limit = limits::PAGE.min(limit * 8);
         after = page.last().map(|last| last.name.name.clone()).unwrap_or_default();
         all.extend(page.into_iter().take_while(|info| info.name.name.starts_with(prefix)));
         if is_last || !after.starts_with(prefix) {
@@ -200,7 +212,7 @@ async fn has_others(subscription: &Subscription, besides: &SingletonRef, timeout
 }
 
 /// The queue to whose subscriber a singleton belongs.
-fn queue_of(singleton: &SingletonRef) -> Option<&str> {
+pub(super) fn queue_of(singleton: &SingletonRef) -> Option<&str> {
     singleton.name.rsplit_once(':').map(|(queue, _)| queue)
 }
 
@@ -211,6 +223,8 @@ async fn bury(work: &Work, prefix: &str, timeout: Duration) -> Result<(), Refusa
         // Others may use this namespace, too.
         if let Some(subscription) = queue_of(&name).and_then(|queue| Subscription::behind(work, queue)) {
             end(&subscription, &name, epoch, timeout).await?;
+        } else if queue_of(&name).is_some_and(is_of_subscriber) {
+            release(work, &name, epoch, true, timeout).await?;
         }
     }
     Ok(())
@@ -230,22 +244,22 @@ async fn end(
             subscription.open(timeout).await?;
         }
     }
-    release(subscription, singleton, epoch, true, timeout).await
+    release(&subscription.work, singleton, epoch, true, timeout).await
 }
 
 /// Ends the lease of a singleton, and maybe forgets it.
 async fn release(
-    subscription: &Subscription,
+    work: &Work,
     singleton: &SingletonRef,
     epoch: u64,
     forget: bool,
     timeout: Duration,
 ) -> Result<(), Refusal> {
     let release = ReleaseSingleton { singleton: Some(singleton.clone()), epoch, reason: String::new(), forget };
-    match subscription.change(Command::ReleaseSingleton(release), timeout).await {
+    match work.change(Command::ReleaseSingleton(release), timeout).await {
         // It has another holder by now, or none.
         Err(refusal) if [reason::SINGLETON_LOST, reason::SINGLETON_NOT_FOUND].contains(&refusal.reason) => Ok(()),
-        done => done,
+        done => done.map(|_| ()),
     }
 }
 

@@ -3,8 +3,8 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
-use futures::future::{BoxFuture, OptionFuture};
-use ticketrail_core::command::{Commit, CreateTopic, Publish};
+use futures::future::{BoxFuture, OptionFuture, join, join_all};
+use ticketrail_core::command::{Commit, CreateTopic, Publish, TopicRef};
 use ticketrail_core::reply::PublishOutcome;
 use ticketrail_core::{Command, Rejection, limits};
 use ticketrail_proto::kubemq::{Event, Result as Answer};
@@ -12,14 +12,16 @@ use ticketrail_proto::v1;
 use tokio::sync::mpsc::Sender;
 use tonic::Status;
 
-use super::Channel;
+use super::{Channel, wildcard};
 use crate::Settings;
-use crate::call;
 use crate::convert::topic::{self, EVENTS};
 use crate::kubemq::message::{CLIENT_ID, MESSAGE_ID, METADATA};
 use crate::kubemq::work::{TIMEOUT, Work};
 use crate::status::{self, Refusal};
 use crate::transport::Requests;
+
+/// To how many patterns the events of one commit are copied at a time.
+const PATTERNS_AT_ONCE: usize = 16;
 
 /// Serves a stream until the client has ended it and everything that was read is published.
 pub(in crate::kubemq) async fn serve(
@@ -50,7 +52,6 @@ pub(in crate::kubemq) async fn serve(
                     let _ = answers.send(Ok(answer)).await;
                 }
             }
-            () = answers.closed(), if reads => reads = false,
             event = incoming.next(), if reads && has_room => match event {
                 Ok(Some((event, of_event))) => {
                     waiting.push_back(event);
@@ -91,6 +92,7 @@ async fn answered(work: &Work, events: Vec<Event>) -> Vec<Answer> {
 }
 
 /// An event that is ready to be published.
+#[derive(Clone)]
 struct Part {
     /// The place of its answer.
     place: usize,
@@ -113,17 +115,59 @@ pub(in crate::kubemq) async fn publish(work: &Work, events: Vec<Event>, timeout:
         };
         answers.push(Answer { event_id, sent: error.is_empty(), error });
     }
-    while !parts.is_empty() {
-        let places: Vec<usize> = parts.iter().map(|part| part.place).collect();
-        parts = match commit(work, parts, &mut answers, timeout).await {
-            Ok(left) => left,
-            Err(refusal) => {
-                places.into_iter().for_each(|place| refuse(&mut answers[place], &refusal.message));
-                break;
+    let mut live: Vec<Part> = parts.iter().filter(|part| !part.is_stored).cloned().collect();
+    if live.is_empty() {
+        publish_parts(work, parts, &mut answers, timeout).await;
+        return answers;
+    }
+    // A publisher needs no permission for the topics of patterns: only what it may publish to its channel is copied.
+    let server = work.of_server();
+    let ((), patterns) =
+        join(publish_parts(work, parts, &mut answers, timeout), wildcard::subscribed(&server, timeout)).await;
+    live.retain(|part| answers[part.place].sent);
+    match patterns {
+        Ok(patterns) => {
+            for patterns in Vec::from_iter(patterns).chunks(PATTERNS_AT_ONCE) {
+                let copying: Vec<_> = patterns.iter().map(|pattern| copy(&server, &live, pattern, timeout)).collect();
+                for (place, error) in join_all(copying).await.into_iter().flatten() {
+                    refuse(&mut answers[place], &error);
+                }
             }
-        };
+        }
+        Err(refusal) => live.iter().for_each(|part| refuse(&mut answers[part.place], &refusal.message)),
     }
     answers
+}
+
+/// Publishes events to the topics of their channels.
+async fn publish_parts(work: &Work, mut parts: Vec<Part>, answers: &mut [Answer], timeout: Duration) {
+    while !parts.is_empty() {
+        let places: Vec<usize> = parts.iter().map(|part| part.place).collect();
+        parts = match commit(work, parts, answers, timeout).await {
+            Ok(left) => left,
+            Err(refusal) => return places.into_iter().for_each(|place| refuse(&mut answers[place], &refusal.message)),
+        };
+    }
+}
+
+/// Copies the events that match a pattern to its topic. Returns the places of those that have failed, each with its error.
+async fn copy(server: &Work, parts: &[Part], pattern: &TopicRef, timeout: Duration) -> Vec<(usize, String)> {
+    let (places, publish): (Vec<usize>, Vec<Publish>) =
+        parts.iter().filter_map(|part| Some((part.place, wildcard::copy(&part.publish, pattern)?))).unzip();
+    if publish.is_empty() {
+        return Vec::new();
+    }
+    let results = match server.commit(Commit { publish, ..Commit::default() }, timeout).await {
+        Ok(committed) => committed.published,
+        Err(refusal) => return places.into_iter().map(|place| (place, refusal.message.clone())).collect(),
+    };
+    let failed = places.into_iter().zip(results).filter_map(|(place, result)| {
+        let Some(PublishOutcome::Rejected(record)) = result.outcome else { return None };
+        // The first subscriber of a pattern may not have created its topic yet.
+        let has_no_topic = matches!(record.rejection, Some(Rejection::TopicNotFound(_)));
+        (!has_no_topic).then(|| (place, status::item(&record).message))
+    });
+    failed.collect()
 }
 
 fn refuse(answer: &mut Answer, error: &str) {
@@ -157,7 +201,7 @@ async fn commit(
     let topics: BTreeSet<_> = left.iter().filter_map(|part| part.publish.topic.clone()).collect();
     for topic in topics {
         let create = Command::CreateTopic(CreateTopic { topic: Some(topic), dedup_window_ms: None });
-        call::propose(&work.queue.handle, create, None, timeout).await?;
+        work.change(create, timeout).await?;
     }
     Ok(left)
 }

@@ -6,13 +6,11 @@ use ticketrail_core::command::{
     CreateQueue, DeleteQueue, DeleteTopic, OnFull, QueueRef, QueueSettings, Subscribe, TopicRef,
 };
 use ticketrail_core::query::{Query, SubscriptionInfo, TopicInfo};
-use ticketrail_core::{Answer, Command};
-use ticketrail_node::call::Freshness;
+use ticketrail_core::{Answer, Command, limits};
 use ticketrail_proto::kubemq::subscribe::EventsStoreType as Start;
 use ticketrail_proto::reason;
 
-use super::{Channel, OF_CLIENT, OF_GROUP};
-use crate::call;
+use super::{Channel, OF_CLIENT, OF_GROUP, generated_id};
 use crate::convert::field;
 use crate::kubemq::channel;
 use crate::kubemq::work::Work;
@@ -56,13 +54,15 @@ impl Subscription {
 
     /// Carries out a change.
     pub(super) async fn change(&self, command: Command, timeout: Duration) -> Result<(), Refusal> {
-        call::propose(&self.work.queue.handle, command, None, timeout).await.map(|_| ())
+        self.work.change(command, timeout).await.map(|_| ())
     }
 
-    async fn look(&self, timeout: Duration) -> Result<Option<(TopicInfo, Vec<SubscriptionInfo>)>, Refusal> {
+    /// The topic with its subscriptions.
+    pub(super) async fn look(&self, timeout: Duration) -> Result<Option<(TopicInfo, Vec<SubscriptionInfo>)>, Refusal> {
         let query = Query::Topic(self.channel.topic.clone());
-        let asked = call::ask(&self.work.queue.handle, query, Freshness::Linearizable, timeout).await?;
-        let Answer::Topic(found) = asked.0 else { return Err(Refusal::mismatch("a topic")) };
+        let Answer::Topic(found) = self.work.query(query, timeout).await? else {
+            return Err(Refusal::mismatch("a topic"));
+        };
         Ok(found)
     }
 
@@ -89,16 +89,33 @@ impl Subscription {
             on_full: OnFull::Shed.into(),
             auto_create: self.work.queue.settings.auto_create,
         };
-        let subscribe = Command::Subscribe(subscribe);
-        let mut subscribed = self.change(subscribe.clone(), timeout).await;
-        if subscribed.as_ref().is_err_and(|refusal| refusal.reason == reason::TOO_MANY_TOPICS) {
-            self.forget_topics(timeout).await?;
-            subscribed = self.change(subscribe, timeout).await;
-        }
+        let subscribed = self.subscribe(Command::Subscribe(subscribe), timeout).await;
         if subscribed.is_err() && is_new {
             self.close(timeout).await?;
         }
         subscribed.map(|()| is_new)
+    }
+
+    /// Carries out `subscribe`. If there is no room for the topic or the subscription, it makes some.
+    async fn subscribe(&self, subscribe: Command, timeout: Duration) -> Result<(), Refusal> {
+        let is = |done: &Result<(), Refusal>, reason| done.as_ref().is_err_and(|refusal| refusal.reason == reason);
+        let mut done = self.change(subscribe.clone(), timeout).await;
+        if is(&done, reason::TOO_MANY_TOPICS) {
+            self.forget_topics(timeout).await?;
+            done = self.change(subscribe.clone(), timeout).await;
+        }
+        // Subscribers that start at the same time may take the place that this one has made, or make one for it.
+        for _ in 0..limits::SUBSCRIPTIONS {
+            if !self.channel.is_stored || !is(&done, reason::TOPIC_FULL) {
+                break;
+            }
+            let has_made_room = generated_id::make_room(self, timeout).await?;
+            done = self.change(subscribe.clone(), timeout).await;
+            if !has_made_room {
+                break;
+            }
+        }
+        done
     }
 
     /// Deletes topics of channels without subscribers. Some programs have a channel for each request.
