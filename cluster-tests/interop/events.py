@@ -168,11 +168,20 @@ def stored_events_wait_for_their_subscriber(client, address):
         listener.leave()
 
 
+def a_wildcard_brings_events_with_their_channels(client: PubSubClient) -> None:
+    listener = Listener(client, "shop.*")
+    until_heard(client, "shop.probes", listener)
+    for channel in ("shop.eu.paid", "shop.paid"):
+        client.send_event(EventMessage(channel=channel, body=b"one table"))
+    assert listener.next().channel == "shop.paid"
+    listener.leave()
+
+
 def what_cannot_be_had_says_so(client):
     store(client, "past", "gone")
     for listener, says in (
         (Listener(client, "past", Start.StartFromFirst), "StartNewOnly"),
-        (Listener(client, "past.*"), "wildcard"),
+        (Listener(client, "past*"), "wildcard"),
     ):
         error = listener.errors.get(timeout=DEADLINE)
         assert says in error, error
@@ -214,6 +223,7 @@ TESTS = [
     a_group_shares_its_events,
     a_stream_keeps_the_order,
     only_those_who_listen_get_an_event,
+    a_wildcard_brings_events_with_their_channels,
     what_cannot_be_had_says_so,
     channels_are_created_listed_and_deleted,
 ]
