@@ -23,8 +23,10 @@ use crate::status::Refusal;
 const LEASE: Duration = Duration::from_millis(limits::LEASE_DEFAULT_MS);
 /// How long a worker keeps a message at most. A worker that hangs stays connected, and must not hold its messages for ever.
 const KEEP: Duration = Duration::from_secs(3_600);
-/// How often a stream looks for leases to renew. Most polls are settled sooner, and are never renewed.
+/// How often a stream looks for leases to renew.
 pub(super) const CHECK_EVERY: Duration = Duration::from_secs(5);
+/// The time from a poll until its leases are due. Most polls are settled sooner, and are never renewed.
+const FIRST_RENEWAL: Duration = Duration::from_secs(3);
 /// The time from one renewal to the next. The rest of the lease is for further attempts, while the cluster has no leader.
 const RENEW_EVERY: Duration = Duration::from_secs(20);
 
@@ -39,7 +41,7 @@ pub(super) struct Renewal {
 impl Renewal {
     /// For leases with so much time left. `None`: they are longer than the default.
     pub(super) fn new(queue: QueueRef, remaining: Duration, now: Instant) -> Option<Self> {
-        (remaining <= LEASE).then(|| Self { queue, next: now + CHECK_EVERY, until: now + KEEP })
+        (remaining <= LEASE).then(|| Self { queue, next: now + FIRST_RENEWAL, until: now + KEEP })
     }
 
     pub(super) fn is_due(&self, now: Instant) -> bool {
