@@ -142,6 +142,13 @@ impl NewMessage {
         self
     }
 
+    /// A delayed message takes its position in its group at once, and later messages of the group wait for it. By default it joins
+    /// its group when it becomes ready. A server of version 0.1.0 ignores this.
+    pub fn reserve_position(mut self) -> Self {
+        self.wire.reserve_position = true;
+        self
+    }
+
     /// Its body.
     pub fn body(&self) -> &Bytes {
         &self.wire.body
@@ -400,7 +407,7 @@ pub struct MessageInfo {
     pub failures: u32,
     /// How often it was held in a row, because a dependency was unavailable.
     pub holds: u32,
-    /// When it becomes ready; only if it is delayed.
+    /// When it becomes ready, if it is delayed. For a blocked message with a time of its own: the earliest time.
     pub available_at: Option<SystemTime>,
     /// Its lease; only if it is leased.
     pub lease: Option<LeaseRecord>,
@@ -465,7 +472,7 @@ impl MessageInfo {
             receive_count: info.receive_count,
             failures: info.failures,
             holds: info.holds,
-            available_at: wire::maybe_time(info.available_at),
+            available_at: wire::maybe_time(info.available_at.or(info.not_before)),
             lease: info.lease.map(LeaseRecord::from_wire),
             history: info.history.into_iter().map(FailureRecord::from_wire).collect(),
             group_position: (info.group_position != 0).then_some(info.group_position),

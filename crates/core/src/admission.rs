@@ -258,7 +258,13 @@ fn keys_of_commit(commit: &Commit) -> usize {
     let enqueues = commit.enqueue.iter().map(|part| {
         let delayed = part.delay_ms != 0 || part.deliver_at_ms != 0;
         let expires = part.ttl_ms != 0 || part.expires_at_ms != 0;
-        let features = [(delayed, 2), (!part.group.is_empty(), 3), (!part.dedup_id.is_empty(), 2), (expires, 1)];
+        let features = [
+            (delayed, 2),
+            (!part.group.is_empty(), 3),
+            (part.reserve_position, 3),
+            (!part.dedup_id.is_empty(), 2),
+            (expires, 1),
+        ];
         features.into_iter().filter(|(has, _)| *has).map(|(_, keys)| keys).fold(2, usize::saturating_add)
     });
     let others = [

@@ -198,7 +198,7 @@ pub fn next_due(view: &dyn View) -> Result<Option<Timestamp>, Fault> {
     let header = Header::read(view)?;
     let (from, to) = keys::space(Tag::Sweep);
     let moves = group_move::next(|from, to| view.scan(from, to, 1), &header)?;
-    if moves.is_some() || !view.scan(&from, &to, 1)?.is_empty() {
+    if moves.is_some() || header.rewinds_timers() || !view.scan(&from, &to, 1)?.is_empty() {
         return Ok(Some(header.now()));
     }
     tick::next_timer(view, &header)

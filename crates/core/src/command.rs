@@ -10,7 +10,9 @@ pub use crate::dependency::delete::DeleteDependency;
 pub use crate::dependency::open_and_close::SetBreaker;
 pub use crate::dependency::put::PutDependency;
 pub use crate::dependency::settings::DependencySettings;
-use crate::entry::{AUDIT_FORMAT, GROUPS_FORMAT, PROTECT_FORMAT, QUEUE_FORMAT, SAGA_FORMAT, TIMERS_FORMAT};
+use crate::entry::{
+    AUDIT_FORMAT, GROUPS_FORMAT, PROTECT_FORMAT, QUEUE_FORMAT, RETURN_FORMAT, SAGA_FORMAT, TIMERS_FORMAT,
+};
 pub use crate::entry::{ENTRY_FORMATS, Entry, EntryError, Request, RequestId};
 pub use crate::namespace::{DeleteNamespace, SetNamespace};
 pub use crate::queue::QueueRef;
@@ -192,6 +194,7 @@ impl Command {
     /// what it does not know, and its state would differ.
     pub fn format(&self) -> u32 {
         match self {
+            Command::Commit(commit) if commit.enqueue.iter().any(|part| part.reserve_position) => RETURN_FORMAT,
             Command::Commit(_) | Command::Receive(_) if !self.fences().is_empty() => PROTECT_FORMAT,
             Command::AcquireSingleton(_) | Command::RenewSingleton(_) | Command::ReleaseSingleton(_) => PROTECT_FORMAT,
             Command::Commit(commit) if commit.says_unavailable() => PROTECT_FORMAT,

@@ -32,6 +32,9 @@ pub(crate) const DIGEST_FORMAT: u32 = 7;
 pub(crate) const TIMERS_FORMAT: u32 = 8;
 /// The format of entries that tell of an outage within their term.
 pub(crate) const OUTAGE_FORMAT: u32 = 9;
+/// The format from which on messages come back as they were: a dead letter keeps its policy, an enqueue can reserve a position in
+/// its group, and queues can be frozen.
+pub(crate) const RETURN_FORMAT: u32 = 9;
 
 /// A log entry: a batch of requests that is synced to disk once.
 #[derive(Clone, PartialEq, prost::Message)]

@@ -64,7 +64,7 @@ mod topic;
 
 pub use apply::{apply, next_due};
 pub use cluster::recovery::{next_after_loss, skip_lost_ids};
-pub use cluster::restore::{RestoreCommands, RestoreStep, replace_secret};
+pub use cluster::restore::{RestoreCommands, RestoreStep, freeze_all, replace_secret};
 pub use command::{Command, Entry, Request, RequestId};
 pub use ids::{GroupId, IdError, LeaseToken, MessageId, Place, QueueId, Space};
 pub use names::{

@@ -13,6 +13,7 @@ pub(crate) mod dedup;
 pub(crate) mod delete;
 pub(crate) mod enqueue;
 pub(crate) mod finish;
+pub(crate) mod freeze;
 pub(crate) mod group;
 pub(crate) mod group_move;
 pub(crate) mod hold;

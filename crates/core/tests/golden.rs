@@ -78,6 +78,7 @@ scripts! {
     group_failure_takes_the_group
     group_head_parks_its_group
     groups_go_in_line
+    groups_wait_for_a_reserved_position
     held_messages_count_nothing
     history_keeps_sixteen
     leases_expire
@@ -114,6 +115,7 @@ scripts! {
     redrive_waits_for_room
     redriven_heads_return
     redriven_ids_are_held
+    redriven_messages_keep_their_policy
     refused_enqueues_make_no_queue
     refused_enqueues_measure_nothing
     release_counts_nothing

@@ -2,16 +2,20 @@
 
 use bytes::Bytes;
 use ticketrail_core::command::{
+    Ack, CreateQueue, DeleteQueue, Failure, PauseSchedule, PutSaga, QueueSettings, SagaChange, SagaDefinition, SagaKey,
+    SagaStep, SagaVerb, StartRedrive, StartSaga,
+};
+use ticketrail_core::command::{
     AcquireSingleton, Command, Commit, Content, Enqueue, InitCluster, Overlap, Pause, PauseQueue, PutSchedule,
     QueueRef, Receive, Release, ScheduleRef, ScheduleSettings, ScheduleTarget, ScheduledMessage, Settle, SingletonRef,
     Tick, UseFormat, Verdict,
 };
 use ticketrail_core::invariants::check_all;
-use ticketrail_core::query::{Delivery, QueueInfo};
+use ticketrail_core::query::{Delivery, QueueInfo, SagaPhase};
 use ticketrail_core::reply::{Answered, SettleOutcome};
 use ticketrail_core::{
     Answer, Entry, LogPosition, MemView, Query, Rejection, Request, RestoreCommands, RestoreStep, Timestamp, answer,
-    apply, replace_secret,
+    apply, freeze_all, limits, next_due, replace_secret,
 };
 
 /// 2026-01-01T00:00:00Z.
@@ -94,10 +98,74 @@ impl Machine {
             }
         }
     }
+
+    fn restores_paused(&mut self) {
+        let pause = Pause { reason: "restored".into(), ..Pause::default() };
+        self.view.commit(&freeze_all(&self.view).expect("no fault"));
+        for step in
+            [RestoreStep::PauseQueues(pause.clone()), RestoreStep::PauseSchedules(pause), RestoreStep::EndLeases]
+        {
+            self.carries_out(&step);
+        }
+    }
+
+    fn resumes(&mut self, name: &str) {
+        self.does(Command::PauseQueue(PauseQueue { queue: Some(queue(name)), pause: None }));
+        assert!(next_due(&self.view).expect("no fault") <= Some(Timestamp(self.now)), "a new leader ticks at once");
+        self.waits(1);
+    }
+
+    /// Lets time pass, with ticks. Nothing is due afterwards, so a leader would sleep.
+    fn waits(&mut self, ms: u64) {
+        let end = self.now + ms;
+        while self.now < end {
+            self.now = end.min(self.now + limits::CLOCK_STEP_MS);
+            self.does(Command::Tick(Tick {}));
+        }
+        assert!(next_due(&self.view).expect("no fault").is_none_or(|due| due.0 > self.now));
+        check_all(&self.view).expect("the state is whole");
+    }
+
+    fn settles(&mut self, name: &str, verdict: Verdict) -> Delivery {
+        let delivery = self.receive(name, 60_000);
+        let settle = vec![Settle { token: delivery.token.clone(), verdict: Some(verdict) }];
+        self.does(Command::Commit(Commit { settle, atomic: true, ..Commit::default() }));
+        delivery
+    }
+
+    fn creates(&mut self, name: &str, settings: QueueSettings) {
+        self.does(Command::CreateQueue(CreateQueue { queue: Some(queue(name)), settings: Some(settings) }));
+    }
+
+    /// Starts a saga of one step, whose queue has the name of the definition.
+    fn starts(&mut self, name: &str, deadline_ms: u64, window_ms: u64) {
+        let steps = vec![SagaStep { name: "pay".into(), queue: name.into(), window_ms, ..SagaStep::default() }];
+        let definition = SagaDefinition {
+            name: name.into(),
+            steps,
+            deadline_ms,
+            retention_ms: Some(5_000),
+            ..SagaDefinition::default()
+        };
+        self.does(Command::PutSaga(PutSaga { namespace: "shop".into(), definition: Some(definition) }));
+        let start = SagaChange { saga: Some(saga(name)), verb: Some(SagaVerb::Start(StartSaga::default())) };
+        self.does(Command::Commit(Commit { saga: vec![start], atomic: true, ..Commit::default() }));
+    }
+
+    fn phase(&self, name: &str) -> Option<SagaPhase> {
+        let Answer::Saga(info) = self.ask(&Query::Saga { saga: saga(name), with_payloads: false }) else {
+            panic!("expected a saga")
+        };
+        info.map(|info| info.phase)
+    }
 }
 
 fn queue(name: &str) -> QueueRef {
     QueueRef { namespace: "shop".into(), name: name.into() }
+}
+
+fn saga(definition: &str) -> SagaKey {
+    SagaKey { namespace: "shop".into(), definition: definition.into(), id: "o-1".into(), shadow: false }
 }
 
 #[test]
@@ -143,19 +211,8 @@ fn singletons_have_no_holder() {
     assert!(lease.epoch > 1, "a new holder has a new epoch");
 }
 
-#[test]
-fn everything_can_be_paused_until_it_is_resumed() {
-    let mut machine = Machine::new();
-    for name in ["orders", "mail", "reports"] {
-        machine.enqueue(name, &["x"]);
-    }
-    let by = |reason: &str, until_ms| Pause { reason: reason.into(), author: "ann".into(), until_ms };
-    let pause = |pause| {
-        let command = PauseQueue { queue: Some(queue("mail")), pause: Some(pause) };
-        Command::PauseQueue(command)
-    };
-    machine.does(pause(by("lunch", machine.now + 60_000)));
-    let schedule = ScheduleRef { namespace: "shop".into(), name: "daily".into() };
+fn daily(machine: &mut Machine, name: &str) -> ScheduleRef {
+    let schedule = ScheduleRef { namespace: "shop".into(), name: name.into() };
     let message = ScheduledMessage {
         queue: "reports".into(),
         enqueue: Enqueue { message: Some(Content::default()), ..Enqueue::default() },
@@ -171,6 +228,22 @@ fn everything_can_be_paused_until_it_is_resumed() {
     let put =
         PutSchedule { schedule: Some(schedule.clone()), settings: Some(settings), next_ms, ..PutSchedule::default() };
     machine.does(Command::PutSchedule(put));
+    schedule
+}
+
+#[test]
+fn everything_can_be_paused_until_it_is_resumed() {
+    let mut machine = Machine::new();
+    for name in ["orders", "mail", "reports"] {
+        machine.enqueue(name, &["x"]);
+    }
+    let by = |reason: &str, until_ms| Pause { reason: reason.into(), author: "ann".into(), until_ms };
+    let pause = |pause| {
+        let command = PauseQueue { queue: Some(queue("mail")), pause: Some(pause) };
+        Command::PauseQueue(command)
+    };
+    machine.does(pause(by("lunch", machine.now + 60_000)));
+    let schedule = daily(&mut machine, "daily");
 
     let restored = by("restored", 0);
     assert_eq!(machine.carries_out(&RestoreStep::PauseQueues(restored.clone())), 3, "a pause that ends is none");
@@ -183,4 +256,100 @@ fn everything_can_be_paused_until_it_is_resumed() {
     let Answer::Schedules(found) = machine.ask(&Query::Schedule(schedule)) else { panic!("expected a schedule") };
     assert_eq!(found[0].paused.as_ref(), Some(&restored));
     check_all(&machine.view).expect("the state is whole");
+}
+
+#[test]
+fn time_takes_nothing_from_a_queue_until_it_is_resumed() {
+    let mut machine = Machine::new();
+    let settings =
+        QueueSettings { ttl_ms: Some(5_000), outcome_retention_ms: Some(30_000), ..QueueSettings::default() };
+    for name in ["codes", "mail", "old"] {
+        machine.creates(name, settings.clone());
+    }
+    machine.enqueue("codes", &["acked", "expires in its lease"]);
+    let acked = machine.settles("codes", Verdict::Ack(Ack::default())).id;
+    machine.receive("codes", 60_000);
+    machine.waits(6_000);
+    for name in ["codes", "mail", "old"] {
+        machine.enqueue(name, &["x"]);
+    }
+    machine.restores_paused();
+    let has_outcome = |machine: &Machine| matches!(machine.ask(&Query::Outcome(acked)), Answer::Outcome(Some(_)));
+    let ready = |machine: &Machine| ["codes", "mail"].map(|name| machine.info(name).stats.ready);
+    machine.waits(60_000);
+    assert_eq!((ready(&machine), has_outcome(&machine)), ([2, 1], true));
+
+    machine.resumes("mail");
+    assert_eq!((ready(&machine), has_outcome(&machine)), ([2, 0], true), "each queue thaws by itself");
+    machine.does(Command::DeleteQueue(DeleteQueue { queue: Some(queue("old")) }));
+    let pause = Some(Pause { until_ms: machine.now + 20_000, ..Pause::default() });
+    machine.does(Command::PauseQueue(PauseQueue { queue: Some(queue("codes")), pause }));
+    machine.waits(15_000);
+    assert_eq!(ready(&machine), [2, 0], "another pause keeps it frozen");
+    machine.waits(20_000);
+    assert_eq!((ready(&machine), has_outcome(&machine)), ([0, 0], false));
+}
+
+#[test]
+fn a_redrive_of_the_backup_waits_and_a_new_one_does_not() {
+    let mut machine = Machine::new();
+    let redrive = |name, discard| {
+        Command::StartRedrive(StartRedrive { queue: Some(queue(name)), discard, ..StartRedrive::default() })
+    };
+    for name in ["orders", "mail"] {
+        machine.enqueue(name, &["x"]);
+        machine.settles(name, Verdict::Reject(Failure::default()));
+    }
+    machine.does(redrive("orders.dlq", true));
+    machine.restores_paused();
+    machine.waits(1_000);
+    machine.does(redrive("mail.dlq", false));
+    machine.waits(1_000);
+    assert_eq!(["orders.dlq", "mail.dlq", "mail"].map(|name| machine.info(name).stats.ready), [1, 0, 1]);
+    machine.resumes("orders.dlq");
+    assert_eq!(machine.info("orders.dlq").stats.cancelled, 1);
+}
+
+#[test]
+fn the_clocks_of_a_saga_wait_until_its_queues_are_resumed() {
+    let mut machine = Machine::new();
+    machine.starts("late", 10_000, 0);
+    machine.starts("slow", limits::DAY_MS, 10_000);
+    machine.starts("done", 10_000, 0);
+    machine.settles("done", Verdict::Ack(Ack::default()));
+    machine.restores_paused();
+    machine.waits(2 * limits::SAGA_STALLED_AFTER_MS);
+    let phases = |machine: &Machine| ["late", "slow", "done"].map(|name| machine.phase(name));
+    let [running, completed, undone] = [SagaPhase::Running, SagaPhase::Completed, SagaPhase::Compensated].map(Some);
+    assert_eq!(phases(&machine), [running, running, completed]);
+    let Answer::StalledSagas(found) = machine.ask(&Query::StalledSagas { from: Bytes::new(), limit: 10 }) else {
+        panic!("expected a page")
+    };
+    assert_eq!((found.looked_at, found.stalled), (2, Vec::new()));
+
+    machine.resumes("done");
+    assert_eq!(phases(&machine), [running, running, None]);
+    machine.resumes("late");
+    machine.resumes("slow");
+    assert_eq!(phases(&machine), [undone, running, None]);
+    machine.waits(9_000);
+    assert_eq!(machine.phase("slow"), running, "its step has a whole window from the resume on");
+    machine.waits(2_000);
+    assert_eq!(machine.phase("slow"), undone);
+}
+
+#[test]
+fn the_pause_of_a_restore_leaves_out_no_run_of_a_schedule() {
+    let mut machine = Machine::new();
+    machine.enqueue("reports", &["x"]);
+    let [running, paused] = ["running", "paused"].map(|name| daily(&mut machine, name));
+    machine
+        .does(Command::PauseSchedule(PauseSchedule { schedule: Some(paused.clone()), pause: Some(Pause::default()) }));
+    machine.restores_paused();
+    machine.waits(60_000);
+    for (schedule, runs_from) in [(running, MORNING), (paused, machine.now)] {
+        machine.does(Command::PauseSchedule(PauseSchedule { schedule: Some(schedule.clone()), pause: None }));
+        let Answer::Schedules(found) = machine.ask(&Query::Schedule(schedule)) else { panic!("expected a schedule") };
+        assert_eq!((&found[0].paused, found[0].runs_from), (&None, Timestamp(runs_from)));
+    }
 }

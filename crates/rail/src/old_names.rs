@@ -14,7 +14,7 @@ const FLAGS: Renamed = &[("retain-done", "outcome-retention"), ("parked-receives
 /// Settings of a queue in a file. They are read and never written: a file with both names could not be edited in one place.
 pub(crate) const FILE_KEYS: Renamed = &[("retain_done", "outcome_retention")];
 
-// Keys in JSON, by what is printed. `rail msg send --jsonl` must accept those of messages and deliveries: see `view::said`.
+// Keys in JSON, by what is printed. `rail msg send --jsonl` must accept those of messages and deliveries: see `commands::msg::line`.
 pub(crate) const QUEUE_LINE: Renamed = &[("oldest_ms", "oldest_ready_age_ms"), ("dead", "dead_letters")];
 pub(crate) const QUEUE: Renamed = &[("dead", "dead_letters")];
 pub(crate) const DEAD_LETTER_QUEUE: Renamed = &[("oldest_ms", "oldest_ready_age_ms")];

@@ -1,5 +1,5 @@
 //! How queues, dependencies, topics, messages, dead letters, deliveries, schedules, singletons, sagas, outboxes, the
-//! finds of a search and the audit log are printed, and how printed messages are read again ([`said`]).
+//! finds of a search and the audit log are printed.
 
 pub(crate) mod audit;
 pub(crate) mod dead_letter;
@@ -14,7 +14,6 @@ pub(crate) mod saga_change;
 pub(crate) mod saga_graph;
 pub(crate) mod saga_stuck;
 pub(crate) mod saga_waits;
-pub(crate) mod said;
 pub(crate) mod schedule;
 pub(crate) mod singleton;
 pub(crate) mod topic;

@@ -59,6 +59,7 @@ pub(crate) fn new_message(settings: &Settings, at: &str, message: v1::NewMessage
         expires_at,
         retry,
         dead_letter_queue,
+        reserve_position,
     } = message;
     let content = Content { body, content_type, r#type, tags, headers, correlation_id, reply_to, event: None };
     let content = checked(settings, at, content)?;
@@ -82,6 +83,8 @@ pub(crate) fn new_message(settings: &Settings, at: &str, message: v1::NewMessage
         none if none.is_empty() => none,
         name => field::queue_name(&format!("{at}.dead_letter_queue"), name)?,
     };
+    // Only where it has an effect: it needs a cluster whose members all know it.
+    let reserve_position = reserve_position && !group.is_empty() && (delay_ms, deliver_at_ms) != (0, 0);
     Ok(Enqueue {
         queue: 0,
         message: Some(content),
@@ -94,6 +97,7 @@ pub(crate) fn new_message(settings: &Settings, at: &str, message: v1::NewMessage
         expires_at_ms,
         retry: retry.map(|retry| self::retry(&format!("{at}.retry"), &retry)).transpose()?,
         dead_letter_queue,
+        reserve_position,
     })
 }
 
@@ -124,6 +128,7 @@ pub(crate) fn new_message_to_wire(message: Enqueue) -> v1::NewMessage {
         expires_at_ms,
         retry,
         dead_letter_queue,
+        reserve_position,
     } = message;
     let Content { body, content_type, r#type, tags, headers, correlation_id, reply_to, event: _ } =
         message.unwrap_or_default();
@@ -148,6 +153,7 @@ pub(crate) fn new_message_to_wire(message: Enqueue) -> v1::NewMessage {
         expires_at: (expires_at_ms != 0).then(|| timestamp_of_ms(expires_at_ms)),
         retry: retry.map(retry_to_wire),
         dead_letter_queue,
+        reserve_position,
     }
 }
 
@@ -338,6 +344,7 @@ pub(crate) fn message_info(info: MessageInfo, clock: &Clock) -> v1::MessageInfo 
         failures,
         holds,
         due,
+        not_before,
         lease,
         dead_letter,
         history,
@@ -372,6 +379,7 @@ pub(crate) fn message_info(info: MessageInfo, clock: &Clock) -> v1::MessageInfo 
         redrives,
         holds,
         held_by: held_by.map(held_by_to_wire),
+        not_before: not_before.map(|at| timestamp_of_ms(at.0)),
     }
 }
 

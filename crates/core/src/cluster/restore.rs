@@ -1,10 +1,11 @@
 //! What a restored backup must not take over from the cluster that it came from: leases, holders of singletons, and the
 //! secret under which lease tokens were made. And, on request, deliveries: the other cluster may still run.
 //!
-//! Everything but the secret goes through ordinary commands, as if each worker had given its messages back. So all
-//! counters, groups, sagas and limits follow, and no log or state needs a new format.
+//! Everything but the secret and the freeze goes through ordinary commands, as if each worker had given its messages back. So all
+//! counters, groups, sagas and limits follow.
 
 use bytes::Bytes;
+use prost::Message;
 
 use crate::cluster::secret::Secret;
 use crate::cluster::secret_key;
@@ -12,9 +13,12 @@ use crate::command::{
     Command, Commit, Expire, ExpiredLease, Pause, PauseQueue, PauseSchedule, Release, ReleaseSingleton, Request,
     ScheduleRef, Settle, SingletonRef, Verdict,
 };
+use crate::entry::RETURN_FORMAT;
 use crate::fault::{Fault, broken};
 use crate::ids::QueueId;
 use crate::keys::{self, Tag};
+use crate::limits;
+use crate::queue::freeze::FreezeRecord;
 use crate::queue::lease;
 use crate::records::{ConfigRecord, Header, LeaseRecord, ScheduleRecord, SingletonRecord, decode};
 use crate::state::view::View;
@@ -134,6 +138,45 @@ fn name_in(key: &[u8]) -> Result<(String, String), Fault> {
     let (namespace, name) = parts.ok_or_else(|| broken("a key with a name", key, "it is too short"))?;
     let text = |bytes| String::from_utf8_lossy(bytes).into_owned();
     Ok((text(namespace), text(name)))
+}
+
+/// Freezes all queues, and the schedules that are about to be paused: time takes nothing from them until each is resumed. To be
+/// followed by [`RestoreStep::PauseQueues`] and [`RestoreStep::PauseSchedules`].
+pub fn freeze_all(view: &dyn View) -> Result<WriteSet, Fault> {
+    let put = |key: Bytes, value: Vec<u8>| Write::Put { key, value: value.into() };
+    let (mut writes, mut queues) = (WriteSet::default(), 0u64);
+    each(view, Tag::QueueConfig, |key, value| {
+        let config: ConfigRecord = decode("a queue's settings", &key, value)?;
+        queues = queues.saturating_add(1);
+        writes.push(put(key, ConfigRecord { frozen: true, ..config }.encode_to_vec()));
+        Ok(())
+    })?;
+    each(view, Tag::Schedule, |key, value| {
+        let record: ScheduleRecord = decode("a schedule", &key, value)?;
+        if ends(record.pause.as_ref()) {
+            // What its own pause would have left out stays left out.
+            let runs_from_ms = record.runs_from_ms.max(record.pause.as_ref().map_or(0, |pause| pause.until_ms));
+            writes.push(put(key, ScheduleRecord { frozen: true, runs_from_ms, ..record }.encode_to_vec()));
+        }
+        Ok(())
+    })?;
+    let mut header = Header::read(view)?;
+    header.use_format(RETURN_FORMAT);
+    let rewind = header.rewinds_timers();
+    header.freeze = Some(FreezeRecord { queues, backup_ms: header.cluster_ms, rewind, ..FreezeRecord::default() });
+    writes.push(put(keys::header().into(), header.encode_to_vec()));
+    Ok(writes)
+}
+
+/// Calls `with` for each record of a kind.
+fn each(view: &dyn View, tag: Tag, mut with: impl FnMut(Bytes, Bytes) -> Result<(), Fault>) -> Result<(), Fault> {
+    let (mut from, end) = keys::space(tag);
+    loop {
+        let page = view.scan(&from, &end, limits::PAGE)?;
+        let Some((last, _)) = page.last() else { return Ok(()) };
+        from = keys::after(last);
+        page.into_iter().try_for_each(|(key, value)| with(key, value))?;
+    }
 }
 
 /// Gives the state a new secret. Lease tokens that were made under the old one prove nothing any more. To be done after

@@ -125,7 +125,9 @@ fn check_open(
     }
     if open.until_lease_ms != 0 {
         let key = Bytes::from(keys::saga_limit(open.until_lease_ms, id, open.step));
-        if !image.sagas.limits.contains(&key) || key <= image.header.saga_limits_done {
+        if !image.sagas.limits.contains(&key)
+            || (key <= image.header.saga_limits_done && !image.header.has_passed_timers())
+        {
             return wrong("the time of a step has no timer");
         }
     }

@@ -16,7 +16,7 @@ pub(super) fn check(image: &Image) -> Result<(), String> {
     for key in &image.timers {
         let header = &image.header;
         let done = if key.first() == Some(&b't') { &header.timers_done } else { &header.saga_timers_done };
-        if key <= done {
+        if key <= done && !header.has_passed_timers() {
             return Err(format!("the timer {key:?} lies before the position up to which timers were fired"));
         }
         match Timer::parse(key).ok_or_else(|| format!("the timer {key:?} does not parse"))? {
@@ -74,6 +74,11 @@ pub(super) fn check(image: &Image) -> Result<(), String> {
         {
             return Err(format!("queue {id} is paused until {until}, but has no timer"));
         }
+    }
+    let frozen = image.configs.values().filter(|config| config.frozen).count();
+    let counted = image.header.freeze.map_or(0, |freeze| freeze.queues);
+    if u64::try_from(frozen) != Ok(counted) {
+        return Err(format!("{frozen} queues are frozen, but the header counts {counted}"));
     }
     for id in image.sessions.keys() {
         if !image.session_timers.contains_key(id) {

@@ -366,6 +366,7 @@ pub(crate) fn outcome(txn: &mut Txn<'_>, id: MessageId) -> Result<Option<Retaine
 
 fn info(txn: &mut Txn<'_>, found: StoredMessage) -> Result<MessageInfo, Fault> {
     let (position, due) = (found.position(), found.due().map(Timestamp));
+    let not_before = found.not_before().map(Timestamp);
     let StoredMessage { place, message, state, lease, status } = found;
     let queue = txn.existing_queue(place.queue)?.config.name.clone();
     let receive_count = lease.as_ref().map(|l| l.receive_count).or(state.map(|s| s.receive_count)).unwrap_or(0);
@@ -380,6 +381,7 @@ fn info(txn: &mut Txn<'_>, found: StoredMessage) -> Result<MessageInfo, Fault> {
         failures: state.map_or(0, |s| s.failures),
         holds: state.and_then(|s| s.holds).map_or(0, |holds| holds.count),
         due,
+        not_before,
         lease: lease.map(|lease| lease_info(place.queue, place.sequence, &lease)),
         dead_letter: message.dead_letter.as_ref().map(dead_letter_info).transpose()?,
         history: history(txn, place)?,

@@ -14,7 +14,7 @@ use crate::query::answer::{dead_letter_info, id_of, outcome};
 use crate::query::held_by::held_by;
 use crate::query::{DeadLetter, HeldBy, MessageState, SagaFilter, SagaInfo};
 use crate::queue::message::{self, StoredMessage};
-use crate::queue::{dedup, group};
+use crate::queue::{dedup, freeze, group};
 use crate::records::{MessageRecord, StateRecord, decode};
 use crate::reply::{Empty, First};
 use crate::saga::show;
@@ -375,8 +375,9 @@ impl Search<'_, '_> {
     /// The retained outcome of a message, until its time is over.
     fn outcome(&mut self, id: MessageId) -> Result<Option<FinishedMessage>, Fault> {
         let now = self.txn.header.now();
-        let kept = outcome(self.txn, id)?.filter(|outcome| outcome.kept_until > now);
-        Ok(kept.map(|outcome| FinishedMessage {
+        let Some(outcome) = outcome(self.txn, id)? else { return Ok(None) };
+        let is_kept = outcome.kept_until > now || freeze::is_frozen_by_name(self.txn, &outcome.queue)?;
+        Ok(is_kept.then_some(outcome).map(|outcome| FinishedMessage {
             id,
             queue: outcome.queue,
             state: First::Acked(Empty {}),

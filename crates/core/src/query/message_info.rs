@@ -39,6 +39,8 @@ pub struct MessageInfo {
     pub holds: u32,
     /// When it is ready, if it is delayed.
     pub due: Option<Timestamp>,
+    /// The earliest time at which it is ready, if it is blocked and has a time of its own.
+    pub not_before: Option<Timestamp>,
     /// Its lease, if it has one.
     pub lease: Option<LeaseInfo>,
     /// Why it is a dead letter, if it is one.

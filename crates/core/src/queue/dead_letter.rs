@@ -44,6 +44,9 @@ pub struct DeadLetterRecord {
     /// Whether its queue had too many codes, and counts it as `OTHER`.
     #[prost(bool, tag = "9")]
     pub counted_as_other: bool,
+    /// When it would have expired in the source, on cluster time; 0: never.
+    #[prost(uint64, tag = "10")]
+    pub expires_at_ms: u64,
 }
 
 /// The dead-letter queue of a message of `queue`. `None`: the message stays, because it is a dead letter already.
@@ -129,6 +132,7 @@ fn move_message(
         blocks: if blocks { place.queue.0 } else { 0 },
         code,
         counted_as_other: false,
+        expires_at_ms: if txn.header.keeps_policies() { found.message.expires_at_ms } else { 0 },
     };
     if !dead_letter.code.is_empty() {
         cause::count(txn, target, origin, &mut dead_letter, last)?;
@@ -139,13 +143,15 @@ fn move_message(
         dead_letter: Some(dead_letter),
         position: 0,
         expires_at_ms: 0,
-        retry: None,
-        dead_letter_queue: String::new(),
         // The run is finished.
         schedule: None,
         redriven_from: 0,
         ..found.message
     };
+    if !txn.header.keeps_policies() {
+        message.retry = None;
+        message.dead_letter_queue.clear();
+    }
     if txn.rules == Rules::FirstRelease {
         message.dedup_id.clear();
     }

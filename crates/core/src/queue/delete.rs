@@ -3,7 +3,7 @@
 use crate::command::QueueRef;
 use crate::dependency::bind;
 use crate::fault::Error;
-use crate::queue::{Removed, find, index, sweep};
+use crate::queue::{Removed, find, freeze, index, sweep};
 use crate::records::SweepRecord;
 use crate::reply::Answered;
 use crate::state::Txn;
@@ -25,6 +25,9 @@ pub(crate) fn run(txn: &mut Txn<'_>, command: &DeleteQueue) -> Result<Answered, 
     let (config, count) = (queue.config.clone(), queue.record.depth());
     if let Some(due) = config.pause.as_ref().map(|p| p.until_ms).filter(|until| *until != 0) {
         index::drop_timer(txn, Timer::Resume { due, queue: id });
+    }
+    if config.frozen {
+        freeze::thaw(txn);
     }
     subscription::end_all(txn, id, &config)?;
     bind::end_all(txn, id)?;

@@ -6,14 +6,14 @@ use bytes::Bytes;
 use prost::Message;
 
 use crate::command::{Content, QueueRef, RetryPolicy};
-use crate::fault::{Error, Fault};
+use crate::fault::{Error, Fault, broken};
 use crate::first_release::rules::{self as first_release, Rules};
 use crate::ids::{Place, PlaceRecord, QueueId, Space};
 use crate::names::QueueName;
 use crate::queue::bounds::IncomingMessage;
 use crate::queue::message::StoredMessage;
 use crate::queue::transition::{Cause, apply_transition};
-use crate::queue::{bounds, check_name, create, dedup, find, group, index, message, settings};
+use crate::queue::{bounds, check_name, create, dedup, find, group, index, message, reschedule, settings};
 use crate::records::{DedupRecord, MessageRecord, StateRecord};
 use crate::rejection::{Rejection, RejectionRecord, invalid};
 use crate::reply::First;
@@ -58,6 +58,9 @@ pub struct Enqueue {
     /// A dead-letter queue of its own, in the queue's namespace; empty: the queue's.
     #[prost(string, tag = "11")]
     pub dead_letter_queue: String,
+    /// Whether it takes its position in its group now, although it is ready later.
+    #[prost(bool, tag = "12")]
+    pub reserve_position: bool,
 }
 
 /// The result of one enqueue.
@@ -157,7 +160,9 @@ pub(crate) fn run(
         content,
         ..MessageRecord::default()
     };
-    let place = if available_at_ms > now {
+    let place = if available_at_ms > now && part.reserve_position {
+        put_reserved(txn, id, incoming.priority, message, available_at_ms)?
+    } else if available_at_ms > now {
         put_delayed(txn, id, incoming.priority, &message, available_at_ms)?
     } else {
         put_ready(txn, id, incoming.priority, message, None)?
@@ -205,6 +210,21 @@ fn put_delayed(
     let grouped = !message.group.is_empty();
     index::put_state(txn, place, &StateRecord { due_ms: Some(due), grouped, ..StateRecord::default() });
     index::set_timer(txn, Timer::MessageDue { due, place });
+    Ok(place)
+}
+
+/// Puts a message at the end of its group, where it waits for its time as one that was rescheduled does. Returns its id.
+fn put_reserved(
+    txn: &mut Txn<'_>,
+    queue: QueueId,
+    priority: u8,
+    message: MessageRecord,
+    due: u64,
+) -> Result<Place, Fault> {
+    let place = put_ready(txn, queue, priority, message, None)?;
+    let missing = || broken("a message that was just enqueued", &keys::message(place), "there is none");
+    let found = message::find_at(txn, place)?.ok_or_else(missing)?;
+    reschedule::delay(txn, found, due)?;
     Ok(place)
 }
 

@@ -8,7 +8,7 @@ use crate::query::{DeadReason, FailureClass};
 use crate::queue::lease::LeasedMessage;
 use crate::queue::retry::{self, FailedAttempt};
 use crate::queue::settle;
-use crate::records::StateRecord;
+use crate::records::{MessageRecord, StateRecord};
 use crate::reply::SettleOutcome;
 use crate::state::Txn;
 
@@ -46,7 +46,7 @@ pub(crate) fn run(
         retry::note(txn, leased, &mut state, &failed);
         return retry::give_up(txn, leased, message, state, &failed, DeadReason::Held);
     }
-    let policy = config.retry_policy(&message.as_ref().and_then(|message| message.retry).unwrap_or_default());
+    let policy = config.retry_policy(&message.as_ref().and_then(MessageRecord::own_retry).unwrap_or_default());
     if let Some(outcome) = settle::end_if_expired(txn, leased, message, state)? {
         return Ok(outcome);
     }

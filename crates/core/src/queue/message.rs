@@ -231,6 +231,11 @@ impl StoredMessage {
         self.state.and_then(|state| state.due_ms).filter(|_| self.status == MessageState::Delayed)
     }
 
+    /// The earliest time at which it is ready, if it is blocked and has a time of its own.
+    pub(crate) fn not_before(&self) -> Option<u64> {
+        self.state.map(|state| state.not_before_ms).filter(|at| *at != 0 && self.status == MessageState::Blocked)
+    }
+
     /// Failures ever recorded.
     pub(crate) fn history(&self) -> u64 {
         self.state.map_or(0, |state| state.history)
@@ -252,6 +257,11 @@ impl MessageRecord {
     /// remembers its group for the day when it goes back to its queue.
     pub(crate) fn ordered_group(&self) -> Option<&str> {
         (!self.group.is_empty() && self.dead_letter.is_none()).then_some(self.group.as_str())
+    }
+
+    /// The retry policy of its own that is in force. A dead letter has none: it keeps its policy for its way back.
+    pub(crate) fn own_retry(&self) -> Option<RetryPolicy> {
+        self.retry.filter(|_| self.dead_letter.is_none())
     }
 
     /// Whether the end of its lease must read this record: the lease does not copy everything.

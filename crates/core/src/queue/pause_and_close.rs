@@ -4,7 +4,7 @@ use crate::command::QueueRef;
 use crate::fault::{Error, Fault};
 use crate::ids::QueueId;
 use crate::limits;
-use crate::queue::{QueueChanged, find, index};
+use crate::queue::{QueueChanged, find, freeze, index};
 use crate::records::ConfigRecord;
 use crate::rejection::{Rejection, invalid};
 use crate::reply::Answered;
@@ -64,8 +64,16 @@ pub(crate) fn pause(txn: &mut Txn<'_>, command: &PauseQueue) -> Result<Answered,
         Some(_) => {}
         None => txn.wake(id),
     }
-    txn.set_config(id, ConfigRecord { pause: command.pause.clone(), ..(*config).clone() })?;
+    set_pause(txn, id, &config, command.pause.clone())?;
     Ok(Answered::QueueChanged(QueueChanged { queue: id.0 }))
+}
+
+/// Stores the pause of a queue. A frozen queue thaws when it has none.
+fn set_pause(txn: &mut Txn<'_>, id: QueueId, config: &ConfigRecord, pause: Option<Pause>) -> Result<(), Fault> {
+    if config.frozen && pause.is_none() {
+        freeze::thaw(txn);
+    }
+    txn.set_config(id, ConfigRecord { frozen: config.frozen && pause.is_some(), pause, ..config.clone() })
 }
 
 /// Checks a pause that begins at `now`.
@@ -88,8 +96,8 @@ pub(crate) fn fire_resume(txn: &mut Txn<'_>, id: QueueId, due: u64) -> Result<()
     if queue.config.pause.as_ref().is_none_or(|p| p.until_ms != due) {
         return Ok(());
     }
-    let config = ConfigRecord { pause: None, ..(*queue.config).clone() };
-    txn.set_config(id, config)?;
+    let config = queue.config.clone();
+    set_pause(txn, id, &config, None)?;
     txn.wake(id);
     Ok(())
 }

@@ -92,7 +92,8 @@ pub(crate) fn make_ready(txn: &mut Txn<'_>, found: &StoredMessage) -> Result<(),
     }
 }
 
-fn delay(txn: &mut Txn<'_>, found: StoredMessage, due: u64) -> Result<(), Fault> {
+/// Lets a message that no worker has wait until `due`.
+pub(crate) fn delay(txn: &mut Txn<'_>, found: StoredMessage, due: u64) -> Result<(), Fault> {
     let state = found.state.unwrap_or_default();
     match found.status {
         MessageState::Leased => Ok(()),

@@ -170,7 +170,7 @@ pub(crate) fn back_off(
     let place = leased.place;
     let config = txn.existing_queue(place.queue)?.config.clone();
     let message = if leased.lease.needs_record { Some(settle::message(txn, leased)?) } else { None };
-    let retry = message.as_ref().and_then(|message| message.retry).unwrap_or_default();
+    let retry = message.as_ref().and_then(MessageRecord::own_retry).unwrap_or_default();
     let policy = config.retry_policy(&retry);
     let budget = policy.max_attempts.map(|max| max.saturating_add(is_planted(Bug::DeadLetterLate).into()));
     if budget.is_some_and(|max| state.failures >= max) {

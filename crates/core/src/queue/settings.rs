@@ -167,6 +167,9 @@ pub(crate) struct ConfigRecord {
     /// Whether enqueues are refused.
     #[prost(bool, tag = "5")]
     pub closed: bool,
+    /// Whether a paused restore has [frozen](crate::queue::freeze) it.
+    #[prost(bool, tag = "6")]
+    pub frozen: bool,
     /// The names of the topics that it is subscribed to.
     #[prost(string, repeated, tag = "40")]
     pub topics: Vec<String>,

@@ -8,6 +8,7 @@ use crate::fault::{Error, Fault};
 use crate::ids::PlaceRecord;
 use crate::planted::{Bug, is_planted};
 use crate::query::{DeadReason, FailureClass, MessageState};
+use crate::queue::freeze;
 use crate::queue::group::Departure;
 use crate::queue::lease::{self, LeasedMessage};
 use crate::queue::message::StoredMessage;
@@ -18,6 +19,7 @@ use crate::records::{LeaseRecord, MessageRecord, StateRecord};
 use crate::rejection::{Rejection, RejectionRecord, invalid};
 use crate::reply::Empty;
 use crate::state::Txn;
+use crate::time::timer::Timer;
 use crate::{keys, limits, saga};
 
 /// One lease to settle.
@@ -338,10 +340,14 @@ pub(crate) fn end_if_expired(
     state: StateRecord,
 ) -> Result<Option<SettleOutcome>, Fault> {
     let now = txn.header.cluster_ms;
-    match message.filter(|message| message.is_expired(now)) {
-        Some(message) => message_ttl::end(txn, stored(leased, message, state)).map(Some),
-        None => Ok(None),
+    let Some(message) = message.filter(|message| message.is_expired(now)) else { return Ok(None) };
+    if freeze::is_frozen(txn, leased.place.queue)? {
+        // Its timer may have fired during the lease.
+        let place = message::place(&message.origin_or(leased.place), &keys::message(leased.place))?;
+        index::set_timer(txn, Timer::MessageTtl { due: message.expires_at_ms, place });
+        return Ok(None);
     }
+    message_ttl::end(txn, stored(leased, message, state)).map(Some)
 }
 
 /// Ends a lease, and makes the message ready at once.

@@ -37,6 +37,15 @@ impl Instance {
         })
     }
 
+    /// The later limit of a step that was open when a queue thawed, on the lease clock. It has all its time from then on: its worker
+    /// had no chance before.
+    fn limit_after_thaw(&self, txn: &Txn<'_>, step: u32) -> Result<Option<u64>, Fault> {
+        let thawed = txn.header.freeze.filter(|freeze| freeze.thawed_ms != 0);
+        let Some((freeze, open)) = thawed.zip(self.record.open(step)) else { return Ok(None) };
+        let until = self.time_for(step, open.undo)?.map(|time_ms| freeze.thawed_lease_ms.saturating_add(time_ms));
+        Ok(until.filter(|until| *until > txn.header.lease_ms))
+    }
+
     /// The deadline counts no more: the pivot has begun, or the saga is undone already.
     pub(crate) fn end_deadline(&mut self, txn: &mut Txn<'_>) {
         let due = std::mem::take(&mut self.record.deadline_ms);
@@ -94,6 +103,13 @@ pub(crate) fn fire_limit(txn: &mut Txn<'_>, key: &[u8]) -> Result<(), Fault> {
     let step = u32::try_from(step).map_err(|e| broken("the time limit of a step", key, e.to_string()))?;
     let expects = |record: &SagaRecord| record.open(step).is_some_and(|open| open.until_lease_ms == due);
     let Some(mut saga) = expecting(txn, saga, expects)? else { return Ok(()) };
+    if let Some(until_lease_ms) = saga.limit_after_thaw(txn, step)? {
+        for open in saga.record.open.iter_mut().filter(|open| open.step == step) {
+            open.until_lease_ms = until_lease_ms;
+            set_limit(txn, saga.number, open);
+        }
+        return saga.save(txn);
+    }
     saga.time_over(txn, step)?;
     saga.advance(txn)?;
     saga.save(txn)

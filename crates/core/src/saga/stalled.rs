@@ -7,6 +7,7 @@ use crate::fault::Fault;
 use crate::keys::{self, Key, Tag};
 use crate::limits;
 use crate::query::{SagaPhase, StallReason, StalledSaga, StalledSagas};
+use crate::queue::freeze;
 use crate::saga::instance::{Instance, OpenStep};
 use crate::saga::message::{self, Found};
 use crate::state::Txn;
@@ -71,6 +72,14 @@ fn next_definition(definition: u64) -> Key {
 pub(crate) fn look(txn: &mut Txn<'_>, saga: &Instance, is_swept: bool) -> Result<Option<Stall>, Fault> {
     let is_over = |due: u64, now: u64| due != 0 && due.saturating_add(limits::SAGA_STALLED_AFTER_MS) < now;
     if matches!(saga.phase()?, SagaPhase::Completed | SagaPhase::Compensated) {
+        return Ok(None);
+    }
+    // The timers of a frozen saga wait, and after a thaw they need time to catch up.
+    let has_just_thawed = txn
+        .header
+        .freeze
+        .is_some_and(|freeze| freeze.thawed_ms != 0 && !is_over(freeze.thawed_ms, txn.header.cluster_ms));
+    if has_just_thawed || freeze::is_saga_frozen(txn, saga)? {
         return Ok(None);
     }
     let needs_person = saga.record.open.iter().any(|open| open.stuck);

@@ -29,7 +29,13 @@ pub(crate) fn run(txn: &mut Txn<'_>, command: &PauseSchedule) -> Result<Answered
     }
     let record = &mut schedule.record;
     record.end_pause(now);
-    if record.pause.take().is_some() {
+    if record.frozen {
+        // A pause with an end was running at the backup, and this one ends earlier.
+        if command.pause.is_none() {
+            record.runs_from_ms = record.runs_from_ms.min(now.saturating_add(1));
+        }
+        record.frozen = command.pause.as_ref().is_some_and(|pause| pause.until_ms == 0);
+    } else if record.pause.is_some() {
         record.runs_from_ms = record.runs_from_ms.max(now);
     }
     record.pause.clone_from(&command.pause);

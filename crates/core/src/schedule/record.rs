@@ -44,6 +44,9 @@ pub(crate) struct ScheduleRecord {
     /// The saga of the last run started; absent: it had none.
     #[prost(message, optional, tag = "11")]
     pub last_saga: Option<SagaKey>,
+    /// Whether its pause is that of a restore. It counts as an outage: the runs that were planned for it are missed, not left out.
+    #[prost(bool, tag = "12")]
+    pub frozen: bool,
 }
 
 impl ScheduleRecord {

@@ -5,9 +5,10 @@ use std::ops::RangeInclusive;
 use bytes::Bytes;
 
 use crate::command::AddRaftGroup;
-use crate::entry::{DIGEST_FORMAT, FAIR_FORMAT, PROTECT_FORMAT, SAGA_FORMAT};
+use crate::entry::{DIGEST_FORMAT, FAIR_FORMAT, PROTECT_FORMAT, RETURN_FORMAT, SAGA_FORMAT};
 use crate::fault::Fault;
 use crate::keys::{self, Builder, Key, Tag};
+use crate::queue::freeze::FreezeRecord;
 use crate::records::{TokenBucket, decode};
 use crate::state::view::View;
 use crate::time::timer::Timer;
@@ -80,6 +81,9 @@ pub(crate) struct Header {
     /// The [`Stamp::outage_ms`](crate::Stamp::outage_ms) of the last entry.
     #[prost(uint64, tag = "25")]
     pub outage_ms: u64,
+    /// What a paused restore has frozen; absent: there was none.
+    #[prost(message, optional, tag = "26")]
+    pub freeze: Option<FreezeRecord>,
     /// Topics now.
     #[prost(uint64, tag = "40")]
     pub topics: u64,
@@ -195,6 +199,11 @@ impl Header {
     /// Whether all replicas make the digest with XXH3.
     pub(crate) fn has_fast_digest(&self) -> bool {
         self.format >= state_format(DIGEST_FORMAT)
+    }
+
+    /// Whether all replicas let a dead letter keep its retry policy, its dead-letter queue and its expiry for its way back.
+    pub(crate) fn keeps_policies(&self) -> bool {
+        self.format >= state_format(RETURN_FORMAT)
     }
 
     /// The key of a timer on cluster time.

@@ -7,7 +7,7 @@ use crate::fault::{Error, Fault, broken};
 use crate::keys::{self, Key, Tag};
 use crate::limits::TickShare;
 use crate::planted::{Bug, is_planted};
-use crate::queue::{dedup, group_move, message_ttl, pause_and_close, redrive, retained_outcomes, retry, sweep};
+use crate::queue::{dedup, freeze, group_move, message_ttl, pause_and_close, redrive, retained_outcomes, retry, sweep};
 use crate::records::Header;
 use crate::reply::Answered;
 use crate::session::request_token;
@@ -38,6 +38,7 @@ const TICK_SESSIONS: usize = 100;
 /// Carries out a `Tick`.
 pub(crate) fn run(txn: &mut Txn<'_>) -> Result<Answered, Error> {
     request_token::drop_old(txn);
+    freeze::rewind(&mut txn.header);
     let mut fired = fire_sessions(txn)?;
     for kind in TimerKind::ALL {
         fire(txn, kind, &mut fired)?;
@@ -88,7 +89,7 @@ impl TimerKind {
     }
 
     /// The key of the last one that has fired.
-    pub(super) fn done(self, header: &mut Header) -> &mut Bytes {
+    pub(crate) fn done(self, header: &mut Header) -> &mut Bytes {
         match self {
             TimerKind::OfQueues => &mut header.timers_done,
             TimerKind::OfSagas => &mut header.saga_timers_done,
@@ -121,8 +122,11 @@ fn fire(txn: &mut Txn<'_>, kind: TimerKind, fired: &mut Fired) -> Result<(), Fau
     Ok(())
 }
 
-/// Deletes a timer, and does what it was set for.
+/// Deletes a timer, and does what it was set for. One that waits for a frozen queue stays.
 pub(super) fn fire_one(txn: &mut Txn<'_>, kind: TimerKind, key: &[u8], value: &[u8]) -> Result<(), Fault> {
+    if freeze::stops_timer(txn, kind, key, value)? {
+        return Ok(());
+    }
     txn.overlay.delete(key.to_vec());
     match kind {
         TimerKind::OfQueues | TimerKind::OfSagas => fire_timer(txn, key, value),

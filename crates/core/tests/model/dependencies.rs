@@ -345,7 +345,7 @@ impl Model {
         message.expiries = 0;
         message.held_since = if message.holds == 0 { now } else { message.held_since };
         message.holds += 1;
-        let own = message.retry.unwrap_or_default();
+        let own = message.retry.filter(|_| message.dead_letter.is_none()).unwrap_or_default();
         let cap = own.backoff_cap_ms.or(settings.backoff_cap_ms).unwrap_or(0);
         let base = own.backoff_base_ms.or(settings.backoff_base_ms).unwrap_or(0);
         let is_over = settings.max_hold_ms() > 0 && now - message.held_since >= settings.max_hold_ms();

@@ -98,10 +98,22 @@ impl Model {
         message.born = (queue.number, sequence);
         message.retry = enqueue.retry;
         message.dead_letter_queue = own_target.clone();
-        if is_delayed {
+        if is_delayed && !enqueue.reserve_position {
             message.state = State::Delayed(Due::At(available_at));
         }
         let space = self.add(index, message);
+        if is_delayed
+            && enqueue.reserve_position
+            && let Some(message) = self.queues[index].message_mut(sequence)
+        {
+            // It has joined its group, and waits there.
+            message.space = Space::Deferred;
+            if matches!(message.state, State::Blocked { .. }) {
+                message.state = State::Blocked { until: available_at };
+            } else {
+                self.delay(index, sequence, Due::At(available_at));
+            }
+        }
         let queue = &mut self.queues[index];
         let until = now + queue.settings.dedup_window_ms.unwrap_or(0);
         if !enqueue.dedup_id.is_empty() {

@@ -190,6 +190,11 @@ impl Model {
             code,
         });
         message.redrives = old.redrives;
+        if self.keeps_policies {
+            message.would_expire_at = old.expires_at;
+            message.retry = old.retry;
+            message.dead_letter_queue = old.dead_letter_queue;
+        }
         queue.count_cause(&message);
         queue.counters.moved_in += 1;
         queue.counters.over_bound += u64::from(queue.is_over_bound(message.size()));

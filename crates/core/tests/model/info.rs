@@ -149,6 +149,10 @@ impl Message {
                     None
                 }
             },
+            not_before: match self.state {
+                State::Blocked { until } => (until != 0).then_some(Timestamp(until)),
+                State::Delayed(_) | State::Ready(_) | State::Leased(_) => None,
+            },
             lease: self.lease_info(id),
             dead_letter: self.dead_letter.clone(),
             history: self.history.clone(),

@@ -75,6 +75,8 @@ pub(crate) struct Model {
     returns: u64,
     /// Whether the causes of dead letters are counted.
     counts_causes: bool,
+    /// Whether a dead letter keeps its retry policy, its dead-letter queue and its expiry for its way back.
+    keeps_policies: bool,
     /// After this cluster time, what is finished while a queue is idle does not count for its rate. `None`: it counts.
     busy_rates_after: Option<u64>,
 }
@@ -161,6 +163,7 @@ impl Model {
         let answer = self.unfenced(command, heard)?;
         if answer.is_ok() {
             self.counts_causes |= command.format() >= UseFormat::FIRST_TOLD;
+            self.keeps_policies |= command.format() >= 9;
             if command.format() >= 4 {
                 self.busy_rates_after.get_or_insert(self.clock.cluster);
             }

@@ -77,6 +77,8 @@ pub(crate) struct Message {
     /// The queue that it was enqueued on, by its number, and its sequence there.
     pub(crate) born: (u64, u64),
     pub(crate) expires_at: Option<u64>,
+    /// Of a dead letter: when it would have expired in its queue.
+    pub(crate) would_expire_at: Option<u64>,
     pub(crate) retry: Option<RetryPolicy>,
     /// Its own; empty: its queue's.
     pub(crate) dead_letter_queue: String,
@@ -342,6 +344,7 @@ impl Message {
             dedup_id: String::new(),
             born: (0, 0),
             expires_at: None,
+            would_expire_at: None,
             retry: None,
             dead_letter_queue: String::new(),
             blocks: None,

@@ -325,6 +325,9 @@ impl Model {
         message.dedup_id = old.dedup_id;
         message.born = old.born;
         message.history = old.history;
+        message.expires_at = old.would_expire_at.filter(|at| *at > now);
+        message.retry = old.retry;
+        message.dead_letter_queue = old.dead_letter_queue;
         message.redrives = old.redrives + 1;
         message.redriven_from = Some(from);
         message.state = State::Ready(Ready { returned: None, since: now });

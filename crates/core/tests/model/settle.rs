@@ -213,7 +213,7 @@ impl Model {
         message.holds = 0;
         message.remember(attempt.class, &Failure { code: attempt.code, text: attempt.text }, now);
         message.expiries = if attempt.class == FailureClass::LeaseExpired { message.expiries + 1 } else { 0 };
-        let own = message.retry.unwrap_or_default();
+        let own = message.retry.filter(|_| message.dead_letter.is_none()).unwrap_or_default();
         let policy = Policy {
             tries: own.max_attempts.or(settings.max_attempts).unwrap_or(0),
             base: own.backoff_base_ms.or(settings.backoff_base_ms).unwrap_or(0),

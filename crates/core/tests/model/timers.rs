@@ -16,7 +16,8 @@ enum Timer {
     /// A message is due: lane byte and sequence.
     Message(Option<u64>, u8, u64),
     Resume(Option<u64>),
-    Expiry(Option<u64>, u8, u64),
+    /// A message expires: queue, lane byte and sequence of its id, and its sequence now.
+    Expiry(Option<u64>, u8, u64, u64),
     Dedup(Option<u64>, String),
     Outcome(Option<u64>, String),
     Redrive(Option<u64>),
@@ -59,8 +60,10 @@ impl Model {
                     State::Delayed(_) | State::Ready(_) | State::Blocked { .. } | State::Leased(_) => {}
                 }
                 if let (Some(at), None) = (message.expires_at, message.lease()) {
-                    // Its key keeps the lane that the message was enqueued in.
-                    add(at, Timer::Expiry(queue.id, message.id.origin.space_priority(), message.sequence));
+                    // Its key keeps the place that the message was enqueued in.
+                    let origin = message.id.origin;
+                    let home = if message.redrives == 0 { queue.id } else { Some(origin.queue.0) };
+                    add(at, Timer::Expiry(home, origin.space_priority(), origin.sequence, message.sequence));
                 }
             }
             if let Some(pause) = queue.paused.as_ref().filter(|pause| pause.until_ms != 0) {
@@ -94,7 +97,7 @@ impl Model {
                 }
             }
             Timer::Resume(_) => self.queues[index].paused = None,
-            Timer::Expiry(_, _, sequence) => self.end_expired(index, *sequence),
+            Timer::Expiry(.., sequence) => self.end_expired(index, *sequence),
             // A redrive of this very tick may have brought its message back.
             Timer::Dedup(_, dedup_id) => {
                 self.queues[index].dedup.retain(|known| known.dedup_id != *dedup_id || known.ended.is_none());

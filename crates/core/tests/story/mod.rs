@@ -421,6 +421,8 @@ impl Memory {
             expires_at_ms: beside(message.expires_in_ms),
             retry: message.retry,
             dead_letter_queue: message.dead_letter_queue.into(),
+            // Some of the delayed messages of a group, by a number that is drawn anyway.
+            reserve_position: message.group != 0 && message.delay_ms != 0 && message.priority.is_none(),
         }
     }
 

@@ -295,6 +295,7 @@ pub(super) fn blank(args: &mut ArgumentConsumer<'_>) -> Result<Enqueue, Box<dyn 
         expires_at_ms: args.take_key("expires").map_or(Ok(0), moment)?,
         retry: (retry != RetryPolicy::default()).then_some(retry),
         dead_letter_queue: args.take_key("dead_letter_queue").unwrap_or_default().into(),
+        reserve_position: args.take_key("reserve_position").map_or(Ok(false), str::parse)?,
         ..Enqueue::default()
     })
 }

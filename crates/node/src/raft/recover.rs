@@ -152,7 +152,7 @@ pub(crate) fn recover(
 /// the position at which the new log begins.
 ///
 /// What was leased is given back, singletons have no holder, and lease tokens of the earlier group prove nothing,
-/// because the new group has `secret` in place of the old one. With `pause`, all queues and schedules are paused.
+/// because the new group has `secret` in place of the old one. With `pause`, all queues and schedules are paused and frozen.
 pub(crate) fn restore(
     (group, node): (GroupId, u64),
     (secret, pause): ([u8; 32], Option<Pause>),
@@ -161,15 +161,24 @@ pub(crate) fn restore(
     if state.applied().last.is_none() {
         return Err(RecoverError::Damaged("expected the state of a cluster, but the backup holds no entry".to_owned()));
     }
-    let pauses = pause.map(|pause| [RestoreStep::PauseQueues(pause.clone()), RestoreStep::PauseSchedules(pause)]);
-    let steps = pauses.into_iter().flatten().chain([RestoreStep::EndLeases, RestoreStep::ReleaseSingletons]);
-    for step in steps {
-        carry_out(&step, state)?;
-    }
+    let pause_all = || pause.as_ref().map_or(Ok(()), |pause| pause_all(pause, state));
+    pause_all()?;
+    carry_out(&RestoreStep::EndLeases, state)?;
+    carry_out(&RestoreStep::ReleaseSingletons, state)?;
+    // A lease that was over at the backup may have created a dead-letter queue, or the queue of an undo.
+    pause_all()?;
     state.commit(&ticketrail_core::replace_secret(secret), &state.applied())?;
     let last = state.applied().last;
     // The member gets its name and its addresses when it leads, as a node does that was a cluster of its own.
     begin((group, node), &Member::default(), (last, last.map_or(0, |last| last.leader.term)), (log, state))
+}
+
+/// Freezes and pauses all queues and schedules.
+fn pause_all(pause: &Pause, state: &AnyState) -> Result<(), RecoverError> {
+    let writes = state.read(ticketrail_core::freeze_all).map_err(|fault| RecoverError::Damaged(fault.to_string()))?;
+    state.commit(&writes, &state.applied())?;
+    carry_out(&RestoreStep::PauseQueues(pause.clone()), state)?;
+    carry_out(&RestoreStep::PauseSchedules(pause.clone()), state)
 }
 
 /// Applies the commands of a step to a state that no node uses, in entries that no log holds.

@@ -8,7 +8,7 @@ use clap::{Args, Subcommand};
 use serde::Serialize;
 use ticketrail_client::{Client, Error, MessageInfo, QueueInfo, QueueSettings, Reason};
 
-use super::msg::{Seen, State, looked_at_some};
+use super::msg::{Seen, State, looked_at_some, sort_for_sending};
 use crate::connect::{Connection, Scope};
 use crate::exit::{Exit, Failure};
 use crate::old_names::{self, Renamed};
@@ -285,10 +285,11 @@ async fn show(
         let dead = info.message.dead_letter.as_ref();
         code.as_ref().is_none_or(|code| dead.is_some_and(|dead| dead.code == *code))
     };
-    let seen = match depth {
+    let mut seen = match depth {
         Some(_) => looked_at_some(client, &name, state, |look| look, has_code, limit).await?,
         None => Seen { messages: Vec::new(), more: false },
     };
+    sort_for_sending(&mut seen.messages, format);
     let lines: Vec<_> = seen.messages.into_iter().map(DeadLine::new).collect();
     output::list(format, &lines)?;
     let depth = depth.unwrap_or(0);

@@ -1,6 +1,7 @@
 //! `rail msg`: sends, receives, settles, changes and shows messages.
 
 mod change;
+mod line;
 mod look;
 mod receive;
 mod send;
@@ -9,7 +10,7 @@ mod settle;
 use clap::{Args, Subcommand};
 use ticketrail_client::{Client, MessageRef, Refusal};
 
-pub(crate) use self::look::{Seen, State, looked_at_some};
+pub(crate) use self::look::{Seen, State, looked_at_some, sort_for_sending};
 pub(crate) use self::send::read;
 use crate::connect::Connection;
 use crate::exit::{Exit, Failure, exit_of};

@@ -1,6 +1,7 @@
 //! `rail` against a server of its own: what commands print, and how they end.
 
 mod backups;
+mod copies;
 mod curl;
 mod dependencies;
 mod find;

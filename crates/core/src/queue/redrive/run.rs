@@ -184,7 +184,7 @@ fn is_full(txn: &mut Txn<'_>, found: &StoredMessage, to: QueueId) -> Result<bool
     Ok(over && found.message.dead_letter.as_ref().is_none_or(|dead| dead.blocks != to.0))
 }
 
-/// Moves a dead letter to a queue, as a message like any other. It keeps its id, its history and its dedup id.
+/// Moves a dead letter to a queue, as a message like any other. It keeps its id, its history, its dedup id and its policy.
 fn take_back(txn: &mut Txn<'_>, found: StoredMessage, to: QueueId) -> Result<(), Fault> {
     let (place, size) = (found.place, found.message.size);
     apply_transition(&mut txn.queue_mut(place.queue)?.record, place.queue, Some(found.status), Cause::MovedOut, size)?;
@@ -207,8 +207,15 @@ fn take_back(txn: &mut Txn<'_>, found: StoredMessage, to: QueueId) -> Result<(),
         queue.record.over_bound = queue.record.over_bound.saturating_add(1);
     }
     queue.record.redriven = queue.record.redriven.saturating_add(1);
+    let now = txn.header.cluster_ms;
+    // An expiry that is over would end the message at once, although a person wants it back.
+    let expires_at_ms = found.message.dead_letter.as_ref().map(|dead| dead.expires_at_ms).filter(|at| *at > now);
+    if let Some(due) = expires_at_ms {
+        index::set_timer(txn, Timer::MessageTtl { due, place: message::place(&origin, &keys::message(place))? });
+    }
     let message = MessageRecord {
-        enqueued_at_ms: txn.header.cluster_ms,
+        enqueued_at_ms: now,
+        expires_at_ms: expires_at_ms.unwrap_or_default(),
         origin: Some(origin),
         dead_letter: None,
         position: position.unwrap_or_default(),

@@ -18,8 +18,8 @@ pub(crate) struct RestoreArgs {
     /// The data directory to make: a new one, or an empty one
     #[arg(long, env = "TICKETRAIL_DATA_DIR", value_name = "DIR")]
     data_dir: PathBuf,
-    /// Pause all queues and schedules, so that nothing is delivered before you resume them; for a restore beside a
-    /// cluster that still runs
+    /// Pause all queues and schedules, so that nothing is delivered and nothing expires before you resume them; for a
+    /// restore beside a cluster that still runs
     #[arg(long)]
     paused: bool,
 }

@@ -1,5 +1,6 @@
 //! `rail msg peek|get`.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::SystemTime;
 
 use clap::{Args, ValueEnum};
@@ -110,7 +111,8 @@ pub(super) async fn peek(client: &Client, args: Peek, format: Format) -> Result<
     let limit = args.limit.unwrap_or(if format == Format::Table { 20 } else { usize::MAX });
     let Some(queue) = &args.queue else { return peek_everywhere(client, &args, limit, format).await };
     let state = args.state.unwrap_or(State::Ready);
-    let Seen { messages, more } = looked_at(client, queue, state, |look| args.filter(look), limit).await?;
+    let Seen { mut messages, more } = looked_at(client, queue, state, |look| args.filter(look), limit).await?;
+    sort_for_sending(&mut messages, format);
     let cards: Vec<MessageCard> = messages.into_iter().map(MessageCard::new).collect();
     output::list(format, &cards)?;
     if cards.is_empty() {
@@ -137,7 +139,8 @@ async fn peek_everywhere(client: &Client, args: &Peek, limit: usize, format: For
     for info in client.admin().queues().await?.into_iter().filter(|info| info.stats.depth() > 0) {
         let left = limit - found.len();
         match looked_at(client, &info.name, state, |look| args.filter(look), left).await {
-            Ok(seen) => {
+            Ok(mut seen) => {
+                sort_for_sending(&mut seen.messages, format);
                 found.extend(seen.messages.into_iter().map(|message| FoundCard(MessageCard::new(message))));
                 more = seen.more;
                 if more {
@@ -157,6 +160,39 @@ async fn peek_everywhere(client: &Client, args: &Peek, limit: usize, format: For
         output::say(format!("these are the first {}: --limit shows more", found.len()));
     }
     Ok(Exit::Ok)
+}
+
+/// Puts the messages of one queue in the order in which `rail msg send --jsonl` must get them, if that is their format. They are
+/// read state by state, which says nothing of their order in a group.
+pub(crate) fn sort_for_sending(messages: &mut Vec<MessageInfo>, format: Format) {
+    if format != Format::Jsonl {
+        return;
+    }
+    // A message whose state has changed between two pages was read twice.
+    let mut ids = BTreeSet::new();
+    messages.retain(|info| ids.insert(info.message.id.clone()));
+    // What a worker has was ahead of all others.
+    messages.sort_by_key(|info| info.state != Some(MessageState::Leased));
+    // Each group keeps the lines that it has, and fills them in its order.
+    let groups: Vec<String> = messages.iter().map(|info| info.message.group.clone()).collect();
+    let mut members: BTreeMap<String, Vec<MessageInfo>> = BTreeMap::new();
+    for info in messages.drain(..) {
+        members.entry(info.message.group.clone()).or_default().push(info);
+    }
+    for (group, members) in &mut members {
+        if !group.is_empty() {
+            members.sort_by_key(turn_in_group);
+        }
+        members.reverse();
+    }
+    messages.extend(groups.iter().filter_map(|group| members.get_mut(group)?.pop()));
+}
+
+/// Orders the members of a group: those with a position, then delayed ones as they will join. Dead letters have no position, and
+/// go as they came.
+fn turn_in_group(info: &MessageInfo) -> (u64, Option<SystemTime>, u64) {
+    let joins_at = info.available_at.filter(|_| info.message.dead_letter.is_none());
+    (info.group_position.unwrap_or(u64::MAX), joins_at, info.sequence)
 }
 
 /// The counts that are not 0, such as `3 delayed, 1 leased`.

@@ -13,7 +13,6 @@ use super::judge;
 use crate::exit::{Exit, Failure, Said};
 use crate::output::{self, Format, Row, timestamp};
 use crate::parse;
-use crate::view::said::SaidMessage;
 
 #[derive(Debug, Args)]
 pub(super) struct Send {
@@ -148,14 +147,14 @@ fn messages(args: &Send, body: &Bytes) -> Result<Vec<Line>, Failure> {
         if !args.jsonl {
             return Ok(Line { number, bytes, message: args.message(NewMessage::new(line)) });
         }
-        let message = SaidMessage::parse(&line).map_err(|error| {
+        let message = super::line::parse(&line, &args.queue).map_err(|error| {
             let what = format!("line {number}: {error}; nothing was sent");
             Failure::usage(what, "see what the fields are with `rail msg peek -o jsonl`")
         })?;
         let message = if args.without_dedup { message.dedup("") } else { message };
         Ok(Line { number, bytes, message: args.message(message) })
     };
-    lines(body).map(read).collect()
+    lines(body).filter(|(_, line)| !(args.jsonl && super::line::is_blank(line))).map(read).collect()
 }
 
 /// The failure if one line has refused all. It names that line.
