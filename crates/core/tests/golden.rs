@@ -113,6 +113,7 @@ scripts! {
     redrive_takes_back
     redrive_takes_none_twice
     redrive_waits_for_room
+    redriven_groups_keep_their_order
     redriven_heads_return
     redriven_ids_are_held
     redriven_messages_keep_their_policy

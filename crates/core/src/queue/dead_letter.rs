@@ -137,7 +137,12 @@ fn move_message(
     if !dead_letter.code.is_empty() {
         cause::count(txn, target, origin, &mut dead_letter, last)?;
     }
+    let first_position = match found.message.first_position {
+        0 if txn.header.keeps_policies() => found.position(),
+        known => known,
+    };
     let mut message = MessageRecord {
+        first_position,
         enqueued_at_ms: now,
         origin: Some(origin),
         dead_letter: Some(dead_letter),

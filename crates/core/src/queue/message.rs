@@ -123,6 +123,9 @@ pub(crate) struct MessageRecord {
     /// The id of the dead-letter queue from which it last came back; 0: it never did, or it is a dead letter again.
     #[prost(uint64, tag = "18")]
     pub redriven_from: u64,
+    /// Its position in its group when it first became a dead letter, by which a redrive orders the group; 0: it had none.
+    #[prost(uint64, tag = "19")]
+    pub first_position: u64,
 }
 
 /// What changes of a message. A message that was never returned, delayed, blocked or moved has none.

@@ -201,7 +201,7 @@ impl Header {
         self.format >= state_format(DIGEST_FORMAT)
     }
 
-    /// Whether all replicas let a dead letter keep its retry policy, its dead-letter queue and its expiry for its way back.
+    /// Whether all replicas let a dead letter keep its retry policy, its dead-letter queue, its expiry and its position for its way back.
     pub(crate) fn keeps_policies(&self) -> bool {
         self.format >= state_format(RETURN_FORMAT)
     }

@@ -191,6 +191,7 @@ impl Model {
         });
         message.redrives = old.redrives;
         if self.keeps_policies {
+            message.first_line = if old.first_line == 0 { old.line } else { old.first_line };
             message.would_expire_at = old.expires_at;
             message.retry = old.retry;
             message.dead_letter_queue = old.dead_letter_queue;

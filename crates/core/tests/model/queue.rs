@@ -79,6 +79,8 @@ pub(crate) struct Message {
     pub(crate) expires_at: Option<u64>,
     /// Of a dead letter: when it would have expired in its queue.
     pub(crate) would_expire_at: Option<u64>,
+    /// Its number in the line of its group when it first died; 0: it had none.
+    pub(crate) first_line: u64,
     pub(crate) retry: Option<RetryPolicy>,
     /// Its own; empty: its queue's.
     pub(crate) dead_letter_queue: String,
@@ -345,6 +347,7 @@ impl Message {
             born: (0, 0),
             expires_at: None,
             would_expire_at: None,
+            first_line: 0,
             retry: None,
             dead_letter_queue: String::new(),
             blocks: None,

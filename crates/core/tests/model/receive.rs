@@ -169,6 +169,7 @@ impl Model {
             group: message.group.clone(),
             content: message.content.encode_to_vec().into(),
             dead_letter: message.dead_letter.as_ref().map(|dead| DeadLetterRecord {
+                expires_at_ms: message.would_expire_at.unwrap_or(0),
                 source: dead.source.clone(),
                 reason: dead.reason.into(),
                 at_ms: dead.at.0,

@@ -158,7 +158,8 @@ impl Model {
         let Some(mut redrive) = self.queues[index].running_redrive().cloned() else { return };
         redrive.info.waits_for = None;
         let mut then = None;
-        while let Some(sequence) = self.next_dead(index, &redrive) {
+        while let Some(oldest) = self.takeable(index, &redrive).into_iter().min() {
+            let sequence = self.first_of_its_group(index, oldest, &redrive);
             if redrive.info.task.max != 0 && redrive.info.done >= redrive.info.task.max {
                 break;
             }
@@ -190,7 +191,7 @@ impl Model {
                     redrive.info.done += 1;
                 }
             }
-            redrive.range.0 = sequence + 1;
+            redrive.range.0 = oldest + u64::from(sequence == oldest);
         }
         if let Some(due) = then {
             redrive.due = due;
@@ -203,8 +204,23 @@ impl Model {
         }
     }
 
-    /// The first dead letter of a queue that a redrive may still take.
-    fn next_dead(&self, index: usize, redrive: &Redrive) -> Option<u64> {
+    /// If this dead letter goes back: the first of its group that does.
+    fn first_of_its_group(&self, index: usize, sequence: u64, redrive: &Redrive) -> u64 {
+        let goes = |sequence: &u64| {
+            matches!(self.fate(index, *sequence, &redrive.info.task), Fate::Goes(_))
+                && !self.follows_failed(index, *sequence, redrive)
+        };
+        let queue = &self.queues[index];
+        let Some(one) = queue.message(sequence).filter(|one| one.first_line != 0 && goes(&sequence)) else {
+            return sequence;
+        };
+        let all = self.takeable(index, redrive).into_iter().filter(goes).filter_map(|sequence| queue.message(sequence));
+        let group = all.filter(|other| other.first_line != 0 && other.group == one.group && other.born.0 == one.born.0);
+        group.min_by_key(|other| (other.first_line, other.sequence)).map_or(sequence, |first| first.sequence)
+    }
+
+    /// The dead letters of a queue that a redrive may still take.
+    fn takeable(&self, index: usize, redrive: &Redrive) -> Vec<u64> {
         let filter = redrive.info.task.filter.clone().unwrap_or_default();
         let mut found: Vec<u64> = Vec::new();
         for message in &self.queues[index].messages {
@@ -214,7 +230,7 @@ impl Model {
                 found.push(message.sequence);
             }
         }
-        found.into_iter().min()
+        found
     }
 
     fn fate(&self, index: usize, sequence: u64, task: &StartRedrive) -> Fate {
@@ -326,6 +342,7 @@ impl Model {
         message.born = old.born;
         message.history = old.history;
         message.expires_at = old.would_expire_at.filter(|at| *at > now);
+        message.first_line = old.first_line;
         message.retry = old.retry;
         message.dead_letter_queue = old.dead_letter_queue;
         message.redrives = old.redrives + 1;

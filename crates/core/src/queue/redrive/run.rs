@@ -1,5 +1,7 @@
 //! Goes on with a redrive.
 
+use std::collections::VecDeque;
+
 use crate::command::StartRedrive;
 use crate::fault::Fault;
 use crate::first_release::leftovers;
@@ -71,7 +73,8 @@ fn go_on(txn: &mut Txn<'_>, queue: QueueId, redrive: &mut RedriveRecord) -> Resu
         redrive.last = txn.existing_queue(queue)?.record.last_sequence;
     }
     let part = read(txn, queue, redrive.next, redrive.last)?;
-    for (place, message) in part.messages {
+    let mut rest = VecDeque::from(part.messages);
+    while let Some((place, message)) = rest.pop_front() {
         if redrive.task.max != 0 && redrive.done >= redrive.task.max {
             return Ok(None);
         }
@@ -80,6 +83,8 @@ fn go_on(txn: &mut Txn<'_>, queue: QueueId, redrive: &mut RedriveRecord) -> Resu
         }
         if let Some(found) = matching(txn, &redrive.task, place, &message)? {
             let decision = decision::of(txn, &redrive.task, &found)?;
+            let (found, decision) = earlier_of_group(txn, redrive, (found, decision), &mut rest)?;
+            let is_ahead = found.place != place;
             match decision {
                 Decision::Stays(why) => redrive.stayed.count(why),
                 Decision::Goes(to) if redrive.has_failed_again(&found.message) => {
@@ -106,11 +111,50 @@ fn go_on(txn: &mut Txn<'_>, queue: QueueId, redrive: &mut RedriveRecord) -> Resu
                     redrive.done = redrive.done.saturating_add(1);
                 }
             }
+            if is_ahead {
+                rest.push_front((place, message));
+                continue;
+            }
         }
         redrive.next = place.sequence.saturating_add(1);
     }
     redrive.next = part.next;
     Ok(soon.filter(|_| part.next <= redrive.last))
+}
+
+/// What goes back next: `next`, or a dead letter out of `rest` that was before it in its group. A message can die out of turn, as
+/// when it expires behind the head.
+fn earlier_of_group(
+    txn: &mut Txn<'_>,
+    redrive: &RedriveRecord,
+    next: (StoredMessage, Decision),
+    rest: &mut VecDeque<(Place, MessageRecord)>,
+) -> Result<(StoredMessage, Decision), Fault> {
+    let goes = |(found, decision): &(StoredMessage, Decision)| {
+        matches!(decision, Decision::Goes(_)) && !redrive.has_failed_again(&found.message)
+    };
+    let message = &next.0.message;
+    if message.first_position == 0 || !goes(&next) {
+        return Ok(next);
+    }
+    let home = |message: &MessageRecord| message.origin.map(|origin| origin.queue);
+    let is_earlier = |other: &MessageRecord| {
+        (1..message.first_position).contains(&other.first_position)
+            && other.group == message.group
+            && home(other) == home(message)
+    };
+    let mut earlier: Vec<_> = rest.iter().enumerate().filter(|(_, (_, other))| is_earlier(other)).collect();
+    earlier.sort_by_key(|(_, (_, other))| other.first_position);
+    for (index, (place, other)) in earlier {
+        let Some(found) = matching(txn, &redrive.task, *place, other)? else { continue };
+        let decision = decision::of(txn, &redrive.task, &found)?;
+        let first = (found, decision);
+        if goes(&first) {
+            rest.remove(index);
+            return Ok(first);
+        }
+    }
+    Ok(next)
 }
 
 /// The message at a place, if it is a dead letter that the redrive may take.
