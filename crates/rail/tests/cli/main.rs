@@ -2,6 +2,7 @@
 
 mod background;
 mod backups;
+mod copies;
 mod curl;
 mod dependencies;
 mod files;

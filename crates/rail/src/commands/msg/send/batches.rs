@@ -10,7 +10,7 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout_at};
 
 use super::Send;
-use crate::view::said::SaidMessage;
+use crate::commands::msg::line as json_line;
 
 /// Messages in one batch. This and the size are well below the server's limits of 1,000 and 4 MiB.
 const MESSAGES: usize = 500;
@@ -32,7 +32,7 @@ pub(super) fn lines(input: impl Read, args: &Send) -> impl Iterator<Item = Resul
     let read = |line: ticketrail_input::Line| {
         let (number, bytes) = (line.number, line.bytes.len());
         let message = if args.jsonl {
-            let message = SaidMessage::parse(&line.bytes).map_err(|what| Mistake::new(number, what))?;
+            let message = json_line::parse(&line.bytes, &args.queue).map_err(|what| Mistake::new(number, what))?;
             if args.without_dedup { message.dedup("") } else { message }
         } else {
             NewMessage::new(line.bytes)
@@ -40,7 +40,7 @@ pub(super) fn lines(input: impl Read, args: &Send) -> impl Iterator<Item = Resul
         Ok(Line { number, bytes, message: args.message(message) })
     };
     Lines::new(input, if args.jsonl { limits::JSON_LINE } else { limits::BODY })
-        .filter(|line| !(args.jsonl && line.as_ref().is_ok_and(|line| line.bytes.trim_ascii().is_empty())))
+        .filter(|line| !(args.jsonl && line.as_ref().is_ok_and(|line| json_line::is_blank(&line.bytes))))
         .map(move |line| line.and_then(read))
 }
 
