@@ -125,16 +125,11 @@ async fn a_slow_worker_keeps_its_messages_unless_a_lease_was_given() {
     assert!(stream.next().await.is_error);
     let kept = stream.poll("kept", wait).await;
 
-    let mut least = Duration::MAX;
-    until_async("a renewal", async || {
-        let now = remaining(&server, &kept).await;
-        least = least.min(now);
-        now > least + Duration::from_secs(1)
-    })
-    .await;
-    // They were polled first, so they would have been renewed by now.
-    for polled in [&set, &asked, &refused] {
-        assert!(remaining(&server, polled).await <= least, "{}", polled.messages[0].channel);
+    // The others were polled first. If they were renewed, too, the last one would never get ahead of them.
+    for other in [&set, &asked, &refused] {
+        let what = format!("a renewal that leaves out {}", other.messages[0].channel);
+        let lead = Duration::from_millis(2_500);
+        until_async(&what, async || remaining(&server, other).await + lead < remaining(&server, &kept).await).await;
     }
     stream.ask(settle(Type::AckAll, &kept, &[])).await;
     assert_eq!(outcome(&server, "kept").await, (5, 0));
