@@ -20,6 +20,6 @@ mod time;
 pub use duration::duration;
 pub use lines::{Line, Lines};
 pub use mistake::{Mistake, distance, nearest, quoted};
-pub use read::{ReadError, read, read_file};
+pub use read::{ReadError, read, read_file, secret_file_name};
 pub use size::{size, size_text};
 pub use time::time;

@@ -84,6 +84,10 @@ impl<R: Read> Lines<R> {
     /// Takes the line that ends at `end` out of the buffer.
     fn take(&mut self, end: usize) -> Result<Line, Mistake> {
         let line = &self.buffer[self.start..end];
+        if is_mixed(line, self.utf16.is_some(), end == self.buffer.len()) {
+            let what = "expected one encoding, but UTF-8 and UTF-16 meet here, as after `>>` in another shell; save it as UTF-8";
+            return Err(Mistake::new(self.number + 1, what));
+        }
         self.start = self.buffer.len().min(end + 1);
         self.searched = self.start;
         self.number += 1;
@@ -137,6 +141,20 @@ impl<R: Read> Lines<R> {
         chunk.truncate(known + length);
         Ok(length == 0)
     }
+}
+
+/// Whether a line was appended in the other encoding. `is_open`: it has no line end.
+fn is_mixed(line: &[u8], is_utf16: bool, is_open: bool) -> bool {
+    if !is_utf16 {
+        return line.starts_with(b"\xff\xfe");
+    }
+    // ASCII that is read as UTF-16 has no line end, and each of its characters is two of ASCII, the last one with LF.
+    let bytes = || String::from_utf8_lossy(line).encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<u8>>();
+    let is_ascii_lines = |bytes: Vec<u8>| {
+        let is_text = |byte: &u8| byte.is_ascii_graphic() || byte.is_ascii_whitespace();
+        bytes.ends_with(b"\n") && bytes.iter().all(is_text) && bytes.chunks(2).any(|pair| pair[1].is_ascii_graphic())
+    };
+    is_open && is_ascii_lines(bytes())
 }
 
 impl<R: Read> Iterator for Lines<R> {
@@ -214,6 +232,19 @@ mod tests {
         assert_eq!(all(&b"four\nfive!\nsix\n"[..], 4), ["1 four", too_long]);
         assert_eq!(all(io::repeat(b'a'), 4), [too_long.replace('2', "1")]);
         assert_eq!(all(Drip(&b"a\r".repeat(50), 3), 4).len(), 50);
+    }
+
+    #[test]
+    fn lines_that_were_appended_in_another_encoding_are_refused() {
+        for file in [&b"a\n\xff\xfeb\0\r\0\n\0c\0\r\0\n\0"[..], b"\xff\xfea\0\n\0order1\norder2\n"] {
+            let lines = all(file, 100);
+            assert!(
+                matches!(&lines[..], [a, wrong] if a == "1 a" && wrong.starts_with("line 2: expected one")),
+                "{lines:?}"
+            );
+        }
+        let punjabi: Vec<u8> = "\u{feff}ਪਤਰ".encode_utf16().flat_map(u16::to_le_bytes).collect();
+        assert!(Lines::new(&punjabi[..], 100).all(|line| line.is_ok()));
     }
 
     #[test]

@@ -51,6 +51,16 @@ pub fn read_file(path: &Path, limit: u64) -> Result<Vec<u8>, ReadError> {
     read(File::open(path).map_err(ReadError::Io)?, limit)
 }
 
+/// What an error calls a file that should hold a secret. A "name" that is no file and looks like the secret itself is not shown.
+pub fn secret_file_name(path: &Path) -> String {
+    let name = path.to_string_lossy();
+    let is_token = name.len() >= 32 && !name.contains('.') && !name.starts_with('/');
+    if (is_token || name.contains("-----BEGIN")) && !path.exists() {
+        return "what looks like the content in place of the name".to_owned();
+    }
+    name.into_owned()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -60,6 +70,17 @@ mod tests {
         assert_eq!(read(io::repeat(b'y').take(1_024), 1_024).expect("at the limit").len(), 1_024);
         let error = read(io::repeat(b'y'), 1_024).expect_err("endless");
         assert_eq!(error.to_string(), "expected a smaller input, but it is over the limit of 1 KiB");
+    }
+
+    #[test]
+    fn a_secret_in_the_place_of_its_file_is_not_shown() {
+        for secret in ["c7a1a0f4f3b7d4c9a2e6b8d1f0e3c5a7", "-----BEGIN PRIVATE KEY-----\nc7a1."] {
+            assert!(!secret_file_name(Path::new(secret)).contains("c7a1"), "{secret}");
+        }
+        for name in ["token", "/run/secrets/ticketrail/the-token-of-the-shop", "secrets/the-key-of-the-first-node.pem"]
+        {
+            assert_eq!(secret_file_name(Path::new(name)), name);
+        }
     }
 
     #[test]

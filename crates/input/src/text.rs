@@ -21,6 +21,9 @@ pub(crate) fn utf16(start: &[u8]) -> Result<Option<&'static Encoding>, Mistake> 
         [0xfe, 0xff, ..] => return Ok(Some(UTF_16BE)),
         _ => {}
     }
+    if start.windows(3).take(SAMPLE).any(|bytes| bytes == b"\n\xff\xfe") {
+        return Ok(None);
+    }
     // Without a mark: most characters are Latin, so one byte of each pair is zero, and always the same one.
     let pairs = || start.chunks_exact(2).take(SAMPLE / 2);
     let zeros = |at: usize| pairs().filter(|pair| pair[at] == 0).count();

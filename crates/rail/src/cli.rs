@@ -183,11 +183,19 @@ pub(crate) fn run() -> Result<Exit, Failure> {
     }
 }
 
-/// The error with the user's words on one line, so that they forge none.
+/// The error with the user's words on one line, so that they forge none, and without a key that was given in place of its file.
 fn with_plain_values(mut error: clap::Error) -> clap::Error {
     for kind in [ContextKind::InvalidValue, ContextKind::InvalidArg, ContextKind::InvalidSubcommand] {
-        if let Some(ContextValue::String(text)) = error.get(kind) {
-            error.insert(kind, ContextValue::String(crate::output::one_line(text)));
+        let Some(ContextValue::String(text)) = error.get(kind) else { continue };
+        let shown = if text.contains("-----BEGIN") {
+            "(the content of a file)".to_owned()
+        } else {
+            crate::output::one_line(text)
+        };
+        if shown != *text {
+            error.insert(kind, ContextValue::String(shown));
+            // A tip would repeat the words.
+            error.remove(ContextKind::Suggested);
         }
     }
     error

@@ -9,7 +9,7 @@ use clap::Args;
 use clap::builder::{OsStringValueParser, TypedValueParser};
 use ticketrail_client::{Admin, Client, ClientBuilder, Error, Fence, ListQueues, QueueInfo, RetryPolicy};
 use ticketrail_input::pem::{self, Content};
-use ticketrail_input::{Mistake, limits, read_file, text};
+use ticketrail_input::{Mistake, limits, read_file, secret_file_name, text};
 
 use crate::parse;
 
@@ -150,7 +150,7 @@ pub(crate) fn read(
     bytes.and_then(|bytes| parse(&bytes)).map_err(|Mistake { line, what, .. }| {
         // The error says itself what was expected.
         let cause = what.split_once(", but ").map_or(what.as_str(), |(_, cause)| cause);
-        Error::Config { expected, got: Mistake::new(line, cause).in_file(path.display()) }
+        Error::Config { expected, got: Mistake::new(line, cause).in_file(secret_file_name(path)) }
     })
 }
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use anyhow::Context as _;
 use futures::TryStreamExt as _;
-use ticketrail_input::{limits, read_file, text};
+use ticketrail_input::{limits, read_file, secret_file_name, text};
 use ticketrail_node::{Certificate, Connector, Credentials, Member, Peering, PeeringConfig, Secret, proven};
 use ticketrail_storage::metadata::FileMetadata;
 use tokio::net::TcpListener;
@@ -61,7 +61,7 @@ fn secret(config: &Config) -> anyhow::Result<Secret> {
     if path.as_os_str().is_empty() {
         return Ok(config.peer_secret.clone());
     }
-    let reading = || format!("read the peers' secret from {} (peer_secret_file)", path.display());
+    let reading = || format!("read the peers' secret from {} (peer_secret_file)", secret_file_name(path));
     let bytes = read_file(path, limits::SECRET).with_context(reading)?;
     if text::is_utf16(&bytes) {
         tracing::warn!(file = ?path, "the peers' secret is saved as UTF-16: it fits only nodes with a copy of this very file");

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use parking_lot::Mutex;
-use ticketrail_input::{limits, read_file};
+use ticketrail_input::{limits, read_file, secret_file_name};
 use tokio::sync::watch;
 use tokio::time::{MissedTickBehavior, interval};
 
@@ -51,7 +51,7 @@ impl Files {
 }
 
 async fn read(files: &[PathBuf]) -> anyhow::Result<Vec<Vec<u8>>> {
-    let read = |path: &PathBuf| read_file(path, limits::DOCUMENT).with_context(|| path.display().to_string());
+    let read = |path: &PathBuf| read_file(path, limits::DOCUMENT).with_context(|| secret_file_name(path));
     let files = files.to_vec();
     tokio::task::spawn_blocking(move || files.iter().map(read).collect()).await?
 }

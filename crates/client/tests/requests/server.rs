@@ -343,6 +343,7 @@ elsewhere! {
     list_queues(ListQueuesRequest) -> ListQueuesResponse;
     get_status(GetStatusRequest) -> GetStatusResponse;
     list_audit_records(ListAuditRecordsRequest) -> ListAuditRecordsResponse;
+    validate_changes(ValidateChangesRequest) -> ValidateChangesResponse;
 }
 
 /// Has the schedule that was stored last. Its last run is unfinished.

@@ -59,5 +59,6 @@ impl AdminService for TellsStatus {
         list_namespaces: ListNamespacesRequest, ListNamespacesResponse;
         find: FindRequest, FindResponse;
         list_audit_records: ListAuditRecordsRequest, ListAuditRecordsResponse;
+        validate_changes: ValidateChangesRequest, ValidateChangesResponse;
     }
 }

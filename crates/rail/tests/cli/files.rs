@@ -160,6 +160,16 @@ fn a_damaged_key_is_named_and_not_shown() {
         let said = server.rail(&args).says("k.pem").says("the line ends were lost").stderr;
         assert!(!said.contains("c2Vj") && !said.contains("99, 50, 86"), "{said}");
     }
+    // The content in place of the name of its file.
+    let (key, token) = (part("PRIVATE KEY"), "c2Vj".repeat(8));
+    for args in [
+        vec!["queue", "ls", "--tls-cert", &certificate, "--tls-key", &key],
+        vec!["queue", "ls", "--token-file", &token],
+        [&serve[..], &["--tls-cert-file", &certificate, "--tls-key-file", &token]].concat(),
+    ] {
+        let said = server.rail(&args).says("the content").stderr;
+        assert!(!said.contains("c2Vj"), "{said}");
+    }
 }
 
 #[test]

@@ -217,7 +217,8 @@ impl<'a> Fields<'a> {
 fn meant(name: &str) -> Option<String> {
     let name: String = name.chars().take(64).collect::<String>().to_lowercase();
     let known = FIELDS.iter().map(|field| ("", field)).chain(RETRY_FIELDS.iter().map(|field| ("retry.", field)));
-    let (distance, path, field) = known.map(|(path, field)| (ticketrail_input::distance(field, &name), path, field)).min()?;
+    let (distance, path, field) =
+        known.map(|(path, field)| (ticketrail_input::distance(field, &name), path, field)).min()?;
     (distance <= 3 && distance < name.len()).then(|| format!("{path}{field}"))
 }
 

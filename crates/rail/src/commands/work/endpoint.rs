@@ -116,10 +116,10 @@ fn wrong(what: impl Into<String>) -> Failure {
 fn url(text: &str) -> Result<(Uri, Option<String>), Failure> {
     let bad = |why| wrong(format!("expected --url to be a URL such as https://shop.example/jobs, but {why}"));
     let unreadable = || bad("it cannot be read; spaces and other special characters must be percent-encoded");
-    let mut parts = text.parse::<Uri>().map_err(|_| unreadable())?.into_parts();
-    if !parts.scheme.as_ref().is_some_and(|scheme| matches!(scheme.as_str(), "http" | "https")) {
+    if !text.split_once("://").is_some_and(|(scheme, _)| matches!(&*scheme.to_lowercase(), "http" | "https")) {
         return Err(bad("it does not begin with http:// or https://"));
     }
+    let mut parts = text.parse::<Uri>().map_err(|_| unreadable())?.into_parts();
     let authority = parts.authority.take().filter(|it| !it.host().is_empty()).ok_or_else(|| bad("it has no host"))?;
     let (login, place) = authority.as_str().rsplit_once('@').unwrap_or(("", authority.as_str()));
     // The default port would be used in its place.
