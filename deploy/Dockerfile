@@ -1,5 +1,5 @@
 # syntax=docker/dockerfile:1
-# Build at the root of the tree, with BuildKit: docker build --file deploy/Dockerfile --tag ticketrail:0.1.0 .
+# Build at the root of the tree, with BuildKit: docker build --file deploy/Dockerfile --tag ticketrail:0.2.0 .
 
 FROM rust:1-bookworm AS builder
 SHELL ["/bin/bash", "-o", "pipefail", "-c"]
