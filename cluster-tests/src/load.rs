@@ -3,7 +3,7 @@
 //!
 //! The SDK is under test here: its sessions, its retries and its way to the leader, of which a user must see no error. The
 //! load of `ticketrail-load` is for the server: it speaks the protocol itself, does everything that a queue can do, and
-//! records each call for `check-history`. Record 0037 says why they are two.
+//! records each call for `check-history`. ADR 0037 says why they are two.
 
 mod consume;
 mod fill;

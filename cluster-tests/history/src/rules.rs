@@ -1,7 +1,7 @@
 //! The rules of a queue that are numbers alone: no queue, no message, no log. Both reference models go by them, the fast one
 //! that judges histories ([`model`](crate::model)) and the one that explains to the last field what `core` answers (in
 //! `core`'s tests). So a rule is written down once for the tests, and once more in the product, which shares nothing with it.
-//! Record 0036 says why there are two models.
+//! ADR 0036 says why there are two models.
 //!
 //! - [`clock`]: how cluster time and the lease clock move; [`rate`]: how fast a queue's workers are;
 //! - [`bounds`]: what a queue refuses to take, and when to try again;

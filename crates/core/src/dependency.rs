@@ -1,5 +1,5 @@
 //! Dependencies: what queues need beyond the cluster, such as `payment-gateway`. A concurrency limit, a rate and a breaker
-//! count over all queues that name it. The exact rules are in docs/adr/0026.
+//! count over all queues that name it. The exact rules are in docs/reference/dependency-rules.md.
 
 pub(crate) mod bind;
 pub(crate) mod breaker;

@@ -1,4 +1,4 @@
-//! All that is kept for the first release, commit f353e50a (docs/adr/0045-old-entries-keep-their-rules.md).
+//! All that is kept for the first release, commit f353e50a (ADR 0045).
 //!
 //! Its entries have format 1, and so have many of 0.1.0, but the two releases apply them by different rules.
 //!

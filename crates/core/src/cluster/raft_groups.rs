@@ -1,4 +1,4 @@
-//! Which Raft groups a cluster has, and which of them serves a command or a query (record 0038). A namespace says its group
+//! Which Raft groups a cluster has, and which of them serves a command or a query (ADR 0038). A namespace says its group
 //! in its name, and the id of a queue in its number. So no node can have an outdated table.
 
 use crate::command::{Command, Commit, Target};

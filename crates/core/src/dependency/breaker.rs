@@ -1,5 +1,5 @@
 //! The breaker of a dependency: it stops delivery while the dependency is down, and lets a few messages find out when it is
-//! back. The rules are in docs/adr/0026.
+//! back. The rules are in docs/reference/dependency-rules.md.
 
 use crate::command::{DependencySettings, Failure};
 use crate::limits;

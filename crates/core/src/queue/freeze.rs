@@ -1,5 +1,5 @@
 //! Frozen queues. A paused restore freezes each queue until it is resumed: time takes nothing from it, nor from the sagas that
-//! have steps in it (docs/adr/0054-what-comes-back.md).
+//! have steps in it (ADR 0054).
 //!
 //! A tick passes over the timers that would do so, and leaves them where they are. After a queue has thawed, ticks begin again at
 //! the first timer.

@@ -1,5 +1,5 @@
 //! The time that a leader stamps on its entries: cluster time, and for how much of its term nothing could commit. `apply` keeps
-//! those outages off the lease clock (docs/adr/0047-outages-within-a-term.md).
+//! those outages off the lease clock (ADR 0047).
 //!
 //! The lease clock runs only for two heartbeat intervals after the last sign that entries can commit. So nobody has to notice an
 //! outage while it lasts: a leader that was frozen finds the gap at its next reading, before it stamps anything.

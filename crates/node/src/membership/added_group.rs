@@ -1,5 +1,5 @@
 //! Keeps an added Raft group in step with the first one: the same members, the same voters, the same leader. Nodes join,
-//! leave and are recognised through the first group alone, so operators and clients see one cluster (record 0038).
+//! leave and are recognised through the first group alone, so operators and clients see one cluster (ADR 0038).
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -145,7 +145,7 @@ impl Shared {
         Ok(())
     }
 
-    /// Whether the disks are too full for a command (docs/adr/0044-a-low-disk.md).
+    /// Whether the disks are too full for a command (ADR 0044).
     fn lacks_room(&self, command: &Command, adds_messages: bool) -> bool {
         if self.disk.is_very_low() {
             return adds_messages || admission::large_records(command, limits::TINY_RECORD_BYTES) > 0;

@@ -1,4 +1,4 @@
-//! Converts a Raft log of format 1, which was a RocksDB, to segment files (docs/adr/0035-speed.md). The entries of the first
+//! Converts a Raft log of format 1, which was a RocksDB, to segment files (ADR 0035). The entries of the first
 //! release get their [`mark`] on the way.
 
 use std::fs;

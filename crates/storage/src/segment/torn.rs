@@ -1,4 +1,4 @@
-//! Tells a write that a power failure has torn from damage to what was synced (docs/adr/0046-what-a-start-checks.md).
+//! Tells a write that a power failure has torn from damage to what was synced (ADR 0046).
 //!
 //! Until a sync has ended, the disk may have any of the new sectors and lack any other. A sector that it lacks keeps what an
 //! earlier write has left in it, and has zeros after that. A damaged disk can show zeros too, so their shape proves nothing by
