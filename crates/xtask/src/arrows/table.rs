@@ -20,14 +20,14 @@ pub(super) struct Row {
 /// The crates.
 ///
 /// ```text
-/// rail ──► server ──► api ──► node ──► storage ──► core    (server also ──► storage: record 0007)
+/// rail ──► server ──► api ──► node ──► storage ──► core    (server also ──► storage: ADR 0007)
 ///   └──► client ──► proto          api, node ──► proto, cron
-/// rail, server, api, cron ──► input: what people save and type has one meaning (record 0056)
-/// server ──► console ──► client: the console is a client like any other (record 0028)
-/// rail ──► cron: it names the ambiguous expressions of stored schedules (record 0055)
-/// rail ──► outbox ──► client;  rail, peers ──► bench ──► client (record 0035)
-/// outbox, client ──► conninfo: connections to PostgreSQL (record 0050)
-/// quickcart ──► client: the example is a client like any other;  rail, quickcart ──► demo (record 0024)
+/// rail, server, api, cron ──► input: what people save and type has one meaning (ADR 0056)
+/// server ──► console ──► client: the console is a client like any other (ADR 0028)
+/// rail ──► cron: it names the ambiguous expressions of stored schedules (ADR 0055)
+/// rail ──► outbox ──► client;  rail, peers ──► bench ──► client (ADR 0035)
+/// outbox, client ──► conninfo: connections to PostgreSQL (ADR 0050)
+/// quickcart ──► client: the example is a client like any other;  rail, quickcart ──► demo
 /// cluster-tests ──► client, audit, disk, demo; and storage, core, node to open the directory of a stopped node;  peers ──► client
 /// chaos ──► cluster-tests, client, history, load
 /// audit ──► history; and storage, core, without RocksDB
