@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use prost::Message as _;
 
-const FILES: &[&str] = &[
+const API: &[&str] = &[
     "ticketrail/v1/common.proto",
     "ticketrail/v1/message.proto",
     "ticketrail/v1/queue.proto",
@@ -19,6 +19,9 @@ const FILES: &[&str] = &[
     "ticketrail/v1/dependency_service.proto",
     "ticketrail/v1/admin_service.proto",
     "ticketrail/v1/cluster_service.proto",
+];
+
+const SERVER_ONLY: &[&str] = &[
     "kubemq/kubemq.proto",
     "keda/externalscaler.proto",
     "ticketrail/raft/v1/header.proto",
@@ -30,11 +33,13 @@ const FILES: &[&str] = &[
 fn main() -> Result<(), Box<dyn Error>> {
     // A build script runs in its package's folder. A path taken when it was compiled would lead into another checkout where
     // two share a target folder.
-    let root = Path::new("../../proto");
+    // `proto` is a link, which `cargo package` turns into a folder, and git without symbolic links into a file.
+    let root = Path::new(if Path::new("proto").is_dir() { "proto" } else { "../../proto" });
     println!("cargo:rerun-if-changed={}", root.display());
-    let descriptors = protox::compile(FILES, [root])?;
+    let server = std::env::var_os("CARGO_FEATURE_SERVER").is_some();
+    let descriptors = protox::compile(API.iter().chain(if server { SERVER_ONLY } else { &[] }), [root])?;
     let out = PathBuf::from(std::env::var("OUT_DIR")?);
     std::fs::write(out.join("ticketrail.binpb"), descriptors.encode_to_vec())?;
-    tonic_prost_build::configure().bytes(".").btree_map(".").compile_fds(descriptors)?;
+    tonic_prost_build::configure().build_server(server).bytes(".").btree_map(".").compile_fds(descriptors)?;
     Ok(())
 }
