@@ -10,12 +10,13 @@ const MACHINE_PATHS: [&str; 4] =
 const BY_HAND: [&str; 8] = [".rs", ".md", ".toml", ".proto", ".sh", ".yml", ".yaml", "/run"];
 
 /// The files that are allowed at the top, beside folders. Tools expect them there.
-const TOP_FILES: [&str; 10] = [
+const TOP_FILES: [&str; 11] = [
     "Cargo.toml",
     "Cargo.lock",
     "README.md",
     "LICENSE",
     "CHANGELOG.md",
+    "CONTRIBUTING.md",
     "rust-toolchain.toml",
     "rustfmt.toml",
     "clippy.toml",
