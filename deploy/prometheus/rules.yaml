@@ -1,9 +1,10 @@
-# Alerts for Ticketrail. docs/runbooks/README.md says how to load them, and has a page for each alert.
+# Alerts for Ticketrail. How to load them, and a runbook for each alert:
+# https://github.com/ticketrail/ticketrail/blob/main/docs/runbooks/README.md
 #
-# Each cluster needs a Prometheus job of its own, since the rules tell clusters apart by `job`. Only the leader tells about queues:
-# `max by (job, ...)` takes its word, whichever node leads.
+# Each cluster needs a Prometheus job of its own, since the rules tell clusters apart by `job`. Only the leader reports queue metrics:
+# `max by (job, ...)` picks them up from whichever node is the leader.
 #
-# severity: page wakes a person, ticket can wait until the morning.
+# severity: page wakes the on-call engineer, ticket can wait until the morning.
 # owner: platform is the team that runs the cluster, application is the team whose programs use it.
 groups:
   - name: ticketrail-cluster
@@ -13,8 +14,8 @@ groups:
         for: 1m
         labels: { severity: page, owner: platform }
         annotations:
-          summary: "{{ $labels.job }} has no leader: it takes no messages and delivers none"
-          description: A majority of the nodes does not run, or the nodes do not reach each other. What was acknowledged is safe.
+          summary: "{{ $labels.job }} has no leader: it cannot accept or deliver messages"
+          description: A majority of the nodes is down, or the nodes cannot reach each other. Acknowledged data is safe.
           runbook_url: https://github.com/ticketrail/ticketrail/blob/main/docs/runbooks/no-leader.md
 
       # A node that does not answer has no metrics, so this looks for those of the last day.
@@ -23,8 +24,8 @@ groups:
         for: 3m
         labels: { severity: page, owner: platform }
         annotations:
-          summary: "no node of {{ $labels.job }} answers Prometheus"
-          description: All nodes are down, or Prometheus does not reach them. No other alert sees this cluster meanwhile.
+          summary: "Prometheus cannot scrape any node of {{ $labels.job }}"
+          description: All nodes are down, or Prometheus cannot reach them. No other alert covers this cluster in the meantime.
           runbook_url: https://github.com/ticketrail/ticketrail/blob/main/docs/runbooks/no-metrics.md
 
       - alert: TicketrailNodeDown
@@ -33,7 +34,7 @@ groups:
         labels: { severity: page, owner: platform }
         annotations:
           summary: "node {{ $labels.member }} of {{ $labels.job }} is down"
-          description: The others go on. A cluster of three stops when it loses one more.
+          description: The other nodes keep serving. A three-node cluster stops if it loses another.
           runbook_url: https://github.com/ticketrail/ticketrail/blob/main/docs/runbooks/node-down.md
 
       - alert: TicketrailNodeLags
@@ -44,7 +45,7 @@ groups:
         labels: { severity: ticket, owner: platform }
         annotations:
           summary: "node {{ $labels.member }} of {{ $labels.job }} is {{ $value }} log entries behind"
-          description: It is alive, but does not catch up. It serves no calls, and can't take over from the leader.
+          description: It is alive, but is not catching up. It serves no calls, and can't take over from the leader.
           runbook_url: https://github.com/ticketrail/ticketrail/blob/main/docs/runbooks/node-lags.md
 
       # A restart of all three nodes changes the leader two or three times.
@@ -62,7 +63,7 @@ groups:
         labels: { severity: page, owner: platform }
         annotations:
           summary: "the disk of {{ $labels.instance }} is nearly full"
-          description: The cluster refuses new messages once its leader or a majority has no room. Deliveries and acks go on.
+          description: The cluster refuses new messages once its leader or a majority is out of space. Deliveries and acks continue.
           runbook_url: https://github.com/ticketrail/ticketrail/blob/main/docs/runbooks/disk-full.md
 
       - alert: TicketrailDiskFills
@@ -73,7 +74,7 @@ groups:
         labels: { severity: ticket, owner: platform }
         annotations:
           summary: "the disk of {{ $labels.instance }} will be full within a day"
-          description: If it goes on as in the last six hours, the cluster will refuse new messages.
+          description: If the trend of the last six hours continues, the cluster will refuse new messages.
           runbook_url: https://github.com/ticketrail/ticketrail/blob/main/docs/runbooks/disk-full.md
 
       - alert: TicketrailDiskSlow
@@ -104,7 +105,7 @@ groups:
         labels: { severity: ticket, owner: platform }
         annotations:
           summary: "the certificate of {{ $labels.instance }} for {{ $labels.port }} expires in {{ $value | humanizeDuration }}"
-          description: Then clients refuse this node, or the nodes refuse each other when they connect again.
+          description: Once it expires, clients refuse this node, or the nodes refuse each other when they reconnect.
           runbook_url: https://github.com/ticketrail/ticketrail/blob/main/docs/runbooks/certificate-expires.md
 
       - alert: TicketrailFileInvalid
@@ -113,10 +114,10 @@ groups:
         labels: { severity: ticket, owner: platform }
         annotations:
           summary: "{{ $labels.instance }} can't use the file in its setting {{ $labels.setting }}"
-          description: It goes on with the last valid contents. But it won't start again before the file is repaired.
+          description: It keeps using the last valid contents, but will not restart until the file is fixed.
           runbook_url: https://github.com/ticketrail/ticketrail/blob/main/docs/runbooks/file-invalid.md
 
-      # Digests can be compared only while all nodes tell of the same entry, so one such moment counts for ten minutes.
+      # Digests can be compared only while all nodes report the same entry, so one such moment counts for ten minutes.
       - alert: TicketrailStatesDiffer
         expr: |
           group by (job) (max_over_time((
@@ -125,8 +126,8 @@ groups:
           )[10m:15s]))
         labels: { severity: page, owner: platform }
         annotations:
-          summary: "the nodes of {{ $labels.job }} have made different data of the same log"
-          description: This is a bug, or broken hardware. Messages may come or go when the leader changes.
+          summary: "the nodes of {{ $labels.job }} have derived different states from the same log"
+          description: This is a bug, or broken hardware. Messages may appear or disappear when the leader changes.
           runbook_url: https://github.com/ticketrail/ticketrail/blob/main/docs/runbooks/states-differ.md
 
       - alert: TicketrailVersionsDiffer
@@ -140,7 +141,7 @@ groups:
 
   - name: ticketrail-queues
     rules:
-      # Queues without a goal (`rail queue update QUEUE --age-slo 2m`) have 15 minutes.
+      # Queues without an SLO (`rail queue update QUEUE --age-slo 2m`) have 15 minutes.
       - alert: TicketrailMessagesLate
         expr: |
           max by (job, namespace, queue) (ticketrail_queue_oldest_ready_age_seconds{queue!~".+[.]dlq|_other"}) > (
@@ -163,8 +164,8 @@ groups:
         for: 5m
         labels: { severity: page, owner: application }
         annotations:
-          summary: "no worker takes messages from {{ $labels.queue }}; ready: {{ $value }}"
-          description: The workers of namespace {{ $labels.namespace }} are down, or the breaker of a dependency is open.
+          summary: "no worker is receiving from {{ $labels.queue }}; ready: {{ $value }}"
+          description: The workers of namespace {{ $labels.namespace }} are down, or a dependency's circuit breaker is open.
           runbook_url: https://github.com/ticketrail/ticketrail/blob/main/docs/runbooks/nobody-receives.md
 
       - alert: TicketrailQueueFull
@@ -173,7 +174,7 @@ groups:
         labels: { severity: page, owner: application }
         annotations:
           summary: "{{ $labels.queue }} is full and refuses messages"
-          description: Producers of namespace {{ $labels.namespace }} are told to come back later.
+          description: Producers of namespace {{ $labels.namespace }} are told to retry later (backpressure).
           runbook_url: https://github.com/ticketrail/ticketrail/blob/main/docs/runbooks/queue-full.md
 
       # If a queue has a dead-letter queue with another name, add that here.
@@ -183,7 +184,7 @@ groups:
         labels: { severity: ticket, owner: application }
         annotations:
           summary: "dead letters in {{ $labels.queue }}: {{ $value }}"
-          description: Workers have given these messages up. Nothing happens to them until a person decides.
+          description: Workers have given up on these messages. They stay until an operator redrives or discards them.
           runbook_url: https://github.com/ticketrail/ticketrail/blob/main/docs/runbooks/dead-letters.md
 
       - alert: TicketrailGroupsBlocked
@@ -191,7 +192,7 @@ groups:
         for: 5m
         labels: { severity: page, owner: application }
         annotations:
-          summary: "groups of {{ $labels.queue }} that stand still behind a dead letter: {{ $value }}"
+          summary: "groups of {{ $labels.queue }} blocked by a dead letter: {{ $value }}"
           description: All later messages of these groups wait, such as all orders of one customer.
           runbook_url: https://github.com/ticketrail/ticketrail/blob/main/docs/runbooks/groups-blocked.md
 
@@ -204,8 +205,8 @@ groups:
         for: 15m
         labels: { severity: ticket, owner: application }
         annotations:
-          summary: "messages of {{ $labels.queue }} that wait behind others of their group: {{ $value }}"
-          description: More workers do not help, since a group is worked on by one at a time. One group may have nearly all messages.
+          summary: "messages of {{ $labels.queue }} waiting behind others in their group: {{ $value }}"
+          description: More workers do not help, since a group is processed one message at a time. One group may have nearly all messages.
           runbook_url: https://github.com/ticketrail/ticketrail/blob/main/docs/runbooks/hot-group.md
 
       - alert: TicketrailScheduleMissed
@@ -223,7 +224,7 @@ groups:
         labels: { severity: page, owner: application }
         annotations:
           summary: "{{ $labels.dependency }} has been unavailable for ten minutes"
-          description: Workers say so, and its queues wait. No attempt of a message is lost.
+          description: Its circuit breaker is open, and its queues are on hold. Held messages do not use up attempts.
           runbook_url: https://github.com/ticketrail/ticketrail/blob/main/docs/runbooks/dependency-down.md
 
   - name: ticketrail-sagas
@@ -233,8 +234,8 @@ groups:
         for: 1m
         labels: { severity: ticket, owner: application }
         annotations:
-          summary: "sagas of {{ $labels.saga }} that need a person: {{ $value }}"
-          description: A step or its undo has failed for good. Money or stock may be held until a person decides.
+          summary: "sagas of {{ $labels.saga }} that need attention: {{ $value }}"
+          description: A step or its undo has failed permanently. Money or stock may be held until an operator intervenes.
           runbook_url: https://github.com/ticketrail/ticketrail/blob/main/docs/runbooks/sagas-stuck.md
 
       - alert: TicketrailSagasStalled
@@ -242,8 +243,8 @@ groups:
         for: 1m
         labels: { severity: ticket, owner: platform }
         annotations:
-          summary: "sagas of {{ $labels.job }} that nothing moves: {{ $value }}"
-          description: They wait for no message, timer or person. This is a bug of Ticketrail.
+          summary: "sagas of {{ $labels.job }} that have stalled: {{ $value }}"
+          description: They are not waiting for any message, timer or operator. This is a bug in Ticketrail.
           runbook_url: https://github.com/ticketrail/ticketrail/blob/main/docs/runbooks/sagas-stalled.md
 
   # From `rail outbox run --metrics`.
@@ -255,7 +256,7 @@ groups:
         labels: { severity: page, owner: application }
         annotations:
           summary: "a row of the outbox {{ $labels.job }} has waited for {{ $value | humanizeDuration }}"
-          description: Orders are stored, but the services behind them do not hear of them yet. Nothing is lost.
+          description: Orders are stored, but downstream services have not been notified yet. Nothing is lost.
           runbook_url: https://github.com/ticketrail/ticketrail/blob/main/docs/runbooks/outbox-late.md
 
       # A relay that does not run, or does not reach PostgreSQL, has no metrics.
@@ -266,8 +267,8 @@ groups:
         for: 2m
         labels: { severity: page, owner: application }
         annotations:
-          summary: "no relay works on the outbox {{ $labels.job }}"
-          description: New rows wait in PostgreSQL until a relay works again. Nothing is lost.
+          summary: "no relay is running for the outbox {{ $labels.job }}"
+          description: New rows wait in PostgreSQL until a relay runs again. Nothing is lost.
           runbook_url: https://github.com/ticketrail/ticketrail/blob/main/docs/runbooks/outbox-stopped.md
 
       - alert: TicketrailOutboxRefused
@@ -275,6 +276,6 @@ groups:
         for: 1m
         labels: { severity: ticket, owner: application }
         annotations:
-          summary: "rows of the outbox {{ $labels.job }} that were refused for good: {{ $value }}"
-          description: Ticketrail can't take them as they are, so their events never arrive.
+          summary: "rows of the outbox {{ $labels.job }} that were permanently refused: {{ $value }}"
+          description: Ticketrail cannot accept them as they are, so their events never arrive.
           runbook_url: https://github.com/ticketrail/ticketrail/blob/main/docs/runbooks/outbox-refused.md

@@ -30,7 +30,7 @@ fn check_one_cluster(cluster: &Cluster) -> anyhow::Result<Vec<u64>> {
 fn until_it_waits(cluster: &Cluster, at: usize) -> anyhow::Result<()> {
     cluster.until("a node that waits for a cluster", |cluster| {
         let node = cluster.node(at)?;
-        Ok(node.server.log_of_this_life().contains("waits for a cluster").then_some(()))
+        Ok(node.server.log_of_this_life().contains("waiting for a cluster").then_some(()))
     })
 }
 
@@ -103,7 +103,7 @@ fn two_empty_disks_wait_for_the_one_that_has_the_data() -> anyhow::Result<()> {
     })?;
     cluster.spawn(2)?;
     cluster.until("a founder that asks to be let in", |cluster| {
-        Ok(cluster.node(0)?.server.log_of_this_life().contains("does not found a cluster").then_some(()))
+        Ok(cluster.node(0)?.server.log_of_this_life().contains("not bootstrapping a cluster").then_some(()))
     })?;
     // Its majority is lost: only a person can say that what is left shall go on.
     ensure!(cluster.node(2)?.cluster() == before && cluster.node(0)?.id().is_none(), "expected no other cluster");

@@ -30,7 +30,7 @@ fn a_node_with_another_secret_is_kept_out_until_it_has_the_right_one() -> anyhow
     for end in 0..3 {
         let log = cluster.node(end)?.server.log_of_this_life();
         let (dialed, refused) =
-            (log.matches("cannot speak to a peer").count(), log.matches("refuses a connection").count());
+            (log.matches("cannot communicate with a peer").count(), log.matches("refused a connection").count());
         ensure!(dialed <= 2 && refused <= 1, "expected a line for each other end, but node {end} logged:\n{log}");
     }
     cluster.node_mut(at)?.server.stop()?;

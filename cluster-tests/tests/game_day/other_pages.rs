@@ -102,7 +102,7 @@ fn queues(shell: &mut Shell) -> anyhow::Result<()> {
 fn without_a_fault(shell: &mut Shell, cluster: &Cluster) -> anyhow::Result<()> {
     shell.look("node-lags.md", &[" c … alive 0"])?;
     shell.look("versions-differ.md", &["ticketrail_build_info{version="])?;
-    shell.look("sagas-stalled.md", &["no saga needs a person"])?;
+    shell.look("sagas-stalled.md", &["no saga needs attention"])?;
     let copies = shell.look("states-differ.md", &["digest{…digest_index{", "last entry term", "messages 10"])?;
     for (id, _) in cluster.disks()? {
         ensure!(copies.contains(&format!("node {id},")), "expected a copy from node {id}, but got:\n{copies}");
@@ -183,7 +183,7 @@ fn outbox(shell: &mut Shell) -> anyhow::Result<()> {
                ('orders', 'o-1', 'tea', jsonb_build_object('note', repeat('x', 300))), ('kitchen', 'o-2', 'soup', '{}')""#,
     )?;
     shell.look("outbox-late.md", &["waiting 1", "waits 2 to queue kitchen…closed"])?;
-    shell.look("outbox-refused.md", &["refused for good 1", "row 1 to queue orders…256 bytes, but got 300"])?;
+    shell.look("outbox-refused.md", &["permanently refused 1", "row 1 to queue orders…256 bytes, but got 300"])?;
     Ok(())
 }
 

@@ -151,7 +151,7 @@ impl Proof {
     fn unknown(&self) -> String {
         match self {
             Proof::Token(_) => {
-                "expected a token that the server knows, but this one is unknown, or was taken back".to_owned()
+                "expected a token that the server knows, but this one is unknown or was revoked".to_owned()
             }
             Proof::Certificate(names) => {
                 format!("expected a token, or a certificate for a name that the server knows, but yours has {names:?}")

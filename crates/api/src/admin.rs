@@ -264,7 +264,7 @@ impl AdminService for AdminApi {
         let list = if all_namespaces { "all queues" } else { "queues" };
         let query = if all_namespaces {
             if !namespace.is_empty() {
-                let reason = format!("expected none beside all_namespaces, but got {namespace:?}");
+                let reason = format!("expected none together with all_namespaces, but got {namespace:?}");
                 return Err(FieldError::new("namespace", reason).into());
             }
             Query::AllQueues { after: field::id_cursor(list, &page_token)?.map(QueueId), limit }

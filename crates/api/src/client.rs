@@ -63,12 +63,7 @@ pub(crate) struct ChangeReason(pub(crate) Arc<str>);
 /// The reason in the headers of a call, if there is one.
 fn reason(headers: &HeaderMap) -> Result<Option<ChangeReason>, FieldError> {
     let Some(value) = headers.get(metadata::REASON) else { return Ok(None) };
-    let wrong = || {
-        FieldError::new(
-            metadata::REASON,
-            "expected text in UTF-8, with % and two digits for each odd byte, but got other bytes",
-        )
-    };
+    let wrong = || FieldError::new(metadata::REASON, "expected percent-encoded UTF-8 text, but got other bytes");
     let text =
         field::text(metadata::REASON, metadata::decode(value.as_bytes()).ok_or_else(wrong)?, limits::NOTE_BYTES)?;
     let text = text.trim();

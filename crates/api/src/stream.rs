@@ -90,7 +90,7 @@ fn name(id: Option<v1::RequestId>) -> Result<Name, FieldError> {
     if seq == 0 {
         return Err(FieldError::new(
             "request_id.seq",
-            "expected a number from 1 on, which the answer will carry, but got 0",
+            "expected a number of at least 1, which the answer will carry, but got 0",
         ));
     }
     if !token.is_empty() {

@@ -85,8 +85,8 @@ impl Security {
         match (endpoint.uri().scheme_str(), &self.tls) {
             (Some("http"), None) => {}
             (Some("http"), Some(_)) => {
-                let got = format!("{address:?}, which sends everything in the clear");
-                return Err(Error::Config { expected: "an address with https:// beside a certificate", got });
+                let got = format!("{address:?}, which is unencrypted");
+                return Err(Error::Config { expected: "an address with https:// when a certificate is set", got });
             }
             (Some("https"), tls) => {
                 // Without an authority of its own, the client trusts those of the system.

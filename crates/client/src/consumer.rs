@@ -50,7 +50,7 @@ impl std::fmt::Debug for Report {
 
 impl Default for Report {
     fn default() -> Self {
-        Self(Arc::new(|why| tracing::warn!(why, "no messages can be received, and it is tried again")))
+        Self(Arc::new(|why| tracing::warn!(why, "cannot receive messages; retrying")))
     }
 }
 

@@ -60,7 +60,7 @@ pub enum TaskError {
         delay: Option<Duration>,
     },
     /// The work failed, and no attempt can succeed: the message is dead-lettered at once.
-    #[error("expected success, but {code}: {text}; for good")]
+    #[error("expected success, but {code}: {text}; the failure is permanent")]
     Permanent {
         /// A short error code, to group failures by.
         code: String,

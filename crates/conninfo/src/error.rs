@@ -20,7 +20,7 @@ pub enum Error {
         got: String,
     },
     /// No host answered in time.
-    #[error("expected an answer of PostgreSQL within {seconds} s, but there was none")]
+    #[error("expected an answer from PostgreSQL within {seconds} s, but there was none")]
     Silence {
         /// How long each one had.
         seconds: u64,

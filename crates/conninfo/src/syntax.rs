@@ -105,11 +105,11 @@ fn hosts(authority: &str) -> Result<(String, String), Error> {
         let (host, port) = match item.strip_prefix('[').map(|rest| rest.split_once(']')) {
             Some(Some((host, ""))) if !host.is_empty() => (host, ""),
             Some(Some((host, port))) if !host.is_empty() && port.starts_with(':') => (host, &port[1..]),
-            Some(_) => return Err(wrong("a host with [ that is no IPv6 address in brackets")),
+            Some(_) => return Err(wrong("a host with [ that is not an IPv6 address in brackets")),
             None => item.split_once(':').unwrap_or((item, "")),
         };
         if !percent_decode_str(port).all(|byte| byte.is_ascii_digit()) {
-            return Err(wrong("a port that is no number"));
+            return Err(wrong("a port that is not a number"));
         }
         hosts.push(host);
         ports.push(port);

@@ -114,26 +114,26 @@ impl Verb {
     pub(crate) fn done(self) -> &'static str {
         match self {
             Verb::PauseQueue => "The queue is paused. Producers can still send.",
-            Verb::ResumeQueue => "The queue delivers again.",
-            Verb::CloseQueue => "The queue refuses new messages. What it has is still delivered.",
+            Verb::ResumeQueue => "The queue is resumed.",
+            Verb::CloseQueue => "The queue refuses new messages. Existing messages are still delivered.",
             Verb::ReopenQueue => "The queue accepts messages again.",
             Verb::PurgeQueue => "The messages are deleted.",
-            Verb::Redrive => "The dead letters are on their way back.",
+            Verb::Redrive => "The dead letters are being redriven.",
             Verb::Discard => "The dead letters are being deleted.",
-            Verb::CancelRedrive => "The redrive has ended. What it has moved stays where it is.",
+            Verb::CancelRedrive => "The redrive is cancelled. Messages already moved are not moved back.",
             Verb::CancelMessage => "The message is cancelled.",
             Verb::DeliverNow => "The message can be delivered now.",
-            Verb::RetryStep => "The step is tried again.",
+            Verb::RetryStep => "The step is being retried.",
             Verb::CompleteStep => "The step is done.",
-            Verb::FailStep => "The step has ended without success.",
+            Verb::FailStep => "The step is marked as failed.",
             Verb::CancelSaga => "The saga is cancelled, and its steps are undone.",
             Verb::TriggerSchedule => "A run has started.",
             Verb::PauseSchedule => "The schedule is paused.",
-            Verb::ResumeSchedule => "The schedule runs again.",
-            Verb::OpenBreaker => "The breaker is open. Its queues deliver nothing.",
-            Verb::CloseBreaker => "The breaker is closed. Its queues deliver again.",
+            Verb::ResumeSchedule => "The schedule is resumed.",
+            Verb::OpenBreaker => "The circuit breaker is open. Its queues deliver nothing.",
+            Verb::CloseBreaker => "The circuit breaker is closed. Its queues deliver again.",
             Verb::ReleaseSingleton => "The singleton is free for the next holder.",
-            Verb::TransferLeader => "Another node leads now.",
+            Verb::TransferLeader => "Leadership was transferred.",
         }
     }
 
@@ -215,8 +215,7 @@ impl Verb {
         match self {
             Verb::PauseQueue => ask(
                 format!("Pause {name}?"),
-                "Workers get nothing more from it until it is resumed. Producers can still send, and work that has \
-                 begun goes on.",
+                "Delivery stops until it is resumed. Producers can still send, and work in progress continues.",
                 "Pause the queue",
                 &[Reason, Author, Minutes],
                 ("queue pause", &[name], WHY),
@@ -225,7 +224,7 @@ impl Verb {
             ),
             Verb::ResumeQueue => ask(
                 format!("Resume {name}?"),
-                "Workers get its messages again, at once.",
+                "Delivery resumes immediately.",
                 "Resume the queue",
                 &[Why],
                 ("queue resume", &[name], WHY),
@@ -234,7 +233,7 @@ impl Verb {
             ),
             Verb::CloseQueue => ask(
                 format!("Close {name}?"),
-                "Producers are refused until it is reopened. Workers still get what it has.",
+                "Producers are refused until it is reopened. Existing messages are still delivered.",
                 "Close the queue",
                 &[Why],
                 ("queue close", &[name], WHY),
@@ -254,7 +253,7 @@ impl Verb {
                 is_final: true,
                 ..ask(
                     format!("Delete all messages of {name}?"),
-                    "All messages that no worker has are deleted for good. There is no way back.",
+                    "All messages that are not leased are permanently deleted. This cannot be undone.",
                     "Delete the messages",
                     &[Why],
                     ("queue purge", &[name], WHY),
@@ -263,18 +262,18 @@ impl Verb {
                 )
             },
             Verb::Redrive | Verb::Discard => ask(
-                format!("Move the dead letters of {name}?"),
+                format!("Redrive the dead letters of {name}?"),
                 "The next page counts them first.",
-                "Go on",
+                "Continue",
                 &[],
                 ("dlq redrive", &[name], ""),
                 &dead,
                 Tab::DeadLetters,
             ),
             Verb::CancelRedrive => ask(
-                format!("End the redrive of {name}?"),
-                "It moves nothing more. What it has moved stays where it is.",
-                "End the redrive",
+                format!("Cancel the redrive of {name}?"),
+                "The redrive stops. Messages already moved are not moved back.",
+                "Cancel the redrive",
                 &[Why],
                 ("dlq cancel", &[name], WHY),
                 &dead,
@@ -284,7 +283,7 @@ impl Verb {
                 is_final: true,
                 ..ask(
                     format!("Cancel message {id}?"),
-                    "It is deleted for good. This is refused if a worker has it, or if it belongs to a saga.",
+                    "The message is permanently deleted. This is refused if it is leased or belongs to a saga.",
                     "Cancel the message",
                     &[],
                     ("msg cancel", &[id], ""),
@@ -294,8 +293,7 @@ impl Verb {
             },
             Verb::DeliverNow => ask(
                 format!("Deliver message {id} now?"),
-                "It does not wait for its time any more. If it waits for an earlier message of its group, it still \
-                 does.",
+                "Its delay is skipped. It still waits for any earlier messages in its group.",
                 "Deliver it now",
                 &[],
                 ("msg reschedule", &[id], "--now"),
@@ -303,20 +301,19 @@ impl Verb {
                 Tab::Queues,
             ),
             Verb::RetryStep => ask(
-                format!("Try {undo}{step} again?"),
-                "Its message is sent again at once, under the same idempotency key, so that the other side can \
-                 recognise a repeat.",
-                "Try it again",
+                format!("Retry {undo}{step}?"),
+                "Its message is sent again immediately, with the same idempotency key, so that the receiver can recognise a duplicate.",
+                "Retry",
                 &[Reason],
                 ("saga retry", &[name, id, step], WHY),
                 &saga,
                 Tab::Sagas,
             ),
             Verb::CompleteStep => ask(
-                format!("Say that {undo}{step} is done?"),
-                "The saga goes on as if a worker had done it. Say this if it was done by hand, or is the answer that \
-                 the saga waits for.",
-                "It is done",
+                format!("Mark {undo}{step} as done?"),
+                "The saga continues as if a worker had done it. Use this if the work was done manually, or to send the signal \
+                 that the saga is waiting for.",
+                "Mark as done",
                 &[Reason, Output],
                 ("saga complete", &[name, id, step], WHY),
                 &saga,
@@ -325,10 +322,10 @@ impl Verb {
             Verb::FailStep => Question {
                 is_final: true,
                 ..ask(
-                    format!("Say that {undo}{step} will not be done?"),
+                    format!("Mark {undo}{step} as failed?"),
                     "A step before the point of no return fails, and the saga is undone. A step after it, or an undo, is \
-                     given up: the saga goes on without it.",
-                    "It will not be done",
+                     abandoned: the saga continues without it.",
+                    "Mark as failed",
                     &[Reason, Code],
                     ("saga complete", &[name, id, step], "--fail CODE --reason WHY"),
                     &saga,
@@ -349,7 +346,7 @@ impl Verb {
             },
             Verb::TriggerSchedule => ask(
                 format!("Run {name} now?"),
-                "One run starts at once, beside the planned ones.",
+                "One run starts immediately, in addition to the scheduled ones.",
                 "Run it now",
                 &[Why],
                 ("schedule trigger", &[name], WHY),
@@ -358,7 +355,7 @@ impl Verb {
             ),
             Verb::PauseSchedule => ask(
                 format!("Pause {name}?"),
-                "Runs that are planned during the pause are left out, and not made up for.",
+                "Runs that fall within the pause are skipped, and do not run later.",
                 "Pause the schedule",
                 &[Reason, Author, Minutes],
                 ("schedule pause", &[name], WHY),
@@ -367,7 +364,7 @@ impl Verb {
             ),
             Verb::ResumeSchedule => ask(
                 format!("Resume {name}?"),
-                "It runs again at its next planned time.",
+                "It runs again at its next scheduled time.",
                 "Resume the schedule",
                 &[Why],
                 ("schedule resume", &[name], WHY),
@@ -375,28 +372,27 @@ impl Verb {
                 Tab::Schedules,
             ),
             Verb::OpenBreaker => ask(
-                format!("Open the breaker of {name}?"),
-                "The queues that need it deliver nothing, not even a probe, until you close it. Their messages wait, \
+                format!("Open the circuit breaker of {name}?"),
+                "The queues that depend on it deliver nothing, not even a probe, until you close it. Their messages wait, \
                  and no attempt is counted.",
-                "Open the breaker",
+                "Open the circuit breaker",
                 &[Reason, Author],
                 ("dependency open", &[name], WHY),
                 &dependency,
                 Tab::Dependencies,
             ),
             Verb::CloseBreaker => ask(
-                format!("Close the breaker of {name}?"),
-                "Its queues deliver again at once, within their limits. If it is still down, the breaker opens again \
-                 by itself.",
-                "Close the breaker",
+                format!("Close the circuit breaker of {name}?"),
+                "Its queues resume delivery immediately, within their limits. If it is still down, the breaker reopens automatically.",
+                "Close the circuit breaker",
                 &[Reason, Author],
                 ("dependency close", &[name], WHY),
                 &dependency,
                 Tab::Dependencies,
             ),
             Verb::ReleaseSingleton => ask(
-                format!("Take {name} from its holder?"),
-                "Another machine can have it at once. The server refuses what the old holder still sends under its \
+                format!("Release {name} from its holder?"),
+                "Another machine can acquire it immediately. The server refuses anything that the old holder still sends under its \
                  fence.",
                 "Release it",
                 &[Reason],
@@ -405,9 +401,13 @@ impl Verb {
                 Tab::Singletons,
             ),
             Verb::TransferLeader => ask(
-                if name.is_empty() { "Let another node lead?".to_owned() } else { format!("Let {name} lead?") },
+                if name.is_empty() {
+                    "Transfer leadership to another node?".to_owned()
+                } else {
+                    format!("Make {name} the leader?")
+                },
                 "Calls wait for about a second, and nothing is lost.",
-                "Transfer the leadership",
+                "Transfer leadership",
                 &[Why],
                 ("cluster transfer-leader", &[id.as_str()][..usize::from(!id.is_empty())], WHY),
                 &look.url("/cluster", []),
@@ -478,7 +478,7 @@ pub(crate) fn reason_field(value: &str, is_required: bool) -> Markup {
     html! {
         label {
             span {
-                "Why"
+                "Reason"
                 @if !is_required {
                     small { " (optional)" }
                 }
@@ -517,7 +517,7 @@ impl Question {
             Asks::Author => author_field(&said.author),
             Asks::Minutes => html! {
                 label {
-                    "For how long"
+                    "Duration"
                     select name="minutes" data-option="for" data-unit="m" {
                         @for (minutes, text) in [
                             ("", "until I resume it"),
@@ -534,7 +534,7 @@ impl Question {
             Asks::Output => html! {
                 label {
                     span {
-                        "Its result"
+                        "Result"
                         small { " (optional, for the steps after it)" }
                     }
                     textarea name="output" rows="3" maxlength="65536" data-option="result" { (said.output) }
@@ -542,7 +542,7 @@ impl Question {
             },
             Asks::Code => html! {
                 label {
-                    "A code for the failure"
+                    "Failure code"
                     input
                         name="output"
                         value=(said.output)
@@ -594,7 +594,7 @@ pub(crate) fn acts() -> MethodRouter<Arc<Console>> {
             let question = verb.question(&look, &object);
             let is_silent = question.asks.contains(&Asks::Reason) && said.reason.trim().is_empty();
             let done = if is_silent {
-                Err(Problem::Asked("expected a reason, but it is empty; the next person will want to know".to_owned()))
+                Err(Problem::Asked("expected a reason, but it is empty; it is recorded in the audit log".to_owned()))
             } else {
                 verb.run(&look, &object, said.clone()).await
             };

@@ -44,7 +44,7 @@ pub(crate) fn charts(points: &[Point]) -> Markup {
                 &[("a", "in the queue", &depths)],
                 highest(&depths)
             ))
-            (chart("Messages a second", &rate(most), &[("b", "come", &arrive), ("c", "leave", &finish)], most))
+            (chart("Messages per second", &rate(most), &[("b", "come", &arrive), ("c", "leave", &finish)], most))
         }
     }
 }
@@ -82,7 +82,7 @@ fn chart(title: &str, top: &str, lines: &[Line<'_>], most: f64) -> Markup {
                     span { "now" }
                 }
             } @else {
-                p.none { "The chart begins with the next reading, in a few seconds." }
+                p.none { "The chart starts with the next sample, in a few seconds." }
             }
         }
     }
@@ -129,6 +129,6 @@ mod tests {
         assert!(!spark(&[point(0, 5)]).into_string().contains("path"));
         let page = charts(&[point(0, 0), point(10, 1_500)]).into_string();
         assert!(page.contains("at most 1,500 in the last ten minutes") && page.contains("at most 150"), "{page}");
-        assert!(charts(&[]).into_string().contains("begins with the next reading"));
+        assert!(charts(&[]).into_string().contains("starts with the next sample"));
     }
 }

@@ -62,7 +62,7 @@ impl Tab {
         (Tab::Dependencies, "Dependencies", "/dependencies", "p"),
         (Tab::Singletons, "Singletons", "/singletons", "i"),
         (Tab::Cluster, "Cluster", "/cluster", "n"),
-        (Tab::Audit, "Audit", "/audit", "a"),
+        (Tab::Audit, "Audit log", "/audit", "a"),
     ];
 }
 
@@ -82,7 +82,7 @@ pub(crate) fn document(look: &Look, reading: &Reading, page: &Page, notice: Opti
                 script src=(assets::script()) defer {}
             }
             body {
-                a.skip href="#main" { "Skip to the page" }
+                a.skip href="#main" { "Skip to content" }
                 header.top {
                     a.brand href=(look.url("/", [])) {
                         (LOGO)

@@ -35,9 +35,9 @@ impl Problem {
     fn heading(&self) -> &'static str {
         match self {
             Problem::Api(error) if error.reason() == Some(&Reason::NoQuorum) => "There is no leader now",
-            Problem::Api(Error::Unavailable { .. }) => "The cluster does not answer now",
+            Problem::Api(Error::Unavailable { .. }) => "The cluster is not responding",
             Problem::Api(Error::Unknown { .. }) => "The outcome is unknown",
-            Problem::Api(Error::Refused(refusal)) if refusal.code == Code::NotFound => "It is not there",
+            Problem::Api(Error::Refused(refusal)) if refusal.code == Code::NotFound => "Not found",
             Problem::Asked(_) | Problem::Api(_) => "That did not work",
         }
     }
@@ -53,7 +53,7 @@ impl Problem {
                 strong { (self.heading()) }
                 p { (text) }
                 @if effect == Some(Effect::Unknown) {
-                    p { "It may have happened, or may still happen. Look before you do it again." }
+                    p { "It may have happened, or may still happen. Check before you try again." }
                 }
                 @if self.status() == StatusCode::SERVICE_UNAVAILABLE {
                     p {

@@ -18,7 +18,7 @@ pub(crate) fn command(look: &Look, verb: &str, arguments: &[&str], options: &str
 pub(crate) fn shown(command: &str, options: &str) -> Markup {
     html! {
         div.command {
-            span { "The same in a terminal" }
+            span { "Equivalent command" }
             code data-options=[(!options.is_empty()).then_some(options)] { (command) }
         }
     }

@@ -88,7 +88,7 @@ impl Sheet {
         let last = self.all.div_ceil(ROWS).max(1);
         html! {
             @if last > 1 {
-                nav.pages aria-label="Parts of the list" {
+                nav.pages aria-label="Pagination" {
                     @if self.number > 1 {
                         a.button rel="prev" href=(to(self.number - 1)) { "Previous" }
                     }

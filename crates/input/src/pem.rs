@@ -72,7 +72,7 @@ pub fn clean(bytes: &[u8], content: Content) -> Result<String, Mistake> {
         }
     }
     match open {
-        Some((_, line)) => Err(content.wrong(line, "what begins here has no END line; the file is cut off")),
+        Some((_, line)) => Err(content.wrong(line, "what begins here has no END line; the file is truncated")),
         None if found.is_empty() => Err(content.wrong(0, instead(bytes, &text, &others))),
         None => Ok(found),
     }
@@ -96,9 +96,9 @@ fn label<'a>(line: &'a str, marker: &str) -> Option<&'a str> {
 
 fn lost_line_ends(line: &str) -> &'static str {
     if line.contains("\\n") {
-        "it has \\n in place of line ends; write it with `printf '%b'`, or copy the file itself"
+        "it has \\n instead of newlines; write it with `printf '%b'`, or copy the file itself"
     } else {
-        "the BEGIN line does not end after its five dashes: the line ends were lost, as with `echo $KEY` without quotes"
+        "the BEGIN line does not end after its five dashes: the newlines were lost, as with `echo $KEY` without quotes"
     }
 }
 
@@ -160,13 +160,13 @@ mod tests {
     fn damage_is_named_and_nothing_is_quoted() {
         let key = part("PRIVATE KEY");
         for (file, says) in [
-            (key.replace('\n', " "), "line ends were lost"),
-            (key.replace('\n', ""), "line ends were lost"),
-            (key.replace('\n', "\\n"), "\\n in place of line ends"),
-            (format!("{key:?}"), "\\n in place of line ends"),
+            (key.replace('\n', " "), "newlines were lost"),
+            (key.replace('\n', ""), "newlines were lost"),
+            (key.replace('\n', "\\n"), "\\n instead of newlines"),
+            (format!("{key:?}"), "\\n instead of newlines"),
             (format!("key: {key}"), "other text before its BEGIN"),
             (key.replacen(&format!("{SECRET}\n"), &format!("{SECRET}!\n"), 1), "line 2: "),
-            (key[..40].to_owned(), "cut off"),
+            (key[..40].to_owned(), "truncated"),
             (part("ENCRYPTED PRIVATE KEY"), "password"),
             (key.replacen(SECRET, "Proc-Type: 4,ENCRYPTED", 1), "password"),
             (part("CERTIFICATE"), "swapped"),

@@ -56,7 +56,7 @@ pub fn secret_file_name(path: &Path) -> String {
     let name = path.to_string_lossy();
     let is_token = name.len() >= 32 && !name.contains('.') && !name.starts_with('/');
     if (is_token || name.contains("-----BEGIN")) && !path.exists() {
-        return "what looks like the content in place of the name".to_owned();
+        return "what looks like the content instead of the name".to_owned();
     }
     name.into_owned()
 }

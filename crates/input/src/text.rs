@@ -33,7 +33,7 @@ pub(crate) fn utf16(start: &[u8]) -> Result<Option<&'static Encoding>, Mistake> 
 }
 
 pub(crate) fn damaged_utf16(line: u64) -> Mistake {
-    Mistake::new(line, "expected text, but its UTF-16 is damaged or cut off; save it as UTF-8")
+    Mistake::new(line, "expected text, but its UTF-16 is damaged or truncated; save it as UTF-8")
 }
 
 /// The bytes as UTF-8 if they are UTF-16, and otherwise as they are; without a byte order mark.
@@ -97,7 +97,7 @@ pub(crate) mod tests {
     fn another_encoding_is_named_with_its_line() {
         for (file, line, says) in [
             (&b"a: 1\nowner: K\xfcche\n"[..], 2, "another encoding"),
-            (b"\xff\xfea\0\n\0b", 2, "cut off"),
+            (b"\xff\xfea\0\n\0b", 2, "truncated"),
             (b"\xff\xfe\0\0a\0\0\0", 0, "UTF-32"),
         ] {
             let mistake = decode(file).expect_err(says);

@@ -266,13 +266,13 @@ fn check_disk(identity: &Identity, me: &Member, group: &Members, initialized: bo
     if identity.was_member && !initialized {
         return Err(StartError::Disk(format!(
             "expected the log of {identity}, but it is empty: the disk has lost it. Empty the data directory, and the node \
-             joins anew by itself under a new id"
+             rejoins automatically under a new id"
         )));
     }
     match group.nodes.get(&identity.node) {
         // A member without a name was a cluster of its own. It gets its name when it leads.
         Some(known) if !known.name.is_empty() && me.name.is_empty() => Err(StartError::Disk(format!(
-            "expected the peers of node {} ({:?}), whose disk this is, but this node was told of none: start it with the list of \
+            "expected the peers of node {} ({:?}), whose disk this is, but this node was given none: start it with the list of \
              peers that the others have, and under its name",
             identity.node, known.name
         ))),

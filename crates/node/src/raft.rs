@@ -99,7 +99,7 @@ pub(crate) struct RaftSettings {
 #[derive(Debug, thiserror::Error)]
 pub enum RaftStartError {
     /// The settings contradict each other.
-    #[error("expected settings that fit together, but {0}")]
+    #[error("expected consistent settings, but {0}")]
     Settings(String),
     /// The stores cannot be read, or do not fit together.
     #[error("expected to start consensus on the stores, but {0}")]

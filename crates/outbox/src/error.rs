@@ -11,11 +11,11 @@ use crate::Home;
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// PostgreSQL refused something, or did not answer.
-    #[error("expected PostgreSQL to do its part, but {}; {}", with_causes(.0), hint(.0))]
+    #[error("expected PostgreSQL to succeed, but {}; {}", with_causes(.0), hint(.0))]
     Database(#[source] tokio_postgres::Error),
     /// PostgreSQL did not answer in time.
     #[error(
-        "expected an answer of PostgreSQL within {seconds} s, but there was none; see whether its machine is reachable"
+        "expected an answer from PostgreSQL within {seconds} s, but there was none; check that its machine is reachable"
     )]
     Silence {
         /// How long it had.
@@ -38,7 +38,7 @@ pub enum Error {
     },
     /// The role lacks a right.
     #[error(
-        "expected role {role} to have the rights {right} on {table}, but it lacks them; as the owner of the table, run: \
+        "expected role {role} to have the privileges {right} on {table}, but it lacks them; as the owner of the table, run: \
          GRANT {right} ON {table} TO {role}"
     )]
     Denied {
@@ -158,16 +158,16 @@ fn hint(error: &tokio_postgres::Error) -> &'static str {
             TLS
         }
         Some(code) if *code == SqlState::INVALID_AUTHORIZATION_SPECIFICATION => {
-            "let pg_hba.conf admit this role from this machine"
+            "allow this role from this machine in pg_hba.conf"
         }
-        Some(code) if *code == SqlState::INVALID_CATALOG_NAME => "see the name of the database in --database-url",
+        Some(code) if *code == SqlState::INVALID_CATALOG_NAME => "check the database name in --database-url",
         Some(code) if *code == SqlState::INSUFFICIENT_PRIVILEGE => "grant it to the role of --database-url",
         Some(code) if *code == SqlState::READ_ONLY_SQL_TRANSACTION => {
             "this is a replica, or set to read only: name the primary; with several hosts in --database-url, \
              `target_session_attrs=read-write` finds it"
         }
         Some(code) if *code == SqlState::LOCK_NOT_AVAILABLE => {
-            "another transaction has locked the table: see which one has lasted long in pg_stat_activity"
+            "another transaction has locked the table: look for a long-running one in pg_stat_activity"
         }
         Some(code) if *code == SqlState::TOO_MANY_CONNECTIONS => "raise max_connections, or close others",
         Some(_) => "see the log of PostgreSQL",
@@ -179,7 +179,7 @@ fn hint(error: &tokio_postgres::Error) -> &'static str {
         None if is(&["channel_binding", "GSSAPI"]) => "let pg_hba.conf ask this role for scram-sha-256 over TLS",
         None if is(&["target_session_attrs"]) => "name a server of that kind in --database-url",
         None if is(&["password missing"]) => PASSWORD,
-        None => "see whether the database runs, and whether --database-url has its host and port",
+        None => "check that the database is running, and that --database-url has its host and port",
     }
 }
 

@@ -155,7 +155,7 @@ impl Relay {
             loop {
                 let Some(shards) = relay.shards(stopped.clone()).await? else { return Ok(()) };
                 match relay.work(shards, &stopped).await {
-                    Err(error @ Error::Shards { .. }) => (relay.report)(&format!("{error}; begins anew")),
+                    Err(error @ Error::Shards { .. }) => (relay.report)(&format!("{error}; starting over")),
                     done => return done,
                 }
             }
@@ -209,7 +209,7 @@ impl Relay {
             match asked {
                 Ok(shards) => return Ok(Some(i16::try_from(shards).unwrap_or(i16::MAX))),
                 Err(error) if error.is_final() => return Err(error),
-                Err(error) => said.say(&format!("{error}; tries again"), |text| (self.report)(text)),
+                Err(error) => said.say(&format!("{error}; retrying"), |text| (self.report)(text)),
             }
             if !pause(&mut stopped, backoff).await {
                 return Ok(None);
@@ -295,7 +295,7 @@ impl Shard {
                 Ok(()) => {}
                 Err(error @ Error::Shards { .. }) => return Err(error),
                 Err(error) if !error.may_pass(self.has_worked.load(Ordering::Relaxed)) => return Err(error),
-                Err(error) => said.say(&format!("{error}; tries again"), |text| self.say(text)),
+                Err(error) => said.say(&format!("{error}; retrying"), |text| self.say(text)),
             }
             if begun.elapsed() > BACKOFF_CAP {
                 backoff = BACKOFF;
@@ -342,7 +342,7 @@ impl Shard {
             done = self.work(&held, database) => done,
             never = self.purge() => match never {},
             () = held.lost() => {
-                self.say("the singleton is lost: another relay may go on");
+                self.say("the singleton is lost: another relay may take over");
                 Ok(())
             }
             () = too_late => Ok(()),
@@ -368,7 +368,7 @@ impl Shard {
                         && let Some((name, epoch)) = &now
                     {
                         self.say(&format!(
-                            "waits for its turn: {name} works under epoch {epoch}; if that is the relay of another \
+                            "waiting for its turn: {name} works under epoch {epoch}; if that is the relay of another \
                              database, give this one a name of its own with --singleton"
                         ));
                     }
@@ -376,9 +376,9 @@ impl Shard {
                 }
                 Ok(Ok(_)) => {}
                 Ok(Err(error)) if error.reason() == Some(&Reason::SingletonNotFound) => {}
-                Ok(Err(error)) => said.say(&format!("waits for Ticketrail: {error}"), |text| self.say(text)),
+                Ok(Err(error)) => said.say(&format!("waiting for Ticketrail: {error}"), |text| self.say(text)),
                 Err(_) => said.say(
-                    "waits for Ticketrail, which does not answer: see whether it runs, and whether --address is right",
+                    "waiting for Ticketrail, which does not answer: check that it is running, and that --address is right",
                     |text| self.say(text),
                 ),
             }
@@ -448,8 +448,8 @@ impl Shard {
         shift.unmarked = shift.database.mark(sent).await?;
         if let Some(first) = shift.unmarked.first() {
             let text = format!(
-                "row {} is sent, but another transaction has locked it: it is marked later ({} such rows); see which one has \
-                 lasted long in pg_stat_activity",
+                "row {} is sent, but another transaction has locked it: it is marked later ({} such rows); look for a \
+                 long-running one in pg_stat_activity",
                 first.id,
                 shift.unmarked.len()
             );
@@ -471,7 +471,7 @@ impl Shard {
 
     async fn refuse(&self, shift: &mut Shift<'_>, row: &Row, why: &str) -> Result<(), Error> {
         if shift.database.refuse(row.key, why).await? {
-            self.say(&format!("row {} to {} is refused for good: {why}", row.key.id, row.to));
+            self.say(&format!("row {} to {} is permanently refused: {why}", row.key.id, row.to));
         } else {
             let text = format!("row {} cannot be sent, and another transaction has locked it: {why}", row.key.id);
             shift.said.say(&text, |text| self.say(text));

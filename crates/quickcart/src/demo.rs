@@ -106,7 +106,7 @@ pub(crate) async fn run(args: DemoArgs) -> anyhow::Result<ExitCode> {
     };
     let code = result.as_ref().map_or(1, |report| report.exit());
     if args.keep || code != 0 {
-        eprintln!("data, ledgers and logs stand in {}", dir.keep().display());
+        eprintln!("data, ledgers and logs are in {}", dir.keep().display());
     }
     let report = result.context("the demo did not come to its end")?;
     if args.json {

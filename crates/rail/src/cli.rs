@@ -40,17 +40,17 @@ enum Verb {
     /// Run a server
     #[cfg(feature = "server")]
     Serve(Box<serve::ServeArgs>),
-    /// Run one node for trials: only this machine can reach it, and its data is in ./ticketrail-data
+    /// Run one node for local development: only this machine can reach it, and its data is in ./ticketrail-data
     #[cfg(feature = "server")]
     Dev(Box<dev::DevArgs>),
     /// Send real orders through a pipeline on three nodes while leaders and workers are killed; audit the outcome
     #[cfg(feature = "server")]
     Demo(DemoArgs),
-    /// Find all that is known under an order number or another id: sagas, messages in any queue, dead letters
+    /// Look up an order number or another id: sagas, messages in any queue, dead letters
     Find(find::FindArgs),
     /// Queues: create, show, change, pause, purge
     Queue(queue::QueueArgs),
-    /// Dependencies: what the work on messages needs, with its limits and its breaker
+    /// Dependencies: rate limits and circuit breakers for the services that workers call
     Dependency(dependency::DependencyArgs),
     /// Messages: send, receive, settle, show
     Msg(msg::MsgArgs),
@@ -60,17 +60,17 @@ enum Verb {
     Work(Box<work::WorkArgs>),
     /// Sagas: store definitions, start, show, complete, retry, cancel
     Saga(Box<saga::SagaArgs>),
-    /// Dead letters: list, show, say why they died, move them back
+    /// Dead letters: list, show, group by cause, redrive
     Dlq(dlq::DlqArgs),
-    /// Schedules: messages that are enqueued at planned times
+    /// Schedules: messages that are enqueued at scheduled times
     Schedule(schedule::ScheduleArgs),
-    /// Singletons: run a command on one of many machines; show and release holders
+    /// Singletons (leader election): run a command on one machine at a time; show and release holders
     Singleton(singleton::SingletonArgs),
-    /// The outbox relay: brings rows from a PostgreSQL table to queues and topics, once
+    /// The outbox relay: forwards rows from a PostgreSQL table to queues and topics, once
     Outbox(outbox::OutboxArgs),
     /// Namespaces: the defaults for their queues
     Namespace(namespace::NamespaceArgs),
-    /// Create and update queues, dependencies, topics and namespaces as a file says; nothing is deleted without --prune
+    /// Create and update queues, dependencies, topics and namespaces to match a file; nothing is deleted without --prune
     Apply(apply::ApplyArgs),
     /// Show how queues, dependencies, topics and namespaces differ from a file
     Diff(apply::DiffArgs),
@@ -78,15 +78,15 @@ enum Verb {
     Export(apply::ExportArgs),
     /// The audit log: who has changed what, and why
     Audit(audit::AuditArgs),
-    /// Make a token for the access file of the servers, and its hash
+    /// Generate an access token, and its hash for the servers' access file
     Token(token::TokenArgs),
-    /// Watch the queues: how many messages wait, arrive and leave
+    /// Watch the queues: their backlog, and the rates in and out
     Top(top::TopArgs),
     /// Check a queue, the dependencies, the sagas or the schedules, for monitoring systems; exit code 0 ok, 1 warning, 2 critical, 3 unknown
     Check(check::CheckArgs),
     /// The cluster: its members and its leader; add, promote and remove members
     Cluster(cluster::ClusterArgs),
-    /// Backups: copy the state of the cluster, check a copy, make a new cluster from it
+    /// Backups: copy the state of the cluster, verify a copy, restore a new cluster from it
     Backup(backup::BackupArgs),
     /// Measure the throughput and latency of enqueue, receive and ack
     Bench(bench::BenchArgs),

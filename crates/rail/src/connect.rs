@@ -16,7 +16,7 @@ use crate::parse;
 /// The server, the namespace and the timeout.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct Connection {
-    /// The addresses of the servers, separated by commas or given many times; they are tried in turn
+    /// The addresses of the servers, separated by commas or repeated; they are tried in order
     #[arg(
         long = "address",
         env = "TICKETRAIL_ADDR",
@@ -27,7 +27,7 @@ pub(crate) struct Connection {
         help_heading = "Connection"
     )]
     pub(crate) addresses: Vec<String>,
-    /// A file with the token that proves who calls; TICKETRAIL_TOKEN may hold the token itself
+    /// A file with the access token; or set TICKETRAIL_TOKEN to the token itself
     #[arg(
         long,
         env = "TICKETRAIL_TOKEN_FILE",
@@ -37,7 +37,7 @@ pub(crate) struct Connection {
         help_heading = "Connection"
     )]
     pub(crate) token_file: Option<PathBuf>,
-    /// The authority whose certificates servers must have, in PEM; with https:// alone, those that the system trusts
+    /// The CA certificate for verifying servers, in PEM; without it, https:// uses the system's trust store
     #[arg(
         long,
         env = "TICKETRAIL_TLS_CA",
@@ -47,7 +47,7 @@ pub(crate) struct Connection {
         help_heading = "Connection"
     )]
     pub(crate) tls_ca: Option<PathBuf>,
-    /// A certificate that proves who calls, in PEM
+    /// The client certificate for mutual TLS, in PEM
     #[arg(
         long,
         env = "TICKETRAIL_TLS_CERT",
@@ -80,7 +80,7 @@ pub(crate) struct Connection {
         help_heading = "Connection"
     )]
     pub(crate) namespace: String,
-    /// The timeout of a call, over all its attempts
+    /// The timeout of a call, including all retries
     #[arg(
         long,
         env = "TICKETRAIL_TIMEOUT",
@@ -101,7 +101,7 @@ pub(crate) struct Connection {
         help_heading = "Connection"
     )]
     pub(crate) fence: Option<Fence>,
-    /// Why you make a change, for `rail audit ls`
+    /// The reason for a change, recorded in the audit log; see `rail audit ls`
     #[arg(long, value_parser = parse::reason, value_name = "TEXT", global = true, help_heading = "Connection")]
     pub(crate) reason: Option<String>,
     #[arg(skip)]

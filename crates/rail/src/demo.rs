@@ -40,7 +40,7 @@ pub(crate) struct DemoArgs {
     /// Orders to send, 500 to 69659
     #[arg(long, default_value_t = 5_000, value_name = "N")]
     orders: usize,
-    /// Orders a second; 0: as fast as possible [default: all of them in 50 s]
+    /// Orders per second; 0: as fast as possible [default: all of them in 50 s]
     #[arg(long, value_name = "N")]
     rate: Option<u32>,
     /// How long the nodes keep log for a node that is away
@@ -76,7 +76,7 @@ pub(crate) async fn run(args: DemoArgs, format: Format) -> Result<Exit, Failure>
         Err(_) => Exit::Failed,
     };
     if args.keep || exit != Exit::Ok {
-        output::say(format!("data, ledgers and logs stand in {}", dir.keep().display()));
+        output::say(format!("data, ledgers and logs are in {}", dir.keep().display()));
     }
     let report = result?;
     if format == Format::Table {

@@ -50,7 +50,7 @@ pub(crate) fn body(path: &Path) -> Result<Bytes, Failure> {
 
 /// Reads a text in any encoding. A file that is missing is a usage error.
 pub(crate) fn text(path: &Path) -> Result<String, Failure> {
-    let bytes = read(path, limits::DOCUMENT, "see whether it is the right file, or split it");
+    let bytes = read(path, limits::DOCUMENT, "check that it is the right file, or split it");
     text::decode(&bytes.map_err(as_usage)?).map_err(|mistake| Failure::plain(Exit::Usage, mistake.in_file(name(path))))
 }
 

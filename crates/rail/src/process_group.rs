@@ -174,15 +174,15 @@ impl Group {
 
             // Words come last, because stderr may block.
             if loses {
-                output::say(format!("{who}the lease cannot be renewed: asks the command to end"));
+                output::say(format!("{who}the lease cannot be renewed: asking the command to exit"));
             } else if terms && cause.is_none() {
-                output::say(format!("{who}the command has left processes behind: asks them to end"));
+                output::say(format!("{who}the command has left processes behind: asking them to exit"));
             }
             if kills {
-                output::say(format!("{who}the command's processes have not ended in time: kills them"));
+                output::say(format!("{who}the command's processes have not exited in time: killing them"));
             }
             if is_overdue && !std::mem::replace(&mut is_reported, true) {
-                output::say(format!("{who}waits for process group {}, which SIGKILL has not ended", self.id));
+                output::say(format!("{who}waiting for process group {}, which SIGKILL has not ended", self.id));
             }
 
             let pause = if term == Step::Unplanned || is_overdue { LOOK_AT_LEASE } else { LOOK_AT_GROUP };

@@ -26,7 +26,7 @@ pub(crate) struct SettingsArgs {
     /// Refuse messages that would wait longer than this for a worker; 0s: no limit [default: 0s]
     #[arg(long, value_parser = parse::duration, value_name = "DURATION")]
     max_wait: Option<Duration>,
-    /// How many messages a second the workers finish, until that has been measured; 0: unknown [default: 0]
+    /// The workers' throughput in messages per second, assumed until it has been measured; 0: unknown [default: 0]
     #[arg(long, value_name = "RATE")]
     expected_rate: Option<f64>,
     /// Above a percentage of max-depth, refuse messages below a priority, such as 80:5; repeatable; `none` removes all rules
@@ -41,7 +41,7 @@ pub(crate) struct SettingsArgs {
     /// The period in which failures are counted [default: 24h]
     #[arg(long, value_parser = parse::duration, value_name = "DURATION")]
     failure_window: Option<Duration>,
-    /// The base of the backoff; the n-th one is between half and the whole of base * 2^n [default: 1s]
+    /// The base of the exponential backoff; the n-th delay is 50 to 100 % of base * 2^n [default: 1s]
     #[arg(long, value_parser = parse::duration, value_name = "DURATION")]
     backoff_base: Option<Duration>,
     /// The longest backoff [default: 10m]
@@ -50,7 +50,7 @@ pub(crate) struct SettingsArgs {
     /// The dead-letter queue [default: QUEUE.dlq]
     #[arg(long, value_name = "QUEUE")]
     dead_letter_queue: Option<String>,
-    /// What happens to messages whose attempts are used up [default: dead-letter]
+    /// What happens to messages that have exhausted their attempts [default: dead-letter]
     #[arg(long, value_enum)]
     on_exhausted: Option<Exhausted>,
     /// What happens to a group when its first message is dead-lettered [default: continue]
@@ -65,31 +65,31 @@ pub(crate) struct SettingsArgs {
     /// How long a dedup id is remembered, at least, 1s to 30d [default: 1h]
     #[arg(long, value_parser = parse::duration, value_name = "DURATION")]
     dedup_window: Option<Duration>,
-    /// How long the outcomes of acked messages can be read, up to 7d; 0s: not at all [default: 0s]
+    /// How long the outcomes of acked messages are kept, up to 7d; 0s: not kept [default: 0s]
     #[arg(long, value_parser = parse::duration, value_name = "DURATION")]
     outcome_retention: Option<Duration>,
-    /// What the work on its messages needs, such as payment-gateway; repeatable, up to 4; `none` removes all
+    /// An external service that its workers depend on, such as payment-gateway; repeatable, up to 4; `none` removes all
     #[arg(long = "dependency", value_name = "DEPENDENCY")]
     dependencies: Vec<String>,
-    /// The maximum number of messages that workers have at one time; 0: no limit [default: 0]
+    /// The maximum number of messages leased at once; 0: no limit [default: 0]
     #[arg(long, value_name = "N")]
     max_leased: Option<u64>,
-    /// How many messages a second are given to workers; 0: no limit [default: 0]
+    /// The delivery rate limit, in messages per second; 0: no limit [default: 0]
     #[arg(long, value_name = "RATE")]
     dispatch_rate: Option<f64>,
-    /// How many messages are given at once after a quiet time; 0: as many as the rate gives in a second [default: 0]
+    /// The burst size of the rate limit; 0: one second's worth of messages [default: 0]
     #[arg(long, value_name = "N")]
     dispatch_burst: Option<u64>,
-    /// Give a message up if a dependency is unavailable for this long; 0s: never [default: 0s]
+    /// Give up on a message if a dependency is unavailable for this long; 0s: never [default: 0s]
     #[arg(long, value_parser = parse::duration, value_name = "DURATION")]
     max_hold: Option<Duration>,
-    /// `rail check queue` alarms if the oldest ready message is older than this; 0s: no goal [default: 0s]
+    /// `rail check queue` alerts if the oldest ready message is older than this; 0s: no SLO [default: 0s]
     #[arg(long, value_parser = parse::duration, value_name = "DURATION")]
     age_slo: Option<Duration>,
-    /// The owner of the queue, shown with its alarms
+    /// The owner of the queue, shown with its alerts
     #[arg(long, value_name = "NAME")]
     owner: Option<String>,
-    /// What to do when the queue alarms, shown with its alarms
+    /// A link to the queue's runbook, shown with its alerts
     #[arg(long, value_name = "URL")]
     runbook_url: Option<String>,
 }
@@ -251,7 +251,11 @@ fn value_text(value: &Value) -> String {
 /// A whole number. Templates put one in quotes, and programs write it as `2400.0`.
 fn number(value: &Value) -> Result<u64, String> {
     let written = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
-    written.strip_suffix(".0").unwrap_or(&written).parse().map_err(|_| "expected a whole number from 0 on".to_owned())
+    written
+        .strip_suffix(".0")
+        .unwrap_or(&written)
+        .parse()
+        .map_err(|_| "expected a whole number of at least 0".to_owned())
 }
 
 fn text(value: &Value) -> Result<&str, String> {
@@ -303,7 +307,7 @@ fn rate(value: &Value) -> Result<f64, String> {
     value
         .as_f64()
         .or_else(|| value.as_str()?.parse().ok().filter(|rate: &f64| rate.is_finite()))
-        .ok_or_else(|| "expected messages a second".to_owned())
+        .ok_or_else(|| "expected messages per second".to_owned())
 }
 
 /// Defines a setting whose value is one of several names.

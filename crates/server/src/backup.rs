@@ -131,7 +131,7 @@ impl SavedCluster {
         self.states().try_for_each(|state| {
             let whole = state.read(whole).map_err(|fault| BackupError::Unreadable(fault.to_string()))?;
             invariants::check_all(&whole)
-                .map_err(|reason| BackupError::Unreadable(format!("expected records that fit together, but {reason}")))
+                .map_err(|reason| BackupError::Unreadable(format!("expected consistent records, but {reason}")))
         })
     }
 }

@@ -234,7 +234,7 @@ impl Connections {
                     most,
                     open = lines.open.len(),
                     refused = leaving.is_none(),
-                    "there are as many connections as there may be: idle ones make room for new ones; see \
+                    "the connection limit is reached: idle connections are closed to admit new ones; see \
                      max_connections and the limit of open files"
                 );
             }

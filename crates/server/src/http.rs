@@ -92,7 +92,7 @@ impl Http {
             return Ok(Self { board, calls, json, local, server: None, _ready: ready });
         };
         let listener = listen::listen(address, Port::Http).await?;
-        let address = listener.local_addr().context("tell the address that HTTP is listened on")?;
+        let address = listener.local_addr().context("determine the address that HTTP is listened on")?;
         let certificates = Certificates { clients: guards.tls.clone(), peers: credentials.clone() };
         let (dir, low) = (config.data_dir.clone(), config.disk_low_bytes.0);
         let metrics = Arc::new(Metrics::new(calls.clone(), ports.clone(), guards, certificates, dir, low));
@@ -140,7 +140,7 @@ impl Http {
         // This fails only if the server has ended already.
         let _ = stop.send(());
         if timeout(HANG_UP, &mut task).await.is_err() {
-            tracing::debug!("HTTP clients have not hung up in time: their connections are cut");
+            tracing::debug!("HTTP clients did not disconnect in time: closing their connections");
             task.abort();
         }
     }
@@ -261,7 +261,7 @@ fn no_metrics(refused: &Status) -> Response {
     let (_, status) = ticketrail_proto::connect::code(refused.code());
     let status = StatusCode::from_u16(status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
     let text = format!(
-        "{}\nOr set open_metrics = true in the access file, and everybody may read the metrics.\n",
+        "{}\nOr set open_metrics = true in the access file, so that anyone can read the metrics.\n",
         refused.message()
     );
     (status, [(header::WWW_AUTHENTICATE, "Bearer")], text).into_response()

@@ -213,7 +213,7 @@ fn no_place(stay: Stay) -> Failure {
         Stay::Waiting => "calls that wait",
     };
     let text = format!(
-        "expected fewer {calls} on this port, but your identity or address has all that it may; retry shortly, or raise \
+        "expected fewer {calls} on this port, but your identity or address has reached its limit; retry shortly, or raise \
          max_connections and the limit of open files"
     );
     Failure::new(Code::ResourceExhausted, text)

@@ -84,7 +84,7 @@ pub(crate) async fn listen(address: SocketAddr, port: Port) -> Result<TcpListene
         match bind(address, port) {
             Err(ListenError::InUse(..)) if !is_served(address).await => {
                 if tried == 0 {
-                    tracing::warn!(%address, "a connection has just used this port: waits until it is free, at most a minute");
+                    tracing::warn!(%address, "a connection has just used this port: waiting until it is free, at most a minute");
                 }
                 sleep(PAUSE).await;
             }

@@ -109,8 +109,8 @@ pub(crate) async fn serve(
         return Ok(());
     }
     let listener: TcpListener = listen::listen(config.peer_listen, Port::Peers).await?;
-    let address = listener.local_addr().context("tell the address for peers")?;
-    tracing::info!(%address, "listens for peers");
+    let address = listener.local_addr().context("determine the address for peers")?;
+    tracing::info!(%address, "listening for peers");
     let told = config.peer_address();
     if address.ip().is_loopback() && !is_on_this_machine(&told) {
         tracing::warn!(

@@ -125,7 +125,7 @@ fn started(facts: &Facts) -> Check {
 fn not_stopping(facts: &Facts) -> Check {
     let draining = facts.groups.first().is_some_and(|node| node.draining);
     let stops = facts.stage == Stage::Stopping || draining;
-    check("not-stopping", stops.then_some("expected a server that stays, but this one stops"))
+    check("not-stopping", stops.then_some("expected a running server, but this one is stopping"))
 }
 
 fn healthy(facts: &Facts) -> Check {

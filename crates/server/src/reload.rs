@@ -79,7 +79,7 @@ async fn renew<T>(
             Ok(changed) if changed == contents => {
                 tell(true);
                 if !std::mem::take(&mut problem).is_empty() {
-                    tracing::info!("{what} is as it was, and valid again");
+                    tracing::info!("{what} is restored, and valid again");
                 }
                 continue;
             }
@@ -96,14 +96,14 @@ async fn renew<T>(
         tell(renewed.is_ok());
         match renewed {
             Ok(value) => {
-                tracing::info!("{what} has changed, and counts from now on");
+                tracing::info!("{what} has changed, and was reloaded");
                 problem.clear();
                 newest.send_replace(Arc::new(value));
             }
             Err(error) => {
                 let text = format!("{error:#}");
                 if text != problem {
-                    tracing::error!(error = text, "{what} has changed, but is not valid; the last one stays");
+                    tracing::error!(error = text, "{what} has changed, but is not valid; keeping the previous one");
                 }
                 problem = text;
             }

@@ -13,8 +13,8 @@ pub async fn stop_signal() {
         }
     };
     tokio::select! {
-        _ = term.recv() => tracing::info!("SIGTERM: stopping in order; once more to stop at once"),
-        _ = int.recv() => tracing::info!("SIGINT: stopping in order; once more to stop at once"),
+        _ = term.recv() => tracing::info!("SIGTERM: shutting down gracefully; send it again to stop immediately"),
+        _ = int.recv() => tracing::info!("SIGINT: shutting down gracefully; send it again to stop immediately"),
     }
     tokio::spawn(async move {
         tokio::select! {

@@ -56,7 +56,7 @@ fn encode(kind: &Kind, lines: &[String]) -> String {
 fn decode(kind: &Kind, path: &Path, bytes: &[u8]) -> Result<Vec<String>, OpenError> {
     let corrupt = |reason: String| OpenError::corrupt(path, reason, kind.way_out);
     let Ok(text) = std::str::from_utf8(bytes) else {
-        return Err(corrupt("it is no text".into()));
+        return Err(corrupt("it is not text".into()));
     };
     if text.is_empty() {
         return Err(corrupt("it is empty".into()));
@@ -69,7 +69,7 @@ fn decode(kind: &Kind, path: &Path, bytes: &[u8]) -> Result<Vec<String>, OpenErr
         return Err(corrupt("it is truncated".into()));
     };
     let Some(checksum) = checksum.strip_prefix("crc32 = ") else {
-        return Err(corrupt("it is truncated: its last line is no checksum".into()));
+        return Err(corrupt("it is truncated: its last line is not a checksum".into()));
     };
     let body = &text[..=body.len()];
     let crc = format!("{:08x}", crc32fast::hash(body.as_bytes()));

@@ -130,7 +130,7 @@ impl DataDir {
                 path: self.path.clone(),
                 expected: "a node".into(),
                 found: "nobody yet".into(),
-                way_out: "found a cluster with it, or let it join one",
+                way_out: "bootstrap a cluster with it, or let it join one",
             });
         }
         let free = Box::new(FileSystem(self.path.clone()));

@@ -134,7 +134,7 @@ impl DiskGuard {
         let free = self.free.free()?;
         let next = self.options.next(*state, free);
         if next != *state {
-            tracing::warn!(free, from = ?*state, to = ?next, "the disk's room has changed");
+            tracing::warn!(free, from = ?*state, to = ?next, "the disk's free space level has changed");
         }
         *state = next;
         match next {

@@ -7,13 +7,13 @@ use ticketrail_core::GroupId;
 
 /// What to do when a replica has lost synced data, or it cannot be trusted.
 pub(crate) const TREAT_AS_LOST: &str = "the disk has lost synced records; treat it as lost: remove the member from the \
-    cluster, empty the data directory and let the node join again (a node that stands alone: restore a backup)";
+    cluster, empty the data directory and let the node join again (a standalone node: restore a backup)";
 
 /// Why a data directory cannot be opened.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum OpenError {
     /// A call of the operating system failed.
-    #[error("expected to {action} {}, but {reason}: see that the disk is mounted, writable and not full", path.display())]
+    #[error("expected to {action} {}, but {reason}: check that the disk is mounted, writable and not full", path.display())]
     Io {
         /// What the program tried to do.
         action: &'static str,

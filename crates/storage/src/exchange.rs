@@ -86,9 +86,7 @@ fn next_move(dir: &Path, before: Option<&Path>) -> Result<Option<(PathBuf, PathB
     // If the new item has not been moved yet, the live one is the old one.
     match before {
         Some(before) => Ok(Some((live, before.join(item)))),
-        None => {
-            Err(OpenError::corrupt(&live, "it stands where a backup is restored", "restore into an empty directory"))
-        }
+        None => Err(OpenError::corrupt(&live, "it is in the way of the restore", "restore into an empty directory")),
     }
 }
 

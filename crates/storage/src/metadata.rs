@@ -15,13 +15,13 @@ use crate::log::{LeaderId, LogId};
 const PEERS: Kind = Kind {
     name: "ticketrail-peers",
     format: 1,
-    way_out: "remove the file: it only helps to find out disks that were rolled back, and is made anew",
+    way_out: "remove the file: it only helps to detect disks that were rolled back, and is recreated",
 };
 
 const FOUNDING: Kind = Kind {
     name: "ticketrail-founding",
     format: 1,
-    way_out: "nothing was founded yet: empty the data directory and start again",
+    way_out: "no cluster was bootstrapped yet: empty the data directory and start again",
 };
 
 const RECOVERED: Kind = Kind {
@@ -84,7 +84,7 @@ fn foreign(path: PathBuf, expected: &Identity, found: &Identity) -> OpenError {
         path,
         expected: expected.to_string(),
         found: found.to_string(),
-        way_out: "choose an empty directory, or start the node as whom the directory belongs to",
+        way_out: "choose an empty directory, or start the node under the identity that owns the directory",
     }
 }
 

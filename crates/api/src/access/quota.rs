@@ -127,7 +127,7 @@ impl Quotas {
     ) -> OverQuota {
         let (quota, table) = (quota.name(), &self.table);
         let text = format!(
-            "expected {what}; {mend}, or let an administrator raise {quota} under [{table}] in the access file"
+            "expected {what}; {mend}, or ask an administrator to raise {quota} under [{table}] in the access file"
         );
         OverQuota { text, identity: identity.to_owned(), quota, limit, retry_after }
     }
@@ -171,7 +171,7 @@ impl Value {
 impl fmt::Display for Value {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let sizes = if self.0 == Quota::Bytes { ", or a size such as \"10 MiB\"" } else { "" };
-        write!(f, "{} to be a whole number from 1 on{sizes}", self.0.name())
+        write!(f, "{} to be a whole number of at least 1{sizes}", self.0.name())
     }
 }
 
@@ -316,14 +316,14 @@ impl Account {
         let requests = quotas.get(Quota::Requests);
         let of_kind = if is_session { counters.sessions } else { counters.requests };
         if let Some((limit, wait)) = requests.zip(of_kind.wait(burst, now)) {
-            let what = format!("at most {limit} requests a second of {name:?}, but this is one more");
+            let what = format!("at most {limit} requests per second from {name:?}, but this is one more");
             let over = quotas.refusal(name, (Quota::Requests, limit), &what, "wait", Some(wait));
             return Err(counters.refuse(Quota::Requests, over, now));
         }
         let of_bytes = quotas.get(Quota::Bytes).filter(|_| bytes > 0);
         if let Some((limit, wait)) = of_bytes.zip(counters.bytes.wait(burst, now)) {
             let most = Size(limit);
-            let what = format!("at most {most} a second of messages of {name:?}, but this adds {bytes} bytes");
+            let what = format!("at most {most} per second of messages from {name:?}, but this adds {bytes} bytes");
             let over = quotas.refusal(name, (Quota::Bytes, limit), &what, "wait", Some(wait));
             return Err(counters.refuse(Quota::Bytes, over, now));
         }
@@ -345,7 +345,7 @@ impl Account {
         let mut counters = self.taken.counters.lock();
         if counters.calls >= limit {
             let what = format!(
-                "at most {limit} calls of {name:?} at one time, with long polls and streams, but this is one more"
+                "at most {limit} calls of {name:?} at once, including long polls and streams, but this is one more"
             );
             let over = quotas.refusal(name, (Quota::Calls, limit), &what, "end some", Some(CALLS_RETRY));
             return Err(counters.refuse(Quota::Calls, over, now));
@@ -371,7 +371,7 @@ impl Account {
             "at most {limit} {things} with names that {name:?} may use, but there are {}, and this would add {}",
             counted.existing, counted.missing
         );
-        let over = quotas.refusal(name, (quota, limit), &what, "delete some that nobody needs", None);
+        let over = quotas.refusal(name, (quota, limit), &what, "delete some that are no longer needed", None);
         self.taken.counters.lock().refuse(quota, over, now)
     }
 }

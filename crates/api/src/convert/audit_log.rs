@@ -23,7 +23,7 @@ pub(crate) fn listing(wire: v1::ListAuditRecordsRequest) -> Result<Listing, Fiel
         stale_ok,
     } = wire;
     if all_namespaces && !namespace.is_empty() {
-        let reason = format!("expected no namespace beside all_namespaces, but got {namespace:?}");
+        let reason = format!("expected no namespace together with all_namespaces, but got {namespace:?}");
         return Err(FieldError::new("namespace", reason));
     }
     let filter = AuditFilter {

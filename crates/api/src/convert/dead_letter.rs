@@ -84,7 +84,7 @@ fn reason(wire: i32) -> Result<DeadReason, FieldError> {
         Ok(v1::DeadLetterReason::Group) => Ok(DeadReason::Group),
         Ok(v1::DeadLetterReason::Held) => Ok(DeadReason::Held),
         Ok(v1::DeadLetterReason::Unspecified) | Err(_) => {
-            Err(FieldError::new("filter.reasons", format!("expected reasons that there are, but got {wire}")))
+            Err(FieldError::new("filter.reasons", format!("expected known reasons, but got {wire}")))
         }
     }
 }

@@ -86,7 +86,7 @@ pub(crate) fn request_id(id: Option<v1::RequestId>) -> Result<(Option<RequestId>
         return Err(FieldError::new("request_id.session_id", reason));
     }
     if seq == 0 {
-        return Err(FieldError::new("request_id.seq", "expected a number from 1 on, but got 0"));
+        return Err(FieldError::new("request_id.seq", "expected a number of at least 1, but got 0"));
     }
     // The fingerprint is set later, when the request goes into the log.
     Ok((Some(RequestId { session, seq, seen_below, ..RequestId::default() }), repeat))

@@ -71,7 +71,7 @@ pub(crate) fn part(namespace: &str, at: &str, wire: v1::SagaPart) -> Result<Saga
         }
     };
     if let Some(field) = own {
-        let reason = "expected none, since that of the commit counts, but there is one; remove it";
+        let reason = "expected none, since that of the commit applies, but there is one; remove it";
         return Err(FieldError::new(format!("{at}.{verb}.{field}"), reason));
     }
     Ok(change)

@@ -50,7 +50,7 @@ pub(crate) fn put(
         timing = self::timing("settings.", &expression, &time_zone, counted_from_ms)?;
     }
     let Some(next_ms) = timing.next(now.0) else {
-        let reason = format!("expected an expression with a time to come, but {expression:?} has none");
+        let reason = format!("expected an expression that matches a future time, but {expression:?} has none");
         return Err(FieldError::new("settings.expression", reason));
     };
     let target = target::target(api, &schedule.namespace, target)?;

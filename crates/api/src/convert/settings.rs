@@ -127,7 +127,7 @@ pub(crate) fn rate_milli(field: &str, rate: f64) -> Result<u64, FieldError> {
     let most = limits::EXPECTED_RATE_MAX_MILLI / 1_000;
     let milli = rate * 1_000.0;
     if !(0.0..=limits::EXPECTED_RATE_MAX_MILLI as f64).contains(&milli) {
-        let reason = format!("expected 0 to {most} messages a second, but got {rate}");
+        let reason = format!("expected 0 to {most} messages per second, but got {rate}");
         return Err(FieldError::new(field, reason));
     }
     Ok(milli.round() as u64)

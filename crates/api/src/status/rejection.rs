@@ -22,7 +22,7 @@ impl From<&Rejection> for Refusal {
     fn from(rejection: &Rejection) -> Self {
         match rejection {
             Rejection::NotInitialized(_) => {
-                let text = "expected a founded cluster, but it is being founded just now; retry shortly";
+                let text = "expected an initialized cluster, but it is still bootstrapping; retry shortly";
                 Refusal::new(Code::Unavailable, reason::NOT_INITIALIZED, text).retry_after(ELECTION_RETRY)
             }
             Rejection::Invalid(invalid) => FieldError::new(&invalid.field, &invalid.reason).into(),
@@ -37,7 +37,7 @@ impl From<&Rejection> for Refusal {
             }
             Rejection::QueueExists(queue) => {
                 let text =
-                    format!("expected no queue {:?}, but it is there; update it or take another name", queue.name);
+                    format!("expected no queue {:?}, but it already exists; update it or use another name", queue.name);
                 Refusal::new(Code::AlreadyExists, reason::QUEUE_EXISTS, text).of_queue(queue)
             }
             Rejection::QueueClosed(queue) => {
@@ -53,26 +53,25 @@ impl From<&Rejection> for Refusal {
             Rejection::TooLate(late) => too_late(late),
             Rejection::MessageNotFound(_) => {
                 let text = "expected a message that nobody has received yet, but there is none: it was cancelled, is \
-                            finished, or never was";
+                            finished, or never existed";
                 Refusal::new(Code::NotFound, reason::MESSAGE_NOT_FOUND, text)
             }
             Rejection::NamespaceNotFound(QueueRef { namespace, .. }) => {
-                let text = format!(
-                    "expected defaults of namespace {namespace:?}, but nobody gave it any: it has the built-in ones"
-                );
+                let text =
+                    format!("expected defaults of namespace {namespace:?}, but none are set: it has the built-in ones");
                 Refusal::new(Code::NotFound, reason::NAMESPACE_NOT_FOUND, text).with("namespace", namespace)
             }
             Rejection::NamespacesFull(LimitReached { limit }) => {
                 let text = format!(
-                    "expected fewer than {limit} namespaces with defaults of their own, but there are as many; take those \
-                     of some back with `rail namespace delete`"
+                    "expected fewer than {limit} namespaces with defaults of their own, but that limit is reached; remove \
+                     some with `rail namespace delete`"
                 );
                 Refusal::new(Code::FailedPrecondition, reason::TOO_MANY_NAMESPACES, text).with("limit", limit)
             }
             Rejection::RequestIdsFull(LimitReached { limit }) => {
                 let text = format!(
                     "expected room for another outcome of a request without a session, but of {limit} bytes clients at this \
-                     address hold as many as are free; open a session with OpenSession, or wait some minutes"
+                     address have used up their share; open a session with OpenSession, or wait a few minutes"
                 );
                 Refusal::new(Code::ResourceExhausted, reason::TOO_MANY_REQUEST_IDS, text)
                     .with("limit", limit)
@@ -80,8 +79,8 @@ impl From<&Rejection> for Refusal {
             }
             Rejection::RequestIdOld(RequestIdOld { seen_below }) => {
                 let text = format!(
-                    "expected a request number from {seen_below} on, but all below are forgotten: the client has said \
-                     that it had seen their outcomes"
+                    "expected a request number from {seen_below} on, but all below are forgotten: the client reported that it \
+                     had seen their outcomes"
                 );
                 // `acked_below` is the deprecated name.
                 Refusal::new(Code::FailedPrecondition, reason::REQUEST_ID_OLD, text)
@@ -90,25 +89,25 @@ impl From<&Rejection> for Refusal {
             }
             Rejection::SessionWindow(LimitReached { limit }) => {
                 let text = format!(
-                    "expected at most {limit} stored outcomes in a session, but there are as many; raise seen_below"
+                    "expected at most {limit} stored outcomes in a session, but that limit is reached; raise seen_below"
                 );
                 Refusal::new(Code::FailedPrecondition, reason::SESSION_WINDOW_FULL, text).with("limit", limit)
             }
             Rejection::RequestIdReused(_) => {
-                let text = "expected the request that had this id first, but this one is different; take a new number, or a new token";
+                let text = "expected the request that had this id first, but this one is different; use a new number or a new token";
                 Refusal::new(Code::InvalidArgument, reason::REQUEST_ID_REUSED, text)
             }
             Rejection::SessionExpired(_) => {
                 let text = format!(
-                    "expected a live session, but there is none with this id: it was idle for {} minutes, was closed, gave \
-                     way to others, or never was; open a new one",
+                    "expected a live session, but there is none with this id: it was idle for {} minutes, was closed, was \
+                     evicted, or never existed; open a new one",
                     limits::SESSION_IDLE_MS / 60_000
                 );
                 Refusal::new(Code::FailedPrecondition, reason::SESSION_EXPIRED, text)
             }
             Rejection::SessionsFull(LimitReached { limit }) => {
                 let text = format!(
-                    "expected room for another of {limit} sessions, but clients at this address hold as many as are free, \
+                    "expected room for another of {limit} sessions, but clients at this address have used up their share, \
                      all in use; close some with CloseSession, or retry shortly"
                 );
                 Refusal::new(Code::ResourceExhausted, reason::TOO_MANY_SESSIONS, text)
@@ -116,8 +115,9 @@ impl From<&Rejection> for Refusal {
                     .retry_after(SESSION_RETRY)
             }
             Rejection::QueuesFull(LimitReached { limit }) => {
-                let text =
-                    format!("expected fewer than {limit} queues in all namespaces, but there are as many; delete some");
+                let text = format!(
+                    "expected fewer than {limit} queues in all namespaces, but that limit is reached; delete some"
+                );
                 Refusal::new(Code::FailedPrecondition, reason::TOO_MANY_QUEUES, text).with("limit", limit)
             }
             Rejection::TopicNotFound(TopicRef { namespace, name }) => {
@@ -130,8 +130,9 @@ impl From<&Rejection> for Refusal {
             }
             Rejection::TopicFull(full) => topic_full(full),
             Rejection::TopicsFull(LimitReached { limit }) => {
-                let text =
-                    format!("expected fewer than {limit} topics in all namespaces, but there are as many; delete some");
+                let text = format!(
+                    "expected fewer than {limit} topics in all namespaces, but that limit is reached; delete some"
+                );
                 Refusal::new(Code::FailedPrecondition, reason::TOO_MANY_TOPICS, text).with("limit", limit)
             }
             Rejection::SubscriptionNotFound(queue) => {
@@ -143,7 +144,7 @@ impl From<&Rejection> for Refusal {
             }
             Rejection::QueueTopicsFull(LimitReached { limit }) => {
                 let text = format!(
-                    "expected a queue with fewer than {limit} subscriptions, but this one has as many; end one with \
+                    "expected a queue with fewer than {limit} subscriptions, but this one is at that limit; remove one with \
                      `rail topic unsubscribe`, or subscribe another queue"
                 );
                 Refusal::new(Code::FailedPrecondition, reason::TOO_MANY_SUBSCRIPTIONS, text).with("limit", limit)
@@ -169,7 +170,7 @@ impl From<&Rejection> for Refusal {
             Rejection::DependencyNotFound(dependency) => {
                 let DependencyRef { namespace, name } = dependency;
                 let text = format!(
-                    "expected a dependency {name:?} in namespace {namespace:?}, but there is none; `rail dependency put` makes one"
+                    "expected a dependency {name:?} in namespace {namespace:?}, but there is none; `rail dependency put` creates one"
                 );
                 Refusal::new(Code::NotFound, reason::DEPENDENCY_NOT_FOUND, text).of_dependency(dependency)
             }
@@ -183,13 +184,13 @@ impl From<&Rejection> for Refusal {
             }
             Rejection::DependenciesFull(LimitReached { limit }) => {
                 let text = format!(
-                    "expected fewer than {limit} dependencies in all namespaces, but there are as many; delete some"
+                    "expected fewer than {limit} dependencies in all namespaces, but that limit is reached; delete some"
                 );
                 Refusal::new(Code::FailedPrecondition, reason::TOO_MANY_DEPENDENCIES, text).with("limit", limit)
             }
             Rejection::SchedulesFull(LimitReached { limit }) => {
                 let text = format!(
-                    "expected fewer than {limit} schedules in all namespaces, but there are as many; delete some"
+                    "expected fewer than {limit} schedules in all namespaces, but that limit is reached; delete some"
                 );
                 Refusal::new(Code::FailedPrecondition, reason::TOO_MANY_SCHEDULES, text).with("limit", limit)
             }
@@ -250,7 +251,7 @@ fn full_refusal(full: &Full) -> Refusal {
     };
     if *held == 0 {
         let text = format!(
-            "expected what fits into queue {name:?}, but it is empty and this would pass {bound}, which is {limit}: waiting does \
+            "expected what fits into queue {name:?}, but it is empty and this would exceed {bound}, which is {limit}: waiting does \
              not help; raise {bound}, or send less at once"
         );
         return refusal(Code::FailedPrecondition, text);
@@ -290,7 +291,7 @@ fn topic_full(full: &TopicFull) -> Refusal {
         return refusal(Code::ResourceExhausted, text).retry_after(OUTCOMES_RETRY);
     }
     let text = format!(
-        "expected a topic with fewer than {limit} subscriptions, but {name:?} has as many; end one with \
+        "expected a topic with fewer than {limit} subscriptions, but {name:?} is at that limit; remove one with \
          `rail topic unsubscribe`"
     );
     refusal(Code::FailedPrecondition, text)
@@ -299,8 +300,8 @@ fn topic_full(full: &TopicFull) -> Refusal {
 fn lease_lost(lost: &LeaseLost) -> Refusal {
     let text = match lost.receive_count {
         Some(count) => format!(
-            "expected a live lease, but it is over: the message has been leased {count} times; drop this delivery, \
-             another one decides"
+            "expected a live lease, but it has expired: the message has been leased {count} times; drop this delivery, a \
+             newer one has replaced it"
         ),
         None => "expected a live lease, but the message is gone: it was finished, moved or removed; drop this delivery"
             .to_owned(),

@@ -31,7 +31,7 @@ impl Refusal {
     /// The refusal of a start, once it is known that the content type differs from that of the saga.
     pub(crate) fn because_of_content_type(self, known: &str, got: &str) -> Self {
         let text = format!(
-            "expected the content type with which the saga started, {known:?}, but got {got:?}; take another id, or send the same \
+            "expected the content type with which the saga started, {known:?}, but got {got:?}; use another id, or send the same \
              input with the same content type"
         );
         Self { message: text, ..self }.with("content_type", known)
@@ -74,7 +74,7 @@ pub(super) fn definition_not_found(saga: &SagaName) -> Refusal {
 /// The saga has started with another input.
 pub(super) fn exists(saga: &SagaKey) -> Refusal {
     let text = format!(
-        "expected the input and the content type with which saga {} {:?} started, but these are not the same; take another id, \
+        "expected the input and the content type with which saga {} {:?} started, but these are not the same; use another id, \
          or send the same ones",
         saga.definition, saga.id
     );
@@ -119,15 +119,15 @@ pub(super) fn step_not_waiting(at: &SagaStepRef) -> Refusal {
 
 /// The saga is being undone.
 pub(super) fn cancelling(at: &SagaStepRef) -> Refusal {
-    let text = "expected a saga that goes on, but it is being undone: the lease can't be extended; finish within it";
+    let text = "expected a running saga, but it is being undone: the lease can't be extended; finish within it";
     Refusal::new(Code::FailedPrecondition, reason::SAGA_CANCELLING, text).of_step(at)
 }
 
 /// The time of the step is over.
 pub(super) fn step_overdue(at: &SagaStepRef) -> Refusal {
     let text = format!(
-        "expected a step that still has time, but the time for step {:?} is over: the lease can't be extended; finish within it, \
-         and the saga goes on",
+        "expected a step that still has time, but the time for step {:?} is over: the lease can't be extended; finish within \
+         it, and the saga continues",
         at.step
     );
     Refusal::new(Code::FailedPrecondition, reason::STEP_OVERDUE, text).of_step(at)
@@ -136,7 +136,8 @@ pub(super) fn step_overdue(at: &SagaStepRef) -> Refusal {
 /// The message belongs to a saga.
 pub(super) fn message(at: &SagaStepRef) -> Refusal {
     let text = format!(
-        "expected a message of no saga, but it belongs to step {:?} of {} {:?}: only an ack after the work moves that on, so \
+        "expected a message that is not part of a saga, but it belongs to step {:?} of {} {:?}: only an ack after the work \
+         moves that on, so \
          receive it without `auto_ack`, or use `rail saga cancel`, `complete` or `retry`",
         at.step, at.saga.definition, at.saga.id
     );
@@ -160,7 +161,7 @@ pub(super) fn full(SagaLimit { of, limit }: &SagaLimit) -> Refusal {
         "definitions" => "delete some with `rail saga delete`",
         _ => "wait until finished ones are forgotten, or shorten the retention of their definitions",
     };
-    let text = format!("expected room for more {of} of sagas, but there are {limit}, which is the most; {mend}");
+    let text = format!("expected room for more {of} of sagas, but there are {limit}, which is the limit; {mend}");
     Refusal::new(Code::FailedPrecondition, reason::SAGAS_FULL, text).with("of", of).with("limit", limit)
 }
 

@@ -18,7 +18,7 @@ pub(super) fn held(held: &SingletonHeld) -> Refusal {
     let SingletonHeld { singleton, holder, epoch, remaining_ms } = held;
     let text = format!(
         "expected singleton {:?} to be free, but {holder:?} holds it under epoch {epoch}, for {remaining_ms} ms more unless it \
-         renews its lease; wait for longer, or take it away with `rail singleton release {}`",
+         renews its lease; wait longer, or release it with `rail singleton release {}`",
         singleton.name,
         argument(&singleton.name)
     );
@@ -68,7 +68,7 @@ pub(super) fn not_found(singleton: &SingletonRef) -> Refusal {
 /// There are as many as there may be.
 pub(super) fn full(LimitReached { limit }: &LimitReached) -> Refusal {
     let text = format!(
-        "expected fewer than {limit} singletons in all namespaces, but there are as many; forget some with `rail singleton release --forget`"
+        "expected fewer than {limit} singletons in all namespaces, but that limit is reached; forget some with `rail singleton release --forget`"
     );
     Refusal::new(Code::FailedPrecondition, reason::TOO_MANY_SINGLETONS, text).with("limit", limit)
 }

@@ -182,5 +182,5 @@ outcomes! {
     TopicNotFound "topic not found" "It was left out: the topic did not exist.",
     SagaDefinitionNotFound "definition not found" "It was left out: the definition of the saga did not exist.",
     QueueFull "queue full" "It was left out: the queue of a step of the saga was full.",
-    TooMany "too many" "It was left out: there were as many sagas, or event ids of the topic, as there may be.",
+    TooMany "too many" "It was left out: the limit on sagas, or on the topic's event ids, was reached.",
 }

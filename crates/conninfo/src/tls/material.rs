@@ -30,7 +30,7 @@ fn optional(conninfo: &Conninfo, name: &str, default: &str) -> Result<Option<(Pa
 /// A key that was pasted where its path belongs must not be shown.
 fn missing(path: &Path) -> String {
     if path.to_string_lossy().contains("-----") {
-        return "it has PEM in place of a path".to_owned();
+        return "it has PEM instead of a path".to_owned();
     }
     format!("{path:?} does not exist")
 }

@@ -15,7 +15,7 @@ function live() {
   events = new EventSource(location.pathname + location.search);
   events.onopen = () => (state.textContent = "Live. The numbers are at most a few seconds old.");
   events.onerror = () => {
-    state.textContent = "No connection to the console. It tries again by itself.";
+    state.textContent = "No connection to the console. Retrying automatically.";
     // The browser gives up if it was refused, such as when too many pages are live.
     if (events?.readyState === EventSource.CLOSED) setTimeout(live, 30_000);
   };

@@ -45,7 +45,7 @@ pub(crate) async fn show(look: Look, asked: Asked) -> Result<Page, Problem> {
                 "Action"
                 input type="search" name="action" value=(asked.action) maxlength="60" placeholder="purge";
             }
-            label { "Name or saga's id" input type="search" name="target" value=(asked.target) maxlength="256"; }
+            label { "Name or saga id" input type="search" name="target" value=(asked.target) maxlength="256"; }
             label.check {
                 input type="checkbox" name="all" value="1" checked[!asked.all.is_empty()];
                 "all namespaces and the cluster"
@@ -59,8 +59,8 @@ pub(crate) async fn show(look: Look, asked: Asked) -> Result<Page, Problem> {
     );
     let live = html! {
         @if page.records.is_empty() && page.next.is_none() {
-            p.none { @if look.url("/audit", []) == url { "Nobody has changed anything yet." } @else { "Nobody has changed anything like this." }
-                " The cluster remembers the last 10,000 changes by operators." }
+            p.none { @if look.url("/audit", []) == url { "No changes have been recorded yet." } @else { "No changes match these filters." }
+                " The cluster keeps the last 10,000 changes by operators." }
         } @else { (list(&look, &page.records, !asked.all.is_empty())) }
         nav.pages {
             @if !asked.after.is_empty() {
@@ -71,7 +71,7 @@ pub(crate) async fn show(look: Look, asked: Asked) -> Result<Page, Problem> {
             }
         }
     };
-    Ok(Page { title: "Audit".to_owned(), tab: Tab::Audit, head, live, ..Page::default() })
+    Ok(Page { title: "Audit log".to_owned(), tab: Tab::Audit, head, live, ..Page::default() })
 }
 
 fn list(look: &Look, records: &[AuditRecord], with_namespace: bool) -> Markup {
@@ -79,7 +79,7 @@ fn list(look: &Look, records: &[AuditRecord], with_namespace: bool) -> Markup {
         th scope="col" { "When" }
         th scope="col" { "Who" }
         th scope="col" { "What" }
-        th.w scope="col" { "Why" }
+        th.w scope="col" { "Reason" }
     };
     let rows = html! {
         @for record in records {

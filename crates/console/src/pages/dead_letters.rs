@@ -110,16 +110,16 @@ fn by_cause(look: &Look, queue: &str, causes: &[Cause], has_heading: bool) -> Ma
                                 }
                             }
                             div.buttons {
-                                a.button.primary href=(redrive_url(look, queue, &cause.code, "")) { "Move back" }
+                                a.button.primary href=(redrive_url(look, queue, &cause.code, "")) { "Redrive" }
                                 a.button href=(redrive_url(look, queue, &cause.code, "1")) { "Delete" }
                             }
                         }
                     }
                 }
                 p {
-                    a href=(redrive_url(look, queue, "", "")) { "Move all " (number(all)) " back" }
+                    a href=(redrive_url(look, queue, "", "")) { "Redrive all " (number(all)) }
                     " · "
-                    a href=(look.queue(queue)) { "Look at the messages" }
+                    a href=(look.queue(queue)) { "View the messages" }
                 }
             }
         }
@@ -171,7 +171,7 @@ fn running(look: &Look, redrives: &[Redrive], queues: &[(String, Vec<Cause>)]) -
                         (number(redrive.messages))
                         " done"
                         @if let Some(left) = left(redrive) { ", about " (number(left)) " left" }
-                        @if redrive.rate > 0 { ", at most " (number(redrive.rate.into())) " a second" }
+                        @if redrive.rate > 0 { ", at most " (number(redrive.rate.into())) " per second" }
                         ", "
                         (since(redrive.started_at, look.now))
                         @if let Some(queue) = &redrive.waits_for {
@@ -181,7 +181,7 @@ fn running(look: &Look, redrives: &[Redrive], queues: &[(String, Vec<Cause>)]) -
                         @if !redrive.reason.is_empty() { ". " (said(&redrive.reason)) }
                     }
                 }
-                (Verb::CancelRedrive.link(look, "End it", [("name", redrive.queue.as_str())]))
+                (Verb::CancelRedrive.link(look, "Cancel it", [("name", redrive.queue.as_str())]))
             }
         }
     }
@@ -194,8 +194,8 @@ fn ended(look: &Look, redrives: &[Redrive]) -> Markup {
         th scope="col" { "What" }
         th scope="col" { "Ended" }
         th.n scope="col" { "Messages" }
-        th.n.w scope="col" { "Stayed" }
-        th.w scope="col" { "Why" }
+        th.n.w scope="col" { "Skipped" }
+        th.w scope="col" { "Reason" }
     };
     let rows = html! {
         @for (redrive, at) in ended.iter().take(16) {
@@ -221,7 +221,7 @@ fn ended(look: &Look, redrives: &[Redrive]) -> Markup {
     html! {
         @if !ended.is_empty() {
             section {
-                h2 { "What was done before" }
+                h2 { "Previous redrives" }
                 (ui::table("Redrives", &head, &rows))
             }
         }

@@ -17,7 +17,7 @@ fn state(breaker: &Breaker) -> Markup {
         BreakerState::Closed => chip("good", "available"),
         BreakerState::Open if breaker.by_hand => chip("bad", "out of service"),
         BreakerState::Open => chip("bad", "down"),
-        BreakerState::HalfOpen => chip("warn", "being tried"),
+        BreakerState::HalfOpen => chip("warn", "probing"),
         BreakerState::Other => chip("", "unknown"),
     }
 }
@@ -29,7 +29,7 @@ pub(crate) async fn list(look: Look, asked: Asked) -> Result<Page, Problem> {
     let head = html! {
         th scope="col" { "Dependency" }
         th scope="col" { "State" }
-        th.w scope="col" { "Why" }
+        th.w scope="col" { "Reason" }
         th.n scope="col" { "Leases" }
         th.n.w scope="col" { "Queues" }
     };
@@ -62,7 +62,7 @@ pub(crate) async fn list(look: Look, asked: Asked) -> Result<Page, Problem> {
             p.none {
                 "There are no dependencies. "
                 code { "rail dependency put payment-gateway --max-leased 50" }
-                " makes one: queues that name it stop while it is down, and no attempt is lost."
+                " creates one: queues that use it pause while it is down, without using up attempts."
             }
         } @else { (ui::table("Dependencies", &head, &rows)) (sheet.links(&look.url("/dependencies", []))) }
     };
@@ -80,7 +80,7 @@ pub(crate) async fn one(look: Look, named: Named) -> Result<Page, Problem> {
     let (breaker, settings, object) = (&info.breaker, &info.settings, [("name", name)]);
     let head = html! {
         div.buttons.actions {
-            @if breaker.state != BreakerState::Closed { (Verb::CloseBreaker.link(&look, "Close the breaker", object)) }
+            @if breaker.state != BreakerState::Closed { (Verb::CloseBreaker.link(&look, "Close the circuit breaker", object)) }
             @if breaker.state != BreakerState::Open || !breaker.by_hand {
                 (Verb::OpenBreaker.link(&look, "Take it out of service", object))
             }
@@ -96,19 +96,19 @@ pub(crate) async fn one(look: Look, named: Named) -> Result<Page, Problem> {
     let live = html! {
         (facts([
             ("State", Some(html! { (state(breaker)) " " @if let Some(at) = breaker.since { (since(at, look.now)) } })),
-            ("Why", (breaker.state != BreakerState::Closed).then(|| reason(breaker))),
+            ("Reason", (breaker.state != BreakerState::Closed).then(|| reason(breaker))),
             ("Changed by", breaker.by_hand.then(|| html! { (clip(&breaker.author, 60)) })),
             ("Next probe", breaker.next_probe_at.map(|at| when(at, look.now))),
-            ("Has gone down", Some(html! { (count(breaker.opened, "time")) })),
+            ("Times opened", Some(html! { (count(breaker.opened, "time")) })),
             ("Leases now", Some(html! { (number(info.leased)) })),
-            ("Most leases at one time", limit(settings.max_leased)),
+            ("Max leases", limit(settings.max_leased)),
             (
-                "Most deliveries",
-                settings.rate.filter(|rate| *rate > 0.0).map(|most| html! { (rate(most)) " a second" })
+                "Rate limit",
+                settings.rate.filter(|rate| *rate > 0.0).map(|most| html! { (rate(most)) " per second" })
             ),
             ("Burst", limit(settings.burst)),
             ("Opens after", settings.breaker_signals.map(|signals| html! {
-                @if signals == 0 { "never by itself" } @else {
+                @if signals == 0 { "never automatically" } @else {
                     (count(signals.into(), "signal")) " within "
                     (settings.breaker_window.map(short).unwrap_or_default())
                 }
@@ -116,9 +116,9 @@ pub(crate) async fn one(look: Look, named: Named) -> Result<Page, Problem> {
             ("Created", Some(html! { (stamp(info.created_at)) })),
         ]))
         section {
-            h2 { "Queues that need it" }
+            h2 { "Queues that use it" }
             @if info.queue_names.is_empty() {
-                p.none { "No queue names it." }
+                p.none { "No queue uses it." }
             }
             ul.names {
                 @for queue in &info.queue_names {

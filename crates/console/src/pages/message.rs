@@ -63,7 +63,7 @@ fn actions(look: &Look, info: &MessageInfo) -> Markup {
             @if dead_letter.is_some() {
                 a.button href=(
                     look.url("/dead-letters/redrive", [("queue", queue.as_str()), ("message", id)])
-                ) { "Move it back" }
+                ) { "Redrive it" }
             }
             @if info.state == Some(MessageState::Delayed) { (Verb::DeliverNow.link(look, "Deliver it now", object)) }
             @if info.state != Some(MessageState::Leased) && info.saga.is_none() {
@@ -113,7 +113,7 @@ fn message(look: &Look, info: &MessageInfo) -> Markup {
     html! {
         (facts([
             ("Where", Some(html! { a href=(look.queue(queue)) { (queue) } " " (state) })),
-            ("Came", Some(ago(*enqueued_at, look.now))),
+            ("Enqueued", Some(ago(*enqueued_at, look.now))),
             ("Ready", info.available_at.map(|at| when(at, look.now))),
             (
                 "Worker",
@@ -122,7 +122,7 @@ fn message(look: &Look, info: &MessageInfo) -> Markup {
                     (short(lease.remaining))
                 })
             ),
-            ("Died", dead_letter.as_ref().map(|dead| html! {
+            ("Dead-lettered", dead_letter.as_ref().map(|dead| html! {
                 (
                     ago(dead.dead_lettered_at, look.now)
                 ) " in " a href=(look.queue(&dead.source_queue)) { (dead.source_queue) }
@@ -154,7 +154,7 @@ fn message(look: &Look, info: &MessageInfo) -> Markup {
                 })
             ),
             (
-                "Came back",
+                "Redriven",
                 (info.redrives > 0).then(|| html! { (count(info.redrives.into(), "time")) " from a dead-letter queue" })
             ),
             ("Expires", info.expires_at.map(|at| when(at, look.now))),

@@ -115,8 +115,8 @@ fn page(look: &Look, seen: &Seen) -> Markup {
     html! {
         section.needs aria-labelledby="needs" {
             h2 #needs {
-                @if needs.is_empty() { "Nothing needs a person" } @else {
-                    "What needs a person "
+                @if needs.is_empty() { "Nothing needs attention" } @else {
+                    "Needs attention "
                     span.count { (needs.len()) }
                 }
             }
@@ -172,9 +172,9 @@ fn figures(seen: &Seen, rows: &[&QueueRow]) -> Markup {
         dl.figures {
             (ui::figure("Ready", &number(sum(|row| row.ready)), ""))
             (ui::figure("With workers", &number(sum(|row| row.leased)), ""))
-            (ui::figure("Come each second", &each_second(|rates| rates.arrive), ""))
-            (ui::figure("Leave each second", &each_second(|rates| rates.finish), ""))
-            @if let Ok(unfinished) = unfinished { (ui::figure("Sagas on their way", &number(unfinished), "")) }
+            (ui::figure("In per second", &each_second(|rates| rates.arrive), ""))
+            (ui::figure("Out per second", &each_second(|rates| rates.finish), ""))
+            @if let Ok(unfinished) = unfinished { (ui::figure("Sagas in progress", &number(unfinished), "")) }
         }
     }
 }
@@ -250,7 +250,7 @@ fn cluster(look: &Look, seen: &Seen) -> Vec<Need> {
     if !down.is_empty() {
         let what = html! {
             (are(down.len(), "node"))
-            " down. The others go on while they are a majority"
+            " down. The others keep serving while they form a majority"
         };
         needs.push(Need::new("bad", what, &down, name, link.clone()));
     }
@@ -272,7 +272,7 @@ fn breakers(look: &Look, seen: &Seen) -> Option<Need> {
         html! {
             a href=(look.url("/dependency", [("name", info.name.as_str())])) { (info.name) }
             @if let Some(at) = breaker.since { " " (since(at, look.now)) }
-            @if breaker.by_hand { ", by hand: " (why("", &breaker.reason)) } @else {
+            @if breaker.by_hand { ", manually: " (why("", &breaker.reason)) } @else {
                 ": "
                 (why(&breaker.code, &breaker.text))
             }
@@ -340,7 +340,7 @@ fn dead_letters(look: &Look, seen: &Seen) -> Vec<Need> {
             a href=(url) { (queue) }
         };
         let help = match running(queue) {
-            true => ui::chip("busy", "on their way"),
+            true => ui::chip("busy", "in progress"),
             false => button(&url, "See the causes"),
         };
         Need::new("bad", what, &causes, line, help)
@@ -383,7 +383,7 @@ fn stuck_groups(look: &Look, rows: &[&QueueRow]) -> Option<Need> {
         }
     };
     let what = html! {
-        "Groups wait until a person has dealt with a dead letter"
+        "Groups are blocked until their dead letter is resolved"
     };
     (!stuck.is_empty()).then(|| Need::new("bad", what, &stuck, line, html! {}))
 }
@@ -415,16 +415,16 @@ fn late(look: &Look, rows: &[&QueueRow]) -> Option<Need> {
             a href=(look.queue(&row.name)) { (row.name) }
             " for "
             (row.oldest.map(short).unwrap_or_default())
-            @if !row.goal.is_zero() { ", the goal is " (short(row.goal)) }
+            @if !row.goal.is_zero() { ", the SLO is " (short(row.goal)) }
             ", "
             (number(row.ready))
             " ready"
-            @if is_idle { ", and no worker seems to be there" }
+            @if is_idle { ", and no worker appears to be connected" }
         }
     };
     let class = if late.iter().any(|row| !row.goal.is_zero()) { "bad" } else { "warn" };
     let what = html! {
-        "Messages wait for too long in "
+        "Messages are waiting too long in "
         (count(late.len() as u64, "queue"))
     };
     let help = button(&look.url("/queues", [("sort", "oldest")]), "See the slowest queues");
@@ -500,7 +500,7 @@ mod tests {
     #[tokio::test]
     async fn a_calm_cluster_says_so_and_an_empty_one_says_how_to_begin() {
         let text = page(&look(), &seen(&[true; 3], vec![row("orders")])).into_string();
-        assert!(text.contains("Nothing needs a person") && !text.contains("first message"), "{text}");
+        assert!(text.contains("Nothing needs attention") && !text.contains("first message"), "{text}");
         let text = page(&look(), &seen(&[true], Vec::new())).into_string();
         assert!(text.contains("Send the first message"), "{text}");
     }
@@ -526,11 +526,11 @@ mod tests {
             "rail-1",
             "1 saga is stuck",
             "o-7001",
-            "Groups wait until",
+            "Groups are blocked until",
             "1 queue is nearly full",
             "95 of 100 messages",
-            "Messages wait for too long in 1 queue",
-            "for 1h, the goal is 1m",
+            "Messages are waiting too long in 1 queue",
+            "for 1h, the SLO is 1m",
             "1 queue is paused",
             "INC-42",
         ];

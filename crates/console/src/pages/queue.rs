@@ -66,7 +66,7 @@ pub(crate) async fn show(look: Look, asked: Asked) -> Result<Page, Problem> {
         html! {
             @match &page {
                 Ok(page) => (messages(&look, &info, state, &asked, page)),
-                Err(denied) => p.none { "You do not see the messages: " (denied) },
+                Err(denied) => p.none { "The messages cannot be shown: " (denied) },
             }
             (settings(&look, &info))
         }
@@ -105,7 +105,7 @@ fn live(look: &Look, info: &QueueInfo, points: &[Point]) -> Markup {
             (ui::figure("Ready", &number(stats.ready), ""))
             (ui::figure("With workers", &number(stats.leased), ""))
             (ui::figure("Delayed", &number(stats.delayed), ""))
-            (ui::figure("Wait for their group", &number(stats.blocked), ""))
+            (ui::figure("Blocked by their group", &number(stats.blocked), ""))
             (ui::figure(
                 "Oldest ready",
                 &stats.oldest_ready_age.map_or_else(|| "–".to_owned(), short),
@@ -127,15 +127,15 @@ fn live(look: &Look, info: &QueueInfo, points: &[Point]) -> Markup {
                 (number(stats.failed)) " failed, "
                 (number(stats.redelivered)) " delivered again, " (number(stats.leases_expired)) " leases expired"
             })),
-            ("Duplicates left out", (stats.duplicates > 0).then(|| html! { (number(stats.duplicates)) })),
+            ("Duplicates skipped", (stats.duplicates > 0).then(|| html! { (number(stats.duplicates)) })),
             (
-                "Groups that wait for a dead letter",
+                "Groups blocked by a dead letter",
                 (stats.groups_blocked > 0).then(|| html! { (number(stats.groups_blocked)) })
             ),
             ("Size", Some(html! { (size(stats.bytes)) })),
             (
                 "Workers finish",
-                stats.rate.map(|rate| html! { (crate::text::rate(rate)) " a second while there is work" })
+                stats.rate.map(|rate| html! { (crate::text::rate(rate)) " per second while there is work" })
             ),
         ]))
     }
@@ -175,7 +175,7 @@ fn held(look: &Look, limit: &DeliveryLimit) -> Markup {
         @match limit.kind {
             LimitKind::Breaker => {
                 strong { "Held back" }
-                ": the breaker of "
+                ": the circuit breaker of "
                 (dependency)
                 " is not closed"
             }
@@ -227,7 +227,7 @@ fn messages(look: &Look, info: &QueueInfo, state: MessageState, asked: &Asked, p
                 }
             }
             details.only open[is_filtered] {
-                summary { "Only some of them" }
+                summary { "Filter" }
                 form.filter action="/queue#messages" {
                     (look.hidden_namespace())
                     input type="hidden" name="name" value=(info.name);
@@ -243,12 +243,12 @@ fn messages(look: &Look, info: &QueueInfo, state: MessageState, asked: &Asked, p
                 p.none {
                     "No message is "
                     (state.as_str())
-                    @if page.next.is_some() { " on this part of the list" }
+                    @if page.next.is_some() { " on this page" }
                     "."
                 }
             } @else {
                 (list(look, state, &page.messages))
-                p.sum { "As of " (stamp(look.now)) ". Looking at a message does not take it from the queue." }
+                p.sum { "As of " (stamp(look.now)) ". Viewing a message does not remove it from the queue." }
             }
             @if let Some(next) = &page.next {
                 nav.pages {
@@ -268,7 +268,7 @@ fn list(look: &Look, state: MessageState, messages: &[MessageInfo]) -> Markup {
             @match state {
                 MessageState::Leased => "Worker",
                 MessageState::Delayed => "Ready",
-                MessageState::Ready | MessageState::Blocked => "Came",
+                MessageState::Ready | MessageState::Blocked => "Enqueued",
             }
         }
         th.n scope="col" { "Failures" }
@@ -373,7 +373,7 @@ fn settings(look: &Look, info: &QueueInfo) -> Markup {
         rate.filter(|rate| *rate > 0.0).map(|rate| {
             html! {
                 (crate::text::rate(rate))
-                " a second"
+                " per second"
             }
         })
     };
@@ -395,11 +395,11 @@ fn settings(look: &Look, info: &QueueInfo) -> Markup {
             h2 { "Settings" }
             (facts([
                 ("Owner", owner.as_deref().and_then(some)),
-                ("What to do when it alarms", runbook),
-                ("Goal for the oldest message", time(age_slo, "none")),
-                ("Most messages", limit(max_depth, "no limit")),
+                ("Runbook", runbook),
+                ("SLO for the oldest message", time(age_slo, "none")),
+                ("Max messages", limit(max_depth, "no limit")),
                 (
-                    "Most bytes",
+                    "Max bytes",
                     max_bytes.map(|bytes| if bytes == 0 { html! { "no limit" } } else { html! { (size(bytes)) } })
                 ),
                 ("Longest wait for a worker", time(max_wait, "no limit")),
@@ -424,7 +424,7 @@ fn settings(look: &Look, info: &QueueInfo) -> Markup {
                         |(base, cap)| html! { "from " (short(base)) " to " (short(cap)) }
                     )
                 ),
-                ("When the attempts are used up", on_exhausted.map(|choice| words(choice.as_str()))),
+                ("When attempts are exhausted", on_exhausted.map(|choice| words(choice.as_str()))),
                 (
                     "Dead-letter queue",
                     dead_letter_queue.as_deref().filter(|name| !name.is_empty()).map(
@@ -432,17 +432,17 @@ fn settings(look: &Look, info: &QueueInfo) -> Markup {
                     )
                 ),
                 ("When a message of a group fails", on_group_failure.map(|choice| words(choice.as_str()))),
-                ("Time to live", time(ttl, "for ever")),
+                ("Time to live", time(ttl, "forever")),
                 ("Expired messages", on_expired.map(|choice| words(choice.as_str()))),
                 ("Dedup ids are remembered", time(dedup_window, "not at all")),
                 ("Outcomes are kept", time(outcome_retention, "not at all")),
-                ("Needs", dependencies.as_ref().filter(|names| !names.is_empty()).map(|names| html! {
+                ("Dependencies", dependencies.as_ref().filter(|names| !names.is_empty()).map(|names| html! {
                     @for name in names { a href=(look.url("/dependency", [("name", name.as_str())])) { (name) } " " }
                 })),
-                ("Most leases at one time", limit(max_leased, "no limit")),
-                ("Most deliveries", a_second(dispatch_rate)),
+                ("Max leases", limit(max_leased, "no limit")),
+                ("Rate limit", a_second(dispatch_rate)),
                 ("Burst", dispatch_burst.filter(|burst| *burst > 0).map(|burst| html! { (count(burst, "message")) })),
-                ("Held at most", time(max_hold, "no limit")),
+                ("Max hold", time(max_hold, "no limit")),
                 ("Created", Some(html! { (stamp(info.created_at)) })),
             ]))
             (crate::rail::same(look, "queue show", &[&info.name]))

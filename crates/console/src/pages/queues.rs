@@ -44,9 +44,9 @@ pub(crate) async fn show(look: Look, asked: Asked) -> Result<Page, Problem> {
                 select name="only" {
                     @for (value, text) in [
                         ("", "all queues"),
-                        ("stopped", "those that are stopped"),
-                        ("dead", "those with dead letters"),
-                        ("full", "those with messages")
+                        ("stopped", "stopped queues"),
+                        ("dead", "queues with dead letters"),
+                        ("full", "queues with messages")
                     ] {
                         option value=(value) selected[asked.only == value] { (text) }
                     }
@@ -59,7 +59,7 @@ pub(crate) async fn show(look: Look, asked: Asked) -> Result<Page, Problem> {
     let live = html! {
         @if !all.iter().any(|row| row.namespace == look.namespace) { (super::overview::first_steps()) } @else if rows.is_empty() {
             p.none {
-                "No queue is like this. "
+                "No queue matches. "
                 a href=(look.url("/queues", [])) { "Show all queues" }
             }
         } @else {

@@ -65,10 +65,10 @@ impl Asked {
         if !self.to.is_empty() {
             call = call.to(&self.to);
         }
-        if let Some(rate) = figure("the messages a second", &self.rate)? {
+        if let Some(rate) = figure("the rate", &self.rate)? {
             call = call.rate(rate);
         }
-        if let Some(max) = figure("the most messages", &self.max)? {
+        if let Some(max) = figure("the maximum number of messages", &self.max)? {
             call = call.max(max);
         }
         Ok(call)
@@ -110,7 +110,7 @@ impl Asked {
                 }
                 (look.hidden_namespace())
                 @if let Some(count) = &count {
-                    (counted(count, figure("the most messages", &self.max).ok().flatten(), is_discard))
+                    (counted(count, figure("the maximum number of messages", &self.max).ok().flatten(), is_discard))
                     input type="hidden" name="last" value=(count.last_sequence);
                 }
                 @if !self.code.is_empty() {
@@ -122,13 +122,13 @@ impl Asked {
                                 "/dead-letters/redrive",
                                 [("queue", self.queue.as_str()), ("discard", &self.discard)]
                             )
-                        ) { "Take all codes" }
+                        ) { "Include all codes" }
                     }
                 }
                 @if self.message.is_empty() {
                     div.row {
                         label {
-                            "Most a second"
+                            "Max per second"
                             input
                                 name="rate"
                                 value=(self.rate)
@@ -139,7 +139,7 @@ impl Asked {
                                 data-option="rate";
                         }
                         label {
-                            "Most in all"
+                            "Max messages"
                             input
                                 name="max"
                                 value=(self.max)
@@ -150,7 +150,7 @@ impl Asked {
                                 data-option="max";
                         }
                     }
-                    p.text { "Try ten first if you are not sure that the cause is gone." }
+                    p.text { "Try ten first if you are not sure that the cause is fixed." }
                 }
                 @if !is_discard {
                     label {
@@ -172,7 +172,7 @@ impl Asked {
                             formmethod="post"
                             formaction=(look.url("/dead-letters/redrive", []))
                         {
-                            @if is_discard { "Delete them for good" } @else { "Move them" }
+                            @if is_discard { "Delete them permanently" } @else { "Redrive them" }
                         }
                     }
                     a.button href=(back) { "Back" }
@@ -183,7 +183,7 @@ impl Asked {
         let title = if is_discard {
             format!("Delete dead letters of {}?", self.queue)
         } else {
-            format!("Move dead letters of {} back?", self.queue)
+            format!("Redrive dead letters of {}?", self.queue)
         };
         Page { title, tab: Tab::DeadLetters, head, ..Page::default() }
     }
@@ -198,14 +198,14 @@ fn counted(found: &RedriveCount, max: Option<u64>, is_discard: bool) -> Markup {
         (queue_missing, "its queue does not exist"),
         (queue_closed, "its queue is closed"),
         (superseded, "the producer has sent the work again"),
-        (redriven_too_often, "it has come back too often already"),
+        (redriven_too_often, "it has been redriven too many times"),
         (group_failed, "an earlier message of its group has failed again"),
         (too_large, "it is too large for its queue"),
     ];
     html! {
         p.counted {
             strong { (count(max.map_or(found.messages, |max| max.min(found.messages)), "message")) }
-            @if is_discard { " would be deleted." } @else { " would go. Workers get them at once." }
+            @if is_discard { " would be deleted." } @else { " would be redriven. Workers get them immediately." }
         }
         @if found.stayed.total() > 0 {
             ul {

@@ -74,7 +74,7 @@ pub(crate) async fn show(look: Look, asked: Asked) -> Result<Page, Problem> {
         html! {}
     } else if let Some(denied) = denied {
         html! {
-            p.none { "You do not see its input and outputs: " (denied) }
+            p.none { "Its input and outputs cannot be shown: " (denied) }
         }
     } else {
         payloads(&look, &saga)
@@ -117,14 +117,14 @@ fn live(look: &Look, saga: &SagaInfo, plan: &[Plan]) -> Markup {
         div.columns {
             section {
                 h2 { "Steps" }
-                div.graph tabindex="0" role="region" aria-label="The steps as a picture" {
+                div.graph tabindex="0" role="region" aria-label="Diagram of the steps" {
                     (graph::picture(&saga.steps, plan, saga.phase == Phase::Compensating, look.now))
                 }
             }
             section {
-                h2 { "What has happened" }
+                h2 { "Timeline" }
                 @if saga.events_dropped > 0 {
-                    p.text { (count(saga.events_dropped, "older event")) " are not kept any more." }
+                    p.text { (count(saga.events_dropped, "older event")) " are no longer kept." }
                 }
                 (timeline(saga))
             }
@@ -219,7 +219,7 @@ fn waits(look: &Look, saga: &SagaInfo) -> Markup {
 fn who(look: &Look, saga: &SagaInfo, step: &StepStatus) -> Markup {
     html! {
         @if step.state == StepState::Stuck {
-            "a person"
+            "an operator"
             @if !saga.owner.is_empty() { " of " (clip(&saga.owner, 60)) }
         } @else if let Some(at) = step.wait_until {
             "the end of the pause " (when(at, look.now)) ": "
@@ -237,10 +237,10 @@ fn help(look: &Look, saga: &SagaInfo, step: &StepStatus, undo: bool) -> Markup {
     html! {
         @if step.wait_until.is_none() && step.lease.is_none() {
             @if step.state == StepState::Stuck || step.next_attempt_at.is_some() {
-                (Verb::RetryStep.link(look, "Try again", object()))
+                (Verb::RetryStep.link(look, "Retry", object()))
             }
-            (Verb::CompleteStep.link(look, "It is done", object()))
-            (Verb::FailStep.link(look, "It will not be done", object()))
+            (Verb::CompleteStep.link(look, "Mark as done", object()))
+            (Verb::FailStep.link(look, "Mark as failed", object()))
         }
     }
 }
@@ -254,7 +254,7 @@ pub(super) fn why_stuck(saga: &SagaInfo, step: &StepStatus) -> Markup {
         },
         Some(event) => why(&event.code, &event.text),
         None => html! {
-            "Its event is not kept any more."
+            "Its event is no longer kept."
         },
     }
 }
@@ -271,8 +271,8 @@ fn told(event: &SagaEvent) -> (&'static str, &'static str, &'static str) {
         "step_early" => ("", " was answered before it was reached", ""),
         "undo_started" => ("The undo of ", " started", "warn"),
         "undone" => ("", " is undone", "warn"),
-        "stuck" => ("", " needs a person", "bad"),
-        "retried" => ("", " was tried again by hand", ""),
+        "stuck" => ("", " needs attention", "bad"),
+        "retried" => ("", " was retried manually", ""),
         "given_up" => ("", " was given up", "bad"),
         "cancelled" => ("The saga was cancelled", "", "warn"),
         "deadline" => ("The saga reached its deadline", "", "bad"),

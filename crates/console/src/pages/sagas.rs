@@ -42,7 +42,7 @@ pub(crate) fn phase(saga: &SagaInfo) -> Markup {
     };
     html! {
         (chip(class, saga.phase.as_str()))
-        @if saga.steps.iter().any(|step| step.state == StepState::Stuck) { " " (chip("bad", "needs a person")) }
+        @if saga.steps.iter().any(|step| step.state == StepState::Stuck) { " " (chip("bad", "needs attention")) }
         @if saga.shadow { " " (chip("", "shadow")) }
         @if saga.given_up > 0 { " " (chip("bad", &format!("{} given up", saga.given_up))) }
     }
@@ -90,14 +90,14 @@ pub(crate) async fn show(look: Look, asked: Asked) -> Result<Page, Problem> {
                     option value=(phase.as_str()) selected[phase.as_str() == asked.phase] { (phase.as_str()) }
                 }
             } }
-            label { "In it for at least" select name="older" {
+            label { "In this phase for at least" select name="older" {
                 @for (minutes, text) in [("", "any time"), ("5", "5 minutes"), ("60", "1 hour"), ("1440", "1 day")] {
                     option value=(minutes) selected[minutes == asked.older] { (text) }
                 }
             } }
             label { "Id or search key" input type="search" name="key" value=(asked.key) maxlength="256"; }
             label.check {
-                input type="checkbox" name="stuck" value="1" checked[!asked.stuck.is_empty()]; "needs a person"
+                input type="checkbox" name="stuck" value="1" checked[!asked.stuck.is_empty()]; "needs attention"
             }
             button { "Show" }
         }
@@ -122,7 +122,7 @@ pub(crate) async fn show(look: Look, asked: Asked) -> Result<Page, Problem> {
                 " starts one."
             }
         } @else if page.sagas.is_empty() {
-            p.none { "No saga is like this." }
+            p.none { "No saga matches." }
         } @else { (list(&look, &page.sagas)) }
         nav.pages {
             @if !asked.after.is_empty() {
@@ -136,7 +136,7 @@ pub(crate) async fn show(look: Look, asked: Asked) -> Result<Page, Problem> {
     };
     let rest = html! {
         @if !asked.stuck.is_empty() && !asked.definition.is_empty() {
-            h2 { "If the cause is gone for all of them, try each stuck step again" }
+            h2 { "If the cause is fixed for all of them, retry every stuck step" }
             (rail::shown(&rail::command(&look, "saga retry", &[&asked.definition], "--all --reason WHY"), ""))
         }
     };
@@ -175,7 +175,7 @@ pub(crate) fn list(look: &Look, sagas: &[SagaInfo]) -> Markup {
 fn by_definition(look: &Look, definitions: &[DefinitionInfo]) -> Markup {
     let head = html! {
         th scope="col" { "Definition" }
-        th.n scope="col" { "On their way" }
+        th.n scope="col" { "In progress" }
         th.n scope="col" { "Stuck" }
         th.n.w scope="col" { "Completed" }
         th.n.w scope="col" { "Undone" }

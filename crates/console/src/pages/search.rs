@@ -65,7 +65,7 @@ fn page(look: &Look, text: &str, hits: &Hits) -> Markup {
         @if sagas.is_empty() && messages.is_empty() && finished.is_empty() && queues.is_empty() {
             p.none { "Nothing has this id, dedup id, group, search key or name: " code { (clip(text, 256)) } }
             p {
-                "Ids must be complete. Look also for "
+                "Ids must be complete. You can also browse "
                 a href=(look.url("/sagas", [])) { "sagas by phase and age" }
                 ", or "
                 a href=(look.url("/dead-letters", [])) { "dead letters by cause" }

@@ -57,7 +57,7 @@ pub(crate) async fn list(look: Look, asked: Asked) -> Result<Page, Problem> {
             p.none {
                 "There are no singletons. "
                 code { "rail singleton run nightly -- ./report" }
-                " runs a command on one of many machines."
+                " runs a command on one machine at a time."
             }
         } @else { (ui::table("Singletons", &head, &rows)) (sheet.links(&look.url("/singletons", []))) }
     };

@@ -41,7 +41,7 @@ pub(crate) async fn list(look: Look, asked: Asked) -> Result<Page, Problem> {
             p.none {
                 "There are no topics. "
                 code { "rail topic subscribe order-events billing" }
-                " makes one, and gives the queue "
+                " creates one, and gives the queue "
                 code { "billing" }
                 " its events."
             }
@@ -75,13 +75,13 @@ pub(crate) async fn one(look: Look, named: Named) -> Result<Page, Problem> {
         dl.figures {
             (ui::figure("Events", &number(stats.published), ""))
             (ui::figure("Copies", &number(stats.copies), ""))
-            (ui::figure("Duplicates left out", &number(stats.duplicates), ""))
+            (ui::figure("Duplicates skipped", &number(stats.duplicates), ""))
             (ui::figure("Refused", &number(stats.refused), if stats.refused > 0 { "bad" } else { "" }))
         }
         section {
             h2 { "Subscriptions" }
             @if subscriptions.is_empty() {
-                p.none { "Nobody is subscribed, so its events go nowhere." }
+                p.none { "There are no subscriptions, so its events go nowhere." }
             } @else { (ui::table("Subscriptions", &head, &rows)) }
         }
         (facts([

@@ -95,7 +95,7 @@ fn plain(html: &str) -> String {
 
 /// Each command that a page shows is one that `rail` knows. Most of them change something, or ask first; any answer will do.
 fn commands_are_understood<'a>(site: &Site, pages: impl Iterator<Item = &'a String>) {
-    let shown = pages.flat_map(|text| text.split("The same in a terminal</span>").skip(1));
+    let shown = pages.flat_map(|text| text.split("Equivalent command</span>").skip(1));
     let shown = shown.filter_map(|rest| rest.split_once('>')?.1.split("</code>").next());
     let commands: BTreeSet<String> = shown.map(plain).collect();
     assert!(commands.len() > 20, "{commands:#?}");
@@ -132,7 +132,7 @@ async fn dead_letters_are_counted_by_cause_and_go_back() {
     let site = Site::open().await;
     fill(&site.client).await;
     let (_, text) = site.get("/dead-letters/redrive?queue=payments.dlq&code=GATEWAY%26503").await;
-    assert!(text.contains("<strong>1 message</strong> would go"), "{text}");
+    assert!(text.contains("<strong>1 message</strong> would be redriven"), "{text}");
     assert!(
         text.contains("rail dlq redrive payments.dlq --code &#39;GATEWAY&amp;503&#39;")
             || text.contains("--code 'GATEWAY&amp;503'"),
@@ -176,7 +176,7 @@ async fn a_stuck_saga_is_marked_in_its_list_and_the_first_page_says_why() {
     let (_, first) = site.get("/").await;
     assert!(first.split_once(". At hold: ").is_some_and(|(_, why)| why.contains("CARD_EXPIRED")), "{first}");
     let (_, list) = site.get("/sagas").await;
-    assert!(list.contains("needs a person</span>"), "{list}");
+    assert!(list.contains("needs attention</span>"), "{list}");
 }
 
 #[tokio::test]
@@ -217,7 +217,7 @@ async fn without_a_node_the_page_says_so() {
     let router = site::router(&format!("127.0.0.1:{port}"));
     let (status, text) = site::get(router, "/queues").await;
     assert_eq!(status, StatusCode::SERVICE_UNAVAILABLE);
-    assert!(text.contains("The cluster does not answer now") && text.contains("nothing happened"), "{text}");
+    assert!(text.contains("The cluster is not responding") && text.contains("nothing happened"), "{text}");
 }
 
 #[tokio::test]
@@ -264,7 +264,7 @@ async fn with_the_keyboard_alone_an_order_is_found_and_dead_letters_go_back() {
         browser.open(&format!("http://{address}/"));
         browser.until("document.getElementById('state').textContent.startsWith('Live')");
         // The first stop leads past the navigation.
-        browser.tab_to("Skip to the page");
+        browser.tab_to("Skip to content");
         browser.press("Enter");
         browser.until("document.activeElement.id === 'main'");
         browser.keys("/9001");
@@ -273,15 +273,15 @@ async fn with_the_keyboard_alone_an_order_is_found_and_dead_letters_go_back() {
         browser.tab_to("Dead letters 1");
         browser.press("Enter");
         browser.until("document.title.startsWith('Dead letters') && document.readyState === 'complete'");
-        browser.tab_to("Move back");
+        browser.tab_to("Redrive");
         browser.press("Enter");
-        browser.until("document.title.startsWith('Move dead letters') && document.readyState === 'complete'");
-        browser.tab_to("Why (optional)");
+        browser.until("document.title.startsWith('Redrive dead letters') && document.readyState === 'complete'");
+        browser.tab_to("Reason (optional)");
         browser.keys("it's up again");
         browser.until("document.querySelector('.command code').textContent.endsWith(`--reason 'it'\\\\''s up again'`)");
-        browser.tab_to("Move them");
+        browser.tab_to("Redrive them");
         browser.press("Enter");
-        browser.until("document.querySelector('[role=status]')?.textContent.includes('on their way back')");
+        browser.until("document.querySelector('[role=status]')?.textContent.includes('being redriven')");
         assert_eq!(browser.complaints(), Vec::<String>::new());
     });
     looked.await.expect("the browser saw it");

@@ -26,7 +26,7 @@ impl Node {
     }
 
     fn whole<T: TryFrom<i128>>(&self, least: i128, most: i128) -> Result<T, Error> {
-        let wrong = || self.not(&format!("a whole number from {least} on"));
+        let wrong = || self.not(&format!("a whole number of at least {least}"));
         let number = match self.plain() {
             Some(Plain::Whole(number)) => number,
             // With a zero in front, YAML reads a whole number as a real one.

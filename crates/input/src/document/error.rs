@@ -105,7 +105,7 @@ impl de::Error for Error {
 
     fn invalid_value(got: Unexpected<'_>, expected: &dyn Expected) -> Self {
         if expected.to_string().contains("nonzero") {
-            return Self::new("expected a whole number from 1 on, but got 0".to_owned());
+            return Self::new("expected a whole number of at least 1, but got 0".to_owned());
         }
         Self::invalid_type(got, expected)
     }

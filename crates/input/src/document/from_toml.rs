@@ -26,7 +26,7 @@ fn cause(message: &str, rest: &str) -> String {
     } else if message.contains("duplicate key") {
         "this key is given twice".to_owned()
     } else if message.contains("must be quoted") || message.starts_with("invalid float") {
-        "this value is no number; put a text in quotes, as in \"30s\"".to_owned()
+        "this value is not a number; put text in quotes, as in \"30s\"".to_owned()
     } else {
         format!("this line is not: {message}")
     }

@@ -56,7 +56,7 @@ fn mistake(text: &str, error: &Error) -> Mistake {
     } else if let Some(line) = near(|line| line.trim_start().starts_with("//")) {
         return Mistake::new(line, "expected YAML, but this line begins with //; a comment begins with #");
     } else if matches!(error, Error::ExternalMessage { msg, .. } if msg.contains("mapping values are not allowed")) {
-        "a key is out of place here: see to the indentation, and put a text with a colon in quotes".to_owned()
+        "a key is out of place here: check the indentation, and put a text with a colon in quotes".to_owned()
     } else if let Error::ExternalMessage { msg, .. } = error {
         format!("this line is not: {msg}")
     } else if matches!(error, Error::UnknownAnchor { .. }) {

@@ -81,9 +81,9 @@ impl Peering {
                 Round::Settled => {}
                 Round::NotYet(why) => {
                     if rounds == 0 {
-                        tracing::info!(name = self.member().name, why, "waits for a cluster");
+                        tracing::info!(name = self.member().name, why, "waiting for a cluster");
                     } else if rounds.is_multiple_of(TELL_EVERY) {
-                        tracing::warn!(name = self.member().name, why, "waits for a cluster");
+                        tracing::warn!(name = self.member().name, why, "waiting for a cluster");
                     }
                     rounds += 1;
                     // A promise or an invitation may arrive during the pause.
@@ -107,7 +107,7 @@ impl Peering {
         let identity =
             Identity { cluster: ClusterId(self.config().random.bytes()?), node: 1, incarnation: 0, was_member: false };
         self.keep(move |metadata| metadata.set_identity(identity)).await?;
-        tracing::info!(%identity, "founded a cluster of one node");
+        tracing::info!(%identity, "bootstrapped a single-node cluster");
         Ok(Round::Settled)
     }
 
@@ -126,16 +126,16 @@ impl Peering {
             promises = self.ask_promises(cluster).await;
         }
         if let Some(veto) = promises.veto {
-            tracing::info!(veto, "does not found a cluster, and asks to be let in");
+            tracing::info!(veto, "not bootstrapping a cluster; asking to join one");
             *may_found = false;
             self.keep(|metadata| metadata.set_founding(None)).await?;
             return Ok(Round::NotYet(veto));
         }
         if promises.granted.len() < self.config().peers.len() {
             return Ok(Round::NotYet(format!(
-                "expected all {} named peers to be there, so that a new cluster can be founded, but {} of them: {}. A peer that does \
-                 not answer may have the data of an earlier cluster: start it. If it is gone for good, leave it out of the list of \
-                 peers of all nodes",
+                "expected all {} named peers to be up, so that a new cluster can be bootstrapped, but {} of them: {}. A peer that does \
+                 not answer may have the data of an earlier cluster: start it. If it is permanently gone, remove it from the \
+                 peer list on all nodes",
                 self.config().peers.len(),
                 match promises.silent.len() {
                     1 => "one is missing".to_owned(),
@@ -146,7 +146,7 @@ impl Peering {
         }
         let identity = Identity { cluster, node: self.founding_id(), incarnation: 0, was_member: false };
         self.keep(move |metadata| metadata.set_identity(identity)).await?;
-        tracing::info!(%identity, voters = promises.granted.len(), "founds a cluster");
+        tracing::info!(%identity, voters = promises.granted.len(), "bootstrapping a cluster");
         Ok(Round::Settled)
     }
 
@@ -224,7 +224,7 @@ impl Peering {
                     Some(cluster) if node != 0 => {
                         let identity = Identity { cluster, node, incarnation: 0, was_member: false };
                         if self.give(identity).await? {
-                            tracing::info!(%identity, "joins a cluster");
+                            tracing::info!(%identity, "joining a cluster");
                         }
                         return Ok(Round::Settled);
                     }
@@ -288,7 +288,7 @@ impl Peering {
             let promises = self.ask_promises(cluster).await;
             if let Some(veto) = promises.veto {
                 return node.broken.report(format!(
-                    "expected all named peers to belong to cluster {cluster}, which this node founds, but {veto}; empty \
+                    "expected all named peers to belong to cluster {cluster}, which this node is bootstrapping, but {veto}; empty \
                      the data directory of this node, which holds nothing yet, and it joins the others"
                 ));
             }

@@ -47,7 +47,7 @@ pub enum ChangeError {
     #[error(transparent)]
     Denied(#[from] Denied),
     /// The change may have been made, or may still be made. The list of members shows it.
-    #[error("expected an outcome, but {0}; look at the members")]
+    #[error("expected an outcome, but {0}; check the members")]
     Unknown(String),
 }
 
@@ -225,7 +225,7 @@ impl Peering {
             Ok(to)
         } else {
             Err(ChangeError::Precondition(format!(
-                "expected node {to} to take over within {WAIT:?}, but it has not: see whether it is alive and caught up"
+                "expected node {to} to take over within {WAIT:?}, but it has not: check that it is alive and caught up"
             )))
         }
     }
@@ -299,7 +299,7 @@ async fn make(node: &RunningNode, change: MembershipChange) -> Result<(), Change
 
 fn changed(result: Result<(), MembershipChangeError>) -> Result<(), ChangeError> {
     result.map_err(|error| match error {
-        MembershipChangeError::NotLeader => ChangeError::NoLeader("this node does not lead any more".into()),
+        MembershipChangeError::NotLeader => ChangeError::NoLeader("this node is no longer the leader".into()),
         MembershipChangeError::Refused(why) => ChangeError::Precondition(why),
         MembershipChangeError::Unknown => ChangeError::Unknown("it was discarded or is still under way".into()),
     })

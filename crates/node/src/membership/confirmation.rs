@@ -56,7 +56,7 @@ impl Peering {
         match asked.await {
             Ok(Ok(confirmed)) => Ok(confirmed),
             Ok(Err(why)) => Err(Status::unavailable(format!(
-                "expected to reach the node that says hello where it says it is, but {why}: see to its --advertise-peer"
+                "expected to reach the connecting node at its advertised address, but {why}: check its --advertise-peer"
             ))),
             Err(_) => Err(Status::unavailable("this node is stopping")),
         }

@@ -225,8 +225,8 @@ impl IdentityCheck {
                 if answer.serves {
                     answers.revived = Some(format!(
                         "expected the majority of cluster {} to be lost, of which this disk was recovered as cluster {mine}, but \
-                         {} serves it: nothing had to be recovered. Empty the data directory, and the node joins it anew by \
-                         itself; what the disk held before the recovery is kept in its directory before-{}",
+                         {} serves it: nothing had to be recovered. Empty the data directory, and the node rejoins it \
+                         automatically; what the disk held before the recovery is kept in its directory before-{}",
                         recovery.from, answer.name, recovery.from
                     ));
                 }

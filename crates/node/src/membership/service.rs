@@ -18,7 +18,7 @@ fn check_protocol(protocol: u32) -> Result<(), Status> {
     }
     Err(Status::failed_precondition(format!(
         "expected version {PROTOCOL} of the protocol between peers, but got version {protocol}; upgrade one node at a \
-         time and let no version be left out"
+         time and do not skip a version"
     )))
 }
 
@@ -47,8 +47,8 @@ impl Peering {
             }
             return Ok(Some(format!(
                 "expected a disk of cluster {}, but {name} has one of cluster {}, which had lost its majority and was recovered \
-                 from the disk of its node {}: this one is of before and must not be used. Move its data directory aside, and \
-                 keep it until you know that nothing on it is missed; with an empty one the node joins by itself under a new id",
+                 from the disk of its node {}: this one predates the recovery and must not be used. Move its data directory aside, and \
+                 keep it until you are sure that nothing on it is needed; with an empty one the node joins automatically under a new id",
                 mine.cluster, recovery.from, recovery.node
             )));
         }
@@ -87,7 +87,7 @@ impl Peering {
         if node.leads() && theirs.node > given_out {
             return Ok(Some(format!(
                 "expected a node that was let in, but no id above {given_out} was ever given out, and {name} is node {}: empty \
-                 its data directory, and it joins by itself",
+                 its data directory, and it joins automatically",
                 theirs.node
             )));
         }
@@ -96,7 +96,7 @@ impl Peering {
         if was_member && node.leads() && !members.nodes.contains_key(&theirs.node) {
             return Ok(Some(format!(
                 "expected a member, but node {} ({name}) was removed from the cluster: empty its data directory, and it \
-                 joins anew by itself under a new id",
+                 rejoins automatically under a new id",
                 theirs.node
             )));
         }
@@ -136,7 +136,7 @@ impl Peering {
                     return Ok(Some(format!(
                         "expected start number {} of node {node} or a later one, but its disk says that this is number \
                          {}: the disk is a copy or was rolled back. Do not use it: empty the data directory, and the \
-                         node joins anew by itself under a new id",
+                         node rejoins automatically under a new id",
                         known.incarnation.saturating_add(1),
                         now.incarnation
                     )));
@@ -176,7 +176,7 @@ impl MemberService for Peering {
         if let Some(theirs) = &asked.identity {
             refusal = self.judge(&asked, theirs).await?;
             match (&refusal, self.node()) {
-                (Some(refusal), _) => tracing::warn!(node = theirs.node, refusal, "refuses a disk"),
+                (Some(refusal), _) => tracing::warn!(node = theirs.node, refusal, "refused a disk"),
                 (None, Ok(node)) => {
                     if let Some(member) = &asked.member {
                         node.peers.addresses.said(theirs.node, &member.peer_address, &node.members.borrow());
@@ -210,7 +210,7 @@ impl MemberService for Peering {
         let veto = |veto: String| Ok(Response::new(pb::PromiseResponse { granted: None, veto }));
         if asked.name != *name {
             return veto(format!(
-                "expected to be {}, as {founder} has it, but this is {name}: see to the list of peers",
+                "expected to be {}, as {founder} has it, but this is {name}: check the list of peers",
                 asked.name
             ));
         }
@@ -220,7 +220,9 @@ impl MemberService for Peering {
         let identity = Identity { cluster, node: asked.node, incarnation: 0, was_member: false };
         let founding = self.keep(|metadata| metadata.founding()).await.map_err(|error| kept(&error))?;
         if founding.is_some() && self.identity().is_none() {
-            return veto(format!("{name} is about to found a cluster itself: all nodes must have one list of peers"));
+            return veto(format!(
+                "{name} is about to bootstrap a cluster itself: all nodes must have one list of peers"
+            ));
         }
         if self.give(identity).await.map_err(|error| kept(&error))? {
             tracing::info!(%identity, founder, "promises to belong to a new cluster");
@@ -250,7 +252,7 @@ impl MemberService for Peering {
         if node.leads() {
             return match self.admit(node).await {
                 Ok((cluster, id)) => {
-                    tracing::info!(node = id, name = member.name, "admits a newcomer");
+                    tracing::info!(node = id, name = member.name, "admitting a new node");
                     Ok(Response::new(pb::JoinResponse {
                         cluster: cluster.0.to_vec().into(),
                         node: id,
@@ -269,7 +271,7 @@ impl MemberService for Peering {
                 }
             }
             Some(_) | None => not_now(format!(
-                "{} has data of a cluster without a leader: a majority of its voters must run. If their disks are lost for good, see \
+                "{} has data of a cluster without a leader: a majority of its voters must run. If their disks are permanently lost, see \
                  `rail cluster recover`",
                 self.member().name
             )),

@@ -73,8 +73,8 @@ fn lost(node: u64, acknowledged: Option<u64>, last: Option<u64>) -> String {
     let index = |index: Option<u64>| index.map_or("nothing".to_owned(), |index| format!("entry {index}"));
     format!(
         "expected the disk of node {node} to hold the log up to {}, which it has acknowledged, but it ends at {}: the \
-         disk was rolled back or is another one. Do not use it: empty the data directory, and the node joins anew by \
-         itself under a new id",
+         disk was rolled back or is another one. Do not use it: empty the data directory, and the node rejoins automatically \
+         under a new id",
         index(acknowledged),
         index(last)
     )

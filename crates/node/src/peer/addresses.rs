@@ -107,7 +107,7 @@ impl Addresses {
                         name = found.says.name,
                         found_at = found.at,
                         says = found.says.peer_address,
-                        "a member does not answer where it says that it is: see to its peers and advertise_peer"
+                        "a member does not answer at its advertised address: check its peers and advertise_peer"
                     );
                 }
             }

@@ -65,7 +65,7 @@ type Message = [u8; MESSAGE];
 pub(crate) enum Refusal {
     /// The other end is not a Ticketrail node.
     #[error(
-        "expected a Ticketrail node at the other end, but something else speaks there: see to the addresses of the peers"
+        "expected a Ticketrail node at the other end, but something else answers there: check the addresses of the peers"
     )]
     Stranger,
     /// The other end has another version of the handshake.
@@ -294,7 +294,7 @@ where
                 match proved {
                     Ok(io) => return Poll::Ready(Some(Ok(io))),
                     Err((whence, refusal)) => {
-                        warnings.refused(&whence, &refusal, "refuses a connection to the port for peers")
+                        warnings.refused(&whence, &refusal, "refused a connection to the peer port")
                     }
                 }
             }

@@ -285,9 +285,11 @@ fn log(BreakerChange { dependency, opened }: &BreakerChange) {
     let DependencyRef { namespace, name } = dependency;
     match opened {
         Some(Failure { code, text }) => {
-            tracing::warn!(%namespace, dependency = %name, %code, %text, "a breaker has opened: its queues wait for the dependency");
+            tracing::warn!(%namespace, dependency = %name, %code, %text, "a circuit breaker has opened: its queues wait for the dependency");
         }
-        None => tracing::info!(%namespace, dependency = %name, "a breaker has closed: its queues deliver again"),
+        None => {
+            tracing::info!(%namespace, dependency = %name, "a circuit breaker has closed: its queues deliver again")
+        }
     }
 }
 

@@ -86,7 +86,7 @@ pub(crate) enum MembershipChange {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum MembershipChangeError {
     /// This node does not lead.
-    #[error("this node does not lead")]
+    #[error("this node is not the leader")]
     NotLeader,
     /// Another change is in progress, or this one is not possible now.
     #[error("{0}")]

@@ -111,7 +111,7 @@ impl LogRetention {
         let Some(keep_after) = marks.purge_upto(now, held, keep) else { return };
         let step = Step::towards(keep_after, log.purged, log.snapshot);
         if let Some(upto) = step.purge {
-            tracing::debug!(upto, held, "purges the log");
+            tracing::debug!(upto, held, "purging the log");
             self.consensus.purge(upto).await;
         }
         if step.flush {

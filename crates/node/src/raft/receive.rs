@@ -55,7 +55,7 @@ impl Receiver {
         mut frames: Streaming<pb::SnapshotFrame>,
     ) -> Result<Staged, Status> {
         let Ok(_turn) = self.turn.try_acquire() else {
-            return Err(Status::resource_exhausted("expected no other snapshot on its way here, but there is one"));
+            return Err(Status::resource_exhausted("expected no other incoming snapshot, but there is one"));
         };
         let (header, Piece::Start(start)) = next(&messages.peers, &mut frames).await? else {
             return Err(Status::invalid_argument("expected the start of a snapshot, but got another piece of one"));
@@ -71,7 +71,7 @@ impl Receiver {
         }
         let files: Vec<StateFile> =
             start.files.into_iter().map(|file| StateFile { name: file.name, size: file.size }).collect();
-        tracing::info!(snapshot = %sent, files = files.len(), "receives a snapshot");
+        tracing::info!(snapshot = %sent, files = files.len(), "receiving a snapshot");
         let incoming = {
             let (store, files) = (self.store.clone(), files.clone());
             self.work.run(move || store.begin_incoming(&files)).await.map_err(|error| failed(&error))?

@@ -57,7 +57,7 @@ pub enum RecoverError {
     #[error(transparent)]
     State(#[from] StateError),
     /// A stored entry is damaged.
-    #[error("expected entry {index} to be whole, but {reason}: this disk cannot be recovered; take another one")]
+    #[error("expected entry {index} to be whole, but {reason}: this disk cannot be recovered; use another one")]
     Entry {
         /// The index of the entry.
         index: u64,

@@ -28,8 +28,9 @@ pub(crate) enum ReplayError {
     #[error(
         "expected the replay of entries {first} to {last} of Raft group {group} to give the state that this node had before it \
          stopped, but it gives another one: this version applies them differently than the one that ran here, or the machine \
-         is faulty. Nothing is lost, and the data directory is to be kept: start the version that ran here before, stop it in \
-         order (SIGTERM), and then upgrade. If that was this version, see docs/runbooks/upgrade-failed.md"
+         is faulty. Nothing is lost. Keep the data directory: start the version that ran here before, stop it gracefully \
+         (SIGTERM), and then upgrade. If that was this version, see \
+         https://github.com/ticketrail/ticketrail/blob/main/docs/runbooks/upgrade-failed.md"
     )]
     Differs { group: GroupId, first: u64, last: u64 },
     #[error("expected to apply entry {index}, but {reason}")]

@@ -80,7 +80,7 @@ impl Sender {
         let meta = meta(&checkpoint.applied()).map_err(SendError::Meta)?;
         let files = checkpoint.files()?;
         let bytes: u64 = files.iter().map(|file| file.size).sum();
-        tracing::info!(node = to, snapshot = %meta, files = files.len(), bytes, "sends a snapshot");
+        tracing::info!(node = to, snapshot = %meta, files = files.len(), bytes, "sending a snapshot");
 
         let (frames, outgoing) = mpsc::channel::<pb::SnapshotFrame>(CHUNKS);
         let frame = |piece| pb::SnapshotFrame { header: peers.header(to), piece: Some(piece) };

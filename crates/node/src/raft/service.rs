@@ -55,7 +55,7 @@ impl PeerMessages {
         if let Err(refusal) = &taken
             && self.warnings.is_new(&from.to_string(), self.peers.now())
         {
-            tracing::warn!(node = from, reason = refusal.message(), "refuses what a node says");
+            tracing::warn!(node = from, reason = refusal.message(), "rejected a message from a peer");
         }
         Ok((from, taken?))
     }

@@ -53,7 +53,7 @@ struct ApplyError {
 /// A committed entry that this version cannot read.
 #[derive(Debug, thiserror::Error)]
 #[error(
-    "{0}. Nothing is lost, and the data directory is to be kept: start this node with the newest version of Ticketrail that \
+    "{0}. Nothing is lost. Keep the data directory: start this node with the newest version of Ticketrail that \
      has run in this cluster"
 )]
 struct Unreadable(EntryError);

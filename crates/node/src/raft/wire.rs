@@ -25,7 +25,7 @@ pub(crate) enum WireError {
     #[error("expected {0} in a message between peers, but there is none that makes sense")]
     Lacks(&'static str),
     /// A committed entry must be applied. So an entry that this version cannot read is not stored.
-    #[error("{1}; entry {0} was not stored. Nothing is lost: see to it that all nodes run one version of Ticketrail")]
+    #[error("{1}; entry {0} was not stored. Nothing is lost: make sure that all nodes run one version of Ticketrail")]
     Unreadable(u64, EntryError),
 }
 

@@ -60,7 +60,7 @@ pub enum BackupError {
     Call(#[from] CallError),
     /// Other backups of this node are on their way.
     #[error(
-        "expected no other backup of this node on its way, but there is one: wait until it is complete, or ask another node"
+        "expected no other backup of this node in progress, but there is one: wait until it is complete, or ask another node"
     )]
     Busy,
     /// The checkpoint cannot be made or read. The live state is not affected.
@@ -107,7 +107,7 @@ impl RaftGroups {
             }
         }
         let bytes: u64 = files.iter().map(|file| file.size).sum();
-        tracing::info!(index = last.index, term = last.leader.term, files = files.len(), bytes, "begins a backup");
+        tracing::info!(index = last.index, term = last.leader.term, files = files.len(), bytes, "starting a backup");
         Ok(Backup {
             last: LogPosition { term: last.leader.term, index: last.index },
             time,

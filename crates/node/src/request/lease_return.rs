@@ -24,7 +24,7 @@ pub(crate) async fn run(shared: Arc<Shared>, mut stop: watch::Receiver<bool>) {
                 // The singleton was taken from its holder already.
                 Ok(_) | Err(CallError::Rejected(Rejection::SingletonLost(_) | Rejection::SingletonNotFound(_))) => {}
                 Err(error) => {
-                    tracing::warn!(%error, "leases of a receiver that has gone run out, which counts a failure");
+                    tracing::warn!(%error, "the leases of a disconnected receiver will expire, which counts as a failure");
                 }
             }
         }

@@ -190,7 +190,7 @@ async fn a_member_is_not_moved_by_a_hello_in_its_name() {
         request.identity = told.identity;
         request.member.as_mut().expect("a member").peer_address = "127.0.0.1:9".to_owned();
         let refused = said(line.members().hello(request).await);
-        assert!(refused.contains("expected to reach the node"), "{refused}");
+        assert!(refused.contains("expected to reach the connecting node"), "{refused}");
     }
     // The leader handles one request of a node after the other. If it had accepted the new address, it would have recorded
     // it before the new node gets its vote.

@@ -34,7 +34,7 @@ async fn the_relay_works_through_a_pooler_and_leaves_nothing_on_its_connections(
         shop.outbox(&[verb, "--database-url", &single]);
     }
     assert_eq!(traces().await, before);
-    assert!(!relay.stop().contains("tries again"));
+    assert!(!relay.stop().contains("retrying"));
 
     // It is seen at work also while it does not look for rows.
     shop.look.execute(ROW, &[&"orders", &"o-1", &"3"]).await.expect("a row");
@@ -132,7 +132,7 @@ async fn a_silent_database_is_given_up_and_its_relay_takes_no_singleton() {
     let shop = Shop::open("1").await;
     let closed = Firewall::start(&shop.database, "rail outbox").await;
     let relay = shop.relay("1h", &["--database-url", &format!("{} connect_timeout=1", closed.config())]);
-    relay.says("expected an answer of PostgreSQL within 1 s").await;
+    relay.says("expected an answer from PostgreSQL within 1 s").await;
     assert!(!relay.stop().contains("works under"));
 
     let firewall = Firewall::start(&shop.database, "count(*)").await;

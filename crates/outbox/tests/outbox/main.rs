@@ -335,7 +335,7 @@ fn get(address: &str) -> String {
 #[tokio::test]
 async fn the_lag_is_a_metric_and_grows_while_nothing_arrives() {
     let shop = Shop::open("1").await;
-    assert!(shop.outbox(&["install"]).stderr.ends_with(b"is there already, with shards: 1\n"));
+    assert!(shop.outbox(&["install"]).stderr.ends_with(b"already exists, with shards: 1\n"));
     let address =
         std::net::TcpListener::bind("127.0.0.1:0").expect("a port").local_addr().expect("an address").to_string();
     let relay = shop.relay("1s", &["--metrics", &address]);
@@ -377,7 +377,7 @@ async fn a_body_that_no_server_takes_holds_up_no_other_row() {
     shop.all_is_published().await;
     assert_eq!(by_aggregate(&shop.drain("orders").await), [("o-1", vec!["after"])].into());
     relay
-        .says("row 1 to queue orders is refused for good: body: expected at most 16777216 bytes, but got 16777217")
+        .says("row 1 to queue orders is permanently refused: body: expected at most 16777216 bytes, but got 16777217")
         .await;
     relay.stop();
     let status = shop.status();
@@ -579,9 +579,9 @@ async fn a_relay_says_what_it_waits_for() {
     let other = shop.relay("1s", &["--database-url", &second]);
     other.says("works under epoch 1; if that is the relay of another database").await;
     let lost = shop.relay("1s", &["--address", "127.0.0.1:1"]);
-    lost.says("waits for Ticketrail").await;
+    lost.says("waiting for Ticketrail").await;
     shop.stop_ticketrail();
-    first.says("waits for Ticketrail").await;
+    first.says("waiting for Ticketrail").await;
 }
 
 #[tokio::test]

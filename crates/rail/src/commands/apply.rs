@@ -20,11 +20,11 @@ use crate::topology::{Action, Change, ChangeLine, File, Syntax, There, Topology}
 /// The files to read.
 #[derive(Debug, Args)]
 struct Files {
-    /// A file in TOML (.toml) or YAML (.yaml, .yml, .json); `-` is stdin, in either format; may be given many times
+    /// A file in TOML (.toml) or YAML (.yaml, .yml, .json); `-` is stdin, in either format; repeatable
     #[arg(short, long = "file", required = true, value_name = "FILE")]
     files: Vec<PathBuf>,
-    /// Delete queues that the file does not name, with all their messages, in its namespaces; dead-letter queues in use stay,
-    /// and so do the queues of sagas and schedules. End subscriptions that the file does not name, of its topics
+    /// Delete queues in the file's namespaces that it does not list, with all their messages, except dead-letter queues in use
+    /// and the queues of sagas and schedules. Also remove unlisted subscriptions of its topics
     #[arg(long)]
     prune: bool,
 }
@@ -148,7 +148,7 @@ fn print(changes: &[Change], format: Format) -> Result<(), Failure> {
         if format != Format::Table {
             output::list(format, &lines)?;
         }
-        output::say("nothing to change: all is as the file says");
+        output::say("nothing to change: everything matches the file");
         return Ok(());
     }
     output::list(format, &lines)?;
@@ -158,7 +158,7 @@ fn print(changes: &[Change], format: Format) -> Result<(), Failure> {
 async fn plan(client: &Client, files: &Files) -> Result<Vec<Change>, Failure> {
     let mut wanted = Topology::default();
     for file in &files.files {
-        let next = "names and values stand in docs/how-to/queues-from-a-file.md";
+        let next = "the keys and values are described in https://github.com/ticketrail/ticketrail/blob/main/docs/how-to/queues-from-a-file.md";
         let wrong = |mistake: Mistake| Failure::usage(mistake.in_file(input::name(file)), next);
         let read = parse(file, &input::text(file)?).map_err(wrong)?;
         if read == File::default() {

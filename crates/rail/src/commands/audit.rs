@@ -21,7 +21,7 @@ pub(crate) struct AuditArgs {
 
 #[derive(Debug, Subcommand)]
 enum Verb {
-    /// List changes by operators, the newest first; the cluster remembers the last 10,000
+    /// List changes by operators, newest first; the cluster keeps the last 10,000
     #[command(visible_alias = "list")]
     Ls(Ls),
 }
@@ -37,13 +37,14 @@ struct Ls {
     /// Only changes with this text in their action
     #[arg(long, value_name = "TEXT")]
     action: Option<String>,
-    /// Only changes of this queue, topic, schedule, dependency, singleton, member, saga or definition; with -A also as NAMESPACE/NAME
+    /// Only changes to this queue, topic, schedule, dependency, singleton, member, saga or definition; with -A also as
+    /// NAMESPACE/NAME
     #[arg(long, value_name = "NAME")]
     target: Option<String>,
     /// Only changes within this time
     #[arg(long, value_parser = parse::duration, value_name = "DURATION")]
     newer_than: Option<Duration>,
-    /// Changes at most
+    /// The maximum number of changes
     #[arg(long, value_name = "N", default_value_t = 100)]
     limit: usize,
 }
@@ -97,7 +98,7 @@ async fn list(client: &Client, ls: &Ls, format: Format) -> Result<Exit, Failure>
         output::say(format!("these are the newest {}: --limit shows more", lines.len()));
     } else if lines.is_empty() {
         let elsewhere = if ls.all_namespaces { "" } else { ": `rail audit ls -A` shows those of all namespaces" };
-        output::say(format!("no such changes{elsewhere}"));
+        output::say(format!("no matching changes{elsewhere}"));
     }
     Ok(Exit::Ok)
 }

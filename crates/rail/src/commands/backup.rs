@@ -17,7 +17,7 @@ use crate::output::{self, Card, Format};
 
 const HELP: &str = "\
 A backup has all messages, queues, schedules, sagas and settings of all namespaces, at one moment. Keep it as safe as the data itself. \
-docs/how-to/back-up-and-restore.md tells when to use one.";
+When to use one: https://github.com/ticketrail/ticketrail/blob/main/docs/how-to/back-up-and-restore.md";
 
 #[derive(Debug, Args)]
 #[command(after_help = HELP)]
@@ -28,18 +28,18 @@ pub(crate) struct BackupArgs {
 
 #[derive(Debug, Subcommand)]
 enum Verb {
-    /// Copy the state of the cluster into a new directory, while the cluster serves
+    /// Copy the state of the cluster into a new directory, without stopping the cluster
     Create(Box<create::CreateArgs>),
     /// Check that a backup is complete and undamaged
     Verify {
         /// The directory of the backup
         dir: PathBuf,
-        /// Also read all records and check that they fit together; needs memory for the whole state
+        /// Also read all records and check that they are consistent; needs memory for the whole state
         #[cfg(feature = "server")]
         #[arg(long)]
         records: bool,
     },
-    /// Make the data directory of the first node of a new cluster from a backup
+    /// Restore a backup into the data directory of a new cluster's first node
     #[cfg(feature = "server")]
     Restore(restore::RestoreArgs),
 }

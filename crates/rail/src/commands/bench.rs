@@ -38,10 +38,10 @@ pub(crate) struct BenchArgs {
     /// The number of consumers, each with its own connection
     #[arg(long, default_value_t = 4, value_name = "N")]
     consumers: usize,
-    /// The most unconfirmed messages of each producer
+    /// The maximum number of unconfirmed messages per producer
     #[arg(long, default_value_t = 256, value_name = "N")]
     unconfirmed: usize,
-    /// The most deliveries of each consumer at one time
+    /// The maximum number of unsettled deliveries per consumer
     #[arg(long, default_value_t = 256, value_name = "N")]
     prefetch: usize,
     /// Enqueue, receive and settle with calls instead of streams
@@ -54,7 +54,7 @@ pub(crate) struct BenchArgs {
     /// The size of a message body
     #[arg(long, value_parser = parse::size, default_value = "1KiB", value_name = "SIZE")]
     size: u64,
-    /// Messages a second, over all producers [default: as fast as possible]
+    /// Messages per second, across all producers [default: as fast as possible]
     #[arg(long, value_name = "N")]
     rate: Option<u32>,
     /// With --unary: messages in one enqueue call
@@ -63,7 +63,7 @@ pub(crate) struct BenchArgs {
     /// With --unary: messages in one receive call, and acks in one settle call
     #[arg(long, default_value_t = 16, value_name = "N")]
     receive_batch: usize,
-    /// How long to send. For `saga`: first plain messages for so long, then sagas
+    /// How long to send. For `saga`: first plain messages for this long, then sagas
     #[arg(long, value_parser = parse::duration, default_value = "10s", value_name = "DURATION")]
     duration: Duration,
     /// For `receive`: messages to enqueue before the measurement
@@ -138,7 +138,7 @@ pub(crate) async fn run(args: BenchArgs, format: Format) -> Result<Exit, Failure
         return wrong((*problem).to_owned());
     }
     if args.rate == Some(0) {
-        return Err(Failure::usage("expected a rate of at least 1, but it is 0", "leave --rate out for full speed"));
+        return Err(Failure::usage("expected a rate of at least 1, but it is 0", "omit --rate for full speed"));
     }
     if args.what == What::Saga && (args.rate.is_some() || args.unary) {
         return Err(Failure::usage(

@@ -29,11 +29,11 @@ pub(crate) struct CheckArgs {
 enum Verb {
     /// Check a queue against thresholds; by default, its age_slo is critical for the age, and 80 % of it a warning
     Queue(Queue),
-    /// Check for dependencies whose breaker is not closed
+    /// Check for dependencies whose circuit breaker is not closed
     Dependencies(dependencies::Dependencies),
-    /// Check for sagas that need a person, or that have not ended for too long
+    /// Check for sagas that need attention or have been running for too long
     Sagas(sagas::Sagas),
-    /// Check for schedules that are paused, overdue, over or ambiguous, whose last run failed, or whose target is missing
+    /// Check for schedules that are paused, overdue, ended or ambiguous, whose last run failed, or whose target is missing
     Schedules(schedules::Schedules),
 }
 
@@ -54,10 +54,10 @@ struct Thresholds {
     /// Critical at this many messages
     #[arg(long, value_name = "N")]
     depth_crit: Option<u64>,
-    /// Warn if the oldest ready message has this age, or if a group has waited this long for its first message
+    /// Warn if the oldest ready message is this old, or if a group has waited this long for its first message
     #[arg(long, value_parser = parse::duration, value_name = "DURATION")]
     age_warn: Option<Duration>,
-    /// Critical if the oldest ready message has this age, or if a group has waited this long for its first message
+    /// Critical if the oldest ready message is this old, or if a group has waited this long for its first message
     #[arg(long, value_parser = parse::duration, value_name = "DURATION")]
     age_crit: Option<Duration>,
     /// Warn at this many groups that wait for a dead letter; 0: never
@@ -72,10 +72,10 @@ struct Thresholds {
     /// Critical at this many dead letters
     #[arg(long, value_name = "N")]
     dead_crit: Option<u64>,
-    /// Warn if workers finish fewer messages a second than this while messages are ready
+    /// Warn if workers finish fewer messages per second than this while messages are ready
     #[arg(long, value_name = "RATE")]
     rate_warn: Option<f64>,
-    /// Critical if workers finish fewer messages a second than this while messages are ready
+    /// Critical if workers finish fewer messages per second than this while messages are ready
     #[arg(long, value_name = "RATE")]
     rate_crit: Option<f64>,
 }
@@ -260,7 +260,8 @@ fn rate(queue: &QueueInfo, warn: Option<f64>, crit: Option<f64>) -> Figure {
         (true, false, true) => Health::Warning,
         (true, false, false) | (false, _, _) => Health::Ok,
     };
-    let text = rate.map_or_else(|| "rate unknown".to_owned(), |rate| format!("{} finished a second", rate_text(rate)));
+    let text =
+        rate.map_or_else(|| "rate unknown".to_owned(), |rate| format!("{} finished per second", rate_text(rate)));
     Figure { name: "rate", health, text, value: rate, warn, crit, unit: "" }
 }
 

@@ -22,21 +22,21 @@ pub(crate) struct DependencyArgs {
 
 #[derive(Debug, Subcommand)]
 enum Verb {
-    /// Create a dependency, or change its settings; settings that are not given stay as they are
+    /// Create a dependency, or change its settings; omitted settings are unchanged
     Put(Put),
     /// List dependencies: whether each is available, and its leases
     #[command(visible_alias = "list")]
     Ls,
-    /// Show one dependency: its breaker, its settings and its queues
+    /// Show one dependency: its circuit breaker, its settings and its queues
     Show {
         /// The dependency
         dependency: String,
     },
-    /// Open the breaker: the queues deliver nothing until it is closed by hand
+    /// Open the circuit breaker: the queues deliver nothing until it is closed manually
     Open(ByHand),
-    /// Close the breaker: the queues deliver again
+    /// Close the circuit breaker: the queues deliver again
     Close(ByHand),
-    /// Delete a dependency that no queue names
+    /// Delete a dependency that no queue uses
     Delete {
         /// The dependency
         dependency: String,
@@ -58,28 +58,28 @@ struct ByHand {
 struct Put {
     /// The dependency
     dependency: String,
-    /// The maximum number of messages that workers have at one time, over all its queues; 0: no limit [default: 0]
+    /// The maximum number of messages leased at once, across all its queues; 0: no limit [default: 0]
     #[arg(long, value_name = "N")]
     max_leased: Option<u64>,
-    /// How many messages a second are given to workers, over all its queues; 0: no limit [default: 0]
+    /// The delivery rate limit, in messages per second, across all its queues; 0: no limit [default: 0]
     #[arg(long, value_name = "RATE")]
     rate: Option<f64>,
-    /// How many messages are given at once after a quiet time; 0: as many as the rate gives in a second [default: 0]
+    /// The burst size of the rate limit; 0: one second's worth of messages [default: 0]
     #[arg(long, value_name = "N")]
     burst: Option<u64>,
-    /// How many signals that it is down open the breaker; 0: only a person opens it [default: 5]
+    /// How many failure signals open the circuit breaker; 0: it is only opened manually [default: 5]
     #[arg(long, value_name = "N")]
     breaker_signals: Option<u32>,
-    /// How far the breaker looks back, 1s to 1h [default: 5m]
+    /// The window in which signals are counted, 1s to 1h [default: 5m]
     #[arg(long, value_parser = parse::duration, value_name = "DURATION")]
     breaker_window: Option<Duration>,
     /// How long until the first probe, 100ms to 1d [default: 5s]
     #[arg(long, value_parser = parse::duration, value_name = "DURATION")]
     breaker_pause: Option<Duration>,
-    /// Each failed probe doubles the pause, up to this one, at most 1d [default: 1m]
+    /// Each failed probe doubles the pause, up to this limit, at most 1d [default: 1m]
     #[arg(long, value_parser = parse::duration, value_name = "DURATION")]
     breaker_pause_cap: Option<Duration>,
-    /// The maximum number of probes at one time, 1 to 100 [default: 1]
+    /// The maximum number of concurrent probes, 1 to 100 [default: 1]
     #[arg(long, value_name = "N")]
     breaker_probes: Option<u32>,
 }
@@ -114,7 +114,9 @@ async fn carry_out(client: &Client, verb: Verb, format: Format) -> Result<Exit, 
             let lines: Vec<_> = client.dependencies().await?.into_iter().map(DependencyLine::new).collect();
             output::list(format, &lines)?;
             if lines.is_empty() {
-                output::say("no dependencies yet: make one with `rail dependency put payment-gateway --max-leased 50`");
+                output::say(
+                    "no dependencies yet: create one with `rail dependency put payment-gateway --max-leased 50`",
+                );
             }
             Ok(Exit::Ok)
         }

@@ -35,7 +35,7 @@ enum Verb {
     },
     /// Show dead letters with their reason and last failure
     Show {
-        /// A dead-letter queue, or the queue that its messages came from
+        /// A dead-letter queue, or its source queue
         queue: String,
         /// Only dead letters with this code, as `rail dlq causes` shows it
         #[arg(long)]
@@ -49,21 +49,21 @@ enum Verb {
     },
     /// Show why messages are dead letters: the codes of their last failures, each with its count
     Causes {
-        /// A dead-letter queue, or the queue that its messages came from
+        /// A dead-letter queue, or its source queue
         queue: String,
     },
-    /// Move dead letters back to the queues that they came from; shows a count and asks first
+    /// Redrive dead letters to their source queues; shows a count and asks first
     Redrive(redrive::RedriveArgs),
-    /// Delete dead letters for good; shows a count and asks first
+    /// Delete dead letters permanently; shows a count and asks first
     Discard(redrive::Which),
-    /// List redrives: how far they are, and the last ones of each queue
+    /// List redrives: those in progress, and the most recent ones of each queue
     Tasks {
-        /// A dead-letter queue, or the queue that its messages came from [default: all]
+        /// A dead-letter queue, or its source queue [default: all]
         queue: Option<String>,
     },
-    /// End a redrive early; what it has moved stays where it is
+    /// Cancel a redrive; messages already moved are not moved back
     Cancel {
-        /// A dead-letter queue, or the queue that its messages came from
+        /// A dead-letter queue, or its source queue
         queue: String,
     },
 }
@@ -296,7 +296,7 @@ async fn show(
     match lines.len() {
         0 if depth == 0 => output::say(format!("no dead letters in {name}")),
         shown if seen.more => output::say(format!("{shown} of {depth} in {name} are shown: --limit shows more")),
-        shown if (shown as u64) < depth => output::say(format!("{shown} of {depth} in {name} are like that")),
+        shown if (shown as u64) < depth => output::say(format!("{shown} of {depth} in {name} match")),
         _ => {}
     }
     Ok(())

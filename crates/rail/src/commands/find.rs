@@ -12,9 +12,9 @@ use crate::view::find::FindLine;
 pub(crate) struct FindArgs {
     #[command(flatten)]
     connection: Connection,
-    /// The id or search key of a saga; the id, dedup id or group of a message. It must be complete
+    /// The id or search key of a saga; the id, dedup id or group of a message. Must match exactly
     text: String,
-    /// Finds at most
+    /// The maximum number of results
     #[arg(long, value_name = "N", default_value_t = 100)]
     limit: usize,
 }
@@ -47,8 +47,8 @@ async fn find(client: &Client, text: &str, limit: usize, format: Format) -> Resu
     if lines.is_empty() && !more {
         let namespace = client.namespace();
         let what = format!("expected something under {text:?} in namespace {namespace}, but there is nothing");
-        let hint = "give the whole id, search key, dedup id or group; `rail msg peek --tag KEY=VALUE` looks for tags. What has \
-                    finished is forgotten after a while";
+        let hint = "give the whole id, search key, dedup id or group; `rail msg peek --tag KEY=VALUE` looks for tags. \
+                    Finished work is only kept for a limited time";
         return Err(Failure::new(Exit::NotFound, what, hint));
     }
     output::list(format, &lines)?;

@@ -29,21 +29,21 @@ enum Verb {
     Send(Box<send::Send>),
     /// Lease messages and print them with their lease tokens
     Receive(receive::Receive),
-    /// Ack: the work is done, and the messages are deleted for good; takes lease tokens
+    /// Acknowledge messages by their lease tokens: the work is done, and they are deleted
     Ack(settle::Ack),
-    /// Report a failure: the message is tried again later, or with --permanent dead-lettered
+    /// Report a failure: the message is retried later, or dead-lettered with --permanent
     Nack(settle::Nack),
-    /// Give messages back unfinished; no failure is counted
+    /// Return messages to the queue unfinished; no failure is counted
     Release(settle::Tokens),
     /// Extend the leases of messages
     Extend(settle::Extend),
-    /// Cancel messages that no worker has
+    /// Cancel messages that are not leased
     Cancel(change::Cancel),
     /// Change when messages become ready
     Reschedule(change::Reschedule),
     /// Show messages without receiving them
     Peek(look::Peek),
-    /// Show one message with its history, in whichever queue it is, or its outcome
+    /// Show one message with its history, whichever queue it is in, or its outcome
     Get(look::Get),
 }
 
@@ -71,7 +71,7 @@ struct Targets {
     /// Message ids, such as 1.17.m4.1043
     #[arg(required_unless_present = "dedup", conflicts_with = "dedup", value_name = "ID")]
     ids: Vec<String>,
-    /// A dedup id instead of a message id; may be given many times
+    /// A dedup id instead of a message id; repeatable
     #[arg(long, value_name = "ID", requires = "queue")]
     dedup: Vec<String>,
     /// The queue to which the message was sent with that dedup id

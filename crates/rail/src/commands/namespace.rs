@@ -21,7 +21,7 @@ pub(crate) struct NamespaceArgs {
 
 #[derive(Debug, Subcommand)]
 enum Verb {
-    /// Set the defaults for queues that are created later; settings that are not given stay as they are
+    /// Set the defaults for queues that are created later; omitted settings are unchanged
     Set {
         /// The namespace
         name: String,
@@ -42,7 +42,7 @@ enum Verb {
     /// List the namespaces that have their own defaults
     #[command(visible_alias = "list")]
     Ls,
-    /// Remove the defaults of a namespace; its queues stay as they are
+    /// Remove the defaults of a namespace; its queues are unchanged
     Delete {
         /// The namespace
         name: String,
@@ -109,7 +109,7 @@ async fn carry_out(admin: Admin, verb: Verb, format: Format) -> Result<Exit, Fai
         Verb::Set { name, settings, auto_create, reset } => {
             let mut defaults = QueueSettings::from(*settings);
             if !reset && auto_create.is_none() && defaults == QueueSettings::default() {
-                let next = "see --help; `rail namespace delete` takes all back";
+                let next = "see --help; `rail namespace delete` removes all defaults";
                 return Err(Failure::usage("expected a default to set, but none is given", next));
             }
             let mut makes = auto_create.unwrap_or(true);
@@ -131,7 +131,7 @@ async fn carry_out(admin: Admin, verb: Verb, format: Format) -> Result<Exit, Fai
             Ok(Exit::Ok)
         }
         Verb::Delete { name, sure } => {
-            let question = format!("take the defaults of namespace {name} back? its queues stay as they are");
+            let question = format!("remove the defaults of namespace {name}? its queues are unchanged");
             confirm(&sure, &question)?;
             admin.delete_namespace(&name).await?;
             show(&admin, &name, format).await
@@ -143,7 +143,7 @@ async fn show(admin: &Admin, name: &str, format: Format) -> Result<Exit, Failure
     let view = NamespaceView::new(admin.namespace(name).await?);
     output::card(format, &view)?;
     if !view.configured {
-        output::say(format!("nobody configured namespace {name}: it has the built-in defaults"));
+        output::say(format!("namespace {name} is not configured: it has the built-in defaults"));
     }
     Ok(Exit::Ok)
 }

@@ -17,21 +17,22 @@ use crate::view::outbox::OutboxCard;
 use crate::{clock, parse};
 
 const HELP: &str = "\
-A service writes a row into the table ticketrail_outbox, in the transaction of the order that it is about. The relay brings each \
-committed row to its queue or topic: once, and in order within an aggregate. docs/how-to/outbox.md shows how to write rows.";
+A service writes a row into the table ticketrail_outbox, in the transaction of the order that it is about. The relay forwards \
+each committed row to its queue or topic: once, and in order within an aggregate. How to write rows: \
+https://github.com/ticketrail/ticketrail/blob/main/docs/how-to/outbox.md";
 
 const RUN_HELP: &str = "\
-Start it on several machines: one of them works, the others wait. After SIGTERM or Ctrl-C it finishes the commit on its way, and the \
-next machine goes on. If PostgreSQL or Ticketrail does not answer, it tries again.
+Start it on several machines: one of them works, the others wait. After SIGTERM or Ctrl-C it finishes the commit in flight, \
+and the next machine takes over. If PostgreSQL or Ticketrail does not answer, it tries again.
 
 The first relay of a database decides where its rows go: a cluster, a namespace and a singleton. A relay to another place \
-refuses to work, since both would send the same rows. `rail outbox move` lets the next relay decide anew.
+refuses to work, since both would send the same rows. `rail outbox move` lets the next relay decide again.
 
-The metrics, as Prometheus reads them:
-  ticketrail_outbox_lag_seconds      the age of the oldest row that waits; 0: none waits
-  ticketrail_outbox_waiting_rows     rows that wait; 100000 stands for as many or more
-  ticketrail_outbox_refused_rows     rows that were refused for good
-  ticketrail_outbox_published_total  rows that this relay has brought over
+Prometheus metrics:
+  ticketrail_outbox_lag_seconds      the age of the oldest pending row; 0: none is pending
+  ticketrail_outbox_waiting_rows     pending rows, capped at 100000
+  ticketrail_outbox_refused_rows     rows that were permanently refused
+  ticketrail_outbox_published_total  rows that this relay has forwarded
   ticketrail_outbox_shards           shards that this relay works on; 0: another relay does";
 
 /// The longest time for a commit. A relay should outlive a change of the leader without a new turn.
@@ -40,8 +41,8 @@ const COMMIT: Duration = Duration::from_secs(30);
 #[derive(Debug, Args)]
 #[command(after_help = HELP)]
 pub(crate) struct OutboxArgs {
-    /// The database, as psql takes it: postgres://user@host/name or 'host=/run/postgresql dbname=shop'. What it lacks comes from
-    /// the service file, the PG* variables and ~/.pgpass
+    /// The database, as psql takes it: postgres://user@host/name or 'host=/run/postgresql dbname=shop'. Missing parameters come
+    /// from the service file, the PG* variables and ~/.pgpass
     #[arg(long, env = "DATABASE_URL", hide_env_values = true, global = true, value_name = "URL")]
     database_url: Option<String>,
     #[command(subcommand)]
@@ -50,28 +51,28 @@ pub(crate) struct OutboxArgs {
 
 #[derive(Debug, Subcommand)]
 enum Verb {
-    /// Create the table, unless it is there; or print its SQL for your own migrations
+    /// Create the table if it does not exist; or print its SQL for your own migrations
     Install {
-        /// How many relays can work at one time, 1 to 64; to change it later, stop all relays first [default: 1]
+        /// How many relays can work in parallel, 1 to 64; to change it later, stop all relays first [default: 1]
         #[arg(long, value_name = "N")]
         shards: Option<u8>,
         /// Print the SQL, and change nothing
         #[arg(long)]
         print: bool,
     },
-    /// Bring rows to Ticketrail until stopped
+    /// Forward rows to Ticketrail until stopped
     Run(Box<Run>),
-    /// Show how many rows wait, since when, and which were refused for good
+    /// Show how many rows are pending, since when, and which were permanently refused
     Status,
-    /// Have rows that were refused for good sent again
+    /// Retry rows that were permanently refused
     Retry {
         /// Their ids, as `rail outbox status` shows them [default: all]
         #[arg(value_name = "ID")]
         ids: Vec<i64>,
     },
-    /// Let the next relay bring the rows to another cluster or namespace, or use another singleton; stop all relays first
+    /// Let the next relay forward the rows to another cluster or namespace, or use another singleton; stop all relays first
     Move,
-    /// Delete published rows that are old; the relay does that, too
+    /// Delete old published rows; the relay also does this
     Purge {
         /// Only rows that were published longer ago than this
         #[arg(long, value_parser = parse::duration, default_value = "7d", value_name = "DURATION")]
@@ -90,10 +91,10 @@ struct Run {
     /// The lease, 1s to 1h: if the relay dies, the next one waits this long
     #[arg(long, value_parser = parse::duration, default_value = "15s", value_name = "DURATION")]
     ttl: Duration,
-    /// The pause between two looks at the table while no row waits
+    /// The polling interval while no rows are pending
     #[arg(long, value_parser = parse::duration, default_value = "200ms", value_name = "DURATION")]
     poll: Duration,
-    /// The most rows a second, so that a backlog does not flood the workers [default: as fast as it goes]
+    /// The maximum rows per second, so that a backlog does not flood the workers [default: no limit]
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..), value_name = "N")]
     rate: Option<u32>,
     /// How long published rows are kept
@@ -123,7 +124,7 @@ pub(crate) async fn run(args: OutboxArgs, format: Format) -> Result<Exit, Failur
             output::say(match outbox.install(shards).await? {
                 Installed::New => "table ticketrail_outbox is created".to_owned(),
                 Installed::Already { shards } => {
-                    format!("table ticketrail_outbox is there already, with shards: {shards}")
+                    format!("table ticketrail_outbox already exists, with shards: {shards}")
                 }
                 Installed::Divided { before } => {
                     let now = shards.unwrap_or(1);
@@ -138,10 +139,10 @@ pub(crate) async fn run(args: OutboxArgs, format: Format) -> Result<Exit, Failur
         Verb::Retry { ids } => {
             let rows = outbox.retry(Some(&ids[..]).filter(|ids| !ids.is_empty())).await?;
             if rows == 0 && !ids.is_empty() {
-                let what = "expected rows that were refused for good, but none of them has such an id";
-                return Err(Failure::new(Exit::NotFound, what, "see which there are with `rail outbox status`"));
+                let what = "expected rows that were permanently refused, but none of them has such an id";
+                return Err(Failure::new(Exit::NotFound, what, "list them with `rail outbox status`"));
             }
-            output::say(format!("rows that wait again: {rows}"));
+            output::say(format!("rows queued for retry: {rows}"));
             if u64::try_from(ids.len()).is_ok_and(|asked| rows < asked) {
                 return Ok(Exit::Partly);
             }

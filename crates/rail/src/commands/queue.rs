@@ -28,7 +28,7 @@ enum Verb {
     Create {
         /// The queue
         queue: String,
-        /// Succeed also if the queue exists
+        /// Succeed even if the queue exists
         #[arg(long)]
         if_not_exists: bool,
         #[command(flatten)]
@@ -39,7 +39,7 @@ enum Verb {
     Ls {
         #[command(flatten)]
         scope: Scope,
-        /// Show what the node knows, without asking the leader; this also works without a majority
+        /// Show the node's local state, without asking the leader; this also works without a majority
         #[arg(long)]
         stale_ok: bool,
     },
@@ -48,7 +48,7 @@ enum Verb {
         /// The queue
         queue: String,
     },
-    /// Change a queue's settings; settings that are not given stay as they are
+    /// Change a queue's settings; omitted settings are unchanged
     Update {
         /// The queue
         queue: String,
@@ -61,7 +61,7 @@ enum Verb {
         queue: String,
         #[command(flatten)]
         sure: Sure,
-        /// Succeed also if the queue does not exist
+        /// Succeed even if the queue does not exist
         #[arg(long)]
         if_exists: bool,
     },
@@ -82,7 +82,7 @@ enum Verb {
         /// Resume at this time
         #[arg(long, value_parser = parse::time, value_name = "TIME", conflicts_with = "for")]
         until: Option<SystemTime>,
-        /// Resume after this time from now
+        /// Resume after this long
         #[arg(long, value_parser = parse::duration, value_name = "DURATION")]
         r#for: Option<Duration>,
     },
@@ -91,7 +91,7 @@ enum Verb {
         /// The queue
         queue: String,
     },
-    /// Refuse enqueues; delivery goes on
+    /// Refuse enqueues; delivery continues
     Close {
         /// The queue
         queue: String,
@@ -128,7 +128,7 @@ async fn carry_out(admin: Admin, verb: Verb, format: Format) -> Result<Exit, Fai
         Verb::Create { queue, settings, if_not_exists } => {
             match admin.create_queue(&queue, (*settings).into()).await {
                 Err(Error::Refused(refusal)) if if_not_exists && refusal.reason == Reason::QueueExists => {
-                    output::say(format!("queue {queue} is there already"));
+                    output::say(format!("queue {queue} already exists"));
                 }
                 made => {
                     made?;
@@ -142,7 +142,7 @@ async fn carry_out(admin: Admin, verb: Verb, format: Format) -> Result<Exit, Fai
             let lines: Vec<QueueLine> = queues.iter().map(|queue| QueueLine::new(queue, scope)).collect();
             output::list(format, &lines)?;
             if lines.is_empty() {
-                output::say("no queues yet: the first message makes one, `rail msg send orders hello`");
+                output::say("no queues yet: the first message creates one, `rail msg send orders hello`");
             }
             Ok(Exit::Ok)
         }
@@ -158,7 +158,7 @@ async fn carry_out(admin: Admin, verb: Verb, format: Format) -> Result<Exit, Fai
         Verb::Delete { queue, sure, if_exists } => {
             let info = match admin.queue(&queue).await {
                 Err(Error::Refused(refusal)) if if_exists && refusal.reason == Reason::QueueNotFound => {
-                    output::say(format!("no queue {queue} is there"));
+                    output::say(format!("queue {queue} does not exist"));
                     return Ok(Exit::Ok);
                 }
                 info => info?,
@@ -180,7 +180,7 @@ async fn carry_out(admin: Admin, verb: Verb, format: Format) -> Result<Exit, Fai
             warn_of_sagas(&admin, &queue).await?;
             confirm(
                 &sure,
-                &format!("remove {free} messages of {queue} ({} leased ones are let finish)?", stats.leased),
+                &format!("remove {free} messages of {queue} ({} leased ones may still finish)?", stats.leased),
             )?;
             let messages = admin.purge_queue(&queue).await?;
             output::card(format, &Gone { queue, messages })?;
@@ -217,7 +217,7 @@ async fn warn_of_sagas(admin: &Admin, queue: &str) -> Result<(), Failure> {
             let what = if step.queue == queue { step.name.clone() } else { format!("the undo of {}", step.name) };
             output::say(format!(
                 "{queue} has the messages for {what} of {name}, which has {unfinished} unfinished sagas: those whose \
-                 message is removed are undone, or need a person"
+                 message is removed are undone, or get stuck"
             ));
         }
     }

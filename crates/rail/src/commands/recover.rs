@@ -22,7 +22,8 @@ pub(crate) struct RecoverArgs {
     /// The id of the lost cluster, instead of typing it when asked
     #[arg(long, value_name = "ID")]
     cluster_id: Option<String>,
-    /// Take the state that the log replays to, even if the node had another one; also on a node that stands alone
+    /// Accept the state that replaying the log produces, even if it differs from the node's earlier state; also works on a
+    /// standalone node
     #[arg(long)]
     accept_replay: bool,
     #[command(flatten)]
@@ -167,8 +168,8 @@ impl From<RecoverError> for Failure {
             RecoverError::InUse(_) => Failure::new(
                 Exit::Conflict,
                 what,
-                "see with `rail cluster status` whether a majority is there; only where it is lost for good stop this node, and \
-                 then try again",
+                "check with `rail cluster status` whether a majority is alive; only if it is permanently lost, stop this node \
+                 and try again",
             ),
             RecoverError::Failed(_) => Failure { exit: Exit::Failed, what, next: None, said: None },
         }
@@ -182,7 +183,7 @@ pub(crate) fn run(args: RecoverArgs, format: Format) -> Result<Exit, Failure> {
     if args.inspect {
         output::card(format, &card)?;
         output::say(
-            "the disk with the highest term of its last entry, and among those the highest index, is the furthest: compare all \
+            "the disk with the highest term of its last entry, and among those the highest index, is the most up to date: compare all \
              that are left",
         );
         return Ok(Exit::Ok);
@@ -191,14 +192,14 @@ pub(crate) fn run(args: RecoverArgs, format: Format) -> Result<Exit, Failure> {
         && asked == from
     {
         output::card(format, &card)?;
-        output::say("this disk is recovered already: start the node");
+        output::say("this disk has already been recovered: start the node");
         return Ok(Exit::Ok);
     }
     if survey.members.is_empty() {
         return Err(Failure::new(
             Exit::Conflict,
             "expected the data of a cluster, but this disk has joined one and holds nothing yet",
-            "take another disk; this node joins anew with an empty directory",
+            "use another disk; this node rejoins with an empty directory",
         ));
     }
     // An added Raft group may still need other voters.
@@ -235,10 +236,10 @@ fn warning(survey: &Survey, card: &DiskCard) -> String {
         .collect();
     format!(
         "This disk holds:\n{held}{lost}
-It becomes the beginning of a new cluster, of which this node is the only voter. Do it only where the majority is lost for good.
+It becomes the start of a new cluster, with this node as the only voter. Do this only if the majority is permanently lost.
 - What the other {others} voters acknowledged and this disk has not seen is LOST, though clients were told that it was safe.
-- What stands at the end of this log and was never committed may take effect, though clients were told that nobody knows.
-- The disks of the other nodes are refused from then on. Set them aside, do not delete them; their nodes join anew with empty ones.
+- Uncommitted entries at the end of this log may take effect; their clients were told that the outcome was unknown.
+- The disks of the other nodes are refused from then on. Set them aside, do not delete them; their nodes rejoin with empty ones.
 Compare the last entries of all disks that are left with --inspect, and take the one with the highest term, then the highest index.
 "
     )
@@ -249,22 +250,22 @@ fn check_id(args: &RecoverArgs, survey: &Survey) -> Result<(), Failure> {
     let typed = match &args.cluster_id {
         Some(id) => id.clone(),
         None if io::stdin().is_terminal() => {
-            output::say("Type the id of the cluster that is lost, to go on:");
+            output::say("Type the id of the lost cluster to continue:");
             let mut typed = String::new();
             io::stdin().lock().read_line(&mut typed)?;
             typed.trim().to_owned()
         }
         None => {
             return Err(Failure::usage(
-                "expected the id of the cluster that is lost, but stdin is no terminal to type it at; nothing was changed",
-                format!("say --cluster-id {} --yes if you mean it", survey.cluster_id),
+                "expected the id of the lost cluster, but stdin is not a terminal; nothing was changed",
+                format!("pass --cluster-id {} --yes to confirm", survey.cluster_id),
             ));
         }
     };
     if typed != survey.cluster_id {
         return Err(Failure::usage(
             format!("expected the id {}, but got {typed:?}; nothing was changed", survey.cluster_id),
-            "see that this is the disk that you mean",
+            "check that this is the right disk",
         ));
     }
     if args.cluster_id.is_some() {

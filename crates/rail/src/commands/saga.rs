@@ -34,7 +34,7 @@ pub(crate) struct SagaArgs {
 
 #[derive(Debug, Subcommand)]
 enum Verb {
-    /// Store definitions from files; sagas that have started keep the version with which they began
+    /// Store definitions from files; running sagas keep the version they started with
     Apply {
         /// A file in YAML or JSON with one definition; `-` is stdin
         #[arg(required = true, value_name = "FILE")]
@@ -43,12 +43,12 @@ enum Verb {
         #[arg(long)]
         dry_run: bool,
     },
-    /// List definitions; with a definition or a filter: list sagas, the longest in their phase first
+    /// List definitions; with a definition or a filter: list sagas, oldest in their phase first
     #[command(visible_alias = "list")]
     Ls(list::Ls),
     /// Show where a saga is, since when, what it waits for, its next deadline, and what has happened
     Show {
-        /// The definition; may be left out
+        /// The definition; optional
         #[arg(value_name = "DEFINITION")]
         first: String,
         /// The saga's id, such as an order number; without a definition also a search key
@@ -62,40 +62,40 @@ enum Verb {
     },
     /// Start a saga; a second start with the same id and input does nothing
     Start(Start),
-    /// End a step that no worker has: the answer to a signal, a step that is not needed, or one that a person has done
+    /// Complete a step that is not leased: deliver a signal, skip the step, or record that it was done manually
     Complete {
         #[command(flatten)]
         which: Which,
         /// The step
         step: String,
-        /// The undo of the step has ended, not the step
+        /// Complete the step's undo instead of the step
         #[arg(long)]
         undo: bool,
-        /// The output of the step, which the steps after it get
+        /// The output of the step, which is passed to later steps
         #[arg(long, value_name = "TEXT", conflicts_with_all = ["fail", "undo"])]
         result: Option<String>,
-        /// It has failed, with this code
+        /// Record a failure with this code
         #[arg(long, value_name = "CODE")]
         fail: Option<String>,
-        /// Why, for the timeline
+        /// The reason, shown in the timeline
         #[arg(long, value_parser = parse::reason)]
         reason: String,
     },
-    /// Try a step again that needs a person, or end its backoff; with --all, each step that needs a person
+    /// Retry a stuck step, or skip its backoff; with --all, retry every stuck step
     Retry(retry::Retry),
     /// Cancel a saga: its steps are undone
     Cancel {
         #[command(flatten)]
         which: Which,
-        /// Why, for the timeline
+        /// The reason, shown in the timeline
         #[arg(long, value_parser = parse::reason)]
         reason: String,
     },
-    /// List the steps that need a person: since when, why, who looks after them, and the command that tries them again
+    /// List the steps that need attention: since when, why, their owner, and the command that retries them
     Stuck {
         /// The definition [default: all]
         definition: Option<String>,
-        /// Sagas at most
+        /// The maximum number of sagas
         #[arg(long, value_name = "N", default_value_t = list::LIMIT)]
         limit: usize,
     },
@@ -107,7 +107,7 @@ enum Verb {
         /// A definition in a file, which the server checks and does not store; `-` is stdin
         #[arg(long, short = 'f', value_name = "FILE")]
         file: Option<PathBuf>,
-        /// Print a picture for Mermaid
+        /// Print a Mermaid diagram
         #[arg(long)]
         mermaid: bool,
     },
@@ -155,7 +155,7 @@ impl Which {
 struct Start {
     #[command(flatten)]
     which: Which,
-    /// The input, which each step gets; `-`, or neither it nor --file: stdin
+    /// The input, which each step gets; read from stdin if it is `-`, or if it and --file are both omitted
     input: Option<String>,
     /// Read the input from a file; `-` is stdin
     #[arg(long, short = 'f', conflicts_with = "input", value_name = "FILE")]
@@ -163,10 +163,10 @@ struct Start {
     /// The input's media type, such as application/json
     #[arg(long, value_name = "TYPE")]
     content_type: Option<String>,
-    /// A key by which the saga can be found, such as a customer's number; up to three
+    /// A search key for the saga, such as a customer number; up to three
     #[arg(long = "search-key", value_name = "KEY")]
     search_keys: Vec<String>,
-    /// Cancel the saga if it has not reached its pivot by then [default: as the definition says]
+    /// Cancel the saga if it has not reached its pivot by then [default: from the definition]
     #[arg(long, value_parser = parse::time, value_name = "TIME")]
     deadline_at: Option<SystemTime>,
 }
@@ -272,7 +272,7 @@ async fn start(client: &Client, args: Start, format: Format) -> Result<Exit, Fai
     output::card(format, &Changed { repeat: started.already_started, never_started, ..changed })?;
     if matches!(started.phase, Phase::Compensating | Phase::Compensated) {
         output::say(format!(
-            "nothing runs: {id} was cancelled or has failed, and stays so; take another id to start it anew"
+            "nothing runs: {id} was cancelled or has failed, and stays so; use another id to start a new saga"
         ));
         return Ok(Exit::Conflict);
     }

@@ -26,7 +26,7 @@ pub(crate) struct ScheduleArgs {
 enum Verb {
     /// Create a schedule, or replace all its settings
     Put(Box<put::Put>),
-    /// List schedules: when each runs, and what came of its last run
+    /// List schedules: when each runs, and the result of its last run
     #[command(visible_alias = "list")]
     Ls,
     /// Show one schedule: its settings, its next runs and its last ones
@@ -49,7 +49,7 @@ enum Verb {
         #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u32).range(1..=100), value_name = "N")]
         count: u32,
     },
-    /// Start no more runs; what is planned during the pause is left out
+    /// Pause a schedule; runs that fall within the pause are skipped
     Pause {
         /// The schedule
         schedule: String,
@@ -59,21 +59,21 @@ enum Verb {
         /// Resume at this time
         #[arg(long, value_parser = parse::time, value_name = "TIME", conflicts_with = "for")]
         until: Option<SystemTime>,
-        /// Resume after this time from now
+        /// Resume after this long
         #[arg(long, value_parser = parse::duration, value_name = "DURATION")]
         r#for: Option<Duration>,
     },
-    /// End a pause
+    /// Resume a paused schedule
     Resume {
         /// The schedule
         schedule: String,
     },
-    /// Start a run now, beside the planned ones
+    /// Start a run now, in addition to the scheduled ones
     Trigger {
         /// The schedule
         schedule: String,
     },
-    /// Delete a schedule; what its runs have started goes on
+    /// Delete a schedule; work that its runs have started continues
     Delete {
         /// The schedule
         schedule: String,
@@ -100,7 +100,7 @@ async fn carry_out(client: &Client, verb: Verb, format: Format) -> Result<Exit, 
             let lines: Vec<_> = client.schedules().await?.iter().map(ScheduleLine::new).collect();
             output::list(format, &lines)?;
             if lines.is_empty() {
-                output::say("no schedules yet: make one with `rail schedule put nightly '30 2 * * *' reports`");
+                output::say("no schedules yet: create one with `rail schedule put nightly '30 2 * * *' reports`");
             }
             Ok(Exit::Ok)
         }

@@ -21,27 +21,27 @@ pub(crate) struct SingletonArgs {
 
 #[derive(Debug, Subcommand)]
 enum Verb {
-    /// Run a command on one of many machines: waits until no other machine runs it
+    /// Run a command on one machine at a time: waits until no other machine runs it
     Run(run::Run),
     /// List singletons and their holders
     #[command(visible_alias = "list")]
     Ls,
-    /// Show one singleton: its holder, and what a holder has left for the next one
+    /// Show one singleton: its holder, and the note left for the next holder
     Show {
         /// The singleton
         singleton: String,
-        /// Go on, and show each change of the holder
+        /// Keep running, and show each change of holder
         #[arg(long)]
         watch: bool,
     },
-    /// Take a singleton from its holder, so that another machine can have it at once
+    /// Take a singleton from its holder, so that another machine can acquire it immediately
     Release {
         /// The singleton
         singleton: String,
         /// The reason, for the audit log of the server
         #[arg(long, value_parser = parse::reason)]
         reason: String,
-        /// Forget the singleton, too, with its note. Its next holder begins without what the last one has left: an outbox relay
+        /// Also delete the singleton and its note. The next holder starts without that note: an outbox relay
         /// may then send its last rows again
         #[arg(long)]
         forget: bool,

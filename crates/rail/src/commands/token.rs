@@ -34,6 +34,6 @@ pub(crate) fn run(_: TokenArgs, format: Format) -> Result<Exit, Failure> {
     let token = hex(&bytes);
     let hash = format!("sha256:{}", hex(&Sha256::digest(&token)));
     output::card(format, &NewToken { token, hash })?;
-    output::say("give the token to one program or person; put its hash into the access file of each server");
+    output::say("give the token to one program or user; add its hash to the access file of each server");
     Ok(Exit::Ok)
 }

@@ -23,7 +23,7 @@ pub(crate) struct TopArgs {
     connection: Connection,
     #[command(flatten)]
     scope: Scope,
-    /// The time between two updates; rates are measured over it
+    /// The refresh interval; rates are measured over it
     #[arg(long, value_parser = parse::duration, default_value = "2s", value_name = "DURATION")]
     interval: Duration,
     /// What to sort by
@@ -32,7 +32,7 @@ pub(crate) struct TopArgs {
     /// The maximum number of queues; a terminal shows as many as fit
     #[arg(long, default_value_t = 40, value_name = "N")]
     limit: usize,
-    /// Print one update and exit, also on a terminal
+    /// Print one update and exit, even on a terminal
     #[arg(long)]
     once: bool,
 }
@@ -197,7 +197,7 @@ async fn watch(args: &TopArgs, client: &Client, mut before: Look) -> Result<Exit
     let mut keys = Keys::listen();
     let mut stop = std::pin::pin!(stop_signal());
     let place = args.connection.place();
-    show(&format!("looking at {place}... q ends\n"))?;
+    show(&format!("connecting to {place}... q quits\n"))?;
     loop {
         tokio::select! {
             () = tokio::time::sleep(args.interval) => {}
@@ -214,7 +214,7 @@ async fn watch(args: &TopArgs, client: &Client, mut before: Look) -> Result<Exit
             Err(error) => return Err(error.into()),
         };
         let scope = if args.scope.all_namespaces { "all namespaces" } else { client.namespace() };
-        let heading = format!("{} queues in {scope} at {place}, each {:?}; q ends", now.queues.len(), args.interval);
+        let heading = format!("{} queues in {scope} at {place}, every {:?}; q quits", now.queues.len(), args.interval);
         let (width, height) = crossterm::terminal::size().map_or((80, 24), |(w, h)| (usize::from(w), usize::from(h)));
         show(&page(&heading, lines(&before, &now, args), width, height))?;
         before = now;

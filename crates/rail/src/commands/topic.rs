@@ -43,24 +43,24 @@ enum Verb {
         /// The topic
         topic: String,
     },
-    /// Publish an event: it goes into the queue of each subscription whose filter it passes
+    /// Publish an event: it goes into the queue of each subscription whose filter it matches
     Publish(Box<Publish>),
-    /// Subscribe a queue to a topic, or change its subscription: what is not given stays as it is
+    /// Subscribe a queue to a topic, or change its subscription; omitted settings are unchanged
     Subscribe(Subscribe),
-    /// End a subscription; the queue stays, with the events that it holds
+    /// Remove a subscription; the queue and its events are kept
     Unsubscribe {
         /// The topic
         topic: String,
         /// The queue
         queue: String,
     },
-    /// Delete a topic and its subscriptions; their queues stay
+    /// Delete a topic and its subscriptions; their queues are kept
     Delete {
         /// The topic
         topic: String,
         #[command(flatten)]
         sure: Sure,
-        /// Succeed also if the topic does not exist
+        /// Succeed even if the topic does not exist
         #[arg(long)]
         if_exists: bool,
     },
@@ -70,7 +70,7 @@ enum Verb {
 struct Publish {
     /// The topic
     topic: String,
-    /// The body; `-`, or neither it nor --file: stdin
+    /// The body; read from stdin if it is `-`, or if it and --file are both omitted
     body: Option<String>,
     /// Read the body from a file; `-` is stdin
     #[arg(long, short = 'f', conflicts_with = "body", value_name = "FILE")]
@@ -78,10 +78,10 @@ struct Publish {
     /// The event's type, such as order.placed
     #[arg(long = "type", value_name = "TYPE")]
     event_type: Option<String>,
-    /// A tag; may be given many times
+    /// A tag; repeatable
     #[arg(long = "tag", value_parser = parse::pair, value_name = "KEY=VALUE")]
     tags: Vec<(String, String)>,
-    /// A header; may be given many times
+    /// A header; repeatable
     #[arg(long = "header", short = 'H', value_parser = parse::pair, value_name = "NAME=VALUE")]
     headers: Vec<(String, String)>,
     /// The body's media type, such as application/json
@@ -104,10 +104,10 @@ struct Subscribe {
     topic: String,
     /// The queue
     queue: String,
-    /// Only events of this type; given many times: of one of these types
+    /// Only events of this type; repeat to match any of several types
     #[arg(long = "type", value_name = "TYPE")]
     types: Vec<String>,
-    /// Only events with this tag; given many times for one key: with one of these values. A value that ends with `*` is a
+    /// Only events with this tag; repeat a key to match any of several values. A value that ends with `*` is a
     /// prefix
     #[arg(long = "tag", value_parser = parse::pair, value_name = "KEY=VALUE")]
     tags: Vec<(String, String)>,
@@ -172,7 +172,7 @@ async fn carry_out(client: &Client, verb: Verb, format: Format) -> Result<Exit, 
         }
         Verb::Delete { topic, sure, if_exists } => {
             if if_exists && existing(client, &topic).await?.is_none() {
-                output::say(format!("no topic {topic} is there"));
+                output::say(format!("topic {topic} does not exist"));
                 return Ok(Exit::Ok);
             }
             let subscriptions = admin.topic(&topic).await?.1.len();
@@ -218,8 +218,8 @@ async fn existing(client: &Client, topic: &str) -> Result<Option<TopicInfo>, Err
 fn already_there(before: &TopicInfo, dedup_window: Option<Duration>) -> String {
     let (name, old) = (&before.name, before.dedup_window);
     match dedup_window.filter(|new| *new != old) {
-        Some(new) => format!("topic {name} was there already; changed: dedup window {} -> {}", short(old), short(new)),
-        None => format!("topic {name} was there already, and has not changed"),
+        Some(new) => format!("topic {name} already exists; changed: dedup window {} -> {}", short(old), short(new)),
+        None => format!("topic {name} already exists, and is unchanged"),
     }
 }
 
@@ -274,7 +274,7 @@ async fn publish(client: &Client, args: Publish, format: Format) -> Result<Exit,
     if duplicate {
         output::say("nothing was published: the topic remembers this event id");
     } else if copies == 0 {
-        output::say(format!("no subscription wants it: see `{}`", command("topic show", &[&args.topic], "")));
+        output::say(format!("no subscription matches it: see `{}`", command("topic show", &[&args.topic], "")));
     }
     Ok(Exit::Ok)
 }

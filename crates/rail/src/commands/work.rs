@@ -38,25 +38,25 @@ const ECHO: Duration = Duration::from_millis(100);
 const HELP: &str = "\
 The message's body is the command's stdin. Its environment has RAIL_MESSAGE_ID, RAIL_QUEUE, RAIL_RECEIVE_COUNT, \
 RAIL_FAILURES, RAIL_GROUP, RAIL_PRIORITY, RAIL_TYPE, RAIL_CONTENT_TYPE, RAIL_CORRELATION_ID, RAIL_REPLY_TO, and each header \
-and tag as RAIL_HEADER_<NAME> and RAIL_TAG_<KEY>, in capitals, with _ for what is no letter or digit. A value that no \
+and tag as RAIL_HEADER_<NAME> and RAIL_TAG_<KEY>, in capitals, with _ for anything but letters and digits. A value that no \
 variable can hold is named on stderr, and is in the JSON file that RAIL_OMITTED_FILE names.
 
 A step of a saga: the body is the saga's input. RAIL_SAGA is the definition, RAIL_SAGA_ID the id, RAIL_SAGA_STEP the step, and \
 RAIL_SAGA_UNDO is `true` if the step is to be undone, else `false`. RAIL_IDEMPOTENCY_KEY is the same for each attempt; \
-RAIL_FORWARD_KEY is that of the step also when it is undone. RAIL_OUTPUT_<STEP> has the output of each earlier step, and with an \
-undo that of the step itself. What the command writes to stdout is the output of the step, up to 64 KiB, without the line ends at \
-its end; more is a failure.
+RAIL_FORWARD_KEY is that of the step even when it is undone. RAIL_OUTPUT_<STEP> has the output of each earlier step, and with an \
+undo that of the step itself. What the command writes to stdout is the output of the step, up to 64 KiB, without trailing \
+newlines; more is a failure.
 
 Exit codes of the command:
   0         done: the message is acked
-  65        never to succeed: it is dead-lettered at once; in a dead-letter queue it stays, and waits for the longest backoff;
+  65        permanent failure: it is dead-lettered at once; in a dead-letter queue it stays, and waits for the longest backoff;
             a step of a saga has failed
   69        a dependency of the queue is unavailable: the message is held for up to a minute, no failure is counted, and \
-            enough of these open the dependency's breaker
-  others    a failure: it is tried again after the queue's backoff, and dead-lettered once its attempts are used up
+            enough of these open the dependency's circuit breaker
+  others    a failure: it is retried after the queue's backoff, and dead-lettered once its attempts are exhausted
 A failure has the code EXIT_<N>, or SIGNAL_<N> if a signal ended the command. Name those that matter, as with \
 --code 7=GATEWAY_503: `rail dlq causes` counts dead letters by code.
-The end of what the command says on stderr is kept with the failure. Its lease is extended for as long as it runs. If that \
+The tail of the command's stderr is kept with the failure. Its lease is extended for as long as it runs. If that \
 fails, the command is ended, because another worker may get the message. If the saga of a step is cancelled, the lease is not \
 extended any more, and lasts for a minute at most.
 
@@ -66,12 +66,12 @@ settled. That includes what it leaves in the background, and the commands of a w
 With --url, the message's body is the body of a POST. The rest is in headers, percent-encoded and named like the variables: \
 Rail-Message-Id, Rail-Header-<Name> and so on; and in Content-Type and Idempotency-Key. Answers of the service:
   2xx       done: the message is acked, with the body as its output
-  429, 503  unavailable, as with exit code 69, and for as long as Retry-After says; so is a service that takes no connection
-  4xx       any other: never to succeed, as with exit code 65
+  429, 503  unavailable, as with exit code 69, and for as long as Retry-After says; so is a service that accepts no connection
+  4xx       any other: permanent failure, as with exit code 65
   others    a failure with the code HTTP_<N>; redirects are not followed
 
-SIGTERM, SIGINT, SIGQUIT or SIGHUP: no work is started any more, and what runs has the --drain time to finish, or until a \
-second signal; then it is ended, and its messages are given back.";
+SIGTERM, SIGINT, SIGQUIT or SIGHUP: no new work is started, and running work has the --drain time to finish, or until a \
+second signal; then it is terminated, and its messages are released.";
 
 #[derive(Debug, Args)]
 #[command(after_help = HELP)]
@@ -84,25 +84,26 @@ pub(crate) struct WorkArgs {
     /// The command for each message, run with `sh -c`
     #[arg(long, required_unless_present = "url", value_name = "CMD")]
     exec: Option<String>,
-    /// The maximum number of commands or requests at one time
+    /// The maximum number of concurrent commands or requests
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=1_000), value_name = "N")]
     concurrency: u16,
     /// The lease, 1s to 12h; it is extended while the command runs [default: the queue's lease]
     #[arg(long, value_parser = parse::duration, value_name = "DURATION")]
     lease: Option<Duration>,
-    /// End a command or a request that takes longer; if the queue names a dependency, this counts as exit code 69, else as a failure
+    /// Terminate a command or a request that takes longer; if the queue names a dependency, this counts as exit code 69, else as
+    /// a failure
     #[arg(long = "time-limit", value_parser = parse::duration, value_name = "DURATION")]
     time_limit: Option<Duration>,
-    /// The code of a failure with this exit code of the command; can be given many times
+    /// Map an exit code of the command to a failure code; repeatable
     #[arg(long = "code", value_parser = named_exit, conflicts_with = "url", value_name = "EXIT=CODE")]
     codes: Vec<(i32, String)>,
-    /// How long running commands may go on after the worker is asked to stop
+    /// How long running commands may continue after the worker is asked to stop
     #[arg(long, value_parser = parse::duration, default_value = "20s", value_name = "DURATION")]
     drain: Duration,
-    /// How long a command has from SIGTERM until SIGKILL
+    /// The grace period between SIGTERM and SIGKILL
     #[arg(long, value_parser = parse::duration, default_value = "3s", conflicts_with = "url", value_name = "DURATION")]
     grace: Duration,
-    /// The name of the worker, for the history [default: the name of this machine and the process id]
+    /// The name of the worker, for the history [default: the host name and the process id]
     #[arg(long, value_name = "NAME")]
     worker: Option<String>,
     #[command(flatten)]
@@ -151,10 +152,10 @@ impl Card for WorkedCard {
     fn fields(&self) -> Vec<(&'static str, String)> {
         vec![
             ("done", self.acked.to_string()),
-            ("to be tried again", self.retried.to_string()),
-            ("failed for good", self.rejected.to_string()),
+            ("to be retried", self.retried.to_string()),
+            ("failed permanently", self.rejected.to_string()),
             ("given back", self.released.to_string()),
-            ("settled in vain", self.lost.to_string()),
+            ("not settled", self.lost.to_string()),
         ]
     }
 }
@@ -178,7 +179,7 @@ pub(crate) async fn run(args: WorkArgs, format: Format) -> Result<Exit, Failure>
         .drain(args.drain)
         .grace(args.grace.saturating_add(UNKILLABLE))
         .stop_when_lost()
-        .report(|why| output::say(format!("no messages can be received, and it is tried again: {why}")));
+        .report(|why| output::say(format!("cannot receive messages; retrying: {why}")));
     for queue in queues {
         worker = worker.also(queue);
     }
@@ -223,13 +224,13 @@ async fn say_why_nothing_comes(client: &Client, queues: &[String]) {
             Ok(info) => {
                 if let Some(pause) = info.pause {
                     output::say(format!(
-                        "queue {queue} is paused, and nothing comes before it is resumed: {}",
+                        "queue {queue} is paused, and delivers nothing until it is resumed: {}",
                         pause.reason
                     ));
                 }
             }
             Err(error) if error.reason() == Some(&Reason::QueueNotFound) => {
-                output::say(format!("there is no queue {queue} yet: waits for its first message"));
+                output::say(format!("there is no queue {queue} yet: waiting for its first message"));
             }
             Err(_) => {}
         }

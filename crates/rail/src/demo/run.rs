@@ -276,7 +276,7 @@ impl Run {
             let ended = tokio::time::timeout(LEASE, worker.process.wait()).await;
             let status = ended.with_context(|| format!("{} did not end", worker.name))??;
             if !status.success() {
-                bail!("expected {} to end in order, but it ended with {status}; see its log", worker.name);
+                bail!("expected {} to exit cleanly, but it ended with {status}; see its log", worker.name);
             }
         }
         self.workers.clear();

@@ -121,7 +121,7 @@ fn the_reference_lists_the_commands() {
     let connected = rail.find_subcommand("queue").expect("a command that calls a server");
     let mut text = "## Options of all commands\n\n".to_owned();
     text.extend(rail.get_arguments().map(described));
-    text += "\nThose that call a server have these, too:\n\n";
+    text += "\nCommands that call a server also take:\n\n";
     text.extend(connected.get_arguments().filter(|arg| arg.get_help_heading() == Some(CONNECTION)).map(described));
     text.push('\n');
 

@@ -42,7 +42,7 @@ fn the_reference_lists_the_errors() {
     for reason in reason::ALL {
         for code in reason.codes {
             let next =
-                failure(reason.name, *code).next.unwrap_or_else(|| "mend the field that the error names".to_owned());
+                failure(reason.name, *code).next.unwrap_or_else(|| "fix the field that the error names".to_owned());
             let next = sentence(&next.replace(DELAY.1, DELAY.2));
             let row = [format!("`{}`", reason.name), reason.meaning.trim().to_owned(), next];
             codes.entry(*code as i32).or_default().push(row);

@@ -60,7 +60,7 @@ impl Card for OutboxCard {
         }
         let row = |HeldUp { id, to, reason }: &HeldUp| format!("{id} to {to}: {reason}");
         fields.extend(first_held_up.iter().map(|held_up| ("waits", row(held_up))));
-        fields.push(("refused for good", rows(*refused, *refused < COUNTED)));
+        fields.push(("permanently refused", rows(*refused, *refused < COUNTED)));
         let row = |Refused { id, event_id: _, to, error }: &Refused| format!("{id} to {to}: {error}");
         fields.extend(first_refused.iter().map(|refused| ("row", row(refused))));
         fields.push(("goes to", home.as_ref().map_or_else(|| "no relay has worked yet".to_owned(), Home::to_string)));

@@ -361,7 +361,7 @@ impl Card for QueueCard {
                 held.unwrap_or_else(|| "on".to_owned())
             }
         };
-        let rate = stats.rate.map_or_else(|| "unknown".to_owned(), |rate| format!("{} a second", rate_text(rate)));
+        let rate = stats.rate.map_or_else(|| "unknown".to_owned(), |rate| format!("{} per second", rate_text(rate)));
         let mut fields = vec![
             ("queue", self.name.clone()),
             ("namespace", self.namespace.clone()),
@@ -467,7 +467,7 @@ mod tests {
             (Some("none"), Some("none"), Some("30s"))
         );
         assert_eq!(field("blocked"), Some("3 (2 groups wait for a dead letter)"));
-        assert_eq!(field("workers finish"), Some("2.5 a second"));
+        assert_eq!(field("workers finish"), Some("2.5 per second"));
         assert_eq!(field("dead letters"), Some("1 in orders.dlq"));
         let json = serde_json::to_value(&card).expect("JSON");
         assert_eq!(json["settings"]["lease_ms"], 30_000);

@@ -197,7 +197,7 @@ impl Card for SagaCard {
         }
         let given_up: Vec<&str> = self.steps.iter().filter(|step| step.is_given_up()).map(|step| &*step.step).collect();
         if !given_up.is_empty() {
-            fields.push(("given up", format!("{}: a person has said that this will not be done", given_up.join(", "))));
+            fields.push(("given up", format!("{}: an operator has given up on this", given_up.join(", "))));
         }
         // Its end says nothing of an optional step that failed, such as the mail to the customer.
         let failed = self.steps.iter().filter(|step| saga.phase == Phase::Completed.as_str() && step.has_failed());
@@ -212,7 +212,7 @@ impl Card for SagaCard {
         let size = || format!("{} bytes; --payloads shows it, and the outputs", self.input_bytes);
         fields.push(("input", payload.unwrap_or_else(size)));
         if self.events_dropped > 0 {
-            fields.push(("older events", format!("{} are not kept any more", self.events_dropped)));
+            fields.push(("older events", format!("{} are no longer kept", self.events_dropped)));
         }
         fields
     }

@@ -77,7 +77,7 @@ impl Changed {
             (Done::Retried, _) => "retried",
             (Done::Cancelled, _) if self.never_started => "noted: none has started with this id, and none will",
             (Done::Cancelled, false) => "cancelled",
-            (Done::Cancelled, true) => "nothing: it was being undone before",
+            (Done::Cancelled, true) => "nothing: it was already being undone",
         }
     }
 }
@@ -90,7 +90,7 @@ impl Card for Changed {
         );
         fields.push(("done", self.says().to_owned()));
         fields.extend(self.state.map(|state| match state == StepState::Pending.as_str() {
-            true => ("state", format!("{state}: this counts once the step is reached")),
+            true => ("state", format!("{state}: this takes effect once the step is reached")),
             false => ("state", state.to_owned()),
         }));
         fields.extend(self.phase.map(|phase| ("phase", phase.to_owned())));

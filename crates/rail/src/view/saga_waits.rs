@@ -58,7 +58,8 @@ fn wait(saga: &SagaInfo, step: &StepStatus, around: &Around) -> Option<Wait> {
     let work = if is_undo(saga, step) { format!("to undo {name}") } else { format!("to do {name}") };
     let what = match (step.state, step.wait_until) {
         (StepState::Stuck, _) => {
-            let who = if saga.owner.is_empty() { "a person".to_owned() } else { format!("a person of {}", saga.owner) };
+            let who =
+                if saga.owner.is_empty() { "an operator".to_owned() } else { format!("an operator of {}", saga.owner) };
             format!("{who} {work}")
         }
         (StepState::Live | StepState::Undoing, Some(until)) => format!("{name}, a pause until {}", timestamp(until)),
@@ -133,7 +134,7 @@ pub(super) fn why_stuck(saga: &SagaInfo, step: &StepStatus) -> String {
     match last {
         Some(event) if event.code == "window" => said("its time is over", &event.text),
         Some(event) => said(&event.code, &event.text),
-        None => "its event is not kept any more".to_owned(),
+        None => "its event is no longer kept".to_owned(),
     }
 }
 
@@ -174,10 +175,10 @@ pub(super) fn deadlines(saga: &SagaInfo, around: &Around, now: SystemTime) -> Ve
         // The saga's deadline ends when a worker begins with the pivot.
         let is_pivot_in_queue = |step: &GraphStep| step.pivot && saga.deadline.is_some();
         let then = match around.steps.iter().find(|known| known.step == *name) {
-            _ if is_undo(saga, step) => format!("the undo of {name} needs a person"),
-            Some(known) if known.optional => format!("the saga goes on without {name}"),
+            _ if is_undo(saga, step) => format!("the undo of {name} needs attention"),
+            Some(known) if known.optional => format!("the saga continues without {name}"),
             Some(known) if from_pivot_on.contains(&name.as_str()) && !is_pivot_in_queue(known) => {
-                format!("{name} needs a person")
+                format!("{name} needs attention")
             }
             Some(_) => format!("{name} is overdue, and the saga is undone"),
             None => format!("{name} is overdue"),
@@ -292,7 +293,7 @@ pub(super) mod tests {
         info.key.id = "o 1".into();
         info.key.namespace = "shop".into();
         let waits = waits(&info, &Around::default());
-        assert_eq!(waits[0].what, "a person of orders-team to do tell");
+        assert_eq!(waits[0].what, "an operator of orders-team to do tell");
         let help: Vec<&str> = waits[0].details[1..].iter().map(|(_, command)| command.as_str()).collect();
         let expected = [
             "rail saga retry -n shop order 'o 1' tell --reason WHY",
@@ -324,9 +325,9 @@ pub(super) mod tests {
             deadlines(&SagaInfo { deadline, ..saga(Phase::Running, vec![late]) }, &around, at(5))[0].clone()
         };
         assert_eq!(then("reserve", Some(at(900))), "in 1m: reserve is overdue, and the saga is undone");
-        assert_eq!(then("gift", Some(at(900))), "in 1m: the saga goes on without gift");
+        assert_eq!(then("gift", Some(at(900))), "in 1m: the saga continues without gift");
         assert_eq!(then("confirm", Some(at(900))), "in 1m: confirm is overdue, and the saga is undone");
-        assert_eq!(then("confirm", None), "in 1m: confirm needs a person");
-        assert_eq!(then("tell", None), "in 1m: tell needs a person");
+        assert_eq!(then("confirm", None), "in 1m: confirm needs attention");
+        assert_eq!(then("tell", None), "in 1m: tell needs attention");
     }
 }

@@ -109,7 +109,7 @@ fn apply_changes_nothing_if_any_change_would_be_refused() {
         let file = format!("[queues.a]\n{rest}\n");
         for flag in ["--dry-run", "--yes"] {
             let ran = server.rail_with(&["apply", flag, "-f", "-"], &file);
-            ran.says("error: nothing is changed, since the server refuses 1 of").says(says);
+            ran.says("error: nothing was changed, because the server refuses 1 of").says(says);
         }
     }
     assert_eq!(queues(&server), 0);
@@ -139,7 +139,7 @@ fn apply_knows_permissions_and_quotas_beforehand_and_a_token_may_come_from_a_pip
     with_token(&["cluster", "status"]).ends(0);
     for (names, code) in [("shop.a theirs", 7), ("shop.a shop.b shop.c", 5)] {
         let file: String = names.split(' ').map(|name| format!("[queues.{name:?}]\n")).collect();
-        with_token(&["apply", "-y", "-f", &save(&server, "q.toml", file)]).ends(code).says("nothing is changed");
+        with_token(&["apply", "-y", "-f", &save(&server, "q.toml", file)]).ends(code).says("nothing was changed");
     }
     assert_eq!(with_token(&["queue", "ls", "-o", "jsonl"]).ends(0).stdout, "");
 }
@@ -157,7 +157,7 @@ fn a_damaged_key_is_named_and_not_shown() {
         [&serve[..], &["--tls-cert-file", &certificate, "--tls-key-file", &key]].concat(),
         vec!["queue", "ls", "--tls-cert", &certificate, "--tls-key", &key],
     ] {
-        let said = server.rail(&args).says("k.pem").says("the line ends were lost").stderr;
+        let said = server.rail(&args).says("k.pem").says("the newlines were lost").stderr;
         assert!(!said.contains("c2Vj") && !said.contains("99, 50, 86"), "{said}");
     }
     // The content in place of the name of its file.

@@ -156,8 +156,8 @@ fn an_event_is_published_to_those_who_subscribed() {
     let shown = server.rail(&["topic", "subscribe", "order-events", "mail", "--on-full", "refuse"]).ends(0).stdout;
     assert!(shown.contains("mail: type order.placed; region=eu-*; on full: refuse"), "{shown}");
     let create = ["topic", "create", "order-events", "--dedup-window", "2h"];
-    server.rail(&create).ends(0).says("there already; changed: dedup window 1h -> 2h");
-    server.rail(&create).ends(0).says("there already, and has not changed");
+    server.rail(&create).ends(0).says("already exists; changed: dedup window 1h -> 2h");
+    server.rail(&create).ends(0).says("already exists, and is unchanged");
 
     let publish = ["topic", "publish", "order-events", "hello", "--event-id", "e-1", "--tag", "region=eu-west"];
     let more = ["--type", "order.placed", "--aggregate", "order-7", "--aggregate-version", "3", "-o", "json"];
@@ -182,7 +182,10 @@ fn an_event_is_published_to_those_who_subscribed() {
     server.rail(&["topic", "unsubscribe", "order-events", "mail"]).ends(4).says("rail topic show");
     server.rail(&["topic", "delete", "order-events"]).ends(2).says("--yes");
     server.rail(&["topic", "delete", "order-events", "--yes"]).ends(0);
-    server.rail(&["topic", "delete", "order-events", "--yes", "--if-exists"]).ends(0).says("no topic order-events");
+    server
+        .rail(&["topic", "delete", "order-events", "--yes", "--if-exists"])
+        .ends(0)
+        .says("topic order-events does not exist");
 }
 
 #[test]
@@ -533,7 +536,7 @@ fn the_audit_log_says_who_changed_what_and_why() {
     assert_eq!(head.split_whitespace().collect::<Vec<_>>(), ["AT", "WHO", "ACTION", "TARGET", "REASON", "DETAILS"]);
     assert!(row.trim_end().ends_with("127.0.0.1  purge queue  orders  all twice  messages=1"), "{row}");
     server.rail(&["audit", "ls", "--limit", "1"]).ends(0).says("--limit shows more");
-    server.rail(&["audit", "ls", "--who", "ann"]).ends(0).says("no such changes");
+    server.rail(&["audit", "ls", "--who", "ann"]).ends(0).says("no matching changes");
 }
 
 #[test]

@@ -68,7 +68,7 @@ fn a_cancelled_order_is_undone_and_checks_say_how_sagas_are() {
     let checked = server.rail(&["check", "sagas", "order"]).ends(0).stdout;
     assert_eq!(
         checked,
-        "SAGAS OK - order: 0 need a person, 1 not finished, 0 undone so far | stuck=0;1;;0 unfinished=1;;;0 undone=0c;;;0\n"
+        "SAGAS OK - order: 0 need attention, 1 not finished, 0 undone so far | stuck=0;1;;0 unfinished=1;;;0 undone=0c;;;0\n"
     );
     server.rail(&["saga", "cancel", "order", "o-1", "--reason", "the shopper asked"]).ends(0);
     // The bank says that it cannot give the money back: a person must.
@@ -91,7 +91,7 @@ fn a_cancelled_order_is_undone_and_checks_say_how_sagas_are() {
     work(&server, "payment.void");
     let listed = server.rail(&["saga", "ls", "order", "--phase", "compensated", "-o", "json"]).ends(0).json();
     assert_eq!((listed[0]["id"].as_str(), listed[0]["status"].as_str()), (Some("o-1"), Some("CANCELLED")));
-    server.rail(&["saga", "stuck"]).ends(0).says("no saga needs a person");
+    server.rail(&["saga", "stuck"]).ends(0).says("no saga needs attention");
 }
 
 #[test]
@@ -126,7 +126,7 @@ fn many_that_need_a_person_are_helped_at_once_or_by_hand() {
     server.rail(&["queue", "pause", "payment.void", "--reason", "audit"]).ends(0);
     let shown = server.rail(&["saga", "show", "order", "o-2"]).ends(0).stdout;
     assert!(shown.contains("nothing leaves payment.void before it is resumed: audit"), "{shown}");
-    assert!(shown.contains(": the undo of pay needs a person\n"), "{shown}");
+    assert!(shown.contains(": the undo of pay needs attention\n"), "{shown}");
 }
 
 #[test]

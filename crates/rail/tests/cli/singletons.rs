@@ -155,7 +155,7 @@ fn a_command_ends_before_its_lease_does_when_no_server_answers() {
     let machine = Machine::start(&server, "a", &[], WORK);
     let run = poll(DEADLINE, || Ok(machine.runs().first().copied())).expect("a run");
     server.log();
-    machine.ended().ends(5).says("asks the command to end");
+    machine.ended().ends(5).says("asking the command to exit");
     assert!(run.is_over());
 }
 

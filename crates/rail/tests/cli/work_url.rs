@@ -118,7 +118,7 @@ fn the_answer_says_what_becomes_of_the_message() {
     let codes: Vec<_> = causes.iter().map(|(code, _)| code).collect();
     assert_eq!(codes, ["HTTP_302", "HTTP_404", "HTTP_500", "NO_ANSWER", "TIMEOUT"]);
     assert_eq!(causes[1].1, "404 Not Found: no such dish");
-    worker.until_it_says("no such dish; for good");
+    worker.until_it_says("no such dish; the failure is permanent");
     worker.until_it_says("the oven is cold; this counts as a failed attempt");
     worker.until_it_says("acked without an output");
     let outcome = server.rail(&["msg", "get", &done, "-o", "json"]).ends(0).stdout;

@@ -72,7 +72,7 @@ impl Config {
         require(cert || !clients, "tls_client_ca_file", || "a tls_cert_file with it, but there is none".to_owned())?;
         self.check_protection()?;
         require(self.snapshot_rate >= Size::mib(1), "snapshot_rate", || {
-            format!("at least 1 MiB a second, but it is {}", self.snapshot_rate)
+            format!("at least 1 MiB per second, but it is {}", self.snapshot_rate)
         })?;
         require(self.max_waiting_receives > 0, "max_waiting_receives", || "at least 1, but it is 0".to_owned())?;
         require(self.max_connections > 0, "max_connections", || "at least 1, but it is 0".to_owned())?;
@@ -96,7 +96,7 @@ impl Config {
         let endpoint = &self.trace_endpoint;
         let address = endpoint.strip_prefix("http://").or_else(|| endpoint.strip_prefix("https://"));
         require(endpoint.is_empty() || address.is_some_and(is_address), "trace_endpoint", || {
-            format!("http://HOST:PORT or https://HOST:PORT, mostly with the port 4317, but it is {endpoint:?}")
+            format!("http://HOST:PORT or https://HOST:PORT, usually with port 4317, but it is {endpoint:?}")
         })?;
         require((0.0..=1.0).contains(&self.trace_ratio), "trace_ratio", || {
             format!("0 to 1, but it is {}", self.trace_ratio)
@@ -120,7 +120,7 @@ impl Config {
             (false, true) => {
                 "there is no certificate, so others can read the tokens: set tls_cert_file and tls_key_file"
             }
-            (true, _) => "everybody may do everything there: set access_file, which `rail token` helps to write",
+            (true, _) => "anyone has full access there: set access_file, which `rail token` helps to write",
         };
         let Some((key, address)) = reached.filter(|_| !self.insecure) else { return Ok(()) };
         require(false, "insecure", || {

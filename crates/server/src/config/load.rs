@@ -235,7 +235,7 @@ fn reason(kind: &Kind) -> String {
     }
     let (Kind::InvalidType(got, expected) | Kind::InvalidValue(got, expected)) = kind else { return kind.to_string() };
     let expected = match expected.as_str() {
-        "usize" => "a whole number from 0 on",
+        "usize" => "a whole number of at least 0",
         "f64" => "a number",
         "a boolean" => "true or false",
         "a string" | "path string" => "a text in quotes",
@@ -437,8 +437,8 @@ mod tests {
         for (line, says) in [
             ("listen = \"localhost:50000\"", ":2: expected IP:PORT such as 127.0.0.1:50000"),
             ("peer_listen = 50001", ":2: expected a text in quotes, but got 50001"),
-            ("max_connections = -1", ":2: expected a whole number from 0 on, but got -1"),
-            ("parked_receives = \"many\"", ":2: expected a whole number from 0 on, but got \"many\""),
+            ("max_connections = -1", ":2: expected a whole number of at least 0, but got -1"),
+            ("parked_receives = \"many\"", ":2: expected a whole number of at least 0, but got \"many\""),
             ("console = \"perhaps\"", ":2: expected true or false"),
             ("log_format = \"jsn\"", ":2: expected one of auto, pretty, json, but got \"jsn\"; did you mean json?"),
             ("flush_age = \"5M\"", "minutes or months"),

@@ -74,7 +74,7 @@ impl Stream for Incoming {
                 Err(error) if gone(&error) => {}
                 Err(error) => {
                     if !this.failing {
-                        tracing::warn!(port = this.port.port.name(), %error, "cannot accept connections; tries again and again");
+                        tracing::warn!(port = this.port.port.name(), %error, "cannot accept connections; retrying");
                     }
                     this.failing = true;
                     this.pause = Some(Box::pin(sleep(PAUSE)));
@@ -217,7 +217,7 @@ impl AsyncRead for Connection {
                 this.preface = None;
             } else if timeout.as_mut().poll(context).is_ready() {
                 this.line.port.count(Why::Silent);
-                let text = "expected the client to say what it speaks, but it did not in time";
+                let text = "expected the client to identify its protocol, but it did not in time";
                 return Poll::Ready(Err(io::Error::new(ErrorKind::TimedOut, text)));
             }
         }

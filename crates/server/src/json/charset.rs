@@ -31,7 +31,7 @@ pub(super) fn decode<'a>(body: &'a [u8], named: Option<&'static Encoding>) -> Re
     };
     encoding.decode_without_bom_handling_and_without_replacement(text).ok_or_else(|| {
         if encoding != UTF_8 {
-            return wrong(&format!("it is damaged or cut off as {}", encoding.name()));
+            return wrong(&format!("it is damaged or truncated as {}", encoding.name()));
         }
         let line = 1 + text[..Encoding::utf8_valid_up_to(text)].iter().filter(|byte| **byte == b'\n').count();
         wrong(&format!("line {line} is in another encoding; save it as UTF-8, or name its charset in content-type"))

@@ -59,7 +59,7 @@ impl Coding {
         let mut plain = Vec::new();
         reader.take(most as u64 + 1).read_to_end(&mut plain).map_err(|_| {
             let text = format!(
-                "expected a request compressed with {name}, as its content-encoding says, but it is not, or it is damaged or cut off"
+                "expected a request compressed with {name}, as its content-encoding says, but it is not, or it is damaged or truncated"
             );
             Failure::new(Code::InvalidArgument, text)
         })?;

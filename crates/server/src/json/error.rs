@@ -45,13 +45,13 @@ impl Failure {
 
     /// The services are not there yet.
     pub(super) fn starting() -> Self {
-        let text = "expected a node that serves, but this one starts, or waits for its cluster";
+        let text = "expected a node that serves, but this one is starting, or waiting for its cluster";
         Self::because(Code::Unavailable, Some(reason::NOT_INITIALIZED), text.to_owned())
     }
 
     /// The services are gone.
     pub(super) fn stopping() -> Self {
-        let text = "expected a node that serves, but this one stops";
+        let text = "expected a node that serves, but this one is stopping";
         Self::because(Code::Unavailable, Some(reason::DRAINING), text.to_owned())
     }
 

@@ -52,9 +52,9 @@ pub(super) fn document(pool: &DescriptorPool, package: &str) -> Value {
         "description": "An error, as the Connect protocol defines it.",
         "properties": {
             "code": { "type": "string", "description": "Such as `not_found`." },
-            "message": { "type": "string", "description": "What was expected, what came, and how to mend it." },
+            "message": { "type": "string", "description": "What was expected, what was found, and how to fix it." },
             "reason": { "type": "string", "description": "A stable reason for programs, such as `QUEUE_FULL`." },
-            "metadata": { "type": "object", "additionalProperties": { "type": "string" }, "description": "Facts of the reason." },
+            "metadata": { "type": "object", "additionalProperties": { "type": "string" }, "description": "Details of the reason." },
             "retryAfter": { "type": "string", "description": "When to try again, such as `0.100s`. Absent: waiting does not help." },
             "details": { "type": "array", "items": { "type": "object" }, "description": "The same, for Connect's clients." },
         },

@@ -135,17 +135,17 @@ impl Calls {
         [
             Family::gauge(
                 "ticketrail_grpc_calls_in_progress",
-                "gRPC calls that have come and have not ended, streams and waiting receives among them.",
+                "gRPC calls in progress, including streams and waiting receives.",
                 self.begun.load(Ordering::Relaxed).saturating_sub(ended),
             ),
             Family::counters(
                 "ticketrail_grpc_calls",
-                "gRPC calls that have ended, by code; CANCELLED: the caller went away.",
+                "Completed gRPC calls, by code; CANCELLED: the caller disconnected.",
                 handled,
             ),
             Family::histograms(
                 "ticketrail_grpc_call_duration_seconds",
-                "From a gRPC call's arrival to the end of its answer, with a receive's wait and a stream's life.",
+                "Time from a gRPC call's arrival to the end of its response, including a receive's wait and a stream's lifetime.",
                 1e6,
                 durations.filter(|(_, reading)| reading.count() > 0),
             ),

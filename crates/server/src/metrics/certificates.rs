@@ -21,7 +21,7 @@ impl Certificates {
         let peers = self.peers.certificate().and_then(|certificate| certificate.expires_at());
         Family::gauges(
             "ticketrail_certificate_expiry_timestamp_seconds",
-            "When the certificate of a port expires, or the first one of its chain, in seconds since 1970.",
+            "The earliest expiry in a port's certificate chain, in seconds since 1970.",
             [(Port::Clients, clients), (Port::Peers, peers)]
                 .map(|(port, expires_at)| (vec![("port", port.name().to_owned())], expires_at)),
         )

@@ -20,7 +20,7 @@ pub(super) fn families(ports: &Ports) -> [Family; 7] {
         ),
         Family::gauges(
             "ticketrail_connections_max",
-            "Connections that there may be: past that, idle ones make room for new ones.",
+            "The connection limit; beyond it, idle connections are closed to admit new ones.",
             ports.all().map(|port| (labels(port), port.room())),
         ),
         Family::counters(
@@ -30,18 +30,17 @@ pub(super) fn families(ports: &Ports) -> [Family; 7] {
         ),
         Family::counters(
             "ticketrail_connections_closed",
-            "Connections that the server has closed: made_room and full, as there were too many; silent and idle, as nothing \
-             came.",
+            "Connections that the server has closed: made_room and full at the connection limit; silent and idle for inactivity.",
             closed,
         ),
         Family::counters(
             "ticketrail_connections_overflowed",
-            "How often a connection has moved to the threads for busy connections, because it or its address computed much.",
+            "How often a connection has moved to the threads for busy connections, because it or its address used much CPU time.",
             ports.all().map(|port| (labels(port), port.overflowed())),
         ),
         Family::gauge(
             "ticketrail_grpc_unsent_bytes",
-            "Bytes of answers that their clients have not read.",
+            "Bytes of responses that their clients have not read.",
             ports.memory.unsent_bytes(),
         ),
         Family::gauge(

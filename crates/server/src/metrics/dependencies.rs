@@ -43,23 +43,23 @@ pub(super) fn families(dependencies: &[DependencyInfo]) -> [Family; 4] {
     [
         Family::gauges(
             "ticketrail_dependency_open",
-            "1 while the breaker of the dependency is not closed, so that its queues deliver probes at most. Only dependencies \
-             that a queue names; the leader alone tells.",
+            "1 while the dependency's circuit breaker is not closed, so that its queues deliver only probes, if anything. \
+             Covers only dependencies that a queue uses. Reported by the leader only.",
             dependencies.iter().map(|info| (labels(info), info.breaker.state != BreakerState::Closed)),
         ),
         Family::gauges(
             "ticketrail_dependency_leased",
-            "Leases of all queues that name the dependency. The leader alone tells.",
+            "Leases of all queues that use the dependency. Reported by the leader only.",
             dependencies.iter().map(|info| (labels(info), info.leased)),
         ),
         Family::gauges(
             "ticketrail_dependency_max_leased",
-            "How many leases the dependency allows; absent where it has no limit. The leader alone tells.",
+            "How many leases the dependency allows; absent if it has no limit. Reported by the leader only.",
             dependencies.iter().filter_map(|info| Some((labels(info), most(info)?))),
         ),
         Family::counters(
             "ticketrail_dependency_opened",
-            "How often the breaker has opened by itself; failed probes do not count. The leader alone tells.",
+            "How many times the circuit breaker has opened automatically; failed probes do not count. Reported by the leader only.",
             dependencies.iter().map(|info| (labels(info), info.breaker.opened)),
         ),
     ]

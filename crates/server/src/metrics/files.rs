@@ -6,8 +6,8 @@ use crate::reload::Files;
 pub(super) fn family(files: &Files) -> Family {
     Family::gauges(
         "ticketrail_file_valid",
-        "Whether the newest contents of a file count: 0 if they are not valid, so that the last valid ones stay. By the setting \
-         that names the file.",
+        "1 if a file's current contents are in use; 0 if they are invalid and the last valid ones remain in use. By the \
+         setting that names the file.",
         files
             .valid()
             .into_iter()

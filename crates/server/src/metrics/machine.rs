@@ -27,7 +27,7 @@ pub(super) fn families(dir: &Path, disk_low_bytes: u64) -> Vec<Family> {
     vec![
         Family::gauge(
             "ticketrail_disk_free_bytes",
-            "What this process may still write to the disk of its data directory.",
+            "Free space available to this process on the disk of its data directory.",
             disk.map(|disk| disk.free_bytes),
         ),
         Family::gauge(
@@ -40,16 +40,16 @@ pub(super) fn families(dir: &Path, disk_low_bytes: u64) -> Vec<Family> {
             "Enqueues are refused while less than this is free.",
             disk.map(|disk| disk.low_watermark_bytes),
         ),
-        Family::gauge("process_resident_memory_bytes", "Memory that the process has in use.", process.resident_bytes),
+        Family::gauge("process_resident_memory_bytes", "Resident memory of the process.", process.resident_bytes),
         Family::gauge(
             "ticketrail_process_anonymous_memory_bytes",
-            "Memory that the process has asked for: what is in use and is no file's.",
+            "Anonymous memory of the process: resident, and not backed by a file.",
             process.anonymous_bytes,
         ),
-        Family::counter("process_cpu_seconds", "Processor time used, user and system.", process.cpu_seconds),
+        Family::counter("process_cpu_seconds", "CPU time used, user and system.", process.cpu_seconds),
         Family::gauge("process_threads", "Threads.", process.threads),
         Family::gauge("process_open_fds", "Files and sockets open.", process.open_fds),
-        Family::gauge("process_max_fds", "Files and sockets that may be open.", process.max_fds),
+        Family::gauge("process_max_fds", "The limit on open files and sockets.", process.max_fds),
     ]
 }
 

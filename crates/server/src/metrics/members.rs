@@ -10,12 +10,12 @@ pub(super) fn families(cluster: &ClusterView) -> [Family; 2] {
     [
         Family::gauges(
             "ticketrail_member_alive",
-            "1 while the leader hears the member; 0 after 3 s without a word. The leader alone tells.",
+            "1 while the member responds to the leader; 0 after 3 s without a response. Reported by the leader only.",
             cluster.members.iter().map(|member| (labels(member), member.alive)),
         ),
         Family::gauges(
             "ticketrail_member_behind_entries",
-            "Log entries that the member has still to store or apply. The leader alone tells.",
+            "Log entries that the member has yet to store or apply. Reported by the leader only.",
             cluster.members.iter().map(|member| (labels(member), behind(member))),
         ),
     ]

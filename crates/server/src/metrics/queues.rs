@@ -156,8 +156,8 @@ pub(super) fn refusals(refused: Vec<Refused>) -> Family {
     });
     Family::counters(
         "ticketrail_refusals",
-        "Messages, settlements and calls refused, by queue and reason, also those that never reached the log. What is about \
-         no queue that is there is counted as _other.",
+        "Messages, settlements and calls refused, by queue and reason, including those that never reached the log. Refusals \
+         that concern no existing queue are counted as _other.",
         refusals,
     )
 }
@@ -178,7 +178,7 @@ type Counter = (&'static str, &'static str, Count);
 
 macro_rules! of_each_queue {
     ($what:literal) => {
-        concat!($what, " The leader alone tells, for the 500 oldest queues.")
+        concat!($what, " Reported by the leader only, for the 500 oldest queues.")
     };
 }
 
@@ -195,9 +195,7 @@ const COUNTERS: [Counter; 12] = [
         |stats| stats.redelivered,
     ),
     ("ticketrail_messages_acked", of_each_queue!("Messages finished."), |stats| stats.acked),
-    ("ticketrail_messages_failed", of_each_queue!("Failures counted: nacks and leases that ran out."), |stats| {
-        stats.failed
-    }),
+    ("ticketrail_messages_failed", of_each_queue!("Failures counted: nacks and expired leases."), |stats| stats.failed),
     (
         "ticketrail_messages_held",
         of_each_queue!("Leases that ended because a dependency was unavailable, without a failure."),
@@ -205,7 +203,7 @@ const COUNTERS: [Counter; 12] = [
     ),
     (
         "ticketrail_messages_dead_lettered",
-        of_each_queue!("Messages that left for the dead-letter queue, or were dropped at the end of their attempts."),
+        of_each_queue!("Messages moved to the dead-letter queue, or dropped after their last attempt."),
         |stats| stats.moved_out.saturating_add(stats.dropped),
     ),
     ("ticketrail_messages_expired", of_each_queue!("Messages dropped because their time to live ran out."), |stats| {
@@ -213,14 +211,14 @@ const COUNTERS: [Counter; 12] = [
     }),
     (
         "ticketrail_messages_deduplicated",
-        of_each_queue!("Enqueues that were left out because their dedup id was known."),
+        of_each_queue!("Enqueues skipped because their dedup id was known."),
         |stats| stats.duplicates,
     ),
-    ("ticketrail_messages_redriven", of_each_queue!("Messages that came back from a dead-letter queue."), |stats| {
+    ("ticketrail_messages_redriven", of_each_queue!("Messages redriven from a dead-letter queue."), |stats| {
         stats.redriven
     }),
     ("ticketrail_messages_purged", of_each_queue!("Messages purged."), |stats| stats.purged),
-    ("ticketrail_leases_expired", of_each_queue!("Leases that ran out."), |stats| stats.lease_expired),
+    ("ticketrail_leases_expired", of_each_queue!("Leases that expired."), |stats| stats.lease_expired),
 ];
 
 /// A limit: its name, its help text, and its value for one queue. `None`: no limit.
@@ -229,22 +227,22 @@ type Bound = (&'static str, &'static str, fn(&QueueSettings) -> Option<f64>);
 const BOUNDS: [Bound; 4] = [
     (
         "ticketrail_queue_max_depth",
-        "Messages that the queue takes at most; absent where it has no bound. The leader alone tells.",
+        "The queue's max_depth; absent if it has no bound. Reported by the leader only.",
         |settings| bound(settings.max_depth),
     ),
     (
         "ticketrail_queue_max_bytes",
-        "Bytes that the queue takes at most; absent where it has no bound. The leader alone tells.",
+        "The queue's max_bytes; absent if it has no bound. Reported by the leader only.",
         |settings| bound(settings.max_bytes),
     ),
     (
         "ticketrail_queue_max_wait_seconds",
-        "How long a message may have to wait to be taken in; absent where the queue has no bound. The leader alone tells.",
+        "The queue's max_wait: the longest expected wait at which it still accepts a message; absent if the queue has no bound. Reported by the leader only.",
         |settings| bound(settings.max_wait_ms).map(|ms| ms / 1_000.0),
     ),
     (
         "ticketrail_queue_age_slo_seconds",
-        "How old the oldest ready message may be, as the queue's owner has set it. The leader alone tells.",
+        "The queue's age_slo: how old its oldest ready message may be. Reported by the leader only.",
         |settings| bound(settings.age_slo_ms).map(|ms| ms / 1_000.0),
     ),
 ];
@@ -270,50 +268,49 @@ fn families(figures: &QueueMetrics) -> Vec<Family> {
     let mut families = vec![
         Family::gauges(
             "ticketrail_queue_messages",
-            "Messages by state. The leader alone tells; queues past the 500 oldest are summed up \
-             as _other.",
+            "Messages by state. Reported by the leader only; queues beyond the 500 oldest are summed as _other.",
             messages,
         ),
         Family::gauges(
             "ticketrail_queue_bytes",
-            "Bytes of the messages in the queue. The leader alone tells.",
+            "Bytes of the messages in the queue. Reported by the leader only.",
             figures.gauges(|stats| Some(stats.bytes)),
         ),
         Family::gauges(
             "ticketrail_queue_oldest_ready_age_seconds",
-            "How long the oldest ready message has been ready; absent where none is. The leader alone tells.",
+            "How long the oldest ready message has been ready; absent if none is. Reported by the leader only.",
             figures.gauges(|stats| age(stats.oldest_ready_at)),
         ),
         Family::gauges(
             "ticketrail_queue_oldest_delayed_head_age_seconds",
-            "How long the group that has waited longest for its delayed head, its first message, has waited; absent if none \
-             waits so. The leader alone tells.",
+            "The longest time that any group has been waiting for its delayed head (first message); absent if none is \
+             waiting. Reported by the leader only.",
             figures.gauges(|stats| age(stats.oldest_delayed_head_at)),
         ),
         Family::gauges(
             "ticketrail_queue_groups_blocked",
-            "Groups that wait until a dead letter of theirs is gone. The leader alone tells.",
+            "Groups blocked by one of their dead letters. Reported by the leader only.",
             figures.gauges(|stats| Some(stats.groups_blocked)),
         ),
         Family::gauges(
             "ticketrail_queue_waiting_receives",
-            "Receives that wait for messages. The leader alone tells.",
+            "Receives waiting for messages. Reported by the leader only.",
             figures.own.iter().zip(&figures.waiting).map(|(queue, waiting)| (labels(queue), *waiting)),
         ),
         Family::gauges(
             "ticketrail_queue_paused",
-            "1 while delivery is stopped. The leader alone tells.",
+            "1 while delivery is stopped. Reported by the leader only.",
             flags(|queue| queue.paused.is_some()),
         ),
         Family::gauges(
             "ticketrail_queue_closed",
-            "1 while enqueues are refused. The leader alone tells.",
+            "1 while enqueues are refused. Reported by the leader only.",
             flags(|queue| queue.closed),
         ),
-        Family::gauge("ticketrail_queues", "Queues counted. The leader alone tells.", figures.queues),
+        Family::gauge("ticketrail_queues", "Queues counted. Reported by the leader only.", figures.queues),
         Family::gauge(
             "ticketrail_queues_truncated",
-            "1 if there are more queues than are counted. The leader alone tells.",
+            "1 if there are more queues than are counted. Reported by the leader only.",
             figures.cut,
         ),
     ];

@@ -10,7 +10,7 @@ pub(super) fn refusals(refusals: Vec<QuotaRefusals>) -> Family {
     });
     Family::counters(
         "ticketrail_quota_refusals",
-        "Requests that would have passed a quota of the access file, by identity and quota.",
+        "Requests that would have exceeded a quota in the access file, by identity and quota.",
         samples,
     )
 }

@@ -69,22 +69,22 @@ pub(super) fn families(sagas: &[Sagas]) -> [Family; 4] {
     [
         Family::gauges(
             "ticketrail_sagas_unfinished",
-            "Sagas on their way, by definition. The leader alone tells, for 500 definitions.",
+            "Sagas in progress, by definition. Reported by the leader only, for 500 definitions.",
             each(|sagas| sagas.unfinished),
         ),
         Family::gauges(
             "ticketrail_sagas_stuck",
-            "Sagas with a step that needs a person. The leader alone tells.",
+            "Sagas with a step that needs attention. Reported by the leader only.",
             each(|sagas| sagas.stuck),
         ),
         Family::counters(
             "ticketrail_sagas_completed",
-            "Sagas that were completed. The leader alone tells.",
+            "Sagas that were completed. Reported by the leader only.",
             each(|sagas| sagas.completed),
         ),
         Family::counters(
             "ticketrail_sagas_compensated",
-            "Sagas that had started and were undone. The leader alone tells.",
+            "Sagas that had started and were undone. Reported by the leader only.",
             each(|sagas| sagas.compensated),
         ),
     ]

@@ -56,7 +56,7 @@ pub(super) fn family(runs: &[Runs]) -> Family {
     Family::counters(
         "ticketrail_schedule_runs",
         "Runs of a schedule: started, skipped because an earlier run was unfinished, or missed because it was too late or its \
-         target refused it. The leader alone tells, for 500 schedules in namespaces that have a queue.",
+         target refused it. Reported by the leader only, for 500 schedules in namespaces that have a queue.",
         samples,
     )
 }

@@ -8,7 +8,7 @@ pub(super) fn family(counts: &Counts) -> Family {
     let of = |outcome: &str, count| (vec![("outcome", outcome.to_owned())], count);
     Family::counters(
         "ticketrail_trace_spans",
-        "Spans for the collector of traces, by outcome: sent, or dropped because it was slow or gone.",
+        "Spans for the trace collector, by outcome: sent, or dropped because it was slow or unreachable.",
         [of("sent", counts.sent()), of("dropped", counts.dropped())],
     )
 }

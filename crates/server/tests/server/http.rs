@@ -146,7 +146,7 @@ async fn a_server_that_stops_is_live_and_not_ready() {
         (answer.status == 503).then_some(answer)
     })
     .await;
-    assert!(answer.body.contains("[-] not-stopping: expected a server that stays"), "{answer:?}");
+    assert!(answer.body.contains("[-] not-stopping: expected a running server"), "{answer:?}");
     assert_eq!(get(&http, "/livez").await.status, 200);
     drop((changes, health, client));
     stopping.wait().await;

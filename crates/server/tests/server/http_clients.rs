@@ -164,7 +164,7 @@ async fn a_body_that_is_too_large_or_cannot_be_read_gets_an_error_on_a_connectio
     let (bomb, packed) = (gzip(&[b' '; 1 << 20]).repeat(64), gzip(ORDER.as_bytes()));
     client.call(ENQUEUE, GZIP, &bomb).await.is_refusal(400, "16777216 bytes once it is decompressed");
     client.call(ENQUEUE, JSON, &vec![b' '; 17 << 20]).await.is_refusal(400, "at most 16777216 bytes");
-    client.call(ENQUEUE, GZIP, &packed[..packed.len() - 4]).await.is_refusal(400, "cut off");
+    client.call(ENQUEUE, GZIP, &packed[..packed.len() - 4]).await.is_refusal(400, "truncated");
     client.call(ENQUEUE, GZIP, ORDER.as_bytes()).await.is_refusal(400, "compressed with gzip");
     client.call(ENQUEUE, JSON, &packed).await.is_refusal(400, "content-encoding: gzip");
     let unknown = client.call(ENQUEUE, &format!("{JSON}content-encoding: br\r\n"), &packed).await;
@@ -198,7 +198,7 @@ async fn json_is_read_as_editors_and_shells_save_it() {
     let widest: Vec<u8> = marked.chars().flat_map(|letter| u32::from(letter).to_le_bytes()).collect();
     client.call(ENQUEUE, JSON, &widest).await.is_refusal(400, "UTF-32");
     client.call(ENQUEUE, JSON, &[b"\n", &latin[..]].concat()).await.is_refusal(400, "line 2 is in another encoding");
-    client.call(ENQUEUE, JSON, &wide(&marked, u16::to_le_bytes)[..21]).await.is_refusal(400, "cut off as UTF-16LE");
+    client.call(ENQUEUE, JSON, &wide(&marked, u16::to_le_bytes)[..21]).await.is_refusal(400, "truncated as UTF-16LE");
     assert_eq!(orders(&server).await, ["Käse"; 7]);
     server.stop().await;
 }

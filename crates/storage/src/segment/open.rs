@@ -76,7 +76,7 @@ pub(super) fn open(options: &LogOptions) -> Result<Opened, OpenError> {
         tracing::warn!(
             file = %path(dir, newest).display(),
             bytes = torn_bytes,
-            "the last write of the raft log is incomplete and is dropped; that is usual after a crash"
+            "the last write of the raft log is incomplete and is dropped; that is normal after a crash"
         );
     }
     // All that was read counts as synced from now on, purges included.

@@ -125,7 +125,7 @@ impl Listener {
             && !has_others(&self.subscription, &self.singleton, timeout).await?
         {
             // All other members of the group have died, so the events that wait in its queue are dropped.
-            tracing::debug!(queue = queue.name, "a group begins anew");
+            tracing::debug!(queue = queue.name, "a group starts over");
             self.subscription.close(timeout).await?;
         }
         self.subscription.open(timeout).await.map(|_| ())

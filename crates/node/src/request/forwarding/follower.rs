@@ -578,8 +578,8 @@ async fn hold(shared: &Arc<Shared>, leader: u64) -> u64 {
                 pause = FIRST_PAUSE;
                 serve(shared, &line, answers).await;
             }
-            Ok(Err(reason)) => tracing::debug!(leader, reason, "expected a line to the leader"),
-            Err(_) => tracing::debug!(leader, "expected a line to the leader in time"),
+            Ok(Err(reason)) => tracing::debug!(leader, reason, "expected a connection to the leader"),
+            Err(_) => tracing::debug!(leader, "expected a connection to the leader in time"),
         }
         sleep(pause).await;
         pause = (pause * 2).min(LONGEST_PAUSE);
@@ -642,7 +642,7 @@ async fn serve(shared: &Shared, held: &Held, mut answers: Streaming<ForwardReply
                     Ok(None) => return,
                     Err(status) => {
                         shared.peers.failed(line.leader, PeerChannel::Forward, &status);
-                        return tracing::debug!(leader = line.leader, %status, "lost the line to the leader");
+                        return tracing::debug!(leader = line.leader, %status, "lost the connection to the leader");
                     }
                 };
                 match shared.peers.check(answer.header.as_ref()) {
@@ -659,7 +659,7 @@ async fn serve(shared: &Shared, held: &Held, mut answers: Streaming<ForwardReply
                 let leads = shared.raft_status.borrow().leader == Some(line.leader);
                 match line.busy_since() {
                     Some(since) if shared.config.clock.now().saturating_duration_since(since.max(heard)) >= silence => {
-                        return tracing::warn!(leader = line.leader, "the leader is silent: its line is cut");
+                        return tracing::warn!(leader = line.leader, "the leader does not respond: closing the connection");
                     }
                     None if !leads => return,
                     Some(_) | None => {}

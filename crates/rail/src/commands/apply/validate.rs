@@ -26,13 +26,16 @@ pub(super) async fn all(client: &Client, changes: &[Change]) -> Result<(), Failu
     let Some((_, first)) = refused.first() else { return Ok(()) };
     let each: String =
         refused.iter().map(|(change, refusal)| format!("\n{}: {}", change.target(), refusal.text)).collect();
-    let what =
-        format!("nothing is changed, since the server refuses {} of {} changes:{each}", refused.len(), changes.len());
+    let what = format!(
+        "nothing was changed, because the server refuses {} of {} changes:{each}",
+        refused.len(),
+        changes.len()
+    );
     Err(Failure { what, ..Failure::from(Error::Refused(first.clone())) })
 }
 
 fn unchanged(failure: Failure) -> Failure {
-    Failure { what: format!("nothing is changed: {}", failure.what), ..failure }
+    Failure { what: format!("nothing was changed: {}", failure.what), ..failure }
 }
 
 type Refused<'a> = Vec<(&'a Change, Refusal)>;

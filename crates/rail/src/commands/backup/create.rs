@@ -50,7 +50,7 @@ pub(crate) async fn run(args: CreateArgs, format: Format) -> Result<Exit, Failur
 
 fn exists(dir: &Path) -> Failure {
     let what = format!("expected to make the directory {}, but it exists", dir.display());
-    Failure::new(Exit::Conflict, what, "name a new one for each backup, such as --to backup-$(date +%F-%H%M)")
+    Failure::new(Exit::Conflict, what, "use a new directory for each backup, such as --to backup-$(date +%F-%H%M)")
 }
 
 /// Writes all files and then the manifest.

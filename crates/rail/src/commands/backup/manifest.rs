@@ -70,7 +70,7 @@ struct Format {
 }
 
 /// What to do about a damaged backup.
-const DAMAGED: &str = "take another backup, or another copy of this one";
+const DAMAGED: &str = "use another backup, or another copy of this one";
 
 /// A file is not as it was written.
 fn changed(path: &Path, reason: impl Display) -> Failure {
@@ -85,7 +85,7 @@ fn unreadable(path: &Path, error: &io::Error) -> Failure {
 /// Why a directory without a manifest is no backup.
 fn not_complete(dir: &Path) -> Failure {
     let path = dir.display();
-    let other = "name a directory that `rail backup create` has made";
+    let other = "name a directory created by `rail backup create`";
     if !dir.is_dir() {
         return Failure::new(
             Exit::NotFound,
@@ -134,7 +134,7 @@ impl Manifest {
                 "expected a backup of format {FORMAT} or older in {}, but it has format {format}",
                 dir.display()
             );
-            return Err(Failure::new(Exit::Failed, what, "use the version of rail that has made it, or a later one"));
+            return Err(Failure::new(Exit::Failed, what, "use the version of rail that made it, or a later one"));
         }
         let Sealed { sha256, backup, .. } = serde_json::from_str(&text).map_err(|error| changed(&path, error))?;
         let found = backup.checksum()?;
@@ -152,7 +152,7 @@ impl Manifest {
         for SavedFile { name, size, .. } in &self.files {
             let mut parts = Path::new(name).components();
             if !matches!((parts.next(), parts.next()), (Some(Component::Normal(part)), None) if part == name.as_str()) {
-                return Err(format!("it names {name:?}, which is no file in the backup"));
+                return Err(format!("it names {name:?}, which is not a file in the backup"));
             }
             if !names.insert(name) {
                 return Err(format!("it names {name:?} twice"));
@@ -284,9 +284,12 @@ mod tests {
             manifest.write(dir.path()).expect("a manifest");
             Manifest::read(dir.path()).expect_err("not from a node").what
         };
-        for (name, said) in
-            [("../CURRENT", "no file in the backup"), ("a/b", "no file"), ("", "no file"), ("CURRENT", "twice")]
-        {
+        for (name, said) in [
+            ("../CURRENT", "not a file in the backup"),
+            ("a/b", "not a file"),
+            ("", "not a file"),
+            ("CURRENT", "twice"),
+        ] {
             let error = refused(&|files| name.clone_into(&mut files[0].name));
             assert!(error.contains(said), "{error}");
         }

@@ -13,13 +13,13 @@ use crate::output::{self, Card, Format};
 
 #[derive(Debug, Args)]
 pub(crate) struct RestoreArgs {
-    /// The directory of the backup; it stays as it is
+    /// The directory of the backup; it is not modified
     dir: PathBuf,
-    /// The data directory to make: a new one, or an empty one
+    /// The data directory to restore into; must be new or empty
     #[arg(long, env = "TICKETRAIL_DATA_DIR", value_name = "DIR")]
     data_dir: PathBuf,
-    /// Pause all queues and schedules, so that nothing is delivered and nothing expires before you resume them; for a
-    /// restore beside a cluster that still runs
+    /// Pause all queues and schedules, so that nothing is delivered and nothing expires before you resume them; use this if the
+    /// original cluster is still running
     #[arg(long)]
     paused: bool,
 }
@@ -56,7 +56,7 @@ impl From<BackupError> for Failure {
             BackupError::Unreadable(_) => Failure::new(
                 Exit::Failed,
                 what,
-                "take another backup, or read it with the version of rail that has made it",
+                "take another backup, or read it with the version of rail that made it",
             ),
             BackupError::Taken(_) => Failure::new(Exit::Conflict, what, "name a new directory with --data-dir"),
             BackupError::Failed(_) => Failure::plain(Exit::Failed, what),

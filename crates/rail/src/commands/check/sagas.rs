@@ -24,10 +24,10 @@ pub(super) struct Sagas {
 #[derive(Debug, Clone, Copy, Args)]
 #[command(next_help_heading = "Thresholds")]
 struct Thresholds {
-    /// Warn at this many sagas with a step that needs a person; 0: never
+    /// Warn at this many sagas with a stuck step; 0: never
     #[arg(long, value_name = "N", default_value_t = 1)]
     stuck_warn: u64,
-    /// Critical at this many sagas with a step that needs a person
+    /// Critical at this many sagas with a stuck step
     #[arg(long, value_name = "N")]
     stuck_crit: Option<u64>,
     /// Warn if a saga has been running or compensating for this long
@@ -103,7 +103,7 @@ fn judge(args: &Sagas, seen: Seen) -> Report {
     let Thresholds { stuck_warn, stuck_crit, age_warn, age_crit } = args.thresholds;
     let stuck_warn = (stuck_warn > 0).then_some(stuck_warn);
     let mut figures = vec![
-        count("stuck", "need a person", seen.stuck, stuck_warn, stuck_crit),
+        count("stuck", "need attention", seen.stuck, stuck_warn, stuck_crit),
         count("unfinished", "not finished", seen.unfinished, None, None),
         // A counter: monitoring systems see from its rate that a worker refuses everything.
         Figure { unit: "c", ..count("undone", "undone so far", seen.undone, None, None) },
@@ -137,7 +137,7 @@ mod tests {
         let report = check(Seen { unfinished: 9, stuck: 2, undone: 4, age: None });
         assert_eq!(
             line("SAGAS", report.health, &report.text, &report.figures),
-            "SAGAS WARNING - order: 2 need a person, 9 not finished, 4 undone so far | stuck=2;1;5;0 unfinished=9;;;0 undone=4c;;;0\n"
+            "SAGAS WARNING - order: 2 need attention, 9 not finished, 4 undone so far | stuck=2;1;5;0 unfinished=9;;;0 undone=4c;;;0\n"
         );
         assert_eq!(check(Seen { stuck: 5, ..Seen::default() }).health, Health::Critical);
     }

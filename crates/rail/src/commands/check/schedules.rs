@@ -31,16 +31,16 @@ struct Thresholds {
     /// Critical at this many schedules with a problem
     #[arg(long, value_name = "N")]
     crit: Option<u64>,
-    /// A run is overdue if it has not started so long after its planned time
+    /// A run is overdue if it has not started this long after its scheduled time
     #[arg(long, value_parser = parse::duration, value_name = "DURATION", default_value = "1m")]
     overdue: Duration,
-    /// This many runs skipped in a row, because an earlier one did not end, are a problem; 0: never
+    /// Report a problem after this many consecutive runs are skipped because an earlier one is unfinished; 0: never
     #[arg(long, value_name = "N", default_value_t = 3)]
     skipped: u64,
-    /// A pause is no problem
+    /// Do not report paused schedules
     #[arg(long)]
     allow_paused: bool,
-    /// An expression that other schedulers read differently is no problem
+    /// Do not report expressions that other schedulers interpret differently
     #[arg(long)]
     allow_ambiguous: bool,
 }

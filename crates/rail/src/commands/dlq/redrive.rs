@@ -21,15 +21,15 @@ const SAY: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Args)]
 pub(super) struct Which {
-    /// A dead-letter queue; or the queue that its messages came from, for those of that queue alone
+    /// A dead-letter queue; or a source queue, to select only its dead letters
     pub(super) queue: String,
     /// Only messages with this code, as `rail dlq causes` shows it
     #[arg(long, value_parser = NonEmptyStringValueParser::new())]
     code: Option<String>,
-    /// Only messages that are dead letters for this reason; may be given many times
+    /// Only messages that are dead letters for this reason; repeatable
     #[arg(long = "dead-letter-reason", value_enum, value_name = "REASON")]
     reasons: Vec<ReasonArg>,
-    /// Only messages with this tag; may be given many times
+    /// Only messages with this tag; repeatable
     #[arg(long = "tag", value_parser = parse::pair, value_name = "KEY=VALUE")]
     tags: Vec<(String, String)>,
     /// Only messages of this group
@@ -41,22 +41,22 @@ pub(super) struct Which {
     /// Only messages that have been dead letters for at most this long
     #[arg(long, value_parser = parse::duration, value_name = "DURATION")]
     newer_than: Option<Duration>,
-    /// Only this message; may be given many times
+    /// Only this message; repeatable
     #[arg(long = "id", value_name = "ID")]
     ids: Vec<String>,
-    /// At most so many messages a second [default: as fast as they can be written]
+    /// The maximum rate, in messages per second [default: as fast as they can be written]
     #[arg(long, value_parser = rate, value_name = "N")]
     rate: Option<u32>,
-    /// At most so many messages [default: all]
+    /// The maximum number of messages [default: all]
     #[arg(long, value_name = "N")]
     max: Option<u64>,
     /// Only count, and change nothing
     #[arg(long)]
     dry_run: bool,
-    /// Return at once; the server goes on by itself
+    /// Return immediately; the server continues in the background
     #[arg(long, conflicts_with = "dry_run")]
     detach: bool,
-    /// Why, for `rail dlq tasks`
+    /// The reason, shown by `rail dlq tasks`
     #[arg(long, value_parser = parse::reason)]
     reason: Option<String>,
     #[command(flatten)]
@@ -67,10 +67,10 @@ pub(super) struct Which {
 pub(super) struct RedriveArgs {
     #[command(flatten)]
     pub(super) which: Which,
-    /// Move them all to this queue, not to the queues that they came from
+    /// Move them all to this queue, not to their source queues
     #[arg(long, value_name = "QUEUE")]
     to: Option<String>,
-    /// Leave messages that have come back so often already
+    /// Skip messages that have already been redriven this many times
     #[arg(long, value_name = "N", default_value_t = 10, value_parser = clap::value_parser!(u32).range(1..))]
     max_redrives: u32,
 }
@@ -104,7 +104,7 @@ fn rate(text: &str) -> Result<u32, String> {
     let number = text.strip_suffix("/s").unwrap_or(text).trim();
     match number.parse() {
         Ok(rate) if rate > 0 => Ok(rate),
-        Ok(_) | Err(_) => Err(format!("expected messages a second, such as 500 or 500/s, but got {text:?}")),
+        Ok(_) | Err(_) => Err(format!("expected messages per second, such as 500 or 500/s, but got {text:?}")),
     }
 }
 
@@ -172,7 +172,7 @@ impl Which {
             let what = format!("no dead letters in {} to {verb}{stay}", dead.name());
             let causes = command("dlq causes", &[dead.name()], "");
             let next = match count.stayed.queue_missing {
-                0 => format!("see what is there with `{causes}`"),
+                0 => format!("list them with `{causes}`"),
                 _ => format!("create the queue that `{causes}` names, or move them to another one with --to QUEUE"),
             };
             return Err(Failure::new(Exit::NotFound, what, next));
@@ -181,16 +181,13 @@ impl Which {
         // Exactly the messages that were counted.
         let number = call.last_sequence(count.last_sequence).await?;
         if !self.detach {
-            output::say("the server goes on if you leave; `rail dlq tasks` shows how far it is");
+            output::say("the server continues if you exit; `rail dlq tasks` shows its progress");
         }
         let find = async || dead.redrives().await.map(|all| all.into_iter().find(|redrive| redrive.number == number));
         let mut said = std::time::Instant::now();
         loop {
             let Some(redrive) = find().await? else {
-                return Err(Failure::plain(
-                    Exit::Failed,
-                    "the redrive is not remembered any more: the queue was deleted",
-                ));
+                return Err(Failure::plain(Exit::Failed, "the redrive no longer exists: the queue was deleted"));
             };
             if self.detach || redrive.state != RedriveState::Running {
                 return finished(redrive, self.detach, format);

@@ -30,7 +30,7 @@ pub(super) struct Reschedule {
 #[derive(Debug, Args)]
 #[group(required = true, multiple = false)]
 struct Time {
-    /// Ready after this time from now
+    /// Ready after this delay
     #[arg(long, value_parser = parse::duration, value_name = "DURATION")]
     delay: Option<Duration>,
     /// Ready at this time

@@ -16,34 +16,34 @@ use crate::view::message::{FoundCard, MessageCard, OutcomeCard};
 pub(super) struct Peek {
     /// The queue [default: all queues of the namespace, in any state]
     queue: Option<String>,
-    /// The state of the messages [default: ready; the command says if there are others]
+    /// The state of the messages [default: ready; the command reports if there are others]
     #[arg(long, value_enum)]
     state: Option<State>,
-    /// Messages at most [default: 20 in a table, all in JSON]
+    /// The maximum number of messages [default: 20 in a table, all in JSON]
     #[arg(long, value_name = "N")]
     limit: Option<usize>,
     /// Only messages of this group
-    #[arg(long, value_name = "GROUP", help_heading = "Filters, which must all hold")]
+    #[arg(long, value_name = "GROUP", help_heading = "Filters (all must match)")]
     group: Option<String>,
     /// Only messages of this type
-    #[arg(long = "type", value_name = "TYPE", help_heading = "Filters, which must all hold")]
+    #[arg(long = "type", value_name = "TYPE", help_heading = "Filters (all must match)")]
     message_type: Option<String>,
-    /// Only messages with this tag; may be given many times
-    #[arg(long = "tag", value_parser = parse::pair, value_name = "KEY=VALUE", help_heading = "Filters, which must all hold")]
+    /// Only messages with this tag; repeatable
+    #[arg(long = "tag", value_parser = parse::pair, value_name = "KEY=VALUE", help_heading = "Filters (all must match)")]
     tags: Vec<(String, String)>,
     /// Only messages of this priority, 0 to 9
     #[arg(
         long,
         value_parser = clap::value_parser!(u8).range(0..=9),
         value_name = "N",
-        help_heading = "Filters, which must all hold"
+        help_heading = "Filters (all must match)"
     )]
     priority: Option<u8>,
     /// Only messages that were added to the queue at or before this time
-    #[arg(long, value_parser = parse::time, value_name = "TIME", help_heading = "Filters, which must all hold")]
+    #[arg(long, value_parser = parse::time, value_name = "TIME", help_heading = "Filters (all must match)")]
     enqueued_until: Option<SystemTime>,
     /// Only messages with at least this many failures
-    #[arg(long, value_name = "N", help_heading = "Filters, which must all hold")]
+    #[arg(long, value_name = "N", help_heading = "Filters (all must match)")]
     min_failures: Option<u32>,
 }
 

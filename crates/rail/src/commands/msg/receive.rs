@@ -30,7 +30,7 @@ pub(super) struct Receive {
     /// The name of the worker, for the history
     #[arg(long, default_value = "rail", value_name = "NAME")]
     worker: String,
-    /// Ack the messages as they are received; a message that is lost on its way stays lost (at most once)
+    /// Ack the messages as they are received; a message lost in transit is not redelivered (at most once)
     #[arg(long, conflicts_with = "lease")]
     auto_ack: bool,
 }
@@ -49,7 +49,7 @@ pub(super) async fn run(client: &Client, args: Receive, format: Format) -> Resul
     let lines: Vec<DeliveryLine> = if args.auto_ack {
         let taken = call.auto_ack().await?;
         if taken.messages.is_empty() && taken.position.is_some_and(|position| position.replayed) {
-            output::say("the answer of an attempt got lost on its way, and the messages that it carried with it");
+            output::say("the response to an attempt was lost in transit, along with the messages in it");
         }
         taken.messages.into_iter().map(DeliveryLine::taken).collect()
     } else {
@@ -76,7 +76,7 @@ pub(super) async fn run(client: &Client, args: Receive, format: Format) -> Resul
 async fn why_nothing(client: &Client, queue: &str) -> Result<Option<String>, Failure> {
     let info = match client.admin().queue(queue).await {
         Err(Error::Refused(refusal)) if refusal.reason == Reason::QueueNotFound => {
-            return Ok(Some("there is no such queue; the first message sent to it makes it".to_owned()));
+            return Ok(Some("there is no such queue; the first message sent to it creates it".to_owned()));
         }
         // A worker need not be allowed to look at the queue.
         Err(Error::Refused(refusal)) if refusal.reason == Reason::PermissionDenied => return Ok(None),
@@ -84,7 +84,7 @@ async fn why_nothing(client: &Client, queue: &str) -> Result<Option<String>, Fai
     };
     let stats = &info.stats;
     if let Some(why) = held_back(&info) {
-        let resume = || format!(" once `{}` is said", command("queue resume", &[queue], ""));
+        let resume = || format!(" once `{}` is run", command("queue resume", &[queue], ""));
         let then = if info.pause.is_some() { resume() } else { String::new() };
         return Ok(Some(format!("{why}; {} ready{then}", stats.ready)));
     }

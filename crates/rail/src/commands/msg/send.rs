@@ -20,27 +20,27 @@ use crate::parse;
 pub(super) struct Send {
     /// The queue
     queue: String,
-    /// The body; `-`, or neither it nor --file: stdin
+    /// The body; read from stdin if it is `-`, or if it and --file are both omitted
     body: Option<String>,
     /// Read the body from a file; `-` is stdin
     #[arg(long, short = 'f', conflicts_with = "body", value_name = "FILE")]
     file: Option<PathBuf>,
-    /// Send each line of the file or of stdin as a message, without its line end, as it arrives; empty lines are skipped
+    /// Send each line of the file or of stdin as a message, without its newline, as it arrives; empty lines are skipped
     #[arg(long, conflicts_with = "body")]
     lines: bool,
-    /// Each line is a message with all its fields, as `rail msg peek -o jsonl` prints them; flags replace fields
+    /// Each line is a message with all its fields, as `rail msg peek -o jsonl` prints them; flags override fields
     #[arg(long, conflicts_with_all = ["body", "lines"])]
     jsonl: bool,
-    /// The message becomes ready after this time from now
+    /// The message becomes ready after this delay
     #[arg(long, value_parser = parse::duration, value_name = "DURATION", conflicts_with = "at")]
     delay: Option<Duration>,
     /// The message becomes ready at this time
     #[arg(long, value_parser = parse::time, value_name = "TIME")]
     at: Option<SystemTime>,
-    /// A tag; may be given many times
+    /// A tag; repeatable
     #[arg(long = "tag", value_parser = parse::pair, value_name = "KEY=VALUE")]
     tags: Vec<(String, String)>,
-    /// A header; may be given many times
+    /// A header; repeatable
     #[arg(long = "header", short = 'H', value_parser = parse::pair, value_name = "NAME=VALUE")]
     headers: Vec<(String, String)>,
     /// The message's type, such as order.placed
@@ -49,31 +49,31 @@ pub(super) struct Send {
     /// The body's media type, such as application/json
     #[arg(long, value_name = "TYPE")]
     content_type: Option<String>,
-    /// Connects a reply to its request
+    /// Links a reply to its request
     #[arg(long, value_name = "ID")]
     correlation_id: Option<String>,
     /// The queue for replies
     #[arg(long, value_name = "QUEUE")]
     reply_to: Option<String>,
-    /// The group; the messages of a group are received one after the other, in order
+    /// The group; the messages of a group are delivered one at a time, in order
     #[arg(long, value_name = "GROUP")]
     group: Option<String>,
     /// The priority, 0 to 9; 9 is the highest [default: 4]
     #[arg(long, value_parser = clap::value_parser!(u8).range(0..=9), value_name = "N")]
     priority: Option<u8>,
-    /// Your own key for the message, such as an order number; while the queue remembers it, the message is not added twice
+    /// An idempotency key for the message, such as an order number; while the queue remembers it, the message is not added twice
     #[arg(long, conflicts_with_all = ["lines", "jsonl"], value_name = "ID")]
     dedup: Option<String>,
     /// The message expires this long after it first becomes ready [default: the queue's]
     #[arg(long, value_parser = parse::duration, value_name = "DURATION")]
     ttl: Option<Duration>,
-    /// The message expires at this time; if --ttl is given too, the earlier time counts
+    /// The message expires at this time; if --ttl is given too, the earlier time applies
     #[arg(long, value_parser = parse::time, value_name = "TIME")]
     expires_at: Option<SystemTime>,
     /// Dead-letter the message after this many failures, 1 to 100; 0: no limit [default: the queue's]
     #[arg(long, value_name = "N")]
     max_attempts: Option<u32>,
-    /// The base of the backoff; the n-th one is between half and the whole of base * 2^n [default: the queue's]
+    /// The base of the exponential backoff; the n-th delay is 50 to 100 % of base * 2^n [default: the queue's]
     #[arg(long, value_parser = parse::duration, requires = "backoff_cap", value_name = "DURATION")]
     backoff_base: Option<Duration>,
     /// The longest backoff [default: the queue's]
@@ -205,13 +205,13 @@ fn judge_duplicate(sent: &Sent, known: &str) -> Result<Exit, Failure> {
         }
         Some(First::Expired) => {
             return conflict(
-                format!("{known}, and its message {id} expired before anybody had done it"),
+                format!("{known}, and its message {id} expired before it was processed"),
                 "send it under another dedup id, with a longer --ttl, or when the queue's dedup window is over".into(),
             );
         }
         Some(First::Dropped) => {
             return conflict(
-                format!("{known}, and its message {id} was dropped at the end of its attempts"),
+                format!("{known}, and its message {id} was dropped after its last attempt"),
                 "send it under another dedup id, or when the queue's dedup window is over".into(),
             );
         }
@@ -251,7 +251,10 @@ pub(super) async fn run(client: &Client, args: Send, format: Format) -> Result<E
         return many::send(&queue, args, format).await;
     }
     if args.all_or_nothing {
-        return Err(Failure::usage("expected --lines or --jsonl with --all-or-nothing", "one message is whole anyway"));
+        return Err(Failure::usage(
+            "expected --lines or --jsonl with --all-or-nothing",
+            "a single message is always atomic",
+        ));
     }
     let body = match &args.body {
         Some(body) if body != "-" => Bytes::copy_from_slice(body.as_bytes()),

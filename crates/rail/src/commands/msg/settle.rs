@@ -18,7 +18,7 @@ use crate::parse;
 /// The deliveries, by their lease tokens.
 #[derive(Debug, Args)]
 pub(super) struct Tokens {
-    /// Lease tokens, as `rail msg receive` prints them; `-` reads them from stdin, separated by spaces or line ends
+    /// Lease tokens, as `rail msg receive` prints them; `-` reads them from stdin, separated by spaces or newlines
     #[arg(required = true, value_parser = token, value_name = "TOKEN")]
     tokens: Vec<Token>,
 }
@@ -54,7 +54,7 @@ fn words(text: &str) -> Result<Vec<Bytes>, Failure> {
     let tokens = text.split_whitespace().enumerate().map(|(number, word)| {
         parse::token(word).map_err(|error| {
             let what = format!("token {} on stdin: {error}; nothing was settled", number + 1);
-            Failure::usage(what, "take lease_token of `rail msg receive -o jsonl`")
+            Failure::usage(what, "use the lease_token field of `rail msg receive -o jsonl`")
         })
     });
     tokens.collect()
@@ -88,7 +88,7 @@ pub(super) struct Nack {
     /// A short error code, to group failures by
     #[arg(long, default_value = "", value_name = "CODE")]
     code: String,
-    /// An error text for people
+    /// A human-readable error message
     #[arg(long, default_value = "", value_name = "TEXT")]
     text: String,
     /// How long until the next attempt [default: the queue's backoff]

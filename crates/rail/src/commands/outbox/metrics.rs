@@ -40,10 +40,10 @@ pub(super) async fn serve(listener: &TcpListener, outbox: &Outbox, counts: &Coun
 
 /// The metrics: the end of the name, the type, and what it says.
 const METRICS: [(&str, &str, &str); 5] = [
-    ("lag_seconds", "gauge", "The age of the oldest row that waits; 0: none waits."),
-    ("waiting_rows", "gauge", "Rows that wait; 100000 stands for as many or more."),
-    ("refused_rows", "gauge", "Rows that were refused for good."),
-    ("published_total", "counter", "Rows that this relay has brought over."),
+    ("lag_seconds", "gauge", "The age of the oldest pending row; 0: none is pending."),
+    ("waiting_rows", "gauge", "Pending rows, capped at 100000."),
+    ("refused_rows", "gauge", "Rows that were permanently refused."),
+    ("published_total", "counter", "Rows that this relay has forwarded."),
     ("shards", "gauge", "Shards that this relay works on; 0: another relay does."),
 ];
 

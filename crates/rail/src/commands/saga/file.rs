@@ -75,8 +75,8 @@ fn advise(path: &Path, file: &SagaFile) {
         if needs_pivot && !step.queue.is_empty() && step.undo.is_empty() && is_last(&step.name) {
             let line = file.line_of(&format!("definition.steps[{number}].name"));
             output::say(format!(
-                "{}:{line}: {} has no undo: if the saga is cancelled while a worker does it, the steps before it are undone all the \
-                 same; `pivot: true` prevents that",
+                "{}:{line}: {} has no undo: if the saga is cancelled while a worker does it, the steps before it are undone \
+                 anyway; `pivot: true` prevents that",
                 path.display(),
                 step.name
             ));
@@ -108,7 +108,10 @@ async fn name_missing(client: &Client, path: &Path, file: &SagaFile) -> Result<(
     let new = missing(definition.steps.iter().flat_map(|step| [&step.queue, &step.undo]).collect(), &queues);
     let lost = missing(definition.steps.iter().map(|step| &step.publish).chain(events).collect(), &topics);
     if !new.is_empty() {
-        output::say(format!("{}: these queues are new, and come with their first message: {new}", path.display()));
+        output::say(format!(
+            "{}: these queues are new, and are created with their first message: {new}",
+            path.display()
+        ));
     }
     if !lost.is_empty() {
         output::say(format!(
@@ -119,7 +122,7 @@ async fn name_missing(client: &Client, path: &Path, file: &SagaFile) -> Result<(
     Ok(())
 }
 
-const HELP: &str = "what a definition can say stands in docs/how-to/run-a-saga.md";
+const HELP: &str = "the format of a definition is described in https://github.com/ticketrail/ticketrail/blob/main/docs/how-to/run-a-saga.md";
 
 fn read(path: &Path) -> Result<SagaFile, Failure> {
     SagaFile::parse(&input::text(path)?).map_err(|mistake| wrong(path, &mistake))

@@ -30,7 +30,7 @@ pub(super) struct Ls {
     /// Only sagas that have been in their phase for at least this long
     #[arg(long, value_parser = parse::duration, value_name = "DURATION")]
     older_than: Option<Duration>,
-    /// Sagas at most
+    /// The maximum number of sagas
     #[arg(long, value_name = "N", default_value_t = LIMIT)]
     limit: usize,
 }
@@ -187,17 +187,17 @@ pub(super) async fn stuck(
     output::list(format, &lines)?;
     if let (Some(first), Format::Table) = (lines.first(), format) {
         output::say(
-            "once the cause is gone, try them again (`rail saga retry DEFINITION --all --reason WHY` does so with all):",
+            "once the cause is fixed, retry them (`rail saga retry DEFINITION --all --reason WHY` retries all):",
         );
         for line in &lines {
             output::say(format!("  {}", line.mend));
         }
-        output::say("or say what a person has done. For the first one:");
+        output::say("or record a manual resolution. For the first one:");
         output::say(format!("  {}  # the work is done", first.done));
         output::say(format!("  {}  # it had no effect, and never will; a pivot's saga is then undone", first.give_up));
     } else if lines.is_empty() {
         is_known(client, definition.as_deref()).await?;
-        output::say("no saga needs a person");
+        output::say("no saga needs attention");
     }
     say_more(&found);
     Ok(())

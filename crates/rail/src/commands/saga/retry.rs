@@ -27,13 +27,13 @@ pub(super) struct Retry {
     /// The shadow with this id
     #[arg(long, conflicts_with = "all")]
     shadow: bool,
-    /// Every step that needs a person or waits for its next attempt, of all sagas of the definition
+    /// Every step that is stuck or waiting for its next attempt, in all sagas of the definition
     #[arg(long)]
     all: bool,
     /// With --all: only this step
     #[arg(long = "step", value_name = "STEP", requires = "all")]
     only: Option<String>,
-    /// Why, for the timeline
+    /// The reason, shown in the timeline
     #[arg(long, value_parser = parse::reason)]
     reason: String,
 }
@@ -49,7 +49,7 @@ struct Retried {
 
 impl Card for Retried {
     fn fields(&self) -> Vec<(&'static str, String)> {
-        let mut fields = vec![("definition", self.definition.clone()), ("steps tried again", self.steps.to_string())];
+        let mut fields = vec![("definition", self.definition.clone()), ("steps retried", self.steps.to_string())];
         if self.changed_meanwhile > 0 {
             fields.push(("ended meanwhile", self.changed_meanwhile.to_string()));
         }
@@ -97,7 +97,7 @@ pub(super) async fn run(client: &Client, args: Retry, format: Format) -> Result<
                 retried.changed_meanwhile += 1;
             }
             Err(error) => {
-                output::say(format!("{} steps are tried again, and then:", retried.steps));
+                output::say(format!("{} steps were retried, and then:", retried.steps));
                 return Err(error.into());
             }
         }

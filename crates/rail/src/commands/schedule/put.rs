@@ -22,10 +22,10 @@ pub(super) struct Put {
     queue: Option<String>,
     /// The body of that message, or of the event; the input of the saga
     body: Option<String>,
-    /// Publish an event to this topic, in place of a message
+    /// Publish an event to this topic, instead of a message
     #[arg(long, value_name = "TOPIC")]
     topic: Option<String>,
-    /// Start a saga of this definition, in place of a message
+    /// Start a saga of this definition, instead of a message
     #[arg(long, value_name = "DEFINITION", conflicts_with = "topic")]
     saga: Option<String>,
     /// Read the body or the input from a file; `-` is stdin
@@ -37,19 +37,19 @@ pub(super) struct Put {
     /// What happens if the last run is unfinished [default: forbid; for events: allow]
     #[arg(long, value_enum)]
     overlap: Option<OverlapArg>,
-    /// Runs missed in an outage: `once` starts the latest one late, `skip` starts none, a number starts as many
+    /// Runs missed in an outage: `once` starts the latest one late, `skip` starts none, a number starts up to that many
     #[arg(long, value_parser = missed, default_value = "once", value_name = "once|skip|N")]
     missed: u32,
-    /// No run is planned before this time
+    /// No run is scheduled before this time
     #[arg(long, value_parser = parse::time, value_name = "TIME")]
     start: Option<SystemTime>,
-    /// No run is planned at or after this time
+    /// No run is scheduled at or after this time
     #[arg(long, value_parser = parse::time, value_name = "TIME")]
     end: Option<SystemTime>,
-    /// A tag; may be given many times
+    /// A tag; repeatable
     #[arg(long = "tag", value_parser = parse::pair, value_name = "KEY=VALUE", conflicts_with = "saga")]
     tags: Vec<(String, String)>,
-    /// A header; may be given many times
+    /// A header; repeatable
     #[arg(long = "header", short = 'H', value_parser = parse::pair, value_name = "NAME=VALUE", conflicts_with = "saga")]
     headers: Vec<(String, String)>,
     /// The type of the message or the event, such as report.daily
@@ -70,7 +70,7 @@ pub(super) struct Put {
     /// What the event is about; each queue delivers the events of one aggregate in order
     #[arg(long, value_name = "ID", requires = "topic")]
     aggregate: Option<String>,
-    /// A key by which the sagas can be found, beside the name of the schedule; up to two
+    /// A search key for the sagas, in addition to the name of the schedule; up to two
     #[arg(long = "search-key", value_name = "KEY", requires = "saga")]
     search_keys: Vec<String>,
 }
@@ -139,7 +139,7 @@ impl Put {
             (body, None) => (None, body),
             (_, Some(_)) => {
                 let what = "expected no queue with --topic or --saga, but there is one";
-                return Err(Failure::usage(what, "leave the queue out, and quote a body that has blanks"));
+                return Err(Failure::usage(what, "leave the queue out, and quote a body that contains spaces"));
             }
         };
         match (&self.file, body) {

@@ -39,11 +39,11 @@ That includes what it leaves in the background, and the command of a `rail` that
 While the command runs, the lease is renewed. If that fails, the command gets SIGTERM while a third of the lease is left, and \
 SIGKILL before the lease can run out. If an operator has released the singleton, it is ended at the next renewal.
 
-The lease is only a hint to the outside world: a machine can stop for minutes, and go on before it notices. So let your database \
+The lease is only a hint to the outside world: a machine can stop for minutes, and resume before it notices. So have your database \
 refuse an epoch that is lower than one it has seen.
 
-SIGTERM, SIGINT, SIGQUIT and SIGHUP go on to the command, which then has --grace to end, and no further run starts after them. \
-The exit code is that of the command, or 128 and the number of the signal that ended it; 5 if the lease was lost.";
+SIGTERM, SIGINT, SIGQUIT and SIGHUP are forwarded to the command, which then has --grace to end, and no further run starts after them. \
+The exit code is that of the command, or 128 plus the number of the signal that ended it; 5 if the lease was lost.";
 
 #[derive(Debug, Args)]
 #[command(after_help = HELP)]
@@ -53,13 +53,13 @@ pub(super) struct Run {
     /// The lease, 1s to 1h: if this machine dies, the next one waits this long
     #[arg(long, value_parser = parse::duration, default_value = "15s", value_name = "DURATION")]
     ttl: Duration,
-    /// The name of this holder, for people [default: the name of this machine and the process id]
+    /// A display name for this holder [default: the host name and the process id]
     #[arg(long, value_name = "NAME")]
     holder: Option<String>,
-    /// When the command has ended, wait for the singleton again, and run it again
+    /// When the command exits, wait for the singleton again, and run it again
     #[arg(long)]
     forever: bool,
-    /// How long the command's processes have after a stop, or after the command's own end, until SIGKILL
+    /// The grace period before SIGKILL for the command's processes, after a stop or after the command exits
     #[arg(long, value_parser = parse::duration, default_value = "10s", value_name = "DURATION")]
     grace: Duration,
     /// The command and its arguments
@@ -116,10 +116,10 @@ async fn say_who_has_it(singleton: &Singleton) -> Result<Held, Error> {
     let name = singleton.name();
     match singleton.get().await {
         Ok(SingletonInfo { holder, lease_remaining: Some(_), .. }) => {
-            output::say(format!("waits for singleton {name}: {holder} has it"));
+            output::say(format!("waiting for singleton {name}: {holder} has it"));
         }
-        Ok(_) => output::say(format!("waits for singleton {name}")),
-        Err(error) => output::say(format!("waits for singleton {name}: {error}")),
+        Ok(_) => output::say(format!("waiting for singleton {name}")),
+        Err(error) => output::say(format!("waiting for singleton {name}: {error}")),
     }
     pending().await
 }
@@ -136,7 +136,7 @@ async fn acquire(singleton: &Singleton, args: &Run) -> Result<Held, Error> {
             Err(error @ (Error::Unavailable { .. } | Error::Unknown { .. })) => {
                 if said_at.is_none_or(|at| at.elapsed() >= SAY_AGAIN) {
                     said_at = Some(Instant::now());
-                    output::say(format!("waits for singleton {}: {error}", singleton.name()));
+                    output::say(format!("waiting for singleton {}: {error}", singleton.name()));
                 }
                 sleep(PAUSE).await;
             }

@@ -41,16 +41,16 @@ const KEEP_ALIVE: Duration = Duration::from_secs(30);
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Web service")]
 pub(super) struct EndpointArgs {
-    /// POST each message to this http:// or https:// URL, in place of running a command
+    /// POST each message to this http:// or https:// URL, instead of running a command
     #[arg(long, conflicts_with = "exec", value_name = "URL")]
     pub(super) url: Option<String>,
-    /// A header for each request, as 'Name: value'; can be given many times. `ps` shows it, so keep secrets out of it
+    /// A header for each request, as 'Name: value'; repeatable. `ps` shows it, so keep secrets out of it
     #[arg(long, conflicts_with = "exec", value_name = "HEADER")]
     url_header: Vec<String>,
-    /// A file with such headers, one a line; TICKETRAIL_URL_AUTHORIZATION may hold the value of Authorization
+    /// A file with such headers, one per line; TICKETRAIL_URL_AUTHORIZATION may hold the value of Authorization
     #[arg(long, conflicts_with = "exec", value_name = "FILE")]
     url_header_file: Option<PathBuf>,
-    /// The authority whose certificate the service must have, in PEM [default: those that the system trusts]
+    /// The CA certificate for verifying the service, in PEM [default: the system's trust store]
     #[arg(long, conflicts_with = "exec", value_name = "FILE")]
     url_ca: Option<PathBuf>,
 }
@@ -81,7 +81,7 @@ impl Endpoint {
         let tls = match (url.scheme_str(), &args.url_ca) {
             (Some("https"), authority) => Some(tls(authority.as_deref())?),
             (_, None) => None,
-            (_, Some(_)) => return Err(wrong("expected an https:// URL beside --url-ca, but it begins with http://")),
+            (_, Some(_)) => return Err(wrong("expected an https:// URL with --url-ca, but it begins with http://")),
         };
         let connector = tower::service_fn(move |url| {
             let connecting = tokio::time::timeout(CONNECT, connect(url, tls.clone()));
@@ -124,7 +124,7 @@ fn url(text: &str) -> Result<(Uri, Option<String>), Failure> {
     let (login, place) = authority.as_str().rsplit_once('@').unwrap_or(("", authority.as_str()));
     // The default port would be used in its place.
     if place != authority.host() && authority.port_u16().is_none_or(|port| port == 0) {
-        return Err(bad("its port is no number from 1 to 65535"));
+        return Err(bad("its port is not a number from 1 to 65535"));
     }
     parts.authority = Some(place.parse().map_err(|_| unreadable())?);
     let basic = (!login.is_empty()).then(|| {
@@ -184,7 +184,8 @@ fn tls(authority: Option<&Path>) -> Result<TlsConnector, Failure> {
     if roots.is_empty() {
         return Err(wrong(match authority {
             Some(path) => format!("expected certificates in PEM, but {} has none", path.display()),
-            None => "expected authorities that the system trusts, but it has none; name one with --url-ca".to_owned(),
+            None => "expected CA certificates in the system's trust store, but it has none; name one with --url-ca"
+                .to_owned(),
         }));
     }
     let config = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))

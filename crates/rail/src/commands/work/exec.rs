@@ -167,7 +167,7 @@ fn judge(status: ExitStatus, codes: &[(i32, String)], said: String) -> Result<()
         (Some(0), _) => Ok(()),
         (Some(PERMANENT), _) => Err(TaskError::permanent(name(PERMANENT), said)),
         (Some(UNAVAILABLE), _) if said.is_empty() => {
-            Err(TaskError::unavailable("the command said that it is unavailable"))
+            Err(TaskError::unavailable("the command reported that it is unavailable"))
         }
         (Some(UNAVAILABLE), _) => Err(TaskError::unavailable(said)),
         (Some(exit), _) => Err(TaskError::retry(name(exit), said)),

@@ -164,7 +164,7 @@ impl Log {
         file.read_to_end(&mut bytes).map_err(|error| self.error(&error))?;
         let len = self.replay(&bytes, &mut table)?;
         if len < bytes.len() {
-            tracing::info!(path = ?self.path, bytes = bytes.len() - len, "cut off what a crash left of the last write");
+            tracing::info!(path = ?self.path, bytes = bytes.len() - len, "truncated an incomplete write left by a crash");
             let cut = file.set_len(len as u64).and_then(|()| file.sync_all());
             cut.map_err(|error| self.error(&error))?;
         }
@@ -190,7 +190,7 @@ impl Log {
         }
         let marks = rest.windows(MARK.len()).enumerate().filter(|(_, window)| *window == MARK);
         if marks.into_iter().any(|(at, _)| frame_at(&rest[at..]).is_some()) {
-            return damaged(end, "a damaged one, with good ones behind it");
+            return damaged(end, "a damaged one, followed by valid ones");
         }
         Ok(end)
     }

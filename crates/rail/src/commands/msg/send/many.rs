@@ -140,7 +140,7 @@ impl Tally {
                     self.dead
                 ),
                 format!(
-                    "see why with `rail msg get {}`, and the others' ids above; --jsonl --without-dedup adds them all the same",
+                    "see why with `rail msg get {}`, and the others' ids above; --jsonl --without-dedup adds them anyway",
                     first.message_id
                 ),
             )),
@@ -159,7 +159,7 @@ fn unreadable(file: &str, mistake: &Mistake, sent: Option<u64>) -> Failure {
     let Some(sent) = sent else { return Failure::plain(Exit::Usage, format!("{file}: {mistake}; nothing was sent")) };
     let what = format!("{file}: {mistake}; lines up to {sent} were sent, and none after them");
     let first = sent + 1;
-    Failure::usage(what, format!("mend it, then send from line {first} on: `tail -n +{first} FILE | rail msg send …`"))
+    Failure::usage(what, format!("fix it, then send from line {first} on: `tail -n +{first} FILE | rail msg send …`"))
 }
 
 /// The failure if one line has refused all. It names that line.
@@ -188,23 +188,22 @@ fn broken_off(error: Error, sent: Option<u64>, batch: &[u64], is_last: bool) -> 
         let sent = sent
             .map_or("nothing was sent".to_owned(), |sent| format!("lines up to {sent} were sent, and none after them"));
         failure.what = format!("line {line}: {}; {sent}", failure.what);
-        failure.next = Some(format!(
-            "mend line {line}, then send from line {first} on: `tail -n +{first} FILE | rail msg send …`"
-        ));
+        failure.next =
+            Some(format!("fix line {line}, then send from line {first} on: `tail -n +{first} FILE | rail msg send …`"));
         return failure;
     }
     let before = sent.map_or(String::new(), |sent| format!("lines up to {sent} were sent; "));
     let of_batch = match effect {
-        Effect::Nothing => format!("none from line {first} on was"),
-        Effect::Unknown if is_last => format!("of lines {first} to {end} it is not known"),
-        Effect::Unknown => format!("of lines {first} to {end} it is not known; none after them was"),
+        Effect::Nothing => format!("nothing was sent from line {first} on"),
+        Effect::Unknown if is_last => format!("the outcome of lines {first} to {end} is unknown"),
+        Effect::Unknown => format!("the outcome of lines {first} to {end} is unknown; no later line was sent"),
     };
     failure.what = format!("{before}{of_batch}: {}", failure.what);
     failure.next = Some(match effect {
         Effect::Nothing => format!("send the rest with `tail -n +{first} FILE | rail msg send …`"),
         Effect::Unknown => format!(
-            "see with `rail queue show` or `rail msg peek` whether lines {first} to {end} are there, then send the rest with `tail \
-             -n +LINE FILE | rail msg send …`; lines with a dedup_id can be sent again without harm"
+            "check with `rail queue show` or `rail msg peek` whether lines {first} to {end} are there, then send the rest with `tail \
+             -n +LINE FILE | rail msg send …`; lines with a dedup_id are safe to send again"
         ),
     });
     failure
@@ -222,10 +221,10 @@ mod tests {
         let batch = [501, 502, 1_000];
         let unknown = Error::Unknown { last: last.clone(), waited };
         let failure = broken_off(unknown, Some(500), &batch, false);
-        let says = "lines up to 500 were sent; of lines 501 to 1000 it is not known; none after them was: ";
+        let says = "lines up to 500 were sent; the outcome of lines 501 to 1000 is unknown; no later line was sent: ";
         assert!(failure.what.starts_with(says), "{}", failure.what);
         let failure = broken_off(Error::Unavailable { last, waited, reason: None }, None, &batch, true);
-        assert!(failure.what.starts_with("none from line 501 on was: "), "{}", failure.what);
+        assert!(failure.what.starts_with("nothing was sent from line 501 on: "), "{}", failure.what);
         assert!(failure.next.is_some_and(|next| next.contains("tail -n +501")));
     }
 }
