@@ -1,9 +1,11 @@
 //! `cargo xtask tidy`: checks the text of all files.
 //!
 //! - [`rust`]: long files, leftovers, sleeps; [`text`]: paths of one machine, whitespace, places of files;
-//! - [`markdown`]: links, and the index of decision records; [`summary`]: the list of all pages.
+//! - [`markdown`]: links, and the index of decision records; [`summary`]: the list of all pages;
+//! - [`pointers`]: how texts for users point to pages.
 
 mod markdown;
+mod pointers;
 mod rust;
 mod summary;
 mod text;
@@ -34,6 +36,6 @@ pub(crate) fn check(workspace: &Workspace) -> Result<(), String> {
         eprintln!("warning: {warning}");
     }
     let documents = [markdown::breaches(&tree), summary::breaches(&tree)].concat();
-    let breaches = [rust::breaches(&tree), text::breaches(&tree), documents].concat();
+    let breaches = [rust::breaches(&tree), text::breaches(&tree), pointers::breaches(&tree), documents].concat();
     if breaches.is_empty() { Ok(()) } else { Err(breaches.join("\n")) }
 }
