@@ -1,5 +1,7 @@
 //! `cargo xtask site`: the pages in `docs/` as a site, with a search.
 
+mod search;
+
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -16,12 +18,17 @@ const SOURCES: &str = concat!(env!("CARGO_PKG_REPOSITORY"), "/blob/main");
 
 /// Builds the site, and says where its first page is.
 pub(crate) fn run(workspace: &Workspace) -> Result<ExitCode, String> {
-    println!("the first page: {}", build(workspace)?.display());
+    println!("the first page: {}", build(workspace)?.join("index.html").display());
     Ok(ExitCode::SUCCESS)
 }
 
-/// Builds the site in the target folder, and returns its first page. The error has one line for each link that leads nowhere.
-pub(crate) fn build(workspace: &Workspace) -> Result<PathBuf, String> {
+/// The step of the gate: builds the site, and tries its search. That needs Node, which the tests need anyway.
+pub(crate) fn check(workspace: &Workspace) -> Result<(), String> {
+    search::check(&build(workspace)?)
+}
+
+/// Builds the site in the target folder, and returns its folder. The error has one line for each link that leads nowhere.
+fn build(workspace: &Workspace) -> Result<PathBuf, String> {
     let site = workspace.target().join("site");
     let mut command = std::process::Command::new(packages::mdbook(workspace)?);
     command.arg("build").arg(workspace.root().join(PAGES)).arg("--dest-dir").arg(&site).stdin(Stdio::null());
@@ -34,7 +41,7 @@ pub(crate) fn build(workspace: &Workspace) -> Result<PathBuf, String> {
     }
     eprint!("{said}");
     let breaches = Site::read(&site, workspace.root())?.finish()?;
-    if breaches.is_empty() { Ok(site.join("index.html")) } else { Err(breaches.join("\n")) }
+    if breaches.is_empty() { Ok(site) } else { Err(breaches.join("\n")) }
 }
 
 /// A site as mdBook leaves it.
