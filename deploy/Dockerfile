@@ -1,5 +1,6 @@
 # syntax=docker/dockerfile:1
 # Build at the root of the tree, with BuildKit: docker build --file deploy/Dockerfile --tag ticketrail:0.2.0 .
+# `cargo xtask dist` makes the same image without Docker: it runs rootfs.sh too, and reads the last stage of this file.
 
 FROM rust:1-bookworm AS builder
 SHELL ["/bin/bash", "-o", "pipefail", "-c"]
@@ -14,16 +15,25 @@ COPY . .
 RUN --mount=type=cache,target=/usr/local/cargo/registry,sharing=locked \
     --mount=type=cache,target=/src/target,sharing=locked \
     RUSTUP_TOOLCHAIN="$RUST_VERSION" cargo build --release --locked --package ticketrail \
-    && install -D --mode=0755 target/release/rail /out/rail \
-    && install --directory --owner=65532 --group=65532 --mode=0700 /out/data
+    && install -D --mode=0755 target/release/rail /out/rail
 
-FROM debian:bookworm-slim
+FROM debian:bookworm-slim AS rootfs
+COPY LICENSE /src/
+COPY deploy/rootfs.sh /src/deploy/
+COPY --from=builder /out/rail /out/rail
+RUN apt-get update \
+    && bash /src/deploy/rootfs.sh /out/rail /out/rootfs.tar \
+    && rm -rf /var/lib/apt/lists/* \
+    && mkdir /rootfs \
+    && tar --extract --numeric-owner --file /out/rootfs.tar --directory /rootfs
+
+FROM scratch
 LABEL org.opencontainers.image.title="Ticketrail" \
       org.opencontainers.image.description="A replicated work queue that loses nothing" \
       org.opencontainers.image.licenses="Apache-2.0" \
       org.opencontainers.image.source="https://github.com/ticketrail/ticketrail"
-COPY --from=builder /out/rail /usr/local/bin/rail
-COPY --from=builder --chown=65532:65532 /out/data /data
+COPY --from=rootfs /rootfs /
+ENV PATH=/usr/local/bin:/usr/bin
 # By default the server listens on 127.0.0.1 only, which cannot be reached from outside the container. A server that others can
 # reach does not start without an access file and a certificate, or TICKETRAIL_INSECURE=true.
 ENV TICKETRAIL_DATA_DIR=/data \
