@@ -13,7 +13,7 @@ use tonic::{Code, Request, Response, Status};
 use crate::channel::Channel;
 use crate::client::{Changing, Inner};
 use crate::error::{Error, Reason, Refusal};
-use crate::retry::{Attempts, Ended, Next};
+use crate::retry::{Attempts, Ended, Next, Stop};
 use crate::routes::Routes;
 use crate::session::{Session, Taken, Ticket};
 
@@ -65,6 +65,11 @@ impl Changing<'_> {
         let inner = self.inner;
         let mut attempts = Attempts::begin(inner.policy(), true, wait);
         let mut ticket = inner.ticket(&mut attempts).await?;
+        // A slow connection may have used up the time. Sent now, the change could only end with an unknown outcome.
+        if attempts.is_over() {
+            let late = "connecting to a server and opening a session took all of that time".to_owned();
+            return Err(attempts.error(Stop::Unavailable(late, None)));
+        }
         loop {
             let id = ticket.id(attempts.in_doubt());
             let wait_left = attempts.wait_left();

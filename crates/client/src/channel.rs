@@ -7,10 +7,9 @@ use tonic::body::Body;
 use tonic::codegen::{Service, http};
 use tonic::transport::{self, Certificate, ClientTlsConfig, Endpoint, Identity};
 
+use crate::dial::Dialer;
 use crate::error::Error;
 
-/// The timeout for connecting; then the client tries again.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// A silent connection is pinged this often. It is closed if the answer does not come in time.
 const KEEP_ALIVE: Duration = Duration::from_secs(10);
 const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -99,8 +98,6 @@ impl Security {
             _ => return Err(wrong()),
         }
         Ok(endpoint
-            .connect_timeout(CONNECT_TIMEOUT)
-            .tcp_nodelay(true)
             .http2_keep_alive_interval(KEEP_ALIVE)
             .keep_alive_timeout(KEEP_ALIVE_TIMEOUT)
             .keep_alive_while_idle(true)
@@ -108,9 +105,9 @@ impl Security {
             .initial_connection_window_size(CONNECTION_WINDOW))
     }
 
-    /// A channel that connects when it is first used.
-    pub(crate) fn connect(&self, endpoint: &Endpoint) -> Channel {
-        self.over(endpoint.connect_lazy())
+    /// A channel that connects when it is first used, and gives up after `patience`.
+    pub(crate) fn connect(&self, endpoint: &Endpoint, patience: Duration) -> Channel {
+        self.over(endpoint.connect_with_connector_lazy(Dialer::within(patience)))
     }
 
     /// The same over the user's own channel.

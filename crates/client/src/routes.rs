@@ -32,6 +32,10 @@ const ASK_EVERY: Duration = Duration::from_millis(300);
 const ASK_TIMEOUT: Duration = Duration::from_millis(700);
 /// The most connections beside those to the configured addresses.
 const LEARNED: usize = 8;
+/// The timeout for connecting to a configured address; then the client tries again.
+const CONNECT: Duration = Duration::from_secs(3);
+/// The same for a leader's own address. DNS may still have the old one of a leader that has moved, and any node forwards calls.
+const CONNECT_TO_LEADER: Duration = Duration::from_secs(1);
 
 /// The server for one call.
 #[derive(Debug, Clone)]
@@ -109,7 +113,7 @@ impl Routes {
         for address in addresses {
             let endpoint = security.endpoint(address)?;
             let address = name(&endpoint);
-            channels.entry(Arc::clone(&address)).or_insert_with(|| security.connect(&endpoint));
+            channels.entry(Arc::clone(&address)).or_insert_with(|| security.connect(&endpoint, CONNECT));
             configured.push(address);
         }
         let first = configured.first().and_then(|address| {
@@ -176,7 +180,10 @@ impl Routes {
     /// The leader that a reply's metadata names.
     fn leader_named(&self, metadata: &MetadataMap) -> Option<Endpoint> {
         let leader = metadata.get(metadata::LEADER)?.to_str().ok()?;
-        let endpoint = self.security.endpoint(leader);
+        // Replies name no scheme. A client of `https://` must not go on in plaintext, with its token.
+        let is_encrypted = self.configured.iter().any(|address| address.starts_with("https://"));
+        let scheme = if is_encrypted && !leader.contains("://") { "https://" } else { "" };
+        let endpoint = self.security.endpoint(&format!("{scheme}{leader}"));
         if endpoint.is_err() {
             tracing::debug!(leader, "expected a leader's address, but it is none");
         }
@@ -203,7 +210,7 @@ impl Routes {
         if !state.channels.contains_key(&address) && state.channels.len() >= self.configured.len() + LEARNED {
             state.channels.retain(|known, _| self.configured.contains(known));
         }
-        let connect = || self.security.connect(leader);
+        let connect = || self.security.connect(leader, CONNECT_TO_LEADER);
         let channel = state.channels.entry(Arc::clone(&address)).or_insert_with(connect).clone();
         tracing::debug!(%address, "follows the leader");
         state.current = Route { channel, address, since: now };
@@ -371,6 +378,13 @@ mod tests {
         routes.failed(&routes.route(), &not_leader(), &MetadataMap::new());
         assert_eq!(current(&routes), "http://a:1", "without a hint the next one is asked");
         assert!(!routes.answered(&leader("not an address")));
+    }
+
+    #[tokio::test]
+    async fn a_client_that_trusts_the_authorities_of_the_system_follows_the_leader_with_tls() {
+        let routes = routes(&["https://a:1"]);
+        assert!(routes.answered(&leader("d:4")));
+        assert_eq!(current(&routes), "https://d:4");
     }
 
     #[tokio::test]
