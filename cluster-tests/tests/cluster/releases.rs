@@ -2,11 +2,12 @@
 
 use std::fs;
 use std::net::{Ipv4Addr, SocketAddr};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
+use std::process::Command;
 
 use anyhow::{Context as _, ensure};
 use ticketrail_cluster_tests::release::{Caller, FIXTURES, Fixture, NODE_NAME};
-use ticketrail_cluster_tests::server::Server;
+use ticketrail_cluster_tests::server::{Server, rail};
 use ticketrail_cluster_tests::{cluster, ports, replay};
 use ticketrail_core::command::UseFormat;
 use ticketrail_poll::{DEADLINE, poll};
@@ -24,17 +25,79 @@ fn each_release(check: fn(Fixture) -> anyhow::Result<()>) -> anyhow::Result<()> 
         .try_for_each(|archive| check(Fixture::unpack(archive)?).with_context(|| archive.display().to_string()))
 }
 
+/// Starts a server on what the release has left after kill -9. Returns it with its HTTP address.
+fn start(fixture: &Fixture, extra: &[&str]) -> anyhow::Result<(Server, SocketAddr)> {
+    let http = SocketAddr::from((Ipv4Addr::LOCALHOST, ports::free()?));
+    let address = http.to_string();
+    let args = [&["--name", NODE_NAME, "--ballast-bytes", "0B", "--http-listen", &address], extra].concat();
+    let mut server = Server::new(&fixture.killed(), "127.0.0.1:0", args.into_iter().map(str::to_owned).collect());
+    server.restart()?;
+    Ok((server, http))
+}
+
+fn until_format(http: SocketAddr, group: u32, format: u32) -> anyhow::Result<()> {
+    until_metric(http, &format!("ticketrail_entry_format{{group=\"{group}\"}} {format}"))
+}
+
+fn until_metric(http: SocketAddr, sample: &str) -> anyhow::Result<()> {
+    poll(DEADLINE, || Ok(cluster::get(http, "/metrics")?.lines().any(|line| line == sample).then_some(())))
+        .with_context(|| format!("wait for {sample}"))
+}
+
+#[test]
+fn an_upgraded_cluster_keeps_its_format_until_the_upgrade_is_finalized() -> anyhow::Result<()> {
+    let _turn = turns::together();
+    let fixture = Fixture::unpack(&Path::new(FIXTURES).join("0.1.0.tar.gz"))?;
+    let (mut server, http) = start(&fixture, &["--console", "true"])?;
+    let url = server.url();
+    let rail = |line: &str| {
+        let output = Command::new(rail()?).args(line.split('|')).args(["--address", &url]).output()?;
+        let said = String::from_utf8([output.stdout, output.stderr].concat())?;
+        Ok::<_, anyhow::Error>((output.status.success(), said))
+    };
+    let says = |line: &str, succeeds: bool, part: &str| {
+        let (succeeded, said) = rail(line)?;
+        ensure!(succeeded == succeeds && said.contains(part), "expected {part:?} from {line}, but got: {said}");
+        Ok(())
+    };
+    let (kept, newest) = (UseFormat::FIRST_KEPT, UseFormat::newest().format);
+    // The fixture has two Raft groups. The third is new, and must not be ahead of the first either.
+    says("cluster|add-raft-group|3|--yes", true, "Raft group 3")?;
+    let new_features =
+        ["schedule|put|quarter|0/15 * * * *|reports|x", "schedule|put|quarter|0/15 * * * *|reports|x|-n|new@3"];
+    for feature in new_features {
+        says(feature, false, "`rail cluster finalize-upgrade`")?;
+    }
+    says("schedule|put|quarter|*/15 * * * *|reports|x", true, "")?;
+    says("cluster|status", true, &format!("{kept}; `rail cluster finalize-upgrade` switches to {newest}"))?;
+    says("cluster|members", true, env!("CARGO_PKG_VERSION"))?;
+    let console = cluster::get(http, "/cluster")?;
+    ensure!(
+        console.contains("The upgrade is not finalized") && console.contains(env!("CARGO_PKG_VERSION")),
+        "{console}"
+    );
+    until_metric(http, "ticketrail_upgrade_pending 1")?;
+    (1..=3).try_for_each(|group| until_format(http, group, kept))?;
+
+    says("cluster|finalize-upgrade", false, "--yes")?;
+    says("cluster|finalize-upgrade|--yes", true, &format!("{newest}, was {kept}"))?;
+    (1..=3).try_for_each(|group| until_format(http, group, newest))?;
+    until_metric(http, "ticketrail_upgrade_pending 0")?;
+    for feature in new_features {
+        says(feature, true, "")?;
+    }
+    says("cluster|finalize-upgrade", true, "the newest already")?;
+    says("audit|ls", true, "finalize upgrade")?;
+    ensure!(server.stop()?.success(), "expected a clean stop:\n{}", server.log());
+    replay::check_dir(&server.data_dir()).map(drop)
+}
+
 #[test]
 fn the_log_of_a_release_gives_the_answers_that_it_gave() -> anyhow::Result<()> {
     each_release(|fixture| {
-        let http = SocketAddr::from((Ipv4Addr::LOCALHOST, ports::free()?));
-        let args =
-            ["--name", NODE_NAME, "--ballast-bytes", "0B", "--http-listen", &http.to_string()].map(str::to_owned);
-        let mut server = Server::new(&fixture.killed(), "127.0.0.1:0", args.into());
-        server.restart()?;
+        let (mut server, http) = start(&fixture, &["--auto-finalize-upgrade", "true"])?;
         // Only with the newest format does a cluster go on with all that the first release has stored.
-        let newest = format!("ticketrail_entry_format{{group=\"1\"}} {}", UseFormat::newest().format);
-        poll(DEADLINE, || Ok(cluster::get(http, "/metrics")?.lines().any(|line| line == newest).then_some(())))?;
+        until_format(http, 1, UseFormat::newest().format)?;
         let mut caller = Caller::connect(server.url())?;
         fixture.compare(&mut caller)?;
         ensure!(server.stop()?.success(), "expected a clean stop:\n{}", server.log());

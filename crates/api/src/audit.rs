@@ -20,7 +20,7 @@ use ticketrail_core::command::{
 use ticketrail_core::query::DeadReason;
 use ticketrail_core::{Answered, Command, limits};
 use ticketrail_node::call::Call;
-use ticketrail_node::{Backup, Handle, MemberChange};
+use ticketrail_node::{Backup, Handle, MemberChange, Program};
 use ticketrail_proto::v1;
 use tonic::{Code, Request};
 
@@ -350,6 +350,12 @@ impl Deed {
             MemberChange::TransferLeader(None) => ("transfer leader", String::new()),
         };
         Self::new(action, String::new(), name, String::new())
+    }
+
+    /// The description of the switch to the newest format.
+    pub(crate) fn of_upgrade() -> Self {
+        let details = format!("version={} entry_format={}", Program::THIS, Program::THIS.entry_format);
+        Self::new("finalize upgrade", String::new(), String::new(), details)
     }
 
     fn new(action: &'static str, namespace: String, name: String, details: String) -> Self {

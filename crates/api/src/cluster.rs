@@ -3,7 +3,7 @@
 use ticketrail_core::command::AddRaftGroup;
 use ticketrail_core::{Command, GroupId, Query};
 use ticketrail_node::call::Freshness;
-use ticketrail_node::{ChangeError, ClusterView, Handle, MemberChange, MemberView, Recovery};
+use ticketrail_node::{ChangeError, ClusterView, Handle, MemberChange, MemberView, Program, Recovery};
 use ticketrail_proto::v1;
 use ticketrail_proto::v1::cluster_service_server::ClusterService;
 use tonic::{Request, Response, Status};
@@ -47,7 +47,7 @@ fn node(node: u64) -> Result<u64, Status> {
 }
 
 fn member(view: MemberView) -> v1::ClusterMember {
-    let MemberView { node, member, voter, alive, matched_index, applied_index, disk_low } = view;
+    let MemberView { node, member, voter, alive, matched_index, applied_index, disk_low, program } = view;
     v1::ClusterMember {
         node_id: node,
         name: member.name,
@@ -58,6 +58,8 @@ fn member(view: MemberView) -> v1::ClusterMember {
         matched_index,
         applied_index,
         disk_low,
+        version: program.map(|program| program.to_string()).unwrap_or_default(),
+        newest_entry_format: program.map_or(0, |program| program.entry_format),
     }
 }
 
@@ -86,6 +88,8 @@ impl ClusterService for ClusterApi {
                 .iter()
                 .map(|view| v1::RaftGroup { number: view.group.0, leader_id: view.leader.unwrap_or(0) })
                 .collect(),
+            entry_format: status.entry_format.unwrap_or(0),
+            newest_entry_format: Program::THIS.entry_format,
         }))
     }
 
@@ -163,6 +167,23 @@ impl ClusterService for ClusterApi {
             tracing::warn!(group, reason = refusal.reason, "a Raft group was added, but does not serve yet");
         }
         Ok(Response::new(v1::AddRaftGroupResponse {}))
+    }
+
+    async fn finalize_upgrade(
+        &self,
+        request: Request<v1::FinalizeUpgradeRequest>,
+    ) -> Result<Response<v1::FinalizeUpgradeResponse>, Status> {
+        let (Asker { caller, timeout }, deed) = (Asker::of(&request), Deed::of_upgrade());
+        let result = self.handle.finalize_upgrade(timeout).await.map_err(Refusal::from);
+        if result.as_ref().is_ok_and(|finalized| finalized.from != finalized.to) {
+            audit::record(&self.handle, &deed, &caller).await;
+        }
+        deed.log(&caller, result.as_ref().map(|_| None));
+        let finalized = result?;
+        Ok(Response::new(v1::FinalizeUpgradeResponse {
+            entry_format: finalized.to,
+            previous_entry_format: finalized.from,
+        }))
     }
 
     type BackupStream = Outgoing<v1::BackupResponse>;

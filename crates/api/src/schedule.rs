@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use ticketrail_core::command::{DeleteSchedule, PauseSchedule, PutSchedule, ScheduleRef, TriggerSchedule};
+use ticketrail_core::command::{DeleteSchedule, PauseSchedule, PutSchedule, ScheduleRef, TriggerSchedule, UseFormat};
 use ticketrail_core::query::ScheduleInfo;
 use ticketrail_core::{Answer, Answered, Command, Query, Rejection};
 use ticketrail_node::Handle;
@@ -66,6 +66,10 @@ impl ScheduleService for ScheduleApi {
         let stored = if is_ambiguous { self.stored_expression(name.clone(), timeout).await? } else { None };
         let (api, now, of) = (self.settings, self.handle.cluster_time(), name.clone());
         let put = self.handle.run_apart(move || schedule::put(&api, of, settings, stored.as_deref(), now)).await?;
+        // A leader that cannot read the expression would skip its runs.
+        if put.settings.as_ref().is_some_and(|settings| !ticketrail_cron::is_read_by_0_1_0(&settings.expression)) {
+            self.handle.require_format(UseFormat::FIRST_WITH_CRON_DIALECTS).await.map_err(Refusal::from)?;
+        }
         let Changed { position, answered } =
             audit::propose(&self.handle, Command::PutSchedule(put), request_id, asker).await?;
         let Answered::SchedulePut(put) = answered else { return Err(Refusal::mismatch("a schedule stored").into()) };

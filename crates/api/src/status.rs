@@ -126,7 +126,7 @@ impl Refusal {
     /// There is no message with this id.
     pub(crate) fn message_not_found(id: &str) -> Self {
         let text =
-            format!("expected a message {id} in this namespace, but there is none: it is finished, or never was");
+            format!("expected a message {id} in this namespace, but there is none: it is finished, or never existed");
         Self::new(Code::NotFound, reason::MESSAGE_NOT_FOUND, text).with("message_id", id)
     }
 
@@ -134,7 +134,7 @@ impl Refusal {
     pub(crate) fn dedup_id_not_found(queue: &QueueRef, dedup_id: &str) -> Self {
         let text = format!(
             "expected a message that queue {:?} remembers under the dedup id {dedup_id:?}, but there is none: it is \
-             finished and forgotten, was cancelled, or never was",
+             finished and forgotten, was cancelled, or never existed",
             queue.name
         );
         Self::new(Code::NotFound, reason::MESSAGE_NOT_FOUND, text).of_queue(queue).with("dedup_id", dedup_id)
@@ -145,7 +145,7 @@ impl Refusal {
         let (state, end) = match &message.state {
             First::Acked(_) => ("acked", "was acked"),
             First::Expired(_) => ("expired", "has expired"),
-            First::Dropped(_) => ("dropped", "was dropped: its attempts were used up, or an event took its place"),
+            First::Dropped(_) => ("dropped", "was dropped: its attempts were exhausted, or an event took its place"),
             First::Ready(_) | First::Delayed(_) | First::Blocked(_) | First::Leased(_) | First::DeadLettered(_) => {
                 return None;
             }
@@ -197,7 +197,7 @@ impl Refusal {
     /// A request of few bytes that would take up much memory.
     pub(crate) fn too_much_memory() -> Self {
         let text = format!(
-            "expected a request that takes up at most {} MiB once it is decoded, but it has more parts than that; split it",
+            "expected a request that uses at most {} MiB once it is decoded, but it has more parts than that; split it",
             limits::DECODED_BYTES >> 20
         );
         Self::new(Code::InvalidArgument, reason::INVALID, text)
@@ -218,20 +218,19 @@ impl Refusal {
 
     /// Unfinished requests use up all the memory that they may.
     pub(crate) fn too_many_requests() -> Self {
-        let text =
-            "expected room for one more request on its way here, but too many have not come whole; retry shortly";
+        let text = "expected room for one more incoming request, but too many are only partly received; retry shortly";
         Self::new(Code::ResourceExhausted, reason::RATE_LIMITED, text).retry_after(RATE_RETRY)
     }
 
     /// Too many receives of this address wait for messages.
     pub(crate) fn too_many_receives() -> Self {
-        let text = "expected fewer receives at one time from your identity or address, but half of all places are yours; end some, or retry";
+        let text = "expected fewer receives at one time from your identity or address, but you already hold half of all slots; end some, or retry";
         Self::new(Code::ResourceExhausted, reason::RATE_LIMITED, text).retry_after(RATE_RETRY)
     }
 
     /// Too many streams are open, of this address or in all.
     pub(crate) fn too_many_streams() -> Self {
-        let text = "expected fewer open streams, but your identity, your address or this server has as many as it may; end some, or retry";
+        let text = "expected fewer open streams, but your identity, your address or this server has reached its limit; close some, or retry";
         Self::new(Code::ResourceExhausted, reason::RATE_LIMITED, text).retry_after(RATE_RETRY)
     }
 
@@ -244,14 +243,14 @@ impl Refusal {
     /// Unread answers use up all the memory that they may.
     pub(crate) fn unread_answers() -> Self {
         let text =
-            "expected the answers before this one to be read, but too many bytes of them wait; read them, then retry";
+            "expected the answers before this one to be read, but too many bytes are unread; read them, then retry";
         Self::new(Code::ResourceExhausted, reason::RATE_LIMITED, text).retry_after(RATE_RETRY)
     }
 
     /// The client has stopped reading a backup.
     pub(crate) fn unread_backup(after: Duration) -> Self {
         let text = format!(
-            "expected the next part of the backup to be read within {after:.1?}, but it was not; begin anew, on a faster disk or line"
+            "expected the next part of the backup to be read within {after:.1?}, but it was not; start again, with a faster disk or network"
         );
         Self::new(Code::DeadlineExceeded, reason::TIMEOUT, text)
     }
@@ -451,6 +450,12 @@ impl From<CallError> for Refusal {
             CallError::Unavailable(Unavailable::OlderVersion) => {
                 Refusal::new(Code::Unavailable, reason::UPGRADING, text).retry_after(UPGRADE_RETRY)
             }
+            // It has no time for a retry: nothing changes until an operator acts.
+            CallError::Unavailable(Unavailable::NotFinalized { needs, uses }) => {
+                Refusal::new(Code::Unavailable, reason::UPGRADING, text)
+                    .with("needs_format", needs)
+                    .with("entry_format", uses)
+            }
             CallError::DiskLow => Refusal::new(Code::ResourceExhausted, reason::DISK_LOW, text).retry_after(DISK_RETRY),
             CallError::Overloaded { queued_bytes } => Refusal::new(Code::ResourceExhausted, reason::RATE_LIMITED, text)
                 .with("queued_bytes", queued_bytes)
@@ -529,6 +534,13 @@ mod tests {
             (unavailable(Unavailable::NoQuorum), Code::Unavailable, "NO_QUORUM", vec![], Some(ELECTION_RETRY)),
             (unavailable(Unavailable::Draining), Code::Unavailable, "DRAINING", vec![], Some(ELECTION_RETRY)),
             (unavailable(Unavailable::OlderVersion), Code::Unavailable, "UPGRADING", vec![], Some(UPGRADE_RETRY)),
+            (
+                unavailable(Unavailable::NotFinalized { needs: 9, uses: 8 }),
+                Code::Unavailable,
+                "UPGRADING",
+                pairs(&[("entry_format", "8"), ("needs_format", "9")]),
+                None,
+            ),
             (CallError::DiskLow, Code::ResourceExhausted, "DISK_LOW", vec![], Some(DISK_RETRY)),
             (
                 CallError::Overloaded { queued_bytes: 9 },

@@ -7,7 +7,7 @@ use ticketrail_proto::v1;
 use ticketrail_proto::v1::cluster_service_client::ClusterServiceClient;
 
 use crate::call::service;
-use crate::{Admin, Error, wire};
+use crate::{Admin, ClusterVersions, Error, wire};
 
 /// The cluster, as the node that answered sees it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -104,19 +104,31 @@ impl Admin {
     /// # Errors
     /// As for every read.
     pub async fn cluster(&self) -> Result<ClusterInfo, Error> {
-        let info = self.cluster_seen().await?;
-        // The first answer named the leader, so the next call goes there.
-        if info.leader_id.is_some_and(|leader| leader != info.answered_by) {
-            self.cluster_seen().await
-        } else {
-            Ok(info)
-        }
+        self.cluster_with_versions().await.map(|(info, _)| info)
     }
 
-    async fn cluster_seen(&self) -> Result<ClusterInfo, Error> {
+    /// As [`Admin::cluster`], with the version of each member and the format of the cluster.
+    ///
+    /// # Errors
+    /// As for every read.
+    pub async fn cluster_with_versions(&self) -> Result<(ClusterInfo, ClusterVersions), Error> {
+        let first = self.cluster_seen().await?;
+        let mut versions = ClusterVersions::from_wire(&first);
+        if first.leader_id == 0 || first.leader_id == first.answered_by {
+            return Ok((ClusterInfo::from_wire(first), versions));
+        }
+        // The first answer named the leader, so the next call goes there. A leader of 0.1.0 reports no versions.
+        let leaders = self.cluster_seen().await?;
+        if leaders.entry_format != 0 {
+            versions = ClusterVersions::from_wire(&leaders);
+        }
+        Ok((ClusterInfo::from_wire(leaders), versions))
+    }
+
+    async fn cluster_seen(&self) -> Result<v1::GetClusterResponse, Error> {
         let make = || v1::GetClusterRequest {};
         let send = async |channel, request| service!(ClusterServiceClient, channel).get_cluster(request).await;
-        self.client().reading().read(make, send).await.map(ClusterInfo::from_wire)
+        self.client().reading().read(make, send).await
     }
 
     /// Invites an empty node into the cluster and returns its Raft id. `peer_address` is the node's address for peers,

@@ -27,7 +27,7 @@ pub enum Error {
         reason: Option<Reason>,
     },
     /// The outcome is unknown: the call may have taken effect, or may still do so.
-    #[error("expected an outcome, but it is unknown: {last}; look whether it happened before sending it anew")]
+    #[error("expected an outcome, but it is unknown: {last}; check whether it took effect before sending it again")]
     Unknown {
         /// How the last attempt ended.
         last: String,
@@ -283,7 +283,7 @@ reasons! {
     SingletonNotFound = SINGLETON_NOT_FOUND;
     /// There are too many singletons.
     TooManySingletons = TOO_MANY_SINGLETONS;
-    /// Not every node of the cluster has a version that knows this request.
+    /// The request needs a newer format than the cluster uses: an upgrade is in progress, or is not finalized.
     Upgrading = UPGRADING;
     /// Too many namespaces have their own defaults.
     TooManyNamespaces = TOO_MANY_NAMESPACES;

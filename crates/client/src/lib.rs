@@ -57,6 +57,7 @@ mod commit;
 mod consumer;
 mod dead_letter;
 mod dependency;
+mod dial;
 mod error;
 mod find;
 mod message;
@@ -81,6 +82,7 @@ pub mod testing;
 mod topic;
 #[cfg(feature = "opentelemetry")]
 pub mod trace;
+mod upgrade;
 mod validate;
 mod wire;
 mod worker;
@@ -122,13 +124,19 @@ pub use tonic::Code;
 pub use topic::{
     EventFilter, EventHeader, NewEvent, OnFull, Published, Subscription, TagCondition, Topic, TopicInfo, TopicStats,
 };
+pub use upgrade::{ClusterVersions, UpgradeFinalized};
 pub use validate::{Plan, Validate};
 pub use worker::{Output, Task, TaskContext, TaskError, Worked, Worker, stop_signal};
 
 /// Compiles the program of the tutorial together with the examples of this crate.
 #[cfg(doctest)]
-#[doc = include_str!("../../../docs/tutorial/first-saga.md")]
+#[doc = include_str!("../first-saga.md")]
 struct Tutorial;
+
+/// Compiles the programs of the README.
+#[cfg(doctest)]
+#[doc = include_str!("../README.md")]
+struct Readme;
 
 /// For [`ClientBuilder::channel`], if you bring your own transport: see `Endpoint::connect_with_connector_lazy`.
 pub mod transport {

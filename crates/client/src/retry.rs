@@ -280,6 +280,11 @@ impl Attempts {
         self.in_doubt
     }
 
+    /// Whether the deadline has passed.
+    pub(crate) fn is_over(&self) -> bool {
+        now() >= self.deadline
+    }
+
     /// The timeout of the next attempt.
     pub(crate) fn attempt_timeout(&self) -> Duration {
         let left = self.deadline.saturating_duration_since(now());
@@ -317,6 +322,10 @@ impl Attempts {
 
     fn refused(&mut self, refusal: Refusal, now: Instant) -> Next {
         match refusal.reason {
+            // Nothing changes until an operator finalizes the upgrade.
+            Reason::Upgrading if refusal.retry_after.is_none() && !self.in_doubt => {
+                Next::Stop(Stop::Unavailable(refusal.text, Some(refusal.reason)))
+            }
             Reason::NotLeader | Reason::NoQuorum | Reason::Draining | Reason::NotInitialized | Reason::Upgrading => {
                 let wait = self.backoff().max(refusal.retry_after.unwrap_or_default());
                 self.told = Some((refusal.text.clone(), refusal.reason.clone()));

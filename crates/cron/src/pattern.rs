@@ -101,12 +101,16 @@ pub(crate) fn named(name: &str) -> Option<&'static str> {
     }
 }
 
-fn parse(six_fields: &str) -> Option<CronPattern> {
+pub(crate) fn parse(six_fields: &str) -> Option<CronPattern> {
     let parser = CronParser::builder().seconds(Seconds::Required).year(Year::Disallowed).build();
     parser.parse(six_fields).ok().map(|cron| cron.pattern)
 }
 
 fn steps_too_far(field: &Field, text: &str) -> bool {
-    let steps = text.split(',').filter_map(|item| item.split_once('/'));
-    steps.filter_map(|(_, step)| step.parse::<u64>().ok()).any(|step| step > field.count().into())
+    steps(text).any(|step| step > field.count().into())
+}
+
+/// The steps in a field, such as 15 in `*/15`.
+pub(crate) fn steps(text: &str) -> impl Iterator<Item = u64> + '_ {
+    text.split(',').filter_map(|item| item.split_once('/')).filter_map(|(_, step)| step.parse().ok())
 }

@@ -128,12 +128,12 @@ pub enum CallError {
     #[error("expected a leader that takes calls, but {0}")]
     Unavailable(Unavailable),
     /// The disk is nearly full. Nothing happened.
-    #[error("expected free disk space above the low mark, but the disk is nearly full; make room or wait")]
+    #[error("expected free disk space above the low mark, but the disk is nearly full; free up space or wait")]
     DiskLow,
     /// Too many changes wait to be proposed, or too many receives wait for messages. Nothing happened.
     #[error(
         "expected room for another call, but too many receives or changes wait here ({queued_bytes} bytes of changes); retry \
-         later, with fewer calls at one time"
+         later, with fewer concurrent calls"
     )]
     Overloaded {
         /// Bytes of the waiting changes.
@@ -163,7 +163,7 @@ impl From<OverQuota> for CallError {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Unavailable {
     /// Another node leads.
-    #[error("this node does not lead")]
+    #[error("this node is not the leader")]
     NotLeader {
         /// The leader's Raft id, if known.
         leader: Option<u64>,
@@ -177,4 +177,15 @@ pub enum Unavailable {
     /// A member may run an older version, which would misread the command.
     #[error("not every node of the cluster is known to run a version that knows this call; upgrade the others")]
     OlderVersion,
+    /// The command needs a newer format than the cluster uses.
+    #[error(
+        "expected a cluster with format {needs}, which this request needs, but it uses format {uses}: once all nodes are upgraded, \
+         run `rail cluster finalize-upgrade`"
+    )]
+    NotFinalized {
+        /// The format of log entries that the command needs.
+        needs: u32,
+        /// The format that the cluster uses.
+        uses: u32,
+    },
 }

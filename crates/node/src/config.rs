@@ -39,6 +39,8 @@ pub struct NodeConfig {
     pub drain_ms: u64,
     /// The highest speed at which a snapshot is sent, in bytes per second.
     pub snapshot_bytes_per_second: u64,
+    /// Whether this node, while it leads, finalizes an upgrade as soon as all members run the new version.
+    pub auto_finalize_upgrade: bool,
     /// How it finds and reaches its peers. `None`: it is a cluster of its own.
     pub peering: Option<Peering>,
     /// Where blocking work runs.
@@ -67,6 +69,7 @@ impl NodeConfig {
             max_waiting_receives: 100_000,
             drain_ms: 5_000,
             snapshot_bytes_per_second: 256 << 20,
+            auto_finalize_upgrade: false,
             peering: None,
             work: BlockingWork::default(),
             clock: Clock::default(),

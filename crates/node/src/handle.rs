@@ -21,6 +21,7 @@ use crate::membership::{ChangeError, MemberChange};
 use crate::peer::members::ClusterView;
 use crate::raft::singleton_watch::SingletonWatch;
 use crate::request::backup::{Backup, BackupError};
+use crate::request::format::Finalized;
 use crate::request::quota::{Patience, Turn};
 use crate::request::raft_groups::RaftGroups;
 use crate::request::shared::Shared;
@@ -293,6 +294,23 @@ impl Handle {
     pub async fn change_members(&self, change: MemberChange) -> Result<u64, ChangeError> {
         self.may_change_members()?;
         self.first().peering.change(change).await
+    }
+
+    /// Switches the cluster to the newest format of this version. It needs the permission to change the members.
+    ///
+    /// # Errors
+    /// If a member is down or runs an older version, or there is no leader.
+    pub async fn finalize_upgrade(&self, timeout: Duration) -> Result<Finalized, ChangeError> {
+        self.may_change_members()?;
+        self.groups.finalize_upgrade(timeout).await
+    }
+
+    /// Refuses unless the cluster uses this format of log entries, or a newer one.
+    ///
+    /// # Errors
+    /// [`CallError::Unavailable`], with what an operator has to do.
+    pub async fn require_format(&self, format: u32) -> Result<(), CallError> {
+        self.first().check_format(format).await
     }
 
     /// Makes a copy of the state that this node has applied. With [`Freshness::Linearizable`] it has every change acknowledged before

@@ -11,7 +11,7 @@
 //! - `overdue_timers`: picks the timers that should not wait for a burst of others.
 //! - `stalled_sagas`: finds sagas that nothing moves any more.
 //! - `schedule_runner`: starts the runs of schedules.
-//! - `format_upgrade`: lets the cluster use what this version can do beyond older ones, once all members run it.
+//! - `format_upgrade`: raises the format where no operator has to ask for it, as in a new cluster.
 //! - `lease_release`: releases messages that were leased to a receiver which has disconnected.
 
 pub(crate) mod batching;

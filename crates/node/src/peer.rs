@@ -1,6 +1,7 @@
 //! The other members, and the connections to them.
 //!
 //! - `members`: the members of a cluster, as the newest membership has them.
+//! - `program`: the version that a member runs, and the formats that it can read.
 //! - `addresses`: at which address each member is reached now.
 //! - `connections`: the connections to them, and the header on each message.
 //! - `handshake`: proves at the start of a connection that both ends belong to the cluster. `credentials`: with what, which is
@@ -19,4 +20,5 @@ pub(crate) mod failure_detector;
 pub(crate) mod handshake;
 pub(crate) mod members;
 pub(crate) mod noise;
+pub(crate) mod program;
 pub(crate) mod secret;

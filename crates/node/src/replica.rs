@@ -253,7 +253,7 @@ pub(crate) fn jobs(
         state: shared.state.clone(),
         hints: shared.hints.clone(),
         queue: shared.queue.clone(),
-        peers: shared.peers.clone(),
+        shared: shared.clone(),
         broken: shared.broken.clone(),
         clock: shared.config.clock.clone(),
         heartbeat: Duration::from_millis(shared.config.heartbeat_ms),
@@ -284,13 +284,7 @@ pub(crate) fn jobs(
         work: shared.config.work,
     };
     let disks = shared.clone();
-    let format_upgrade = FormatUpgrade {
-        led_term: shared.lead.clone(),
-        state: shared.state.clone(),
-        queue: shared.queue.clone(),
-        peers: shared.peers.clone(),
-        broken: shared.broken.clone(),
-    };
+    let format_upgrade = FormatUpgrade { shared: shared.clone() };
     let schedule_runner = ScheduleRunner {
         has_no_room: Arc::new(move || disks.has_no_room()),
         led_term: shared.lead.clone(),

@@ -8,6 +8,7 @@
 //! - `singleton`: waits for a singleton while another holder has it.
 //! - `backup`: a copy of this node's state, read in chunks.
 //! - `admission`: what the leader refuses without a log entry, such as an enqueue into a full queue.
+//! - `format`: refuses what needs a newer format than the cluster uses, and finalizes an upgrade.
 //! - `quota`: asks for the quotas of a client.
 //! - `forwarding`: the stream on which a follower sends calls to the leader, and both of its ends.
 //! - `isolation`: notices that this node has lost its leader or its quorum, so that it refuses calls at once.
@@ -18,6 +19,7 @@
 pub(crate) mod admission;
 pub(crate) mod attempt;
 pub(crate) mod backup;
+pub(crate) mod format;
 pub(crate) mod forwarding;
 pub(crate) mod isolation;
 pub(crate) mod large_reads;

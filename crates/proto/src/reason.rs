@@ -36,7 +36,7 @@ macro_rules! reasons {
             pub const $name: &str = stringify!($name);
         )+
 
-        /// All reasons. The page `docs/reference/errors.md` is made from them.
+        /// All reasons. The manual's reference of errors is generated from them.
         pub const ALL: &[Described] = &[
             $(Described {
                 name: $name,
@@ -48,11 +48,11 @@ macro_rules! reasons {
 }
 
 reasons! {
-    /// A field is outside its limits, or makes no sense.
+    /// A field is out of range or invalid.
     INVALID: InvalidArgument;
-    /// The call has no token and no certificate that the server knows.
+    /// The call has no valid token or client certificate.
     UNAUTHENTICATED: Unauthenticated;
-    /// The caller may not do this.
+    /// The caller lacks the permission for this call.
     PERMISSION_DENIED: PermissionDenied;
     /// No such queue.
     QUEUE_NOT_FOUND: NotFound;
@@ -60,7 +60,7 @@ reasons! {
     SCHEDULE_NOT_FOUND: NotFound;
     /// No such dependency.
     DEPENDENCY_NOT_FOUND: NotFound;
-    /// Queues name the dependency.
+    /// Queues still use the dependency.
     DEPENDENCY_IN_USE: FailedPrecondition;
     /// Too many dependencies.
     TOO_MANY_DEPENDENCIES: FailedPrecondition;
@@ -74,16 +74,16 @@ reasons! {
     SUBSCRIPTION_NOT_FOUND: NotFound;
     /// No such member of the cluster.
     MEMBER_NOT_FOUND: NotFound;
-    /// The membership change would do harm, or is not possible now.
+    /// The membership change is unsafe, or is not possible now.
     CLUSTER_UNSAFE: FailedPrecondition;
-    /// The queue exists already.
+    /// The queue already exists.
     QUEUE_EXISTS: AlreadyExists;
     /// The queue refuses enqueues.
     QUEUE_CLOSED: FailedPrecondition;
-    /// The message would pass a bound of the queue. `FAILED_PRECONDITION` means that it does not even fit into the
-    /// empty queue, so that waiting does not help.
+    /// The message would exceed a bound of the queue. `FAILED_PRECONDITION` means that it does not even fit into the
+    /// empty queue, so waiting does not help.
     QUEUE_FULL: ResourceExhausted | FailedPrecondition;
-    /// The lease has ended, or the token is not valid.
+    /// The lease has expired, or the token is not valid.
     LEASE_LOST: FailedPrecondition;
     /// A worker has the message, or had it: it cannot be cancelled or rescheduled any more. Or the step of a saga, or
     /// the saga itself, has ended in another way.
@@ -92,13 +92,13 @@ reasons! {
     REQUEST_ID_OLD: FailedPrecondition;
     /// The session holds as many outcomes as it can: raise `seen_below`.
     SESSION_WINDOW_FULL: FailedPrecondition;
-    /// Another request had this id. This one had no effect: take a new id.
+    /// A different request already used this id. This one had no effect: use a new id.
     REQUEST_ID_REUSED: InvalidArgument;
-    /// No such session: it was idle for too long, was closed, made room for another one, or never existed. Open a new one.
+    /// No such session: it was idle for too long, was closed, was evicted, or never existed. Open a new one.
     SESSION_EXPIRED: FailedPrecondition;
     /// There are too many sessions, and all of them are in use.
     TOO_MANY_SESSIONS: ResourceExhausted;
-    /// The server keeps too many outcomes of requests without a session: open a session, or wait some minutes.
+    /// The server keeps too many outcomes of requests without a session: open a session, or wait a few minutes.
     TOO_MANY_REQUEST_IDS: ResourceExhausted;
     /// Too many queues.
     TOO_MANY_QUEUES: FailedPrecondition;
@@ -111,28 +111,28 @@ reasons! {
     TOPIC_FULL: ResourceExhausted | FailedPrecondition;
     /// Too many schedules.
     TOO_MANY_SCHEDULES: FailedPrecondition;
-    /// The last run of the schedule is unfinished, and its `overlap` allows no other one.
+    /// The last run of the schedule is unfinished, and its `overlap` does not allow another.
     RUN_UNFINISHED: FailedPrecondition;
     /// Another holder has the singleton.
     SINGLETON_HELD: FailedPrecondition;
-    /// The epoch is not the current one of the singleton, or its lease is over.
+    /// The epoch is not the singleton's current epoch, or its lease has expired.
     SINGLETON_LOST: FailedPrecondition;
     /// No such singleton: it was never acquired, or was forgotten.
     SINGLETON_NOT_FOUND: NotFound;
     /// Too many singletons.
     TOO_MANY_SINGLETONS: FailedPrecondition;
-    /// Not every node of the cluster has a version that knows this request.
+    /// The request needs a newer format than the cluster uses: an upgrade is in progress, or is not finalized.
     UPGRADING: Unavailable;
     /// Too many namespaces have defaults of their own.
     TOO_MANY_NAMESPACES: FailedPrecondition;
     /// The disk is nearly full.
     DISK_LOW: ResourceExhausted;
-    /// Calls come faster than the server accepts them.
+    /// Backpressure: calls arrive faster than the server can accept them.
     RATE_LIMITED: ResourceExhausted;
-    /// The caller would pass a quota of the access file. `FAILED_PRECONDITION` means that there are too many things of a kind, so that
-    /// waiting does not help.
+    /// The caller would exceed a quota in the access file. `FAILED_PRECONDITION` means that there are too many objects of that
+    /// kind, so waiting does not help.
     QUOTA: ResourceExhausted | FailedPrecondition;
-    /// Another node leads. The metadata may have its Raft id, `leader`.
+    /// Another node is the leader. The metadata may contain its Raft id, `leader`.
     NOT_LEADER: Unavailable;
     /// There is no leader, or it has lost its quorum.
     NO_QUORUM: Unavailable;
@@ -146,30 +146,30 @@ reasons! {
     BROKEN: DeadlineExceeded;
     /// A read took longer than its deadline, or a request did not arrive in full in time. Nothing happened.
     TIMEOUT: DeadlineExceeded;
-    /// No such saga: it never started, or its retention is over.
+    /// No such saga: it never started, or its retention has expired.
     SAGA_NOT_FOUND: NotFound;
-    /// No such definition of a saga, or no such version.
+    /// No such saga definition, or no such version.
     SAGA_DEFINITION_NOT_FOUND: NotFound;
-    /// A saga with this id has started with another input.
+    /// A saga with this id was started with a different input.
     SAGA_EXISTS: AlreadyExists;
     /// A worker has the message of the step.
     LEASED: FailedPrecondition;
-    /// The step cannot be tried again: it is not stuck, and has no message that waits. Or it is the pivot, which cannot
+    /// The step cannot be retried: it is not stuck, and has no waiting message. Or it is the pivot, which cannot
     /// be completed before it is reached.
     STEP_NOT_WAITING: FailedPrecondition;
     /// The saga is being undone, so the lease of its step cannot be extended.
     SAGA_CANCELLING: FailedPrecondition;
     /// The message belongs to a saga, which alone can cancel or move it.
     SAGA_MESSAGE: FailedPrecondition;
-    /// The time for a step of a saga is over, so its lease cannot be extended. The saga goes on: finish within the
+    /// The saga step's window has expired, so its lease cannot be extended. The saga continues: finish within the
     /// lease.
     STEP_OVERDUE: FailedPrecondition;
     /// The definition has sagas that are not finished.
     SAGAS_UNFINISHED: FailedPrecondition;
     /// Too many sagas, definitions, or versions of a definition.
     SAGAS_FULL: FailedPrecondition;
-    /// The dead-letter queue has a redrive that is running.
+    /// The dead-letter queue already has a running redrive.
     REDRIVE_RUNNING: FailedPrecondition;
-    /// The dead-letter queue has no redrive that is running.
+    /// The dead-letter queue has no running redrive.
     REDRIVE_NOT_FOUND: NotFound;
 }

@@ -235,7 +235,7 @@ fn judge(error: &Error) -> (Exit, Option<String>) {
             return (Exit::Unavailable, Some(unavailable(reason.as_ref(), last).to_owned()));
         }
         Error::Unknown { .. } => {
-            let next = "look with `rail queue show` or `rail msg get` before repeating it; allow more with --timeout";
+            let next = "check with `rail queue show` or `rail msg get` before retrying; allow more time with --timeout";
             return (Exit::Timeout, Some(next.to_owned()));
         }
         Error::Config { .. } => return (Exit::Usage, None),
@@ -245,32 +245,32 @@ fn judge(error: &Error) -> (Exit, Option<String>) {
     let next = match &refusal.reason {
         Reason::Invalid => return (exit_of(refusal), invalid(&refusal.metadata).map(str::to_owned)),
         Reason::QueueNotFound => {
-            "see what is there with `rail queue ls`, or make it with `rail queue create`".to_owned()
+            "list the queues with `rail queue ls`, or create it with `rail queue create`".to_owned()
         }
         Reason::Unauthenticated => "give the token with --token-file FILE, or in TICKETRAIL_TOKEN".to_owned(),
-        Reason::PermissionDenied => "ask an administrator to allow it in the access file of the servers".to_owned(),
-        Reason::ScheduleNotFound => "see which there are with `rail schedule ls`".to_owned(),
+        Reason::PermissionDenied => "ask an administrator to grant the permission in the servers' access file".to_owned(),
+        Reason::ScheduleNotFound => "list them with `rail schedule ls`".to_owned(),
         Reason::DependencyNotFound => {
-            "see which there are with `rail dependency ls`, or make it with `rail dependency put`".to_owned()
+            "list them with `rail dependency ls`, or create it with `rail dependency put`".to_owned()
         }
         Reason::DependencyInUse => {
-            "see its queues with `rail dependency show`, and take it out of their settings first: `rail queue update --dependency`"
+            "see its queues with `rail dependency show`, and remove it from their settings first: `rail queue update --dependency`"
                 .to_owned()
         }
-        Reason::TooManyDependencies => "delete a dependency that no queue names: `rail dependency ls`".to_owned(),
+        Reason::TooManyDependencies => "delete a dependency that no queue uses: `rail dependency ls`".to_owned(),
         Reason::RunUnfinished => {
             "wait until its message is finished, or let runs overlap: `rail schedule put … --overlap allow`".to_owned()
         }
-        Reason::RedriveRunning => format!("see how far it is with `{}`", command("dlq tasks", &[queue], "")),
-        Reason::RedriveNotFound => format!("see the last ones with `{}`", command("dlq tasks", &[queue], "")),
+        Reason::RedriveRunning => format!("check its progress with `{}`", command("dlq tasks", &[queue], "")),
+        Reason::RedriveNotFound => format!("list recent ones with `{}`", command("dlq tasks", &[queue], "")),
         Reason::SingletonHeld => {
             let singleton = refusal.metadata.get("singleton").map_or("SINGLETON", String::as_str);
-            format!("wait, or see who has it with `{}`", command("singleton show", &[singleton], ""))
+            format!("wait, or see who holds it with `{}`", command("singleton show", &[singleton], ""))
         }
-        Reason::SingletonLost => "stop the work of that epoch: another machine may do it".to_owned(),
-        Reason::SingletonNotFound => "see which there are with `rail singleton ls`".to_owned(),
-        Reason::TooManySingletons => "forget one that nobody needs: `rail singleton release --forget`".to_owned(),
-        Reason::TooManySchedules => "delete a schedule that nobody needs: `rail schedule ls`".to_owned(),
+        Reason::SingletonLost => "stop the work of that epoch: another machine may have taken over".to_owned(),
+        Reason::SingletonNotFound => "list them with `rail singleton ls`".to_owned(),
+        Reason::TooManySingletons => "delete one that is no longer needed: `rail singleton release --forget`".to_owned(),
+        Reason::TooManySchedules => "delete a schedule that is no longer needed: `rail schedule ls`".to_owned(),
         Reason::MessageNotFound if refusal.metadata.contains_key("first_state") => {
             "to have its work done again, send it under another dedup id".to_owned()
         }
@@ -281,60 +281,60 @@ fn judge(error: &Error) -> (Exit, Option<String>) {
         Reason::TooLate => "it is with a receiver, finished, or a dead letter: see `rail msg get`".to_owned(),
         Reason::NamespaceNotFound => "see which have defaults of their own with `rail namespace ls`".to_owned(),
         Reason::TopicNotFound => {
-            "see what is there with `rail topic ls`, or make it with `rail topic create`".to_owned()
+            "list the topics with `rail topic ls`, or create it with `rail topic create`".to_owned()
         }
         Reason::SubscriptionNotFound => "see what is subscribed with `rail topic show`".to_owned(),
-        Reason::MemberNotFound => "see who is there with `rail cluster members`".to_owned(),
-        Reason::ClusterUnsafe => "see how the members are with `rail cluster members`".to_owned(),
+        Reason::MemberNotFound => "list the members with `rail cluster members`".to_owned(),
+        Reason::ClusterUnsafe => "check the members with `rail cluster members`".to_owned(),
         Reason::QueueExists => {
             let [update, show] = ["queue update", "queue show"].map(|verb| command(verb, &[queue], ""));
             format!("change it with `{update}`, or see `{show}`")
         }
-        Reason::QueueClosed => format!("admit messages again with `{}`", command("queue reopen", &[queue], "")),
+        Reason::QueueClosed => format!("accept messages again with `{}`", command("queue reopen", &[queue], "")),
         Reason::QueueFull => {
             let wait = refusal.retry_after.map(|wait| format!("try again in {wait:?}"));
             full(queue, refusal.metadata.get("bound").map_or("max_depth", String::as_str), wait)
         }
         // The message is still there only if its receive count is known.
         Reason::LeaseLost if refusal.receive_count().is_none() => "there is nothing left to do".to_owned(),
-        Reason::LeaseLost => "its lease is over, and another worker may have the message: receive again".to_owned(),
-        Reason::DiskLow => "make room on the server's disk; deliveries and acks go on meanwhile".to_owned(),
+        Reason::LeaseLost => "its lease has expired, and another worker may have the message: receive again".to_owned(),
+        Reason::DiskLow => "free up space on the server's disk; deliveries and acks continue in the meantime".to_owned(),
         Reason::RateLimited | Reason::TooManySessions | Reason::TooManyRequestIds => match refusal.retry_after {
             Some(wait) => format!("try again in {wait:?}"),
             None => "try again later".to_owned(),
         },
         Reason::Quota => match refusal.retry_after {
             Some(wait) => format!("try again in {wait:?}, or ask an administrator for a larger quota"),
-            None => "delete one that nobody needs, or ask an administrator for a larger quota".to_owned(),
+            None => "delete one that is no longer needed, or ask an administrator for a larger quota".to_owned(),
         },
         Reason::TooManyQueues => "delete a queue that nobody uses: `rail queue ls`".to_owned(),
         Reason::TooManyTopics => "delete a topic that nobody uses: `rail topic ls`".to_owned(),
-        Reason::TooManySubscriptions => "end one that nobody needs with `rail topic unsubscribe`".to_owned(),
+        Reason::TooManySubscriptions => "remove one that is no longer needed with `rail topic unsubscribe`".to_owned(),
         Reason::TopicFull => match refusal.retry_after {
             Some(wait) => {
                 format!("try again in {wait:?}, or shorten the window with `rail topic create --dedup-window`")
             }
-            None => "end a subscription that nobody needs with `rail topic unsubscribe`".to_owned(),
+            None => "remove a subscription that is no longer needed with `rail topic unsubscribe`".to_owned(),
         },
         Reason::TooManyNamespaces => "delete defaults that no queue needs: `rail namespace ls`".to_owned(),
-        Reason::SagaNotFound => "see which there are with `rail saga ls DEFINITION`".to_owned(),
+        Reason::SagaNotFound => "list them with `rail saga ls DEFINITION`".to_owned(),
         Reason::SagaDefinitionNotFound => {
-            "see which there are with `rail saga ls`, or store it with `rail saga apply FILE`".to_owned()
+            "list them with `rail saga ls`, or store it with `rail saga apply FILE`".to_owned()
         }
         Reason::SagaExists => "start it under another id, or with the input and the content type that it has".to_owned(),
-        Reason::Leased => "wait until the worker has ended, or its lease has: see `rail saga show`".to_owned(),
+        Reason::Leased => "wait until the worker finishes or its lease expires: see `rail saga show`".to_owned(),
         Reason::StepNotWaiting => {
-            "only a step that is stuck or waits for its next attempt can be tried again, and a pivot has to be reached first"
+            "only a step that is stuck or waits for its next attempt can be retried, and a pivot has to be reached first"
                 .to_owned()
         }
         Reason::SagaCancelling => "finish or give up the work: the saga is being undone".to_owned(),
-        Reason::StepOverdue => "finish the work within the lease: the saga goes on".to_owned(),
+        Reason::StepOverdue => "finish the work within the lease: the saga continues".to_owned(),
         Reason::SagaMessage => "change the saga instead: complete or retry its step, or cancel it".to_owned(),
         Reason::SagasUnfinished => "see them with `rail saga ls DEFINITION`; cancel them, or wait".to_owned(),
         Reason::SagasFull => {
             "delete definitions that nobody uses, or shorten how long finished sagas are kept".to_owned()
         }
-        Reason::RequestIdOld => "look whether it has happened: the client has had the answer".to_owned(),
+        Reason::RequestIdOld => "check whether it took effect: the client has already received the response".to_owned(),
         Reason::SessionWindowFull
         | Reason::RequestIdReused
         | Reason::SessionExpired
@@ -345,7 +345,7 @@ fn judge(error: &Error) -> (Exit, Option<String>) {
         | Reason::Upgrading
         | Reason::UnknownOutcome
         | Reason::Broken => "try again".to_owned(),
-        Reason::Timeout => "try again, or allow more with --timeout".to_owned(),
+        Reason::Timeout => "try again, or allow more time with --timeout".to_owned(),
         Reason::None | Reason::Other(_) => return (exit_of(refusal), None),
     };
     (exit_of(refusal), Some(next))
@@ -359,23 +359,27 @@ fn invalid(metadata: &BTreeMap<String, String>) -> Option<&'static str> {
                     see when it runs with `rail schedule next --expression`";
         return Some(next);
     }
-    metadata.contains_key("limit").then_some("mend that value; limits stand in docs/limits.md")
+    metadata
+        .contains_key("limit")
+        .then_some("fix that value; see https://github.com/ticketrail/ticketrail/blob/main/docs/limits.md")
 }
 
 /// What to do if no server accepted the call. `last` says how the last attempt ended.
 fn unavailable(reason: Option<&Reason>, last: &str) -> &'static str {
     match reason {
         Some(Reason::NoQuorum | Reason::NotLeader) => {
-            "a server runs there, but without a majority of the cluster nothing is served: see who is silent with `rail \
+            "that server is running, but cannot serve without a majority of the cluster: find the unreachable nodes with `rail \
              cluster members`, and bring them back"
         }
         Some(Reason::Draining) => "that server is stopping: name another with --address, or try again once it is back",
-        Some(Reason::NotInitialized) => "that server waits for a cluster: start the other nodes, or see its log",
-        Some(Reason::Upgrading) => "upgrade the other servers of the cluster first",
-        Some(_) => "try again; see how the cluster is with `rail cluster status`",
+        Some(Reason::NotInitialized) => {
+            "that server is waiting to join a cluster: start the other nodes, or see its log"
+        }
+        Some(Reason::Upgrading) => "upgrade all nodes, then run `rail cluster finalize-upgrade`",
+        Some(_) => "try again; check the cluster with `rail cluster status`",
         // These texts come from rustls and h2.
         None if last.contains("certificate") => {
-            "name the authority of the server's certificate with --tls-ca FILE, and the server as its certificate does"
+            "pass the CA of the server's certificate with --tls-ca FILE, and use a host name that is in the certificate"
         }
         None if last.contains("InvalidContentType") => {
             "that server has no certificate: use http:// in --address, without --tls-ca and TICKETRAIL_TLS_CA"
@@ -383,7 +387,7 @@ fn unavailable(reason: Option<&Reason>, last: &str) -> &'static str {
         None if last.contains("protocol error") => {
             "a server with a certificate wants https:// in --address, one without wants http://"
         }
-        None => "start the server there, or name another with --address; for a first trial, `rail dev` starts one",
+        None => "start the server there, or name another with --address; for local development, `rail dev` starts one",
     }
 }
 

@@ -64,7 +64,7 @@ async fn run_with(config: Config, overflow: &Overflow, shutdown: impl Future<Out
     let ports = Ports::open(&config)?;
     let ready = ReadyFile::prepare(&config.ready_file);
     let listener = listen::listen(config.listen, Port::Clients).await?;
-    let address = listener.local_addr().context("tell the address that is listened on")?;
+    let address = listener.local_addr().context("determine the address that is listened on")?;
     let listener = listener.into_std().context("share the port for clients")?;
     let early = listener.try_clone().and_then(TcpListener::from_std).context("share the port for clients")?;
     let (traces, export) = Traces::open(&config)?.unzip();
@@ -82,7 +82,7 @@ async fn run_with(config: Config, overflow: &Overflow, shutdown: impl Future<Out
     };
     peers::serve(&config, credentials, ports.peers.clone(), &peering, &mut peer_tasks, stop_peers).await?;
     let mut shutdown = pin!(shutdown);
-    http.board.starting("looking for a cluster to belong to");
+    http.board.starting("looking for a cluster to join");
     let (found, waiting) = oneshot::channel::<()>();
     let waiting = async {
         // A dropped sender means the same.
@@ -106,7 +106,7 @@ async fn run_with(config: Config, overflow: &Overflow, shutdown: impl Future<Out
     let identity = tokio::select! {
         biased;
         () = &mut shutdown => {
-            tracing::info!("stopped before there was a cluster to belong to");
+            tracing::info!("stopped before joining a cluster");
             return Ok(());
         }
         identity = peering.bootstrap() => identity?,
@@ -206,6 +206,7 @@ fn node_config(config: &Config, identity: &Identity) -> NodeConfig {
         max_waiting_receives: config.max_waiting_receives,
         snapshot_bytes_per_second: config.snapshot_rate.0,
         drain_ms: config.drain_timeout.as_ms(),
+        auto_finalize_upgrade: config.auto_finalize_upgrade,
         ..defaults
     }
 }
@@ -330,7 +331,7 @@ async fn stop(node: Node, serving: Serving) -> anyhow::Result<()> {
     // This fails only if the server has ended already.
     let _ = hang_up.send(());
     if !ended && timeout(HANG_UP, &mut server).await.is_err() {
-        tracing::warn!("clients have not hung up in time: their connections are cut");
+        tracing::warn!("clients did not disconnect in time: closing their connections");
         server.abort();
     }
     stopped

@@ -243,7 +243,12 @@ impl Consuming {
                 self.pause = Some(Box::pin(sleep(PAUSE)));
             }
             // Another node may be able to serve the client.
-            CallError::Unavailable(Unavailable::Draining | Unavailable::NoQuorum | Unavailable::OlderVersion) => {
+            CallError::Unavailable(
+                Unavailable::Draining
+                | Unavailable::NoQuorum
+                | Unavailable::OlderVersion
+                | Unavailable::NotFinalized { .. },
+            ) => {
                 self.end(Ending::failed(Refusal::from(why)));
             }
             // There will be a leader, or room. If a receive with an unknown outcome has leased messages, they come back

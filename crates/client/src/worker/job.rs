@@ -214,7 +214,7 @@ async fn attend(
     }
 }
 
-/// Holds a message for at least `delay`. A cluster in which an older server is left refuses the delay, and with it the whole
+/// Holds a message for at least `delay`. A cluster whose upgrade is not finalized refuses the delay, and with it the whole
 /// request. So this has a request of its own, and is then sent without the delay.
 async fn hold(delivery: Delivery, unavailable: Settlement, delay: Duration) -> Result<Settled, Error> {
     match settle_one(delivery.client(), unavailable.clone().held_for(delay)).await {
@@ -251,7 +251,7 @@ async fn ack(mut delivery: Delivery, lease: Option<Duration>, output: Output) ->
             // The work is done, so this is sent for as long as the lease lasts, like a plain ack. It can't take effect twice:
             // after the first time the lease is over.
             Err(Error::Unavailable { .. } | Error::Unknown { .. }) if !delivery.lease_remaining().is_zero() => {
-                tracing::debug!(id = delivery.message.id, "no answer to the commit with the ack: it is sent again");
+                tracing::debug!(id = delivery.message.id, "no answer to the commit with the ack: retrying");
             }
             Ok(_) | Err(_) => break committed,
         }

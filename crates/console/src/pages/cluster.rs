@@ -2,7 +2,7 @@
 
 use maud::{Markup, html};
 use serde::Deserialize;
-use ticketrail_client::{ClusterInfo, ClusterMember, NodeStatus};
+use ticketrail_client::{ClusterInfo, ClusterMember, ClusterVersions, NodeStatus};
 
 use crate::act::Verb;
 use crate::look::Look;
@@ -19,9 +19,9 @@ pub(crate) struct Asked {}
 /// Shows the page.
 pub(crate) async fn show(look: Look, _: Asked) -> Result<Page, Problem> {
     let admin = look.client.admin();
-    let (cluster, status) = futures::try_join!(admin.cluster(), admin.status())?;
+    let ((cluster, versions), status) = futures::try_join!(admin.cluster_with_versions(), admin.status())?;
     let live = html! {
-        (members(&look, &cluster))
+        (members(&look, &cluster, &versions))
         (node(&status))
     };
     let rest = rail::same(&look, "cluster status", &[]);
@@ -29,7 +29,7 @@ pub(crate) async fn show(look: Look, _: Asked) -> Result<Page, Problem> {
 }
 
 /// The members, and what is wrong with them.
-pub(crate) fn members(look: &Look, cluster: &ClusterInfo) -> Markup {
+pub(crate) fn members(look: &Look, cluster: &ClusterInfo, versions: &ClusterVersions) -> Markup {
     let alive = cluster.members.iter().filter(|member| member.voter && member.alive).count();
     let voters = cluster.members.iter().filter(|member| member.voter).count();
     let newest = cluster.members.iter().filter_map(|member| member.matched_index).max().unwrap_or_default();
@@ -37,6 +37,7 @@ pub(crate) fn members(look: &Look, cluster: &ClusterInfo) -> Markup {
     let head = html! {
         th scope="col" { "Node" }
         th scope="col" { "State" }
+        th scope="col" { "Version" }
         th.w scope="col" { "Address" }
         th.n.w scope="col" { "Behind" }
         th scope="col" {
@@ -63,11 +64,12 @@ pub(crate) fn members(look: &Look, cluster: &ClusterInfo) -> Markup {
                     @if !member.voter { " " (chip("", "no vote")) }
                     @if member.disk_low { " " (chip("bad", "disk nearly full")) }
                 }
+                td { @if let Some(version) = versions.members.get(&member.node_id) { (version) } }
                 td.w { (member.client_address) }
                 td.n.w { @if let Some(index) = member.matched_index { (number(newest.saturating_sub(index))) } }
                 td {
                     @if cluster.leader_id.is_some() && member.alive && member.voter && !leads(member) {
-                        (Verb::TransferLeader.link(look, "Let it lead", [("id", id.as_str()), ("name", &member.name)]))
+                        (Verb::TransferLeader.link(look, "Make leader", [("id", id.as_str()), ("name", &member.name)]))
                     }
                 }
             }
@@ -78,14 +80,23 @@ pub(crate) fn members(look: &Look, cluster: &ClusterInfo) -> Markup {
             div.notice.bad role="alert" {
                 strong { "There is no leader now" }
                 p {
-                    "No call is served until a majority of the nodes is alive and has chosen one, which takes about a \
-                     second. What was acknowledged is safe."
+                    "No call is served until a majority of the nodes is alive and has elected one, which takes about a \
+                     second. Acknowledged data is safe."
                 }
             }
         }
         @if alive * 2 <= voters && voters > 1 && cluster.leader_id.is_some() {
             div.notice.bad {
                 strong { "Only " (alive) " of " (voters) " nodes answer." }
+            }
+        }
+        @if let Some(pending) = versions.pending_format {
+            div.notice {
+                strong { "The upgrade is not finalized" }
+                p {
+                    "Nodes can still be rolled back, and features that need format " (pending) " are refused. Once all nodes \
+                     are upgraded, run " code { "rail cluster finalize-upgrade" } "."
+                }
             }
         }
         (ui::table("Nodes", &head, &rows))
@@ -100,8 +111,9 @@ pub(crate) fn members(look: &Look, cluster: &ClusterInfo) -> Markup {
                     }
                 })
             ),
+            ("Format", versions.entry_format.map(|format| html! { (format) })),
             ("Term", Some(html! { (number(cluster.term)) })),
-            ("Members are being changed", cluster.changing.then(|| html! { "yes" })),
+            ("Membership change in progress", cluster.changing.then(|| html! { "yes" })),
             ("Cluster", Some(html! { code { (cluster.cluster_id) } })),
             (
                 "Recovered from one disk",
@@ -119,7 +131,7 @@ fn node(status: &NodeStatus) -> Markup {
     let disk = &status.disk;
     html! {
         section {
-            h2 { "The node that answers" }
+            h2 { "The responding node" }
             (facts([
                 ("Node", Some(html! { (status.node_id) ", " (status.role.as_str()) })),
                 ("Version", Some(html! { (status.version) })),
@@ -138,7 +150,7 @@ fn node(status: &NodeStatus) -> Markup {
                         (number(status.last_log_index.saturating_sub(status.applied_index))) " not applied yet"
                     })
                 ),
-                ("Workers that wait", Some(html! { (number(status.waiting_receives)) })),
+                ("Waiting workers", Some(html! { (number(status.waiting_receives)) })),
                 (
                     "Settings that weaken a guarantee",
                     (!status.unsafe_settings.is_empty()).then(

@@ -1,56 +1,77 @@
-//! Lets the cluster use what this version can do beyond older ones, as soon as all members run a version that can: their
-//! programs are replaced one by one, and all replicas must agree on every change of the state.
+//! Raises the format of a Raft group where no operator has to ask for it: in a new cluster, in a group that follows the first one,
+//! and with the setting `auto_finalize_upgrade`. An upgraded cluster keeps its format, so that it can be rolled back (ADR 0057).
 
 use std::future::pending;
 use std::sync::Arc;
 use std::time::Duration;
 
 use ticketrail_core::command::UseFormat;
-use ticketrail_core::{Command, Fault};
+use ticketrail_core::{Command, Fault, GroupId};
 use tokio::sync::watch;
 use tokio::time::sleep;
 
-use crate::leader::leadership::{LedTerm, in_each_term};
-use crate::leader::proposal_queue::{PendingRequest, ProposalQueue};
-use crate::peer::connections::Peers;
-use crate::raft::consensus::AppliedState;
-use crate::system::broken::Broken;
+use crate::leader::leadership::in_each_term;
+use crate::leader::proposal_queue::PendingRequest;
+use crate::request::shared::Shared;
 
 /// The pause between two looks at what the members can read.
 const EVERY: Duration = Duration::from_secs(1);
 
 /// The task that looks, in each term in which this node leads.
 pub(crate) struct FormatUpgrade {
-    pub(crate) led_term: watch::Receiver<Option<LedTerm>>,
-    pub(crate) state: Arc<dyn AppliedState>,
-    pub(crate) queue: Arc<ProposalQueue>,
-    pub(crate) peers: Arc<Peers>,
-    pub(crate) broken: Arc<Broken>,
+    pub(crate) shared: Arc<Shared>,
 }
 
 impl FormatUpgrade {
     /// Runs until the node stops.
     pub(crate) async fn run(self, stop: watch::Receiver<bool>) {
-        in_each_term(self.led_term.clone(), stop, &self.broken, |_| self.upgrade()).await;
+        in_each_term(self.shared.lead.clone(), stop, &self.shared.broken, |_| self.upgrade()).await;
     }
 
-    /// Proposes the newest format of this version, unless the state has it. Then there is nothing to do until the term ends.
+    /// Proposes each format that is due. Once the state has the newest, there is nothing to do until the term ends.
     async fn upgrade(&self) -> Result<(), Fault> {
-        let newest = UseFormat::newest();
-        while !self.state.clock()?.has_newest_format {
-            if !self.peers.all_can_read(newest.format) {
-                sleep(EVERY).await;
+        let Shared { state, queue, peers, .. } = &*self.shared;
+        let mut has_advised = peers.group() != GroupId::FIRST;
+        loop {
+            let clock = state.clock()?;
+            if clock.has_newest_format {
+                return pending().await;
+            }
+            if let Some(due) = self.shared.due_format(clock.entry_format)? {
+                tracing::info!(group = %peers.group(), entry_format = due.format, "switching to a newer format");
+                let (pending, waiting) = PendingRequest::own(Command::UseFormat(due));
+                queue.push_own(vec![pending]);
+                // If the entry is lost with the term, the next leader proposes it again.
+                let _ = waiting.outcome.await;
                 continue;
             }
-            tracing::info!(
-                entry_format = newest.format,
-                "all members can read the newest format: the cluster uses it from now on, and no node can go back to an earlier version"
-            );
-            let (pending, waiting) = PendingRequest::own(Command::UseFormat(newest));
-            self.queue.push_own(vec![pending]);
-            // If the entry is lost with the term, the next leader proposes it again.
-            let _ = waiting.outcome.await;
+            if !has_advised && peers.common_format() > Some(clock.entry_format) {
+                has_advised = true;
+                tracing::info!(
+                    entry_format = clock.entry_format,
+                    "all members are upgraded, and can still be rolled back; `rail cluster finalize-upgrade` enables the new features"
+                );
+            }
+            sleep(EVERY).await;
         }
-        pending().await
+    }
+}
+
+impl Shared {
+    /// The format that the leader proposes by itself, if any, while the state has the format `current`.
+    pub(crate) fn due_format(&self, current: u32) -> Result<Option<UseFormat>, Fault> {
+        let Some(common) = self.peers.common_format() else { return Ok(None) };
+        let wanted = if self.peers.group() != GroupId::FIRST {
+            // The first group runs before any other starts.
+            self.peering.node().map_or(Ok(current), |first| first.state.clock().map(|clock| clock.entry_format))?
+        } else if current < UseFormat::FIRST_KEPT
+            || (self.config.auto_finalize_upgrade && self.upgrade_obstacle().is_none())
+        {
+            common
+        } else {
+            current
+        };
+        let format = wanted.min(common);
+        Ok((format > current && format >= UseFormat::FIRST_TOLD).then_some(UseFormat { format }))
     }
 }

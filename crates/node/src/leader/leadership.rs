@@ -16,9 +16,9 @@ use tokio::time::{sleep, timeout};
 
 use crate::leader::proposal_queue::{PendingRequest, ProposalQueue};
 use crate::leader::term_clock::TermClock;
-use crate::peer::connections::Peers;
 use crate::raft::apply_hints::ApplyHints;
 use crate::raft::consensus::{AppliedState, Consensus, RaftStatus, ReadRefused};
+use crate::request::shared::Shared;
 use crate::system::broken::Broken;
 use crate::system::clock::{Ahead, Clock, ClusterClock, members_ms};
 use crate::system::random::Random;
@@ -84,7 +84,7 @@ pub(crate) struct LeadershipTask {
     pub(crate) state: Arc<dyn AppliedState>,
     pub(crate) hints: Arc<ApplyHints>,
     pub(crate) queue: Arc<ProposalQueue>,
-    pub(crate) peers: Arc<Peers>,
+    pub(crate) shared: Arc<Shared>,
     pub(crate) broken: Arc<Broken>,
     pub(crate) clock: Clock,
     pub(crate) heartbeat: Duration,
@@ -151,9 +151,9 @@ impl LeadershipTask {
             }
             // What happens before the newest format is in use has only what older versions know: dead letters, for instance,
             // have no cause. So the first request should find that format.
-            let newest = UseFormat::newest();
-            if self.all_can_read(newest.format).await {
-                first.push(Command::UseFormat(newest));
+            match self.first_format().await {
+                Ok(format) => first.extend(format.map(Command::UseFormat)),
+                Err(fault) => return self.broken.report(fault.to_string()),
             }
         }
         first.push(Command::Tick(Tick {}));
@@ -178,13 +178,13 @@ impl LeadershipTask {
         self.tell.send_replace(Some(LedTerm { leader, clock }));
     }
 
-    /// Whether all members say soon that they can read this format. If one is silent, `FormatUpgrade` goes on asking.
-    async fn all_can_read(&self, format: u32) -> bool {
+    /// The format of a new group, if all members say soon which they can read. If one is silent, `FormatUpgrade` goes on asking.
+    async fn first_format(&self) -> Result<Option<UseFormat>, Fault> {
         let heard = async {
-            while !self.peers.all_can_read(format) {
+            while self.shared.peers.common_format().is_none() {
                 sleep(AGAIN).await;
             }
         };
-        timeout(FORMATS_WITHIN, heard).await.is_ok()
+        timeout(FORMATS_WITHIN, heard).await.map_or(Ok(None), |()| self.shared.due_format(0))
     }
 }

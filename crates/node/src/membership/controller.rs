@@ -58,7 +58,7 @@ pub(crate) async fn run(peering: Peering) {
             if off || node.peers.disk_low(mine) {
                 hand_over(node).await;
             } else if stalled && let Some(to) = without_me(node) {
-                tracing::warn!(to, "entries take too long to be committed: leaves leadership to the others");
+                tracing::warn!(to, "entries take too long to be committed: stepping down as leader");
                 stall.yielded(node.clock_now());
                 transfer_to(node, to).await;
             }
@@ -120,7 +120,7 @@ fn is_yielding(led_at: Instant, now: Instant) -> bool {
 }
 
 pub(super) async fn apply(node: &RunningNode, change: MembershipChange) {
-    tracing::info!(?change, "changes the membership");
+    tracing::info!(?change, "changing the membership");
     match node.membership.change(change.clone()).await {
         Ok(()) => {}
         Err(error @ (MembershipChangeError::NotLeader | MembershipChangeError::Unknown)) => {
@@ -143,7 +143,7 @@ async fn pause(node: &RunningNode) {
 /// Hands leadership to the voter that is best suited, if there is one.
 async fn hand_over(node: &RunningNode) {
     if let Some(to) = successor(node) {
-        tracing::info!(to, "hands over leadership");
+        tracing::info!(to, "handing over leadership");
         transfer_to(node, to).await;
     }
 }
@@ -292,6 +292,7 @@ impl RunningNode {
             matched_index: replicated.get(node).copied().flatten(),
             applied_index: self.peers.applied_index(*node),
             disk_low: self.peers.disk_low(*node),
+            program: self.peers.program(*node),
         });
         ClusterView {
             leader,
@@ -313,7 +314,7 @@ impl RunningNode {
         if self.leads()
             && let Some(to) = successor(self)
         {
-            tracing::info!(to, "hands over leadership");
+            tracing::info!(to, "handing over leadership");
             if !transfer_to(self, to).await {
                 tracing::warn!(to, "leadership was not taken over in time");
             }

@@ -10,7 +10,6 @@ use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
 use ticketrail_core::GroupId;
-use ticketrail_core::command::ENTRY_FORMATS;
 use ticketrail_proto::raft as pb;
 use tokio::net::TcpStream;
 use tokio::sync::watch;
@@ -24,6 +23,7 @@ use crate::peer::credentials::Credentials;
 use crate::peer::encrypted::Encrypted;
 use crate::peer::handshake::{self, Refusal, WarningLimiter, dial_with_certificate, dial_with_secret};
 use crate::peer::members::{Member, Members};
+use crate::peer::program::Program;
 use crate::system::clock::{Clock, Instant};
 use crate::system::disk::Disk;
 
@@ -127,7 +127,7 @@ impl Dialer {
             }
         };
         dialed.map_err(|refusal| {
-            self.warnings.refused(address, &refusal, "cannot speak to a peer");
+            self.warnings.refused(address, &refusal, "cannot communicate with a peer");
             refusal.into()
         })
     }
@@ -219,6 +219,8 @@ pub(crate) struct Peers {
     applied: OnceLock<AppliedIndex>,
     /// The members that this node does not hear, if it leads.
     lost: Mutex<Vec<u64>>,
+    /// The programs of the other members, if this node leads.
+    programs: Mutex<Vec<pb::MemberProgram>>,
 }
 
 /// Tells the index of the last applied log entry.
@@ -232,12 +234,13 @@ struct Heard {
     /// when that is set.
     wall_ms: u64,
     disk_low: bool,
-    /// The newest format of log entries that it can read; 0: it is too old to say.
-    entry_format: u32,
+    program: Program,
     /// The last log entry that it has applied; 0: unknown.
     applied_index: u64,
     /// The members that it does not hear. Only a leader reports them.
     lost: Vec<u64>,
+    /// The programs of the other members. Only a leader reports them.
+    programs: Vec<pb::MemberProgram>,
 }
 
 impl Heard {
@@ -258,7 +261,7 @@ impl Peers {
         members: watch::Receiver<Arc<Members>>,
     ) -> Self {
         let (channels, heard, led_at) = (Arc::default(), Mutex::default(), watch::Sender::new(None));
-        let (applied, lost) = (OnceLock::new(), Mutex::default());
+        let (applied, lost, programs) = (OnceLock::new(), Mutex::default(), Mutex::default());
         Self {
             node,
             cluster,
@@ -274,6 +277,7 @@ impl Peers {
             led_at,
             applied,
             lost,
+            programs,
         }
     }
 
@@ -302,6 +306,27 @@ impl Peers {
     /// From now on, this node's messages say that it leads and does not hear these members.
     pub(crate) fn report_lost(&self, lost: Vec<u64>) {
         *self.lost.lock() = lost;
+    }
+
+    /// From now on, this node's messages report the programs of the members that it has heard, if it `leads`.
+    pub(crate) fn report_programs(&self, leads: bool) {
+        let members = self.members();
+        let heard = self.heard.lock();
+        let reported = heard.iter().filter(|(node, _)| leads && members.nodes.contains_key(node));
+        *self.programs.lock() = reported.map(|(node, heard)| heard.program.to_wire(*node)).collect();
+    }
+
+    /// The program of a member by the latest report, its own or a leader's. `None`: there was none.
+    pub(crate) fn program(&self, node: u64) -> Option<Program> {
+        if node == self.node {
+            return Some(Program::THIS);
+        }
+        let report = |(from, heard): (&u64, &Heard)| {
+            let relayed = || heard.programs.iter().find(|program| program.node == node);
+            let relayed = || relayed().map(|program| Program::from_wire(program.version, program.entry_format));
+            Some((heard.at, (*from == node).then_some(heard.program).or_else(relayed)?))
+        };
+        self.heard.lock().iter().filter_map(report).max_by_key(|(at, _)| *at).map(|(_, program)| program)
     }
 
     /// Whether `leader`, which may be this node, has reported that it does not hear a member.
@@ -397,9 +422,11 @@ impl Peers {
             protocol: PROTOCOL,
             wall_ms: self.clock.wall_ms(),
             disk_low: self.disk.is_low(),
-            entry_format: *ENTRY_FORMATS.end(),
+            entry_format: Program::THIS.entry_format,
             applied_index: self.applied_index(self.node).unwrap_or(0),
             lost: self.lost.lock().clone(),
+            version: Some(Program::THIS.version()),
+            programs: self.programs.lock().clone(),
         })
     }
 
@@ -412,13 +439,13 @@ impl Peers {
         if header.protocol != PROTOCOL {
             return Err(Status::failed_precondition(format!(
                 "expected version {PROTOCOL} of the protocol between peers, but node {} speaks version {}; \
-                 upgrade one node at a time and let no version be left out",
+                 upgrade one node at a time and do not skip a version",
                 header.from, header.protocol
             )));
         }
         if header.cluster != self.cluster.as_slice() {
             return Err(Status::failed_precondition(format!(
-                "expected a peer of cluster {}, but node {} is of cluster {}; see to its address and its disk",
+                "expected a peer of cluster {}, but node {} is of cluster {}; check its address and its disk",
                 hex(&self.cluster),
                 header.from,
                 hex(&header.cluster)
@@ -426,8 +453,8 @@ impl Peers {
         }
         if header.group != u64::from(self.group.0) || header.to != self.node {
             return Err(Status::failed_precondition(format!(
-                "expected a message for node {} in group {}, but node {} means node {} in group {}; see to the \
-                 addresses that the members are known by",
+                "expected a message for node {} in group {}, but node {} means node {} in group {}; check the addresses that \
+                 the members are known by",
                 self.node, self.group.0, header.from, header.to, header.group
             )));
         }
@@ -437,11 +464,13 @@ impl Peers {
 
     /// Records what the sender of an answer reports about itself.
     pub(crate) fn note(&self, header: &pb::Header) {
-        let pb::Header { wall_ms, disk_low, entry_format, applied_index, .. } = *header;
+        let pb::Header { wall_ms, disk_low, entry_format, applied_index, version, .. } = *header;
         let members = self.members();
         // A broken peer may send any number of them.
         let lost = header.lost.iter().copied().filter(|node| members.nodes.contains_key(node)).take(HEARD).collect();
-        let heard = Heard { at: self.clock.now(), wall_ms, disk_low, entry_format, applied_index, lost };
+        let (program, programs) =
+            (Program::from_wire(version, entry_format), header.programs.iter().copied().take(HEARD).collect());
+        let heard = Heard { at: self.clock.now(), wall_ms, disk_low, program, applied_index, lost, programs };
         let mut known = self.heard.lock();
         if known.len() >= HEARD {
             known.retain(|node, _| members.nodes.contains_key(node));
@@ -499,11 +528,12 @@ impl Peers {
         self.heard.lock().get(&node).map(|heard| heard.at)
     }
 
-    /// Whether each member has said that it can read log entries of this format.
-    pub(crate) fn all_can_read(&self, format: u32) -> bool {
-        let heard = self.heard.lock();
-        let can_read = |node: &u64| heard.get(node).is_some_and(|heard| heard.entry_format >= format);
-        self.members().nodes.keys().all(|node| *node == self.node || can_read(node))
+    /// The newest format of log entries that all members can read, as each has told this node. `None`: one has said nothing.
+    pub(crate) fn common_format(&self) -> Option<u32> {
+        let (members, heard) = (self.members(), self.heard.lock());
+        let mut others = members.nodes.keys().filter(|node| **node != self.node);
+        others
+            .try_fold(Program::THIS.entry_format, |least, node| Some(least.min(heard.get(node)?.program.entry_format)))
     }
 
     /// Whether a peer's disk is nearly full. Only reports of the last 10 s count.
@@ -568,13 +598,28 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_format_can_be_used_once_every_member_can_read_it() {
         let peers = peers(&Clock::simulated(NOON));
-        let newest = *ENTRY_FORMATS.end();
+        let newest = Program::THIS.entry_format;
         peers.note(&pb::Header { entry_format: newest, ..header(2, NOON) });
-        assert!(!peers.all_can_read(newest), "node 3 has said nothing yet");
+        assert_eq!(peers.common_format(), None, "node 3 has said nothing yet");
         peers.note(&pb::Header { entry_format: newest - 1, ..header(3, NOON) });
-        assert!(!peers.all_can_read(newest), "node 3 is older");
-        peers.note(&pb::Header { entry_format: newest, ..header(3, NOON) });
-        assert!(peers.all_can_read(newest));
+        assert_eq!(peers.common_format(), Some(newest - 1), "node 3 is older");
+        peers.note(&pb::Header { entry_format: newest + 1, ..header(3, NOON) });
+        assert_eq!(peers.common_format(), Some(newest));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_latest_report_of_a_program_counts() {
+        let peers = peers(&Clock::simulated(NOON));
+        let version = |node| peers.program(node).map(|program| program.to_string());
+        assert_eq!((version(1).as_deref(), version(3)), (Some(env!("CARGO_PKG_VERSION")), None));
+        peers.note(&pb::Header { entry_format: 8, ..header(3, NOON) });
+        assert_eq!(version(3).as_deref(), Some("0.1.0"), "that release reports no version");
+        tokio::time::advance(Duration::from_secs(1)).await;
+        peers.note(&pb::Header { programs: vec![Program::THIS.to_wire(3)], ..header(2, NOON) });
+        assert_eq!(peers.program(3), Some(Program::THIS), "the leader has heard it since");
+        tokio::time::advance(Duration::from_secs(1)).await;
+        peers.note(&pb::Header { entry_format: 8, ..header(3, NOON) });
+        assert_eq!(version(3).as_deref(), Some("0.1.0"), "it was rolled back");
     }
 
     #[tokio::test(start_paused = true)]

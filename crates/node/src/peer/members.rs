@@ -6,6 +6,8 @@ use ticketrail_core::GroupId;
 use ticketrail_storage::log::LogId;
 use ticketrail_storage::metadata::Recovery;
 
+use crate::peer::program::Program;
+
 /// A member: its name and addresses.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Member {
@@ -50,6 +52,8 @@ pub struct MemberView {
     pub applied_index: Option<u64>,
     /// Whether its disk is nearly full.
     pub disk_low: bool,
+    /// The program that it runs, as last reported.
+    pub program: Option<Program>,
 }
 
 /// A cluster, as one node sees it.

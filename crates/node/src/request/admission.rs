@@ -14,7 +14,7 @@ use ticketrail_core::command::{Commit, Fence, QueueRef, Receive, UseFormat};
 use ticketrail_core::reply::Invalid;
 use ticketrail_core::{Command, Rejection, RequestId, limits};
 
-use crate::call::{CallError, Unavailable};
+use crate::call::CallError;
 use crate::request::shared::Shared;
 use crate::system::clock::Instant;
 
@@ -60,19 +60,6 @@ impl Shared {
             return Err(CallError::Rejected(Rejection::Invalid(Invalid { field, reason })));
         }
         admission::check_encoded(command).map_err(CallError::Rejected)
-    }
-
-    /// Refuses a command of a format that not every member can read. Each node does so before it forwards a call: an older leader
-    /// would drop the fences of a commit, and carry out the rest.
-    pub(crate) fn check_format(&self, format: u32) -> Result<(), CallError> {
-        if format < UseFormat::FIRST_TOLD || self.peers.all_can_read(format) {
-            return Ok(());
-        }
-        match self.state.clock() {
-            Ok(clock) if clock.entry_format >= format => Ok(()),
-            Ok(_) => Err(CallError::Unavailable(Unavailable::OlderVersion)),
-            Err(fault) => Err(self.fault(&fault)),
-        }
     }
 
     /// Whether requests may have notes for the audit log: the cluster uses the format of entries that has them.

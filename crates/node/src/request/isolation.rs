@@ -100,12 +100,13 @@ impl Shared {
         let changes = detector.look(self.config.clock.now(), peers);
         let leads = raft_status.role == Role::Leader;
         self.peers.report_lost(if leads { detector.lost().collect() } else { Vec::new() });
+        self.peers.report_programs(leads);
         // One line for each peer is enough.
         for (node, change) in changes.into_iter().filter(|_| self.peers.group() == GroupId::FIRST) {
             let Some(Member { name, peer_address, .. }) = members.nodes.get(&node) else { continue };
             match change {
                 failure_detector::PeerEvent::Lost => {
-                    tracing::warn!(node, name, peer_address, "lost {name}: nothing was heard of it for {SILENCE:?}");
+                    tracing::warn!(node, name, peer_address, "lost {name}: no response for {SILENCE:?}");
                 }
                 failure_detector::PeerEvent::Back(after) => {
                     let after = Duration::from_secs(after.as_secs());
@@ -139,9 +140,9 @@ pub(crate) async fn run(shared: Arc<Shared>, tell: watch::Sender<bool>, mut stop
         let cut_off = reach.look(clock.now(), contact);
         if tell.send_if_modified(|known| std::mem::replace(known, cut_off) != cut_off) {
             match (cut_off, contact.leads) {
-                (true, true) => tracing::warn!("no quorum answers this leader any more: it refuses its callers"),
-                (true, false) => tracing::warn!("no leader was heard for a while: this node refuses its callers"),
-                (false, _) => tracing::info!("there is a leader with a quorum again: this node serves its callers"),
+                (true, true) => tracing::warn!("this leader has lost its quorum: refusing calls"),
+                (true, false) => tracing::warn!("no contact with a leader: refusing calls"),
+                (false, _) => tracing::info!("there is a leader with a quorum again: serving calls"),
             }
         }
         shared.look_at_peers(&mut detector);

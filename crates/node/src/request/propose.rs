@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use ticketrail_core::admission::{is_about_a_session, strip_failures};
 use ticketrail_core::planted::{Bug, is_planted};
-use ticketrail_core::{Rejection, Request};
+use ticketrail_core::{Command, Rejection, Request};
 use tokio::time::timeout_at;
 
 use crate::call::caller::Source;
@@ -33,7 +33,10 @@ impl Shared {
     /// Puts a command through the log, even while this node is shutting down.
     pub(crate) async fn propose_with_retries(self: &Arc<Self>, source: Source, call: Call) -> Result<Done, CallError> {
         Self::check_shape(&call.command)?;
-        self.check_format(call.command.format()).map_err(|error| self.final_error(error, call.repeat))?;
+        // `finalize_upgrade` has checked the members. No client can send this command.
+        if !matches!(call.command, Command::UseFormat(_)) {
+            self.check_format(call.command.format()).await.map_err(|error| self.final_error(error, call.repeat))?;
+        }
         let Call { command, id, mut repeat, timeout, audit } = call;
         let deadline = self.config.clock.now() + timeout;
         // These commands need no session of this node: to renew or end a session twice has the same effect as once.

@@ -87,7 +87,7 @@ impl Shared {
         Self::check_receive(&call.receive)?;
         if !call.receive.fences.is_empty() {
             let format = Command::Receive(call.receive.clone()).format();
-            self.check_format(format).map_err(|error| self.final_error(error, call.repeat))?;
+            self.check_format(format).await.map_err(|error| self.final_error(error, call.repeat))?;
         }
         call.receive.max_bytes = call.receive.max_bytes.min(limits::ANSWER_BYTES_MAX as u64);
         call.wait = call.wait.min(Duration::from_millis(limits::WAIT_MAX_MS));

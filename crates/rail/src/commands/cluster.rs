@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use serde::Serialize;
-use ticketrail_client::{ClusterInfo, ClusterMember};
+use ticketrail_client::{ClusterInfo, ClusterMember, ClusterVersions};
 
 #[cfg(feature = "server")]
 use crate::commands::recover;
@@ -33,20 +33,20 @@ enum Verb {
     /// List the members
     #[command(visible_alias = "ls")]
     Members,
-    /// Invite an empty node that waits for a cluster
+    /// Add an empty node that is waiting to join a cluster
     Add {
         /// The node's address for peers, as HOST:PORT
         #[arg(value_name = "HOST:PORT")]
         peer_address: String,
     },
-    /// Remove a member for good; its disk is refused from then on
+    /// Remove a member permanently; its disk is refused from then on
     Remove {
         /// The member's name or Raft id, as `rail cluster members` shows them
         member: String,
         #[command(flatten)]
         sure: Sure,
     },
-    /// Give a member a vote
+    /// Promote a learner to a voter
     Promote {
         /// The member's name or Raft id
         member: String,
@@ -56,15 +56,20 @@ enum Verb {
         /// The member's name or Raft id [default: the best of the other members]
         member: Option<String>,
     },
-    /// Add a Raft group for good; it serves the namespaces that end with its number, such as shop@2
+    /// Add a Raft group, permanently; it serves the namespaces that end with its number, such as shop@2
     AddRaftGroup {
-        /// The number after that of the last group
+        /// The next unused group number
         #[arg(value_parser = clap::value_parser!(u32).range(2..=8))]
         number: u32,
         #[command(flatten)]
         sure: Sure,
     },
-    /// Make a new cluster from the disk of one stopped node, if the majority is lost for good
+    /// Switch an upgraded cluster to the newest format, which enables the new features and rules out a rollback
+    FinalizeUpgrade {
+        #[command(flatten)]
+        sure: Sure,
+    },
+    /// Create a new cluster from the disk of one stopped node, after the majority is permanently lost
     #[cfg(feature = "server")]
     Recover(recover::RecoverArgs),
 }
@@ -86,7 +91,14 @@ struct ClusterCard {
     #[serde(skip_serializing_if = "Option::is_none")]
     recovery: Option<RecoveryLine>,
     answered_by: u64,
+    /// The names of the members that run each version; their ids if they have no name.
+    versions: BTreeMap<String, Vec<String>>,
+    entry_format: Option<u32>,
+    pending_format: Option<u32>,
 }
+
+/// Stands for a version that was not reported.
+const UNKNOWN: &str = "unknown";
 
 /// The last recovery from a lost majority.
 #[derive(Debug, Serialize)]
@@ -97,7 +109,13 @@ struct RecoveryLine {
 }
 
 impl ClusterCard {
-    fn new(info: &ClusterInfo) -> Self {
+    fn new(info: &ClusterInfo, versions: &ClusterVersions) -> Self {
+        let mut by_version = BTreeMap::<String, Vec<String>>::new();
+        for ClusterMember { node_id, name, .. } in &info.members {
+            let version = versions.members.get(node_id).map_or(UNKNOWN, String::as_str);
+            let name = if name.is_empty() { node_id.to_string() } else { name.clone() };
+            by_version.entry(version.to_owned()).or_default().push(name);
+        }
         let voters = || info.members.iter().filter(|member| member.voter);
         let leader = info.members.iter().find(|member| Some(member.node_id) == info.leader_id);
         Self {
@@ -116,6 +134,25 @@ impl ClusterCard {
                 recovered_at: timestamp(recovery.recovered_at),
             }),
             answered_by: info.answered_by,
+            versions: by_version,
+            entry_format: versions.entry_format,
+            pending_format: versions.pending_format,
+        }
+    }
+
+    fn versions(&self) -> String {
+        let each = self.versions.iter().map(|(version, members)| match self.versions.len() {
+            1 => version.clone(),
+            _ => format!("{version} ({})", members.join(", ")),
+        });
+        each.collect::<Vec<_>>().join(", ")
+    }
+
+    fn format(&self) -> String {
+        match (self.entry_format, self.pending_format) {
+            (Some(used), Some(pending)) => format!("{used}; `rail cluster finalize-upgrade` switches to {pending}"),
+            (Some(used), None) => used.to_string(),
+            (None, _) => format!("{UNKNOWN}: the node that answered runs 0.1.0"),
         }
     }
 
@@ -137,20 +174,19 @@ impl ClusterCard {
             let (group, _) = self.raft_group_leaders.iter().find(|(_, leader)| leader.is_none())?;
             let what =
                 format!("expected a leader of Raft group {group}, but there is none: its namespaces are not served");
-            let next =
-                "an election should end within seconds; if not, start the silent nodes of `rail cluster members`";
+            let next = "an election should end within seconds; if not, start the unreachable nodes listed by `rail cluster members`";
             return Some(Failure::new(Exit::Unavailable, what, next));
         }
         let (needed, alive, voters, by) = (self.voters / 2 + 1, self.voters_alive, self.voters, self.answered_by);
         let what = format!(
-            "expected a leader and {needed} of {voters} voters alive, but node {by} hears {alive}, itself among them: it \
-             serves nobody"
+            "expected a leader and {needed} of {voters} voters alive, but node {by} hears {alive}, including itself: it \
+             cannot serve clients"
         );
         let next = if alive < needed {
-            "see who is silent with `rail cluster members`, and start those nodes or mend their network: then it serves again \
-             by itself"
+            "find the unreachable nodes with `rail cluster members`, and start them or fix their network: the cluster then \
+             recovers automatically"
         } else {
-            "an election should end within seconds: look again"
+            "an election should end within seconds: check again"
         };
         Some(Failure::new(Exit::Unavailable, what, next))
     }
@@ -172,6 +208,8 @@ impl Card for ClusterCard {
             ("voters", format!("{} of {} alive", self.voters_alive, self.voters)),
             ("learners", self.learners.to_string()),
             ("membership", self.membership().to_owned()),
+            ("version", self.versions()),
+            ("format", self.format()),
             ("answered by", self.answered_by.to_string()),
         ];
         if !self.raft_group_leaders.is_empty() {
@@ -202,10 +240,11 @@ struct MemberLine {
     disk_low: bool,
     peer_address: String,
     client_address: String,
+    version: Option<String>,
 }
 
 impl MemberLine {
-    fn of(info: &ClusterInfo) -> Vec<Self> {
+    fn of(info: &ClusterInfo, versions: &ClusterVersions) -> Vec<Self> {
         let newest = info.members.iter().filter_map(|member| member.matched_index).max();
         let line = |member: &ClusterMember| Self {
             node_id: member.node_id,
@@ -223,6 +262,7 @@ impl MemberLine {
             disk_low: member.disk_low,
             peer_address: member.peer_address.clone(),
             client_address: member.client_address.clone(),
+            version: versions.members.get(&member.node_id).cloned(),
         };
         info.members.iter().map(line).collect()
     }
@@ -230,7 +270,8 @@ impl MemberLine {
 
 impl Row for MemberLine {
     const OLD_KEYS: Renamed = old_names::MEMBER;
-    const COLUMNS: &'static [&'static str] = &["NODE", "NAME", "ROLE", "STATE", "BEHIND", "PEERS AT", "CLIENTS AT"];
+    const COLUMNS: &'static [&'static str] =
+        &["NODE", "NAME", "ROLE", "STATE", "BEHIND", "PEERS AT", "CLIENTS AT", "VERSION"];
 
     fn cells(&self) -> Vec<String> {
         let state = match (self.alive, self.disk_low) {
@@ -246,7 +287,24 @@ impl Row for MemberLine {
             self.behind.map(|behind| behind.to_string()).unwrap_or_default(),
             self.peer_address.clone(),
             self.client_address.clone(),
+            self.version.clone().unwrap_or_default(),
         ]
+    }
+}
+
+/// The result of `finalize-upgrade`.
+#[derive(Debug, Serialize)]
+struct FinalizedCard {
+    entry_format: u32,
+    previous_entry_format: u32,
+}
+
+impl Card for FinalizedCard {
+    fn fields(&self) -> Vec<(&'static str, String)> {
+        let Self { entry_format: now, previous_entry_format: before } = self;
+        let format =
+            if now == before { format!("{now}, which was the newest already") } else { format!("{now}, was {before}") };
+        vec![("format", format)]
     }
 }
 
@@ -256,14 +314,15 @@ pub(crate) async fn run(args: ClusterArgs, format: Format) -> Result<Exit, Failu
         #[cfg(feature = "server")]
         Verb::Recover(args) => recover::run(args, format),
         Verb::Status => {
-            let card = ClusterCard::new(&seen(&args.connection).await?);
+            let (info, versions) = seen(&args.connection).await?;
+            let card = ClusterCard::new(&info, &versions);
             output::card(format, &card)?;
             card.trouble().map_or(Ok(Exit::Ok), Err)
         }
         Verb::Members => {
-            let info = seen(&args.connection).await?;
-            output::list(format, &MemberLine::of(&info))?;
-            if let Some(trouble) = ClusterCard::new(&info).trouble() {
+            let (info, versions) = seen(&args.connection).await?;
+            output::list(format, &MemberLine::of(&info, &versions))?;
+            if let Some(trouble) = ClusterCard::new(&info, &versions).trouble() {
                 output::say(format!("warning: {}", trouble.what));
             }
             Ok(Exit::Ok)
@@ -271,13 +330,13 @@ pub(crate) async fn run(args: ClusterArgs, format: Format) -> Result<Exit, Failu
         Verb::Add { peer_address } => {
             let node = admin.add_member(&peer_address).await?;
             output::say(format!(
-                "invited node {node}: it gets a vote once it has caught up; see `rail cluster members`"
+                "invited node {node}: it becomes a voter once it has caught up; see `rail cluster members`"
             ));
             Ok(Exit::Ok)
         }
         Verb::Remove { member, sure } => {
             let ClusterMember { node_id: node, name, .. } = find(&admin.cluster().await?, &member)?;
-            confirm(&sure, &format!("remove node {node} ({name}) for good? Its disk is refused from then on"))?;
+            confirm(&sure, &format!("remove node {node} ({name}) permanently? Its disk is refused from then on"))?;
             admin.remove_member(node).await?;
             output::say(format!("removed node {node}"));
             Ok(Exit::Ok)
@@ -285,12 +344,26 @@ pub(crate) async fn run(args: ClusterArgs, format: Format) -> Result<Exit, Failu
         Verb::AddRaftGroup { number, sure } => {
             confirm(
                 &sure,
-                &format!("add Raft group {number} for good? It takes up to 100 MiB more memory on each node"),
+                &format!("add Raft group {number} permanently? It uses up to 100 MiB more memory on each node"),
             )?;
             admin.add_raft_group(number).await?;
             output::say(format!(
                 "Raft group {number} serves the namespaces that end with @{number}, such as shop@{number}"
             ));
+            Ok(Exit::Ok)
+        }
+        Verb::FinalizeUpgrade { sure } => {
+            let (_, versions) = admin.cluster_with_versions().await?;
+            if let Some((used, pending)) = versions.entry_format.zip(versions.pending_format) {
+                confirm(
+                    &sure,
+                    &format!("switch from format {used} to {pending}? No node can be rolled back after that"),
+                )?;
+            }
+            let done = admin.finalize_upgrade().await?;
+            let finalized =
+                FinalizedCard { entry_format: done.entry_format, previous_entry_format: done.previous_entry_format };
+            output::card(format, &finalized)?;
             Ok(Exit::Ok)
         }
         Verb::Promote { member } => {
@@ -322,7 +395,7 @@ fn find(info: &ClusterInfo, said: &str) -> Result<ClusterMember, Failure> {
             let known: Vec<_> =
                 info.members.iter().map(|member| format!("{} ({})", member.node_id, member.name)).collect();
             let what = format!("expected a member's name or id, but got {said:?}; there are {}", known.join(", "));
-            Err(Failure::new(Exit::NotFound, what, "see who is there with `rail cluster members`"))
+            Err(Failure::new(Exit::NotFound, what, "list the members with `rail cluster members`"))
         }
         (None, several) => {
             let ids: Vec<_> = several.iter().map(|member| member.node_id.to_string()).collect();
@@ -334,21 +407,21 @@ fn find(info: &ClusterInfo, said: &str) -> Result<ClusterMember, Failure> {
 
 /// The cluster as its leader sees it. If the node that answers knows no leader, it may be the only one that is cut off,
 /// so the other nodes are asked too.
-async fn seen(connection: &Connection) -> Result<ClusterInfo, Failure> {
-    let info = connection.client()?.admin().cluster().await?;
+async fn seen(connection: &Connection) -> Result<(ClusterInfo, ClusterVersions), Failure> {
+    let (info, versions) = connection.client()?.admin().cluster_with_versions().await?;
     if info.leader_id.is_some() {
-        return Ok(info);
+        return Ok((info, versions));
     }
     let told =
         info.members.iter().filter(|member| member.node_id != info.answered_by).map(|member| &member.client_address);
     for address in connection.addresses.iter().chain(told).filter(|address| !address.is_empty()) {
         let other = connection.to_only(address, connection.timeout.min(ASK));
         if let Ok(client) = other.client()
-            && let Ok(info) = client.admin().cluster().await
+            && let Ok((info, versions)) = client.admin().cluster_with_versions().await
             && info.leader_id.is_some()
         {
-            return Ok(info);
+            return Ok((info, versions));
         }
     }
-    Ok(info)
+    Ok((info, versions))
 }

@@ -15,6 +15,7 @@ pub(crate) struct DevArgs {
 
 pub(crate) fn run(mut args: DevArgs) -> Result<Exit, Failure> {
     args.flags.console.get_or_insert(true);
+    args.flags.auto_finalize_upgrade.get_or_insert(true);
     let config = Config::load(None, args.flags.into())
         .map_err(|error| Failure::usage(error.to_string(), "see `rail dev --help`"))?;
     ticketrail_server::init(&config)?;

@@ -43,6 +43,7 @@ flags! {
     advertise_client: String = "HOST:PORT",
     may_found: bool = "BOOL",
     join_as: JoinStyle = "HOW",
+    auto_finalize_upgrade: bool = "BOOL",
     snapshot_rate: Size = "SIZE",
     http_listen: MaybeAddress = "IP:PORT",
     tls_cert_file: PathBuf = "FILE",
@@ -117,7 +118,7 @@ pub(crate) struct ServeArgs {
     /// A TOML file with settings
     #[arg(long, env = "TICKETRAIL_CONFIG", value_name = "FILE")]
     config: Option<PathBuf>,
-    /// Print the settings in force, with their documentation, and exit
+    /// Print the effective settings, with their documentation, and exit
     #[arg(long)]
     print_config: bool,
     /// Stop gracefully when stdin is closed; for programs that start servers as children

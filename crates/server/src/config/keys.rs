@@ -54,7 +54,7 @@ macro_rules! keys {
 }
 
 keys! {
-    /// The data directory. One process uses it at a time. Its disk must keep what it has synced.
+    /// The data directory. Only one process can use it at a time. Its disk must honour fsync.
     data_dir: PathBuf,
     /// The address for clients (gRPC), as `IP:PORT`. Port 0: any free port.
     listen: SocketAddr = "super::address::required",
@@ -62,57 +62,58 @@ keys! {
     /// empty disk replaces that member. 1 to 128 of `A-Z a-z 0-9 . _ -`. Default: the host's name.
     name: String,
     /// The peers of the cluster, as NAME=HOST:PORT, separated by commas. The list is the same on each node and includes
-    /// the node itself. The first peer may found the cluster; the others join it. Empty: this node is a cluster of its
-    /// own.
+    /// the node itself. The first peer may bootstrap the cluster; the others join it. Empty: this node is a single-node cluster.
     peers: PeerList,
     /// The address for peers, as `IP:PORT`. Unused while `peers` is empty. If other machines can reach this address,
     /// peer_secret_file or peer_tls_cert_file is required.
     peer_listen: SocketAddr = "super::address::required",
-    /// A file with the secret that all peers share, 32 bytes or more; `openssl rand -hex 32` makes one. Peers refuse a
-    /// node with another secret. Instead of the file, TICKETRAIL_PEER_SECRET may contain the secret itself. Empty: no
-    /// secret.
+    /// A file with the secret that all peers share, 32 bytes or more; `openssl rand -hex 32` generates one. Peers refuse a node
+    /// with a different secret. Instead of the file, TICKETRAIL_PEER_SECRET may contain the secret itself. Empty: no secret.
     peer_secret_file: PathBuf,
-    /// The certificate that this node shows its peers, with its chain, in PEM. Peers encrypt their connections with TLS then,
-    /// and refuse a node without a certificate, unless there is a secret, too. The server takes up a changed file within seconds.
-    /// Empty: no certificate.
+    /// The certificate that this node presents to its peers, with its chain, in PEM. Peers then use mutual TLS, and refuse a
+    /// node without a certificate unless a secret is also set. The server reloads a changed file within seconds. Empty: no
+    /// certificate.
     peer_tls_cert_file: PathBuf,
     /// The private key of the node's certificate, in PEM.
     peer_tls_key_file: PathBuf,
-    /// The authorities that sign the certificates of nodes, in PEM. Each certificate of theirs is a node's, whatever name is in it,
-    /// so they must sign nothing else.
+    /// The CAs that sign node certificates, in PEM. Any certificate that they sign is accepted as a node's, whatever name it
+    /// carries, so they must sign nothing else.
     peer_tls_ca_file: PathBuf,
-    /// The address at which peers reach this node, as `HOST:PORT`. Use a DNS name that stays the same. Empty: as in
+    /// The address at which peers reach this node, as `HOST:PORT`. Use a stable DNS name. Empty: as in
     /// `peers`.
     advertise_peer: String,
     /// The address at which clients reach this node, as `HOST:PORT`, so that they can call the leader directly. Empty:
     /// the host of advertise_peer and the port of listen.
     advertise_client: String,
-    /// Whether the first of the peers may found a cluster. Off: it waits until a cluster lets it in, or until an
+    /// Whether the first of the peers may bootstrap a new cluster. Off: it waits until a cluster admits it, or until an
     /// operator invites it with `rail cluster add`.
     may_found: bool,
     /// Whether a node that joins gets a vote (voter), or has none (learner) until `rail cluster promote`.
     join_as: JoinAs,
-    /// The highest rate at which a snapshot is sent to a node that comes back or joins, in bytes a second.
+    /// Whether the leader finalizes an upgrade as soon as all members run the new version, which rules out a rollback. Off: the
+    /// cluster keeps its format until `rail cluster finalize-upgrade`.
+    auto_finalize_upgrade: bool,
+    /// The highest rate at which a snapshot is sent to a rejoining or new node, in bytes per second.
     snapshot_rate: Size,
-    /// The address for probes and metrics (HTTP: /livez, /readyz, /metrics), as `IP:PORT`. Port 0: any free port. none:
-    /// no such address.
+    /// The address for probes and metrics (HTTP: /livez, /readyz, /metrics), as `IP:PORT`. Port 0: any free port. none: no HTTP
+    /// port.
     http_listen: MaybeAddress,
-    /// The certificate that clients see on the port for gRPC, with its chain, in PEM. The server takes up a changed file within
+    /// The server certificate for the gRPC port, with its chain, in PEM. The server reloads a changed file within
     /// seconds. Empty: connections are not encrypted.
     tls_cert_file: PathBuf,
     /// The private key of the certificate, in PEM.
     tls_key_file: PathBuf,
-    /// The authorities whose certificates clients may show to prove who they are, in PEM. The access file says what their names
-    /// may do. Empty: clients prove it with tokens.
+    /// The CAs for verifying client certificates, in PEM. The access file grants permissions to the names in them. Empty:
+    /// clients authenticate with tokens.
     tls_client_ca_file: PathBuf,
-    /// A file that says who may do what, in TOML: identities with their tokens and permissions. The server takes up a changed
-    /// file within seconds. Empty: everybody who reaches the server may do everything.
+    /// The access control file, in TOML: identities with their tokens and permissions. The server reloads a changed file within
+    /// seconds. Empty: anyone who can reach the server has full access.
     access_file: PathBuf,
-    /// Whether other machines may reach the ports for clients although there is no access_file, so that everybody may do
-    /// everything, or no certificate, so that others can read along. Needed then, and for no other case.
+    /// Whether other machines may reach the client ports without an access_file, which gives everyone full access, or without a
+    /// certificate, which leaves traffic unencrypted. Required in these two cases only.
     insecure: bool,
-    /// Whether the HTTP port has the web console, too. With an access_file, it asks for a token. Without one, anybody who reaches the
-    /// port can change everything, so `rail serve` has it off. `rail dev` has it on.
+    /// Whether the HTTP port also serves the web console. With an access_file, it asks for a token. Without one, anybody who
+    /// reaches the port can change everything, so it is off by default in `rail serve`. It is on in `rail dev`.
     console: bool,
     /// A file for the actual HTTP address, written as soon as probes are answered. Empty: no file.
     http_ready_file: PathBuf,
@@ -120,14 +121,14 @@ keys! {
     ready_file: PathBuf,
     /// Whether an enqueue creates a queue that does not exist, and a receive waits for one.
     auto_create: bool,
-    /// The largest body of a message, 1 B to 4 MiB.
+    /// The maximum size of a message body, 1 B to 4 MiB.
     max_body_bytes: Size,
-    /// The most client connections at one time on each of the ports for gRPC and HTTP, at least 1. HTTP has up to 1,024 more
-    /// in reserve. There are fewer if the limit of open files leaves no room for them. When one more client connects, the
-    /// connection that has been idle for longest is closed.
+    /// The maximum number of client connections on each of the gRPC and HTTP ports, at least 1. HTTP has up to 1,024 more in
+    /// reserve. The open file limit may lower the maximum. At the maximum, a new connection displaces the one that has been idle
+    /// longest.
     max_connections: usize,
-    /// How long a connection for gRPC or HTTP may be without a call before the server closes it, at least 1s. Clients
-    /// reconnect by themselves.
+    /// How long a connection for gRPC or HTTP may be idle before the server closes it, at least 1s. Clients reconnect
+    /// automatically.
     connection_idle_timeout: Age,
     /// Whether the server describes its API to tools such as grpcurl (gRPC reflection).
     reflection: bool,
@@ -135,11 +136,11 @@ keys! {
     log_level: String,
     /// The format of log lines: auto (pretty on a terminal, JSON elsewhere), pretty or json.
     log_format: LogFormat,
-    /// Where traces go: the address of an OpenTelemetry collector or a tracing system that takes OTLP over gRPC, such as
+    /// Where traces go: the address of an OpenTelemetry collector or a tracing system that accepts OTLP over gRPC, such as
     /// `http://localhost:4317`. With https, its certificate is checked. Empty: no traces.
     trace_endpoint: String,
-    /// Which part of the calls begins a trace, 0 to 1, if neither the caller nor a message belongs to one. Otherwise, the decision of the
-    /// caller counts, or that of the sender. 0: only what others trace is traced.
+    /// The fraction of calls that start a trace, 0 to 1, when neither the caller nor a message is part of one. Otherwise the
+    /// caller's or the sender's sampling decision applies. 0: only traces that others start are continued.
     trace_ratio: f64,
     /// The name of the service in traces.
     trace_as: String,
@@ -150,18 +151,19 @@ keys! {
     disk_critical_bytes: Size,
     /// The size of the ballast file. Deleting it makes room to finish work on a full disk. 0 B: no file.
     ballast_bytes: Size,
-    /// The most log kept for nodes that come back, in bytes. Older log is purged once its changes are in the state on disk.
+    /// The maximum size of the Raft log kept for rejoining nodes, in bytes. Older entries are purged once their changes are in
+    /// the state on disk.
     log_retention_bytes: Size,
-    /// The greatest age of log kept for nodes that come back.
+    /// The maximum age of Raft log entries kept for rejoining nodes.
     log_retention_age: Age,
-    /// The state is flushed when this many bytes of changes are not flushed. A lower value makes the replay after a
+    /// The state is flushed when this many bytes of changes are unflushed. A lower value makes the replay after a
     /// crash shorter.
     flush_bytes: Size,
-    /// The state is flushed when the oldest change that is not flushed has this age.
+    /// The state is flushed when the oldest unflushed change is this old.
     flush_age: Age,
-    /// The most memory of requests that wait for the log; further requests are refused (RATE_LIMITED). At least 8 MiB.
+    /// The memory limit for requests waiting for the log; beyond it, backpressure refuses requests (RATE_LIMITED). At least 8 MiB.
     proposal_queue_bytes: Size,
-    /// The most receives that wait for messages at one time; further receives are refused (RATE_LIMITED).
+    /// The maximum number of receives waiting for messages; further receives are refused (RATE_LIMITED).
     max_waiting_receives: usize,
     /// How often the leader sends a heartbeat. Must be longer than the slowest sync of the disk.
     heartbeat: Age,
@@ -228,6 +230,7 @@ impl Config {
             advertise_client: String::new(),
             may_found: true,
             join_as: JoinAs::Voter,
+            auto_finalize_upgrade: false,
             snapshot_rate: Size::mib(256),
             http_listen: MaybeAddress(Some(SocketAddr::new(IpAddr::V4(ip), 8_080))),
             tls_cert_file: PathBuf::new(),

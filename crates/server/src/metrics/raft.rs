@@ -1,6 +1,6 @@
 //! The node's role, its log, and what waits for the log.
 
-use ticketrail_node::{NodeStatus, Role};
+use ticketrail_node::{NodeStatus, Program, Role};
 
 use super::page::{Family, Figure, Labels};
 
@@ -20,19 +20,23 @@ pub(super) fn families(status: &NodeStatus, groups: &[NodeStatus]) -> Vec<Family
     vec![
         Family::gauge("ticketrail_node_id", "This node's Raft id.", status.node_id),
         Family::gauge("ticketrail_node_uptime_seconds", "Time since the node started.", seconds(status.uptime_ms)),
-        Family::gauge("ticketrail_node_draining", "1 while the node stops and takes no calls.", status.draining),
+        Family::gauge(
+            "ticketrail_node_draining",
+            "1 while the node is shutting down and accepts no calls.",
+            status.draining,
+        ),
         Family::gauge(
             "ticketrail_node_broken",
-            "1 once the node can't go on; its process ends.",
+            "1 once the node cannot continue; its process exits.",
             status.broken.is_some(),
         ),
         Family::gauge("ticketrail_node_serving", "1 while the node serves its clients.", status.serving),
         Family::gauge(
             "ticketrail_node_isolated",
-            "1 while the node hears nothing of the quorum or leader that it needs, and refuses its callers.",
+            "1 while the node has lost contact with its quorum or leader, and refuses calls.",
             status.cut_off,
         ),
-        Family::gauges("ticketrail_raft_role", "1 for what the node is, 0 for what it is not.", roles),
+        Family::gauges("ticketrail_raft_role", "1 for the node's current role, 0 for the others.", roles),
         of_groups(
             groups,
             "ticketrail_raft_leading",
@@ -43,7 +47,7 @@ pub(super) fn families(status: &NodeStatus, groups: &[NodeStatus]) -> Vec<Family
         of_groups(groups, "ticketrail_raft_has_leader", "1 while the node knows a leader that serves.", |status| {
             status.leader.is_some()
         }),
-        of_groups(groups, "ticketrail_raft_leader_id", "The Raft id of the leader; absent where unknown.", |status| {
+        of_groups(groups, "ticketrail_raft_leader_id", "The Raft id of the leader; absent if unknown.", |status| {
             status.leader
         }),
         Family::counters(
@@ -61,22 +65,22 @@ pub(super) fn families(status: &NodeStatus, groups: &[NodeStatus]) -> Vec<Family
         of_groups(
             groups,
             "ticketrail_raft_flushed_index",
-            "The entry up to which the applied state is on the disk; what lies behind it is replayed after a crash.",
+            "The entry up to which the applied state is on the disk; later entries are replayed after a crash.",
             |status| status.flushed_index,
         ),
         of_groups(groups, "ticketrail_raft_purged_index", "The entry up to which the log is purged.", |status| {
             status.purged_index
         }),
-        of_groups(groups, "ticketrail_raft_log_held_bytes", "Payload that the log holds.", |status| {
+        of_groups(groups, "ticketrail_raft_log_held_bytes", "Payload bytes in the log.", |status| {
             status.log_held_bytes
         }),
         of_groups(groups, "ticketrail_proposals_in_flight", "Entries proposed whose outcome is not known.", |status| {
             status.entries_in_flight
         }),
-        of_groups(groups, "ticketrail_proposal_queue_bytes", "Requests that wait to be proposed.", |status| {
+        of_groups(groups, "ticketrail_proposal_queue_bytes", "Bytes of requests waiting to be proposed.", |status| {
             status.queued_bytes
         }),
-        of_groups(groups, "ticketrail_waiting_receives", "Receives that wait for messages.", |status| {
+        of_groups(groups, "ticketrail_waiting_receives", "Receives waiting for messages.", |status| {
             status.waiting_receives
         }),
         of_groups(groups, "ticketrail_leases_watched", "Leases that the leader watches.", |status| {
@@ -85,25 +89,25 @@ pub(super) fn families(status: &NodeStatus, groups: &[NodeStatus]) -> Vec<Family
         of_groups(
             groups,
             "ticketrail_scheduler_idle_seconds",
-            "Time since the scheduler looked last; absent where the node does not lead.",
+            "Time since the scheduler last ran; absent unless the node is the leader.",
             |status| status.scheduler_idle_ms.map(seconds),
         ),
         of_groups(
             groups,
             "ticketrail_saga_scan_idle_seconds",
-            "Time since the search for stalled sagas ended last; absent where the node does not lead.",
+            "Time since the last scan for stalled sagas ended; absent unless the node is the leader.",
             |status| status.saga_scan_idle_ms.map(seconds),
         ),
         of_groups(
             groups,
             "ticketrail_sagas_stalled",
-            "Unfinished sagas that nothing moves any more, as the last search found them: each is a bug.",
+            "Unfinished sagas that can no longer make progress, as of the last scan: each is a bug.",
             |status| status.stalled_sagas,
         ),
         of_groups(
             groups,
             "ticketrail_schedules_idle_seconds",
-            "Time since the leader last checked which schedules are due; absent where the node does not lead.",
+            "Time since the leader last checked which schedules are due; absent unless the node is the leader.",
             |status| status.schedules_idle_ms.map(seconds),
         ),
         of_groups(
@@ -124,6 +128,11 @@ pub(super) fn families(status: &NodeStatus, groups: &[NodeStatus]) -> Vec<Family
             "ticketrail_entry_format",
             "The format of log entries that the cluster uses. Once it has risen, no node can go back to a version without it.",
             |status| status.entry_format.map(u64::from),
+        ),
+        Family::gauge(
+            "ticketrail_upgrade_pending",
+            "1 while this node can read a newer format than the cluster uses: `rail cluster finalize-upgrade` switches to it.",
+            status.entry_format.is_some_and(|format| format < Program::THIS.entry_format),
         ),
         Family::counter("ticketrail_snapshots_sent", "Snapshots sent to other nodes.", status.snapshots_sent),
         Family::counter("ticketrail_snapshots_installed", "Snapshots installed here.", status.snapshots_installed),

@@ -27,6 +27,7 @@ fn families() -> Vec<Family> {
         matched_index: None,
         applied_index: None,
         disk_low: false,
+        program: None,
     };
     let cluster = ClusterView { members: vec![member], ..ClusterView::default() };
     let queue = QueueRef { namespace: String::new(), name: String::new() };

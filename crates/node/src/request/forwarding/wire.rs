@@ -67,9 +67,9 @@ fn of_error(error: CallError) -> Outcome {
         CallError::Rejected(rejection) => rejected(rejection),
         CallError::Unavailable(Unavailable::NotLeader { leader }) => refused(Why::NotLeader(leader.unwrap_or(0))),
         // The node that took the call has looked at its format.
-        CallError::Unavailable(Unavailable::NoQuorum | Unavailable::OlderVersion) => {
-            refused(Why::NoQuorum(pb::Nothing {}))
-        }
+        CallError::Unavailable(
+            Unavailable::NoQuorum | Unavailable::OlderVersion | Unavailable::NotFinalized { .. },
+        ) => refused(Why::NoQuorum(pb::Nothing {})),
         CallError::Unavailable(Unavailable::Draining) => refused(Why::Draining(pb::Nothing {})),
         CallError::DiskLow => refused(Why::DiskLow(pb::Nothing {})),
         CallError::Overloaded { queued_bytes } => {

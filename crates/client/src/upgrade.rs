@@ -1,0 +1,61 @@
+//! The versions in a cluster, and the end of an upgrade.
+
+use std::collections::BTreeMap;
+
+use ticketrail_proto::v1;
+use ticketrail_proto::v1::cluster_service_client::ClusterServiceClient;
+
+use crate::call::service;
+use crate::{Admin, Error};
+
+/// The versions of a cluster's members, and its format. A node of 0.1.0 reports neither.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+#[non_exhaustive]
+pub struct ClusterVersions {
+    /// The version of each member, such as `0.2.0`, by its Raft id. A member whose version is unknown is left out.
+    pub members: BTreeMap<u64, String>,
+    /// The format of log entries that the cluster uses. `None`: unknown.
+    pub entry_format: Option<u32>,
+    /// The newest format that a member can read, if the cluster does not use it yet: see [`Admin::finalize_upgrade`].
+    pub pending_format: Option<u32>,
+}
+
+impl ClusterVersions {
+    pub(crate) fn from_wire(info: &v1::GetClusterResponse) -> Self {
+        let known = info.members.iter().filter(|member| !member.version.is_empty());
+        let entry_format = Some(info.entry_format).filter(|format| *format != 0);
+        let newest =
+            info.members.iter().map(|member| member.newest_entry_format).fold(info.newest_entry_format, u32::max);
+        Self {
+            members: known.map(|member| (member.node_id, member.version.clone())).collect(),
+            entry_format,
+            pending_format: entry_format.filter(|format| *format < newest).and(Some(newest)),
+        }
+    }
+}
+
+/// What [`Admin::finalize_upgrade`] has done. The two formats are equal if there was nothing to do.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct UpgradeFinalized {
+    /// The format of log entries that the cluster uses now.
+    pub entry_format: u32,
+    /// The format that it used before.
+    pub previous_entry_format: u32,
+}
+
+impl Admin {
+    /// Switches an upgraded cluster to the newest format, which enables the features that need it. After that, no node can be rolled
+    /// back to a version that cannot read the format.
+    ///
+    /// # Errors
+    /// [`Reason::ClusterUnsafe`](crate::Reason::ClusterUnsafe) if a member is down or runs an older version.
+    pub async fn finalize_upgrade(&self) -> Result<UpgradeFinalized, Error> {
+        let make = || v1::FinalizeUpgradeRequest {};
+        let send = async |channel, request| {
+            service!(ClusterServiceClient, channel).finalize_upgrade(self.client().changing().explain(request)).await
+        };
+        let answer = self.client().reading().read(make, send).await?;
+        Ok(UpgradeFinalized { entry_format: answer.entry_format, previous_entry_format: answer.previous_entry_format })
+    }
+}

@@ -1,0 +1,138 @@
+//! Requests and the format of the cluster: refuses those that need a newer one, and finalizes an upgrade (ADR 0057).
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use ticketrail_core::command::UseFormat;
+use ticketrail_core::{Command, Query};
+use tokio::time::{sleep, timeout_at};
+
+use crate::call::{Call, CallError, Freshness, Unavailable};
+use crate::membership::ChangeError;
+use crate::peer::members::MemberView;
+use crate::peer::program::Program;
+use crate::request::raft_groups::RaftGroups;
+use crate::request::shared::Shared;
+
+/// The pause between two looks at whether the added Raft groups have followed the first one.
+const AGAIN: Duration = Duration::from_millis(50);
+
+/// The formats of a cluster before and after its upgrade was finalized. They are equal if there was nothing to do.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Finalized {
+    /// The format of log entries before.
+    pub from: u32,
+    /// The format of log entries from now on.
+    pub to: u32,
+}
+
+impl Shared {
+    /// Refuses a request that needs a newer format than the cluster uses: applying it would raise the format. Each node does so before
+    /// it forwards a call, because an older leader would drop what it does not know, and carry out the rest.
+    pub(crate) async fn check_format(self: &Arc<Self>, format: u32) -> Result<(), CallError> {
+        // A cluster takes the formats up to `FIRST_KEPT` by itself, and a request may be ahead of that.
+        let is_due = || format <= UseFormat::FIRST_KEPT && self.peers.common_format() >= Some(format);
+        if format < UseFormat::FIRST_TOLD || is_due() || self.entry_format()? >= format {
+            return Ok(());
+        }
+        if format <= UseFormat::FIRST_KEPT {
+            return Err(CallError::Unavailable(Unavailable::OlderVersion));
+        }
+        // Boxed, because it is rare and would make the future of every call larger.
+        match Box::pin(self.newest_entry_format()).await? {
+            uses if uses >= format => Ok(()),
+            uses if uses < UseFormat::FIRST_KEPT => Err(CallError::Unavailable(Unavailable::OlderVersion)),
+            uses => Err(CallError::Unavailable(Unavailable::NotFinalized { needs: format, uses })),
+        }
+    }
+
+    /// The format of the cluster, as far as this node has applied the log.
+    fn entry_format(&self) -> Result<u32, CallError> {
+        self.state.clock().map(|clock| clock.entry_format).map_err(|fault| self.fault(&fault))
+    }
+
+    /// The format of the cluster, even if this node is behind.
+    async fn newest_entry_format(self: &Arc<Self>) -> Result<u32, CallError> {
+        self.query(Query::Clock, Freshness::Linearizable).await?;
+        self.entry_format()
+    }
+
+    /// Why the cluster must not switch to this node's newest format now. `None`: it may.
+    pub(crate) fn upgrade_obstacle(&self) -> Option<String> {
+        obstacle(&self.cluster().members)
+    }
+}
+
+/// A member that is down may be in the middle of a rollback, so what it last reported proves nothing.
+fn obstacle(members: &[MemberView]) -> Option<String> {
+    let objection = |view: &MemberView| {
+        let why = match view.program {
+            _ if !view.alive => "is down".to_owned(),
+            Some(program) if program.entry_format >= Program::THIS.entry_format => return None,
+            Some(program) => format!("runs {program}"),
+            None => "has not reported its version".to_owned(),
+        };
+        Some(format!("node {} ({}) {why}", view.node, view.member.name))
+    };
+    let objections: Vec<String> = members.iter().filter_map(objection).collect();
+    (!objections.is_empty()).then(|| {
+        format!("expected every member to be alive and to run {}, but {}", Program::THIS, objections.join(", and "))
+    })
+}
+
+impl RaftGroups {
+    /// Switches the first group to the newest format, and waits until the others have followed.
+    pub(crate) async fn finalize_upgrade(&self, timeout: Duration) -> Result<Finalized, ChangeError> {
+        let (first, newest) = (&self.first, UseFormat::newest());
+        let deadline = first.config.clock.now() + timeout;
+        let no_leader = |error: CallError| ChangeError::NoLeader(error.to_string());
+        let from = first.newest_entry_format().await.map_err(no_leader)?;
+        if from < newest.format {
+            if let Some(obstacle) = first.upgrade_obstacle() {
+                return Err(ChangeError::Precondition(obstacle));
+            }
+            let timeout = deadline.saturating_duration_since(first.config.clock.now());
+            let call = Call { command: Command::UseFormat(newest), id: None, repeat: false, timeout, audit: None };
+            first.call(call).await.map_err(|error| ChangeError::Unknown(error.to_string()))?;
+        }
+        let followed = async {
+            while self.statuses().iter().any(|status| status.entry_format < Some(newest.format)) {
+                sleep(AGAIN).await;
+            }
+        };
+        // The upgrade is final by now. A group without a leader follows once it has one.
+        let _ = timeout_at(deadline, followed).await;
+        Ok(Finalized { from, to: newest.format })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::peer::members::Member;
+
+    fn member(node: u64, alive: bool, program: Option<Program>) -> MemberView {
+        let member = Member { name: format!("rail-{node}"), ..Member::default() };
+        MemberView {
+            node,
+            member,
+            voter: true,
+            alive,
+            matched_index: None,
+            applied_index: None,
+            disk_low: false,
+            program,
+        }
+    }
+
+    #[test]
+    fn each_member_that_is_old_or_down_or_unheard_is_named() {
+        let (new, old) = (Some(Program::THIS), Some(Program::from_wire(None, UseFormat::FIRST_KEPT)));
+        assert_eq!(obstacle(&[member(1, true, new), member(2, true, new)]), None);
+        let members = [member(1, true, new), member(2, true, old), member(3, false, new), member(4, true, None)];
+        let why = obstacle(&members).expect("an obstacle");
+        let named = "but node 2 (rail-2) runs 0.1.0, and node 3 (rail-3) is down, and node 4 (rail-4) has not reported its version";
+        assert!(why.ends_with(named), "{why}");
+    }
+}
