@@ -1,0 +1,124 @@
+//! `cargo xtask dist`: makes what a release publishes, and tries each part outside the checkout.
+//!
+//! - [`program`], [`image`], [`chart`], [`sdk`]: one part each; [`dockerfile`]: the configuration of the image;
+//! - [`node`]: a node to try a program with; [`files`]: files, archives and digests.
+
+mod chart;
+mod dockerfile;
+mod files;
+pub(crate) mod image;
+mod node;
+mod program;
+pub(crate) mod sdk;
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::{Command, ExitCode};
+
+use files::{Scratch, failed, output};
+
+use crate::libtest::Tally;
+use crate::report::Report;
+use crate::workspace::{Profile, Workspace};
+
+/// The help text.
+pub(crate) const USAGE: &str = "\
+Makes these in `dist` in the target folder, and publishes nothing: an archive with an optimised `rail` and its
+completions, the container image, the Helm package, the crates of the Rust SDK, and SHA256SUMS. Then it tries each
+outside the checkout, and ends with `N passed, N failed`. It needs Debian or a derivative, but no Docker.
+To run the image it needs root or user namespaces; without them that step is skipped, and with CI=true it fails.
+
+  --rail PROGRAM  packs this program instead of building one, which compiles RocksDB once more
+";
+
+const VERSION: &str = env!("CARGO_PKG_VERSION");
+
+const SUMS: &str = "SHA256SUMS";
+
+/// Runs every step that does not need one that has failed, and prints the summary line.
+pub(crate) fn run(workspace: &Workspace, args: &[String]) -> Result<ExitCode, String> {
+    let rail = match args.iter().map(String::as_str).collect::<Vec<_>>()[..] {
+        [] => workspace.build_rail(Profile::Release)?,
+        ["--rail", program] => fs::canonicalize(program).map_err(failed("find", Path::new(program)))?,
+        ["-h" | "--help"] => {
+            print!("{USAGE}");
+            return Ok(ExitCode::SUCCESS);
+        }
+        _ => {
+            eprintln!(
+                "expected `--rail PROGRAM` or no argument, but got `{}`; see `cargo xtask help dist`",
+                args.join(" ")
+            );
+            return Ok(ExitCode::from(crate::EXIT_USAGE));
+        }
+    };
+    let dist = workspace.target().join("dist");
+    if dist.exists() {
+        fs::remove_dir_all(&dist).map_err(failed("remove", &dist))?;
+    }
+    fs::create_dir_all(&dist).map_err(failed("create", &dist))?;
+    let (outside, mut report) = (Scratch::new("dist")?, Report::default());
+    let folder = |name: &str| outside.0.join(name);
+
+    let archive = report.step("make the archive", || program::build(workspace, &rail, &dist));
+    let image = report.step("make the image", || {
+        let archive = dist.join(format!("ticketrail-{VERSION}-image-{}.tar", image::architecture()?));
+        image::build(workspace, &rail, &archive).map(|()| archive)
+    });
+    let chart = report.step("make the Helm package", || chart::build(workspace, &dist));
+    let crates = report.step("make the crates", || sdk::build(workspace, &dist));
+    report.step("make the checksums", || write_sums(&dist));
+
+    trial(&mut report, "checksums", || output(Command::new("sha256sum").args(["--check", SUMS]).current_dir(&dist)));
+    trial(&mut report, "SDK: dependencies and files", || sdk::check(workspace));
+    let node = archive.and_then(|archive| try_archive(&mut report, &archive, &folder("archive")));
+    if let Some(image) = image {
+        try_image(&mut report, &image, &folder("image"));
+    }
+    if let Some(chart) = chart {
+        trial(&mut report, "Helm package: lint and render", || chart::try_out(workspace, &chart, &outside.0));
+    }
+    if let (Some(node), Some(())) = (node, crates) {
+        let try_out = |example: PathBuf| sdk::try_out(&example, &node.address);
+        trial(&mut report, "SDK: from the crates", || try_out(sdk::from_crates(workspace, &dist, &folder("crates"))?));
+        trial(&mut report, "SDK: from a git URL", || try_out(sdk::from_git(workspace, &folder("git"))?));
+    }
+    println!("the files of {VERSION}: {}", dist.display());
+    Ok(report.finish())
+}
+
+/// Runs a step that counts as one test.
+fn trial<T>(report: &mut Report, name: &str, work: impl FnOnce() -> Result<T, String>) -> Option<T> {
+    let mut result = None;
+    report.tests(name, || {
+        result = Some(work()?);
+        Ok(Tally { passed: 1, ..Tally::default() })
+    });
+    result
+}
+
+/// Returns a node that runs the program of the archive.
+fn try_archive(report: &mut Report, archive: &Path, folder: &Path) -> Option<node::Node> {
+    let unpacked = report.step("archive: unpack", || program::Unpacked::of(archive, folder))?;
+    trial(report, "archive: version and completions", || unpacked.describes_itself());
+    trial(report, "archive: send and receive", || unpacked.serve())
+}
+
+fn try_image(report: &mut Report, archive: &Path, folder: &Path) {
+    let Some(unpacked) = trial(report, "image: digests", || image::Unpacked::of(archive, folder)) else { return };
+    report.tests("image: send and receive", || match unpacked.permission() {
+        Ok(permission) => unpacked.try_out(&permission).map(|()| Tally { passed: 1, ..Tally::default() }),
+        Err(problem) if std::env::var("CI").is_ok_and(|ci| ci == "true") => Err(problem),
+        Err(problem) => {
+            eprintln!("skipped: needs root or user namespaces: {problem}");
+            Ok(Tally { skipped: 1, ..Tally::default() })
+        }
+    });
+}
+
+fn write_sums(dist: &Path) -> Result<(), String> {
+    let names = fs::read_dir(dist).and_then(|entries| entries.map(|entry| Ok(entry?.file_name())).collect());
+    let mut names: Vec<_> = names.map_err(failed("read", dist))?;
+    names.sort();
+    files::write(&dist.join(SUMS), &output(Command::new("sha256sum").args(names).current_dir(dist))?)
+}
