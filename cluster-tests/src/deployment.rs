@@ -12,7 +12,7 @@ use crate::dockerfile::{self, Instruction};
 /// The longest that an orderly stop takes, in seconds.
 const STOP_SECONDS: u64 = 20;
 /// Variables of ours that are no keys of the server's.
-const NO_KEYS: [&str; 1] = ["TICKETRAIL_CONFIG"];
+const NO_KEYS: [&str; 3] = ["TICKETRAIL_CONFIG", "TICKETRAIL_ADDR", "TICKETRAIL_TLS_CA"];
 /// The path of all that concerns a pod.
 const POD: &str = "/spec/template/spec";
 /// The path of its one container.

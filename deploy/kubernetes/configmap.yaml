@@ -10,9 +10,8 @@ metadata:
 data:
   ticketrail.toml: |
     log_format = "json"
-    # Only the network policy protects these pods. To ask for tokens and to encrypt, set access_file, tls_cert_file and
-    # tls_key_file, mount their files, and remove this line.
-    insecure = true
+    # To run without TLS and access control, add `insecure = true` here. In statefulset.yaml, remove the volumes `tls` and
+    # `access`, their mounts, and the variables from TICKETRAIL_TLS_CERT_FILE on.
     # The volume has 20 GiB: enqueues are refused while less than this is free.
     disk_low_bytes = "2 GiB"
     log_retention_bytes = "2 GiB"

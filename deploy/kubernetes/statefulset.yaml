@@ -90,6 +90,17 @@ spec:
             # The pods prove to each other that they know this secret. Create it once by hand: see `volumes` below.
             - name: TICKETRAIL_PEER_SECRET_FILE
               value: /run/secrets/ticketrail/peer-secret
+            - name: TICKETRAIL_TLS_CERT_FILE
+              value: /run/secrets/tls/tls.crt
+            - name: TICKETRAIL_TLS_KEY_FILE
+              value: /run/secrets/tls/tls.key
+            # For `kubectl exec … rail`; the server ignores both. The pod's own address answers when no pod is ready.
+            - name: TICKETRAIL_ADDR
+              value: https://ticketrail.ticketrail.svc:50000,https://$(TICKETRAIL_ADVERTISE_CLIENT)
+            - name: TICKETRAIL_TLS_CA
+              value: /run/secrets/tls/ca.crt
+            - name: TICKETRAIL_ACCESS_FILE
+              value: /run/secrets/access/access.toml
           ports:
             - name: grpc
               containerPort: 50000
@@ -141,6 +152,13 @@ spec:
             - name: secret
               mountPath: /run/secrets/ticketrail
               readOnly: true
+            # Whole folders, so that a renewed certificate or a changed access file arrives in a running pod.
+            - name: tls
+              mountPath: /run/secrets/tls
+              readOnly: true
+            - name: access
+              mountPath: /run/secrets/access
+              readOnly: true
       volumes:
         - name: config
           configMap:
@@ -150,6 +168,15 @@ spec:
         - name: secret
           secret:
             secretName: ticketrail
+            defaultMode: 0440
+        # They wait for these two as well. docs/how-to/deploy-on-kubernetes.md creates them.
+        - name: tls
+          secret:
+            secretName: ticketrail-tls
+            defaultMode: 0440
+        - name: access
+          secret:
+            secretName: ticketrail-access
             defaultMode: 0440
   volumeClaimTemplates:
     - metadata:

@@ -40,12 +40,15 @@ const OF_THE_CHART: [&str; 19] = [
     "ready_file",
 ];
 
+/// The values with which the chart makes the plain manifests.
+const SECURE: [&str; 2] = ["--set", "tls.secret=ticketrail-tls,access.secret=ticketrail-access"];
+
 fn chart() -> PathBuf {
     folder().join("helm/ticketrail")
 }
 
 /// The values that tests use, by their names.
-fn values(name: &str) -> PathBuf {
+pub(crate) fn values(name: &str) -> PathBuf {
     chart().join(format!("ci/{name}-values.yaml"))
 }
 
@@ -68,7 +71,7 @@ fn objects(text: &str) -> anyhow::Result<Vec<Value>> {
 }
 
 /// The chart's objects, to be checked as the plain manifests are.
-fn rendered(helm: &Path, args: &[&str]) -> anyhow::Result<Deployment> {
+pub(crate) fn rendered(helm: &Path, args: &[&str]) -> anyhow::Result<Deployment> {
     let objects = objects(&text(helm, "ticketrail", &chart(), args)?)?;
     let objects = objects.into_iter().map(|object| ("the chart".to_owned(), object)).collect();
     let kustomization = json!({ "namespace": "ticketrail", "resources": ["the chart"] });
@@ -100,7 +103,7 @@ fn the_chart_makes_the_plain_manifests() -> anyhow::Result<()> {
     // Helm makes the namespace itself.
     let plain: BTreeMap<_, _> = plain.filter(|object| object["kind"] != "Namespace").map(comparable).collect();
     let chart: BTreeMap<_, _> =
-        objects(&text(&helm, "ticketrail", &chart(), &[])?)?.into_iter().map(comparable).collect();
+        objects(&text(&helm, "ticketrail", &chart(), &SECURE)?)?.into_iter().map(comparable).collect();
     ensure!(plain.len() >= 7 && plain.keys().eq(chart.keys()), "{:?}\n{:?}", plain.keys(), chart.keys());
     for (name, object) in &plain {
         let made = &chart[name];
@@ -121,6 +124,7 @@ fn the_chart_makes_good_manifests_from_other_values() -> anyhow::Result<()> {
     for (name, breaches) in [
         ("tls-and-access", vec![]),
         ("tiny", vec!["replicas: expected an odd number from 3 on"]),
+        ("restore", vec!["replicas: expected an odd number from 3 on", "TICKETRAIL_PEERS: expected"]),
         (
             "everything",
             vec![
@@ -175,6 +179,7 @@ fn the_server_understands_the_values_of_the_chart() -> anyhow::Result<()> {
     for expected in [
         "name = \"ticketrail-4\"",
         "auto_create = false",
+        "auto_finalize_upgrade = true",
         "max_connections = 2000000",
         "trace_ratio = 0.05",
         "disk_low_bytes = \"2 GiB\"",
@@ -208,25 +213,71 @@ fn wrong_values_are_refused_with_their_names() -> anyhow::Result<()> {
         ("settings.peers=x", ["peers", "log_format"]),
         ("storage.size=20GB", ["/storage/size", "20GB"]),
         ("resources.limits.cpu=1", ["/resources/limits", "cpu"]),
-        ("tls.clientCertificates=true", ["/tls/secret", "want 1"]),
+        ("tls.clientCertificates=true,tls.secret=", ["/tls/secret", "want 1"]),
         ("peerSecret.enabled=false", ["/peerTls/secret", "want 1"]),
+        ("backup.keep=0", ["/backup/keep", "want 1"]),
+        ("backup.schedule=hourly", ["/backup/schedule", "hourly"]),
+        ("backup.enabled=true", ["backup.token.secret", "#back-up"]),
+        ("restore.from=../other", ["/restore/from", "latest"]),
         ("access.file=access.toml", ["/access", "file"]),
     ] {
-        let output = template(&helm, "ticketrail", &chart(), &["--set", wrong])?;
+        let output = template(&helm, "ticketrail", &chart(), &[&SECURE[..], &["--set", wrong]].concat())?;
         let said = said(&output);
         ensure!(!output.status.success() && parts.iter().all(|part| said.contains(part)), "{wrong}: {said}");
     }
     let long = "a".repeat(53);
-    let output = template(&helm, &long, &chart(), &[])?;
+    let output = template(&helm, &long, &chart(), &SECURE)?;
     ensure!(!output.status.success() && said(&output).contains("at most 52 characters"), "{}", said(&output));
+    Ok(())
+}
+
+#[test]
+fn the_chart_is_open_only_if_a_value_says_so() -> anyhow::Result<()> {
+    let Some(helm) = program("helm") else { return Ok(()) };
+    for (values, cause) in [
+        ("replicas=3", "no tls.secret and no access.secret"),
+        ("tls.secret=a", "have no access.secret"),
+        ("access.secret=a", "have no tls.secret."),
+        ("tls.secret=a,access.secret=b,insecure=true", "Remove `insecure`"),
+    ] {
+        let output = template(&helm, "ticketrail", &chart(), &["--set", values])?;
+        let said = said(&output);
+        ensure!(
+            !output.status.success() && said.contains(cause) && said.contains("`insecure: true`"),
+            "{values}: {said}"
+        );
+    }
+    let open = rendered(&helm, &["--set", "insecure=true"])?;
+    for (deployment, insecure) in
+        [(open, true), (rendered(&helm, &SECURE)?, false), (Deployment::read(&folder())?, false)]
+    {
+        let printed = configuration(&deployment, 0)?;
+        ensure!(printed.lines().any(|line| line == format!("insecure = {insecure}")), "{insecure}: {printed}");
+    }
+    Ok(())
+}
+
+/// Helm forgets what an earlier command has set, so the next upgrade would undo it.
+#[test]
+fn each_helm_command_of_the_manual_takes_its_values_from_the_one_file() -> anyhow::Result<()> {
+    let mut search = Command::new("grep");
+    search.args(["--recursive", "--include=*.md", "--include=NOTES.txt", "--extended-regexp"]);
+    search.args(["^[ $]*helm (install|upgrade) |helm [^`]*--(set|reuse-values|reset)", "README.md", "docs", "deploy"]);
+    let found = String::from_utf8(run(search.current_dir(folder().join("..")))?.stdout)?;
+    let is_plain = |line: &&str| line.ends_with(" --values ticketrail-values.yaml") && !line.contains("--set");
+    let (plain, others): (Vec<_>, Vec<_>) = found.lines().partition(is_plain);
+    ensure!(
+        plain.len() >= 3 && others.is_empty(),
+        "expected only --values ticketrail-values.yaml, but got {others:#?}"
+    );
     Ok(())
 }
 
 #[test]
 fn releases_can_have_other_names() -> anyhow::Result<()> {
     let Some(helm) = program("helm") else { return Ok(()) };
-    let own = text(&helm, "ticketrail", &chart(), &[])?;
-    let other = text(&helm, "lunch", &chart(), &[])?;
+    let own = text(&helm, "ticketrail", &chart(), &SECURE)?;
+    let other = text(&helm, "lunch", &chart(), &SECURE)?;
     let names = |text: &str| -> anyhow::Result<BTreeSet<String>> {
         let objects = objects(text)?;
         Ok(objects.iter().map(|object| format!("{} {}", object["kind"], object["metadata"]["name"])).collect())
@@ -258,7 +309,7 @@ fn an_upgrade_changes_nothing_that_kubernetes_keeps_as_it_is() -> anyhow::Result
     // The size and the class of volumes are fixed, and the docs say so.
     let kept = "storage.size=20Gi,storage.className=";
     let upgraded = text(&helm, "ticketrail", &package, &["--values", &everything, "--set", kept])?;
-    let (before, after) = (fixed(&text(&helm, "ticketrail", &chart(), &[])?)?, fixed(&upgraded)?);
+    let (before, after) = (fixed(&text(&helm, "ticketrail", &chart(), &SECURE)?)?, fixed(&upgraded)?);
     ensure!(before == after && before["selector"].is_object(), "expected no change, but got\n{before:#}\n{after:#}");
     // The package has the alerts, which are outside of the chart's folder.
     ensure!(upgraded.contains("TicketrailNoLeader"), "expected the alerts in the package");

@@ -21,6 +21,8 @@ settings:
   # The volume has 20 GiB: enqueues are refused while less than this is free.
   disk_low_bytes: 2 GiB
   log_retention_bytes: 2 GiB
+  # To finalize each upgrade as soon as the last pod has it, which rules out `helm rollback` to the previous version:
+  # auto_finalize_upgrade: true
 
 storage:
   # The size of each volume. An upgrade can't change it: the page above says how volumes grow.
@@ -56,18 +58,47 @@ peerTls:
   # that of a pod, so it must sign nothing else. Empty: no certificates.
   secret: ""
 
-# Encrypts the connections of clients.
+# The chart needs tls.secret and access.secret. `true` allows it to run without one of them, or without both.
+insecure: false
+
+# TLS for the connections of clients.
 tls:
-  # The name of a Secret with tls.crt and tls.key, as cert-manager makes them. Empty: no encryption.
+  # The name of a Secret with tls.crt, tls.key and ca.crt, as cert-manager makes them. `rail` in the pods and the backup job verify the
+  # certificate against ca.crt.
   secret: ""
   # Clients may prove who they are with certificates of the authority in the Secret's ca.crt.
   clientCertificates: false
 
-# Who may do what.
+# Access control.
 access:
-  # The name of a Secret with an access file. Empty: everybody who reaches the pods may do everything.
+  # The name of a Secret with an access file. Without one, anyone who can reach the pods has full access.
   secret: ""
   key: access.toml
+
+# A CronJob that writes backups to a volume, verifies them, and deletes the oldest.
+backup:
+  enabled: false
+  # In UTC.
+  schedule: "0 * * * *"
+  # How many backups to keep.
+  keep: 24
+  # Required with access.secret: the name of a Secret with a token that has `admin` in all namespaces.
+  token:
+    secret: ""
+    key: token
+  storage:
+    # The chart creates a claim, which `helm uninstall` leaves in place. It needs room for one backup more than `keep`.
+    size: 100Gi
+    className: ""
+    # The name of your own claim, to use instead.
+    existingClaim: ""
+
+# While `from` is set, no pods run, and a Job restores that backup into the volume of the first pod, which must be empty.
+restore:
+  # The name of a backup on the volume above, such as 20261224T130000Z, or `latest`.
+  from: ""
+  # Pause all queues and schedules in the restored cluster.
+  paused: false
 
 # The Service for clients.
 service:

@@ -1,4 +1,4 @@
-# Every value differs from its default.
+# Every value differs from its default, except for `insecure` and those in restore-values.yaml.
 image:
   repository: registry.example.com:5000/queues/ticketrail
   digest: sha256:9f86d081884c7d659a2feaa0c55ad015a3bf4f1b2b0b822cd15d6c15b0f00a08
@@ -7,6 +7,7 @@ image:
 replicas: 5
 settings:
   auto_create: false
+  auto_finalize_upgrade: true
   log_format: pretty
   max_connections: 2000000
   trace_endpoint: http://collector.monitoring:4317
@@ -33,6 +34,16 @@ tls:
 access:
   secret: ticketrail-access
   key: rules.toml
+backup:
+  enabled: true
+  schedule: "30 2 * * *"
+  keep: 7
+  token:
+    secret: ticketrail-backup
+    key: backup.token
+  storage:
+    size: 1Ti
+    className: cheap
 service:
   type: LoadBalancer
   annotations:

@@ -1,5 +1,6 @@
 # One pod, to try it on a laptop.
 replicas: 1
+insecure: true
 settings:
   console: true
   disk_low_bytes: 256 MiB

@@ -1,4 +1,4 @@
-# Encrypted, and with rules for who may do what. Pods have certificates, and no secret.
+# With TLS and access control. Pods have certificates, and no secret.
 peerSecret:
   enabled: false
 peerTls:

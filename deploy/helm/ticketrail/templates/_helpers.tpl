@@ -37,3 +37,26 @@ helm.sh/chart: {{ .Chart.Name }}-{{ .Chart.Version | replace "+" "_" }}
 {{- printf "%s:%s" .Values.image.repository (.Values.image.tag | default .Chart.AppVersion) }}
 {{- end }}
 {{- end }}
+
+{{/* The address of the Service, for clients in the Kubernetes cluster. */}}
+{{- define "ticketrail.address" -}}
+{{ empty .Values.tls.secret | ternary "http" "https" }}://{{ include "ticketrail.name" . }}.{{ .Release.Namespace }}.svc:50000
+{{- end }}
+
+{{/* Helm forgets the values of earlier commands, so a missing value must never open a cluster. Nor may `insecure` linger once it is
+unnecessary: it would hide such a loss. */}}
+{{- define "ticketrail.checkSecurity" -}}
+{{- $missing := list }}
+{{- if not .Values.tls.secret }}{{ $missing = append $missing "tls.secret" }}{{ end }}
+{{- if not .Values.access.secret }}{{ $missing = append $missing "access.secret" }}{{ end }}
+{{- if and $missing (not .Values.insecure) }}
+{{- fail (printf "expected TLS and access control, but the values have no %s. Set tls.secret and access.secret in your values file, or set `insecure: true` to run without them. See %s#install" (join " and no " $missing) (include "ticketrail.howTo" .)) }}
+{{- end }}
+{{- if and .Values.insecure (not $missing) }}
+{{- fail "expected `insecure: true` only without TLS or access control, but tls.secret and access.secret are both set. Remove `insecure` from your values file" }}
+{{- end }}
+{{- end }}
+
+{{- define "ticketrail.howTo" -}}
+https://github.com/ticketrail/ticketrail/blob/main/docs/how-to/deploy-on-kubernetes.md
+{{- end }}

@@ -1,3 +1,4 @@
+{{- include "ticketrail.checkSecurity" . -}}
 apiVersion: v1
 kind: ConfigMap
 metadata:
@@ -7,7 +8,7 @@ metadata:
     {{- include "ticketrail.labels" . | nindent 4 }}
 data:
   ticketrail.toml: |
-    {{- if not (and .Values.tls.secret .Values.access.secret) }}
+    {{- if .Values.insecure }}
     # Without it, a server that others reach starts only with a certificate and an access file.
     insecure = true
     {{- end }}

@@ -28,6 +28,14 @@ spec:
       {{- with $from }}
       from:
         {{- toYaml . | nindent 8 }}
+        {{- if eq $port "grpc" }}
+        # `rail` in the cluster's own pods, and the backup job.
+        - podSelector:
+            matchExpressions:
+              - key: app.kubernetes.io/name
+                operator: In
+                values: [{{ include "ticketrail.name" $ }}, {{ include "ticketrail.name" $ }}-backup]
+        {{- end }}
       {{- end }}
     {{- end }}
     {{- else }}

@@ -7,7 +7,12 @@ metadata:
   labels:
     {{- include "ticketrail.labels" . | nindent 4 }}
 spec:
+  {{- if (.Values.restore).from }}
+  # No pod may run while the restore job fills the first volume.
+  replicas: 0
+  {{- else }}
   replicas: {{ int .Values.replicas }}
+  {{- end }}
   serviceName: {{ $name }}-peers
   # Start all pods at once: none becomes ready alone.
   podManagementPolicy: Parallel
@@ -139,6 +144,11 @@ spec:
               value: /run/secrets/tls/tls.crt
             - name: TICKETRAIL_TLS_KEY_FILE
               value: /run/secrets/tls/tls.key
+            # For `kubectl exec … rail`; the server ignores both. The pod's own address answers when no pod is ready.
+            - name: TICKETRAIL_ADDR
+              value: {{ include "ticketrail.address" . }},https://$(TICKETRAIL_ADVERTISE_CLIENT)
+            - name: TICKETRAIL_TLS_CA
+              value: /run/secrets/tls/ca.crt
             {{- if .Values.tls.clientCertificates }}
             - name: TICKETRAIL_TLS_CLIENT_CA_FILE
               value: /run/secrets/tls/ca.crt

@@ -1,0 +1,71 @@
+{{/* What the backup job and the restore job share. */}}
+
+{{/* The labels of a job, its pods and its claim, given (list . "backup"). Their name differs from that of the servers, so that the
+Services, the disruption budget and a selector for the data volumes do not match them. */}}
+{{- define "ticketrail.jobLabels" -}}
+{{- $top := first . }}
+{{- $name := include "ticketrail.name" $top }}
+{{- if gt (len $name) 45 }}
+{{- fail (printf "expected a release name of at most 45 characters, since the names of jobs are made from it, but %q has %d" $name (len $name)) }}
+{{- end }}
+{{- set (include "ticketrail.labels" $top | fromYaml) "app.kubernetes.io/name" (printf "%s-%s" $name (last .)) | toYaml }}
+{{- end }}
+
+{{- define "ticketrail.backupClaim" -}}
+{{ .Values.backup.storage.existingClaim | default (printf "%s-backup" (include "ticketrail.name" .)) }}
+{{- end }}
+
+{{/* A job's pod runs where the servers may run, and as their user. */}}
+{{- define "ticketrail.jobPod" -}}
+restartPolicy: Never
+serviceAccountName: {{ include "ticketrail.name" . }}
+automountServiceAccountToken: false
+enableServiceLinks: false
+{{- with .Values.image.pullSecrets }}
+imagePullSecrets:
+  {{- range . }}
+  - name: {{ . }}
+  {{- end }}
+{{- end }}
+{{- with .Values.pod.nodeSelector }}
+nodeSelector:
+  {{- toYaml . | nindent 2 }}
+{{- end }}
+{{- with .Values.pod.tolerations }}
+tolerations:
+  {{- toYaml . | nindent 2 }}
+{{- end }}
+securityContext:
+  runAsNonRoot: true
+  runAsUser: 65532
+  runAsGroup: 65532
+  fsGroup: 65532
+  fsGroupChangePolicy: OnRootMismatch
+  seccompProfile:
+    type: RuntimeDefault
+{{- end }}
+
+{{/* A job's container, which runs the script given as (list . "backup"). */}}
+{{- define "ticketrail.jobContainer" -}}
+{{- $top := first . -}}
+name: {{ last . }}
+image: {{ include "ticketrail.image" $top }}
+imagePullPolicy: {{ $top.Values.image.pullPolicy }}
+workingDir: /backups
+command:
+  - /bin/sh
+  - -c
+  - |
+    {{- $top.Files.Get (printf "files/%s.sh" (last .)) | trim | nindent 4 }}
+resources:
+  requests:
+    cpu: 100m
+    memory: 128Mi
+  limits:
+    memory: {{ $top.Values.resources.limits.memory }}
+securityContext:
+  allowPrivilegeEscalation: false
+  readOnlyRootFilesystem: true
+  capabilities:
+    drop: [ALL]
+{{- end }}
