@@ -3,15 +3,19 @@
 use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
+use std::task::{Context, Poll};
 use std::time::Duration;
 
+use hyper_util::rt::TokioIo;
 use ticketrail_client::{Client, Effect, Error, Part, Reason, RetryPolicy, SettledPart, Settlement};
-use ticketrail_poll::until;
+use ticketrail_poll::{pass_async, until};
 use ticketrail_proto::v1;
 use ticketrail_proto::v1::commit_service_server::{CommitService, CommitServiceServer};
 use ticketrail_proto::v1::queue_service_server::{QueueService, QueueServiceServer};
-use tokio::net::TcpListener;
+use tokio::net::{TcpListener, TcpStream};
 use tokio_stream::wrappers::TcpListenerStream;
+use tonic::codegen::{BoxFuture, Service};
+use tonic::transport::{Endpoint, Uri};
 use tonic::{Code, Request, Response, Status, Streaming};
 use tonic_types::{ErrorDetails, StatusExt as _};
 
@@ -468,4 +472,35 @@ async fn past_the_deadline_a_doubt_stays_a_doubt() {
     let error = client.queue("orders").send("x").await.expect_err("never answered");
     assert!(matches!(error, Error::Unknown { .. }), "{error}");
     assert!(scripted.ids().len() > 1, "it was tried again");
+}
+
+#[tokio::test]
+async fn a_change_is_not_sent_once_connecting_has_used_up_the_time() {
+    const TIMEOUT: Duration = Duration::from_millis(500);
+
+    /// Connects as late as after a lost DNS query.
+    struct Late(SocketAddr);
+    impl Service<Uri> for Late {
+        type Response = TokioIo<TcpStream>;
+        type Error = std::io::Error;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+
+        fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+
+        fn call(&mut self, _: Uri) -> Self::Future {
+            let address = self.0;
+            Box::pin(async move {
+                pass_async(TIMEOUT).await;
+                TcpStream::connect(address).await.map(TokioIo::new)
+            })
+        }
+    }
+
+    let scripted = Scripted::of([Act::Hang]);
+    let channel = Endpoint::from_static("http://server").connect_with_connector_lazy(Late(serve(&scripted).await));
+    let client = Client::builder().channel(channel).timeout(TIMEOUT).connect().expect("a channel");
+    let error = client.queue("orders").send("x").await.expect_err("too late");
+    assert_eq!((error.effect(), scripted.opened(), scripted.ids()), (Effect::Nothing, 1, vec![]), "{error}");
 }
