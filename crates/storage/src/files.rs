@@ -51,29 +51,38 @@ pub(crate) fn create_dir(dir: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Denies other users access to `dir`, because it holds messages. If a directory passes its group on to new files (the
-/// `setgid` bit, as on a volume with Kubernetes' `fsGroup`), that group has access on purpose and keeps it.
+/// Denies other users access to `dir`, because it holds messages. The root of a mounted volume often belongs to another user, so
+/// that its mode cannot be changed. Then the directories in it are closed instead: only they hold messages.
 #[cfg(feature = "rocksdb")]
 pub(crate) fn keep_private(dir: &Path) {
-    let others = |mode: u32| mode & if mode & 0o2000 == 0 { 0o077 } else { 0o007 };
-    let closed = fs::metadata(dir).and_then(|found| {
-        let mode = found.permissions().mode() & 0o7777;
-        if others(mode) == 0 {
-            return Ok(None);
-        }
-        fs::set_permissions(dir, fs::Permissions::from_mode(mode & !others(mode)))?;
-        Ok(Some(mode))
-    });
-    let dir = dir.display();
-    match closed {
-        Ok(None) => {}
-        Ok(Some(mode)) => tracing::info!(%dir, "others could read the data directory (mode {mode:o}); now they can't"),
-        Err(error) => tracing::warn!(
-            %dir, %error,
-            "expected a data directory that only its owner can read, but others can, and its mode can't be changed; run \
-             `chmod 700` on it as its owner"
-        ),
+    for (dir, error) in left_open(dir, &close) {
+        tracing::warn!(
+            dir = %dir.display(), %error,
+            "other users can read this directory, and its mode can't be changed; make the server's user its owner"
+        );
     }
+}
+
+/// Closes `dir`, or else the directories in it. Returns those that stay open, each with the reason.
+#[cfg(feature = "rocksdb")]
+fn left_open(dir: &Path, close: &dyn Fn(&Path) -> io::Result<()>) -> Vec<(PathBuf, io::Error)> {
+    let Err(error) = close(dir) else { return Vec::new() };
+    let Ok(entries) = fs::read_dir(dir) else { return vec![(dir.to_owned(), error)] };
+    let inner = entries.flatten().map(|entry| entry.path()).filter(|path| path.is_dir());
+    inner.filter_map(|dir| close(&dir).err().map(|error| (dir, error))).collect()
+}
+
+/// Denies other users access to `dir`. If a directory passes its group on to new files (the `setgid` bit, as on a volume with
+/// Kubernetes' `fsGroup`), that group has access on purpose and keeps it.
+#[cfg(feature = "rocksdb")]
+fn close(dir: &Path) -> io::Result<()> {
+    let mode = fs::metadata(dir)?.permissions().mode() & 0o7777;
+    let others = mode & if mode & 0o2000 == 0 { 0o077 } else { 0o007 };
+    if others != 0 {
+        fs::set_permissions(dir, fs::Permissions::from_mode(mode & !others))?;
+        tracing::info!(dir = %dir.display(), "others could read the data directory (mode {mode:o}); now they can't");
+    }
+    Ok(())
 }
 
 /// Removes `dir` and everything in it, if it exists.
@@ -97,4 +106,24 @@ fn aside(path: &Path) -> PathBuf {
     let mut name = path.as_os_str().to_owned();
     name.push(".tmp");
     PathBuf::from(name)
+}
+
+#[cfg(all(test, feature = "rocksdb"))]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn in_a_volume_of_another_user_the_directories_with_messages_are_closed() {
+        let volume = tempfile::tempdir().unwrap();
+        let (volume, log) = (volume.path(), volume.path().join("raft"));
+        fs::create_dir(&log).unwrap();
+        fs::set_permissions(&log, fs::Permissions::from_mode(0o2755)).unwrap();
+        fs::write(volume.join("IDENTITY"), "").unwrap();
+        // Root may change any mode, so the refusals are made up.
+        let refused = || Err(io::ErrorKind::PermissionDenied.into());
+        assert!(left_open(volume, &|dir| if dir == volume { refused() } else { close(dir) }).is_empty());
+        assert_eq!(fs::metadata(&log).unwrap().permissions().mode() & 0o7777, 0o2750);
+        let open: Vec<_> = left_open(volume, &|_| refused()).into_iter().map(|(dir, _)| dir).collect();
+        assert_eq!(open, [log]);
+    }
 }

@@ -3,6 +3,7 @@
 use std::fs::{self, File};
 use std::io::{self, BufReader, Seek as _, SeekFrom, Write as _};
 use std::ops::Range;
+use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -117,7 +118,8 @@ pub(crate) struct Writer {
 impl Writer {
     /// Creates the directory `dir` with an empty log.
     pub(crate) fn create(dir: &Path, owner: String, segment_bytes: u64) -> io::Result<Writer> {
-        fs::create_dir(dir)?;
+        // The directory above may be a volume that is open to others.
+        fs::DirBuilder::new().mode(0o700).create(dir)?;
         let index = Index { format: FORMAT, owner, newest: 1, ..Index::default() };
         let mut content = Vec::new();
         frame::encode(&index, &mut content)?;

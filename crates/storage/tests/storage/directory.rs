@@ -57,7 +57,8 @@ fn nobody_else_gets_into_a_data_directory() {
     let temp = tempfile::tempdir().unwrap();
     let made = temp.path().join("made");
     drop(open(&made));
-    assert_eq!(mode(&made), 0o700);
+    // On a volume of another user, only the directories inside can be private.
+    assert_eq!([mode(&made), mode(&made.join("raft")), mode(&made.join("sm"))], [0o700; 3]);
     // One that was open is closed, but to the group to which it was given on purpose.
     for (before, after) in [(0o755, 0o700), (0o700, 0o700), (0o777, 0o700), (0o2775, 0o2770)] {
         fs::set_permissions(&made, fs::Permissions::from_mode(before)).unwrap();
