@@ -99,6 +99,9 @@ impl From<Refusal> for Error {
     }
 }
 
+/// The text for a call that an older server lacks.
+const UNKNOWN_CALL: &str = "expected a server that knows this call, but it does not; upgrade it";
+
 /// The server refused a whole call, or one item of a list. Nothing happened.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Refusal {
@@ -162,9 +165,8 @@ impl Refusal {
             code: status.code(),
             reason,
             text: match (status.code(), status.message()) {
-                (Code::Unimplemented, "") => {
-                    "expected a server that knows this call, but it does not; upgrade it".to_owned()
-                }
+                (Code::Unimplemented, "") => UNKNOWN_CALL.to_owned(),
+                (Code::Unimplemented, said) => format!("{UNKNOWN_CALL} (it said: {said})"),
                 (_, text) => text.to_owned(),
             },
             metadata,

@@ -1,5 +1,7 @@
 //! `rail cluster`: shows and changes the members and the leader.
 
+mod finalize_upgrade;
+
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -292,22 +294,6 @@ impl Row for MemberLine {
     }
 }
 
-/// The result of `finalize-upgrade`.
-#[derive(Debug, Serialize)]
-struct FinalizedCard {
-    entry_format: u32,
-    previous_entry_format: u32,
-}
-
-impl Card for FinalizedCard {
-    fn fields(&self) -> Vec<(&'static str, String)> {
-        let Self { entry_format: now, previous_entry_format: before } = self;
-        let format =
-            if now == before { format!("{now}, which was the newest already") } else { format!("{now}, was {before}") };
-        vec![("format", format)]
-    }
-}
-
 pub(crate) async fn run(args: ClusterArgs, format: Format) -> Result<Exit, Failure> {
     let admin = args.connection.client()?.admin();
     match args.verb {
@@ -352,20 +338,7 @@ pub(crate) async fn run(args: ClusterArgs, format: Format) -> Result<Exit, Failu
             ));
             Ok(Exit::Ok)
         }
-        Verb::FinalizeUpgrade { sure } => {
-            let (_, versions) = admin.cluster_with_versions().await?;
-            if let Some((used, pending)) = versions.entry_format.zip(versions.pending_format) {
-                confirm(
-                    &sure,
-                    &format!("switch from format {used} to {pending}? No node can be rolled back after that"),
-                )?;
-            }
-            let done = admin.finalize_upgrade().await?;
-            let finalized =
-                FinalizedCard { entry_format: done.entry_format, previous_entry_format: done.previous_entry_format };
-            output::card(format, &finalized)?;
-            Ok(Exit::Ok)
-        }
+        Verb::FinalizeUpgrade { sure } => finalize_upgrade::run(&admin, &sure, format).await,
         Verb::Promote { member } => {
             let node = find(&admin.cluster().await?, &member)?.node_id;
             admin.promote_member(node).await?;

@@ -1,0 +1,46 @@
+//! `rail cluster finalize-upgrade`: switches an upgraded cluster to the newest format.
+
+use serde::Serialize;
+use ticketrail_client::{Admin, Code, Error};
+
+use crate::confirm::{Sure, confirm};
+use crate::exit::{Exit, Failure};
+use crate::output::{self, Card, Format};
+
+/// The result of `finalize-upgrade`.
+#[derive(Debug, Serialize)]
+struct FinalizedCard {
+    entry_format: u32,
+    previous_entry_format: u32,
+}
+
+impl Card for FinalizedCard {
+    fn fields(&self) -> Vec<(&'static str, String)> {
+        let Self { entry_format: now, previous_entry_format: before } = self;
+        let format =
+            if now == before { format!("{now}, which was the newest already") } else { format!("{now}, was {before}") };
+        vec![("format", format)]
+    }
+}
+
+pub(super) async fn run(admin: &Admin, sure: &Sure, format: Format) -> Result<Exit, Failure> {
+    let (cluster, versions) = admin.cluster_with_versions().await?;
+    // A node of 0.1.0 reports no format, and the call that follows may reach another node.
+    if versions.pending_format.is_some() || versions.entry_format.is_none() {
+        confirm(sure, "switch to the newest format? No node can be rolled back after that")?;
+    }
+    let done = match admin.finalize_upgrade().await {
+        Err(Error::Refused(refusal)) if refusal.code == Code::Unimplemented => {
+            let node = cluster.answered_by;
+            let name = cluster.members.iter().find(|member| member.node_id == node).map_or("", |member| &member.name);
+            let what = format!("expected every member to be upgraded, but node {node} ({name}) runs 0.1.0");
+            return Err(Failure::new(Exit::Conflict, what, "upgrade all nodes first"));
+        }
+        done => done?,
+    };
+    output::card(
+        format,
+        &FinalizedCard { entry_format: done.entry_format, previous_entry_format: done.previous_entry_format },
+    )?;
+    Ok(Exit::Ok)
+}
