@@ -17,7 +17,7 @@ use crate::call::sessions::Sessions;
 use crate::config::NodeConfig;
 use crate::error::{ShutdownError, StartError};
 use crate::leader::batching::{Progress, Proposer};
-use crate::leader::format_upgrade::FormatUpgrade;
+use crate::leader::format_upgrade::{DueFormat, FormatUpgrade};
 use crate::leader::in_flight::InFlight;
 use crate::leader::leadership::{LeadershipTask, in_each_term};
 use crate::leader::lease_release::LeaseReleases;
@@ -248,12 +248,15 @@ pub(crate) fn jobs(
 ) -> Vec<BoxFuture<'static, ()>> {
     let peers = shared.peers.clone();
     let ahead: Ahead = Arc::new(move || peers.wall_ahead_ms());
+    let formats = shared.clone();
+    let due_format: DueFormat = Arc::new(move |current| formats.due_format(current));
     let leading = LeadershipTask {
         consensus: shared.consensus.clone(),
         state: shared.state.clone(),
         hints: shared.hints.clone(),
         queue: shared.queue.clone(),
-        shared: shared.clone(),
+        peers: shared.peers.clone(),
+        due_format: due_format.clone(),
         broken: shared.broken.clone(),
         clock: shared.config.clock.clone(),
         heartbeat: Duration::from_millis(shared.config.heartbeat_ms),
@@ -284,7 +287,14 @@ pub(crate) fn jobs(
         work: shared.config.work,
     };
     let disks = shared.clone();
-    let format_upgrade = FormatUpgrade { shared: shared.clone() };
+    let format_upgrade = FormatUpgrade {
+        led_term: shared.lead.clone(),
+        state: shared.state.clone(),
+        queue: shared.queue.clone(),
+        peers: shared.peers.clone(),
+        broken: shared.broken.clone(),
+        due_format,
+    };
     let schedule_runner = ScheduleRunner {
         has_no_room: Arc::new(move || disks.has_no_room()),
         led_term: shared.lead.clone(),

@@ -10,34 +10,44 @@ use ticketrail_core::{Command, Fault, GroupId};
 use tokio::sync::watch;
 use tokio::time::sleep;
 
-use crate::leader::leadership::in_each_term;
-use crate::leader::proposal_queue::PendingRequest;
-use crate::request::shared::Shared;
+use crate::leader::leadership::{LedTerm, in_each_term};
+use crate::leader::proposal_queue::{PendingRequest, ProposalQueue};
+use crate::peer::connections::Peers;
+use crate::raft::consensus::AppliedState;
+use crate::system::broken::Broken;
 
 /// The pause between two looks at what the members can read.
 const EVERY: Duration = Duration::from_secs(1);
 
+/// Tells the format that the leader proposes by itself, if any, while the state has the given one.
+pub(crate) type DueFormat = Arc<dyn Fn(u32) -> Result<Option<UseFormat>, Fault> + Send + Sync>;
+
 /// The task that looks, in each term in which this node leads.
 pub(crate) struct FormatUpgrade {
-    pub(crate) shared: Arc<Shared>,
+    pub(crate) led_term: watch::Receiver<Option<LedTerm>>,
+    pub(crate) state: Arc<dyn AppliedState>,
+    pub(crate) queue: Arc<ProposalQueue>,
+    pub(crate) peers: Arc<Peers>,
+    pub(crate) broken: Arc<Broken>,
+    pub(crate) due_format: DueFormat,
 }
 
 impl FormatUpgrade {
     /// Runs until the node stops.
     pub(crate) async fn run(self, stop: watch::Receiver<bool>) {
-        in_each_term(self.shared.lead.clone(), stop, &self.shared.broken, |_| self.upgrade()).await;
+        in_each_term(self.led_term.clone(), stop, &self.broken, |_| self.upgrade()).await;
     }
 
     /// Proposes each format that is due. Once the state has the newest, there is nothing to do until the term ends.
     async fn upgrade(&self) -> Result<(), Fault> {
-        let Shared { state, queue, peers, .. } = &*self.shared;
+        let Self { state, queue, peers, due_format, .. } = self;
         let mut has_advised = peers.group() != GroupId::FIRST;
         loop {
             let clock = state.clock()?;
             if clock.has_newest_format {
                 return pending().await;
             }
-            if let Some(due) = self.shared.due_format(clock.entry_format)? {
+            if let Some(due) = due_format(clock.entry_format)? {
                 tracing::info!(group = %peers.group(), entry_format = due.format, "switching to a newer format");
                 let (pending, waiting) = PendingRequest::own(Command::UseFormat(due));
                 queue.push_own(vec![pending]);
@@ -54,24 +64,5 @@ impl FormatUpgrade {
             }
             sleep(EVERY).await;
         }
-    }
-}
-
-impl Shared {
-    /// The format that the leader proposes by itself, if any, while the state has the format `current`.
-    pub(crate) fn due_format(&self, current: u32) -> Result<Option<UseFormat>, Fault> {
-        let Some(common) = self.peers.common_format() else { return Ok(None) };
-        let wanted = if self.peers.group() != GroupId::FIRST {
-            // The first group runs before any other starts.
-            self.peering.node().map_or(Ok(current), |first| first.state.clock().map(|clock| clock.entry_format))?
-        } else if current < UseFormat::FIRST_KEPT
-            || (self.config.auto_finalize_upgrade && self.upgrade_obstacle().is_none())
-        {
-            common
-        } else {
-            current
-        };
-        let format = wanted.min(common);
-        Ok((format > current && format >= UseFormat::FIRST_TOLD).then_some(UseFormat { format }))
     }
 }

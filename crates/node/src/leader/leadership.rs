@@ -14,11 +14,12 @@ use ticketrail_storage::log::LeaderId;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
+use crate::leader::format_upgrade::DueFormat;
 use crate::leader::proposal_queue::{PendingRequest, ProposalQueue};
 use crate::leader::term_clock::TermClock;
+use crate::peer::connections::Peers;
 use crate::raft::apply_hints::ApplyHints;
 use crate::raft::consensus::{AppliedState, Consensus, RaftStatus, ReadRefused};
-use crate::request::shared::Shared;
 use crate::system::broken::Broken;
 use crate::system::clock::{Ahead, Clock, ClusterClock, members_ms};
 use crate::system::random::Random;
@@ -84,7 +85,8 @@ pub(crate) struct LeadershipTask {
     pub(crate) state: Arc<dyn AppliedState>,
     pub(crate) hints: Arc<ApplyHints>,
     pub(crate) queue: Arc<ProposalQueue>,
-    pub(crate) shared: Arc<Shared>,
+    pub(crate) peers: Arc<Peers>,
+    pub(crate) due_format: DueFormat,
     pub(crate) broken: Arc<Broken>,
     pub(crate) clock: Clock,
     pub(crate) heartbeat: Duration,
@@ -181,10 +183,10 @@ impl LeadershipTask {
     /// The format of a new group, if all members say soon which they can read. If one is silent, `FormatUpgrade` goes on asking.
     async fn first_format(&self) -> Result<Option<UseFormat>, Fault> {
         let heard = async {
-            while self.shared.peers.common_format().is_none() {
+            while self.peers.common_format().is_none() {
                 sleep(AGAIN).await;
             }
         };
-        timeout(FORMATS_WITHIN, heard).await.map_or(Ok(None), |()| self.shared.due_format(0))
+        timeout(FORMATS_WITHIN, heard).await.map_or(Ok(None), |()| (self.due_format)(0))
     }
 }

@@ -1,10 +1,10 @@
-//! Requests and the format of the cluster: refuses those that need a newer one, and finalizes an upgrade (ADR 0057).
+//! Requests and the format of the cluster: refuses those that need a newer one, and decides when it rises (ADR 0057).
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use ticketrail_core::command::UseFormat;
-use ticketrail_core::{Command, Query};
+use ticketrail_core::{Command, Fault, GroupId, Query};
 use tokio::time::{sleep, timeout_at};
 
 use crate::call::{Call, CallError, Freshness, Unavailable};
@@ -58,8 +58,25 @@ impl Shared {
         self.entry_format()
     }
 
+    /// The format that the leader proposes by itself, if any, while the state has the format `current`.
+    pub(crate) fn due_format(&self, current: u32) -> Result<Option<UseFormat>, Fault> {
+        let Some(common) = self.peers.common_format() else { return Ok(None) };
+        let wanted = if self.peers.group() != GroupId::FIRST {
+            // The first group runs before any other starts.
+            self.peering.node().map_or(Ok(current), |first| first.state.clock().map(|clock| clock.entry_format))?
+        } else if current < UseFormat::FIRST_KEPT
+            || (self.config.auto_finalize_upgrade && self.upgrade_obstacle().is_none())
+        {
+            common
+        } else {
+            current
+        };
+        let format = wanted.min(common);
+        Ok((format > current && format >= UseFormat::FIRST_TOLD).then_some(UseFormat { format }))
+    }
+
     /// Why the cluster must not switch to this node's newest format now. `None`: it may.
-    pub(crate) fn upgrade_obstacle(&self) -> Option<String> {
+    fn upgrade_obstacle(&self) -> Option<String> {
         obstacle(&self.cluster().members)
     }
 }
