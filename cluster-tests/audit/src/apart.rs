@@ -4,10 +4,12 @@
 use std::collections::BTreeSet;
 
 use anyhow::{bail, ensure};
-use ticketrail_core::command::{Commit, PutSaga, QueueRef};
+use ticketrail_core::command::{Commit, PutSaga, QueueRef, Settle, Verdict};
 use ticketrail_core::query::Clock;
 use ticketrail_core::reply::{EnqueueOutcome, SagaOutcome, SettleOutcome};
-use ticketrail_core::{Answer, Answered, Command, LeaseToken, MemView, Query, QueueId, Reply, Write, WriteSet, answer};
+use ticketrail_core::{
+    Answer, Answered, Command, LeaseToken, MemView, Query, QueueId, Rejection, Reply, Write, WriteSet, answer,
+};
 
 /// The first byte of a timer's key; then come its time, its kind, and the queue or saga.
 const TIMER: u8 = b't';
@@ -98,12 +100,37 @@ impl Apart {
         queue.is_some_and(|queue| self.queues.contains(queue) || self.namespaces.contains(&queue.namespace))
     }
 
-    fn have_commit(&self, view: &MemView, commit: &Commit) -> anyhow::Result<bool> {
-        let mut theirs = 0;
-        for settle in &commit.settle {
-            let token = LeaseToken::from_bytes(&settle.token);
-            theirs += usize::from(token.is_ok_and(|token| self.own(view, token.queue.0).unwrap_or(false)));
+    fn have_settle(&self, view: &MemView, settle: &Settle) -> bool {
+        LeaseToken::from_bytes(&settle.token).is_ok_and(|token| self.own(view, token.queue.0).unwrap_or(false))
+    }
+
+    /// A node releases the leases of all receivers that have gone in one commit. Returns such a commit and its result without the
+    /// parts that are left out. `None`: the command is of another kind, or all or none of it is left out.
+    pub(crate) fn plain_releases(
+        &self,
+        view: &MemView,
+        command: &Command,
+        result: &Result<Reply, Rejection>,
+    ) -> Option<(Command, Result<Reply, Rejection>)> {
+        let Command::Commit(commit) = command else { return None };
+        let is_release = |settle: &Settle| matches!(settle.verdict, Some(Verdict::Release(_)));
+        if commit.atomic || !commit.settle.iter().all(is_release) {
+            return None;
         }
+        let is_plain: Vec<bool> = commit.settle.iter().map(|settle| !self.have_settle(view, settle)).collect();
+        if !(is_plain.contains(&true) && is_plain.contains(&false)) {
+            return None;
+        }
+        let (mut commit, mut result) = (commit.clone(), result.clone());
+        retain(&mut commit.settle, &is_plain);
+        if let Ok(Reply { answered: Some(Answered::Committed(committed)), .. }) = &mut result {
+            retain(&mut committed.settled, &is_plain);
+        }
+        Some((Command::Commit(commit), result))
+    }
+
+    fn have_commit(&self, view: &MemView, commit: &Commit) -> anyhow::Result<bool> {
+        let mut theirs = commit.settle.iter().filter(|settle| self.have_settle(view, settle)).count();
         for part in &commit.enqueue {
             let queue = usize::try_from(part.queue).ok().and_then(|number| commit.queues.get(number));
             theirs += usize::from(queue.is_some_and(|queue| self.namespaces.contains(&queue.namespace)));
@@ -176,6 +203,12 @@ pub(crate) fn timer_of_a_queue(key: &[u8]) -> Option<(u64, u8, u64, u8, u64)> {
     let (lane, sequence) = rest.split_first()?;
     let sequence = u64::from_be_bytes(sequence.try_into().ok()?);
     Some((u64::from_be_bytes(*due), *kind, u64::from_be_bytes(*queue), *lane, sequence))
+}
+
+/// Keeps the parts that are marked.
+fn retain<T>(parts: &mut Vec<T>, marks: &[bool]) {
+    let mut marks = marks.iter();
+    parts.retain(|_| marks.next() == Some(&true));
 }
 
 fn all_or_none(theirs: usize, all: usize, what: &str) -> anyhow::Result<bool> {

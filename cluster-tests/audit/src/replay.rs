@@ -35,17 +35,27 @@ pub fn check(log: &impl RaftLog, state: &impl StateStore) -> anyhow::Result<Repl
     let on_disk = state.read(clock)?;
     ensure_whole(log)?;
     let mut view = MemView::new();
-    let mut is_from_first_release = false;
-    let Walked { entries, requests } = walk(&mut view, log, 0, on_disk.index, |step| {
-        is_from_first_release |= step.entry.format == MARKED_FORMAT;
-        Ok(())
-    })?;
+    let Walked { entries, requests } = walk(&mut view, log, 0, on_disk.index, |_| Ok(()))?;
     let replayed = clock(&view)?;
     ensure!(replayed == on_disk, "expected {replayed:?} from a replay, but the disk has {on_disk:?}");
+    check_invariants(&view, log, on_disk.index)?;
+    Ok(Replay { entries, requests, clock: on_disk, state: view })
+}
+
+/// Checks a state at the entry `last` of `log`. If the first release began that log, what it leaves in a state is allowed.
+fn check_invariants(view: &MemView, log: &impl RaftLog, last: u64) -> anyhow::Result<()> {
+    /// Within so many entries, a log has one with requests.
+    const BEGINNING: u64 = 32;
+    let mut is_from_first_release = false;
+    if ensure_whole(log).is_ok() {
+        walk(&mut MemView::new(), log, 0, last.min(BEGINNING), |step| {
+            is_from_first_release |= step.entry.format == MARKED_FORMAT;
+            Ok(())
+        })?;
+    }
     let check_all =
         if is_from_first_release { invariants::check_all_since_first_release } else { invariants::check_all };
-    check_all(&view).map_err(anyhow::Error::msg)?;
-    Ok(Replay { entries, requests, clock: on_disk, state: view })
+    check_all(view).map_err(anyhow::Error::msg)
 }
 
 /// The result of comparing replicas that agree.
@@ -84,7 +94,7 @@ pub fn agree<L: RaftLog, S: StateStore>(replicas: &[Replica<'_, L, S>]) -> anyho
         caught_up += walked.entries;
         same(&view, &wanted).with_context(|| format!("compare {} with the others", replica.name))?;
     }
-    invariants::check_all(&wanted).map_err(anyhow::Error::msg)?;
+    check_invariants(&wanted, furthest.log, at(furthest))?;
     Ok(Agreement { clock, records: wanted.len(), caught_up })
 }
 
