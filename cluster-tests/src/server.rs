@@ -1,5 +1,6 @@
 //! A `rail serve` process with a directory of its own.
 
+use std::ffi::OsString;
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
@@ -51,6 +52,8 @@ pub struct Server {
     args: Vec<String>,
     /// The program and its arguments that the server is started through; empty: none.
     through: Vec<String>,
+    /// The program, after the words that start it; empty: the program under test.
+    program: Vec<OsString>,
     peer_secret: String,
     child: Option<Child>,
     /// Where the log of this life begins.
@@ -75,6 +78,7 @@ impl Server {
             address: address.to_owned(),
             args,
             through: Vec::new(),
+            program: Vec::new(),
             peer_secret: PEER_SECRET.to_owned(),
             child: None,
             life: 0,
@@ -112,6 +116,11 @@ impl Server {
         self.through = program;
     }
 
+    /// Runs another version from its next start on. Empty: the program under test.
+    pub fn use_program(&mut self, program: Vec<OsString>) {
+        self.program = program;
+    }
+
     /// Gives it another secret than the other tests' servers have, from its next start on. Empty: none.
     pub fn set_peer_secret(&mut self, secret: &str) {
         secret.clone_into(&mut self.peer_secret);
@@ -135,16 +144,10 @@ impl Server {
         let path = self.dir.join("server.log");
         let log = File::options().create(true).append(true).open(&path)?;
         self.life = log.metadata()?.len();
-        let rail = rail()?;
-        let mut command = match self.through.split_first() {
-            Some((program, args)) => {
-                let mut command = Command::new(program);
-                command.args(args).arg(&rail);
-                command
-            }
-            None => Command::new(&rail),
-        };
-        let child = command
+        let program = if self.program.is_empty() { vec![rail()?.into()] } else { self.program.clone() };
+        let mut words = self.through.iter().map(OsString::from).chain(program);
+        let child = Command::new(words.next().context("expected a program")?)
+            .args(words)
             .arg("serve")
             .arg("--data-dir")
             .arg(self.data_dir())

@@ -30,6 +30,8 @@ pub struct Args {
     pub keep: bool,
     /// The program `rail`. `None`: the one that the tests use.
     pub rail: Option<PathBuf>,
+    /// The folder with the programs of the release that an upgrade begins with.
+    pub from: Option<PathBuf>,
     /// The parent directory for the files of runs.
     pub dir: PathBuf,
     /// The directory of this run. Only set in the process that runs one drill.
@@ -55,6 +57,7 @@ impl Args {
             large: false,
             keep: false,
             rail: None,
+            from: None,
             dir: std::env::temp_dir(),
             inside: None,
             list: false,
@@ -96,6 +99,7 @@ impl Args {
                 self.seed = Some(seed.map_err(|_| format!("expected a number after --seed, but got {value:?}"))?);
             }
             "--rail" => self.rail = Some(value.into()),
+            "--from" => self.from = Some(value.into()),
             "--dir" => self.dir = value.into(),
             "--inside" => self.inside = Some(value.into()),
             _ => return Err(format!("expected one of the options below, but got {option}")),

@@ -29,6 +29,7 @@ mod stopped_leader;
 mod stopped_worker;
 mod sync_error;
 mod unreadable;
+mod upgrade;
 mod wiped_disk;
 mod wrong_disks;
 
@@ -100,9 +101,12 @@ pub static ALL: &[Drill] = &[
     many_sagas::DRILL,
 ];
 
+/// The drills that need the programs of a release. They run only if they are named.
+static UPGRADES: &[Drill] = &[upgrade::ROLLING, upgrade::STOPPED];
+
 /// The drill with this name.
 pub fn named(name: &str) -> Option<&'static Drill> {
-    ALL.iter().find(|drill| drill.name == name)
+    ALL.iter().chain(UPGRADES).find(|drill| drill.name == name)
 }
 
 /// The text of `--list`.

@@ -37,6 +37,7 @@ pub fn run(args: &Args, home: &Path) -> ExitCode {
         strict: args.strict,
         large: args.large,
         seed: args.seed.unwrap_or_default(),
+        from: args.from.clone(),
         home: home.to_owned(),
         run,
     };

@@ -14,7 +14,7 @@
 //!   [`verdict`]: the result of a drill;
 //! - [`worker`], [`saga_worker`]: workers in their own processes, which drills can stop and kill;
 //! - [`damage`]: damages the files of a node; [`dice`]: random choices from a seed;
-//! - [`program`]: runs a program and returns its output.
+//! - [`program`]: runs a program and returns its output; [`release`]: the programs of a release, for upgrades.
 //!
 //! A drill has five phases: warm (load without a fault), fault, heal, drain (every message is finished), check. It
 //! passes if everything holds that must hold, and fails if not. It is **invalid** if its fault had no effect, because
@@ -35,6 +35,7 @@ pub mod nemesis;
 pub mod outside;
 pub mod program;
 pub mod proxy;
+pub mod release;
 pub mod saga_worker;
 pub mod scene;
 pub mod switch;

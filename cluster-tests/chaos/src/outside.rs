@@ -139,6 +139,9 @@ fn inner(args: &Args, drill: &Drill, seed: u64, run: &Run, home: &Path) -> anyho
         // So Ctrl-C reaches only this process.
         .process_group(0)
         .kill_on_drop(true);
+    if let Some(from) = &args.from {
+        command.arg("--from").arg(from);
+    }
     if let Some(rail) = &args.rail {
         command.env("TICKETRAIL_TEST_RAIL_BIN", rail);
     }

@@ -45,6 +45,8 @@ pub struct Options {
     pub large: bool,
     /// The seed for its random choices.
     pub seed: u64,
+    /// The folder with the programs of the release that an upgrade begins with.
+    pub from: Option<PathBuf>,
     /// The directory for its files.
     pub home: PathBuf,
     /// The unique part of the run's names.

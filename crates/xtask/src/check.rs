@@ -98,7 +98,7 @@ fn touched(paths: &[String]) -> Touched {
             (Some("proto"), _) => packages.insert("ticketrail-proto".to_owned()),
             // The tests of this crate check the files in that folder.
             (Some("deploy"), _) => packages.insert(CLUSTER_TESTS.to_owned()),
-            (Some("docs" | ".ci" | "README.md" | "CHANGELOG.md" | "LICENSE"), _)
+            (Some("docs" | ".ci" | "README.md" | "CHANGELOG.md" | "CONTRIBUTING.md" | "LICENSE"), _)
             | (Some(".gitignore" | "deny.toml" | "rustfmt.toml"), _) => false,
             _ => return Touched::All,
         };
