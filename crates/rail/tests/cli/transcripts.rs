@@ -3,8 +3,10 @@
 
 use std::path::Path;
 
+use nix::sys::signal::Signal;
 use regex::Regex;
 
+use crate::background::{Background, counted};
 use crate::server::Server;
 
 /// What differs from run to run, and what stands for it in a comparison.
@@ -81,17 +83,19 @@ fn lasting(page: &str) -> String {
     lasting
 }
 
-fn is_true(name: &str) {
+/// Returns the page, and the server as its commands have left it.
+fn is_true(name: &str) -> (String, Server) {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs").join(name);
     let page = std::fs::read_to_string(&path).expect("the page");
     let server = Server::start(&[]);
     server.until_it_keeps_an_audit_log();
     let now = replayed(&page, &server);
     if std::env::var("UPDATE_GOLDENFILES").is_ok_and(|update| update == "1") {
-        std::fs::write(&path, now).expect("written");
-        return;
+        std::fs::write(&path, &now).expect("written");
+        return (now, server);
     }
     similar_asserts::assert_eq!(lasting(&page), lasting(&now), "docs/{name}");
+    (page, server)
 }
 
 #[test]
@@ -102,4 +106,15 @@ fn the_rules_by_hand() {
 #[test]
 fn who_changed_what() {
     is_true("how-to/see-who-changed-what.md");
+}
+
+#[test]
+fn the_quickstart() {
+    let (page, server) = is_true("tutorial/quickstart.md");
+    // The worker runs until it is stopped, so it has no transcript.
+    let script = page.lines().find_map(|line| line.strip_prefix("rail work orders --exec '")?.strip_suffix('\''));
+    let mut worker = Background::rail(&server, &["work", "orders", "--exec", script.expect("a worker")]);
+    counted(&server, "orders", "acked", 5);
+    worker.signal(Signal::SIGINT);
+    worker.ends(0);
 }
