@@ -14,11 +14,14 @@ pub(crate) enum Command {
     Arrows,
     Tidy,
     Site,
+    Dist,
     Bench,
     CheckHistory,
     Sim,
     Planted,
     Chaos,
+    Upgrade,
+    Kubernetes,
     Interop,
     Baselines,
 }
@@ -35,11 +38,14 @@ impl Command {
         Command::Arrows,
         Command::Tidy,
         Command::Site,
+        Command::Dist,
         Command::Bench,
         Command::CheckHistory,
         Command::Sim,
         Command::Planted,
         Command::Chaos,
+        Command::Upgrade,
+        Command::Kubernetes,
         Command::Interop,
         Command::Baselines,
     ];
@@ -61,11 +67,14 @@ impl Command {
             Command::Arrows => "arrows",
             Command::Tidy => "tidy",
             Command::Site => "site",
+            Command::Dist => "dist",
             Command::Bench => "bench",
             Command::Sim => "sim",
             Command::Planted => "planted",
             Command::CheckHistory => "check-history",
             Command::Chaos => "chaos",
+            Command::Upgrade => "upgrade",
+            Command::Kubernetes => "kubernetes",
             Command::Interop => "interop",
             Command::Baselines => "baselines",
         }
@@ -76,11 +85,14 @@ impl Command {
         match self {
             Command::Demo
             | Command::Soak
+            | Command::Dist
             | Command::Bench
             | Command::CheckHistory
             | Command::Sim
             | Command::Planted
             | Command::Chaos
+            | Command::Upgrade
+            | Command::Kubernetes
             | Command::Baselines
             | Command::Interop => true,
             Command::Test
@@ -96,12 +108,14 @@ impl Command {
     /// Why it needs more than Rust on this machine. The machine is checked first. `None`: it needs only Rust.
     pub(crate) fn purpose(self) -> Option<Purpose> {
         match self {
-            Command::Demo | Command::Bench => Some(Purpose::Build),
+            Command::Demo | Command::Dist | Command::Bench => Some(Purpose::Build),
             Command::Test
             | Command::Check
             | Command::Ci
             | Command::Soak
             | Command::Chaos
+            | Command::Upgrade
+            | Command::Kubernetes
             | Command::Interop
             | Command::Baselines => Some(Purpose::Test),
             Command::Arrows
@@ -118,11 +132,14 @@ impl Command {
         match self {
             Command::Demo => "demo [args] | demo queues [args]",
             Command::Bench => "bench [peers | args of `rail bench`]",
+            Command::Dist => "dist [--rail PROGRAM]",
             Command::Soak => "soak [CAMPAIGN]...",
             Command::CheckHistory => "check-history DIR",
             Command::Sim => "sim [--seeds N] [--seed S]",
             Command::Planted => "planted [--bug NAME] [--seeds N]",
             Command::Chaos => "chaos [--drill NAME] [--seconds N]",
+            Command::Upgrade => "upgrade [RELEASE]...",
+            Command::Kubernetes => "kubernetes [--rail PROGRAM] [STEP]...",
             Command::Interop => "interop [--times N] [--kill-leader 10s]",
             Command::Baselines => "baselines [record RELEASE]",
             Command::Test
@@ -146,11 +163,14 @@ impl Command {
             Command::Arrows => "which crate may depend on which, and where a library may be named",
             Command::Tidy => "house rules for the text of the tree",
             Command::Site => "the pages in docs/ as a site, with a search",
+            Command::Dist => "makes and tries what a release publishes: archive, image, chart, crates",
             Command::Bench => "builds an optimised `rail` and measures with it",
             Command::CheckHistory => "judges what clients of a test run asked and were told",
             Command::Sim => "nodes and clients in a simulation, with faults from a seed",
             Command::Planted => "bugs on purpose, and which seed of the simulation catches each",
             Command::Chaos => "drills: three nodes under load, with something going wrong",
+            Command::Upgrade => "upgrades from each release under load, and rolls back",
+            Command::Kubernetes => "the chart on a real one-node Kubernetes, under load",
             Command::Interop => "clients of other projects, unmodified, against real servers",
             Command::Baselines => "whether all that was released is still there",
         }
@@ -176,7 +196,7 @@ impl Command {
             }
             Command::Ci => {
                 "cargo fmt --check, arrows, tidy, lint, site, baselines, clippy on everything, a build of the command line alone\n\
-                 and of the storage without RocksDB, docs, then `test`. Warnings are errors. A step that fails\n\
+                 and of the storage without RocksDB, the SDK's packages, docs, then `test`. Warnings are errors. A step that fails\n\
                  counts as one failure and the others still run. Prints the time of each, then `N passed, N failed`.\n"
             }
             Command::Arrows => {
@@ -221,9 +241,12 @@ impl Command {
                 "Builds `rail` and the drills, and runs them, each in network namespaces of its own. Needs root.\n\
                  `cargo xtask chaos --list` names them, `cargo xtask chaos --help` shows what can be set.\n"
             }
+            Command::Upgrade => crate::upgrade::USAGE,
+            Command::Kubernetes => crate::kubernetes::USAGE,
             Command::Interop => crate::interop::USAGE,
             Command::Baselines => crate::baselines::USAGE,
             Command::Soak => crate::soak::USAGE,
+            Command::Dist => crate::dist::USAGE,
             Command::Lint => {
                 "Runs the usual linter of its language on each source file, and the usual type checker on those that are no\n\
                  tests: ruff and mypy, ESLint and tsc, ShellCheck. Installs them if there is such a file. Files from before\n\

@@ -4,9 +4,10 @@
 //! - [`setup`]: the programs and libraries that the commands need, and their installation;
 //! - [`workspace`]: paths, and calls of cargo; [`report`]: the steps of a run, their times, and the summary;
 //! - [`demo`], [`suite`] (`test`), [`check`], [`ci`], [`soak`], [`mod@bench`], [`check_history`], [`sim`], [`planted`],
-//!   [`chaos`], [`interop`]: one command each;
+//!   [`chaos`], [`upgrade`], [`kubernetes`], [`interop`]: one command each;
 //!   [`peers`] (`bench peers`);
 //! - [`baselines`]: whether all that was released is still there;
+//! - [`dist`]: what a release publishes;
 //! - [`site`]: the pages in `docs/` as a site;
 //! - [`packages`]: packages from PyPI, npm and crates.io that tests need;
 //! - [`arrows`]: the rules for dependencies; [`tidy`]: the rules for the text of all files;
@@ -22,8 +23,10 @@ mod check;
 mod check_history;
 mod ci;
 mod demo;
+mod dist;
 mod help;
 mod interop;
+mod kubernetes;
 mod libtest;
 mod lint;
 mod packages;
@@ -38,6 +41,7 @@ mod soak;
 mod suite;
 mod tidy;
 mod tree;
+mod upgrade;
 mod workspace;
 
 use std::process::ExitCode;
@@ -113,12 +117,15 @@ fn run(command: Command, args: &[String]) -> Result<ExitCode, String> {
         Command::Arrows => arrows::run(&workspace),
         Command::Tidy => tidy::run(&workspace),
         Command::Baselines => baselines::run(&workspace, args),
+        Command::Dist => dist::run(&workspace, args),
         Command::Site => site::run(&workspace),
         Command::Bench => bench::run(&workspace, args),
         Command::CheckHistory => check_history::run(&workspace, args),
         Command::Sim => sim::run(&workspace, args),
         Command::Planted => planted::run(&workspace, args),
         Command::Chaos => chaos::run(&workspace, args),
+        Command::Upgrade => upgrade::run(&workspace, args),
+        Command::Kubernetes => kubernetes::run(&workspace, args),
         Command::Interop => interop::run(&workspace, args),
     }
 }

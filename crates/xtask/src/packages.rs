@@ -4,10 +4,12 @@
 //! - [`python`]: programs that check the files in `deploy/`, and KubeMQ's SDK for Python;
 //! - [`conda`]: Helm and Docker Compose, which check the files in `deploy/`, too; mdBook, which builds the site; and buf,
 //!   which compares the protos with those of the releases;
+//! - [`debian`]: Debian's packages, unpacked, for `cargo xtask kubernetes`;
 //! - [`node`]: KubeMQ's SDK for Node, and Connect's client;
 //! - [`kubemq_rust`]: KubeMQ's SDK for Rust.
 
 mod conda;
+mod debian;
 mod kubemq_rust;
 mod node;
 mod python;
@@ -78,6 +80,17 @@ pub(crate) fn program(workspace: &Workspace, name: &str) -> Result<PathBuf, Stri
     }
     let python = python::DEPLOY_TOOLS.ensure(workspace)?;
     Ok(conda::ensure(workspace, &python)?.join(name))
+}
+
+/// The folders with the programs of Kubernetes, from conda-forge and from Debian.
+pub(crate) fn kubernetes(workspace: &Workspace) -> Result<[PathBuf; 2], String> {
+    let list = |text: &'static str| text.lines().filter(|line| !line.starts_with('#')).collect::<Vec<_>>();
+    let [conda, debian] = ["conda", "debian"].map(|name| workspace.target().join("kubernetes").join(name));
+    let python = python::DEPLOY_TOOLS.ensure(workspace)?;
+    conda::provide(&list(include_str!("../../../cluster-tests/kubernetes/conda.txt")), &conda, &python)
+        .and_then(|()| debian::unpack(&list(include_str!("../../../cluster-tests/kubernetes/debian.txt")), &debian))
+        .map_err(|problem| format!("expected the programs of Kubernetes, but {problem}"))?;
+    Ok([conda, debian])
 }
 
 /// Whether exactly the packages in the list `wanted` are installed in `folder`.

@@ -4,23 +4,25 @@ use std::process::{Command, ExitCode};
 
 use crate::report::Report;
 use crate::workspace::{Workspace, at_low_priority};
-use crate::{chaos, interop, planted, sim};
+use crate::{chaos, interop, kubernetes, planted, sim, upgrade};
 
 /// The help text.
 pub(crate) const USAGE: &str = "\
 Runs these campaigns, or those that are named, and ends with the time of each and `N passed, N failed`. A campaign
 counts as one, except for interop, whose tests are counted. The drills need root.
 
-  seeds     the seeds that once found something, and 200 more  (cargo xtask sim --seeds 200)
-  matrix    a power cut at each point of each ack of a saga    (cargo xtask sim matrix)
-  planted   each planted bug must be caught by a seed          (cargo xtask planted)
-  drills    every drill, with a few rounds of its fault        (cargo xtask chaos --short)
-  interop   other projects' clients, also while leaders die    (cargo xtask interop --kill-leader 10s)
+  seeds       the seeds that once found something, and 200 more  (cargo xtask sim --seeds 200)
+  matrix      a power cut at each point of each ack of a saga    (cargo xtask sim matrix)
+  planted     each planted bug must be caught by a seed          (cargo xtask planted)
+  drills      every drill, with a few rounds of its fault        (cargo xtask chaos --short)
+  interop     other projects' clients, also while leaders die    (cargo xtask interop --kill-leader 10s)
+  upgrade     from each release: forward, back, forward again    (cargo xtask upgrade)
+  kubernetes  the chart on a real Kubernetes, under load         (cargo xtask kubernetes)
 
 The first three are simulated, and run at low priority beside the others. The commands in brackets can run longer.
 ";
 
-const CAMPAIGNS: [&str; 5] = ["seeds", "matrix", "planted", "drills", "interop"];
+const CAMPAIGNS: [&str; 7] = ["seeds", "matrix", "planted", "drills", "interop", "upgrade", "kubernetes"];
 
 /// Runs the campaigns that `args` name, or all, and prints the summary line.
 pub(crate) fn run(workspace: &Workspace, args: &[String]) -> Result<ExitCode, String> {
@@ -30,7 +32,9 @@ pub(crate) fn run(workspace: &Workspace, args: &[String]) -> Result<ExitCode, St
     }
     let chosen = chosen(args)?;
     // All is built first, so that no compiler runs beside a drill.
+    let upgrades = if chosen.contains(&"upgrade") { upgrade::drills(workspace, &[])? } else { Vec::new() };
     let drills = chosen.contains(&"drills").then(|| chaos::drills(workspace)).transpose()?;
+    let kubernetes = chosen.contains(&"kubernetes").then(|| kubernetes::prepare(workspace, &[])).transpose()?;
     let hunt = planted::hunt(workspace)?;
     let sim = |args: &[&str]| -> Result<Command, String> {
         let mut command = Command::new(sim::build(workspace, &[])?);
@@ -50,8 +54,14 @@ pub(crate) fn run(workspace: &Workspace, args: &[String]) -> Result<ExitCode, St
         if let Some(mut drills) = drills {
             report.campaign("drills", drills.arg("--short"));
         }
+        for (name, mut drill) in upgrades {
+            report.campaign(&name, &mut drill);
+        }
         if chosen.contains(&"interop") {
             interop::add_runs(workspace, &["--kill-leader", "10s"].map(str::to_owned), &mut report)?;
+        }
+        if let Some(kubernetes) = kubernetes {
+            kubernetes.add_to(&mut report);
         }
         beside.join().map(|beside| report.add(beside)).map_err(|_| "expected the simulations to end".to_owned())
     })?;
@@ -76,7 +86,8 @@ mod tests {
         assert_eq!(chosen(&[]), Ok(CAMPAIGNS.to_vec()));
         assert_eq!(chosen(&["drills".to_owned()]), Ok(vec!["drills"]));
         assert!(
-            chosen(&["drill".to_owned()]).is_err_and(|problem| problem.contains("drills, interop, but got `drill`"))
+            chosen(&["drill".to_owned()])
+                .is_err_and(|problem| problem.contains(&format!("{}, but got `drill`", CAMPAIGNS.join(", "))))
         );
         assert!(CAMPAIGNS.iter().all(|name| USAGE.contains(&format!("\n  {name} "))));
     }

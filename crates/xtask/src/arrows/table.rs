@@ -29,7 +29,7 @@ pub(super) struct Row {
 /// outbox, client ──► conninfo: connections to PostgreSQL (ADR 0050)
 /// quickcart ──► client: the example is a client like any other;  rail, quickcart ──► demo
 /// cluster-tests ──► client, audit, disk, demo; and storage, core, node to open the directory of a stopped node;  peers ──► client
-/// chaos ──► cluster-tests, client, history, load
+/// chaos ──► cluster-tests, client, history, load;  kubernetes ──► client
 /// audit ──► history; and storage, core, without RocksDB
 /// sim ──► api, node, storage, core, proto, without RocksDB
 /// the tests of proto, server and rail ──► pages: they write docs/reference
@@ -47,7 +47,7 @@ pub(super) const CRATES: &[Row] = &[
     Row {
         package: "ticketrail-cron",
         uses: &["ticketrail-input"],
-        outside: Some(&["croner", "jiff", "thiserror"]),
+        outside: Some(&["croner", "humantime", "jiff", "thiserror"]),
         outside_in_tests: &["proptest"],
         never_reaches: &["tokio", "tonic", "librocksdb-sys"],
     },
@@ -168,7 +168,7 @@ pub(super) const CRATES: &[Row] = &[
     Row {
         package: "ticketrail-xtask",
         uses: &[],
-        outside: Some(&["cargo_metadata"]),
+        outside: Some(&["cargo_metadata", "serde_json"]),
         outside_in_tests: &[],
         never_reaches: &[],
     },
@@ -273,6 +273,13 @@ pub(super) const CRATES: &[Row] = &[
         outside: None,
         outside_in_tests: &[],
         never_reaches: &[],
+    },
+    Row {
+        package: "ticketrail-kubernetes",
+        uses: &["ticketrail-client", "ticketrail-poll"],
+        outside: None,
+        outside_in_tests: &[],
+        never_reaches: &["librocksdb-sys", "openraft", "ticketrail-core"],
     },
     Row {
         package: "ticketrail-cluster-tests",

@@ -49,6 +49,11 @@ fn prepare(list: &Path, folder: &Path, python: &Path) -> Result<(), String> {
     let list = fs::read_to_string(list).map_err(|error| format!("{} can't be read: {error}", list.display()))?;
     let missing: Vec<&str> =
         programs(&list).filter(|(program, _)| find_program(program).is_none()).map(|(_, package)| package).collect();
+    provide(&missing, folder, python)
+}
+
+/// Installs the packages `missing` in `folder`, unless they are there.
+pub(super) fn provide(missing: &[&str], folder: &Path, python: &Path) -> Result<(), String> {
     let wanted = missing.join("\n");
     if is_installed(folder, &wanted) {
         return Ok(());
@@ -58,7 +63,7 @@ fn prepare(list: &Path, folder: &Path, python: &Path) -> Result<(), String> {
         fs::create_dir_all(folder).map_err(|error| format!("{} can't be made: {error}", folder.display()))?;
     } else {
         eprintln!("installing {} in {}", missing.join(", "), folder.display());
-        install(&missing, folder, python)?;
+        install(missing, folder, python)?;
     }
     fs::write(folder.join(MARK), wanted).map_err(|error| format!("{} can't be written: {error}", folder.display()))
 }
