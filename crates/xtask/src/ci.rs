@@ -5,7 +5,7 @@ use std::process::ExitCode;
 use crate::report::Report;
 use crate::suite;
 use crate::workspace::Workspace;
-use crate::{arrows, baselines, lint, sim, site, tidy};
+use crate::{arrows, baselines, dist, lint, sim, site, tidy};
 
 /// Runs every step, even if an earlier one has failed, and prints the summary line.
 pub(crate) fn run(workspace: &Workspace) -> Result<ExitCode, String> {
@@ -15,6 +15,7 @@ pub(crate) fn run(workspace: &Workspace) -> Result<ExitCode, String> {
     report.step("tidy", || tidy::check(workspace));
     report.step("linters", || lint::check(workspace));
     report.step("simulation without RocksDB", || sim::is_lean(workspace));
+    report.step("packages of the SDK", || dist::sdk::check(workspace));
     // It must be possible to install the command line without a C++ compiler, and to build the simulation without RocksDB.
     let lean = ["--no-default-features", "--package"];
     report.command("rail without server", workspace.cargo("check").args(lean).arg("ticketrail"));
@@ -26,6 +27,6 @@ pub(crate) fn run(workspace: &Workspace) -> Result<ExitCode, String> {
     report.command("docs", doc.args(["--workspace", "--no-deps"]).env("RUSTDOCFLAGS", "-D warnings"));
     suite::add_all_tests(workspace, &mut report);
     report.step("baselines", || baselines::check(workspace));
-    report.step("site", || site::build(workspace).map(drop));
+    report.step("site", || site::check(workspace));
     Ok(report.finish())
 }
