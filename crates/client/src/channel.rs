@@ -10,6 +10,8 @@ use tonic::transport::{self, Certificate, ClientTlsConfig, Endpoint, Identity};
 use crate::dial::Dialer;
 use crate::error::Error;
 
+/// The timeout for a TLS handshake. The kernel accepts connections for a server that is frozen.
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(3);
 /// A silent connection is pinged this often. It is closed if the answer does not come in time.
 const KEEP_ALIVE: Duration = Duration::from_secs(10);
 const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -90,7 +92,7 @@ impl Security {
             (Some("https"), tls) => {
                 // Without an authority of its own, the client trusts those of the system.
                 let tls = tls.clone().unwrap_or_else(|| ClientTlsConfig::new().with_native_roots());
-                endpoint = endpoint.tls_config(tls).map_err(|error| Error::Config {
+                endpoint = endpoint.tls_config(tls.timeout(HANDSHAKE_TIMEOUT)).map_err(|error| Error::Config {
                     expected: "certificates and a key in PEM",
                     got: std::error::Error::source(&error).map_or_else(|| error.to_string(), ToString::to_string),
                 })?;

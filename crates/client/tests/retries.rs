@@ -504,3 +504,15 @@ async fn a_change_is_not_sent_once_connecting_has_used_up_the_time() {
     let error = client.queue("orders").send("x").await.expect_err("too late");
     assert_eq!((error.effect(), scripted.opened(), scripted.ids()), (Effect::Nothing, 1, vec![]), "{error}");
 }
+
+#[tokio::test]
+async fn a_server_that_never_answers_the_tls_handshake_is_given_up() {
+    let frozen = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+    let address = format!("https://{}", frozen.local_addr().expect("its address"));
+    let client =
+        Client::builder().addresses([address]).timeout(Duration::from_millis(500)).connect().expect("a client");
+    let orders = client.queue("orders");
+    let sent = tokio::time::timeout(ticketrail_poll::DEADLINE, async { orders.send("x").await }).await;
+    let error = sent.expect("an end").expect_err("no server");
+    assert_eq!(error.effect(), Effect::Nothing, "{error}");
+}
