@@ -451,7 +451,8 @@ impl From<CallError> for Refusal {
                 Refusal::new(Code::Unavailable, reason::UPGRADING, text).retry_after(UPGRADE_RETRY)
             }
             // It has no time for a retry: nothing changes until an operator acts.
-            CallError::Unavailable(Unavailable::NotFinalized { needs, uses }) => {
+            CallError::Unavailable(why @ Unavailable::NotFinalized { needs, uses }) => {
+                let text = format!("{why} with `rail cluster finalize-upgrade`");
                 Refusal::new(Code::Unavailable, reason::UPGRADING, text)
                     .with("needs_format", needs)
                     .with("entry_format", uses)

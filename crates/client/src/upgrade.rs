@@ -18,16 +18,20 @@ pub struct ClusterVersions {
     pub entry_format: Option<u32>,
     /// The newest format that a member can read, if the cluster does not use it yet: see [`Admin::finalize_upgrade`].
     pub pending_format: Option<u32>,
+    /// The Raft ids of the members that cannot read the cluster's format, and so replicate nothing until they are upgraded.
+    pub outdated: Vec<u64>,
 }
 
 impl ClusterVersions {
     pub(crate) fn from_wire(info: &v1::GetClusterResponse) -> Self {
         let known = info.members.iter().filter(|member| !member.version.is_empty());
+        let outdated = known.clone().filter(|member| member.newest_entry_format < info.entry_format);
         let entry_format = Some(info.entry_format).filter(|format| *format != 0);
         let newest =
             info.members.iter().map(|member| member.newest_entry_format).fold(info.newest_entry_format, u32::max);
         Self {
             members: known.map(|member| (member.node_id, member.version.clone())).collect(),
+            outdated: outdated.map(|member| member.node_id).collect(),
             entry_format,
             pending_format: entry_format.filter(|format| *format < newest).and(Some(newest)),
         }
@@ -57,5 +61,28 @@ impl Admin {
         };
         let answer = self.client().reading().read(make, send).await?;
         Ok(UpgradeFinalized { entry_format: answer.entry_format, previous_entry_format: answer.previous_entry_format })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_old_member_is_outdated_only_once_the_upgrade_is_finalized() {
+        let member = |node_id, version: &str, newest_entry_format| v1::ClusterMember {
+            node_id,
+            version: version.to_owned(),
+            newest_entry_format,
+            ..v1::ClusterMember::default()
+        };
+        let seen = |entry_format| {
+            let members = vec![member(1, "0.2.0", 9), member(2, "0.1.0", 8), member(3, "", 0)];
+            let info = v1::GetClusterResponse { members, entry_format, newest_entry_format: 9, ..Default::default() };
+            let versions = ClusterVersions::from_wire(&info);
+            (versions.members.len(), versions.pending_format, versions.outdated)
+        };
+        assert_eq!(seen(8), (2, Some(9), vec![]));
+        assert_eq!(seen(9), (2, None, vec![2]));
     }
 }

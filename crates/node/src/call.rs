@@ -179,8 +179,7 @@ pub enum Unavailable {
     OlderVersion,
     /// The command needs a newer format than the cluster uses.
     #[error(
-        "expected a cluster with format {needs}, which this request needs, but it uses format {uses}: once all nodes are upgraded, \
-         run `rail cluster finalize-upgrade`"
+        "expected format {needs}, which this request needs, but the cluster uses {uses} until its upgrade is finalized"
     )]
     NotFinalized {
         /// The format of log entries that the command needs.

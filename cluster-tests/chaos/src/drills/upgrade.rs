@@ -77,6 +77,7 @@ fn rolling(scene: &mut Scene) -> anyhow::Result<()> {
         ensure!(format(scene)? == kept, "expected format {kept} on the {what} nodes, but it has changed");
     }
 
+    refuse_beside_a_stopped_node(scene)?;
     let follower = scene.world.cluster.follower()?;
     succeeded("finalizing", &scene.world.cluster.rail(follower, &FINALIZE)?)?;
     let newest = format(scene)?;
@@ -181,6 +182,16 @@ fn kill_leader(scene: &mut Scene) -> anyhow::Result<()> {
     let outage = scene.outage()?;
     scene.say(format!("{name} killed, {} leads: no write for {} ms", scene.world.name(next.at), outage.as_millis()));
     Ok(())
+}
+
+/// A rollback begins with a stop, and the others count that node as alive for some seconds more.
+fn refuse_beside_a_stopped_node(scene: &mut Scene) -> anyhow::Result<()> {
+    let (leader, at) = (scene.world.cluster.leader()?.at, scene.world.cluster.follower()?);
+    scene.world.cluster.node_mut(at)?.server.kill_9()?;
+    let down = format!("({}) is down", scene.world.name(at));
+    refused("finalizing beside a stopped node", &scene.world.cluster.rail(leader, &FINALIZE)?, &down)?;
+    restart(scene, at)?;
+    scene.world.cluster.until_level_under_load()
 }
 
 /// After the switch the release refuses a disk, and does it no harm.

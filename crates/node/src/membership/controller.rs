@@ -292,7 +292,7 @@ impl RunningNode {
             matched_index: replicated.get(node).copied().flatten(),
             applied_index: self.peers.applied_index(*node),
             disk_low: self.peers.disk_low(*node),
-            program: self.peers.program(*node),
+            program: self.peers.program(*node).map(|(program, _)| program),
         });
         ClusterView {
             leader,

@@ -313,20 +313,24 @@ impl Peers {
         let members = self.members();
         let heard = self.heard.lock();
         let reported = heard.iter().filter(|(node, _)| leads && members.nodes.contains_key(node));
-        *self.programs.lock() = reported.map(|(node, heard)| heard.program.to_wire(*node)).collect();
+        *self.programs.lock() =
+            reported.map(|(node, heard)| heard.program.to_wire(*node, heard.applied_index)).collect();
     }
 
-    /// The program of a member by the latest report, its own or a leader's. `None`: there was none.
-    pub(crate) fn program(&self, node: u64) -> Option<Program> {
+    /// The program of a member, and the last entry that it has applied, by the latest report: its own or a leader's.
+    pub(crate) fn program(&self, node: u64) -> Option<(Program, u64)> {
         if node == self.node {
-            return Some(Program::THIS);
+            return Some((Program::THIS, self.applied_index(node).unwrap_or(0)));
         }
         let report = |(from, heard): (&u64, &Heard)| {
-            let relayed = || heard.programs.iter().find(|program| program.node == node);
-            let relayed = || relayed().map(|program| Program::from_wire(program.version, program.entry_format));
-            Some((heard.at, (*from == node).then_some(heard.program).or_else(relayed)?))
+            if *from == node {
+                return Some((heard.at, heard.program, heard.applied_index));
+            }
+            let relayed = heard.programs.iter().find(|relayed| relayed.node == node)?;
+            Some((heard.at, Program::from_wire(relayed.version, relayed.entry_format), relayed.applied_index))
         };
-        self.heard.lock().iter().filter_map(report).max_by_key(|(at, _)| *at).map(|(_, program)| program)
+        let latest = self.heard.lock().iter().filter_map(report).max_by_key(|(at, ..)| *at);
+        latest.map(|(_, program, applied_index)| (program, applied_index))
     }
 
     /// Whether `leader`, which may be this node, has reported that it does not hear a member.
@@ -610,13 +614,13 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn the_latest_report_of_a_program_counts() {
         let peers = peers(&Clock::simulated(NOON));
-        let version = |node| peers.program(node).map(|program| program.to_string());
+        let version = |node| peers.program(node).map(|(program, _)| program.to_string());
         assert_eq!((version(1).as_deref(), version(3)), (Some(env!("CARGO_PKG_VERSION")), None));
         peers.note(&pb::Header { entry_format: 8, ..header(3, NOON) });
         assert_eq!(version(3).as_deref(), Some("0.1.0"), "that release reports no version");
         tokio::time::advance(Duration::from_secs(1)).await;
-        peers.note(&pb::Header { programs: vec![Program::THIS.to_wire(3)], ..header(2, NOON) });
-        assert_eq!(peers.program(3), Some(Program::THIS), "the leader has heard it since");
+        peers.note(&pb::Header { programs: vec![Program::THIS.to_wire(3, 7)], ..header(2, NOON) });
+        assert_eq!(peers.program(3), Some((Program::THIS, 7)), "the leader has heard it since");
         tokio::time::advance(Duration::from_secs(1)).await;
         peers.note(&pb::Header { entry_format: 8, ..header(3, NOON) });
         assert_eq!(version(3).as_deref(), Some("0.1.0"), "it was rolled back");

@@ -32,9 +32,9 @@ impl Program {
         Self { version: version.unwrap_or(UNREPORTED), entry_format }
     }
 
-    /// The description of the program of `node`.
-    pub(crate) fn to_wire(self, node: u64) -> pb::MemberProgram {
-        pb::MemberProgram { node, version: Some(self.version), entry_format: self.entry_format }
+    /// The description of the program of `node`, which has applied the log up to `applied_index`.
+    pub(crate) fn to_wire(self, node: u64, applied_index: u64) -> pb::MemberProgram {
+        pb::MemberProgram { node, version: Some(self.version), entry_format: self.entry_format, applied_index }
     }
 
     pub(crate) fn version(self) -> pb::Version {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use ticketrail_core::command::UseFormat;
+use ticketrail_core::command::{RecordChange, UseFormat};
 use ticketrail_core::{Command, Fault, GroupId, Query};
 use tokio::time::{sleep, timeout_at};
 
@@ -14,8 +14,10 @@ use crate::peer::program::Program;
 use crate::request::raft_groups::RaftGroups;
 use crate::request::shared::Shared;
 
-/// The pause between two looks at whether the added Raft groups have followed the first one.
+/// The pause between two looks at whether the members, or the added Raft groups, have followed.
 const AGAIN: Duration = Duration::from_millis(50);
+/// How long the members have to show that they are running. Their reports travel with heartbeats.
+const CONFIRMED_WITHIN: Duration = Duration::from_secs(2);
 
 /// The formats of a cluster before and after its upgrade was finalized. They are equal if there was nothing to do.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -75,6 +77,23 @@ impl Shared {
         Ok((format > current && format >= UseFormat::FIRST_TOLD).then_some(UseFormat { format }))
     }
 
+    /// Waits until each member has reported that it has applied the entry at `index`.
+    async fn until_all_have_applied(&self, index: u64) -> Result<(), ChangeError> {
+        let deadline = self.config.clock.now() + CONFIRMED_WITHIN;
+        loop {
+            let members = self.peers.members();
+            let lacks = |node: u64| self.peers.program(node).is_none_or(|(_, applied)| applied < index);
+            let Some((node, member)) = members.nodes.iter().find(|(node, _)| lacks(**node)) else { return Ok(()) };
+            if self.config.clock.now() >= deadline {
+                let name = &member.name;
+                let why =
+                    format!("expected every member to apply a new entry, but node {node} ({name}) is down or behind");
+                return Err(ChangeError::Precondition(why));
+            }
+            sleep(AGAIN).await;
+        }
+    }
+
     /// Why the cluster must not switch to this node's newest format now. `None`: it may.
     fn upgrade_obstacle(&self) -> Option<String> {
         obstacle(&self.cluster().members)
@@ -106,12 +125,17 @@ impl RaftGroups {
         let no_leader = |error: CallError| ChangeError::NoLeader(error.to_string());
         let from = first.newest_entry_format().await.map_err(no_leader)?;
         if from < newest.format {
-            if let Some(obstacle) = first.upgrade_obstacle() {
-                return Err(ChangeError::Precondition(obstacle));
-            }
-            let timeout = deadline.saturating_duration_since(first.config.clock.now());
-            let call = Call { command: Command::UseFormat(newest), id: None, repeat: false, timeout, audit: None };
-            first.call(call).await.map_err(|error| ChangeError::Unknown(error.to_string()))?;
+            let propose = async |command| {
+                let timeout = deadline.saturating_duration_since(first.config.clock.now());
+                first.call(Call { command, id: None, repeat: false, timeout, audit: None }).await
+            };
+            let check = || first.upgrade_obstacle().map_or(Ok(()), |obstacle| Err(ChangeError::Precondition(obstacle)));
+            check()?;
+            // A member counts as alive for seconds after it has stopped. One that applies a new entry is running.
+            let probe = propose(Command::RecordChange(RecordChange {})).await.map_err(no_leader)?;
+            first.until_all_have_applied(probe.reply.index).await?;
+            check()?;
+            propose(Command::UseFormat(newest)).await.map_err(|error| ChangeError::Unknown(error.to_string()))?;
         }
         let followed = async {
             while self.statuses().iter().any(|status| status.entry_format < Some(newest.format)) {

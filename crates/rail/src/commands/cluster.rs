@@ -154,7 +154,7 @@ impl ClusterCard {
         match (self.entry_format, self.pending_format) {
             (Some(used), Some(pending)) => format!("{used}; `rail cluster finalize-upgrade` switches to {pending}"),
             (Some(used), None) => used.to_string(),
-            (None, _) => format!("{UNKNOWN}: the node that answered runs 0.1.0"),
+            (None, _) => format!("{UNKNOWN}: ask a node that runs 0.2.0 or later"),
         }
     }
 
@@ -303,6 +303,11 @@ pub(crate) async fn run(args: ClusterArgs, format: Format) -> Result<Exit, Failu
             let (info, versions) = seen(&args.connection).await?;
             let card = ClusterCard::new(&info, &versions);
             output::card(format, &card)?;
+            for node in &versions.outdated {
+                output::say(format!(
+                    "warning: node {node} cannot read the cluster's format, and replicates nothing: upgrade it"
+                ));
+            }
             card.trouble().map_or(Ok(Exit::Ok), Err)
         }
         Verb::Members => {
