@@ -87,7 +87,7 @@ fn an_upgraded_cluster_keeps_its_format_until_the_upgrade_is_finalized() -> anyh
         says(feature, true, "")?;
     }
     says("cluster|finalize-upgrade", true, "the newest already")?;
-    says("audit|ls", true, "finalize upgrade")?;
+    says("audit|ls|-A", true, "finalize upgrade")?;
     ensure!(server.stop()?.success(), "expected a clean stop:\n{}", server.log());
     replay::check_dir(&server.data_dir()).map(drop)
 }
