@@ -1,11 +1,10 @@
 //! `cargo xtask dist`: makes what a release publishes, and tries each part outside the checkout.
 //!
 //! - [`program`], [`image`], [`chart`], [`sdk`]: one part each; [`dockerfile`]: the configuration of the image;
-//! - [`node`]: a node to try a program with; [`files`]: files, archives and digests.
+//! - [`node`]: a node to try a program with.
 
 mod chart;
 mod dockerfile;
-mod files;
 pub(crate) mod image;
 mod node;
 mod program;
@@ -15,8 +14,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
 
-use files::{Scratch, failed, output};
-
+use crate::files::{self, Scratch, failed, output};
 use crate::libtest::Tally;
 use crate::report::Report;
 use crate::workspace::{Profile, Workspace};

@@ -13,6 +13,7 @@
 //! - [`arrows`]: the rules for dependencies; [`tidy`]: the rules for the text of all files;
 //! - [`lint`]: the linters and type checkers for other languages than Rust;
 //! - [`tree`], [`rust_text`]: all files, and the code of a Rust file without its comments and strings;
+//! - [`files`]: files, folders and programs, with errors that name them;
 //! - [`libtest`]: reads the output of `cargo test`.
 
 mod arrows;
@@ -24,6 +25,7 @@ mod check_history;
 mod ci;
 mod demo;
 mod dist;
+mod files;
 mod help;
 mod interop;
 mod kubernetes;

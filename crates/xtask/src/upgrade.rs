@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
 
 use crate::chaos;
+use crate::files::{failed, read};
 use crate::report::Report;
 use crate::workspace::{Workspace, artifacts, succeeds};
 
@@ -117,7 +118,6 @@ fn export(workspace: &Workspace, release: Release, source: &Path) -> Result<(), 
     // Two releases have packages of the same name and version, which cargo tells apart only by the times of their files.
     succeeds(Command::new("tar").arg("-xmf").arg(&archive).arg("-C").arg(source))?;
 
-    let read = |path: &Path| fs::read_to_string(path).map_err(failed("read", path));
     let manifest = source.join("Cargo.toml");
     let patched = with_profiles_of(&read(&manifest)?, &read(&workspace.root().join("Cargo.toml"))?)?;
     fs::write(&manifest, patched).map_err(failed("write", &manifest))?;
@@ -132,11 +132,6 @@ fn with_profiles_of(manifest: &str, other: &str) -> Result<String, String> {
     let ((before, _), (_, profiles)) =
         manifest.split_once(FIRST).zip(other.split_once(FIRST)).ok_or("expected [profile.dev] in each Cargo.toml")?;
     Ok([before, FIRST, profiles].concat())
-}
-
-fn failed(verb: &str, path: &Path) -> impl FnOnce(std::io::Error) -> String + use<> {
-    let what = format!("expected to {verb} {}", path.display());
-    move |error| format!("{what}, but {error}")
 }
 
 #[cfg(test)]

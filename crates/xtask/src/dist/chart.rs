@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use super::VERSION;
-use super::files::{expect, output};
+use crate::files::{expect, output};
 use crate::packages;
 use crate::workspace::Workspace;
 

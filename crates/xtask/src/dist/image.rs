@@ -6,9 +6,9 @@ use std::process::Command;
 
 use serde_json::{Value, json};
 
-use super::files::{self, Scratch, expect, failed, output, sha256};
 use super::node::Node;
 use super::{VERSION, dockerfile};
+use crate::files::{self, Scratch, expect, failed, output, sha256};
 use crate::workspace::Workspace;
 
 /// Writes an OCI image archive with the program `rail`, named `docker.io/library/ticketrail:VERSION`, for

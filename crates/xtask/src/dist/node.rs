@@ -5,7 +5,7 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-use super::files::{self, expect, failed, output};
+use crate::files::{self, expect, failed, output};
 
 /// The most time that a node may take to start.
 const START: Duration = Duration::from_secs(60);

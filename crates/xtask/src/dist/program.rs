@@ -4,8 +4,8 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use super::VERSION;
-use super::files::{self, Scratch, expect, output};
 use super::node::Node;
+use crate::files::{self, Scratch, expect, output};
 use crate::workspace::Workspace;
 
 /// Each shell, and the name under which it looks for completions.

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use super::VERSION;
-use super::files::{self, Scratch, expect, failed, output};
+use crate::files::{self, Scratch, expect, failed, output};
 use crate::tree::Tree;
 use crate::workspace::{Workspace, built};
 

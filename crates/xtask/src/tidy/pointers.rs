@@ -1,4 +1,4 @@
-//! Rules for pointers to the manual. Whoever installs the program has no `docs/` folder, so what they read gives the
+//! Rules for pointers to the manual. An installed program has no `docs/` folder, so its texts give the
 //! address of a page instead of its path, and that page must exist.
 
 use crate::rust_text::has_word;

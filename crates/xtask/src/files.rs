@@ -5,11 +5,11 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 /// An empty folder outside the checkout. Dropping this removes it.
-pub(super) struct Scratch(pub(super) PathBuf);
+pub(crate) struct Scratch(pub(crate) PathBuf);
 
 impl Scratch {
     /// `name` must differ from those of the others that this process has.
-    pub(super) fn new(name: &str) -> Result<Scratch, String> {
+    pub(crate) fn new(name: &str) -> Result<Scratch, String> {
         let folder = std::env::temp_dir().join(format!("ticketrail-{name}-{}", std::process::id()));
         fs::create_dir(&folder).map_err(failed("create", &folder))?;
         Ok(Scratch(folder))
@@ -25,32 +25,32 @@ impl Drop for Scratch {
 }
 
 /// The error for a file that could not be read, written, and so on.
-pub(super) fn failed(verb: &str, path: &Path) -> impl Fn(std::io::Error) -> String {
+pub(crate) fn failed(verb: &str, path: &Path) -> impl Fn(std::io::Error) -> String {
     move |error| format!("expected to {verb} {}, but {error}", path.display())
 }
 
-pub(super) fn read(path: &Path) -> Result<String, String> {
+pub(crate) fn read(path: &Path) -> Result<String, String> {
     fs::read_to_string(path).map_err(failed("read", path))
 }
 
 /// Creates the folder of `path`, too.
-pub(super) fn write(path: &Path, text: &str) -> Result<(), String> {
+pub(crate) fn write(path: &Path, text: &str) -> Result<(), String> {
     create_parent(path)?;
     fs::write(path, text).map_err(failed("write", path))
 }
 
 /// Creates the folder of `to`, too.
-pub(super) fn copy(from: &Path, to: &Path) -> Result<(), String> {
+pub(crate) fn copy(from: &Path, to: &Path) -> Result<(), String> {
     create_parent(to)?;
     fs::copy(from, to).map(drop).map_err(failed("copy", from))
 }
 
-pub(super) fn create_parent(path: &Path) -> Result<(), String> {
+pub(crate) fn create_parent(path: &Path) -> Result<(), String> {
     path.parent().map_or(Ok(()), |folder| fs::create_dir_all(folder).map_err(failed("create", folder)))
 }
 
 /// What `command` prints on stdout. The error has its stderr, too.
-pub(super) fn output(command: &mut Command) -> Result<String, String> {
+pub(crate) fn output(command: &mut Command) -> Result<String, String> {
     let result = command.stdin(Stdio::null()).output();
     let output = result.map_err(|error| format!("expected to start {command:?}, but it failed: {error}"))?;
     let [stdout, stderr] = [&output.stdout, &output.stderr].map(|bytes| String::from_utf8_lossy(bytes));
@@ -61,19 +61,19 @@ pub(super) fn output(command: &mut Command) -> Result<String, String> {
 }
 
 /// Fails unless `text`, which is `what`, contains `part`.
-pub(super) fn expect(what: &str, text: &str, part: &str) -> Result<(), String> {
+pub(crate) fn expect(what: &str, text: &str, part: &str) -> Result<(), String> {
     if text.contains(part) { Ok(()) } else { Err(format!("expected `{part}` in {what}, but got:\n{text}")) }
 }
 
 /// The SHA-256 of a file, in hexadecimal digits.
-pub(super) fn sha256(file: &Path) -> Result<String, String> {
+pub(crate) fn sha256(file: &Path) -> Result<String, String> {
     let line = output(Command::new("sha256sum").arg("--zero").arg(file))?;
     Ok(line.chars().take_while(char::is_ascii_hexdigit).collect())
 }
 
 /// Writes `members` of `folder` to `archive`, without this machine's users and times. The name of `archive` says whether
 /// it is compressed.
-pub(super) fn pack(folder: &Path, members: &[&str], archive: &Path) -> Result<(), String> {
+pub(crate) fn pack(folder: &Path, members: &[&str], archive: &Path) -> Result<(), String> {
     create_parent(archive)?;
     let mut tar = Command::new("tar");
     tar.args(["--create", "--auto-compress", "--sort=name", "--owner=0", "--group=0", "--numeric-owner"]);
@@ -82,7 +82,7 @@ pub(super) fn pack(folder: &Path, members: &[&str], archive: &Path) -> Result<()
 }
 
 /// Extracts `archive` into `folder`, which it creates.
-pub(super) fn unpack(archive: &Path, folder: &Path) -> Result<(), String> {
+pub(crate) fn unpack(archive: &Path, folder: &Path) -> Result<(), String> {
     fs::create_dir_all(folder).map_err(failed("create", folder))?;
     output(Command::new("tar").arg("--extract").arg("--file").arg(archive).arg("--directory").arg(folder)).map(drop)
 }
