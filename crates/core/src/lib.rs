@@ -6,6 +6,7 @@
 //! - `queue`, `topic`, `saga`, `schedule`, `singleton`, `dependency`, `session`, `namespace`, `cluster`, `audit` and `time` hold a
 //!   file for each verb or noun: its command, record, key and code;
 //! - [`admission`] says what the leader may refuse before it proposes a command;
+//! - [`condition`] is the language in which a saga chooses its steps, and [`json`] the data that it reads;
 //! - [`first_release`] keeps the rules by which the entries of the first release are replayed;
 //! - [`ids`], [`names`] and [`limits`] are used everywhere.
 //!
@@ -37,6 +38,7 @@ mod apply;
 mod audit;
 mod cluster;
 pub mod command;
+pub mod condition;
 mod dependency;
 mod entry;
 mod fault;
@@ -44,6 +46,7 @@ pub mod first_release;
 pub mod ids;
 #[allow(clippy::arithmetic_side_effects)] // on u64 counts of a test's state
 pub mod invariants;
+pub mod json;
 mod keys;
 pub mod limits;
 pub mod names;
@@ -73,6 +76,7 @@ pub use names::{
 pub use query::answer::query as answer;
 pub use query::{Answer, Query};
 pub use reply::{Answered, BreakerChange, Effect, Fault, Outcome, Rejection, Reply};
+pub use saga::events::binding::event_queues;
 pub use schedule::due::next_schedule;
 pub use schedule::target::{PLANNED_AT_HEADER, SCHEDULE_HEADER};
 pub use session::share_of;

@@ -136,6 +136,16 @@ pub const EVENT_IDS: u64 = 10_000_000;
 pub const SAGA_STEPS: usize = 32;
 /// Bytes of a saga's definition: each step of a saga reads it.
 pub const SAGA_DEFINITION_BYTES: usize = 64 << 10;
+/// Bytes of a step's condition or path. This also bounds the recursion that parses and decides it.
+pub const SAGA_CONDITION_BYTES: usize = 256;
+/// Bytes of the error of a condition, which its saga stores: room for the longest path and the reason.
+pub const SAGA_CONDITION_ERROR_BYTES: usize = 400;
+/// Lists and objects within each other in JSON that a saga reads: the scanner recurses for each.
+pub const JSON_DEPTH: usize = 64;
+/// Digits of the exponent of a number in such JSON: enough for every 64-bit float.
+pub const JSON_EXPONENT_DIGITS: usize = 3;
+/// Bytes of such JSON: its index has offsets of 32 bits. No body comes near it.
+pub const JSON_BYTES: usize = 1 << 30;
 /// Definitions of sagas at one time: each costs two small records.
 pub const SAGA_DEFINITIONS: u64 = 10_000;
 /// Versions of a definition that still have sagas: they are listed in its record.
