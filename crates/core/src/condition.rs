@@ -7,8 +7,6 @@ mod decide;
 mod parse;
 mod path;
 mod rfc3339;
-#[cfg(test)]
-mod tests;
 
 use std::rc::Rc;
 

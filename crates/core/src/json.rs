@@ -7,8 +7,6 @@
 
 mod decimal;
 mod scan;
-#[cfg(test)]
-mod tests;
 
 use std::ops::Range;
 

@@ -136,8 +136,10 @@ pub const EVENT_IDS: u64 = 10_000_000;
 pub const SAGA_STEPS: usize = 32;
 /// Bytes of a saga's definition: each step of a saga reads it.
 pub const SAGA_DEFINITION_BYTES: usize = 64 << 10;
-/// Bytes of a step's condition or path. This also bounds the recursion that parses and decides it.
+/// Bytes of a step's condition or path: each transition of its saga parses it.
 pub const SAGA_CONDITION_BYTES: usize = 256;
+/// Brackets within each other in a condition: the parser recurses for each.
+pub const SAGA_CONDITION_DEPTH: usize = 32;
 /// Bytes of the error of a condition, which its saga stores: room for the longest path and the reason.
 pub const SAGA_CONDITION_ERROR_BYTES: usize = 400;
 /// Lists and objects within each other in JSON that a saga reads: the scanner recurses for each.
@@ -389,6 +391,11 @@ pub const REDRIVE_BURST_MS: u64 = 200;
 /// The pause of a redrive whose destination is full.
 pub const REDRIVE_PAUSE_MS: u64 = 1_000;
 
+/// Workers of one queue that the leader remembers by name: more would not be read.
+pub const QUEUE_WORKERS: usize = 100;
+/// How long messages must be ready, with no sign of a worker, until their queue counts as having none. Workers find a new leader
+/// well within it.
+pub const NO_WORKER_AFTER_MS: u64 = 10_000;
 /// The largest page of a listing or a peek.
 pub const PAGE: usize = 1_000;
 /// The largest page of queues. With its longest texts and all limits of its delivery, a queue takes 7 KiB in the answer.

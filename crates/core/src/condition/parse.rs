@@ -1,4 +1,4 @@
-//! The grammar. Each recursion takes a byte of the text, whose length is limited.
+//! The grammar. Its recursion is bounded by the limits on brackets and on the length of the text.
 //!
 //! ```text
 //! or         = and { "or" and }
@@ -47,11 +47,13 @@ pub(super) fn path(text: &str) -> Result<Path, SyntaxError> {
 struct Parser<'a> {
     text: &'a str,
     at: usize,
+    /// How many more brackets may open.
+    room: usize,
 }
 
 impl<'a> Parser<'a> {
     fn new(text: &'a str) -> Result<Parser<'a>, SyntaxError> {
-        let parser = Parser { text, at: 0 };
+        let parser = Parser { text, at: 0, room: limits::SAGA_CONDITION_DEPTH };
         if text.len() > limits::SAGA_CONDITION_BYTES {
             let found =
                 format!("the text has {} bytes, and at most {} are allowed", text.len(), limits::SAGA_CONDITION_BYTES);
@@ -136,10 +138,14 @@ impl<'a> Parser<'a> {
     }
 
     fn operand(&mut self) -> Result<Expression, SyntaxError> {
+        let (start, room) = (self.at, self.room);
         if !self.take("(") {
             return self.leaf();
         }
+        self.room =
+            room.checked_sub(1).ok_or_else(|| self.error(start, "at most 32 levels of brackets", "found one more"))?;
         let inner = self.or()?;
+        self.room = room;
         self.expect(")", "a comparison, `and`, `or` or `)`")?;
         Ok(inner)
     }

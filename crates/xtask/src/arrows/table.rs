@@ -41,7 +41,7 @@ pub(super) const CRATES: &[Row] = &[
         package: "ticketrail-core",
         uses: &[],
         outside: Some(&["bytes", "prost", "siphasher", "thiserror", "twox-hash"]),
-        outside_in_tests: &["goldenscript", "proptest"],
+        outside_in_tests: &["goldenscript", "proptest", "serde_json"],
         never_reaches: &["tokio", "tonic", "librocksdb-sys", "tracing", "rand"],
     },
     Row {
