@@ -108,7 +108,7 @@ pub fn strip_failures(command: &mut Command) {
     for part in &mut commit.settle {
         let failure = match &mut part.verdict {
             Some(Verdict::Retry(retry)) => retry.failure.as_mut(),
-            Some(Verdict::Reject(failure)) => Some(failure),
+            Some(Verdict::Reject(failure) | Verdict::NoEffect(failure)) => Some(failure),
             Some(Verdict::Unavailable(unavailable)) => Some(&mut unavailable.failure),
             Some(Verdict::Ack(_) | Verdict::Release(_) | Verdict::Extend(_)) | None => None,
         };
@@ -166,7 +166,7 @@ impl Cost {
                 (fire.firings.len().saturating_mul(limits::EVENT_MESSAGES).min(limits::ENTRY_KEYS / 2), bytes)
             }
             // These stop at half an entry.
-            Some(Command::Tick(_) | Command::FireTimers(_) | Command::ReviewSagas(_)) => {
+            Some(Command::Tick(_) | Command::AdvanceTopics(_) | Command::FireTimers(_) | Command::ReviewSagas(_) | Command::TakeEvents(_)) => {
                 let (keys, written) = (limits::ENTRY_KEYS / 2, limits::ENTRY_BYTES / 2);
                 (keys, written.saturating_sub(keys.saturating_mul(RECORD_BYTES)))
             }
@@ -190,6 +190,8 @@ impl Cost {
                 | Command::CreateTopic(_)
                 | Command::Subscribe(_)
                 | Command::Unsubscribe(_)
+                | Command::StartReplay(_)
+                | Command::CancelReplay(_)
                 | Command::PutSaga(_)
                 | Command::DeleteSaga(_)
                 | Command::PutSchedule(_)

@@ -1,6 +1,6 @@
 //! `apply`: carries out one committed log entry.
 
-use crate::command::{Command, DependencyRef, Failure, SingletonRef};
+use crate::command::{Command, DependencyRef, Failure, QueueRef, SingletonRef};
 use crate::dependency::bind;
 use crate::entry::{Entry, Request};
 use crate::fault::{Error, Fault};
@@ -65,6 +65,10 @@ pub enum Effect {
     Due(u64),
     /// A schedule is due at this cluster time.
     ScheduleDue(u64),
+    /// A cursor or the retention of a topic has work ahead: see [`next_topic_job`](crate::next_topic_job).
+    TopicsDue,
+    /// Messages are ready in this queue, which feeds a saga: propose a `TakeEvents`.
+    EventsReady(Box<QueueRef>),
     /// There is more to do: propose another `Tick` at once.
     TickAgain,
     /// This singleton was acquired or released, or its lease was shortened. Followers need this hint, too: callers wait there.
@@ -103,6 +107,7 @@ pub fn apply(view: &dyn View, at: LogPosition, entry: &Entry) -> Result<Outcome,
             Err(Error::Fault(fault)) => return Err(fault),
         });
     }
+    saga::events::binding::tell_leader(&mut txn)?;
     let (writes, effects) = txn.finish();
     Ok(Outcome { writes, replies, effects })
 }
@@ -176,9 +181,13 @@ pub(crate) fn run(txn: &mut Txn<'_>, command: &Command) -> Result<Answered, Erro
         Command::DeleteTopic(command) => topic::delete::run(txn, command),
         Command::Subscribe(command) => subscription::subscribe(txn, command),
         Command::Unsubscribe(command) => subscription::unsubscribe(txn, command),
+        Command::StartReplay(command) => topic::replay::start(txn, command),
+        Command::CancelReplay(command) => topic::replay::cancel(txn, command),
+        Command::AdvanceTopics(command) => topic::advance::run(txn, *command),
         Command::PutSaga(command) => saga::put::run(txn, command),
         Command::DeleteSaga(command) => saga::delete::run(txn, command),
         Command::ReviewSagas(command) => saga::review_stalled::run(txn, command),
+        Command::TakeEvents(command) => saga::events::take::run(txn, command),
         Command::PutSchedule(command) => schedule::put::run(txn, command),
         Command::DeleteSchedule(command) => schedule::delete::run(txn, command),
         Command::PauseSchedule(command) => schedule::pause::run(txn, command),

@@ -11,7 +11,8 @@ pub use crate::dependency::open_and_close::SetBreaker;
 pub use crate::dependency::put::PutDependency;
 pub use crate::dependency::settings::DependencySettings;
 use crate::entry::{
-    AUDIT_FORMAT, GROUPS_FORMAT, OUTAGE_FORMAT, PROTECT_FORMAT, QUEUE_FORMAT, RETURN_FORMAT, SAGA_FORMAT, TIMERS_FORMAT,
+    AUDIT_FORMAT, GROUPS_FORMAT, ORDERS_FORMAT, OUTAGE_FORMAT, PROTECT_FORMAT, QUEUE_FORMAT, RETURN_FORMAT,
+    SAGA_FORMAT, TIMERS_FORMAT,
 };
 pub use crate::entry::{ENTRY_FORMATS, Entry, EntryError, Request, RequestId};
 pub use crate::namespace::{DeleteNamespace, SetNamespace};
@@ -37,8 +38,9 @@ pub use crate::queue::update::UpdateQueue;
 pub use crate::saga::cancel::CancelSaga;
 pub use crate::saga::change::{SagaChange, SagaVerb};
 pub use crate::saga::complete::{CompleteStep, StepResult};
-pub use crate::saga::definition::{SagaAfter, SagaDefinition, SagaEnd, SagaReview, SagaStep};
+pub use crate::saga::definition::{SagaAfter, SagaDefinition, SagaEnd, SagaEvents, SagaReview, SagaStep, StepKind};
 pub use crate::saga::delete::DeleteSaga;
+pub use crate::saga::events::take::TakeEvents;
 pub use crate::saga::put::PutSaga;
 pub use crate::saga::retry::RetryStep;
 pub use crate::saga::review_stalled::ReviewSagas;
@@ -61,10 +63,14 @@ pub use crate::singleton::renew::RenewSingleton;
 pub use crate::time::overdue::FireTimers;
 pub use crate::time::tick::Tick;
 pub use crate::topic::TopicRef;
+pub use crate::topic::advance::AdvanceTopics;
 pub use crate::topic::create::CreateTopic;
 pub use crate::topic::delete::DeleteTopic;
 pub use crate::topic::filter::{EventFilter, TagCondition};
+pub use crate::topic::log::EventPosition;
 pub use crate::topic::publish::Publish;
+pub use crate::topic::replay::{CancelReplay, StartReplay};
+pub use crate::topic::retention::Retention;
 pub use crate::topic::subscription::{OnFull, Subscribe, Unsubscribe};
 
 /// A command.
@@ -136,6 +142,15 @@ pub enum Command {
     /// Ends a subscription.
     #[prost(message, tag = "43")]
     Unsubscribe(Unsubscribe),
+    /// Copies kept events to a subscription once more.
+    #[prost(message, tag = "44")]
+    StartReplay(StartReplay),
+    /// Cancels a replay.
+    #[prost(message, tag = "45")]
+    CancelReplay(CancelReplay),
+    /// Moves cursors, and removes the events that topics need not keep. The leader proposes it.
+    #[prost(message, tag = "46")]
+    AdvanceTopics(AdvanceTopics),
     /// Stores a saga's definition.
     #[prost(message, tag = "60")]
     PutSaga(PutSaga),
@@ -145,6 +160,9 @@ pub enum Command {
     /// Puts sagas that stand still on the list of those that need a person. The leader proposes it.
     #[prost(message, tag = "62")]
     ReviewSagas(ReviewSagas),
+    /// Makes the calls that the messages in queues of events stand for. The leader proposes it.
+    #[prost(message, tag = "63")]
+    TakeEvents(TakeEvents),
     /// Starts a redrive of dead letters.
     #[prost(message, tag = "70")]
     StartRedrive(StartRedrive),
@@ -194,6 +212,15 @@ impl Command {
     /// what it does not know, and its state would differ.
     pub fn format(&self) -> u32 {
         match self {
+            Command::Commit(commit) if commit.needs_orders_format() => ORDERS_FORMAT,
+            Command::PutSaga(PutSaga { definition: Some(definition), .. }) if definition.needs_orders_format() => {
+                ORDERS_FORMAT
+            }
+            Command::PutSchedule(PutSchedule {
+                settings: Some(ScheduleSettings { target: Some(ScheduleTarget::Saga(saga)), .. }),
+                ..
+            }) if saga.start.needs_orders_format() => ORDERS_FORMAT,
+            Command::TakeEvents(_) => ORDERS_FORMAT,
             Command::Commit(commit) if commit.says_how_long() => OUTAGE_FORMAT,
             Command::Commit(commit) if commit.enqueue.iter().any(|part| part.reserve_position) => RETURN_FORMAT,
             Command::Commit(_) | Command::Receive(_) if !self.fences().is_empty() => PROTECT_FORMAT,
@@ -208,6 +235,11 @@ impl Command {
             }
             Command::PutDependency(_) | Command::DeleteDependency(_) | Command::SetBreaker(_) => PROTECT_FORMAT,
             Command::Commit(commit) if !(commit.publish.is_empty() && commit.saga.is_empty()) => SAGA_FORMAT,
+            Command::CreateTopic(CreateTopic { retention: Some(_), .. })
+            | Command::Subscribe(Subscribe { from: Some(_), .. })
+            | Command::StartReplay(_)
+            | Command::CancelReplay(_)
+            | Command::AdvanceTopics(_) => AdvanceTopics::FORMAT,
             Command::UseFormat(command) => command.format,
             Command::RecordChange(_) => AUDIT_FORMAT,
             Command::AddRaftGroup(_) => GROUPS_FORMAT,

@@ -12,7 +12,7 @@ use crate::time::{Stamp, Timestamp};
 
 /// The formats of entries that this version knows. An entry has the lowest format that has its stamp and all of its requests
 /// ([`Request::format`]), so that older versions can read as many entries as possible.
-pub const ENTRY_FORMATS: RangeInclusive<u32> = QUEUE_FORMAT..=OUTAGE_FORMAT;
+pub const ENTRY_FORMATS: RangeInclusive<u32> = QUEUE_FORMAT..=ORDERS_FORMAT;
 /// The format of entries about queues and sessions.
 pub(crate) const QUEUE_FORMAT: u32 = 1;
 /// The format of entries about topics, schedules and sagas.
@@ -35,6 +35,9 @@ pub(crate) const OUTAGE_FORMAT: u32 = 9;
 /// The format from which on messages come back as they were: a dead letter keeps its policy, an enqueue can reserve a position in
 /// its group, and queues can be frozen.
 pub(crate) const RETURN_FORMAT: u32 = 9;
+/// The format of sagas with conditions, items and events, and of topics with retention. From it on, steps in doubt are undone at
+/// once: see [`Header::knows_orders`](crate::records::Header::knows_orders).
+pub(crate) const ORDERS_FORMAT: u32 = 10;
 
 /// A log entry: a batch of requests that is synced to disk once.
 #[derive(Clone, PartialEq, prost::Message)]
@@ -60,7 +63,7 @@ pub enum EntryError {
     #[error("expected a log entry, but it does not decode: {0}")]
     Decode(String),
     /// They have a newer format.
-    #[error("expected a log entry of format 1 to {OUTAGE_FORMAT}, but it has format {0}; upgrade this node")]
+    #[error("expected a log entry of format 1 to {ORDERS_FORMAT}, but it has format {0}; upgrade this node")]
     Format(u32),
     /// They hold a command of a newer version.
     #[error("expected a log entry of commands that this version knows, but request {0} has none; upgrade this node")]
@@ -119,7 +122,7 @@ pub struct Request {
     /// The command; `None`: a command of a newer version.
     #[prost(
         oneof = "Command",
-        tags = "10, 11, 12, 13, 14, 20, 21, 22, 23, 24, 30, 31, 32, 33, 34, 35, 36, 37, 40, 41, 42, 43, 50, 51, 52, 53, 54, 60, 61, 62, 70, 71, 75, 76, 77, 80, 81, 82, 90"
+        tags = "10, 11, 12, 13, 14, 20, 21, 22, 23, 24, 30, 31, 32, 33, 34, 35, 36, 37, 40, 41, 42, 43, 44, 45, 46, 50, 51, 52, 53, 54, 60, 61, 62, 63, 70, 71, 75, 76, 77, 80, 81, 82, 90"
     )]
     pub command: Option<Command>,
 }

@@ -2,6 +2,7 @@
 //! with `apply`.
 
 mod audit;
+mod bindings;
 mod bodies;
 mod causes;
 mod conservation;
@@ -17,6 +18,7 @@ mod schedules;
 mod sessions;
 mod singletons;
 mod timers;
+mod topic_logs;
 mod topics;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -57,7 +59,9 @@ fn check(image: Image) -> Result<(), String> {
     groups::check(&image)?;
     dedup::check(&image)?;
     topics::check(&image)?;
+    topic_logs::check(&image)?;
     sagas::check(&image)?;
+    bindings::check(&image)?;
     schedules::check(&image)?;
     singletons::check(&image)?;
     dependencies::check(&image)?;
@@ -125,7 +129,9 @@ struct Image {
     event_ids: BTreeMap<(u64, String), EventIdRecord>,
     /// How many copies refer to the content of each event.
     content_users: BTreeMap<u64, u64>,
+    logs: topic_logs::Logs,
     sagas: sagas::Sagas,
+    bindings: bindings::Bindings,
     /// Schedules, by their keys without the first byte.
     schedules: BTreeMap<Bytes, ScheduleRecord>,
     /// Due times, with the same keys.
@@ -162,9 +168,10 @@ impl Image {
         let mut image = Self::default();
         for (key, value) in view.iter() {
             let tag = key.first().copied().unwrap_or(0);
+            image.bindings.read(key, value)?;
             match tag {
                 b'g' => image.header = read(key, value)?,
-                b'k' => {}
+                b'k' | b'5' => {}
                 b'n' => {
                     image.names.insert(key.clone(), number(value, 0)?);
                 }
@@ -270,7 +277,10 @@ impl Image {
                     let users: ContentUsersRecord = read(key, value)?;
                     image.content_users.insert(number(key, 0)?, users.count);
                 }
-                b'A' | b'V' | b'G' | b'J' | b'E' | b'L' | b'R' | b'K' | b'Y' => image.sagas.read(key, value)?,
+                b'A' | b'V' | b'G' | b'J' | b'E' | b'L' | b'R' | b'K' | b'Y' | b'F' | b'H' => {
+                    image.sagas.read(key, value)?
+                }
+                b'1'..=b'4' => image.logs.read(key, value)?,
                 b'N' => {
                     let (queue, code) =
                         key.get(1..).and_then(|key| key.split_first_chunk::<8>()).ok_or("a short key")?;

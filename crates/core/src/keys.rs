@@ -29,7 +29,8 @@ pub(crate) use crate::saga::clock::{limit_key as saga_limit, limits_until as sag
 pub(crate) use crate::saga::definitions::{definition_key as saga_definition, version_key as saga_version};
 pub(crate) use crate::saga::instance::{id_key as saga_id, output_key as saga_output, saga_key as saga};
 pub(crate) use crate::saga::list::{
-    phase_key as saga_phase, review_key as saga_review, search_key as saga_search, search_prefix as saga_search_prefix,
+    failing_key as saga_failing, phase_key as saga_phase, review_key as saga_review, search_key as saga_search,
+    search_prefix as saga_search_prefix,
 };
 pub(crate) use crate::schedule::record::schedule_key as schedule;
 pub(crate) use crate::session::outcomes::outcomes_key as outcomes;
@@ -118,6 +119,14 @@ pub(crate) enum Tag {
     EventId = b'D',
     /// Body's id: [`ContentUsersRecord`](crate::records::ContentUsersRecord).
     ContentUsers = b'B',
+    /// Log: [`LogRecord`](crate::topic::log::LogRecord). Or log, queue: [`CursorRecord`](crate::topic::cursor::CursorRecord).
+    TopicLog = b'1',
+    /// Log, sequence number: [`EventRecord`](crate::topic::log::EventRecord).
+    KeptEvent = b'2',
+    /// Log, aggregate's length (2 bytes), aggregate, sequence number: a kept event of that aggregate.
+    EventOfAggregate = b'3',
+    /// Due time, number: a [`Job`](crate::topic::advance::Job) of a topic.
+    TopicJob = b'4',
     /// Namespace's length (2 bytes), namespace, name: [`DefinitionRecord`](crate::records::DefinitionRecord) of a saga.
     SagaDefinition = b'A',
     /// Definition, version: a [`SagaDefinition`](crate::command::SagaDefinition).
@@ -132,12 +141,18 @@ pub(crate) enum Tag {
     SagaPhase = b'L',
     /// The same for those that need a person.
     SagaReview = b'R',
+    /// The same for those with a step or an undo that keeps failing.
+    SagaFailing = b'F',
+    /// Saga, kind, number: a [`Part`](crate::saga::parts::Part) of a saga.
+    SagaPart = b'H',
     /// Namespace's length, namespace, search key's length, search key, saga: a saga under one of its search keys.
     SagaSearchKey = b'K',
     /// Due time, saga, step: the time limit of a step, on the lease clock.
     SagaLimit = b'Y',
     /// As [`Tag::Timer`]: a timer of a saga. So no number of sagas that are due at one time delays the messages of others.
     SagaTimer = b'Z',
+    /// Namespace's length (2 bytes), namespace, queue's name: [`BindingRecord`](crate::saga::events::binding::BindingRecord).
+    EventQueue = b'5',
     /// Namespace's length, namespace, name: [`ScheduleRecord`](crate::records::ScheduleRecord).
     Schedule = b'C',
     /// Due time, namespace's length, namespace, name: a schedule that the leader must look at then.

@@ -76,7 +76,7 @@ pub use names::{
 pub use query::answer::query as answer;
 pub use query::{Answer, Query};
 pub use reply::{Answered, BreakerChange, Effect, Fault, Outcome, Rejection, Reply};
-pub use saga::events::binding::event_queues;
+pub use saga::events::binding::{event_queues, feeds_saga};
 pub use schedule::due::next_schedule;
 pub use schedule::target::{PLANNED_AT_HEADER, SCHEDULE_HEADER};
 pub use session::share_of;
@@ -87,6 +87,7 @@ pub use state::writes::{self, Write, WriteSet};
 pub use time::overdue::{DueTimers, TimerOwner, due_timers};
 pub use time::tick::TimerKind;
 pub use time::{LeaseTime, Stamp, Timestamp};
+pub use topic::advance::next_topic_job;
 
 /// The position of an entry in the log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]

@@ -132,6 +132,24 @@ pub const FILTER_BYTES: usize = 1 << 10;
 pub const SHED_FOR_COPY: u64 = 4;
 /// Event ids that a topic remembers: each costs two small records.
 pub const EVENT_IDS: u64 = 10_000_000;
+/// The longest time for which a topic keeps an event: ten years.
+pub const RETENTION_MAX_MS: u64 = 3_660 * DAY_MS;
+/// What a kept event counts beside its size: about what its records take. So empty events fill a retention, too.
+pub const KEPT_EVENT_BYTES: u64 = 128;
+/// The highest rate of a replay, in copies a second.
+pub const REPLAY_RATE_MAX: u32 = 100_000;
+/// The shortest pause of a replay that has used up its rate: otherwise each copy would be an entry of its own.
+pub const REPLAY_GATHER_MS: u64 = 50;
+/// The pause of a cursor that waits, and between two trims of a topic that is at a limit of its retention.
+pub const TOPIC_PAUSE_MS: u64 = 1_000;
+/// Kept events that one part of a dry run looks at.
+pub const COUNT_EVENTS: usize = 10_000;
+/// Bytes of kept events that one tick, or one part of a dry run, reads to compare them with filters.
+pub const TICK_EVENT_BYTES: u64 = 4 << 20;
+/// Cursors and retentions that one tick looks at.
+pub const TICK_TOPIC_JOBS: usize = 100;
+/// What they may write together. The requests of clients wait for one such tick.
+pub(crate) const TICK_TOPICS_SHARE: TickShare = TickShare { keys: 3_000, bytes: 1 << 20 };
 /// Steps of a saga: a set of them fits into 32 bits.
 pub const SAGA_STEPS: usize = 32;
 /// Bytes of a saga's definition: each step of a saga reads it.
@@ -171,6 +189,16 @@ pub const SAGA_LAST_LEASE_MS: u64 = 60_000;
 pub const SAGA_SEARCH_KEYS: usize = 3;
 /// Events that a saga remembers: its record holds them.
 pub const SAGA_EVENTS: usize = 64;
+/// Steps of a definition that run for each item. All their open items are ended in one entry.
+pub const SAGA_LISTS: usize = 4;
+/// Items of a list: the saga's record has a bit for each.
+pub const SAGA_ITEMS: usize = 1_000;
+/// Items of a list that are open at one time, so that a cancel fits into half an entry.
+pub const SAGA_OPEN_ITEMS: usize = 32;
+/// Failed attempts after which a step or an undo counts as failing. With the default backoff, that takes about half a minute.
+pub const SAGA_FAILING_ATTEMPTS: u64 = 5;
+/// Open steps that a list shows of each saga.
+pub const SAGA_CURRENT_STEPS: usize = 4;
 
 /// Schedules at one time: all of them may be due in the same second, at midnight.
 pub const SCHEDULES: u64 = 10_000;
@@ -261,6 +289,10 @@ pub(crate) const TICK_TIMERS_SHARE: TickShare = TickShare { keys: 2_000, bytes: 
 /// The same for each of the two kinds of timers of sagas. One of them may write thousands of keys: it publishes events with many
 /// copies. So it comes after all others.
 pub(crate) const TICK_SAGAS_SHARE: TickShare = TickShare { keys: 1_000, bytes: 1 << 20 };
+/// What one `TakeEvents` may write before it stops. It leaves half an entry for the last change of a saga.
+pub(crate) const TAKE_EVENTS_SHARE: TickShare = TickShare { keys: 2_000, bytes: 1 << 20 };
+/// Bytes of the events that it may read.
+pub(crate) const TAKE_EVENTS_READ_BYTES: u64 = 4 << 20;
 
 /// How many keys and bytes one kind of work may write before the next kind has its turn.
 #[derive(Debug, Clone, Copy)]
@@ -274,6 +306,8 @@ pub const EXPIRE_LEASES: usize = 1_000;
 pub const ENTRY_KEYS: usize = 10_000;
 /// Bytes that one entry may write.
 pub const ENTRY_BYTES: usize = 8 << 20;
+/// Bytes of JSON that one entry may scan for the conditions and lists of sagas.
+pub const ENTRY_SCANNED_BYTES: usize = 8 << 20;
 /// Requests of one entry.
 pub const ENTRY_REQUESTS: usize = 256;
 /// Bytes at which the proposer closes an entry; one larger request may still be an entry of its own.

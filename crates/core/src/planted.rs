@@ -61,6 +61,10 @@ bugs! {
     PivotCancelled "pivot-cancelled" "a saga can be cancelled while a worker has its pivot",
     PurgeUnheard "purge-unheard" "a saga does not hear that the message of a step was purged",
     AckMovesLater "ack-moves-later" "an ack ends the step, but sends nothing: the next event of the saga does",
+    SkippedUndone "skipped-undone" "a step that was skipped is undone",
+    ConditionErrorSkips "condition-error-skips" "an error in a condition skips the step",
+    ItemNotUndone "item-not-undone" "the last item of a list is not undone",
+    DoubtNotUndone "doubt-not-undone" "an optional step that ended without an answer is not undone while the saga runs",
     // In `core`, in bounds, dead letters and singletons: see `OF_SCRIPTS`.
     OneOverBound "one-over-bound" "a full queue takes one more message, or one more byte",
     RedriveTwice "redrive-twice" "a redrive also takes messages that came after its start",
@@ -69,6 +73,12 @@ bugs! {
     // In `core`, in dependencies: see `OF_DEPENDENCIES`.
     SlotsLeak "slots-leak" "a deleted queue keeps its slots of a dependency",
     OldLeaseCloses "old-lease-closes" "the ack of a lease from before the outage closes a breaker",
+    // In `core`, in topics with a retention: see `OF_RETENTION`.
+    LiveTooEarly "live-too-early" "a subscription goes live without the events that were published while it caught up",
+    MissedUncounted "missed-uncounted" "a cursor passes over removed events without counting them",
+    // In `core`, in the events of sagas: see `OF_EVENTS`.
+    EarlySignalLost "early-signal-lost" "a signal that comes before its saga's start is acked",
+    HistoryStartsSaga "history-starts-saga" "a replayed event starts a saga",
     // In `node`, between Raft and its log.
     VoteNotSynced "vote-not-synced" "a vote is answered before it is durable",
     AnswerBeforeSync "answer-before-sync" "entries count as appended before they are durable",
@@ -94,10 +104,18 @@ impl Bug {
         Bug::PivotCancelled,
         Bug::PurgeUnheard,
         Bug::AckMovesLater,
+        Bug::SkippedUndone,
+        Bug::ConditionErrorSkips,
+        Bug::ItemNotUndone,
+        Bug::DoubtNotUndone,
     ];
 
     /// The bugs of bounds, dead letters and singletons. A golden script catches each: see `tests/golden.rs`.
     pub const OF_SCRIPTS: &'static [Bug] = &[Bug::OneOverBound, Bug::RedriveTwice, Bug::CauseKept, Bug::AcceptOldEpoch];
+    /// The bugs of topics with a retention. The random stories in `tests/retention` catch these.
+    pub const OF_RETENTION: &'static [Bug] = &[Bug::LiveTooEarly, Bug::MissedUncounted];
+    /// The bugs of the events of sagas. The tests in `tests/saga_events` catch these.
+    pub const OF_EVENTS: &'static [Bug] = &[Bug::EarlySignalLost, Bug::HistoryStartsSaga];
     /// The bugs of dependencies. Their histories catch these, in `tests/partners`.
     pub const OF_DEPENDENCIES: &'static [Bug] = &[Bug::SlotsLeak, Bug::OldLeaseCloses];
 }

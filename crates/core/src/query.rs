@@ -20,7 +20,7 @@ pub use crate::audit::list::{AuditFilter, AuditPage};
 pub use crate::audit::record::AuditRecord;
 use crate::command::{
     AddRaftGroup, Command, DependencyRef, Fence, Pause, QueueRef, QueueSettings, ScheduleRef, SingletonRef,
-    StartRedrive, TopicRef,
+    StartRedrive, StartReplay, TopicRef,
 };
 use crate::ids::{MessageId, QueueId};
 pub use crate::queue::cause::{CauseInfo, EXPIRED, LEASE_EXPIRED, NO_CODE, OTHER};
@@ -32,13 +32,16 @@ use crate::records::Header;
 use crate::rejection::Rejection;
 use crate::reply::{First, Received};
 pub use crate::saga::info::{
-    SagaDefinitionInfo, SagaDelivery, SagaEvent, SagaEventKind, SagaFilter, SagaInfo, SagaMessage, SagaOutput,
-    SagaPage, SagaPhase, SagaStepAttempts, SagaStepInfo, SagaStepLease, SagaStepState, StallReason, StalledSaga,
-    StalledSagas,
+    SagaDefinitionInfo, SagaDelivery, SagaEvent, SagaEventKind, SagaFilter, SagaInfo, SagaItem, SagaItemPage,
+    SagaItems, SagaMessage, SagaOutput, SagaPage, SagaPastAttempts, SagaPhase, SagaStepAttempts, SagaStepInfo,
+    SagaStepLease, SagaStepPreview, SagaStepRuns, SagaStepState, StallReason, StalledSaga, StalledSagas,
 };
 use crate::saga::{SagaKey, SagaName};
 use crate::time::{LeaseTime, Stamp, Timestamp, clock};
-pub use crate::topic::info::{SubscriptionInfo, TopicInfo, TopicStats};
+pub use crate::topic::cursor::CursorState;
+pub use crate::topic::info::{CursorInfo, KeptEvents, SubscriptionInfo, TopicInfo, TopicStats};
+pub use crate::topic::read::{EventPage, EventRange, KeptEvent};
+pub use crate::topic::replay::ReplayCount;
 
 pub use crate::dependency::info::{BreakerInfo, BreakerState, DependencyInfo};
 pub use crate::schedule::info::{RunInfo, ScheduleInfo};
@@ -159,6 +162,15 @@ pub enum Query {
     },
     /// One topic with its subscriptions.
     Topic(TopicRef),
+    /// Events that a topic keeps.
+    Events {
+        /// Which ones.
+        range: Box<EventRange>,
+        /// The most events, 1 to [`crate::limits::PAGE`].
+        limit: usize,
+    },
+    /// What a replay would do with the first part of its range. Nothing changes.
+    CountReplay(Box<StartReplay>),
     /// The topics of a namespace, by name.
     Topics {
         /// The namespace.
@@ -221,6 +233,19 @@ pub enum Query {
         /// The saga.
         saga: SagaKey,
         /// Whether its input and the outputs of its steps are shown too.
+        with_payloads: bool,
+    },
+    /// The items of a saga's step, with their inner steps.
+    SagaItems {
+        /// The saga.
+        saga: SagaKey,
+        /// The step with `each`.
+        step: String,
+        /// The index of the first item.
+        from: u32,
+        /// The most items, 1 to [`crate::limits::PAGE`].
+        limit: usize,
+        /// Whether the outputs of their steps are shown too.
         with_payloads: bool,
     },
     /// Sagas, without their steps and events: by definition and phase, those that have been in it for the longest time first.
@@ -344,6 +369,10 @@ pub enum Answer {
     Topic(Option<(TopicInfo, Vec<SubscriptionInfo>)>),
     /// To `Topics`.
     Topics(Vec<TopicInfo>),
+    /// To `Events`; or why they cannot be read.
+    Events(Result<EventPage, Rejection>),
+    /// To `CountReplay`; or why that replay would be refused.
+    ReplayCount(Result<ReplayCount, Rejection>),
     /// To `Schedule`, `Schedules` and `DueSchedules`.
     Schedules(Vec<ScheduleInfo>),
     /// To `Dependency` and `Dependencies`.
@@ -364,6 +393,8 @@ pub enum Answer {
     Rejections(Vec<Option<Rejection>>),
     /// To `Saga`.
     Saga(Option<Box<SagaInfo>>),
+    /// To `SagaItems`; `None`: there is no such saga, or it has no such step with `each`.
+    SagaItems(Option<SagaItemPage>),
     /// To `Sagas`.
     Sagas(SagaPage),
     /// To `StalledSagas`.
@@ -482,6 +513,8 @@ pub struct QueueInfo {
     pub closed: bool,
     /// What may hold back its ready messages, and how much each allows now.
     pub limits: Vec<DeliveryLimit>,
+    /// The definition of a saga that names it in `events`; empty: none. Then the cluster is its only worker.
+    pub feeds_saga: String,
     /// Its counters.
     pub stats: Stats,
 }

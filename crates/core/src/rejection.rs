@@ -230,6 +230,12 @@ pub struct SagaStepRef {
     /// The step's name; empty: it is about the whole saga.
     #[prost(string, tag = "2")]
     pub step: String,
+    /// The saga's [phase](crate::query::SagaPhase), if the call came too late; 0: it is not told.
+    #[prost(int32, tag = "3")]
+    pub phase: i32,
+    /// Its status then.
+    #[prost(string, tag = "4")]
+    pub status: String,
 }
 
 /// Sagas of a definition that are not finished.

@@ -24,6 +24,7 @@ pub use crate::rejection::{
 pub use crate::saga::cancel::SagaCancelled;
 pub use crate::saga::change::{SagaOutcome, SagaResult};
 pub use crate::saga::complete::StepCompleted;
+pub use crate::saga::events::take::EventsTaken;
 pub use crate::saga::put::SagaStored;
 pub use crate::saga::review_stalled::SagasReviewed;
 pub use crate::saga::start::SagaStarted;
@@ -36,6 +37,7 @@ pub use crate::time::tick::Ticked;
 pub use crate::topic::create::TopicCreated;
 pub use crate::topic::delete::TopicDeleted;
 pub use crate::topic::publish::{PublishOutcome, PublishResult, Published};
+pub use crate::topic::replay::ReplayChanged;
 pub use crate::topic::subscription::Subscribed;
 
 /// The reply to a request.
@@ -56,7 +58,7 @@ pub struct Reply {
     /// The answer.
     #[prost(
         oneof = "Answered",
-        tags = "10, 11, 12, 13, 20, 21, 22, 23, 30, 32, 33, 36, 40, 41, 42, 43, 50, 51, 52, 53, 54, 60, 61, 62, 70, 71, 75, 76, 77, 80, 82, 90"
+        tags = "10, 11, 12, 13, 20, 21, 22, 23, 30, 32, 33, 36, 40, 41, 42, 43, 44, 50, 51, 52, 53, 54, 60, 61, 62, 63, 70, 71, 75, 76, 77, 80, 82, 90"
     )]
     pub answered: Option<Answered>,
 }
@@ -73,7 +75,7 @@ pub enum Answered {
     /// To `Expire`.
     #[prost(message, tag = "12")]
     Expired(Expired),
-    /// To `Tick`.
+    /// To `Tick`, `FireTimers` and `AdvanceTopics`.
     #[prost(message, tag = "13")]
     Ticked(Ticked),
     /// To `InitCluster`.
@@ -112,6 +114,9 @@ pub enum Answered {
     /// To `Unsubscribe`.
     #[prost(message, tag = "43")]
     Unsubscribed(Empty),
+    /// To `StartReplay` and `CancelReplay`.
+    #[prost(message, tag = "44")]
+    ReplayChanged(ReplayChanged),
     /// To `PutSaga`.
     #[prost(message, tag = "60")]
     SagaStored(SagaStored),
@@ -121,6 +126,9 @@ pub enum Answered {
     /// To `ReviewSagas`.
     #[prost(message, tag = "62")]
     SagasReviewed(SagasReviewed),
+    /// To `TakeEvents`.
+    #[prost(message, tag = "63")]
+    EventsTaken(EventsTaken),
     /// To `StartRedrive`.
     #[prost(message, tag = "70")]
     RedriveStarted(RedriveChanged),

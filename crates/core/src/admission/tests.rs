@@ -185,6 +185,7 @@ fn queue(max_depth: u64, max_bytes: u64, ready: u64, bytes: u64) -> QueueInfo {
         paused: None,
         closed: false,
         limits: Vec::new(),
+        feeds_saga: String::new(),
         stats: Stats { ready, bytes, ..Stats::default() },
     }
 }

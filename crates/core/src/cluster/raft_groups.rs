@@ -73,6 +73,8 @@ impl Command {
             Command::DeleteTopic(command) => group_of!(command.topic),
             Command::Subscribe(command) => group_of!(command.topic),
             Command::Unsubscribe(command) => group_of!(command.topic),
+            Command::StartReplay(command) => group_of!(command.topic),
+            Command::CancelReplay(command) => group_of!(command.topic),
             Command::DeleteSaga(command) => group_of!(command.saga),
             Command::PutSchedule(command) => group_of!(command.schedule),
             Command::DeleteSchedule(command) => group_of!(command.schedule),
@@ -87,12 +89,14 @@ impl Command {
             Command::Expire(_)
             | Command::Tick(_)
             | Command::FireTimers(_)
+            | Command::AdvanceTopics(_)
             | Command::InitCluster(_)
             | Command::UseFormat(_)
             | Command::AddRaftGroup(_)
             | Command::OpenSession(_)
             | Command::CloseSession(_)
             | Command::ReviewSagas(_)
+            | Command::TakeEvents(_)
             | Command::FireSchedules(_)
             | Command::RecordChange(_) => None,
         })
@@ -149,10 +153,12 @@ impl Query {
             | Query::FirstMessage { queue, .. }
             | Query::Limits { queue, .. } => &queue.namespace,
             Query::Topic(topic) => &topic.namespace,
+            Query::Events { range, .. } => &range.topic.namespace,
+            Query::CountReplay(replay) => return Ok(group_of!(replay.topic)),
             Query::Schedule(schedule) => &schedule.namespace,
             Query::Dependency(dependency) => &dependency.namespace,
             Query::Singleton(singleton) => &singleton.namespace,
-            Query::Saga { saga, .. } => &saga.namespace,
+            Query::Saga { saga, .. } | Query::SagaItems { saga, .. } => &saga.namespace,
             Query::SagaDefinition { saga, .. } => &saga.namespace,
             Query::Sagas { filter, .. } => &filter.namespace,
             Query::AuditRecords { filter, .. } if !filter.namespace.is_empty() => &filter.namespace,

@@ -42,7 +42,7 @@ pub(crate) fn lease_ended(txn: &mut Txn<'_>, leased: &LeasedMessage, end: LeaseE
                     Said::Nothing
                 }
             }
-            LeaseEnd::Settled(Verdict::Retry(_) | Verdict::Reject(_)) => Said::Answers,
+            LeaseEnd::Settled(Verdict::Retry(_) | Verdict::Reject(_) | Verdict::NoEffect(_)) => Said::Answers,
             LeaseEnd::Settled(Verdict::Release(_)) => Said::Nothing,
             LeaseEnd::Settled(Verdict::Extend(_)) => return Ok(breakers),
         };

@@ -34,6 +34,13 @@ pub(super) fn check(image: &Image) -> Result<(), String> {
             return Err(format!("the content of message {at:?} should be {shared:?}, but it is another, or gone"));
         }
     }
+    for (at, event) in &image.logs.events {
+        *copies.entry(event.shared.id).or_default() += 1;
+        used.insert(event.shared.id);
+        if !image.bodies.contains_key(&event.shared.id) {
+            return Err(format!("the content of the kept event {at:?} is gone"));
+        }
+    }
     if copies != image.content_users {
         return Err(format!(
             "the contents of events have the copies {copies:?}, but {:?} counted",

@@ -7,12 +7,16 @@ use bytes::Bytes;
 
 use super::{Image, number, read};
 use crate::keys;
+use crate::limits;
 use crate::query::SagaPhase;
 use crate::records::SagaRecord;
-use crate::saga::definition::SagaDefinition;
+use crate::saga::at::Item;
+use crate::saga::definition::{SagaDefinition, StepKind};
 use crate::saga::definitions::DefinitionRecord;
 use crate::saga::graph::Graph;
 use crate::saga::instance::OpenStep;
+use crate::saga::marks::ItemRecord;
+use crate::saga::parts::Part;
 use crate::saga::rule::{self, Next};
 use crate::saga::steps::Steps;
 use crate::time::timer::Timer;
@@ -26,6 +30,7 @@ pub(super) struct Sagas {
     /// The keys of ids, outputs, lists and search keys.
     rows: BTreeSet<Bytes>,
     limits: BTreeSet<Bytes>,
+    parts: BTreeMap<Bytes, Bytes>,
 }
 
 impl Sagas {
@@ -34,6 +39,7 @@ impl Sagas {
             Some(b'A') => drop(self.definitions.insert(key.clone(), read(key, value)?)),
             Some(b'V') => drop(self.versions.insert((number(key, 1)?, number(key, 0)?), read(key, value)?)),
             Some(b'G') => drop(self.records.insert(number(key, 0)?, read(key, value)?)),
+            Some(b'H') => drop(self.parts.insert(key.clone(), value.clone())),
             Some(b'Y') => drop(self.limits.insert(key.clone())),
             Some(_) | None => drop(self.rows.insert(key.clone())),
         }
@@ -47,7 +53,9 @@ pub(super) fn check(image: &Image) -> Result<(), String> {
     for (id, saga) in &sagas.records {
         rows.extend(expected_rows(*id, saga));
         if let Some(definition) = sagas.versions.get(&(saga.definition, saga.version.into())) {
-            check_position(*id, saga, &Graph::of(definition))?;
+            let graph = Graph::of(definition);
+            check_position(*id, saga, &graph)?;
+            check_items(sagas, *id, saga, &graph)?;
             check_timers(image, *id, saga)?;
             for open in &saga.open {
                 check_open(image, *id, saga, definition, open)?;
@@ -60,6 +68,7 @@ pub(super) fn check(image: &Image) -> Result<(), String> {
         let found = if rows.contains(row) { "is missing" } else { "belongs to no saga" };
         return Err(format!("the row {row:?} {found}"));
     }
+    check_parts(sagas)?;
     check_messages(image)?;
     check_counters(image)
 }
@@ -69,7 +78,10 @@ fn expected_rows(id: u64, saga: &SagaRecord) -> Vec<Bytes> {
         keys::saga_id(&saga.key, saga.definition),
         keys::saga_phase(saga.definition, saga.phase, saga.phase_since_ms, id),
     ];
-    if !saga.position().stuck.is_empty() {
+    if saga.is_failing() {
+        rows.push(keys::saga_failing(saga.definition, saga.phase, saga.phase_since_ms, id));
+    }
+    if saga.is_stuck() {
         rows.push(keys::saga_review(saga.definition, saga.phase, saga.phase_since_ms, id));
     }
     rows.extend(saga.search_keys.iter().map(|key| keys::saga_search(&saga.key.namespace, key, id)));
@@ -100,6 +112,40 @@ fn check_position(id: u64, saga: &SagaRecord, graph: &Graph) -> Result<(), Strin
     Ok(())
 }
 
+/// An item has a place while something of it is open or deferred, and else a bit while it needs an undo.
+fn check_items(sagas: &Sagas, id: u64, saga: &SagaRecord, graph: &Graph) -> Result<(), String> {
+    for each in &saga.eaches {
+        let chain = graph.chain(each.step).ok_or_else(|| format!("saga {id} has a list without steps: {each:?}"))?;
+        if each.open.len() > limits::SAGA_OPEN_ITEMS || each.done > each.begun || each.begun > each.count {
+            return Err(format!("saga {id} has too many items: {each:?}"));
+        }
+        let is_given_up = saga.marks().given_up.has(each.step);
+        for item in (0..each.begun).map(|index| Item { each: each.step, index }) {
+            let key = Bytes::from(Part::Item(item).key(id));
+            let record: Option<ItemRecord> = sagas.parts.get(&key).map(|value| read(&key, value)).transpose()?;
+            let at =
+                record.unwrap_or_default().marks().position(saga.open.iter().filter(|open| open.item == Some(item)));
+            let is_busy = !(at.live | at.stuck).is_empty();
+            let needs_undo = !is_busy && !is_given_up && !rule::needs_undo(chain, &at).is_empty();
+            if (each.open.contains(&item.index), each.awaits_undo(item.index)) != (is_busy, needs_undo) {
+                return Err(format!("saga {id}: {item:?} is at {at:?}, but its list is {each:?}"));
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Each saga has as many rows as it counts, and no row is without its saga.
+fn check_parts(sagas: &Sagas) -> Result<(), String> {
+    let mut found: BTreeMap<u64, u32> = BTreeMap::new();
+    for key in sagas.parts.keys() {
+        *found.entry(keys::first_number(key).unwrap_or_default()).or_default() += 1;
+    }
+    let counted = sagas.records.iter().filter(|(_, saga)| saga.parts > 0).map(|(id, saga)| (*id, saga.parts));
+    let counted: BTreeMap<u64, u32> = counted.collect();
+    if counted == found { Ok(()) } else { Err(format!("rows by saga: {counted:?} counted, found {found:?}")) }
+}
+
 /// A live step waits for a message, a signal or a time; a stuck one for a person.
 fn check_open(
     image: &Image,
@@ -110,7 +156,7 @@ fn check_open(
 ) -> Result<(), String> {
     let wrong = |what: &str| Err(format!("saga {id}: {what}: {open:?}"));
     let step = definition.step(open.step).ok_or_else(|| format!("saga {id} has no step {}", open.step))?;
-    let sends = !saga.key.shadow && (open.undo || !step.queue.is_empty());
+    let sends = !saga.key.shadow && (open.undo || step.kind() == StepKind::Queue);
     match &open.message {
         _ if open.stuck => return if open.message.is_some() { wrong("a stuck step has a message") } else { Ok(()) },
         None if sends => return wrong("a live step has no message"),
@@ -118,13 +164,13 @@ fn check_open(
         Some(place) => {
             let message = image.messages.get(&(place.queue, place.sequence)).map(|(_, message)| message);
             let of = message.and_then(|message| message.saga);
-            if of.is_none_or(|of| (of.saga, of.step, of.undo) != (id, open.step, open.undo)) {
+            if of.is_none_or(|of| (of.saga, of.at(), of.undo) != (id, open.at(), open.undo)) {
                 return wrong("the message of a live step is gone");
             }
         }
     }
     if open.until_lease_ms != 0 {
-        let key = Bytes::from(keys::saga_limit(open.until_lease_ms, id, open.step));
+        let key = Bytes::from(keys::saga_limit(open.until_lease_ms, id, open.at()));
         if !image.sagas.limits.contains(&key)
             || (key <= image.header.saga_limits_done && !image.header.has_passed_timers())
         {
@@ -154,7 +200,7 @@ fn check_timers(image: &Image, id: u64, saga: &SagaRecord) -> Result<(), String>
 fn check_messages(image: &Image) -> Result<(), String> {
     for (at, (_, message)) in image.live() {
         let Some(of) = &message.saga else { continue };
-        let open = image.sagas.records.get(&of.saga).and_then(|saga| saga.open(of.step));
+        let open = image.sagas.records.get(&of.saga).and_then(|saga| saga.open(of.at()));
         let place = open.and_then(|open| open.message).map(|place| (place.queue, place.sequence));
         if place != Some(*at) {
             return Err(format!("the message {at:?} belongs to a saga that waits for {place:?}: {of:?}"));
@@ -178,7 +224,11 @@ fn check_counters(image: &Image) -> Result<(), String> {
     for definition in sagas.definitions.values() {
         let of_this = || sagas.records.values().filter(|saga| saga.definition == definition.number);
         let unfinished = count(of_this().filter(|saga| saga.forget_ms == 0).count());
-        let stuck = count(of_this().filter(|saga| !saga.position().stuck.is_empty()).count());
+        let stuck = count(of_this().filter(|saga| saga.is_stuck()).count());
+        let failing = count(of_this().filter(|saga| saga.is_failing()).count());
+        if definition.failing != failing {
+            return Err(format!("{definition:?}, but {failing} are failing"));
+        }
         if (definition.unfinished, definition.stuck) != (unfinished, stuck) {
             return Err(format!("{definition:?}, but {unfinished} are unfinished and {stuck} stuck"));
         }

@@ -50,11 +50,9 @@ pub fn query(view: &dyn View, query: &Query) -> Result<Answer, Fault> {
         Query::Redrives { namespace, queue, after, limit } => {
             Answer::Redrives(redrive::info::list(txn, namespace, queue.as_deref(), after, *limit)?)
         }
-        Query::CountRedrive { task, from } => Answer::RedriveCount(match redrive::info::count(txn, task, *from) {
-            Ok(count) => Ok(count),
-            Err(Error::Rejected(rejection)) => Err(rejection),
-            Err(Error::Fault(fault)) => return Err(fault),
-        }),
+        Query::CountRedrive { task, from } => {
+            Answer::RedriveCount(or_rejection(redrive::info::count(txn, task, *from))?)
+        }
         Query::Get(id) => Answer::Message(get(txn, *id)?),
         Query::GetByDedupId { queue, dedup_id } => {
             let known = remembered(txn, queue, dedup_id)?;
@@ -77,6 +75,8 @@ pub fn query(view: &dyn View, query: &Query) -> Result<Answer, Fault> {
         Query::Namespace(name) => Answer::Namespaces(namespace::find(txn, name)?.into_iter().collect()),
         Query::Namespaces { after, limit } => Answer::Namespaces(namespace::list(txn, after, *limit)?),
         Query::Topic(name) => Answer::Topic(topic::info::find(txn, name)?),
+        Query::Events { range, limit } => Answer::Events(or_rejection(topic::read::page(txn, range, *limit))?),
+        Query::CountReplay(replay) => Answer::ReplayCount(or_rejection(topic::replay::count(txn, replay))?),
         Query::Topics { namespace, after, limit } => Answer::Topics(topic::info::list(txn, namespace, after, *limit)?),
         Query::Schedule(name) => Answer::Schedules(schedule::info::find(txn, name)?.into_iter().collect()),
         Query::Schedules { namespace, after, limit } => {
@@ -94,7 +94,11 @@ pub fn query(view: &dyn View, query: &Query) -> Result<Answer, Fault> {
         Query::Deliver(received) => Answer::Deliveries(deliver(txn, received)?),
         Query::Leases { after, limit } => Answer::Leases(leases(txn, *after, *limit)?),
         Query::Saga { saga, with_payloads } => Answer::Saga(show::saga(txn, saga, *with_payloads)?.map(Box::new)),
-        Query::Sagas { filter, after, limit } => Answer::Sagas(show::list(txn, filter, after, *limit)?),
+        Query::SagaItems { saga, step, from, limit, with_payloads } => {
+            let page = show::find(txn, saga)?.map(|saga| saga.show_items(txn, step, *from, *limit, *with_payloads));
+            Answer::SagaItems(page.transpose()?.flatten())
+        }
+        Query::Sagas { filter, after, limit } => Answer::Sagas(saga::listing::list(txn, filter, after, *limit)?),
         Query::StalledSagas { from, limit } => Answer::StalledSagas(stalled::find(txn, from, *limit)?),
         Query::SagaDefinition { saga, version } => {
             Answer::SagaDefinitions(show::definition(txn, saga, *version)?.into_iter().collect())
@@ -117,6 +121,15 @@ pub fn query(view: &dyn View, query: &Query) -> Result<Answer, Fault> {
             refusal(fence::check(txn, fences))?
         }
     })
+}
+
+/// A rejection is an answer, and a fault is not.
+fn or_rejection<T>(result: Result<T, Error>) -> Result<Result<T, Rejection>, Fault> {
+    match result {
+        Ok(found) => Ok(Ok(found)),
+        Err(Error::Rejected(rejection)) => Ok(Err(rejection)),
+        Err(Error::Fault(fault)) => Err(fault),
+    }
 }
 
 /// Whether something would be refused.
@@ -193,6 +206,7 @@ fn queue(txn: &mut Txn<'_>, id: QueueId) -> Result<Option<QueueInfo>, Fault> {
         paused: config.pause.clone(),
         closed: config.closed,
         limits,
+        feeds_saga: saga::events::binding::definition_of(txn, &config.name)?.unwrap_or_default(),
         stats: Stats { oldest_ready_at, oldest_delayed_head_at, rate_milli, ..stats(&record) },
     }))
 }
@@ -480,19 +494,22 @@ pub(crate) fn history(txn: &Txn<'_>, place: Place) -> Result<Vec<FailureInfo>, F
     let limit = usize::try_from(limits::HISTORY).unwrap_or(limits::SCAN_KEYS);
     let mut history = Vec::new();
     for (key, value) in txn.overlay.scan(&from, &to, limit)? {
-        let record: FailureRecord = decode("a failure", &key, value)?;
-        let newer = |_| Fault::Newer(format!("a failure has class {}", record.class));
-        let class = FailureClass::try_from(record.class).map_err(newer)?;
-        history.push(FailureInfo {
-            worker: record.worker,
-            started_at: Timestamp(record.started_at_ms),
-            failed_at: Timestamp(record.failed_at_ms),
-            class,
-            code: record.code,
-            text: record.text,
-        });
+        history.push(failure_info(decode("a failure", &key, value)?)?);
     }
     Ok(history)
+}
+
+/// A stored failure, as queries show it.
+pub(crate) fn failure_info(record: FailureRecord) -> Result<FailureInfo, Fault> {
+    let newer = |_| Fault::Newer(format!("a failure has class {}", record.class));
+    Ok(FailureInfo {
+        class: FailureClass::try_from(record.class).map_err(newer)?,
+        worker: record.worker,
+        started_at: Timestamp(record.started_at_ms),
+        failed_at: Timestamp(record.failed_at_ms),
+        code: record.code,
+        text: record.text,
+    })
 }
 
 fn deliver(txn: &mut Txn<'_>, Received { handles, records, .. }: &Received) -> Result<Vec<Delivery>, Fault> {

@@ -228,7 +228,7 @@ mod tests {
     #[test]
     fn what_exists_is_not_missing_and_counts_nothing() {
         let topic = |name: &str| TopicRef { namespace: "default".into(), name: name.into() };
-        let create = |name| Command::CreateTopic(CreateTopic { topic: Some(topic(name)), dedup_window_ms: None });
+        let create = |name| Command::CreateTopic(CreateTopic { topic: Some(topic(name)), ..CreateTopic::default() });
         let strict = SetNamespace { namespace: "strict".into(), auto_create: Some(false), ..Default::default() };
         let view = state(vec![create("sales"), create("returns"), Command::SetNamespace(strict)]);
         let count = |namespace: &str, used: &[&str], auto_create| {

@@ -17,7 +17,7 @@ use crate::queue::message::{self, StoredMessage};
 use crate::queue::{dedup, freeze, group};
 use crate::records::{MessageRecord, StateRecord, decode};
 use crate::reply::{Empty, First};
-use crate::saga::show;
+use crate::saga::listing;
 use crate::state::Txn;
 use crate::time::Timestamp;
 
@@ -192,7 +192,7 @@ impl Search<'_, '_> {
     fn sagas(&mut self, after: &[u8]) -> Result<Option<Position>, Fault> {
         let (namespace, search_key) = (self.namespace.to_owned(), self.text.to_owned());
         let filter = SagaFilter { namespace, search_key, ..SagaFilter::default() };
-        let page = show::list(self.txn, &filter, after, self.room)?;
+        let page = listing::list(self.txn, &filter, after, self.room)?;
         self.room = self.room.saturating_sub(page.sagas.len());
         self.found.sagas = page.sagas;
         let next = Position { sagas: page.next, ..Position::default() };

@@ -70,6 +70,15 @@ impl Commit {
         self.settle.iter().any(|part| matches!(&part.verdict, Some(Verdict::Unavailable(said)) if said.delay_ms > 0))
     }
 
+    /// Whether a worker vouches for all attempts, or a start has headers or a priority.
+    pub(crate) fn needs_orders_format(&self) -> bool {
+        self.settle.iter().any(|part| matches!(part.verdict, Some(Verdict::NoEffect(_))))
+            || self
+                .saga
+                .iter()
+                .any(|part| matches!(&part.verb, Some(SagaVerb::Start(start)) if start.needs_orders_format()))
+    }
+
     /// The queue of one of its enqueues; `None`: the commit names no such queue.
     pub(crate) fn queue_of(&self, part: &Enqueue) -> Option<&QueueRef> {
         self.queues.get(usize::try_from(part.queue).ok()?)

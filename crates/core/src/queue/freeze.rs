@@ -84,12 +84,14 @@ pub(crate) fn is_frozen_by_name(txn: &mut Txn<'_>, name: &QueueRef) -> Result<bo
     txn.queue_id(name)?.map_or(Ok(false), |queue| is_frozen(txn, queue))
 }
 
-/// Whether the clocks of a saga wait: until all queues of its steps and undos have thawed, and at least one queue of the cluster.
+/// Whether the clocks of a saga wait: until all queues of its steps, undos and events have thawed, and at least one queue of the cluster.
 pub(crate) fn is_saga_frozen(txn: &mut Txn<'_>, saga: &Instance) -> Result<bool, Fault> {
     if !txn.header.has_frozen_queues() {
         return Ok(false);
     }
     let names = saga.definition.steps.iter().flat_map(|step| [&step.queue, &step.undo]);
+    // Its signals may wait in the queue of its events.
+    let names = names.chain(saga.definition.events.iter().map(|events| &events.queue));
     for name in names.filter(|name| !name.is_empty()) {
         if is_frozen_by_name(txn, &QueueRef { namespace: saga.record.key.namespace.clone(), name: name.clone() })? {
             return Ok(true);

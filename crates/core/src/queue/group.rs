@@ -11,6 +11,7 @@ use crate::query::MessageState;
 use crate::queue::transition::{Cause, apply_transition};
 use crate::queue::{index, message};
 use crate::records::{DeadLetterRecord, GroupMoveRecord, MessageRecord, StateRecord, decode};
+use crate::saga::events::binding;
 use crate::state::Txn;
 
 /// A group that has messages. Their order is that in which they were first ready.
@@ -121,7 +122,7 @@ pub(crate) fn leave(txn: &mut Txn<'_>, place: Place, group: &str, departure: Dep
     }
     let (policy, code) = match departure {
         Departure::Finished => (OnGroupFailure::Continue, ""),
-        Departure::Failed { code } => (txn.existing_queue(queue)?.config.settings.on_group_failure(), code),
+        Departure::Failed { code } => (on_failure(txn, queue)?, code),
     };
     match policy {
         OnGroupFailure::Continue => advance(txn, queue, group, record.position)?,
@@ -148,6 +149,15 @@ pub(crate) fn leave(txn: &mut Txn<'_>, place: Place, group: &str, departure: Dep
         }
     }
     Ok(false)
+}
+
+/// What a queue does with a group whose head has failed. Among the events of a saga, a cancel that came too late must not hold up
+/// the signal behind it.
+pub(crate) fn on_failure(txn: &mut Txn<'_>, queue: QueueId) -> Result<OnGroupFailure, Fault> {
+    if binding::is_bound_by_id(txn, queue)? {
+        return Ok(OnGroupFailure::Continue);
+    }
+    Ok(txn.existing_queue(queue)?.config.settings.on_group_failure())
 }
 
 /// Makes the first member after `position` the head. Deletes the record of an empty group.

@@ -45,7 +45,7 @@ pub(crate) fn run(
     if max_hold_ms > 0 && now.saturating_sub(holds.since_ms) >= max_hold_ms {
         let failed = FailedAttempt::reported(FailureClass::Transient, Some(why));
         // People will ask what it was held for.
-        retry::note(txn, leased, &mut state, &failed);
+        retry::note(txn, leased, &mut state, &failed)?;
         return retry::give_up(txn, leased, message, state, &failed, DeadReason::Held);
     }
     let policy = config.retry_policy(&message.as_ref().and_then(MessageRecord::own_retry).unwrap_or_default());

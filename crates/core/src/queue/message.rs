@@ -56,6 +56,13 @@ pub struct EventHeader {
     /// The version of the aggregate after the event, as the publisher counts it; 0: none.
     #[prost(uint64, tag = "3")]
     pub version: u64,
+    /// Its sequence number in the topic; 0: the topic had no retention.
+    #[prost(uint64, tag = "4")]
+    pub sequence: u64,
+    /// Whether the event was published before the catch-up or the replay that made this copy. It is not stored with the content,
+    /// which all copies share.
+    #[prost(bool, tag = "5")]
+    pub replayed: bool,
 }
 
 impl Content {

@@ -9,6 +9,7 @@ use crate::queue::message::{self, StoredMessage};
 use crate::queue::transition::Cause;
 use crate::queue::{dead_letter, finish};
 use crate::reply::{Empty, SettleOutcome};
+use crate::saga::events::binding;
 use crate::state::Txn;
 
 /// The time to live of the message with this origin is over. A leased message may still be acked.
@@ -20,12 +21,13 @@ pub(crate) fn fire(txn: &mut Txn<'_>, origin: Place, due: u64) -> Result<(), Fau
     Ok(())
 }
 
-/// Ends an expired message as its queue's `on_expired` says.
+/// Ends an expired message as its queue's `on_expired` says. A queue that feeds a saga drops none.
 pub(crate) fn end(txn: &mut Txn<'_>, found: StoredMessage) -> Result<SettleOutcome, Fault> {
     let queue = found.place.queue;
+    let feeds_saga = binding::is_bound_by_id(txn, queue)?;
     let target = match txn.existing_queue(queue)?.config.settings.on_expired() {
-        OnExpired::Drop => None,
-        OnExpired::DeadLetter => dead_letter::target(txn, queue, &found.message)?,
+        OnExpired::Drop if !feeds_saga => None,
+        OnExpired::Drop | OnExpired::DeadLetter => dead_letter::target(txn, queue, &found.message)?,
     };
     match target {
         Some(target) => {

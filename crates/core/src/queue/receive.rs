@@ -127,6 +127,7 @@ pub(crate) fn run(txn: &mut Txn<'_>, command: &Receive) -> Result<Answered, Erro
     let mut missing = None;
     let mut queues = Vec::with_capacity(command.queues.len());
     for name in &command.queues {
+        saga::events::binding::refuse_receive(txn, name)?;
         match find(txn, Some(name)) {
             Ok(id) => queues.push(id),
             Err(Error::Rejected(Rejection::QueueNotFound(name))) => missing = missing.or(Some(name)),
@@ -343,6 +344,16 @@ fn deliver(
         }
     }
     Ok(delivered.count < delivered.max)
+}
+
+/// Leases the next message of a queue to the cluster itself, which ends the lease in the same entry.
+pub(crate) fn lease_next(txn: &mut Txn<'_>, id: QueueId, worker: String) -> Result<Option<LeasedMessage>, Error> {
+    let command = Receive { max: 1, worker, ..Receive::default() };
+    let mut delivered = Delivered::new(&command, txn.rules);
+    deliver(txn, id, &command, &mut delivered, 1)?;
+    let Some(handle) = delivered.received.handles.first() else { return Ok(None) };
+    let key = keys::lease(id, handle.place.sequence);
+    Ok(Some(LeasedMessage { place: message::place(&handle.place, &key)?, lease: txn.existing("a new lease", &key)? }))
 }
 
 /// Acks a message as it is received.

@@ -190,7 +190,7 @@ fn hash(group: &str) -> u64 {
 pub(crate) fn failed_again(txn: &mut Txn<'_>, queue: QueueId, message: &MessageRecord) -> Result<(), Fault> {
     let from = QueueId(message.redriven_from);
     let Some(group) = message.ordered_group().filter(|_| message.redriven_from != 0) else { return Ok(()) };
-    if txn.existing_queue(queue)?.config.settings.on_group_failure() != OnGroupFailure::DeadLetterGroup {
+    if super::group::on_failure(txn, queue)? != OnGroupFailure::DeadLetterGroup {
         return Ok(());
     }
     let Some(record) = txn.queue(from)?.map(|queue| &queue.record).filter(|record| record.redriving) else {

@@ -13,6 +13,7 @@ use crate::queue::transition::{Cause, apply_transition};
 use crate::queue::{dead_letter, finish, group, index, settle};
 use crate::records::{ConfigRecord, MessageRecord, StateRecord};
 use crate::reply::{DelayedUntil, Empty, SettleOutcome};
+use crate::saga::events::binding;
 use crate::saga::message_events;
 use crate::state::Txn;
 
@@ -91,18 +92,23 @@ pub(crate) struct FailedAttempt {
     pub class: FailureClass,
     /// What the worker said.
     pub failure: Failure,
+    /// Whether the worker vouches for all attempts: see [`Verdict::NoEffect`].
+    pub no_effect: bool,
 }
 
 impl FailedAttempt {
     /// The worker reported it.
     pub(crate) fn reported(class: FailureClass, failure: Option<&Failure>) -> Self {
-        Self { class, failure: failure.cloned().unwrap_or_default() }
+        Self { class, failure: failure.cloned().unwrap_or_default(), no_effect: false }
     }
 
     /// What a verdict other than an ack says. A release counts as transient.
     pub(crate) fn of(verdict: &Verdict) -> Self {
         match verdict {
             Verdict::Reject(failure) => Self::reported(FailureClass::Permanent, Some(failure)),
+            Verdict::NoEffect(failure) => {
+                Self { no_effect: true, ..Self::reported(FailureClass::Permanent, Some(failure)) }
+            }
             Verdict::Retry(retry) => Self::reported(FailureClass::Transient, retry.failure.as_ref()),
             Verdict::Unavailable(unavailable) => Self::reported(FailureClass::Transient, Some(&unavailable.failure)),
             Verdict::Ack(_) | Verdict::Release(_) | Verdict::Extend(_) => Self::reported(FailureClass::Transient, None),
@@ -111,7 +117,7 @@ impl FailedAttempt {
 
     /// The lease expired.
     pub(crate) fn lease_expired() -> Self {
-        Self { class: FailureClass::LeaseExpired, failure: Failure::default() }
+        Self::reported(FailureClass::LeaseExpired, None)
     }
 }
 
@@ -136,12 +142,17 @@ pub(crate) fn count(txn: &mut Txn<'_>, leased: &LeasedMessage, failed: &FailedAt
     }
     state.failures = state.failures.saturating_add(1);
     state.holds = None;
-    note(txn, leased, &mut state, failed);
+    note(txn, leased, &mut state, failed)?;
     Ok(state)
 }
 
 /// Adds a failure to the history of a message.
-pub(crate) fn note(txn: &mut Txn<'_>, leased: &LeasedMessage, state: &mut StateRecord, failed: &FailedAttempt) {
+pub(crate) fn note(
+    txn: &mut Txn<'_>,
+    leased: &LeasedMessage,
+    state: &mut StateRecord,
+    failed: &FailedAttempt,
+) -> Result<(), Fault> {
     let LeasedMessage { place, lease } = leased;
     let record = FailureRecord {
         worker: lease.worker.clone(),
@@ -156,6 +167,7 @@ pub(crate) fn note(txn: &mut Txn<'_>, leased: &LeasedMessage, state: &mut StateR
         txn.overlay.delete(keys::failure(place.queue, place.sequence, oldest));
     }
     state.history = state.history.saturating_add(1);
+    message_events::attempt_failed(txn, leased, record)
 }
 
 /// Counts a failure that another attempt may mend. The message is delayed by `delay_ms`, or by the backoff, unless its
@@ -210,12 +222,13 @@ pub(crate) fn give_up(
     if message.saga.is_some() {
         return end_step(txn, leased, message, state, failed);
     }
+    let feeds_saga = binding::is_bound_by_id(txn, leased.place.queue)?;
     match txn.existing_queue(leased.place.queue)?.config.settings.on_exhausted() {
-        OnExhausted::Drop => {
+        OnExhausted::Drop if !feeds_saga => {
             finish::run(txn, &settle::stored(leased, message, state), Cause::Dropped)?;
             return Ok(SettleOutcome::Dropped(Empty {}));
         }
-        OnExhausted::DeadLetter => {}
+        OnExhausted::Drop | OnExhausted::DeadLetter => {}
     }
     match dead_letter::target(txn, leased.place.queue, &message)? {
         Some(target) => dead_letter::run(txn, settle::stored(leased, message, state), &target, reason),

@@ -29,7 +29,7 @@ pub struct Settle {
     #[prost(bytes = "bytes", tag = "1")]
     pub token: Bytes,
     /// The result of the work.
-    #[prost(oneof = "Verdict", tags = "10, 11, 12, 13, 14, 15")]
+    #[prost(oneof = "Verdict", tags = "10, 11, 12, 13, 14, 15, 16")]
     pub verdict: Option<Verdict>,
 }
 
@@ -54,6 +54,9 @@ pub enum Verdict {
     /// The worker needs more time.
     #[prost(message, tag = "15")]
     Extend(Extend),
+    /// As `Reject`. The worker also vouches that no attempt under this idempotency key had an effect, or can have one.
+    #[prost(message, tag = "16")]
+    NoEffect(Failure),
 }
 
 /// The work is done.
@@ -191,7 +194,11 @@ pub(crate) fn run(txn: &mut Txn<'_>, part: &Settle) -> Result<SettleOutcome, Err
             return Err(saga::message_events::refuse_extension(txn, &leased)?.into());
         }
         Verdict::Extend(extend) => self::extend(txn, leased, extend.lease_ms)?,
-        Verdict::Retry(_) | Verdict::Reject(_) | Verdict::Unavailable(_) | Verdict::Release(_)
+        Verdict::Retry(_)
+        | Verdict::Reject(_)
+        | Verdict::NoEffect(_)
+        | Verdict::Unavailable(_)
+        | Verdict::Release(_)
             if is_unwanted(txn, &leased)? =>
         {
             end_unwanted(txn, &leased, &FailedAttempt::of(verdict))?
@@ -204,10 +211,7 @@ pub(crate) fn run(txn: &mut Txn<'_>, part: &Settle) -> Result<SettleOutcome, Err
             let failed = FailedAttempt::reported(FailureClass::Transient, retry.failure.as_ref());
             retry::back_off(txn, &leased, failed, retry.delay_ms)?
         }
-        Verdict::Reject(failure) => {
-            let failed = FailedAttempt::reported(FailureClass::Permanent, Some(failure));
-            reject(txn, &leased, failed)?
-        }
+        Verdict::Reject(_) | Verdict::NoEffect(_) => reject(txn, &leased, FailedAttempt::of(verdict))?,
     })
 }
 
@@ -225,7 +229,7 @@ fn check(part: &Settle) -> Result<&Verdict, Rejection> {
             check_failure(retry.failure.as_ref())?;
             check_delay(retry.delay_ms.unwrap_or(0))?;
         }
-        Verdict::Reject(failure) => check_failure(Some(failure))?,
+        Verdict::Reject(failure) | Verdict::NoEffect(failure) => check_failure(Some(failure))?,
         Verdict::Unavailable(unavailable) => {
             if unavailable.dependency.len() > limits::NAME_BYTES {
                 let (limit, len) = (limits::NAME_BYTES, unavailable.dependency.len());
@@ -259,7 +263,8 @@ pub(crate) fn check_failure(failure: Option<&Failure>) -> Result<(), Rejection> 
     Ok(())
 }
 
-fn ack(txn: &mut Txn<'_>, leased: &LeasedMessage, ack: &Ack) -> Result<SettleOutcome, Fault> {
+/// Ends a leased message whose work is done.
+pub(crate) fn ack(txn: &mut Txn<'_>, leased: &LeasedMessage, ack: &Ack) -> Result<SettleOutcome, Fault> {
     if is_planted(Bug::AckUndone) && leased.lease.receive_count > 1 {
         release(txn, leased)?;
         return Ok(SettleOutcome::Acked(Empty {}));
@@ -386,7 +391,8 @@ fn release(txn: &mut Txn<'_>, leased: &LeasedMessage) -> Result<SettleOutcome, F
     }
 }
 
-fn reject(txn: &mut Txn<'_>, leased: &LeasedMessage, failed: FailedAttempt) -> Result<SettleOutcome, Fault> {
+/// Ends a leased message that no other attempt can mend.
+pub(crate) fn reject(txn: &mut Txn<'_>, leased: &LeasedMessage, failed: FailedAttempt) -> Result<SettleOutcome, Fault> {
     let message = message(txn, leased)?;
     let state = retry::count(txn, leased, &failed)?;
     if message.saga.is_some() {

@@ -1,7 +1,10 @@
 //! Carries out what the [rule](crate::saga::rule) says: starts steps and undos, and ends the saga.
 
+use crate::condition::Undecided;
 use crate::fault::Fault;
 use crate::query::{SagaEventKind, SagaPhase};
+use crate::saga::at::At;
+use crate::saga::definition::StepKind;
 use crate::saga::instance::{Instance, OpenStep};
 use crate::saga::rule::{self, Next};
 use crate::saga::steps::Steps;
@@ -16,6 +19,7 @@ impl Instance {
     pub(crate) fn advance(&mut self, txn: &mut Txn<'_>) -> Result<(), Fault> {
         // Each round begins a step or an undo that was not begun before, turns round, or is the last one.
         loop {
+            self.advance_items(txn)?;
             let phase = self.phase()?;
             let position = self.record.position();
             let (next, end) = match phase {
@@ -30,46 +34,101 @@ impl Instance {
             };
             for step in steps.iter() {
                 if phase == SagaPhase::Compensating {
-                    self.undo(txn, step)?;
+                    self.undo(txn, step.into())?;
                 } else if self.phase()? == phase {
-                    self.start(txn, step)?;
+                    self.start(txn, step.into())?;
                 }
             }
         }
     }
 
     /// Starts a step whose turn has come.
-    fn start(&mut self, txn: &mut Txn<'_>, step: u32) -> Result<(), Fault> {
-        if Steps(self.record.early).has(step) {
-            return self.start_early(txn, step);
+    pub(crate) fn start(&mut self, txn: &mut Txn<'_>, at: At) -> Result<(), Fault> {
+        if Steps(self.record.early).has(at.step) {
+            return self.start_early(txn, at.step);
         }
-        let definition = self.step(step)?;
-        let (has_queue, signal, wait_ms) = (!definition.queue.is_empty(), definition.signal, definition.wait_ms);
-        if !has_queue && !signal && wait_ms == 0 {
-            return self.done(txn, step, Why::default());
+        match self.is_wanted(txn, at)? {
+            Ok(true) => self.carry_out(txn, at),
+            Ok(false) => self.skip(txn, at),
+            Err(undecided) => self.undecided(txn, at, undecided),
         }
-        self.note(txn, SagaEventKind::StepStarted, Some(step), Why::default());
-        self.open(txn, step, false)
+    }
+
+    fn carry_out(&mut self, txn: &mut Txn<'_>, at: At) -> Result<(), Fault> {
+        match self.step(at.step)?.kind() {
+            StepKind::Immediate => self.done(txn, at, Why::default()),
+            StepKind::Queue | StepKind::Signal | StepKind::Pause => {
+                self.note(txn, SagaEventKind::StepStarted, Some(at), Why::default());
+                self.open(txn, at, false)
+            }
+            StepKind::PauseUntil => match self.time(txn, at.step)? {
+                Ok(until_ms) => self.pause_until(txn, at, until_ms),
+                Err(undecided) => self.undecided(txn, at, undecided),
+            },
+            StepKind::Each => match self.list(txn, at.step)? {
+                Ok((_, items)) if items.is_empty() => self.skip(txn, at),
+                Ok((source, items)) => self.begin_items(txn, at.step, source, &items),
+                Err(undecided) => self.undecided(txn, at, undecided),
+            },
+        }
+    }
+
+    fn undecided(&mut self, txn: &mut Txn<'_>, at: At, undecided: Undecided) -> Result<(), Fault> {
+        match undecided {
+            Undecided::NotKnown => self.mark(txn, at, |marks| marks.deferred.insert(at.step)),
+            Undecided::Error(text) => self.fail_condition(txn, at, &text),
+        }
+    }
+
+    /// Carries out a step that was stuck, or its undo. Its condition is not asked again, and a time that cannot be read is over.
+    pub(crate) fn start_again(&mut self, txn: &mut Txn<'_>, at: At, undo: bool) -> Result<(), Fault> {
+        match self.step(at.step)?.kind() {
+            StepKind::Immediate if !undo && txn.header.knows_orders() => self.done(txn, at, Why::default()),
+            StepKind::PauseUntil if !undo => {
+                let until_ms = self.time(txn, at.step)?.unwrap_or_default();
+                self.pause_until(txn, at, until_ms)
+            }
+            StepKind::Queue
+            | StepKind::Signal
+            | StepKind::Pause
+            | StepKind::PauseUntil
+            | StepKind::Each
+            | StepKind::Immediate => self.open(txn, at, undo),
+        }
+    }
+
+    fn pause_until(&mut self, txn: &mut Txn<'_>, at: At, until_ms: u64) -> Result<(), Fault> {
+        if until_ms <= txn.header.cluster_ms {
+            return self.done(txn, at, Why::default());
+        }
+        self.note(txn, SagaEventKind::StepStarted, Some(at), Why::default());
+        let open = OpenStep { wait_until_ms: until_ms, ..OpenStep::new(txn, at, false) };
+        clock::set_wait(txn, self.number, &open);
+        self.record.open.push(open);
+        Ok(())
     }
 
     /// Starts the undo of a step.
-    fn undo(&mut self, txn: &mut Txn<'_>, step: u32) -> Result<(), Fault> {
-        self.note(txn, SagaEventKind::UndoStarted, Some(step), Why::default());
-        self.open(txn, step, true)
+    pub(crate) fn undo(&mut self, txn: &mut Txn<'_>, at: At) -> Result<(), Fault> {
+        self.note(txn, SagaEventKind::UndoStarted, Some(at), Why::default());
+        if self.step(at.step)?.kind() == StepKind::Each {
+            self.undo_items(txn, at.step)
+        } else {
+            self.open(txn, at, true)
+        }
     }
 
     /// Sends the message of a step or an undo, if it has one, and sets its clock.
-    pub(crate) fn open(&mut self, txn: &mut Txn<'_>, step: u32, undo: bool) -> Result<(), Fault> {
-        let definition = self.step(step)?;
-        let sends = !self.record.key.shadow && (undo || !definition.queue.is_empty());
+    fn open(&mut self, txn: &mut Txn<'_>, at: At, undo: bool) -> Result<(), Fault> {
+        let definition = self.step(at.step)?;
+        let sends = !self.record.key.shadow && (undo || definition.kind() == StepKind::Queue);
         let wait_ms = if undo { 0 } else { definition.wait_ms };
-        let message = if sends { Some(message::send(txn, self, step, undo)?.into()) } else { None };
-        let since_ms = txn.header.cluster_ms;
-        let mut open = OpenStep { step, undo, message, since_ms, ..OpenStep::default() };
+        let message = if sends { Some(message::send(txn, self, at, undo)?.into()) } else { None };
+        let mut open = OpenStep { message, ..OpenStep::new(txn, at, undo) };
         if wait_ms > 0 {
-            open.wait_until_ms = since_ms.saturating_add(wait_ms);
+            open.wait_until_ms = open.since_ms.saturating_add(wait_ms);
             clock::set_wait(txn, self.number, &open);
-        } else if let Some(time_ms) = self.time_for(step, undo)? {
+        } else if let Some(time_ms) = self.time_for(at, undo)? {
             open.until_lease_ms = txn.header.lease_ms.saturating_add(time_ms);
             clock::set_limit(txn, self.number, &open);
         }

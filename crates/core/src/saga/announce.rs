@@ -61,7 +61,7 @@ fn publish(
     if topic.is_empty() || saga.record.key.shadow {
         return Ok(());
     }
-    let number = step.map(|(number, _)| number);
+    let number = step.map(|(number, _)| number.into());
     if !saga.announced.has_room_for(saga.record.input_bytes) {
         saga.note(txn, SagaEventKind::NotPublished, number, Why { code: "too_many_at_once", text: topic });
         return Ok(());
@@ -69,7 +69,7 @@ fn publish(
     let key = saga.record.key.clone();
     let step = step.map(|(_, name)| name.to_owned()).unwrap_or_default();
     let tags = [("definition", key.definition), ("status", status), ("step", step)];
-    let mut event = message::input(txn, &saga.record)?;
+    let mut event = message::input(txn, saga.number, &saga.record)?;
     event.r#type = event_type.to_owned();
     event.correlation_id.clone_from(&key.id);
     event.tags =

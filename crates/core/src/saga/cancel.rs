@@ -3,7 +3,6 @@
 use crate::fault::Error;
 use crate::planted::{Bug, is_planted};
 use crate::query::{SagaEventKind, SagaPhase};
-use crate::rejection::Rejection;
 use crate::saga::SagaKey;
 use crate::saga::change::find;
 use crate::saga::complete::check_reason;
@@ -54,7 +53,7 @@ pub(crate) fn run(txn: &mut Txn<'_>, key: &SagaKey, part: &CancelSaga) -> Result
         SagaPhase::Compensating | SagaPhase::Compensated => return Ok(saga.cancelled(true)),
     };
     if is_late {
-        return Err(Rejection::SagaTooLate(saga.reference("")).into());
+        return Err(saga.too_late(txn, "")?.into());
     }
     saga.note(txn, SagaEventKind::Cancelled, None, Why::reason(&part.reason));
     saga.compensate(txn)?;

@@ -1,7 +1,7 @@
 //! The saga parts of a commit: one file for each verb.
 
 use crate::command::{CancelSaga, CompleteStep, RetryStep, StartSaga};
-use crate::fault::Error;
+use crate::fault::{Error, Fault};
 use crate::keys;
 use crate::rejection::{Rejection, RejectionRecord, SagaStepRef, invalid};
 use crate::reply::{Empty, SagaCancelled, SagaStarted, StepCompleted};
@@ -112,17 +112,17 @@ pub(crate) fn existing(txn: &Txn<'_>, key: &SagaKey) -> Result<Instance, Error> 
 }
 
 impl Instance {
-    /// The number of the step that an operator names.
-    pub(crate) fn named(&self, name: &str) -> Result<u32, Rejection> {
-        let unknown = || {
-            let known: Vec<&str> = self.definition.steps.iter().map(|step| step.name.as_str()).collect();
-            invalid("step", format!("expected one of {}, but got {name:?}", known.join(", ")))
-        };
-        self.definition.number_of(name).ok_or_else(unknown)
-    }
-
     /// What a rejection says of a step; empty: it is about the whole saga.
     pub(crate) fn reference(&self, step: &str) -> SagaStepRef {
-        SagaStepRef { saga: self.record.key.clone(), step: step.to_owned() }
+        SagaStepRef { saga: self.record.key.clone(), step: step.to_owned(), ..SagaStepRef::default() }
+    }
+
+    /// Rejects a call that comes too late. The caller must know what has become of the saga: its payment may need a refund.
+    pub(crate) fn too_late(&self, txn: &Txn<'_>, step: &str) -> Result<Rejection, Fault> {
+        let mut reference = self.reference(step);
+        if txn.header.knows_orders() {
+            (reference.phase, reference.status) = (self.record.phase, self.status()?);
+        }
+        Ok(Rejection::SagaTooLate(reference))
     }
 }

@@ -8,10 +8,11 @@ use crate::limits;
 use crate::names::{Namespace, QueueName, TopicName, control_character};
 use crate::queue::{enqueue, settings};
 use crate::rejection::{Rejection, invalid};
-use crate::saga::SagaKey;
-use crate::saga::definition::{SagaDefinition, SagaStep};
+use crate::saga::definition::{SagaDefinition, SagaStep, StepKind};
+use crate::saga::expressions::Expressions;
 use crate::saga::graph::Graph;
 use crate::saga::steps::Steps;
+use crate::saga::{SagaKey, check_items, events};
 
 type Checked = Result<(), Rejection>;
 
@@ -65,20 +66,24 @@ pub(crate) fn definition(definition: &SagaDefinition) -> Checked {
         optional_name("review.queue", &review.queue)?;
         time("review.after", review.after_ms)?;
     }
-    for (number, step) in definition.steps.iter().enumerate() {
-        let field = |name: &str| format!("steps[{number}].{name}");
+    check_items::run(definition)?;
+    for (number, step) in (0u32..).zip(&definition.steps) {
+        let field = |name: &str| definition.field(number, name);
         names(definition, number, step, &field)?;
         kind(step, &field)?;
         times(step, &field)?;
     }
-    order(definition)
+    events::check::definition(definition)?;
+    let graph = Graph::of(definition);
+    order(definition, &graph)?;
+    Expressions::of(definition)?.check(definition, &graph)
 }
 
 /// Checks a definition that a client sends. What has been stored before these rules goes on.
 pub(crate) fn incoming(definition: &SagaDefinition) -> Checked {
     self::definition(definition)?;
-    for (number, step) in definition.steps.iter().enumerate() {
-        let field = |name: &str| format!("steps[{number}].{name}");
+    for (number, step) in (0u32..).zip(&definition.steps) {
+        let field = |name: &str| definition.field(number, name);
         let mut named = BTreeSet::new();
         if let Some(again) = step.after.iter().flat_map(|after| &after.steps).find(|name| !named.insert(name.as_str()))
         {
@@ -105,9 +110,9 @@ fn queue(field: &str, name: &str) -> Checked {
 }
 
 /// Checks the names in a step.
-fn names(definition: &SagaDefinition, number: usize, step: &SagaStep, field: &impl Fn(&str) -> String) -> Checked {
+fn names(definition: &SagaDefinition, number: u32, step: &SagaStep, field: &impl Fn(&str) -> String) -> Checked {
     name(&field("name"), &step.name)?;
-    if definition.steps.iter().take(number).any(|other| other.name == step.name) {
+    if definition.number_of(&step.name) != Some(number) {
         let reason = format!("expected a name of its own, but another step is called {:?} too; rename one", step.name);
         return Err(invalid(&field("name"), reason));
     }
@@ -126,13 +131,17 @@ fn names(definition: &SagaDefinition, number: usize, step: &SagaStep, field: &im
                 format!("expected names of steps, but there is no {after:?}; the steps are {}", known.join(", "));
             return Err(invalid(&field("after"), reason));
         }
+        if let Some(inner) = definition.steps.iter().find(|other| other.name == *after && !other.parent.is_empty()) {
+            let reason = format!("expected outer steps, but {after:?} is an inner step; name {:?}", inner.parent);
+            return Err(invalid(&field("after"), reason));
+        }
     }
     Ok(())
 }
 
 /// Checks that a step is of one kind, and has no field of another one.
 fn kind(step: &SagaStep, field: &impl Fn(&str) -> String) -> Checked {
-    let (has_queue, has_worker_or_signal) = (!step.queue.is_empty(), !step.queue.is_empty() || step.signal);
+    let (has_queue, has_worker_or_signal) = (step.kind() == StepKind::Queue, step.kind().has_output());
     if has_queue && step.signal {
         let reason = "expected a queue or a signal, but there are both; make two steps of it";
         return Err(invalid(&field("signal"), reason));
@@ -175,19 +184,18 @@ fn times(step: &SagaStep, field: &impl Fn(&str) -> String) -> Checked {
 }
 
 /// Checks the order of the steps, and what depends on it.
-fn order(definition: &SagaDefinition) -> Checked {
-    let graph = Graph::of(definition);
+fn order(definition: &SagaDefinition, graph: &Graph) -> Checked {
     if let Some(step) = graph.all.iter().find(|step| graph.before(*step).has(*step)) {
         let in_circle = graph.before(step) & graph.behind(step);
         let reason = format!(
             "expected steps that come one after the other, but these wait for each other: {}; remove one `after`",
             named(definition, in_circle)
         );
-        return Err(invalid(&format!("steps[{step}].after"), reason));
+        return Err(invalid(&definition.field(step, "after"), reason));
     }
     if let Some(second) = graph.pivot.iter().nth(1) {
         let reason = format!("expected one pivot, but these are pivots: {}; keep one", named(definition, graph.pivot));
-        return Err(invalid(&format!("steps[{second}].pivot"), reason));
+        return Err(invalid(&definition.field(second, "pivot"), reason));
     }
     let (after, all) = (graph.after_pivot(), graph.all);
     let before = graph.pivot.iter().fold(Steps::NONE, |steps, pivot| steps | graph.before(pivot));
@@ -197,20 +205,22 @@ fn order(definition: &SagaDefinition) -> Checked {
             "expected each step before or after the pivot {}, but this one is beside it; name it in an `after`, or give it one",
             named(definition, graph.pivot)
         );
-        return Err(invalid(&format!("steps[{step}].after"), reason));
+        return Err(invalid(&definition.field(step, "after"), reason));
     }
     if let Some(step) = (graph.undoable & (graph.pivot | after)).iter().next() {
         let reason = "expected none, since nothing is undone at or after the pivot, but there is one; remove it";
-        return Err(invalid(&format!("steps[{step}].undo"), reason));
+        let step = graph.chain(step).and_then(|chain| chain.undoable.iter().next()).unwrap_or(step);
+        return Err(invalid(&definition.field(step, "undo"), reason));
     }
     let deadline = definition.deadline_ms;
-    for (number, step) in (0u32..).zip(&definition.steps).filter(|(number, _)| !after.has(*number)) {
+    let is_after = |step: u32| after.has(graph.each_of(step).unwrap_or(step));
+    for (number, step) in (0u32..).zip(&definition.steps).filter(|(number, _)| !is_after(*number)) {
         for (field, time) in [("window", step.window_ms), ("wait", step.wait_ms)] {
             if time > deadline {
                 let reason = format!(
                     "expected at most the saga's deadline, {deadline} ms, but got {time}; shorten it, or move the deadline"
                 );
-                return Err(invalid(&format!("steps[{number}].{field}"), reason));
+                return Err(invalid(&definition.field(number, field), reason));
             }
         }
     }

@@ -2,11 +2,12 @@
 //! outage of ours fails a step. All else counts on cluster time. Each is over when its timer has fired.
 
 use crate::apply::Effect;
-use crate::fault::{Fault, broken};
+use crate::fault::Fault;
 use crate::keys::{self, Builder, Key, Tag};
 use crate::limits;
 use crate::query::{SagaEventKind, SagaPhase};
 use crate::queue::index;
+use crate::saga::at::At;
 use crate::saga::forget;
 use crate::saga::instance::{Instance, OpenStep, SagaRecord};
 use crate::saga::timeline::Why;
@@ -14,8 +15,8 @@ use crate::state::Txn;
 use crate::time::timer::Timer;
 
 /// The key of the time limit of a step, on the lease clock.
-pub(crate) fn limit_key(due: u64, saga: u64, step: u32) -> Key {
-    Builder::new(Tag::SagaLimit).number(due).number(saga).number(step.into()).0
+pub(crate) fn limit_key(due: u64, saga: u64, at: At) -> Key {
+    Builder::new(Tag::SagaLimit).number(due).number(saga).number(at.number()).0
 }
 
 /// All time limits up to and with `due`, on the lease clock.
@@ -25,12 +26,12 @@ pub(crate) fn limits_until(due: u64) -> (Key, Key) {
 
 impl Instance {
     /// How long a step or an undo may take, in milliseconds; `None`: as long as the saga.
-    pub(crate) fn time_for(&self, step: u32, undo: bool) -> Result<Option<u64>, Fault> {
+    pub(crate) fn time_for(&self, at: At, undo: bool) -> Result<Option<u64>, Fault> {
         let review = self.definition.review.as_ref().and_then(|review| review.after_ms);
         let review = review.unwrap_or(limits::SAGA_REVIEW_AFTER_DEFAULT_MS);
-        let window = Some(self.step(step)?.window_ms).filter(|window| *window > 0);
-        let has_begun = self.graph.pivot.has(step) && self.record.pivot_begun;
-        Ok(match (undo || has_begun, self.graph.after_pivot().has(step)) {
+        let window = Some(self.step(at.step)?.window_ms).filter(|window| *window > 0);
+        let has_begun = self.graph.pivot.has(at.step) && self.record.pivot_begun;
+        Ok(match (undo || has_begun, self.graph.after_pivot().has(at.outer())) {
             (true, _) => Some(review),
             (false, true) => window.or(Some(review)),
             (false, false) => window,
@@ -39,10 +40,10 @@ impl Instance {
 
     /// The later limit of a step that was open when a queue thawed, on the lease clock. It has all its time from then on: its worker
     /// had no chance before.
-    fn limit_after_thaw(&self, txn: &Txn<'_>, step: u32) -> Result<Option<u64>, Fault> {
+    fn limit_after_thaw(&self, txn: &Txn<'_>, at: At) -> Result<Option<u64>, Fault> {
         let thawed = txn.header.freeze.filter(|freeze| freeze.thawed_ms != 0);
-        let Some((freeze, open)) = thawed.zip(self.record.open(step)) else { return Ok(None) };
-        let until = self.time_for(step, open.undo)?.map(|time_ms| freeze.thawed_lease_ms.saturating_add(time_ms));
+        let Some((freeze, open)) = thawed.zip(self.record.open(at)) else { return Ok(None) };
+        let until = self.time_for(at, open.undo)?.map(|time_ms| freeze.thawed_lease_ms.saturating_add(time_ms));
         Ok(until.filter(|until| *until > txn.header.lease_ms))
     }
 
@@ -67,7 +68,7 @@ pub(crate) fn set_wait(txn: &mut Txn<'_>, saga: u64, open: &OpenStep) {
 
 /// Sets the timer of a time limit.
 pub(crate) fn set_limit(txn: &mut Txn<'_>, saga: u64, open: &OpenStep) {
-    txn.overlay.put(keys::saga_limit(open.until_lease_ms, saga, open.step), Vec::new());
+    txn.overlay.put(keys::saga_limit(open.until_lease_ms, saga, open.at()), Vec::new());
     let left = open.until_lease_ms.saturating_sub(txn.header.lease_ms);
     txn.effects.push(Effect::Due(txn.header.cluster_ms.saturating_add(left)));
 }
@@ -86,7 +87,7 @@ pub(crate) fn drop_timers(txn: &mut Txn<'_>, saga: u64, open: &OpenStep) {
         index::drop_timer(txn, Timer::SagaWait { due: open.wait_until_ms, saga, step: open.step });
     }
     if open.until_lease_ms > txn.header.lease_ms.saturating_add(limits::TIMER_LAZY_MS) {
-        txn.overlay.delete(keys::saga_limit(open.until_lease_ms, saga, open.step));
+        txn.overlay.delete(keys::saga_limit(open.until_lease_ms, saga, open.at()));
     }
 }
 
@@ -100,26 +101,28 @@ fn expecting(txn: &Txn<'_>, saga: u64, expects: impl Fn(&SagaRecord) -> bool) ->
 pub(crate) fn fire_limit(txn: &mut Txn<'_>, key: &[u8]) -> Result<(), Fault> {
     let due = keys::first_number(key).unwrap_or_default();
     let (saga, step) = keys::last_two_numbers(key)?;
-    let step = u32::try_from(step).map_err(|e| broken("the time limit of a step", key, e.to_string()))?;
-    let expects = |record: &SagaRecord| record.open(step).is_some_and(|open| open.until_lease_ms == due);
-    let Some(mut saga) = expecting(txn, saga, expects)? else { return Ok(()) };
-    if let Some(until_lease_ms) = saga.limit_after_thaw(txn, step)? {
-        for open in saga.record.open.iter_mut().filter(|open| open.step == step) {
+    let overdue = |record: &SagaRecord| {
+        record.open.iter().find(|open| open.at().number() == step && open.until_lease_ms == due).map(OpenStep::at)
+    };
+    let found = expecting(txn, saga, |record| overdue(record).is_some())?;
+    let Some((at, mut saga)) = found.and_then(|saga| Some((overdue(&saga.record)?, saga))) else { return Ok(()) };
+    if let Some(until_lease_ms) = saga.limit_after_thaw(txn, at)? {
+        if let Some(open) = saga.record.open_mut(at) {
             open.until_lease_ms = until_lease_ms;
             set_limit(txn, saga.number, open);
         }
         return saga.save(txn);
     }
-    saga.time_over(txn, step)?;
+    saga.time_over(txn, at)?;
     saga.advance(txn)?;
     saga.save(txn)
 }
 
 /// A pause is over.
 pub(crate) fn fire_wait(txn: &mut Txn<'_>, saga: u64, step: u32, due: u64) -> Result<(), Fault> {
-    let expects = |record: &SagaRecord| record.open(step).is_some_and(|open| open.wait_until_ms == due);
+    let expects = |record: &SagaRecord| record.open(step.into()).is_some_and(|open| open.wait_until_ms == due);
     let Some(mut saga) = expecting(txn, saga, expects)? else { return Ok(()) };
-    saga.done(txn, step, Why::default())?;
+    saga.done(txn, step.into(), Why::default())?;
     saga.advance(txn)?;
     saga.save(txn)
 }

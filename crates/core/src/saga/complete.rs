@@ -9,8 +9,10 @@ use crate::query::{SagaEventKind, SagaPhase};
 use crate::queue::settle;
 use crate::rejection::{Rejection, invalid};
 use crate::saga::SagaKey;
+use crate::saga::at::At;
 use crate::saga::change::existing;
-use crate::saga::instance::{Instance, add, remove};
+use crate::saga::definition::StepKind;
+use crate::saga::instance::{Instance, OpenStep, add, remove};
 use crate::saga::message::{self, Found, Withdrawn};
 use crate::saga::outcome::Effect;
 use crate::saga::rule;
@@ -31,10 +33,12 @@ use crate::state::Txn;
 /// A failure of a step after the pivot makes it stuck, unless it is optional.
 ///
 /// With `undo`, all of this is about the undo of the step. One that is not reached counts as done at once, and a failure makes
-/// it stuck. A step that needs no undo has ended. `SagaStepNotWaiting` while the saga runs. Only the caller can say which of the
+/// it stuck. A step that needs no undo has ended. `SagaStepNotWaiting` while the saga runs, unless the step is in doubt. Only the caller can say which of the
 /// two it means: a call that comes late, when the saga already compensates, must not stand for the undo.
 ///
-/// When the saga has ended, the rejection is always `SagaTooLate`.
+/// An inner step must be open or have ended. A step with `each` can only be given up, while it is stuck.
+///
+/// When the saga has ended, the rejection is `SagaTooLate`, except for the repeat of a signal.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct CompleteStep {
     /// The step's name.
@@ -74,27 +78,15 @@ pub struct StepCompleted {
 pub(crate) fn run(txn: &mut Txn<'_>, key: &SagaKey, part: &CompleteStep) -> Result<StepCompleted, Error> {
     let result = check_part(part)?;
     let mut saga = existing(txn, key)?;
-    let step = saga.named(&part.step)?;
+    let at = saga.named(&part.step)?;
     let why = match result {
         StepResult::Failed(failure) if part.reason.is_empty() => Why { code: &failure.code, text: &failure.text },
         StepResult::Failed(failure) => Why { code: &failure.code, text: &part.reason },
         StepResult::Done(_) => Why::reason(&part.reason),
     };
-    let has_begun_undo = saga.record.open(step).map(|open| open.undo);
-    let duplicate = match (saga.phase()?, part.undo) {
-        (SagaPhase::Completed | SagaPhase::Compensated, _) => None,
-        (SagaPhase::Running, true) => return Err(Rejection::SagaStepNotWaiting(saga.reference(&part.step)).into()),
-        (SagaPhase::Running, false) if has_begun_undo.is_none() => end_early(txn, &mut saga, step, result, why)?,
-        (SagaPhase::Compensating, true) if has_begun_undo.is_none() => {
-            end_undo_early(txn, &mut saga, step, result, why)?
-        }
-        // The undo comes after the step, so the step has ended.
-        (SagaPhase::Compensating, false) if has_begun_undo != Some(false) => {
-            is_repeat(txn, &saga, step, result)?.then_some(true)
-        }
-        (SagaPhase::Running | SagaPhase::Compensating, _) => end_open(txn, &mut saga, step, result, why)?,
+    let Some(duplicate) = end(txn, &mut saga, at, part.undo, result, why)? else {
+        return Err(saga.too_late(txn, &part.step)?.into());
     };
-    let duplicate = duplicate.ok_or_else(|| too_late(&saga, part))?;
     if !duplicate {
         saga.advance(txn)?;
         saga.save(txn)?;
@@ -121,27 +113,61 @@ pub(crate) fn check_reason(reason: &str) -> Result<(), Rejection> {
     if len > most { Err(invalid("reason", format!("expected at most {most} bytes, but got {len}"))) } else { Ok(()) }
 }
 
-fn too_late(saga: &Instance, part: &CompleteStep) -> Error {
-    Rejection::SagaTooLate(saga.reference(&part.step)).into()
-}
-
 /// What a change of a step has come to. `Some(true)`: it had ended in the same way before; `None`: in another way.
 type Duplicate = Option<bool>;
+
+/// Ends a step or its undo, wherever it is.
+fn end(
+    txn: &mut Txn<'_>,
+    saga: &mut Instance,
+    at: At,
+    undo: bool,
+    result: &StepResult,
+    why: Why<'_>,
+) -> Result<Duplicate, Error> {
+    let kind = saga.step(at.step)?.kind();
+    let is_running = match saga.phase()? {
+        SagaPhase::Running => true,
+        SagaPhase::Compensating => false,
+        SagaPhase::Completed | SagaPhase::Compensated => {
+            let may_repeat = kind == StepKind::Signal && !undo && txn.header.knows_orders();
+            return Ok((may_repeat && is_repeat(txn, saga, at, result)?).then_some(true));
+        }
+    };
+    if kind == StepKind::Each {
+        return give_up_list(txn, saga, at.step, undo, result, why);
+    }
+    let marks = saga.marks(txn, at.item)?;
+    match (saga.record.open(at).copied(), undo) {
+        (Some(open), true) if is_running && !open.undo => Err(saga.not_waiting(at)),
+        // The undo comes after the step, so the step has ended.
+        (Some(open), false) if open.undo => Ok(is_repeat(txn, saga, at, result)?.then_some(true)),
+        (Some(open), _) => end_open(txn, saga, open, result, why),
+        (None, false) if !is_running || saga.has_ended(txn, at)? => {
+            Ok(is_repeat(txn, saga, at, result)?.then_some(true))
+        }
+        (None, false) if at.item.is_some() => Err(saga.not_waiting(at)),
+        (None, false) => end_early(txn, saga, at.step, result, why),
+        (None, true) if !is_running && at.item.is_none() => end_undo_early(txn, saga, at.step, result, why),
+        (None, true) if (marks.undone | marks.given_up).has(at.step) && !saga.step(at.step)?.undo.is_empty() => {
+            Ok((marks.undone.has(at.step) == matches!(result, StepResult::Done(_))).then_some(true))
+        }
+        (None, true) => Err(saga.not_waiting(at)),
+    }
+}
 
 /// Ends a step, or an undo, that is live or stuck.
 fn end_open(
     txn: &mut Txn<'_>,
     saga: &mut Instance,
-    step: u32,
+    open: OpenStep,
     result: &StepResult,
     why: Why<'_>,
 ) -> Result<Duplicate, Error> {
-    let Some(open) = saga.record.open(step).copied() else { return Ok(None) };
+    let at = open.at();
     let mut was_leased = false;
     if let Some(place) = open.message {
-        if let Found::Leased(..) = message::look(txn, &place)? {
-            return Err(Rejection::SagaStepLeased(saga.reference(&saga.step(step)?.name)).into());
-        }
+        refuse_leased(txn, saga, &open)?;
         if !open.undo && saga.phase()? == SagaPhase::Compensating {
             // The saga only waits to hear that a deletion has voided the lease of this step.
             return Ok(None);
@@ -149,11 +175,55 @@ fn end_open(
         was_leased = message::withdraw(txn, &place)? == Withdrawn::Gone { was_leased: true };
     }
     match result {
-        StepResult::Done(output) => saga.done_with(txn, step, output, why)?,
-        StepResult::Failed(_) if saga.graph.pivot.has(step) && !open.undo => saga.fail_pivot(txn, step, why)?,
-        StepResult::Failed(_) if open.stuck => saga.give_up(txn, step, why)?,
-        StepResult::Failed(_) => saga.failed(txn, step, Effect::of(was_leased), why)?,
+        StepResult::Done(output) => {
+            if at.item.is_some() {
+                let kind = if open.undo { SagaEventKind::Undone } else { SagaEventKind::StepDone };
+                saga.note_always(txn, kind, Some(at), why);
+            }
+            saga.done_with(txn, at, output, why)?;
+        }
+        StepResult::Failed(_) if saga.graph.pivot.has(at.step) && !open.undo => saga.fail_pivot(txn, at.step, why)?,
+        StepResult::Failed(_) if open.stuck => saga.give_up(txn, at, open.undo, why)?,
+        StepResult::Failed(_) => {
+            remove(&mut saga.record.unanswered, Steps::of(at.step));
+            saga.failed(txn, at, Effect::of(was_leased), why)?;
+        }
     }
+    Ok(Some(false))
+}
+
+fn refuse_leased(txn: &mut Txn<'_>, saga: &Instance, open: &OpenStep) -> Result<(), Error> {
+    if let Some(Found::Leased(..)) = open.message.map(|place| message::look(txn, &place)).transpose()? {
+        return Err(Rejection::SagaStepLeased(saga.reference(&saga.name(open.at())?)).into());
+    }
+    Ok(())
+}
+
+/// Gives up a step with `each` that is stuck: its list could not be read after the pivot, or the undo of an item is stuck.
+fn give_up_list(
+    txn: &mut Txn<'_>,
+    saga: &mut Instance,
+    step: u32,
+    undo: bool,
+    result: &StepResult,
+    why: Why<'_>,
+) -> Result<Duplicate, Error> {
+    let position = saga.record.position();
+    let is_about_it = undo == (saga.phase()? == SagaPhase::Compensating);
+    let gives_up = is_about_it && matches!(result, StepResult::Failed(_));
+    if !(gives_up && position.stuck.has(step)) {
+        let has_ended = if undo { position.undone | position.given_up } else { position.done }.has(step);
+        return if has_ended {
+            Ok((gives_up && position.given_up.has(step)).then_some(true))
+        } else {
+            Err(saga.not_waiting(step.into()))
+        };
+    }
+    for open in saga.record.open_of_items(step) {
+        refuse_leased(txn, saga, &open)?;
+    }
+    saga.give_up_items(txn, step)?;
+    saga.give_up(txn, step.into(), undo, why)?;
     Ok(Some(false))
 }
 
@@ -165,17 +235,15 @@ fn end_early(
     result: &StepResult,
     why: Why<'_>,
 ) -> Result<Duplicate, Error> {
-    let this = Steps::of(step);
-    if saga.has_ended(step) {
-        return Ok(is_repeat(txn, saga, step, result)?.then_some(true));
-    }
+    let (this, at) = (Steps::of(step), At::from(step));
     if saga.graph.pivot.has(step) {
-        return Err(Rejection::SagaStepNotWaiting(saga.reference(&saga.step(step)?.name)).into());
+        return Err(saga.not_waiting(at));
     }
-    saga.note(txn, SagaEventKind::StepEarly, Some(step), why);
+    saga.note(txn, SagaEventKind::StepEarly, Some(at), why);
+    remove(&mut saga.record.deferred, this);
     match result {
-        StepResult::Done(output) => saga.put_output(txn, step, output),
-        StepResult::Failed(_) if saga.fails_saga(step)? => {
+        StepResult::Done(output) => saga.put_output(txn, at, output)?,
+        StepResult::Failed(_) if saga.fails_saga(at)? => {
             add(&mut saga.record.failed, this);
             saga.compensate(txn)?;
             return Ok(Some(false));
@@ -187,19 +255,20 @@ fn end_early(
 }
 
 /// Whether a step has ended in this way already.
-fn is_repeat(txn: &Txn<'_>, saga: &Instance, step: u32, result: &StepResult) -> Result<bool, Fault> {
-    let record = &saga.record;
+fn is_repeat(txn: &Txn<'_>, saga: &Instance, at: At, result: &StepResult) -> Result<bool, Fault> {
+    let marks = saga.marks(txn, at.item)?;
     // While the saga compensates, it is the undo that was given up.
-    let given_up = if saga.phase()? == SagaPhase::Running { Steps(record.given_up) } else { Steps::NONE };
-    let has_failed = (Steps(record.failed) | Steps(record.unknown) | given_up).has(step);
+    let has_turned = matches!(saga.phase()?, SagaPhase::Compensating | SagaPhase::Compensated);
+    let given_up = if has_turned { Steps::NONE } else { marks.given_up };
+    let has_failed = (marks.failed | marks.unknown | given_up).has(at.step);
     match result {
-        StepResult::Failed(_) => Ok(has_failed),
-        StepResult::Done(_) if has_failed || !saga.has_ended(step) => Ok(false),
-        StepResult::Done(output) => {
-            let has_output = record.outputs.iter().any(|known| known.step == step);
-            let known = if has_output { message::output(txn, saga.number, step)? } else { Bytes::new() };
-            Ok(known == output)
+        StepResult::Failed(_) => Ok(has_failed && !Steps(saga.record.unanswered).has(at.step)),
+        StepResult::Done(_)
+            if has_failed || !(marks.done.without(marks.skipped) | Steps(saga.record.early)).has(at.step) =>
+        {
+            Ok(false)
         }
+        StepResult::Done(output) => Ok(saga.output(txn, at)? == output),
     }
 }
 
@@ -215,12 +284,11 @@ fn end_undo_early(
     let needs_undo = rule::needs_undo(&saga.graph, &position).has(step);
     match result {
         StepResult::Done(_) if needs_undo => {
-            add(&mut saga.record.undone, Steps::of(step));
-            saga.note(txn, SagaEventKind::Undone, Some(step), why);
+            saga.undone(txn, step.into(), why)?;
             Ok(Some(false))
         }
         StepResult::Failed(_) if needs_undo => {
-            saga.stick(txn, step, why)?;
+            saga.stick(txn, step.into(), why)?;
             Ok(Some(false))
         }
         StepResult::Done(_) => Ok(position.undone.has(step).then_some(true)),
@@ -230,16 +298,21 @@ fn end_undo_early(
 
 impl Instance {
     /// Whether a step has ended and counts as done, or will when its turn comes.
-    fn has_ended(&self, step: u32) -> bool {
-        (Steps(self.record.done) | Steps(self.record.early)).has(step)
+    fn has_ended(&self, txn: &Txn<'_>, at: At) -> Result<bool, Fault> {
+        let is_all_skipped = at.item.map(|item| self.is_all_skipped(txn, item)).transpose()?.unwrap_or_default();
+        Ok(is_all_skipped || (self.marks(txn, at.item)?.done | Steps(self.record.early)).has(at.step))
+    }
+
+    fn not_waiting(&self, at: At) -> Error {
+        self.name(at).map_or_else(Error::from, |name| Rejection::SagaStepNotWaiting(self.reference(&name)).into())
     }
 
     /// A person says that the pivot has failed. That counts, also if a worker had it.
     fn fail_pivot(&mut self, txn: &mut Txn<'_>, step: u32, why: Why<'_>) -> Result<(), Fault> {
-        self.close(txn, step)?;
+        self.close(txn, step.into())?;
         remove(&mut self.record.unknown, Steps::of(step));
         add(&mut self.record.failed, Steps::of(step));
-        self.note(txn, SagaEventKind::StepFailed, Some(step), why);
+        self.note(txn, SagaEventKind::StepFailed, Some(step.into()), why);
         self.compensate(txn)
     }
 }

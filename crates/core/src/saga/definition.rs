@@ -27,6 +27,9 @@ pub struct SagaDefinition {
     /// 7 days.
     #[prost(uint64, optional, tag = "6")]
     pub retention_ms: Option<u64>,
+    /// The queue whose messages start, signal and cancel its sagas.
+    #[prost(message, optional, tag = "7")]
+    pub events: Option<SagaEvents>,
 }
 
 impl SagaDefinition {
@@ -35,12 +38,28 @@ impl SagaDefinition {
     pub fn check(&self) -> Result<(), Rejection> {
         check::incoming(self)
     }
+
+    /// Whether it has a field that older formats lack.
+    pub(crate) fn needs_orders_format(&self) -> bool {
+        let is_new = |step: &SagaStep| {
+            let texts = [&step.when, &step.each, &step.parent, &step.wait_until, &step.done_on, &step.fail_on];
+            texts.iter().any(|text| !text.is_empty())
+        };
+        self.events.is_some() || self.steps.iter().any(is_new)
+    }
+
+    /// The field of a step as its author has written it: `steps[0].when`, or `steps[0].steps[1].when` for an inner step.
+    pub(crate) fn field(&self, step: u32, name: &str) -> String {
+        let steps = self.steps.get(..=usize::try_from(step).unwrap_or(usize::MAX)).unwrap_or(&self.steps);
+        let outer = steps.iter().filter(|step| step.parent.is_empty()).count().saturating_sub(1);
+        match steps.iter().rev().take_while(|step| !step.parent.is_empty()).count().checked_sub(1) {
+            Some(inner) => format!("steps[{outer}].steps[{inner}].{name}"),
+            None => format!("steps[{outer}].{name}"),
+        }
+    }
 }
 
-/// One step of a saga.
-///
-/// It is one of four kinds: a queue step (`queue`), a signal step (`signal`), a pause (`wait_ms`), or, with none of these,
-/// a step that happens at once.
+/// One step of a saga. Its fields say of which [kind](SagaStep::kind) it is.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct SagaStep {
     /// Its name, unique in the definition.
@@ -81,6 +100,79 @@ pub struct SagaStep {
     /// pivot and the steps after it.
     #[prost(message, optional, tag = "12")]
     pub retry: Option<RetryPolicy>,
+    /// The condition under which it is carried out; empty: always.
+    #[prost(string, tag = "13")]
+    pub when: String,
+    /// The path of a list, for each of whose items its inner steps run; empty: it has none.
+    #[prost(string, tag = "14")]
+    pub each: String,
+    /// The step whose inner step it is; empty: it is an outer step. Inner steps stand straight after their outer step.
+    #[prost(string, tag = "15")]
+    pub parent: String,
+    /// The path of the time at which it is done; empty: it is no such pause.
+    #[prost(string, tag = "16")]
+    pub wait_until: String,
+    /// The type of the event that completes a signal step; empty: none.
+    #[prost(string, tag = "17")]
+    pub done_on: String,
+    /// The type of the event that fails it; empty: none.
+    #[prost(string, tag = "18")]
+    pub fail_on: String,
+}
+
+/// What a step does when it is reached.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum StepKind {
+    /// It sends a message, and a worker's ack ends it.
+    Queue,
+    /// It waits for a [`CompleteStep`](crate::command::CompleteStep), or for an event.
+    Signal,
+    /// It waits for `wait_ms`.
+    Pause,
+    /// It waits until the time at `wait_until`.
+    PauseUntil,
+    /// It runs its inner steps for each item of a list.
+    Each,
+    /// It is done at once.
+    Immediate,
+}
+
+impl SagaStep {
+    /// Its kind. A definition whose step has the fields of two kinds is refused.
+    pub fn kind(&self) -> StepKind {
+        let kinds = [
+            (!self.each.is_empty(), StepKind::Each),
+            (!self.queue.is_empty(), StepKind::Queue),
+            (self.signal, StepKind::Signal),
+            (self.wait_ms > 0, StepKind::Pause),
+            (!self.wait_until.is_empty(), StepKind::PauseUntil),
+        ];
+        kinds.into_iter().find(|(is, _)| *is).map_or(StepKind::Immediate, |(_, kind)| kind)
+    }
+}
+
+impl StepKind {
+    /// Whether somebody answers such a step, with an output or a failure.
+    pub(crate) fn has_output(self) -> bool {
+        match self {
+            StepKind::Queue | StepKind::Signal => true,
+            StepKind::Pause | StepKind::PauseUntil | StepKind::Each | StepKind::Immediate => false,
+        }
+    }
+}
+
+/// The events that drive the sagas of a definition.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct SagaEvents {
+    /// The queue that has them. The group of a message is the id of its saga.
+    #[prost(string, tag = "1")]
+    pub queue: String,
+    /// The type of the event that starts a saga; empty: none.
+    #[prost(string, tag = "2")]
+    pub start: String,
+    /// The type of the event that cancels one; empty: none.
+    #[prost(string, tag = "3")]
+    pub cancel: String,
 }
 
 /// The steps that a step comes after.

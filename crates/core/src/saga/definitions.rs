@@ -4,11 +4,12 @@ use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use crate::fault::{Error, Fault};
+use crate::fault::{Error, Fault, broken};
 use crate::keys::{self, Builder, Key, Tag};
 use crate::rejection::{Rejection, SagaLimit};
 use crate::saga::SagaName;
 use crate::saga::definition::{SagaDefinition, SagaStep};
+use crate::saga::expressions::Expressions;
 use crate::saga::graph::Graph;
 use crate::saga::instance::counted;
 use crate::state::Txn;
@@ -37,6 +38,9 @@ pub(crate) struct DefinitionRecord {
     /// Sagas that had started and were undone.
     #[prost(uint64, tag = "7")]
     pub compensated: u64,
+    /// Sagas with a step or an undo that keeps failing.
+    #[prost(uint64, tag = "8")]
+    pub failing: u64,
 }
 
 /// A version of a definition. It is kept while it has sagas, or is the newest.
@@ -60,15 +64,19 @@ pub(crate) struct Plan {
     pub definition: Rc<SagaDefinition>,
     /// The order of its steps.
     pub graph: Rc<Graph>,
+    /// Its conditions and paths.
+    pub expressions: Rc<Expressions>,
 }
 
 impl Plan {
-    fn of(mut definition: SagaDefinition) -> Self {
+    /// The plan of a definition.
+    pub(crate) fn of(mut definition: SagaDefinition) -> Result<Self, Rejection> {
+        let expressions = Rc::new(Expressions::of(&definition)?);
         let graph = Rc::new(Graph::of(&definition));
         for step in &mut definition.steps {
             step.after = None;
         }
-        Self { definition: Rc::new(definition), graph }
+        Ok(Self { definition: Rc::new(definition), graph, expressions })
     }
 }
 
@@ -103,7 +111,9 @@ pub(crate) fn plan(txn: &Txn<'_>, definition: u64, version: u32) -> Result<Optio
     if let Some(known) = txn.plans.find((definition, version)) {
         return Ok(Some(known));
     }
-    let plan = self::version(txn, definition, version)?.map(Plan::of);
+    let plan = self::version(txn, definition, version)?.map(Plan::of).transpose();
+    let plan =
+        plan.map_err(|why| broken("a valid definition", &version_key(definition, version), format!("{why:?}")))?;
     if let Some(plan) = &plan {
         txn.plans.keep((definition, version), plan.clone());
     }

@@ -4,6 +4,7 @@ use crate::fault::Error;
 use crate::keys;
 use crate::rejection::{Rejection, SagasUnfinished, invalid};
 use crate::reply::{Answered, Empty};
+use crate::saga::events::binding;
 use crate::saga::{SagaName, definitions};
 use crate::state::Txn;
 
@@ -25,6 +26,8 @@ pub(crate) fn run(txn: &mut Txn<'_>, command: &DeleteSaga) -> Result<Answered, E
         let unfinished = SagasUnfinished { saga: saga.clone(), unfinished: record.unfinished };
         return Err(Rejection::SagasUnfinished(unfinished).into());
     }
+    let events = definitions::version(txn, record.number, record.newest)?.and_then(|newest| newest.events);
+    binding::rebind(txn, &saga.namespace, &saga.name, events.as_ref(), None)?;
     for known in record.versions {
         txn.overlay.delete(keys::saga_version(record.number, known.version));
     }

@@ -3,7 +3,7 @@
 use crate::fault::Fault;
 use crate::keys;
 use crate::saga::instance::SagaRecord;
-use crate::saga::{definitions, list};
+use crate::saga::{definitions, list, parts};
 use crate::state::Txn;
 
 /// Deletes all that is stored of a saga. Its id is free again.
@@ -17,6 +17,7 @@ pub(crate) fn run(txn: &mut Txn<'_>, number: u64, record: &SagaRecord) -> Result
     for output in &record.outputs {
         txn.overlay.delete(keys::saga_output(number, output.step));
     }
+    parts::delete(txn, number, record)?;
     list::leave(txn, number, record);
     txn.header.sagas = txn.header.sagas.saturating_sub(1);
     definitions::forget_saga(txn, &key.namespace, &key.definition, record.definition, record.version)

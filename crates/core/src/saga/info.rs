@@ -1,5 +1,7 @@
 //! What queries show of sagas.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 
 use crate::ids::MessageId;
@@ -44,6 +46,10 @@ pub enum SagaStepState {
     Stuck,
     /// It was stuck, and a person has given it up: a step after the pivot, or an undo.
     GivenUp,
+    /// Its condition was false, or its list was empty.
+    Skipped,
+    /// The saga turned round before any worker had it.
+    Cancelled,
 }
 
 /// Where a saga is.
@@ -73,7 +79,7 @@ pub struct SagaInfo {
     pub given_up: u32,
     /// Who looks after steps that are stuck, as its definition says; empty: it does not say.
     pub owner: String,
-    /// Its steps, in the order of the definition. A list leaves them out.
+    /// Its outer steps, in the order of the definition. A list leaves them out.
     pub steps: Vec<SagaStepInfo>,
     /// Its last 64 events, oldest first. A list leaves them out.
     pub events: Vec<SagaEvent>,
@@ -85,6 +91,14 @@ pub struct SagaInfo {
     pub input_bytes: u64,
     /// The input's media type.
     pub content_type: String,
+    /// The priority of its messages.
+    pub priority: u8,
+    /// The headers of its messages, if payloads were asked for.
+    pub headers: BTreeMap<String, String>,
+    /// Whether the message of a step or an undo has failed [`SAGA_FAILING_ATTEMPTS`](crate::limits::SAGA_FAILING_ATTEMPTS) times.
+    pub failing: bool,
+    /// A few of its open steps: stuck ones first, then those that have failed most often.
+    pub current: Vec<SagaStepInfo>,
 }
 
 /// Where a step is.
@@ -111,6 +125,80 @@ pub struct SagaStepInfo {
     pub output: Option<Bytes>,
     /// The size of its output; 0: it has none.
     pub output_bytes: u64,
+    /// Whether it is a signal step.
+    pub signal: bool,
+    /// Whether its condition waits for the undo of a step in doubt.
+    pub waits_for_undo: bool,
+    /// The failed attempts of all its messages, then those of its undo.
+    pub past: Vec<SagaPastAttempts>,
+    /// Its items, once its list has been read.
+    pub items: Option<SagaItems>,
+}
+
+/// The failed attempts of a step, or of its undo. They are kept after it has ended.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct SagaPastAttempts {
+    /// Whether they are those of the undo.
+    pub undo: bool,
+    /// How many.
+    pub failures: u64,
+    /// The last of them.
+    pub last_failure: FailureInfo,
+}
+
+/// How far the items of a step are.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct SagaItems {
+    /// Items in the list.
+    pub count: u32,
+    /// Items that have begun.
+    pub begun: u32,
+    /// Items whose steps are all done.
+    pub done: u32,
+    /// Items that were undone.
+    pub undone: u32,
+    /// Up to 32 inner steps that are live or stuck.
+    pub open: Vec<SagaStepInfo>,
+}
+
+/// An item of a list.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct SagaItem {
+    /// Its place in the list, from 0.
+    pub index: u32,
+    /// Its steps.
+    pub steps: Vec<SagaStepInfo>,
+}
+
+/// A page of items.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct SagaItemPage {
+    /// The items, in the order of the list.
+    pub items: Vec<SagaItem>,
+    /// The index at which the next page starts; `None`: this was the last.
+    pub next: Option<u32>,
+}
+
+/// What an input says of a step.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct SagaStepPreview {
+    /// Its name.
+    pub name: String,
+    /// Whether it would run. An inner step runs if it does for any item.
+    pub runs: SagaStepRuns,
+    /// The items of its list, or for an inner step those that certainly run it; `None`: the input does not say.
+    pub items: Option<u32>,
+}
+
+/// Whether a step would run.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum SagaStepRuns {
+    /// It would, when it is reached.
+    Yes,
+    /// It would be skipped.
+    No,
+    /// That depends on earlier steps.
+    Depends,
 }
 
 /// What workers have done with the live message of a step.
@@ -190,6 +278,8 @@ pub enum SagaEventKind {
     Overdue = 16,
     /// An event could not be published. The code says why, the text names the topic.
     NotPublished = 17,
+    /// A step is skipped.
+    StepSkipped = 18,
 }
 
 /// A stored definition.
@@ -211,6 +301,8 @@ pub struct SagaDefinitionInfo {
     pub completed: u64,
     /// Sagas that had started and were undone, since then.
     pub compensated: u64,
+    /// Sagas with a step or an undo that keeps failing.
+    pub failing: u64,
 }
 
 /// Selects sagas. A saga must match every given field.
@@ -224,6 +316,8 @@ pub struct SagaFilter {
     pub phase: Option<SagaPhase>,
     /// Only sagas with a step that needs a person.
     pub stuck: bool,
+    /// Only sagas with a step or an undo that keeps failing.
+    pub failing: bool,
     /// Only sagas with this search key, or with this id; empty: any.
     pub search_key: String,
     /// Only sagas that have been in their phase since this cluster time or longer.

@@ -1,5 +1,6 @@
 //! One saga: its record, its key, and its way in and out of the state.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use bytes::Bytes;
@@ -7,16 +8,23 @@ use bytes::Bytes;
 use crate::fault::{Fault, broken};
 use crate::ids::PlaceRecord;
 use crate::keys::{self, Builder, Key, Tag};
+use crate::limits;
 use crate::query::SagaPhase;
 use crate::saga::SagaKey;
 use crate::saga::announce::Announced;
+use crate::saga::at::{At, Item};
 use crate::saga::definition::{SagaDefinition, SagaStep};
 use crate::saga::definitions::{self, Plan};
+use crate::saga::expressions::Expressions;
+use crate::saga::facts::Texts;
 use crate::saga::graph::Graph;
-use crate::saga::list;
+use crate::saga::items::EachRecord;
+use crate::saga::marks::ChangedItem;
+use crate::saga::parts::Part;
 use crate::saga::rule::Position;
 use crate::saga::steps::Steps;
 use crate::saga::timeline::EventRecord;
+use crate::saga::{list, message};
 use crate::state::Txn;
 
 /// A saga. Each entry that moves it writes it once.
@@ -73,6 +81,12 @@ pub(crate) struct SagaRecord {
     /// The steps that are live or stuck, in either direction.
     #[prost(message, repeated, tag = "17")]
     pub open: Vec<OpenStep>,
+    /// [`Position::skipped`].
+    #[prost(uint32, tag = "18")]
+    pub skipped: u32,
+    /// [`Marks::cancelled`](crate::saga::marks::Marks::cancelled).
+    #[prost(uint32, tag = "19")]
+    pub cancelled: u32,
     /// The id of the body that holds its input; 0: it has none, because it was cancelled before it could start.
     #[prost(uint64, tag = "20")]
     pub input: u64,
@@ -91,6 +105,24 @@ pub(crate) struct SagaRecord {
     /// Events that are not kept any more.
     #[prost(uint64, tag = "25")]
     pub events_dropped: u64,
+    /// [`Marks::deferred`](crate::saga::marks::Marks::deferred).
+    #[prost(uint32, tag = "26")]
+    pub deferred: u32,
+    /// Signal steps that have ended without their signal.
+    #[prost(uint32, tag = "27")]
+    pub unanswered: u32,
+    /// The steps whose lists have been read.
+    #[prost(message, repeated, tag = "28")]
+    pub eaches: Vec<EachRecord>,
+    /// How many [`Part`]s it has.
+    #[prost(uint32, tag = "29")]
+    pub parts: u32,
+    /// The bytes of its headers, names and values; absent: it has none.
+    #[prost(uint64, optional, tag = "30")]
+    pub headers_bytes: Option<u64>,
+    /// The priority of its messages; absent: the default.
+    #[prost(uint32, optional, tag = "31")]
+    pub priority: Option<u32>,
 }
 
 /// A step that is live or stuck.
@@ -120,6 +152,24 @@ pub(crate) struct OpenStep {
     /// The message that asks a person to look after it.
     #[prost(message, optional, tag = "8")]
     pub review: Option<PlaceRecord>,
+    /// The item, if it is an inner step.
+    #[prost(message, optional, tag = "9")]
+    pub item: Option<Item>,
+    /// The failed attempts of its message.
+    #[prost(uint64, tag = "10")]
+    pub failures: u64,
+}
+
+impl OpenStep {
+    /// A step, or its undo, that opens now.
+    pub(crate) fn new(txn: &Txn<'_>, At { step, item }: At, undo: bool) -> Self {
+        Self { step, item, undo, since_ms: txn.header.cluster_ms, ..Self::default() }
+    }
+
+    /// Which step it is.
+    pub(crate) fn at(&self) -> At {
+        At { step: self.step, item: self.item }
+    }
 }
 
 /// The size of a stored output.
@@ -160,27 +210,42 @@ pub(crate) fn id_key(key: &SagaKey, definition: u64) -> Key {
 }
 
 impl SagaRecord {
-    /// The sets of its steps.
+    /// The sets of its outer steps.
     pub(crate) fn position(&self) -> Position {
-        Position {
-            done: Steps(self.done),
-            failed: Steps(self.failed),
-            unknown: Steps(self.unknown),
-            live: self.open_steps(|open| !open.stuck),
-            stuck: self.open_steps(|open| open.stuck),
-            given_up: Steps(self.given_up),
-            undone: Steps(self.undone),
-        }
-    }
-
-    fn open_steps(&self, holds: impl Fn(&OpenStep) -> bool) -> Steps {
-        let open = self.open.iter().filter(|open| holds(open));
-        open.fold(Steps::NONE, |all, open| all | Steps::of(open.step))
+        let mut position = self.marks().position(self.open.iter().filter(|open| open.item.is_none()));
+        self.add_lists(&mut position);
+        position
     }
 
     /// What is open of a step.
-    pub(crate) fn open(&self, step: u32) -> Option<&OpenStep> {
-        self.open.iter().find(|open| open.step == step)
+    pub(crate) fn open(&self, at: At) -> Option<&OpenStep> {
+        self.open.iter().find(|open| open.at() == at)
+    }
+
+    /// The same, to change it.
+    pub(crate) fn open_mut(&mut self, at: At) -> Option<&mut OpenStep> {
+        self.open.iter_mut().find(|open| open.at() == at)
+    }
+
+    /// What is open of the inner steps of a step.
+    pub(crate) fn open_of_items(&self, each: u32) -> Vec<OpenStep> {
+        self.open.iter().filter(|open| open.item.is_some_and(|item| item.each == each)).copied().collect()
+    }
+
+    /// Whether a step or an undo needs a person.
+    pub(crate) fn is_stuck(&self) -> bool {
+        self.open.iter().any(|open| open.stuck)
+    }
+
+    /// Whether the message of a step or an undo keeps failing.
+    pub(crate) fn is_failing(&self) -> bool {
+        self.open.iter().any(|open| open.failures >= limits::SAGA_FAILING_ATTEMPTS)
+    }
+
+    /// The priority of its messages. No undo waits behind ordinary work.
+    pub(crate) fn message_priority(&self, undo: bool) -> u8 {
+        let own = self.priority.and_then(|priority| u8::try_from(priority).ok()).unwrap_or(limits::PRIORITY_DEFAULT);
+        if undo { own.max(limits::PRIORITY_DEFAULT) } else { own }
     }
 }
 
@@ -195,7 +260,7 @@ pub(crate) fn remove(set: &mut u32, steps: Steps) {
 }
 
 /// A saga at work.
-#[derive(Debug, Clone)]
+#[derive(Clone)]
 pub(crate) struct Instance {
     /// Its number.
     pub number: u64,
@@ -207,14 +272,33 @@ pub(crate) struct Instance {
     pub graph: Rc<Graph>,
     /// What this change of it has published.
     pub announced: Announced,
+    /// Its conditions and paths.
+    pub expressions: Rc<Expressions>,
+    /// What this change of it has read for them.
+    pub texts: Texts,
+    /// The rows of items that this change of it has changed.
+    pub changed_items: BTreeMap<Item, ChangedItem>,
+    /// The items that may be able to go on.
+    pub stirred: BTreeSet<Item>,
     /// How the lists show it now; `None`: it is new.
     listed: Option<list::Listed>,
 }
 
 impl Instance {
     /// A new saga, which is stored by `save`.
-    pub(crate) fn new(number: u64, record: SagaRecord, Plan { definition, graph }: Plan) -> Self {
-        Self { number, record, definition, graph, announced: Announced::default(), listed: None }
+    pub(crate) fn new(number: u64, record: SagaRecord, Plan { definition, graph, expressions }: Plan) -> Self {
+        Self {
+            number,
+            record,
+            definition,
+            graph,
+            announced: Announced::default(),
+            expressions,
+            texts: Texts::default(),
+            changed_items: BTreeMap::new(),
+            stirred: BTreeSet::new(),
+            listed: None,
+        }
     }
 
     /// The saga with this number; `None`: it has been forgotten.
@@ -226,14 +310,15 @@ impl Instance {
     /// The saga that has this record.
     pub(crate) fn of(txn: &Txn<'_>, number: u64, record: SagaRecord) -> Result<Self, Fault> {
         let plan = definitions::plan(txn, record.definition, record.version)?;
-        let Plan { definition, graph } = plan
+        let plan = plan
             .ok_or_else(|| broken("the definition of a saga", &keys::saga(number), format!("{record:?} has none")))?;
         let listed = Some(list::Listed::of(&record));
-        Ok(Self { number, record, definition, graph, announced: Announced::default(), listed })
+        Ok(Self { listed, ..Self::new(number, record, plan) })
     }
 
     /// Stores it, and what the lists say of it.
-    pub(crate) fn save(self, txn: &mut Txn<'_>) -> Result<(), Fault> {
+    pub(crate) fn save(mut self, txn: &mut Txn<'_>) -> Result<(), Fault> {
+        self.save_items(txn);
         let listed = list::Listed::of(&self.record);
         list::update(txn, self.number, &self.record, self.listed, listed)?;
         txn.put(keys::saga(self.number), &self.record);
@@ -248,17 +333,41 @@ impl Instance {
 
     /// A step of its definition.
     pub(crate) fn step(&self, step: u32) -> Result<&SagaStep, Fault> {
-        let key = keys::saga(self.number);
-        self.definition.step(step).ok_or_else(|| broken("a step of the definition", &key, format!("it is {step}")))
+        let missing = || broken("a step of the definition", &keys::saga(self.number), format!("it is {step}"));
+        self.definition.step(step).ok_or_else(missing)
     }
 
     /// Stores the output of a step; an empty one is not stored.
-    pub(crate) fn put_output(&mut self, txn: &mut Txn<'_>, step: u32, output: &Bytes) {
-        if !output.is_empty() {
-            // A copy: the output is a slice of the whole entry.
-            txn.overlay.put(keys::saga_output(self.number, step), Bytes::copy_from_slice(output));
-            let bytes = u64::try_from(output.len()).unwrap_or(u64::MAX);
-            self.record.outputs.push(OutputSize { step, bytes });
+    pub(crate) fn put_output(&mut self, txn: &mut Txn<'_>, at: At, output: &Bytes) -> Result<(), Fault> {
+        if output.is_empty() {
+            return Ok(());
         }
+        let size = OutputSize { step: at.step, bytes: u64::try_from(output.len()).unwrap_or(u64::MAX) };
+        // A copy: the output is a slice of the whole entry.
+        let output = Bytes::copy_from_slice(output);
+        if let Some(item) = at.item {
+            self.item_mut(txn, item)?.outputs.push(size);
+            self.add_part(txn, Part::Output(at), output);
+        } else {
+            self.record.outputs.push(size);
+            txn.overlay.put(keys::saga_output(self.number, at.step), output);
+        }
+        Ok(())
+    }
+
+    /// The bytes of a step's output; 0: it has none.
+    pub(crate) fn output_size(&self, txn: &Txn<'_>, at: At) -> Result<u64, Fault> {
+        let among = |outputs: &[OutputSize]| {
+            outputs.iter().find(|output| output.step == at.step).map_or(0, |output| output.bytes)
+        };
+        Ok(match at.item {
+            Some(item) => self.item(txn, item)?.map_or(0, |record| among(&record.outputs)),
+            None => among(&self.record.outputs),
+        })
+    }
+
+    /// The output of a step; empty: it has none.
+    pub(crate) fn output(&self, txn: &Txn<'_>, at: At) -> Result<Bytes, Fault> {
+        if self.output_size(txn, at)? == 0 { Ok(Bytes::new()) } else { message::output(txn, self.number, at) }
     }
 }

@@ -1,10 +1,10 @@
 //! The only place that writes or deletes a row by which sagas are found: by definition and phase, by search key, and those
-//! that need a person.
+//! that need a person or keep failing.
 
 use crate::fault::Fault;
 use crate::keys::{self, Builder, Key, Tag};
+use crate::saga::definitions;
 use crate::saga::instance::{SagaRecord, counted};
-use crate::saga::{definitions, steps::Steps};
 use crate::state::Txn;
 
 /// What the lists say of a saga.
@@ -13,19 +13,21 @@ pub(crate) struct Listed {
     phase: i32,
     since_ms: u64,
     stuck: bool,
+    failing: bool,
 }
 
 impl Listed {
     /// What they have to say of this record.
     pub(crate) fn of(record: &SagaRecord) -> Self {
-        let stuck = record.position().stuck != Steps::NONE;
-        Self { phase: record.phase, since_ms: record.phase_since_ms, stuck }
+        let (stuck, failing) = (record.is_stuck(), record.is_failing());
+        Self { phase: record.phase, since_ms: record.phase_since_ms, stuck, failing }
     }
 
     fn rows(self, definition: u64, saga: u64) -> Vec<Key> {
-        let Self { phase, since_ms, stuck } = self;
+        let Self { phase, since_ms, stuck, failing } = self;
+        let failing = failing.then(|| failing_key(definition, phase, since_ms, saga));
         let review = stuck.then(|| review_key(definition, phase, since_ms, saga));
-        review.into_iter().chain([phase_key(definition, phase, since_ms, saga)]).collect()
+        review.into_iter().chain(failing).chain([phase_key(definition, phase, since_ms, saga)]).collect()
     }
 }
 
@@ -39,6 +41,12 @@ pub(crate) fn phase_key(definition: u64, phase: i32, since_ms: u64, saga: u64) -
 pub(crate) fn review_key(definition: u64, phase: i32, since_ms: u64, saga: u64) -> Key {
     let phase = u8::try_from(phase).unwrap_or(u8::MAX);
     Builder::new(Tag::SagaReview).number(definition).byte(phase).number(since_ms).number(saga).0
+}
+
+/// The key of a saga in the list of those of its definition that keep failing.
+pub(crate) fn failing_key(definition: u64, phase: i32, since_ms: u64, saga: u64) -> Key {
+    let phase = u8::try_from(phase).unwrap_or(u8::MAX);
+    Builder::new(Tag::SagaFailing).number(definition).byte(phase).number(since_ms).number(saga).0
 }
 
 /// The beginning of the keys of all sagas with a search key.
@@ -76,11 +84,13 @@ pub(crate) fn update(
     for new in rows.into_iter().filter(|row| !rows_before.contains(row)) {
         txn.overlay.put(new, Vec::new());
     }
-    let was_stuck = before.is_some_and(|before| before.stuck);
-    if was_stuck != after.stuck {
-        let change = if after.stuck { u64::saturating_add } else { u64::saturating_sub };
-        let (namespace, name) = (&record.key.namespace, &record.key.definition);
-        definitions::change(txn, namespace, name, definition, |counted| counted.stuck = change(counted.stuck, 1))?;
+    let (was_stuck, was_failing) = before.map_or((false, false), |before| (before.stuck, before.failing));
+    if (was_stuck, was_failing) != (after.stuck, after.failing) {
+        let recount = |count: u64, was: bool, is: bool| count.saturating_add(is.into()).saturating_sub(was.into());
+        definitions::change(txn, &record.key.namespace, &record.key.definition, definition, |counted| {
+            counted.stuck = recount(counted.stuck, was_stuck, after.stuck);
+            counted.failing = recount(counted.failing, was_failing, after.failing);
+        })?;
     }
     Ok(())
 }

@@ -1,6 +1,8 @@
 //! The messages of a saga's steps. They are messages of ordinary queues, but belong to their saga: it alone sends them and
 //! takes them away, and their bodies are stored with it.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 
 use crate::apply::Effect;
@@ -11,9 +13,12 @@ use crate::query::{FailureInfo, MessageState, SagaDelivery, SagaMessage, SagaOut
 use crate::queue::message::StoredMessage;
 use crate::queue::transition::Cause;
 use crate::queue::{bounds, create, enqueue, finish, index, lease, message};
-use crate::records::{LeaseRecord, MessageRecord, StateRecord};
+use crate::records::{LeaseRecord, MessageRecord, StateRecord, decode};
 use crate::rejection::{Rejection, SagaStepRef};
-use crate::saga::instance::{Instance, OutputSize, SagaRecord};
+use crate::saga::at::{At, Item};
+use crate::saga::instance::{Instance, SagaRecord};
+use crate::saga::items::{self, List};
+use crate::saga::parts::Part;
 use crate::saga::steps::Steps;
 use crate::state::Txn;
 use crate::{keys, limits};
@@ -33,17 +38,28 @@ pub(crate) struct StepOfMessage {
     /// Whether the saga must hear of its first lease, because it is the pivot.
     #[prost(bool, tag = "4")]
     pub pivot: bool,
+    /// The item, if it is an inner step.
+    #[prost(message, optional, tag = "5")]
+    pub item: Option<Item>,
+}
+
+impl StepOfMessage {
+    /// Which step it is.
+    pub(crate) fn at(&self) -> At {
+        At { step: self.step, item: self.item }
+    }
 }
 
 /// Sends the message of a step, or of its undo.
-pub(crate) fn send(txn: &mut Txn<'_>, saga: &Instance, step: u32, undo: bool) -> Result<Place, Fault> {
+pub(crate) fn send(txn: &mut Txn<'_>, saga: &Instance, at: At, undo: bool) -> Result<Place, Fault> {
+    let At { step, item } = at;
     let definition = saga.step(step)?;
     let name = if undo { &definition.undo } else { &definition.queue };
     let name = QueueRef { namespace: saga.record.key.namespace.clone(), name: name.clone() };
     let pivot = definition.pivot;
-    let size = size(saga, step, undo);
+    let size = size(txn, saga, at, undo)?;
     // From the pivot on, and for an undo, the time decides when it is enough, and not the attempts.
-    let has_attempts = !undo && !pivot && !saga.graph.after_pivot().has(step);
+    let has_attempts = !undo && !pivot && !saga.graph.after_pivot().has(at.outer());
     let retry = match definition.retry {
         retry if has_attempts => retry,
         retry => Some(RetryPolicy { max_attempts: Some(0), ..retry.unwrap_or_default() }),
@@ -51,15 +67,15 @@ pub(crate) fn send(txn: &mut Txn<'_>, saga: &Instance, step: u32, undo: bool) ->
     let message = MessageRecord {
         size,
         retry,
-        saga: Some(StepOfMessage { saga: saga.number, step, undo, pivot: pivot && !undo }),
+        saga: Some(StepOfMessage { saga: saga.number, step, undo, pivot: pivot && !undo, item }),
         ..MessageRecord::default()
     };
-    put(txn, &name, message)
+    put(txn, &name, saga.record.message_priority(undo), message)
 }
 
 /// Puts a message on a queue. Nothing stops it: neither bounds, nor a pause, nor that the queue is missing. A message over a
 /// bound is counted.
-pub(crate) fn put(txn: &mut Txn<'_>, queue: &QueueRef, message: MessageRecord) -> Result<Place, Fault> {
+pub(crate) fn put(txn: &mut Txn<'_>, queue: &QueueRef, priority: u8, message: MessageRecord) -> Result<Place, Fault> {
     let id = match txn.queue_id(queue)? {
         Some(id) => id,
         None => create::by_move(txn, queue),
@@ -69,49 +85,77 @@ pub(crate) fn put(txn: &mut Txn<'_>, queue: &QueueRef, message: MessageRecord) -
         queue.record.over_bound = queue.record.over_bound.saturating_add(1);
     }
     let message = MessageRecord { enqueued_at_ms: txn.header.cluster_ms, ..message };
-    enqueue::put_ready(txn, id, limits::PRIORITY_DEFAULT, message, None)
+    enqueue::put_ready(txn, id, priority, message, None)
 }
 
-/// The bytes that a worker gets: the input, and the outputs that travel with it.
-fn size(saga: &Instance, step: u32, undo: bool) -> u64 {
-    let outputs = outputs(saga, step, undo).map(|output| output.bytes);
-    outputs.fold(saga.record.input_bytes, u64::saturating_add)
+/// The bytes that a worker gets: the input or the item, the headers, and the outputs that travel with them.
+fn size(txn: &Txn<'_>, saga: &Instance, at: At, undo: bool) -> Result<u64, Fault> {
+    let body = at.item.map_or(Ok(saga.record.input_bytes), |item| items::size(txn, saga.number, item))?;
+    let mut size = body.saturating_add(saga.record.headers_bytes.unwrap_or_default());
+    for (from, bytes) in outputs(txn, saga, at, undo)? {
+        let names = if from == at && at.item.is_some() { 2 } else { 1 };
+        size = size.saturating_add(bytes.saturating_mul(names));
+    }
+    Ok(size)
 }
 
-/// The outputs that travel with a message: those of all steps before this one, and for an undo also that of its own step.
-fn outputs(saga: &Instance, step: u32, undo: bool) -> impl Iterator<Item = &OutputSize> {
-    let own = if undo { Steps::of(step) } else { Steps::NONE };
-    let travels = saga.graph.before(step) | own;
-    saga.record.outputs.iter().filter(move |output| travels.has(output.step))
+/// The outputs that travel with a message, and their bytes: those of all steps before this one, and for an undo also that of its
+/// own step. Of inner steps, only those of the same item.
+fn outputs(txn: &Txn<'_>, saga: &Instance, at: At, undo: bool) -> Result<Vec<(At, u64)>, Fault> {
+    let own = if undo { Steps::of(at.step) } else { Steps::NONE };
+    let travels = saga.graph.visible_to(at.step) | own;
+    let of_item = at.item.map(|item| saga.item(txn, item)).transpose()?.flatten();
+    let inner = of_item.iter().flat_map(|record| &record.outputs).map(|output| (at.item, output));
+    let all = saga.record.outputs.iter().map(|output| (None, output)).chain(inner);
+    let all = all.filter(|(_, output)| travels.has(output.step));
+    Ok(all.map(|(item, output)| (At { step: output.step, item }, output.bytes)).collect())
 }
 
 /// The stored output of a step.
-pub(crate) fn output(txn: &Txn<'_>, saga: u64, step: u32) -> Result<Bytes, Fault> {
-    let key = keys::saga_output(saga, step);
+pub(crate) fn output(txn: &Txn<'_>, saga: u64, at: At) -> Result<Bytes, Fault> {
+    let key = if at.item.is_some() { Part::Output(at).key(saga) } else { keys::saga_output(saga, at.step) };
     txn.overlay.get(&key)?.ok_or_else(|| broken("the output of a step", &key, "there is none"))
 }
 
-/// The input of a saga, as its messages carry it.
-pub(crate) fn input(txn: &Txn<'_>, record: &SagaRecord) -> Result<Content, Fault> {
-    let mut content = Content { content_type: record.content_type.clone(), ..Content::default() };
-    if record.input != 0 {
-        let key = keys::body(record.input);
-        content.body = txn.overlay.get(&key)?.ok_or_else(|| broken("the input of a saga", &key, "there is none"))?;
+/// The bytes of a saga's input.
+pub(crate) fn input_body(txn: &Txn<'_>, record: &SagaRecord) -> Result<Bytes, Fault> {
+    if record.input == 0 {
+        return Ok(Bytes::new());
     }
-    Ok(content)
+    let key = keys::body(record.input);
+    txn.overlay.get(&key)?.ok_or_else(|| broken("the input of a saga", &key, "there is none"))
 }
 
-/// What a message of a saga shows as its content: the input of the saga.
+/// The headers of a saga's start.
+pub(crate) fn headers(txn: &Txn<'_>, saga: u64, record: &SagaRecord) -> Result<BTreeMap<String, String>, Fault> {
+    if record.headers_bytes.is_none() {
+        return Ok(BTreeMap::new());
+    }
+    let stored: Content = decode("the headers of a saga", &Part::Headers.key(saga), Part::Headers.read(txn, saga)?)?;
+    Ok(stored.headers)
+}
+
+/// The input of a saga, as its messages carry it.
+pub(crate) fn input(txn: &Txn<'_>, saga: u64, record: &SagaRecord) -> Result<Content, Fault> {
+    let (body, headers) = (input_body(txn, record)?, headers(txn, saga, record)?);
+    Ok(Content { body, content_type: record.content_type.clone(), headers, ..Content::default() })
+}
+
+/// What a message of a saga shows as its content: the input of the saga, or its item.
 pub(crate) fn content(txn: &Txn<'_>, of: &StepOfMessage) -> Result<Content, Fault> {
     // A message that a purge has left behind may outlive its saga.
-    let record: Option<SagaRecord> = txn.record("a saga", &keys::saga(of.saga))?;
-    record.map(|record| input(txn, &record)).transpose().map(Option::unwrap_or_default)
+    let Some(record) = txn.record::<SagaRecord>("a saga", &keys::saga(of.saga))? else { return Ok(Content::default()) };
+    let Some(item) = of.item else { return input(txn, of.saga, &record) };
+    // A copy: the item is a slice of the whole input, which would otherwise stay in memory with it.
+    let body = Bytes::copy_from_slice(&List::read(txn, of.saga, &record, item.each)?.item(of.saga, item.index)?);
+    let headers = headers(txn, of.saga, &record)?;
+    Ok(Content { body, content_type: "application/json".into(), headers, ..Content::default() })
 }
 
 /// To which saga a message belongs; `None`: the saga has been forgotten.
 pub(crate) fn describe(txn: &Txn<'_>, of: &StepOfMessage) -> Result<Option<SagaMessage>, Fault> {
     let Some(saga) = Instance::load(txn, of.saga)? else { return Ok(None) };
-    Ok(Some(SagaMessage { step: saga.step(of.step)?.name.clone(), undo: of.undo, saga: saga.record.key }))
+    Ok(Some(SagaMessage { step: saga.name(of.at())?, undo: of.undo, saga: saga.record.key }))
 }
 
 /// A rejection that names the saga and the step to which a message belongs.
@@ -120,20 +164,26 @@ pub(crate) fn refuse(
     of: &StepOfMessage,
     rejection: fn(SagaStepRef) -> Rejection,
 ) -> Result<Rejection, Fault> {
-    let found = describe(txn, of)?.map(|SagaMessage { saga, step, .. }| SagaStepRef { saga, step });
+    let found =
+        describe(txn, of)?.map(|SagaMessage { saga, step, .. }| SagaStepRef { saga, step, ..SagaStepRef::default() });
     Ok(rejection(found.unwrap_or_default()))
 }
 
 /// What the worker of a saga's message gets beside the input.
 pub(crate) fn delivery(txn: &Txn<'_>, of: &StepOfMessage) -> Result<Option<SagaDelivery>, Fault> {
     let Some(saga) = Instance::load(txn, of.saga)? else { return Ok(None) };
-    let mut outputs: Vec<u32> = outputs(&saga, of.step, of.undo).map(|output| output.step).collect();
+    let mut outputs = outputs(txn, &saga, of.at(), of.undo)?;
     outputs.sort_unstable();
     let mut found = Vec::with_capacity(outputs.len());
-    for step in outputs {
-        found.push(SagaOutput { step: saga.step(step)?.name.clone(), output: output(txn, saga.number, step)? });
+    for (from, _) in outputs {
+        let output = output(txn, saga.number, from)?;
+        found.push(SagaOutput { step: saga.step(from.step)?.name.clone(), output: output.clone() });
+        // An undo looks for the output of its step under the name that it is called by.
+        if from == of.at() && from.item.is_some() {
+            found.push(SagaOutput { step: saga.name(from)?, output });
+        }
     }
-    let message = SagaMessage { step: saga.step(of.step)?.name.clone(), undo: of.undo, saga: saga.record.key };
+    let message = SagaMessage { step: saga.name(of.at())?, undo: of.undo, saga: saga.record.key };
     Ok(Some(SagaDelivery { message, outputs: found }))
 }
 

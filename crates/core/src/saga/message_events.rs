@@ -10,7 +10,7 @@ use crate::query::{FailureClass, SagaPhase};
 use crate::queue::lease::{self, LeasedMessage};
 use crate::queue::retry::FailedAttempt;
 use crate::queue::settle;
-use crate::records::StateRecord;
+use crate::records::{FailureRecord, StateRecord};
 use crate::rejection::Rejection;
 use crate::saga::instance::{Instance, SagaRecord};
 use crate::saga::message::StepOfMessage;
@@ -23,22 +23,33 @@ use crate::state::Txn;
 fn waiting(txn: &Txn<'_>, place: Place, of: &StepOfMessage) -> Result<Option<Instance>, Fault> {
     let record: Option<SagaRecord> = txn.record("a saga", &keys::saga(of.saga))?;
     let place = Some(PlaceRecord::from(place));
-    let waits = |record: &SagaRecord| record.open(of.step).is_some_and(|open| open.message == place);
+    let waits = |record: &SagaRecord| record.open(of.at()).is_some_and(|open| open.message == place);
     record.filter(waits).map(|record| Instance::of(txn, of.saga, record)).transpose()
 }
 
 /// A worker has acked a message.
 pub(crate) fn acked(txn: &mut Txn<'_>, place: Place, of: &StepOfMessage, output: &Bytes) -> Result<(), Fault> {
     let Some(mut saga) = waiting(txn, place, of)? else { return Ok(()) };
-    saga.done_with(txn, of.step, output, Why::default())?;
+    saga.done_with(txn, of.at(), output, Why::default())?;
     if !is_planted(Bug::AckMovesLater) {
         saga.advance(txn)?;
     }
     saga.save(txn)
 }
 
+/// An attempt has failed, of any message. It may be tried again.
+pub(crate) fn attempt_failed(txn: &mut Txn<'_>, leased: &LeasedMessage, failure: FailureRecord) -> Result<(), Fault> {
+    if !(leased.lease.needs_record && txn.header.knows_orders()) {
+        return Ok(());
+    }
+    let Some(of) = settle::message(txn, leased)?.saga else { return Ok(()) };
+    let Some(mut saga) = waiting(txn, leased.place, &of)? else { return Ok(()) };
+    saga.count_attempt(txn, of.at(), of.undo, failure)?;
+    saga.save(txn)
+}
+
 /// A worker has not acked a message, and it will not be tried again. If the worker has rejected the first attempt, the step
-/// certainly had no effect.
+/// certainly had no effect; nor had it if the worker vouches for all attempts.
 pub(crate) fn failed(
     txn: &mut Txn<'_>,
     leased: &LeasedMessage,
@@ -46,7 +57,8 @@ pub(crate) fn failed(
     failed: &FailedAttempt,
 ) -> Result<(), Fault> {
     let is_rejected = failed.class == FailureClass::Permanent;
-    let effect = Effect::of(!is_rejected || leased.lease.receive_count > 1);
+    let effect =
+        if failed.no_effect { Effect::NoneAtAll } else { Effect::of(!is_rejected || leased.lease.receive_count > 1) };
     let code = match (failed.failure.code.as_str(), failed.class) {
         ("", FailureClass::LeaseExpired) => "lease_expired",
         (code, _) => code,
@@ -83,7 +95,7 @@ pub(crate) fn refuse_extension(txn: &Txn<'_>, leased: &LeasedMessage) -> Result<
 /// A message has ended without an ack.
 fn ended(txn: &mut Txn<'_>, place: Place, of: &StepOfMessage, effect: Effect, why: Why<'_>) -> Result<(), Fault> {
     let Some(mut saga) = waiting(txn, place, of)? else { return Ok(()) };
-    saga.failed(txn, of.step, effect, why)?;
+    saga.failed(txn, of.at(), effect, why)?;
     saga.advance(txn)?;
     saga.save(txn)
 }
@@ -94,7 +106,7 @@ pub(crate) fn pivot_leased(txn: &mut Txn<'_>, place: Place, of: &StepOfMessage) 
     let Some(mut saga) = waiting(txn, place, of)?.filter(|saga| !saga.record.pivot_begun) else { return Ok(()) };
     saga.record.pivot_begun = true;
     saga.end_deadline(txn);
-    let time_ms = saga.time_for(of.step, false)?;
+    let time_ms = saga.time_for(of.at(), false)?;
     let until_lease_ms = time_ms.map_or(0, |time_ms| txn.header.lease_ms.saturating_add(time_ms));
     for open in saga.record.open.iter_mut().filter(|open| open.step == of.step) {
         clock::drop_timers(txn, saga.number, open);

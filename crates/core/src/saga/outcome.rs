@@ -3,21 +3,30 @@
 use bytes::Bytes;
 
 use crate::fault::Fault;
+use crate::planted::{Bug, is_planted};
 use crate::query::{SagaEventKind, SagaPhase};
+use crate::saga::at::{At, Item};
+use crate::saga::definition::StepKind;
 use crate::saga::instance::{Instance, OpenStep, add, remove};
+use crate::saga::items::EachRecord;
 use crate::saga::message::{self, Withdrawn};
 use crate::saga::steps::Steps;
 use crate::saga::timeline::Why;
 use crate::saga::{announce, clock, review};
 use crate::state::Txn;
 
+/// The code of a step whose condition, list or time could not be read.
+const CONDITION: &str = "CONDITION";
+
 /// What is known of a step that has ended without success.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Effect {
-    /// It certainly had no effect.
+    /// Its last message certainly had no effect.
     None,
     /// It may have had one.
     Unknown,
+    /// A worker vouches that no attempt of any of its messages had one, or can have one.
+    NoneAtAll,
 }
 
 impl Effect {
@@ -29,96 +38,175 @@ impl Effect {
 
 impl Instance {
     /// A step is done, or its undo is. Its output is stored already.
-    pub(crate) fn done(&mut self, txn: &mut Txn<'_>, step: u32, why: Why<'_>) -> Result<(), Fault> {
-        let is_undo = self.record.open(step).is_some_and(|open| open.undo);
-        self.close(txn, step)?;
-        let (this, record) = (Steps::of(step), &mut self.record);
+    pub(crate) fn done(&mut self, txn: &mut Txn<'_>, at: At, why: Why<'_>) -> Result<(), Fault> {
+        let is_undo = self.record.open(at).is_some_and(|open| open.undo);
+        self.close(txn, at)?;
         if is_undo {
-            add(&mut record.undone, this);
-            self.note(txn, SagaEventKind::Undone, Some(step), why);
-            return Ok(());
+            return self.undone(txn, at, why);
         }
-        add(&mut record.done, this);
-        remove(&mut record.unknown, this);
-        remove(&mut record.failed, this);
-        self.note(txn, SagaEventKind::StepDone, Some(step), why);
-        if self.graph.pivot.has(step) {
+        self.mark(txn, at, |marks| {
+            marks.done.insert(at.step);
+            marks.unknown.remove(at.step);
+            marks.failed.remove(at.step);
+        })?;
+        self.note(txn, SagaEventKind::StepDone, Some(at), why);
+        if self.graph.pivot.has(at.step) {
             self.end_deadline(txn);
         }
         // A worker may finish its step after the saga was cancelled. That is no news for anybody outside.
-        if self.phase()? == SagaPhase::Running { announce::done(txn, self, step) } else { Ok(()) }
+        let is_news = self.phase()? == SagaPhase::Running && at.item.is_none();
+        if is_news { announce::done(txn, self, at.step) } else { Ok(()) }
     }
 
-    /// A step has ended without success, or its undo has.
-    pub(crate) fn failed(&mut self, txn: &mut Txn<'_>, step: u32, effect: Effect, why: Why<'_>) -> Result<(), Fault> {
-        if self.record.open(step).is_some_and(|open| open.undo) {
-            return self.stick(txn, step, why);
-        }
-        let effect = self.settle_effect(step, effect);
-        let kind = match effect {
-            Effect::None => SagaEventKind::StepFailed,
-            Effect::Unknown => SagaEventKind::StepUnknown,
-        };
-        self.note(txn, kind, Some(step), why);
-        let has_turned = self.phase()? != SagaPhase::Running;
-        let is_later = self.graph.after_pivot().has(step);
-        let is_unknown_pivot = self.graph.pivot.has(step) && effect == Effect::Unknown;
-        let is_optional = self.step(step)?.optional;
-        if !has_turned && !is_optional && (is_later || is_unknown_pivot) {
-            return self.stick(txn, step, why);
-        }
-        self.close(txn, step)?;
-        match (has_turned, is_optional) {
-            (true, _) => Ok(()),
-            (false, true) => {
-                add(&mut self.record.done, Steps::of(step));
-                Ok(())
-            }
-            (false, false) => self.compensate(txn),
-        }
+    /// The undo of a step is done.
+    pub(crate) fn undone(&mut self, txn: &mut Txn<'_>, at: At, why: Why<'_>) -> Result<(), Fault> {
+        self.mark(txn, at, |marks| marks.undone.insert(at.step))?;
+        self.note(txn, SagaEventKind::Undone, Some(at), why);
+        self.end_deferrals(txn, at.item)
     }
 
-    /// Records what is known of a step that has ended without success. Once unknown, it stays so until it is done.
-    fn settle_effect(&mut self, step: u32, effect: Effect) -> Effect {
-        let this = Steps::of(step);
-        if effect == Effect::Unknown || Steps(self.record.unknown).has(step) {
-            add(&mut self.record.unknown, this);
-            remove(&mut self.record.failed, this);
-            return Effect::Unknown;
+    /// A step is not wanted.
+    pub(crate) fn skip(&mut self, txn: &mut Txn<'_>, at: At) -> Result<(), Fault> {
+        self.mark(txn, at, |marks| {
+            marks.done.insert(at.step);
+            marks.skipped.insert(at.step);
+        })?;
+        self.note(txn, SagaEventKind::StepSkipped, Some(at), Why::default());
+        if self.graph.pivot.has(at.step) {
+            self.end_deadline(txn);
         }
-        add(&mut self.record.failed, this);
-        Effect::None
-    }
-
-    /// A step or an undo needs a person.
-    pub(crate) fn stick(&mut self, txn: &mut Txn<'_>, step: u32, why: Why<'_>) -> Result<(), Fault> {
-        let is_undo = self.phase()? == SagaPhase::Compensating;
-        self.close(txn, step)?;
-        let (since_ms, review) = (txn.header.cluster_ms, review::ask(txn, self, step, is_undo, why)?);
-        self.record.open.push(OpenStep { step, undo: is_undo, stuck: true, since_ms, review, ..OpenStep::default() });
-        self.note(txn, SagaEventKind::Stuck, Some(step), why);
         Ok(())
     }
 
+    /// The condition, the list or the time of a step cannot be read. Not even an optional step goes on then: a typo must not skip
+    /// a payment.
+    pub(crate) fn fail_condition(&mut self, txn: &mut Txn<'_>, at: At, text: &str) -> Result<(), Fault> {
+        if is_planted(Bug::ConditionErrorSkips) {
+            return self.skip(txn, at);
+        }
+        let why = Why { code: CONDITION, text };
+        self.settle_effect(txn, at, Effect::None)?;
+        self.note_unanswered(txn, at)?;
+        self.note(txn, SagaEventKind::StepFailed, Some(at), why);
+        if self.graph.after_pivot().has(at.outer()) { self.stick(txn, at, why) } else { self.fail_saga(txn, at) }
+    }
+
+    /// A step has ended without success, or its undo has.
+    pub(crate) fn failed(&mut self, txn: &mut Txn<'_>, at: At, effect: Effect, why: Why<'_>) -> Result<(), Fault> {
+        if self.record.open(at).is_some_and(|open| open.undo) {
+            return self.stick(txn, at, why);
+        }
+        let is_unknown = self.settle_effect(txn, at, effect)?;
+        let kind = if is_unknown { SagaEventKind::StepUnknown } else { SagaEventKind::StepFailed };
+        self.note(txn, kind, Some(at), why);
+        let has_turned = self.phase()? != SagaPhase::Running;
+        let is_later = self.graph.after_pivot().has(at.outer());
+        let is_unknown_pivot = self.graph.pivot.has(at.step) && is_unknown;
+        let is_optional = self.step(at.step)?.optional;
+        if !has_turned && !is_optional && (is_later || is_unknown_pivot) {
+            return self.stick(txn, at, why);
+        }
+        self.close(txn, at)?;
+        match (has_turned, is_optional) {
+            (true, _) => Ok(()),
+            (false, true) => self.go_on_without(txn, at, is_unknown),
+            (false, false) => self.fail_saga(txn, at),
+        }
+    }
+
+    /// Goes on after an optional step has failed. If it may have had an effect, that is undone at once: nobody counts on it, and a
+    /// saga that completes would never undo it.
+    fn go_on_without(&mut self, txn: &mut Txn<'_>, at: At, is_unknown: bool) -> Result<(), Fault> {
+        self.mark(txn, at, |marks| marks.done.insert(at.step))?;
+        let is_in_doubt = is_unknown && !self.step(at.step)?.undo.is_empty() && txn.header.knows_orders();
+        if is_in_doubt && !is_planted(Bug::DoubtNotUndone) { self.undo(txn, at) } else { Ok(()) }
+    }
+
+    /// Records what is known of a step that has ended without success, and returns whether it is unknown. Once unknown, it stays
+    /// so until it is done, or a worker vouches for it.
+    fn settle_effect(&mut self, txn: &Txn<'_>, at: At, effect: Effect) -> Result<bool, Fault> {
+        let is_unknown = match effect {
+            Effect::None => self.marks(txn, at.item)?.unknown.has(at.step),
+            Effect::Unknown => true,
+            Effect::NoneAtAll => false,
+        };
+        self.mark(txn, at, |marks| {
+            let (unknown, failed) = (&mut marks.unknown, &mut marks.failed);
+            let (is, is_not) = if is_unknown { (unknown, failed) } else { (failed, unknown) };
+            is.insert(at.step);
+            is_not.remove(at.step);
+        })?;
+        Ok(is_unknown)
+    }
+
+    /// Notes that a signal step has ended without its signal, so that a signal which comes later is not taken for a repeat.
+    fn note_unanswered(&mut self, txn: &Txn<'_>, at: At) -> Result<(), Fault> {
+        if txn.header.knows_orders() && self.step(at.step)?.kind() == StepKind::Signal {
+            add(&mut self.record.unanswered, Steps::of(at.step));
+        }
+        Ok(())
+    }
+
+    /// A step or an undo needs a person.
+    pub(crate) fn stick(&mut self, txn: &mut Txn<'_>, at: At, why: Why<'_>) -> Result<(), Fault> {
+        let undo = self.phase()? == SagaPhase::Compensating || self.record.open(at).is_some_and(|open| open.undo);
+        self.close(txn, at)?;
+        let review = review::ask(txn, self, at, undo, why)?;
+        self.record.open.push(OpenStep { stuck: true, review, ..OpenStep::new(txn, at, undo) });
+        self.note(txn, SagaEventKind::Stuck, Some(at), why);
+        Ok(())
+    }
+
+    fn fail_saga(&mut self, txn: &mut Txn<'_>, at: At) -> Result<(), Fault> {
+        if let Some(each) = at.item.and_then(|item| self.record.each_mut(item.each)) {
+            each.failed = true;
+        }
+        self.compensate(txn)
+    }
+
     /// Turns round. All that is awaited ends, and all messages that no worker holds are taken away. A step that was told done
-    /// before its turn may have had its effect, so it is undone like the others.
+    /// before its turn may have had its effect, so it is undone like the others. The undos of steps in doubt go on.
     pub(crate) fn compensate(&mut self, txn: &mut Txn<'_>) -> Result<(), Fault> {
+        self.end_deferrals(txn, None)?;
         self.enter(txn, SagaPhase::Compensating);
         self.end_deadline(txn);
         let done_early = Steps(self.record.early).without(Steps(self.record.failed)) & self.graph.undoable;
         add(&mut self.record.done, done_early);
-        for open in self.record.open.clone() {
+        for open in self.record.open.clone().into_iter().filter(|open| !open.undo) {
             clock::drop_timers(txn, self.number, &open);
             match open.message.map(|place| message::withdraw(txn, &place)).transpose()? {
-                Some(Withdrawn::Leased) => self.stop_clock(open.step),
-                Some(Withdrawn::Gone { was_leased }) => {
-                    self.settle_effect(open.step, Effect::of(was_leased));
-                    self.close(txn, open.step)?;
-                }
-                None => {
-                    self.settle_effect(open.step, Effect::None);
-                    self.close(txn, open.step)?;
-                }
+                Some(Withdrawn::Leased) => self.stop_clock(open.at()),
+                Some(Withdrawn::Gone { was_leased }) => self.withdrawn(txn, open.at(), Effect::of(was_leased))?,
+                None => self.withdrawn(txn, open.at(), Effect::None)?,
+            }
+        }
+        Ok(())
+    }
+
+    /// A step has ended because its saga turns round.
+    fn withdrawn(&mut self, txn: &mut Txn<'_>, at: At, effect: Effect) -> Result<(), Fault> {
+        if !self.settle_effect(txn, at, effect)? && txn.header.knows_orders() {
+            self.mark(txn, at, |marks| marks.cancelled.insert(at.step))?;
+            self.note_unanswered(txn, at)?;
+        }
+        self.close(txn, at)
+    }
+
+    /// Lets the steps whose conditions wait for an undo ask again: those of one item, or else all.
+    fn end_deferrals(&mut self, txn: &Txn<'_>, item: Option<Item>) -> Result<(), Fault> {
+        if self.expressions.is_empty() || self.phase()? != SagaPhase::Running {
+            return Ok(());
+        }
+        let items: Vec<Item> = match item {
+            Some(item) => vec![item],
+            None => {
+                self.record.deferred = 0;
+                self.record.eaches.iter().flat_map(EachRecord::open_items).collect()
+            }
+        };
+        for item in items {
+            if !self.marks(txn, Some(item))?.deferred.is_empty() {
+                self.item_mut(txn, item)?.mark(|marks| marks.deferred = Steps::NONE);
             }
         }
         Ok(())
@@ -126,77 +214,79 @@ impl Instance {
 
     /// The time of a step or an undo is over. A step before the pivot fails its saga, even if a worker has its message. In all
     /// other cases the end of that lease decides.
-    pub(crate) fn time_over(&mut self, txn: &mut Txn<'_>, step: u32) -> Result<(), Fault> {
-        self.note(txn, SagaEventKind::Overdue, Some(step), Why::default());
-        let message = self.record.open(step).and_then(|open| open.message);
+    pub(crate) fn time_over(&mut self, txn: &mut Txn<'_>, at: At) -> Result<(), Fault> {
+        self.note(txn, SagaEventKind::Overdue, Some(at), Why::default());
+        self.note_unanswered(txn, at)?;
+        let message = self.record.open(at).and_then(|open| open.message);
         // The message takes its history along, and a person will ask why it took so long.
         let text = message.map(|place| message::last_error(txn, &place)).transpose()?.unwrap_or_default();
         let why = Why { code: "window", text: &text };
         match message.map(|place| message::withdraw(txn, &place)).transpose()? {
-            Some(Withdrawn::Leased) if self.fails_saga(step)? => self.compensate(txn),
+            Some(Withdrawn::Leased) if self.fails_saga(at)? => self.fail_saga(txn, at),
             Some(Withdrawn::Leased) => {
-                self.stop_clock(step);
+                self.stop_clock(at);
                 Ok(())
             }
-            Some(Withdrawn::Gone { was_leased }) => self.failed(txn, step, Effect::of(was_leased), why),
-            None => self.failed(txn, step, Effect::None, why),
+            Some(Withdrawn::Gone { was_leased }) => self.failed(txn, at, Effect::of(was_leased), why),
+            None => self.failed(txn, at, Effect::None, why),
         }
     }
 
     /// Whether a failure of this step makes the saga compensate, whatever is known of the effect of the step.
-    pub(crate) fn fails_saga(&self, step: u32) -> Result<bool, Fault> {
+    pub(crate) fn fails_saga(&self, at: At) -> Result<bool, Fault> {
         let from_pivot_on = self.graph.pivot | self.graph.after_pivot();
-        Ok(self.phase()? == SagaPhase::Running && !self.step(step)?.optional && !from_pivot_on.has(step))
+        Ok(self.phase()? == SagaPhase::Running && !self.step(at.step)?.optional && !from_pivot_on.has(at.outer()))
     }
 
     /// A person gives up a stuck step after the pivot, or a stuck undo.
-    pub(crate) fn give_up(&mut self, txn: &mut Txn<'_>, step: u32, why: Why<'_>) -> Result<(), Fault> {
-        let is_undo = self.record.open(step).is_some_and(|open| open.undo);
-        self.close(txn, step)?;
-        add(&mut self.record.given_up, Steps::of(step));
-        if !is_undo {
-            add(&mut self.record.done, Steps::of(step));
+    pub(crate) fn give_up(&mut self, txn: &mut Txn<'_>, at: At, undo: bool, why: Why<'_>) -> Result<(), Fault> {
+        self.close(txn, at)?;
+        self.mark(txn, at, |marks| {
+            marks.given_up.insert(at.step);
+            if !undo {
+                marks.done.insert(at.step);
+            }
+        })?;
+        if let Some(each) = at.item.and_then(|item| self.record.each_mut(item.each)) {
+            each.given_up = each.given_up.saturating_add(1);
         }
-        self.note(txn, SagaEventKind::GivenUp, Some(step), why);
-        Ok(())
+        // It is this failure that a repeat would repeat.
+        remove(&mut self.record.unanswered, Steps::of(at.step));
+        self.note(txn, SagaEventKind::GivenUp, Some(at), why);
+        if undo { self.end_deferrals(txn, at.item) } else { Ok(()) }
     }
 
     /// Starts a step that has ended before its turn came.
     pub(crate) fn start_early(&mut self, txn: &mut Txn<'_>, step: u32) -> Result<(), Fault> {
         remove(&mut self.record.early, Steps::of(step));
         if !Steps(self.record.failed).has(step) {
-            return self.done(txn, step, Why::default());
+            return self.done(txn, step.into(), Why::default());
         }
-        self.failed(txn, step, Effect::None, Why::code("early"))
+        self.failed(txn, step.into(), Effect::None, Why::code("early"))
     }
 
     /// Takes a step off the open ones. If it was stuck, it needs nobody any more.
-    pub(crate) fn close(&mut self, txn: &mut Txn<'_>, step: u32) -> Result<(), Fault> {
-        let open = self.record.open(step).copied();
-        self.record.open.retain(|open| open.step != step);
+    pub(crate) fn close(&mut self, txn: &mut Txn<'_>, at: At) -> Result<(), Fault> {
+        let open = self.record.open(at).copied();
+        self.record.open.retain(|open| open.at() != at);
+        self.stirred.extend(at.item);
         if let Some(open) = &open {
             clock::drop_timers(txn, self.number, open);
         }
         open.and_then(|open| open.review).map_or(Ok(()), |asked| review::take_back(txn, &asked))
     }
 
-    fn stop_clock(&mut self, step: u32) {
-        for open in self.record.open.iter_mut().filter(|open| open.step == step) {
+    fn stop_clock(&mut self, at: At) {
+        if let Some(open) = self.record.open_mut(at) {
             open.until_lease_ms = 0;
         }
     }
 
     /// Stores the output of a step that has ended, and ends it as done.
-    pub(crate) fn done_with(
-        &mut self,
-        txn: &mut Txn<'_>,
-        step: u32,
-        output: &Bytes,
-        why: Why<'_>,
-    ) -> Result<(), Fault> {
-        if !self.record.open(step).is_some_and(|open| open.undo) {
-            self.put_output(txn, step, output);
+    pub(crate) fn done_with(&mut self, txn: &mut Txn<'_>, at: At, output: &Bytes, why: Why<'_>) -> Result<(), Fault> {
+        if !self.record.open(at).is_some_and(|open| open.undo) {
+            self.put_output(txn, at, output)?;
         }
-        self.done(txn, step, why)
+        self.done(txn, at, why)
     }
 }

@@ -6,6 +6,7 @@ use crate::reply::Answered;
 use crate::saga::check;
 use crate::saga::definition::SagaDefinition;
 use crate::saga::definitions::{self, DefinitionRecord, VersionRecord};
+use crate::saga::events::binding;
 use crate::state::Txn;
 use crate::{keys, limits};
 
@@ -39,16 +40,17 @@ pub(crate) fn run(txn: &mut Txn<'_>, command: &PutSaga) -> Result<Answered, Erro
     check::namespace(&command.namespace)?;
     check::definition(definition)?;
     let (namespace, name) = (&command.namespace, &definition.name);
-    let mut record = match definitions::find(txn, namespace, name)? {
+    let (mut record, events_before) = match definitions::find(txn, namespace, name)? {
         Some(record) => {
             let newest = definitions::version(txn, record.number, record.newest)?;
             if newest.as_ref() == Some(definition) {
                 return Ok(Answered::SagaStored(SagaStored { version: record.newest, unchanged: true }));
             }
-            record
+            (record, newest.and_then(|newest| newest.events))
         }
-        None => add(txn)?,
+        None => (add(txn)?, None),
     };
+    binding::rebind(txn, namespace, name, events_before.as_ref(), definition.events.as_ref())?;
     record.newest = record.newest.saturating_add(1);
     let created_ms = txn.header.cluster_ms;
     record.versions.push(VersionRecord { version: record.newest, created_ms, sagas: 0 });

@@ -8,12 +8,13 @@ use crate::reply::Empty;
 use crate::saga::SagaKey;
 use crate::saga::change::existing;
 use crate::saga::complete::check_reason;
+use crate::saga::definition::StepKind;
 use crate::saga::message::{self, Found};
 use crate::saga::timeline::Why;
 use crate::state::Txn;
 
 /// Tries a step again: one that is stuck is sent again, under the same idempotency key; one whose message waits is ready at
-/// once. Any other step refuses it (`SagaStepNotWaiting`). While the saga compensates, this is about the undo of the step.
+/// once. Any other step refuses it (`SagaStepNotWaiting`). If the undo of the step is open, this is about the undo.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct RetryStep {
     /// The step's name.
@@ -28,17 +29,21 @@ pub struct RetryStep {
 pub(crate) fn run(txn: &mut Txn<'_>, key: &SagaKey, part: &RetryStep) -> Result<Empty, Error> {
     check_reason(&part.reason)?;
     let mut saga = existing(txn, key)?;
-    let step = saga.named(&part.step)?;
+    let at = saga.named(&part.step)?;
     let refused = || Error::from(Rejection::SagaStepNotWaiting(saga.reference(&part.step)));
-    let Some(open) = saga.record.open(step).copied() else { return Err(refused()) };
+    let has_items = saga.step(at.step)?.kind() == StepKind::Each;
+    let Some(open) = saga.record.open(at).copied().filter(|_| !has_items) else { return Err(refused()) };
     match open.message.map(|place| message::look(txn, &place)).transpose()? {
         None if open.stuck => {
-            saga.note(txn, SagaEventKind::Retried, Some(step), Why::reason(&part.reason));
-            saga.close(txn, step)?;
-            saga.open(txn, step, open.undo)?;
+            saga.note(txn, SagaEventKind::Retried, Some(at), Why::reason(&part.reason));
+            saga.close(txn, at)?;
+            saga.start_again(txn, at, open.undo)?;
+            if txn.header.knows_orders() {
+                saga.advance(txn)?;
+            }
         }
         Some(Found::Waiting(found)) => {
-            saga.note(txn, SagaEventKind::Retried, Some(step), Why::reason(&part.reason));
+            saga.note(txn, SagaEventKind::Retried, Some(at), Why::reason(&part.reason));
             reschedule::make_ready(txn, &found)?;
         }
         // The saga will soon hear of a purge.

@@ -14,6 +14,7 @@ use crate::query::MessageState;
 use crate::queue::transition::Cause;
 use crate::queue::{finish, message as stored};
 use crate::records::MessageRecord;
+use crate::saga::at::At;
 use crate::saga::instance::Instance;
 use crate::saga::message;
 use crate::saga::timeline::Why;
@@ -26,14 +27,14 @@ const TYPE: &str = "saga.review";
 pub(crate) fn ask(
     txn: &mut Txn<'_>,
     saga: &Instance,
-    step: u32,
+    at: At,
     undo: bool,
     why: Why<'_>,
 ) -> Result<Option<PlaceRecord>, Fault> {
     let review = saga.definition.review.as_ref().filter(|review| !review.queue.is_empty());
     let Some(review) = review.filter(|_| !saga.record.key.shadow) else { return Ok(None) };
     let key = &saga.record.key;
-    let name = &saga.step(step)?.name;
+    let name = &saga.name(at)?;
     let what = if undo { "The undo of step" } else { "Step" };
     let reason = if why.code.is_empty() { String::new() } else { format!(" ({})", why.code) };
     let text = format!("{what} {name} of saga {} {} needs a person{reason}. {}", key.definition, key.id, why.text);
@@ -44,13 +45,14 @@ pub(crate) fn ask(
         content_type: "text/plain; charset=utf-8".into(),
         r#type: TYPE.into(),
         tags: tags.into_iter().map(|(name, value)| (name.to_owned(), value.to_owned())).collect::<BTreeMap<_, _>>(),
+        headers: message::headers(txn, saga.number, &saga.record)?,
         correlation_id: key.id.clone(),
         ..Content::default()
     };
     let queue = QueueRef { namespace: key.namespace.clone(), name: review.queue.clone() };
     let message =
         MessageRecord { size: content.size(), content: content.encode_to_vec().into(), ..MessageRecord::default() };
-    Ok(Some(message::put(txn, &queue, message)?.into()))
+    Ok(Some(message::put(txn, &queue, saga.record.message_priority(true), message)?.into()))
 }
 
 /// Takes such a message away, wherever it is now. One that a person has received stays: the person acks it.

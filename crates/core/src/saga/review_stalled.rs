@@ -4,8 +4,9 @@
 use crate::fault::{Error, Fault};
 use crate::query::{SagaPhase, StallReason};
 use crate::reply::Answered;
+use crate::saga::at::At;
 use crate::saga::change::find;
-use crate::saga::instance::Instance;
+use crate::saga::instance::{Instance, OpenStep};
 use crate::saga::rule::{self, Next};
 use crate::saga::stalled::{self, Stall};
 use crate::saga::steps::Steps;
@@ -60,16 +61,17 @@ fn review(txn: &mut Txn<'_>, mut saga: Instance, stall: Stall) -> Result<(), Fau
         StallReason::StepTime => "The time of the step is over and had no effect.",
         StallReason::Message => "The message of the step is lost.",
     };
-    let steps = match stall.open {
-        Some(open) => Steps::of(open.step),
-        None if saga.record.open.is_empty() => not_begun(&saga)?,
-        None => saga.record.position().live,
+    let mut steps: Vec<At> = match stall.open {
+        Some(open) => vec![open.at()],
+        None if saga.record.open.is_empty() => not_begun(&saga)?.iter().map(At::from).collect(),
+        None => saga.record.open.iter().filter(|open| !open.stuck).map(OpenStep::at).collect(),
     };
-    for step in steps.iter() {
-        if let Some(place) = saga.record.open(step).and_then(|open| open.message) {
+    steps.sort_unstable();
+    for at in steps {
+        if let Some(place) = saga.record.open(at).and_then(|open| open.message) {
             message::withdraw(txn, &place)?;
         }
-        saga.stick(txn, step, Why { code: "stalled", text })?;
+        saga.stick(txn, at, Why { code: "stalled", text })?;
     }
     saga.save(txn)
 }

@@ -24,6 +24,8 @@ pub(crate) struct Position {
     pub given_up: Steps,
     /// Their undo is done.
     pub undone: Steps,
+    /// Those of `done` that were not carried out.
+    pub skipped: Steps,
 }
 
 /// What follows from a position.
@@ -35,10 +37,11 @@ pub(crate) enum Next {
     End,
 }
 
-/// Forwards: a step starts when all that it comes after are done.
+/// Forwards: a step starts when all that it comes after are done. A step in doubt counts as done, but its undo keeps the
+/// saga from ending.
 pub(crate) fn forwards(graph: &Graph, at: &Position) -> Next {
-    let open = graph.all.without(at.done);
-    next(open, at.live | at.stuck, open, |step| graph.before(step))
+    let (not_done, begun) = (graph.all.without(at.done), at.live | at.stuck);
+    next(not_done | begun, begun, not_done, |step| graph.before(step))
 }
 
 /// Backwards: an undo starts when no step behind it is live or still needs its own undo. A stuck undo holds up no other.
@@ -51,7 +54,8 @@ pub(crate) fn backwards(graph: &Graph, at: &Position) -> Next {
 /// The steps that may have had an effect, and whose undo is neither done nor given up.
 pub(crate) fn needs_undo(graph: &Graph, at: &Position) -> Steps {
     let unknown = if is_planted(Bug::UnknownNotUndone) { Steps::NONE } else { at.unknown };
-    let effective = at.done.without(at.failed) | unknown;
+    let skipped = if is_planted(Bug::SkippedUndone) { Steps::NONE } else { at.skipped };
+    let effective = at.done.without(at.failed | skipped) | unknown;
     (effective & graph.undoable).without(at.undone | at.given_up)
 }
 

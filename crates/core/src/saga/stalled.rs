@@ -8,6 +8,7 @@ use crate::keys::{self, Key, Tag};
 use crate::limits;
 use crate::query::{SagaPhase, StallReason, StalledSaga, StalledSagas};
 use crate::queue::freeze;
+use crate::saga::definition::StepKind;
 use crate::saga::instance::{Instance, OpenStep};
 use crate::saga::message::{self, Found};
 use crate::state::Txn;
@@ -45,7 +46,7 @@ pub(crate) fn find(txn: &mut Txn<'_>, from: &[u8], limit: usize) -> Result<Stall
             let Some(saga) = Instance::load(txn, keys::last_number(&key)?)? else { continue };
             page.looked_at = page.looked_at.saturating_add(1);
             if let Some(Stall { open, reason }) = look(txn, &saga, is_swept)? {
-                let step = open.map(|open| saga.step(open.step)).transpose()?.map(|step| step.name.clone());
+                let step = open.map(|open| saga.name(open.at())).transpose()?;
                 page.stalled.push(StalledSaga { saga: saga.record.key, step: step.unwrap_or_default(), reason });
             }
         }
@@ -107,8 +108,12 @@ pub(crate) fn look(txn: &mut Txn<'_>, saga: &Instance, is_swept: bool) -> Result
 /// Whether a step has lost its message, or never got one.
 fn awaits_nothing(txn: &mut Txn<'_>, saga: &Instance, open: &OpenStep, is_swept: bool) -> Result<bool, Fault> {
     let Some(place) = &open.message else {
-        let awaits_a_call = saga.record.key.shadow || (saga.step(open.step)?.signal && !open.undo);
-        return Ok(!awaits_a_call && open.wait_until_ms == 0);
+        let awaits = match saga.step(open.step)?.kind() {
+            StepKind::Signal => !open.undo,
+            StepKind::Pause | StepKind::PauseUntil => open.wait_until_ms != 0,
+            StepKind::Queue | StepKind::Each | StepKind::Immediate => false,
+        };
+        return Ok(!awaits && !saga.record.key.shadow);
     };
     Ok(is_swept && matches!(message::look(txn, place)?, Found::Purged { .. }))
 }

@@ -1,16 +1,23 @@
 //! The start of a saga.
 
-use bytes::Bytes;
+use std::collections::BTreeMap;
 
-use crate::command::QueueRef;
+use bytes::Bytes;
+use prost::Message as _;
+
+use crate::command::{Content, QueueRef};
 use crate::fault::{Error, Fault, broken};
 use crate::query::{SagaEventKind, SagaPhase};
 use crate::queue::bounds::{self, IncomingMessage};
+use crate::queue::enqueue;
 use crate::rejection::{Rejection, invalid};
 use crate::saga::change::find;
-use crate::saga::definition::SagaDefinition;
+use crate::saga::definition::{SagaDefinition, StepKind};
 use crate::saga::definitions::{self, DefinitionRecord, Plan};
+use crate::saga::facts::Texts;
 use crate::saga::instance::{Instance, SagaRecord};
+use crate::saga::parts::Part;
+use crate::saga::preview::Preview;
 use crate::saga::timeline::Why;
 use crate::saga::{SagaKey, check, clock};
 use crate::state::Txn;
@@ -20,7 +27,8 @@ use crate::{keys, limits};
 ///
 /// If there is a saga with this key, nothing happens: the answer describes it if the input (body and content type) is the
 /// same, or if it was cancelled before it could start; else the rejection is `SagaExists`. Refused with `Full` if one more
-/// message would pass a bound of the queue of any of its steps; queues of undos do not count.
+/// message would pass a bound of the queue of any of its steps; queues of undos do not count. Refused as
+/// invalid if a condition, a list or a time that reads only the input is in error.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct StartSaga {
     /// The body of each of its messages, at most 1 MiB.
@@ -35,6 +43,23 @@ pub struct StartSaga {
     /// Its deadline, on cluster time, in place of the definition's; 0: the definition's. At most 366 days from now.
     #[prost(uint64, tag = "4")]
     pub deadline_at_ms: u64,
+    /// The headers of each of its messages. A repeated start may have others.
+    #[prost(btree_map = "string, string", tag = "5")]
+    pub headers: BTreeMap<String, String>,
+    /// The priority of its messages, 0 to 9; absent: 4. No undo has less than 4.
+    #[prost(uint32, optional, tag = "6")]
+    pub priority: Option<u32>,
+}
+
+impl StartSaga {
+    /// Whether it has a field that older formats lack.
+    pub(crate) fn needs_orders_format(&self) -> bool {
+        !self.headers.is_empty() || self.priority.is_some()
+    }
+
+    fn headers_alone(&self) -> Content {
+        Content { headers: self.headers.clone(), ..Content::default() }
+    }
 }
 
 /// A saga that has started.
@@ -66,10 +91,12 @@ pub(crate) fn run(
     // Only now: a start that is sent again after its deadline must hear that the saga has started.
     check_deadline(txn.header.cluster_ms, part.deadline_at_ms)?;
     let plan = newest(txn, &known, key)?;
+    let texts = check_input(txn, &plan, part)?;
     if !key.shadow && !replaces_acked {
         check_bounds(txn, &key.namespace, &plan.definition, part)?;
     }
     let mut saga = create(txn, key, known, plan)?;
+    saga.texts = texts;
     let now = txn.header.cluster_ms;
     saga.record.deadline_ms = match part.deadline_at_ms {
         0 => now.saturating_add(saga.definition.deadline_ms),
@@ -81,6 +108,12 @@ pub(crate) fn run(
     saga.record.input_bytes = u64::try_from(part.input.len()).unwrap_or(u64::MAX);
     saga.record.content_type.clone_from(&part.content_type);
     saga.record.search_keys.clone_from(&part.search_keys);
+    saga.record.priority = part.priority;
+    if !part.headers.is_empty() {
+        let headers = part.headers_alone();
+        saga.record.headers_bytes = Some(headers.size());
+        saga.add_part(txn, Part::Headers, headers.encode_to_vec());
+    }
     // A copy: the input is a slice of the whole entry.
     txn.overlay.put(keys::body(saga.record.input), Bytes::copy_from_slice(&part.input));
     saga.note(txn, SagaEventKind::Started, None, Why::default());
@@ -97,6 +130,10 @@ pub(crate) fn check_part(part: &StartSaga) -> Result<(), Rejection> {
     };
     most("input", limits::BODY_BYTES, part.input.len())?;
     most("content_type", limits::FIELD_BYTES, part.content_type.len())?;
+    enqueue::check_content(&part.headers_alone())?;
+    if let Some(priority) = part.priority.filter(|priority| *priority > limits::PRIORITY_MAX.into()) {
+        return Err(invalid("priority", format!("expected 0 to {}, but got {priority}", limits::PRIORITY_MAX)));
+    }
     if part.search_keys.len() > limits::SAGA_SEARCH_KEYS {
         let reason = format!("expected at most {}, but got {}", limits::SAGA_SEARCH_KEYS, part.search_keys.len());
         return Err(invalid("search_keys", reason));
@@ -109,6 +146,17 @@ pub(crate) fn check_part(part: &StartSaga) -> Result<(), Rejection> {
         check::readable("search_keys", key)?;
     }
     Ok(())
+}
+
+/// Refuses an input on which a step is certain to fail. Returns what was scanned for that.
+fn check_input(txn: &mut Txn<'_>, plan: &Plan, part: &StartSaga) -> Result<Texts, Rejection> {
+    if plan.expressions.is_empty() {
+        return Ok(Texts::default());
+    }
+    let mut preview = Preview::of(plan, part.input.clone(), txn.header.now());
+    let steps = preview.steps();
+    txn.count_scanned(preview.scanned);
+    steps.map(|_| preview.input.map(Texts::with_input).unwrap_or_default())
 }
 
 fn check_deadline(now: u64, deadline: u64) -> Result<(), Rejection> {
@@ -159,7 +207,7 @@ fn check_bounds(
 ) -> Result<(), Error> {
     let now = txn.header.cluster_ms;
     let incoming = IncomingMessage::of_saga(u64::try_from(part.input.len()).unwrap_or(u64::MAX));
-    for step in definition.steps.iter().filter(|step| !step.queue.is_empty()) {
+    for step in definition.steps.iter().filter(|step| step.kind() == StepKind::Queue) {
         let name = QueueRef { namespace: namespace.to_owned(), name: step.queue.clone() };
         let Some(id) = txn.queue_id(&name)? else { continue };
         let delivering = txn.delivering(id)?;

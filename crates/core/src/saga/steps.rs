@@ -25,6 +25,16 @@ impl Steps {
         !(self & Self::of(step)).is_empty()
     }
 
+    /// Adds a step.
+    pub(crate) fn insert(&mut self, step: u32) {
+        *self |= Self::of(step);
+    }
+
+    /// Takes a step away.
+    pub(crate) fn remove(&mut self, step: u32) {
+        *self = self.without(Self::of(step));
+    }
+
     /// These steps but the others.
     pub(crate) fn without(self, others: Self) -> Self {
         Self(self.0 & !others.0)

@@ -2,6 +2,7 @@
 
 use crate::limits;
 use crate::query::SagaEventKind;
+use crate::saga::at::{At, Item};
 use crate::saga::instance::Instance;
 use crate::state::Txn;
 
@@ -23,6 +24,16 @@ pub(crate) struct EventRecord {
     /// A text for people.
     #[prost(string, tag = "5")]
     pub text: String,
+    /// The item, if it is about an inner step.
+    #[prost(message, optional, tag = "6")]
+    pub item: Option<Item>,
+}
+
+impl EventRecord {
+    /// The step that it is about.
+    pub(crate) fn at(&self) -> Option<At> {
+        self.step.map(|step| At { step, item: self.item })
+    }
 }
 
 /// Why something happened, for people.
@@ -47,8 +58,17 @@ impl<'a> Why<'a> {
 }
 
 impl Instance {
+    /// Adds an event at the end of the timeline, unless it is the everyday life of an item: that would push all else out.
+    pub(crate) fn note(&mut self, txn: &Txn<'_>, kind: SagaEventKind, at: Option<At>, why: Why<'_>) {
+        use SagaEventKind::{StepDone, StepSkipped, StepStarted, UndoStarted, Undone};
+        let is_inner = at.is_some_and(|at| at.item.is_some());
+        if !(is_inner && [StepStarted, StepDone, StepSkipped, UndoStarted, Undone].contains(&kind)) {
+            self.note_always(txn, kind, at, why);
+        }
+    }
+
     /// Adds an event at the end of the timeline.
-    pub(crate) fn note(&mut self, txn: &Txn<'_>, kind: SagaEventKind, step: Option<u32>, why: Why<'_>) {
+    pub(crate) fn note_always(&mut self, txn: &Txn<'_>, kind: SagaEventKind, at: Option<At>, why: Why<'_>) {
         let record = &mut self.record;
         if record.events.len() >= limits::SAGA_EVENTS {
             record.events.remove(0);
@@ -57,7 +77,8 @@ impl Instance {
         record.events.push(EventRecord {
             at_ms: txn.header.cluster_ms,
             kind: kind.into(),
-            step,
+            step: at.map(|at| at.step),
+            item: at.and_then(|at| at.item),
             code: why.code.to_owned(),
             text: why.text.to_owned(),
         });

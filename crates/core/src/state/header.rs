@@ -5,7 +5,7 @@ use std::ops::RangeInclusive;
 use bytes::Bytes;
 
 use crate::command::AddRaftGroup;
-use crate::entry::{DIGEST_FORMAT, FAIR_FORMAT, PROTECT_FORMAT, RETURN_FORMAT, SAGA_FORMAT};
+use crate::entry::{DIGEST_FORMAT, FAIR_FORMAT, ORDERS_FORMAT, PROTECT_FORMAT, RETURN_FORMAT, SAGA_FORMAT};
 use crate::fault::Fault;
 use crate::keys::{self, Builder, Key, Tag};
 use crate::queue::freeze::FreezeRecord;
@@ -16,7 +16,7 @@ use crate::time::{LeaseTime, Timestamp};
 
 /// The formats of the applied state that this version knows. A state has the lowest one that has all it needs, so that it can
 /// go back to an older version for as long as possible.
-pub(crate) const STATE_FORMATS: RangeInclusive<u32> = 2..=10;
+pub(crate) const STATE_FORMATS: RangeInclusive<u32> = 2..=11;
 
 /// The header. Every entry writes it.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
@@ -90,6 +90,15 @@ pub(crate) struct Header {
     /// The id of the last topic created.
     #[prost(uint64, tag = "41")]
     pub last_topic: u64,
+    /// The id of the last log of a topic.
+    #[prost(uint64, tag = "42")]
+    pub last_topic_log: u64,
+    /// The number of the last job of a topic that was planned.
+    #[prost(uint64, tag = "43")]
+    pub last_topic_job: u64,
+    /// The key of the last such job that has run.
+    #[prost(bytes = "bytes", tag = "44")]
+    pub topic_jobs_done: Bytes,
     /// Definitions of sagas now.
     #[prost(uint64, tag = "60")]
     pub saga_definitions: u64,
@@ -111,6 +120,9 @@ pub(crate) struct Header {
     /// The key of the last timer of such a saga that has fired.
     #[prost(bytes = "bytes", tag = "66")]
     pub saga_timers_done: Bytes,
+    /// Queues that feed a definition with events.
+    #[prost(uint64, tag = "67")]
+    pub event_queues: u64,
     /// Schedules now.
     #[prost(uint64, tag = "50")]
     pub schedules: u64,
@@ -204,6 +216,15 @@ impl Header {
     /// Whether all replicas let a dead letter keep its retry policy, its dead-letter queue, its expiry and its position for its way back.
     pub(crate) fn keeps_policies(&self) -> bool {
         self.format >= state_format(RETURN_FORMAT)
+    }
+
+    /// Whether all replicas know these rules, beside the commands and fields of their format.
+    ///
+    /// - An optional step that ends unknown is undone at once.
+    /// - A saga keeps the failed attempts of its steps, and which steps it withdrew before a worker had them.
+    /// - A repeated signal is a duplicate after the end of its saga too, and a late one is told the saga's phase and status.
+    pub(crate) fn knows_orders(&self) -> bool {
+        self.format >= state_format(ORDERS_FORMAT)
     }
 
     /// The key of a timer on cluster time.

@@ -104,6 +104,8 @@ pub(crate) struct Txn<'v> {
     sessions: BTreeMap<u64, Option<Session>>,
     dependencies: BTreeMap<DependencyRef, Option<Dependency>>,
     before: Before,
+    /// Bytes of JSON that the entry has scanned.
+    scanned: usize,
     /// The versions of sagas' definitions that this entry has read.
     pub plans: Plans,
     /// By whose rules the entry is applied.
@@ -122,6 +124,7 @@ pub(crate) struct Share {
 struct Before {
     /// Keys that the requests before it have changed.
     keys: usize,
+    scanned: usize,
     header: Header,
     secret: Option<Secret>,
     effects: usize,
@@ -153,6 +156,7 @@ impl<'v> Txn<'v> {
             sessions: BTreeMap::new(),
             dependencies: BTreeMap::new(),
             before: Before::default(),
+            scanned: 0,
             plans: Plans::default(),
             rules: Rules::Current,
         })
@@ -162,6 +166,7 @@ impl<'v> Txn<'v> {
     pub(crate) fn savepoint(&mut self) {
         self.overlay.savepoint();
         self.before.keys = self.overlay.keys();
+        self.before.scanned = self.scanned;
         self.before.header.clone_from(&self.header);
         self.before.secret = self.secret;
         self.before.effects = self.effects.len();
@@ -175,6 +180,7 @@ impl<'v> Txn<'v> {
     /// only after `save_session`.
     pub(crate) fn rollback(&mut self) {
         self.overlay.rollback();
+        self.scanned = self.before.scanned;
         self.header.clone_from(&self.before.header);
         self.secret = self.before.secret;
         self.effects.truncate(self.before.effects);
@@ -186,7 +192,14 @@ impl<'v> Txn<'v> {
 
     /// Whether the entry has reached its limits.
     pub(crate) fn is_full(&self) -> bool {
-        self.overlay.keys() > limits::ENTRY_KEYS || self.overlay.bytes() > limits::ENTRY_BYTES
+        self.overlay.keys() > limits::ENTRY_KEYS
+            || self.overlay.bytes() > limits::ENTRY_BYTES
+            || self.scanned > limits::ENTRY_SCANNED_BYTES
+    }
+
+    /// Counts bytes of JSON that were scanned: that takes time, also where it writes nothing.
+    pub(crate) fn count_scanned(&mut self, bytes: usize) {
+        self.scanned = self.scanned.saturating_add(bytes);
     }
 
     /// Whether no request before this one has changed anything: the entry has no more room for it anywhere.
@@ -198,6 +211,13 @@ impl<'v> Txn<'v> {
     pub(crate) fn full(&self) -> Rejection {
         if !self.is_first_of_entry() {
             return Rejection::EntryFull(Empty {});
+        }
+        if self.scanned > limits::ENTRY_SCANNED_BYTES {
+            let most = limits::ENTRY_SCANNED_BYTES;
+            return invalid(
+                "request",
+                format!("expected a request whose sagas read at most {most} bytes of JSON; split it"),
+            );
         }
         let (keys, bytes) = (limits::ENTRY_KEYS, limits::ENTRY_BYTES);
         invalid("request", format!("expected a request that changes at most {keys} keys and {bytes} bytes; split it"))
@@ -222,7 +242,9 @@ impl<'v> Txn<'v> {
 
     /// Whether a long job should stop here, and go on with the next tick.
     pub(crate) fn is_nearly_full(&self) -> bool {
-        self.overlay.keys() > limits::ENTRY_KEYS / 2 || self.overlay.bytes() > limits::ENTRY_BYTES / 2
+        self.overlay.keys() > limits::ENTRY_KEYS / 2
+            || self.overlay.bytes() > limits::ENTRY_BYTES / 2
+            || self.scanned > limits::ENTRY_SCANNED_BYTES / 2
     }
 
     /// A share of what the entry may write, for work that begins now.

@@ -1,0 +1,56 @@
+//! The failed attempts of steps. A message takes its history along when it ends, so the saga keeps their number, and the last.
+
+use prost::Message as _;
+
+use crate::fault::Fault;
+use crate::query::{SagaPastAttempts, answer};
+use crate::records::FailureRecord;
+use crate::saga::at::At;
+use crate::saga::instance::Instance;
+use crate::saga::parts::Part;
+use crate::state::Txn;
+
+/// The failed attempts of all messages of a step, or of its undo.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub(crate) struct AttemptsRecord {
+    /// How many.
+    #[prost(uint64, tag = "1")]
+    failures: u64,
+    /// The last.
+    #[prost(message, required, tag = "2")]
+    last: FailureRecord,
+}
+
+impl Instance {
+    /// Counts a failed attempt of an open step, or of its undo.
+    pub(crate) fn count_attempt(
+        &mut self,
+        txn: &mut Txn<'_>,
+        at: At,
+        undo: bool,
+        last: FailureRecord,
+    ) -> Result<(), Fault> {
+        if let Some(open) = self.record.open_mut(at) {
+            open.failures = open.failures.saturating_add(1);
+        }
+        let part = Part::Attempts { at, undo };
+        let key = part.key(self.number);
+        match txn.record::<AttemptsRecord>("the attempts of a step", &key)? {
+            Some(before) => txn.put(key, &AttemptsRecord { failures: before.failures.saturating_add(1), last }),
+            None => self.add_part(txn, part, AttemptsRecord { failures: 1, last }.encode_to_vec()),
+        }
+        Ok(())
+    }
+
+    /// The failed attempts of a step, then those of its undo.
+    pub(crate) fn past_attempts(&self, txn: &Txn<'_>, at: At) -> Result<Vec<SagaPastAttempts>, Fault> {
+        let mut past = Vec::new();
+        for undo in [false, true].into_iter().filter(|_| self.record.parts > 0) {
+            let key = Part::Attempts { at, undo }.key(self.number);
+            if let Some(AttemptsRecord { failures, last }) = txn.record("the attempts of a step", &key)? {
+                past.push(SagaPastAttempts { undo, failures, last_failure: answer::failure_info(last)? });
+            }
+        }
+        Ok(past)
+    }
+}

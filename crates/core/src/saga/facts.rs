@@ -1,0 +1,184 @@
+//! What the conditions, lists and times of a running saga read: its input, its items, and what its steps have come to.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::rc::Rc;
+
+use bytes::Bytes;
+
+use crate::condition::{Facts, Flag, Path, Root, Undecided};
+use crate::fault::{Fault, broken};
+use crate::json::Document;
+use crate::saga::at::{At, Item};
+use crate::saga::expressions::within_reach;
+use crate::saga::instance::Instance;
+use crate::saga::items::List;
+use crate::saga::message;
+use crate::state::Txn;
+use crate::{keys, limits};
+
+/// A text as JSON; `None`: it is empty.
+pub(crate) type Scanned = Result<Option<Rc<Document>>, Undecided>;
+
+/// Scans a text.
+pub(crate) fn scan(text: Bytes) -> Scanned {
+    if text.is_empty() {
+        return Ok(None);
+    }
+    Document::parse(text).map(|document| Some(Rc::new(document))).map_err(|e| Undecided::Error(e.to_string()))
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Text {
+    Input,
+    Item(Item),
+    Output(At),
+}
+
+/// The texts that a transition has read, so that it scans each once.
+#[derive(Clone, Default)]
+pub(crate) struct Texts {
+    scanned: BTreeMap<Text, Scanned>,
+    lists: BTreeMap<u32, List>,
+}
+
+impl Texts {
+    /// Those of a start, which has scanned the input already.
+    pub(crate) fn with_input(input: Scanned) -> Self {
+        Self { scanned: [(Text::Input, input)].into(), lists: BTreeMap::new() }
+    }
+}
+
+/// The items of a list, in the output of a step or else in the input.
+pub(crate) type Listed = (Option<u32>, Vec<Range<usize>>);
+
+impl Instance {
+    /// Whether a step that is reached is to be carried out.
+    pub(crate) fn is_wanted(&mut self, txn: &mut Txn<'_>, at: At) -> Result<Result<bool, Undecided>, Fault> {
+        if self.expressions.when(at.step).is_none() {
+            return Ok(Ok(true));
+        }
+        let expressions = self.expressions.clone();
+        self.read(txn, at, |facts| expressions.when(at.step).map_or(Ok(true), |when| when.decide(facts)))
+    }
+
+    /// The list of an `each`.
+    pub(crate) fn list(&mut self, txn: &mut Txn<'_>, step: u32) -> Result<Result<Listed, Undecided>, Fault> {
+        let path = self.path(step)?;
+        let source = match path.root() {
+            Root::Output(name) => self.definition.number_of(name),
+            Root::Input | Root::Item => None,
+        };
+        self.read(txn, step.into(), |facts| Ok((source, path.items(facts, limits::SAGA_ITEMS)?)))
+    }
+
+    /// The time of a `wait_until`.
+    pub(crate) fn time(&mut self, txn: &mut Txn<'_>, step: u32) -> Result<Result<u64, Undecided>, Fault> {
+        let (path, now_ms) = (self.path(step)?, txn.header.cluster_ms);
+        self.read(txn, step.into(), |facts| within_reach(&path, path.time_ms(facts)?, now_ms))
+    }
+
+    fn path(&self, step: u32) -> Result<Path, Fault> {
+        let missing = || broken("the path of a step", &keys::saga(self.number), format!("step {step} has none"));
+        self.expressions.path(step).cloned().ok_or_else(missing)
+    }
+
+    fn read<T>(
+        &mut self,
+        txn: &mut Txn<'_>,
+        at: At,
+        read: impl FnOnce(&mut Reader<'_, '_>) -> Result<T, Undecided>,
+    ) -> Result<Result<T, Undecided>, Fault> {
+        let mut reader = Reader { txn, saga: self, item: at.item, fault: None };
+        let result = read(&mut reader);
+        reader.fault.map_or(Ok(result), Err)
+    }
+}
+
+/// The saga as one of its steps sees it.
+struct Reader<'a, 'v> {
+    txn: &'a mut Txn<'v>,
+    saga: &'a mut Instance,
+    item: Option<Item>,
+    /// The store has failed. That must stop the node, and not fail the step on this replica alone.
+    fault: Option<Fault>,
+}
+
+impl Facts for Reader<'_, '_> {
+    fn document(&mut self, root: &Root) -> Scanned {
+        let scanned = self.scanned(root);
+        self.unless_broken(scanned)
+    }
+
+    fn flag(&mut self, step: &str, flag: Flag) -> Result<bool, Undecided> {
+        let state = self.state(step, flag);
+        self.unless_broken(state)
+    }
+}
+
+impl Reader<'_, '_> {
+    fn unless_broken<T>(&mut self, result: Result<Result<T, Undecided>, Fault>) -> Result<T, Undecided> {
+        result.unwrap_or_else(|fault| {
+            self.fault = Some(fault);
+            Err(Undecided::NotKnown)
+        })
+    }
+
+    /// The step with this name: one of the same item, or an outer one.
+    fn step(&self, name: &str) -> Result<At, Fault> {
+        let saga = &self.saga;
+        let missing = || broken("a step that a condition reads", &keys::saga(saga.number), format!("it is {name:?}"));
+        let step = saga.definition.number_of(name).ok_or_else(missing)?;
+        Ok(At { step, item: self.item.filter(|_| saga.graph.each_of(step).is_some()) })
+    }
+
+    fn scanned(&mut self, root: &Root) -> Result<Scanned, Fault> {
+        let text = match (root, self.item) {
+            (Root::Input, _) => Text::Input,
+            (Root::Output(name), _) => Text::Output(self.step(name)?),
+            (Root::Item, Some(item)) => Text::Item(item),
+            (Root::Item, None) => return Ok(Ok(None)),
+        };
+        if let Some(known) = self.saga.texts.scanned.get(&text) {
+            return Ok(known.clone());
+        }
+        let bytes = self.bytes(text)?;
+        self.txn.count_scanned(bytes.len());
+        let scanned = scan(bytes);
+        self.saga.texts.scanned.insert(text, scanned.clone());
+        Ok(scanned)
+    }
+
+    fn bytes(&mut self, text: Text) -> Result<Bytes, Fault> {
+        let (txn, saga) = (&*self.txn, &mut *self.saga);
+        match text {
+            Text::Input => message::input_body(txn, &saga.record),
+            Text::Output(at) => saga.output(txn, at),
+            Text::Item(Item { each, index }) => {
+                let known = saga.texts.lists.get(&each).cloned();
+                let list = known.map_or_else(|| List::read(txn, saga.number, &saga.record, each), Ok)?;
+                let item = list.item(saga.number, index);
+                saga.texts.lists.insert(each, list);
+                item
+            }
+        }
+    }
+
+    fn state(&self, name: &str, flag: Flag) -> Result<Result<bool, Undecided>, Fault> {
+        let at = self.step(name)?;
+        let marks = self.saga.marks(self.txn, at.item)?;
+        let is_in_doubt = marks.unknown.has(at.step) && !marks.undone.has(at.step);
+        Ok(match flag {
+            Flag::Done => {
+                Ok(marks.done.without(marks.failed | marks.unknown | marks.skipped | marks.given_up).has(at.step))
+            }
+            Flag::Skipped => Ok(marks.skipped.has(at.step)),
+            Flag::Failed if !is_in_doubt => Ok((marks.failed | marks.unknown).has(at.step)),
+            Flag::Failed if self.saga.record.open(at).is_some() => Err(Undecided::NotKnown),
+            Flag::Failed => Err(Undecided::Error(format!(
+                "expected to know whether {name} has failed, but it ended without an answer and is not undone; \
+                 to go on in doubt, ask whether it is done"
+            ))),
+        })
+    }
+}

@@ -1,0 +1,72 @@
+//! The rows that a saga has beside its record, because they would make each of its transitions dearer.
+
+use bytes::Bytes;
+
+use crate::fault::{Fault, broken};
+use crate::keys::{self, Builder, Key, Tag};
+use crate::saga::at::{At, Item};
+use crate::saga::instance::{Instance, SagaRecord};
+use crate::state::Txn;
+
+/// Up to so many rows are deleted one by one. A deleted range slows every read of the store, so small sagas leave none.
+const DELETED_ONE_BY_ONE: u32 = 128;
+
+/// A row of a saga.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Part {
+    /// The headers of its start.
+    Headers,
+    /// Where the items of a step's list begin and end in their text: 4 bytes for each, big-endian.
+    Offsets(u32),
+    /// An [`ItemRecord`](crate::saga::marks::ItemRecord).
+    Item(Item),
+    /// The output of an inner step.
+    Output(At),
+    /// The [`AttemptsRecord`](crate::saga::attempts::AttemptsRecord) of a step, or of its undo.
+    Attempts { at: At, undo: bool },
+}
+
+impl Part {
+    /// Its key.
+    pub(crate) fn key(self, saga: u64) -> Key {
+        let (kind, number) = match self {
+            Part::Headers => (1, 0),
+            Part::Offsets(step) => (2, step.into()),
+            Part::Item(item) => (3, At::inner(item.each, item).number()),
+            Part::Output(at) => (4, at.number()),
+            Part::Attempts { at, undo: false } => (5, at.number()),
+            Part::Attempts { at, undo: true } => (6, at.number()),
+        };
+        Builder::new(Tag::SagaPart).number(saga).byte(kind).number(number).0
+    }
+
+    /// Reads a row that must exist.
+    pub(crate) fn read(self, txn: &Txn<'_>, saga: u64) -> Result<Bytes, Fault> {
+        let key = self.key(saga);
+        txn.overlay.get(&key)?.ok_or_else(|| broken("a row of a saga", &key, "there is none"))
+    }
+}
+
+impl Instance {
+    /// Stores a row that it does not have yet.
+    pub(crate) fn add_part(&mut self, txn: &mut Txn<'_>, part: Part, value: impl Into<Bytes>) {
+        self.record.parts = self.record.parts.saturating_add(1);
+        txn.overlay.put(part.key(self.number), value);
+    }
+}
+
+/// Deletes all rows of a saga.
+pub(crate) fn delete(txn: &mut Txn<'_>, saga: u64, record: &SagaRecord) -> Result<(), Fault> {
+    if record.parts == 0 {
+        return Ok(());
+    }
+    let (from, to) = keys::prefix(&Builder::new(Tag::SagaPart).number(saga).0);
+    if record.parts > DELETED_ONE_BY_ONE {
+        txn.overlay.delete_range(from, to);
+        return Ok(());
+    }
+    for (key, _) in txn.overlay.scan(&from, &to, usize::try_from(record.parts).unwrap_or(usize::MAX))? {
+        txn.overlay.delete(key.into());
+    }
+    Ok(())
+}
