@@ -12,6 +12,7 @@ use crate::queue::{
     commit, create, delete, group_move, lease_expiry, pause_and_close, purge, receive, redrive, update,
 };
 use crate::records::Header;
+use crate::query::SagaSpan;
 use crate::rejection::Rejection;
 use crate::reply::{Answered, Empty, Reply};
 use crate::session::{outcomes, request_token};
@@ -75,6 +76,20 @@ pub enum Effect {
     SingletonChanged(Box<SingletonRef>),
     /// The breaker of a dependency has opened or closed by itself, which the leader logs for people.
     BreakerChanged(Box<BreakerChange>),
+    /// A message of this queue was acked, so many milliseconds after it came there. The leader keeps a histogram of these times.
+    Acked(QueueId, u64),
+    /// A message has left its queue in another way than by the end of a lease. Followers need this hint, too.
+    Left {
+        /// The queue.
+        queue: QueueId,
+        /// The message.
+        sequence: u64,
+    },
+    /// The phase or the status of the saga with this [fingerprint](crate::command::SagaKey::fingerprint) may have changed.
+    /// Followers need this hint, too.
+    SagaChanged(u64),
+    /// A saga has passed a point, so many milliseconds after the beginning of that span. The leader keeps histograms of these times.
+    SagaTook(Box<SagaSpan>, u64),
 }
 
 /// How a breaker has changed by itself.
@@ -135,7 +150,7 @@ fn handle(txn: &mut Txn<'_>, ordinal: u32, request: &Request) -> Result<Reply, E
     }
     bind::count_leases(txn)?;
     let may_fill_entry = matches!(command, Command::Commit(commit) if commit::may_fill_entry(txn, commit));
-    if txn.is_full() && !may_fill_entry {
+    if txn.has_written_too_much() && !may_fill_entry {
         return Err(txn.full().into());
     }
     txn.header.use_format(request.format());

@@ -306,7 +306,7 @@ pub const EXPIRE_LEASES: usize = 1_000;
 pub const ENTRY_KEYS: usize = 10_000;
 /// Bytes that one entry may write.
 pub const ENTRY_BYTES: usize = 8 << 20;
-/// Bytes of JSON that one entry may scan for the conditions and lists of sagas.
+/// Bytes of JSON, scanned for the conditions and lists of sagas, after which an entry begins no further work.
 pub const ENTRY_SCANNED_BYTES: usize = 8 << 20;
 /// Requests of one entry.
 pub const ENTRY_REQUESTS: usize = 256;

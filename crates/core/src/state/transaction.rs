@@ -192,9 +192,13 @@ impl<'v> Txn<'v> {
 
     /// Whether the entry has reached its limits.
     pub(crate) fn is_full(&self) -> bool {
-        self.overlay.keys() > limits::ENTRY_KEYS
-            || self.overlay.bytes() > limits::ENTRY_BYTES
-            || self.scanned > limits::ENTRY_SCANNED_BYTES
+        self.has_written_too_much() || self.scanned > limits::ENTRY_SCANNED_BYTES
+    }
+
+    /// Whether the entry is too large to be stored. What it has scanned only keeps further work from beginning: that time is spent,
+    /// and a tick that was rejected for it would be rejected again and again.
+    pub(crate) fn has_written_too_much(&self) -> bool {
+        self.overlay.keys() > limits::ENTRY_KEYS || self.overlay.bytes() > limits::ENTRY_BYTES
     }
 
     /// Counts bytes of JSON that were scanned: that takes time, also where it writes nothing.
