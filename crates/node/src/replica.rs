@@ -22,10 +22,13 @@ use crate::leader::in_flight::InFlight;
 use crate::leader::leadership::{LeadershipTask, in_each_term};
 use crate::leader::lease_release::LeaseReleases;
 use crate::leader::proposal_queue::ProposalQueue;
+use crate::leader::saga_events::SagaEvents;
 use crate::leader::schedule_runner::ScheduleRunner;
 use crate::leader::scheduler::{LastPass, Scheduler};
 use crate::leader::stalled_sagas::{LastScan, StalledSagaScan};
+use crate::leader::topic_runner::TopicRunner;
 use crate::leader::waiting_receives::WaitingReceives;
+use crate::leader::workers::Workers;
 use crate::membership::{MembershipRequests, Peering, RunningNode};
 use crate::peer::acknowledged_indexes::AcknowledgedIndexes;
 use crate::peer::connections::Peers;
@@ -157,6 +160,7 @@ impl Replica {
             peers,
             forwarding,
             served: ForwardedCalls::default(),
+            workers: Workers::new(started),
             admission: Admission::default(),
             progress: Arc::new(Progress::new(started)),
             last_pass: Arc::new(LastPass::default()),
@@ -306,6 +310,25 @@ pub(crate) fn jobs(
         clock: shared.config.clock.clone(),
         work: shared.config.work,
     };
+    let disks = shared.clone();
+    let topic_runner = TopicRunner {
+        has_no_room: Arc::new(move || disks.has_no_room()),
+        led_term: shared.lead.clone(),
+        state: shared.state.clone(),
+        hints: shared.hints.clone(),
+        queue: shared.queue.clone(),
+        broken: shared.broken.clone(),
+    };
+    let disks = shared.clone();
+    let saga_events = SagaEvents {
+        has_no_room: Arc::new(move || disks.has_no_room()),
+        led_term: shared.lead.clone(),
+        state: shared.state.clone(),
+        hints: shared.hints.clone(),
+        queue: shared.queue.clone(),
+        broken: shared.broken.clone(),
+        work: shared.config.work,
+    };
     let stalled_saga_scan = StalledSagaScan {
         led_term: shared.lead.clone(),
         state: shared.state.clone(),
@@ -340,6 +363,8 @@ pub(crate) fn jobs(
         Box::pin(stalled_saga_scan.run(stop.clone())),
         Box::pin(format_upgrade.run(stop.clone())),
         Box::pin(schedule_runner.run(stop.clone())),
+        Box::pin(saga_events.run(stop.clone())),
+        Box::pin(topic_runner.run(stop.clone())),
         Box::pin(session_renewal::run(shared.clone(), stop.clone())),
         Box::pin(log_retention.run(stop.clone())),
         Box::pin(lease_return::run(shared.clone(), stop.clone())),

@@ -414,6 +414,7 @@ fn grant(
         worker: worker.to_owned(),
         needs_record: message::needs_record(txn, message),
         withdrawn: false,
+        enqueued_at_ms: if txn.header.knows_orders() { message.enqueued_at_ms } else { 0 },
     };
     index::put_lease(txn, place, &lease);
     txn.effects.push(Effect::Leased { queue: place.queue, sequence: place.sequence, deadline_ms, granted_index });

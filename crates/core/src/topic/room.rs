@@ -10,6 +10,7 @@ use crate::queue::finish;
 use crate::queue::lanes::{self, Lane, LaneKind};
 use crate::queue::message::{self, StoredMessage};
 use crate::queue::transition::Cause;
+use crate::saga::events::binding;
 use crate::state::Txn;
 use crate::topic::subscription::OnFull;
 
@@ -20,6 +21,8 @@ pub(crate) fn make(txn: &mut Txn<'_>, queue: QueueId, size: u64, on_full: OnFull
     while is_full(txn, queue, size)? {
         // An event may have many subscriptions, and its entry must not become too large.
         let may_shed = on_full == OnFull::Shed && shed < limits::SHED_FOR_COPY && !txn.is_nearly_full();
+        // A saga misses no event.
+        let may_shed = may_shed && !binding::is_bound_by_id(txn, queue)?;
         let oldest = if may_shed { oldest_ready(txn, queue)? } else { None };
         let Some(oldest) = oldest else {
             let record = &mut txn.queue_mut(queue)?.record;

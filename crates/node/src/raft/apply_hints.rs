@@ -5,12 +5,14 @@ use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use parking_lot::Mutex;
-use ticketrail_core::command::{DependencyRef, Failure};
+use ticketrail_core::command::{DependencyRef, Failure, QueueRef};
 use ticketrail_core::{BreakerChange, Effect, QueueId};
 use tokio::sync::{Notify, watch};
 
 use crate::raft::digest::DigestSampler;
+use crate::raft::durations::Stopwatch;
 use crate::raft::singleton_watch::WatchedSingletons;
+use crate::raft::watches::Watches;
 use crate::system::clock::{Instant, monotonic};
 
 /// A running lease. Leases are ordered by when they end.
@@ -33,11 +35,17 @@ pub(crate) struct ApplyHints {
     board: Mutex<Board>,
     scheduler: Notify,
     schedules: Notify,
+    topics: Notify,
+    saga_events: Notify,
     waiting_receives: Notify,
     /// Kept on leaders and followers.
     pub(crate) singletons: WatchedSingletons,
     /// Kept on leaders and followers.
     pub(crate) digest: DigestSampler,
+    /// Kept on leaders and followers.
+    pub(crate) watches: Watches,
+    /// Runs on the leader, and keeps its times after the term.
+    pub(crate) stopwatch: Stopwatch,
 }
 
 #[derive(Debug, Default)]
@@ -49,6 +57,8 @@ struct Board {
     last_queue: Option<QueueId>,
     /// What waiting receives have not been told yet.
     woken: Woken,
+    /// Queues that feed a saga and have new messages.
+    event_queues: BTreeSet<QueueRef>,
     /// The earliest timer that was reported since the scheduler last read the hints, in cluster time.
     due_ms: Option<u64>,
     tick_again: bool,
@@ -90,9 +100,13 @@ impl Default for ApplyHints {
             board: Mutex::default(),
             scheduler: Notify::default(),
             schedules: Notify::default(),
+            topics: Notify::default(),
+            saga_events: Notify::default(),
             waiting_receives: Notify::default(),
             singletons: WatchedSingletons::default(),
             digest: DigestSampler::default(),
+            watches: Watches::default(),
+            stopwatch: Stopwatch::default(),
         }
     }
 }
@@ -132,9 +146,11 @@ impl ApplyHints {
                 self.singletons.wake(name);
             }
         }
+        self.watches.wake(&effects);
         if effects.is_empty() || !self.listening.load(Ordering::SeqCst) {
             return;
         }
+        self.stopwatch.record(&effects);
         let any_receive_waits = self.waiting_count.load(Ordering::SeqCst) > 0;
         let mut board = self.board.lock();
         let mut scheduler = false;
@@ -164,11 +180,20 @@ impl ApplyHints {
                     scheduler |= at_ms < board.sleep.cluster_ms;
                 }
                 Effect::ScheduleDue(_) => self.schedules.notify_one(),
+                Effect::TopicsDue => self.topics.notify_one(),
+                Effect::EventsReady(queue) => {
+                    board.event_queues.insert(*queue);
+                    self.saga_events.notify_one();
+                }
                 Effect::TickAgain => {
                     board.tick_again = true;
                     scheduler = true;
                 }
-                Effect::SingletonChanged(_) => {}
+                Effect::SingletonChanged(_)
+                | Effect::Acked(..)
+                | Effect::Left { .. }
+                | Effect::SagaChanged(_)
+                | Effect::SagaTook(..) => {}
                 Effect::BreakerChanged(change) => breakers.push(change),
             }
         }
@@ -232,6 +257,21 @@ impl ApplyHints {
     /// Waits until a schedule has a new time at which it is due.
     pub(crate) async fn schedule_due(&self) {
         self.schedules.notified().await;
+    }
+
+    /// Takes the queues that feed a saga and got new messages since the last call.
+    pub(crate) fn take_event_queues(&self) -> BTreeSet<QueueRef> {
+        std::mem::take(&mut self.board.lock().event_queues)
+    }
+
+    /// Waits until there may be more such queues.
+    pub(crate) async fn events_ready(&self) {
+        self.saga_events.notified().await;
+    }
+
+    /// Waits until a topic has new work ahead.
+    pub(crate) async fn topics_due(&self) {
+        self.topics.notified().await;
     }
 
     /// Counts a waiting receive. Call this before reading the state, so that no new message is missed.

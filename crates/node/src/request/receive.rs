@@ -192,6 +192,7 @@ impl Shared {
         if let Err(error) = self.check_fences(&receive.fences, id.as_ref(), receiving.repeat) {
             return Attempt::Failed(error);
         }
+        let _present = self.workers.arrive(receive);
         loop {
             let (identity, id) = match receiving.call.id {
                 Some(id) => (ReceiveId::Caller(id), Some(id)),
@@ -239,7 +240,7 @@ impl Shared {
                 return Attempt::Elsewhere(Some(leader));
             }
             let mut wait_until = deadline;
-            if receiving.repeat || self.refuses_auto_ack(&receiving.call.receive) {
+            if receiving.repeat || self.will_be_refused(&receiving.call.receive) {
                 // An earlier attempt may have leased messages, and only `apply` knows. So this does not wait for new
                 // ones.
                 self.waiting_receives.propose_now(&ticket);
@@ -290,13 +291,15 @@ impl Shared {
         }
     }
 
-    /// Whether `apply` will refuse a receive because it acks at once. Then there is nothing to wait for.
-    fn refuses_auto_ack(&self, receive: &Receive) -> bool {
+    /// Whether `apply` will refuse a receive: one of its queues feeds a saga, or has a dependency although the receive acks at
+    /// once. Then there is nothing to wait for.
+    fn will_be_refused(&self, receive: &Receive) -> bool {
         let has_dependencies = |queue| {
             let info = self.state.queue(queue);
             info.is_ok_and(|info| info.is_some_and(|info| !info.settings.dependency_names().is_empty()))
         };
-        receive.auto_ack && receive.queues.iter().any(has_dependencies)
+        let feeds_saga = |queue| self.state.feeds_saga(queue).is_ok_and(|feeds| feeds);
+        receive.queues.iter().any(|queue| feeds_saga(queue) || (receive.auto_ack && has_dependencies(queue)))
     }
 
     /// Whether the outcome of a request is stored.

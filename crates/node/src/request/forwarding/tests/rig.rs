@@ -220,6 +220,7 @@ fn shared(net: &Net, config: NodeConfig, raft_status: watch::Receiver<RaftStatus
         peers: Arc::new(peers),
         forwarding: Arc::new(ForwardingClient::new(config.proposal_queue_bytes, config.max_waiting_receives)),
         served: ForwardedCalls::default(),
+        workers: crate::leader::workers::Workers::new(started),
         admission: Admission::default(),
         refusals: Refusals::default(),
         large_reads: crate::request::large_reads::LargeReads::new(),
@@ -301,6 +302,18 @@ impl AppliedState for Behind {
 
     fn next_schedule(&self) -> Result<Option<Timestamp>, Fault> {
         self.live.next_schedule()
+    }
+
+    fn event_queues(&self) -> Result<Vec<ticketrail_core::command::QueueRef>, Fault> {
+        self.live.event_queues()
+    }
+
+    fn feeds_saga(&self, queue: &ticketrail_core::command::QueueRef) -> Result<bool, Fault> {
+        self.live.feeds_saga(queue)
+    }
+
+    fn next_topic_job(&self) -> Result<Option<Timestamp>, Fault> {
+        self.live.next_topic_job()
     }
 
     fn applied(&self) -> Option<LogId> {
