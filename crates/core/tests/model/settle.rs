@@ -124,7 +124,7 @@ impl Model {
                 let then = self.hold(index, sequence, breakers, &unavailable.failure, unavailable.delay_ms, heard);
                 self.outcome(then, heard)?
             }
-            Verdict::Reject(Failure { code, text }) => {
+            Verdict::Reject(Failure { code, text }) | Verdict::NoEffect(Failure { code, text }) => {
                 let attempt =
                     Attempt { class: FailureClass::Permanent, code: code.clone(), text: text.clone(), delay_ms: None };
                 let then = self.fail(index, sequence, attempt, heard);
@@ -349,7 +349,7 @@ fn check(verdict: &Verdict) -> Result<(), Rejection> {
             }
             retry.failure.as_ref().map_or(Ok(()), failure)
         }
-        Verdict::Reject(rejected) => failure(rejected),
+        Verdict::Reject(rejected) | Verdict::NoEffect(rejected) => failure(rejected),
         Verdict::Unavailable(unavailable) if unavailable.dependency.len() > 200 => Err(invalid("dependency")),
         Verdict::Unavailable(unavailable) if unavailable.delay_ms > DELAY => Err(invalid("delay")),
         Verdict::Unavailable(unavailable) => failure(&unavailable.failure),

@@ -42,8 +42,9 @@ fn define(world: &mut World, steps: Vec<SagaStep>) -> Done {
 
 fn subscribe(world: &mut World, name: &str, on_full: OnFull) -> Done {
     let topic = Some(TopicRef { namespace: "shop".into(), name: "order-events".into() });
-    play(world, Command::CreateTopic(CreateTopic { topic: topic.clone(), dedup_window_ms: None }))?;
-    let subscribe = Subscribe { topic, queue: name.into(), filter: None, on_full: on_full.into(), auto_create: true };
+    play(world, Command::CreateTopic(CreateTopic { topic: topic.clone(), ..CreateTopic::default() }))?;
+    let subscribe =
+        Subscribe { topic, queue: name.into(), filter: None, on_full: on_full.into(), auto_create: true, from: None };
     play(world, Command::Subscribe(subscribe)).map(drop)
 }
 

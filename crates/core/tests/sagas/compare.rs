@@ -10,7 +10,8 @@ use ticketrail_core::query::{
 use ticketrail_core::{Answer, Effect, Place, Query, Space};
 
 use crate::sagas::definition::REVIEW_QUEUE;
-use crate::sagas::model::{Awaits, Now, Saga};
+use crate::sagas::model::{Awaits, Now, Saga, Where, split};
+use crate::sagas::shown;
 use crate::sagas::world::{World, queue};
 
 /// Says how two things differ.
@@ -26,7 +27,7 @@ pub(crate) fn all(world: &mut World) -> Result<(), String> {
     let now = world.now;
     for index in 0..world.sagas.len() {
         let key = world.sagas[index].key.clone();
-        let info = world.info(&key)?.ok_or(format!("expected {key:?}, but there is no such saga"))?;
+        let info = world.info_with_items(&key)?.ok_or(format!("expected {key:?}, but there is no such saga"))?;
         let model = &mut world.sagas[index];
         hear_swept(model, &info, now);
         saga(model, &info, now)?;
@@ -84,12 +85,16 @@ pub(crate) fn hear_swept(saga: &mut Saga, info: &SagaInfo, now: Now) {
 pub(crate) fn saga(saga: &Saga, info: &SagaInfo, now: Now) -> Result<(), String> {
     let of = |what: &str| format!("{what} of {}", saga.key.id);
     equal(&of("phase"), &saga.phase, &info.phase)?;
-    for (name, step) in saga.steps().iter().zip(&info.steps) {
-        equal(&of("steps"), name, &step.name)?;
+    equal(&of("steps"), &saga.all_steps(), &info.steps.iter().map(|step| step.name.clone()).collect())?;
+    for step in &info.steps {
+        let name = &step.name;
         let states = states(saga, name);
         if !states.contains(&step.state) {
             return Err(format!("{}: expected {states:?}, but got {:?}", of(&format!("state of {name}")), step.state));
         }
+        shown::items(saga, step)?;
+        shown::failed_attempts(saga, step)?;
+        equal(&of(&format!("{name} waits for an undo")), &shown::waits_for_undo(saga, name), &step.waits_for_undo)?;
         let live = saga.live.get(name);
         let queue = saga.message(name).map_or("", |message| &message.queue);
         equal(&of(&format!("queue of {name}")), &queue, &step.queue.as_str())?;
@@ -104,14 +109,18 @@ pub(crate) fn saga(saga: &Saga, info: &SagaInfo, now: Now) -> Result<(), String>
             let left = live.over_at.map(|at| at.saturating_sub(now.lease));
             equal(&of(&format!("window of {name}")), &left, &step.window_remaining_ms)?;
         }
-        if saga.done.contains(name) {
+        if saga.done.contains(name) || saga.skipped.contains(name) {
             let output = saga.outputs.get(name);
             equal(&of(&format!("output of {name}")), &output, &step.output.as_ref())?;
         }
     }
     equal(&of("status"), &status(saga), &info.status)?;
+    if !saga.never_started {
+        equal(&of("priority and headers"), &(saga.priority, &saga.headers), &(info.priority, &info.headers))?;
+    }
     equal(&of("stuck steps"), &saga.stuck.len(), &(info.stuck as usize))?;
-    equal(&of("steps given up"), &saga.given_up.len(), &(info.given_up as usize))?;
+    let abandoned: usize = saga.items.values().map(|items| items.abandoned).sum();
+    equal(&of("steps given up"), &(saga.given_up.len() - abandoned), &(info.given_up as usize))?;
     equal(&of("deadline"), &saga.deadline, &info.deadline.map(|at| at.0))?;
     equal(&of("version"), &saga.version, &info.version)?;
     equal(&of("search keys"), &saga.search_keys, &info.search_keys)?;
@@ -119,10 +128,13 @@ pub(crate) fn saga(saga: &Saga, info: &SagaInfo, now: Now) -> Result<(), String>
     equal(&of("input"), &saga.input, &info.input.clone().unwrap_or_default())
 }
 
-/// The states that may be shown of a step. Of one that ended with the cancel before any worker had it, and of one that a
-/// person ended before its turn, the design does not say which of two it is.
+/// The states that may be shown of a step. Of one that ended with the cancel before any worker had it, in an older format,
+/// and of one that a person ended before its turn, the design does not say which of two it is.
 fn states(saga: &Saga, name: &str) -> Vec<SagaStepState> {
-    use SagaStepState::{Done, Failed, GivenUp, Live, Pending, Stuck, Undoing, Undone, Unknown};
+    use SagaStepState::{Cancelled, Done, Failed, GivenUp, Live, Pending, Skipped, Stuck, Undoing, Undone, Unknown};
+    if saga.items.contains_key(name) {
+        return shown::states_of_each(saga, name);
+    }
     if let Some(live) = saga.live.get(name) {
         return vec![if live.undo { Undoing } else { Live }];
     }
@@ -133,6 +145,8 @@ fn states(saga: &Saga, name: &str) -> Vec<SagaStepState> {
         (&saga.unknown, Unknown),
         (&saga.done, Done),
         (&saga.not_done, Failed),
+        (&saga.skipped, Skipped),
+        (&saga.withdrawn, Cancelled),
     ];
     match one.into_iter().find(|(steps, _)| steps.contains(name)) {
         Some((_, state)) => vec![state],
@@ -140,16 +154,16 @@ fn states(saga: &Saga, name: &str) -> Vec<SagaStepState> {
         None if saga.phase != SagaPhase::Running && matches!(saga.early.get(name), Some(StepResult::Done(_))) => {
             vec![Done]
         }
-        None => vec![Pending, Failed],
+        None if saga.reached.contains(name) || saga.early.contains_key(name) => vec![Pending, Failed],
+        None => vec![Pending],
     }
 }
 
 /// "Status is the user's word: that of the last done step in the order of the text." "The review's status shows only while
 /// an undo or the pivot is stuck."
-fn status(saga: &Saga) -> String {
+pub(crate) fn status(saga: &Saga) -> String {
     let definition = &saga.definition;
-    let needs_review =
-        saga.stuck.iter().any(|step| saga.phase == SagaPhase::Compensating || Some(step) == saga.pivot().as_ref());
+    let needs_review = saga.stuck.iter().any(|step| saga.place(step) != Where::AfterPivot);
     let review = definition.review.as_ref().map_or("", |review| &review.status);
     if needs_review && !review.is_empty() {
         return review.into();
@@ -158,18 +172,31 @@ fn status(saga: &Saga) -> String {
     if saga.phase == SagaPhase::Compensated && !cancelled.is_empty() {
         return cancelled.into();
     }
-    let is_done = |name: &String| saga.done.contains(name) && !saga.undone.contains(name);
-    let last = definition.steps.iter().rfind(|step| is_done(&step.name) && !step.status.is_empty());
+    let is_done = |name: &String| saga.done.contains(name) && states(saga, name) != [SagaStepState::Undone];
+    let last = definition.steps.iter().rfind(|step| !step.status.is_empty() && is_done(&step.name));
     last.map(|step| step.status.clone()).unwrap_or_default()
 }
 
-/// "The outputs of all steps before it travel with it, and with an undo its own step's output too."
+/// "The outputs of all steps before it travel with it, and with an undo its own step's output too." For an item: "earlier
+/// outputs, outer ones and the item's own, travel under their plain names; an undo has its step's output under both names".
 pub(crate) fn outputs(saga: &Saga, name: &str, undo: bool) -> Vec<SagaOutput> {
-    let before = saga.before(name);
-    let travels = |step: &String| before.contains(step) || (undo && step == name);
-    let output =
-        |step: String| saga.outputs.get(&step).map(|output| SagaOutput { step: step.clone(), output: output.clone() });
-    saga.steps().into_iter().filter(travels).filter_map(output).collect()
+    let (outer, index) = (saga.outer(name), split(name).1);
+    let before = saga.before(&outer);
+    let chain = index.map(|index| saga.chain(&outer, index)).unwrap_or_default();
+    let own: Vec<&String> = chain.iter().take_while(|step| *step != name).collect();
+    let travels = |step: &String| before.contains(step) || own.contains(&step) || (undo && step == name);
+    let output = |step: &str, called: &str| {
+        saga.outputs.get(step).map(|output| SagaOutput { step: called.into(), output: output.clone() })
+    };
+    let steps = saga
+        .steps()
+        .into_iter()
+        .flat_map(|step| if step == outer && index.is_some() { chain.clone() } else { vec![step] });
+    let names = |step: &String| match step == name && index.is_some() {
+        true => vec![output(step, split(step).0), output(step, step)],
+        false => vec![output(step, split(step).0)],
+    };
+    steps.filter(travels).flat_map(|step| names(&step)).flatten().collect()
 }
 
 /// The sagas' messages in the queues are exactly those of the live steps.

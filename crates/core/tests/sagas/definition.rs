@@ -3,6 +3,8 @@
 use proptest::prelude::*;
 use ticketrail_core::command::{RetryPolicy, SagaAfter, SagaDefinition, SagaEnd, SagaReview, SagaStep};
 
+use crate::sagas::choices::{Choice, choice, choose};
+
 /// The queues of steps.
 pub(crate) const QUEUES: [&str; 5] = ["stock.reserve", "fraud.check", "payment.authorise", "courier.assign", "notify"];
 /// The queues of undos.
@@ -20,6 +22,8 @@ pub(crate) struct Plan {
     pub(crate) deadline_s: u64,
     pub(crate) review_s: Option<u64>,
     pub(crate) retention_s: Option<u64>,
+    /// One for each step; none: it has neither conditions nor items.
+    pub(crate) choices: Vec<Choice>,
 }
 
 #[derive(Debug, Clone)]
@@ -82,9 +86,15 @@ pub(crate) fn plan() -> impl Strategy<Value = Plan> {
     (steps, any::<prop::sample::Index>(), prop::bool::weighted(0.8), 60u64..400, review, retention).prop_map(
         |(steps, pivot, has_pivot, deadline_s, review_s, retention_s)| {
             let pivot = if has_pivot { pivot.index(steps.len()) } else { usize::MAX };
-            Plan { steps, pivot, deadline_s, review_s, retention_s }
+            Plan { steps, pivot, deadline_s, review_s, retention_s, choices: Vec::new() }
         },
     )
+}
+
+/// Graphs of up to 6 steps with conditions, items and times.
+pub(crate) fn plan_with_choices() -> impl Strategy<Value = Plan> {
+    let small = plan().prop_filter("few steps", |plan| plan.steps.len() < 7);
+    (small, prop::collection::vec(choice(), 6)).prop_map(|(plan, choices)| Plan { choices, ..plan })
 }
 
 impl Plan {
@@ -150,7 +160,7 @@ impl Plan {
                 steps[line].after = None;
             }
         }
-        SagaDefinition {
+        let mut definition = SagaDefinition {
             name: "order".into(),
             steps,
             deadline_ms: self.deadline_s * 1_000,
@@ -162,7 +172,12 @@ impl Plan {
                 after_ms: self.review_s.map(|seconds| seconds * 1_000),
             }),
             retention_ms: self.retention_s.map(|seconds| seconds * 1_000),
+            events: None,
+        };
+        if !self.choices.is_empty() {
+            choose(&mut definition, &self.choices);
         }
+        definition
     }
 }
 

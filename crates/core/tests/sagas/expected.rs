@@ -4,9 +4,10 @@ use bytes::Bytes;
 use ticketrail_core::Rejection;
 use ticketrail_core::command::{SagaChange, SagaDefinition, SagaKey, SagaVerb, StartSaga, StepResult};
 use ticketrail_core::query::SagaPhase;
-use ticketrail_core::reply::{SagaCancelled, SagaOutcome, SagaStarted, StepCompleted};
+use ticketrail_core::reply::{RejectionRecord, SagaCancelled, SagaOutcome, SagaStarted, StepCompleted};
 
-use crate::sagas::model::{Now, Refusal, Saga, Told};
+use crate::sagas::compare;
+use crate::sagas::model::{Now, Refusal, Saga, Told, split};
 use crate::sagas::tell;
 use crate::sagas::world::World;
 
@@ -15,8 +16,10 @@ impl World {
         // It was carried out, so no bound has refused it: other parts may have made room.
         match self.expect(change, (false, false))? {
             // What is over may be a duplicate, which is no refusal.
-            Expected::Outcome(_) | Expected::Over => Ok(()),
-            Expected::Refused(_) => Err(format!("expected the refusal of {change:?}, but a later part is refused")),
+            Expected::Outcome(_) | Expected::Over | Expected::Unchanged => Ok(()),
+            Expected::Refused(_) | Expected::BadInput { .. } => {
+                Err(format!("expected the refusal of {change:?}, but a later part is refused"))
+            }
         }
     }
 
@@ -28,6 +31,20 @@ impl World {
             && matches!((&complete.result, outcome), (Some(StepResult::Done(_)), SagaOutcome::Completed(_)))
         {
             self.ledger.told(saga, &complete.step, complete.undo);
+        }
+        if let (Some(saga), Some(verb)) = (&change.saga, &change.verb)
+            && !matches!(outcome, SagaOutcome::Rejected(_))
+        {
+            self.ledger.handled(saga, verb);
+        }
+        // "A signal that really is too late says the saga's phase and status."
+        if let SagaOutcome::Rejected(RejectionRecord { rejection: Some(Rejection::SagaTooLate(late)) }) = outcome {
+            let saga = &self.sagas[self.saga_index(&late.saga).ok_or("too late for no saga")?];
+            let expected = match self.now.knows_orders {
+                true => (saga.phase.into(), compare::status(saga)),
+                false => (0, String::new()),
+            };
+            compare::equal("phase and status", &expected, &(late.phase, late.status.clone()))?;
         }
         match expected.agrees(outcome) {
             true => Ok(()),
@@ -43,8 +60,14 @@ impl World {
         let versions = self.definitions.iter().find(|versions| versions[0].name == key.definition);
         let newest = versions.and_then(|versions| Some((versions.len() as u32, versions.last()?.clone())));
         let Some((version, definition)) = newest else { return Ok(Expected::Refused("SagaDefinitionNotFound")) };
-        let step_of = |saga: &Saga, step: &str| saga.steps().iter().any(|known| known == step);
+        let step_of = |saga: &Saga, step: &str| {
+            let (plain, index) = split(step);
+            let has_item = |each: &String| saga.items.get(each).is_none_or(|items| index < Some(items.list.len()));
+            let known = saga.definition.steps.iter().find(|known| known.name == plain);
+            known.is_some_and(|known| known.parent.is_empty() == index.is_none() && has_item(&known.parent))
+        };
         Ok(match (verb, known) {
+            (SagaVerb::Start(start), _) if start.priority > Some(9) => Expected::Refused("Invalid"),
             (SagaVerb::Start(start), Some(known)) => {
                 let saga = &self.sagas[known];
                 let (phase, version) = (saga.phase.into(), saga.version);
@@ -70,6 +93,10 @@ impl World {
                 });
                 // Other parts of the commit may have changed the depth.
                 let is_full = if is_alone { is_at_bound && !key.shadow } else { is_full };
+                saga.input = start.input.clone();
+                if saga.has_bad_input(now) {
+                    return Ok(Expected::BadInput { is_full });
+                }
                 if is_full {
                     return Ok(Expected::Refused("Full"));
                 }
@@ -126,11 +153,19 @@ pub(crate) fn new_saga(key: &SagaKey, definition: &SagaDefinition, version: u32,
         given_up: Default::default(),
         outputs: Default::default(),
         pivot_has_begun: false,
+        skipped: Default::default(),
+        withdrawn: Default::default(),
+        items: Default::default(),
+        signals: Default::default(),
+        attempts: Default::default(),
+        priority: 4,
+        headers: Default::default(),
     }
 }
 
 fn start_saga(saga: &mut Saga, start: &StartSaga, now: Now) {
-    saga.input = start.input.clone();
+    saga.priority = start.priority.map_or(4, |priority| priority as u8);
+    saga.headers = start.headers.clone();
     saga.search_keys = start.search_keys.clone();
     if start.deadline_at_ms > 0 {
         saga.deadline = Some(start.deadline_at_ms);
@@ -144,6 +179,12 @@ enum Expected {
     Outcome(SagaOutcome),
     /// Said as a duplicate, or as too late.
     Over,
+    /// The same, or as not waiting.
+    Unchanged,
+    /// Refused for its input, or for a full queue if there is one too.
+    BadInput {
+        is_full: bool,
+    },
     Refused(&'static str),
 }
 
@@ -152,6 +193,7 @@ impl Expected {
         match told {
             Told::Completed { duplicate } => Expected::Outcome(SagaOutcome::Completed(StepCompleted { duplicate })),
             Told::Over => Expected::Over,
+            Told::Unchanged => Expected::Unchanged,
             Told::Retried => Expected::Outcome(SagaOutcome::Retried(Default::default())),
             Told::Cancelled { phase, never_started, duplicate } => {
                 let cancelled = SagaCancelled { phase: phase.into(), never_started, duplicate };
@@ -170,6 +212,11 @@ impl Expected {
             Expected::Outcome(expected) => expected == outcome,
             Expected::Over => {
                 is_refused("SagaTooLate") || *outcome == SagaOutcome::Completed(StepCompleted { duplicate: true })
+            }
+            Expected::Unchanged => Expected::Over.agrees(outcome) || is_refused("SagaStepNotWaiting"),
+            Expected::BadInput { is_full } => {
+                matches!(refusal, Some(Rejection::Invalid(invalid)) if invalid.field.ends_with("input"))
+                    || (*is_full && is_refused("Full"))
             }
             Expected::Refused(name) => is_refused(name),
         }

@@ -14,18 +14,18 @@ use ticketrail_core::{Rejection, limits};
 use crate::sagas::story::{ack, commit, live_tokens};
 use crate::sagas::world::{World, key, queue};
 
-type Done = Result<(), String>;
+pub(super) type Done = Result<(), String>;
 
 /// Steps of a definition, as short as in the design.
-fn step(name: &str, queue: &str, undo: &str) -> SagaStep {
+pub(super) fn step(name: &str, queue: &str, undo: &str) -> SagaStep {
     SagaStep { name: name.into(), queue: queue.into(), undo: undo.into(), ..SagaStep::default() }
 }
 
-fn after(steps: &[&str]) -> Option<SagaAfter> {
+pub(super) fn after(steps: &[&str]) -> Option<SagaAfter> {
     Some(SagaAfter { steps: steps.iter().map(|step| (*step).to_owned()).collect() })
 }
 
-fn definition(steps: Vec<SagaStep>) -> SagaDefinition {
+pub(super) fn definition(steps: Vec<SagaStep>) -> SagaDefinition {
     SagaDefinition {
         name: "order".into(),
         steps,
@@ -38,6 +38,7 @@ fn definition(steps: Vec<SagaStep>) -> SagaDefinition {
             after_ms: Some(10 * 60_000),
         }),
         retention_ms: None,
+        events: None,
     }
 }
 
@@ -58,7 +59,7 @@ fn world(steps: Vec<SagaStep>) -> Result<World, String> {
     Ok(world)
 }
 
-fn change(world: &mut World, verb: SagaVerb) -> Result<SagaOutcome, String> {
+pub(super) fn change(world: &mut World, verb: SagaVerb) -> Result<SagaOutcome, String> {
     let change = SagaChange { saga: Some(key("o-1")), verb: Some(verb) };
     let Ok(Answered::Committed(committed)) = world.play(commit(vec![change], vec![], false))? else {
         return Err("expected a commit's answer".into());
@@ -71,11 +72,11 @@ fn start(world: &mut World) -> Result<SagaOutcome, String> {
     change(world, SagaVerb::Start(start))
 }
 
-fn cancel(world: &mut World) -> Result<SagaOutcome, String> {
+pub(super) fn cancel(world: &mut World) -> Result<SagaOutcome, String> {
     change(world, SagaVerb::Cancel(CancelSaga { reason: "the shopper changed her mind".into() }))
 }
 
-fn complete(world: &mut World, step: &str, result: StepResult) -> Result<SagaOutcome, String> {
+pub(super) fn complete(world: &mut World, step: &str, result: StepResult) -> Result<SagaOutcome, String> {
     change(
         world,
         SagaVerb::Complete(CompleteStep {
@@ -87,23 +88,23 @@ fn complete(world: &mut World, step: &str, result: StepResult) -> Result<SagaOut
     )
 }
 
-fn completed(duplicate: bool) -> SagaOutcome {
+pub(super) fn completed(duplicate: bool) -> SagaOutcome {
     SagaOutcome::Completed(StepCompleted { duplicate })
 }
 
-fn retry(world: &mut World, step: &str) -> Result<SagaOutcome, String> {
+pub(super) fn retry(world: &mut World, step: &str) -> Result<SagaOutcome, String> {
     change(world, SagaVerb::Retry(RetryStep { step: step.into(), reason: "by hand".into() }))
 }
 
 /// Receives one message; its token.
-fn receive(world: &mut World, name: &str) -> Result<Bytes, String> {
+pub(super) fn receive(world: &mut World, name: &str) -> Result<Bytes, String> {
     let known = world.tokens.len();
     let receive = Receive { queues: vec![queue(name)], max: 1, lease_ms: 30_000, ..Receive::default() };
     let answered = world.play(Command::Receive(receive))?;
     world.tokens.get(known).cloned().ok_or(format!("expected a message in {name}, but got {answered:?}"))
 }
 
-fn settle(world: &mut World, token: &Bytes, verdict: Verdict) -> Result<SettleOutcome, String> {
+pub(super) fn settle(world: &mut World, token: &Bytes, verdict: Verdict) -> Result<SettleOutcome, String> {
     let settle = Settle { token: token.clone(), verdict: Some(verdict) };
     let Ok(Answered::Committed(committed)) = world.play(commit(vec![], vec![settle], false))? else {
         return Err("expected a commit's answer".into());
@@ -111,7 +112,7 @@ fn settle(world: &mut World, token: &Bytes, verdict: Verdict) -> Result<SettleOu
     committed.settled.first().and_then(|result| result.outcome.clone()).ok_or("no outcome".into())
 }
 
-fn do_one(world: &mut World, name: &str) -> Done {
+pub(super) fn do_one(world: &mut World, name: &str) -> Done {
     let token = receive(world, name)?;
     let outcome = settle(world, &token, Verdict::Ack(Ack { output: format!("of {name}").into() }))?;
     match matches!(outcome, SettleOutcome::Acked(_)) {
@@ -120,20 +121,20 @@ fn do_one(world: &mut World, name: &str) -> Done {
     }
 }
 
-fn rejection() -> Failure {
+pub(super) fn rejection() -> Failure {
     Failure { code: "NO".into(), text: "never".into() }
 }
 
 #[track_caller]
-fn is_refused(outcome: &SagaOutcome, expected: &str) {
+pub(super) fn is_refused(outcome: &SagaOutcome, expected: &str) {
     let SagaOutcome::Rejected(record) = outcome else { panic!("expected {expected}, but got {outcome:?}") };
     let why = format!("{:?}", record.rejection);
     assert!(why.starts_with(&format!("Some({expected}(")), "expected {expected}, but got {why}");
 }
 
 #[track_caller]
-fn shows(world: &World, phase: SagaPhase, status: &str, states: &[(&str, SagaStepState)]) {
-    let info = world.info(&key("o-1")).unwrap().unwrap();
+pub(super) fn shows(world: &World, phase: SagaPhase, status: &str, states: &[(&str, SagaStepState)]) {
+    let info = world.info_with_items(&key("o-1")).unwrap().unwrap();
     assert_eq!((info.phase, info.status.as_str()), (phase, status));
     for (name, state) in states {
         let step = info.steps.iter().find(|step| step.name == *name).unwrap();
@@ -142,7 +143,7 @@ fn shows(world: &World, phase: SagaPhase, status: &str, states: &[(&str, SagaSte
 }
 
 /// The judge has the last word.
-fn end(world: &World) -> Done {
+pub(super) fn end(world: &World) -> Done {
     world.ledger.judge()
 }
 

@@ -1,12 +1,15 @@
 //! What must hold in any crash, judged over finished histories. The judge knows what workers and queries saw, and nothing of
 //! the model's sets.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use ticketrail_core::command::{SagaDefinition, SagaKey, Verdict};
+use ticketrail_core::command::{SagaDefinition, SagaKey, SagaVerb, StepResult, Verdict};
 use ticketrail_core::query::{SagaInfo, SagaPhase, SagaStepState};
 
-use crate::sagas::model::{Saga, Where};
+use crate::sagas::model::{OPEN_ITEMS, Saga, Where, split};
+
+/// The states of the steps, those of items too.
+type States = BTreeMap<String, SagaStepState>;
 
 /// The histories of all sagas.
 #[derive(Debug, Default, Clone)]
@@ -19,16 +22,22 @@ pub(crate) struct Ledger {
 struct History {
     definition: SagaDefinition,
     events: Vec<Event>,
+    /// Steps that have ended unknown in a format in which an optional one just counts as done.
+    old_doubts: BTreeSet<String>,
+    /// Each `each` of which a person has retried or failed an item. That may have been stuck in between, unseen.
+    handled: BTreeSet<String>,
 }
 
 #[derive(Debug, Clone, PartialEq)]
 enum Event {
     /// A query showed this for the first time.
-    Shown { phase: SagaPhase, states: Vec<SagaStepState> },
+    Shown { phase: SagaPhase, states: States },
     /// A worker got the message.
     Delivered { step: String, undo: bool },
     /// A worker had done it.
     Acked { step: String, undo: bool },
+    /// A worker has rejected the step. With `no_effect`, that is its word for all attempts.
+    Rejected { step: String, no_effect: bool },
     /// Somebody else has said that it is done. Queries may never show that: the same commit may cancel the saga.
     Told { step: String, undo: bool },
 }
@@ -39,19 +48,39 @@ impl Ledger {
     }
 
     pub(crate) fn settled(&mut self, saga: &SagaKey, step: &str, undo: bool, verdict: &Verdict) {
-        if let Verdict::Ack(_) = verdict {
-            self.open.entry(saga.clone()).or_default().events.push(Event::Acked { step: step.into(), undo });
-        }
+        let step = step.to_owned();
+        let event = match verdict {
+            Verdict::Ack(_) => Event::Acked { step, undo },
+            Verdict::Reject(_) | Verdict::NoEffect(_) if undo => return,
+            Verdict::Reject(_) => Event::Rejected { step, no_effect: false },
+            Verdict::NoEffect(_) => Event::Rejected { step, no_effect: true },
+            Verdict::Retry(_) | Verdict::Unavailable(_) | Verdict::Release(_) | Verdict::Extend(_) => return,
+        };
+        self.open.entry(saga.clone()).or_default().events.push(event);
+    }
+
+    pub(crate) fn handled(&mut self, saga: &SagaKey, verb: &SagaVerb) {
+        let step = match verb {
+            SagaVerb::Retry(retry) => &retry.step,
+            SagaVerb::Complete(complete) if matches!(complete.result, Some(StepResult::Failed(_))) => &complete.step,
+            SagaVerb::Complete(_) | SagaVerb::Start(_) | SagaVerb::Cancel(_) => return,
+        };
+        let history = self.open.entry(saga.clone()).or_default();
+        let inner = history.definition.steps.iter().find(|known| known.name == split(step).0);
+        history.handled.extend(inner.map(|inner| inner.parent.clone()).filter(|parent| !parent.is_empty()));
     }
 
     pub(crate) fn told(&mut self, saga: &SagaKey, step: &str, undo: bool) {
         self.open.entry(saga.clone()).or_default().events.push(Event::Told { step: step.into(), undo });
     }
 
-    pub(crate) fn saw(&mut self, info: &SagaInfo, definition: &SagaDefinition) {
+    pub(crate) fn saw(&mut self, info: &SagaInfo, definition: &SagaDefinition, knows_orders: bool) {
         let history = self.open.entry(info.key.clone()).or_default();
         history.definition = definition.clone();
-        let shown = Event::Shown { phase: info.phase, states: info.steps.iter().map(|step| step.state).collect() };
+        let old_doubts = info.steps.iter().filter(|step| step.state == SagaStepState::Unknown && !knows_orders);
+        history.old_doubts.extend(old_doubts.map(|step| step.name.clone()));
+        let states = info.steps.iter().map(|step| (step.name.clone(), step.state)).collect();
+        let shown = Event::Shown { phase: info.phase, states };
         if history.events.iter().rfind(|event| matches!(event, Event::Shown { .. })) != Some(&shown) {
             history.events.push(shown);
         }
@@ -83,6 +112,8 @@ impl History {
         self.undoes_exactly_what_was_done_or_is_unknown()?;
         self.undoes_nothing_at_or_after_the_pivot()?;
         self.does_nothing_twice()?;
+        self.gives_a_skipped_step_no_effect()?;
+        self.keeps_few_items_open()?;
         self.ends_or_has_an_owner()
     }
 
@@ -90,14 +121,39 @@ impl History {
         crate::sagas::model_of(&self.definition)
     }
 
-    fn shown(&self) -> impl DoubleEndedIterator<Item = (SagaPhase, BTreeMap<String, SagaStepState>)> {
-        let names: Vec<String> = self.definition.steps.iter().map(|step| step.name.clone()).collect();
-        self.events.iter().filter_map(move |event| match event {
-            Event::Shown { phase, states } => {
-                Some((*phase, names.iter().cloned().zip(states.iter().copied()).collect()))
-            }
-            Event::Delivered { .. } | Event::Acked { .. } | Event::Told { .. } => None,
+    fn shown(&self) -> impl DoubleEndedIterator<Item = (SagaPhase, &States)> {
+        self.events.iter().filter_map(|event| match event {
+            Event::Shown { phase, states } => Some((*phase, states)),
+            Event::Delivered { .. } | Event::Acked { .. } | Event::Rejected { .. } | Event::Told { .. } => None,
         })
+    }
+
+    /// The steps that have work of their own: not an `each`, but the steps of its items.
+    fn steps(&self, graph: &Saga) -> Vec<String> {
+        let last = self.shown().next_back().into_iter().flat_map(|(_, states)| states.keys());
+        last.filter(|step| graph.step(step).each.is_empty()).cloned().collect()
+    }
+
+    fn was(&self, step: &str, wanted: &[SagaStepState]) -> bool {
+        self.shown().any(|(_, states)| states.get(step).is_some_and(|state| wanted.contains(state)))
+    }
+
+    fn deliveries(&self, step: &str, undo: bool) -> usize {
+        let delivered = Event::Delivered { step: step.into(), undo };
+        self.events.iter().filter(|event| **event == delivered).count()
+    }
+
+    /// A worker or somebody else has said that a step, or its undo, is done.
+    fn is_done(&self, step: &str, undo: bool) -> bool {
+        self.events.contains(&Event::Acked { step: step.into(), undo })
+            || self.events.contains(&Event::Told { step: step.into(), undo })
+    }
+
+    /// A worker had the step, and nobody can say what came of it.
+    fn is_in_doubt(&self, step: &str) -> bool {
+        let rejected = |no_effect| self.events.contains(&Event::Rejected { step: step.into(), no_effect });
+        let attempts = self.deliveries(step, false);
+        attempts > 0 && !(self.is_done(step, false) || rejected(true) || (attempts == 1 && rejected(false)))
     }
 
     fn has_at_most_one_final_phase(&self) -> Result<(), String> {
@@ -122,17 +178,43 @@ impl History {
     }
 
     /// When an undo starts, no step behind it is under way or still has to be undone. Stuck ones aside: a person sends those
-    /// again when she likes.
+    /// again when she likes. An optional step in doubt waits for none.
     fn is_undone_in_reverse(&self) -> Result<(), String> {
         use SagaStepState::{Done, Live, Stuck, Undoing, Unknown};
         let graph = self.graph();
-        for step in graph.steps() {
+        for step in self.steps(&graph) {
             let started = self.shown().find(|(_, states)| matches!(states.get(&step), Some(Undoing | Stuck)));
             let Some((_, states)) = started.filter(|(_, states)| states.get(&step) == Some(&Undoing)) else { continue };
-            for behind in graph.behind(&step) {
-                let waits = match states.get(&behind) {
+            if graph.step(&step).optional && self.is_in_doubt(&step) {
+                continue;
+            }
+            let outer = graph.outer(&step);
+            let chain = split(&step).1.map(|index| graph.chain(&outer, index)).unwrap_or_default();
+            let mut later: Vec<&String> = chain.iter().skip_while(|own| **own != step).skip(1).collect();
+            // The undos of items begin as one. So only the first of them says whether it was too early.
+            let is_undoing = |(name, state): (&String, &SagaStepState)| {
+                *state == Undoing
+                    && graph.outer(name) == outer
+                    && !(graph.step(name).optional && self.is_in_doubt(name))
+            };
+            let is_first = || {
+                self.shown().find(|(_, states)| states.iter().any(is_undoing)).map(|(_, first)| first) == Some(states)
+            };
+            for behind in graph.behind(&outer).into_iter().filter(|_| !self.handled.contains(&outer)) {
+                let own = |name: &&String| graph.outer(name) == behind && graph.step(name).each.is_empty();
+                let steps: Vec<&String> = states.keys().filter(own).collect();
+                // "Once one of these undos is stuck, the `each` holds up no other undo."
+                if !self.handled.contains(&behind)
+                    && !matches!(states[&behind], Stuck | SagaStepState::GivenUp)
+                    && is_first()
+                {
+                    later.extend(steps);
+                }
+            }
+            for behind in later {
+                let waits = match states.get(behind) {
                     Some(Live | Undoing) => true,
-                    Some(Done | Unknown) => !graph.step(&behind).undo.is_empty(),
+                    Some(Done | Unknown) => !graph.step(behind).undo.is_empty(),
                     _ => false,
                 };
                 if waits {
@@ -143,30 +225,64 @@ impl History {
         Ok(())
     }
 
+    /// "The done or unknown steps of items are undone if and only if the saga is, optional unknown steps aside: those are always
+    /// undone." The same holds for outer steps.
     fn undoes_exactly_what_was_done_or_is_unknown(&self) -> Result<(), String> {
-        use SagaStepState::{Done, GivenUp, Undone, Unknown};
+        use SagaStepState::{Done, GivenUp, Undoing, Undone, Unknown};
         let graph = self.graph();
         let Some((phase, last)) = self.shown().next_back() else { return Ok(()) };
-        for step in graph.steps() {
-            let was = |wanted: &[SagaStepState]| {
-                self.shown().any(|(_, states)| states.get(&step).is_some_and(|state| wanted.contains(state)))
+        for step in self.steps(&graph) {
+            let is_in_doubt = self.is_in_doubt(&step);
+            let may_have_had_an_effect = is_in_doubt || self.is_done(&step, false) || self.was(&step, &[Done, Unknown]);
+            let is_always_undone = graph.step(&step).optional && is_in_doubt;
+            let must_be_undone = match phase {
+                SagaPhase::Compensated => may_have_had_an_effect,
+                SagaPhase::Completed => is_always_undone && !self.old_doubts.contains(&step),
+                SagaPhase::Running | SagaPhase::Compensating => false,
             };
-            let acked = self.events.contains(&Event::Acked { step: step.clone(), undo: false });
-            let delivered = self.events.contains(&Event::Delivered { step: step.clone(), undo: false });
-            let is_undone = matches!(last.get(&step), Some(Undone | GivenUp));
-            let has_undo = !graph.step(&step).undo.is_empty();
-            let told = self.events.contains(&Event::Told { step: step.clone(), undo: false });
-            if phase == SagaPhase::Compensated && has_undo && !is_undone && (acked || told || was(&[Done, Unknown])) {
+            let is_settled = matches!(last[&step], Undone | GivenUp) || last[&graph.outer(&step)] == GivenUp;
+            if must_be_undone && !graph.step(&step).undo.is_empty() && !is_settled {
                 return Err(format!("{step} was done, or may have been, and is not undone"));
             }
-            let undo_sent = self.events.contains(&Event::Delivered { step: step.clone(), undo: true });
-            if (undo_sent || last.get(&step) == Some(&Undone)) && !delivered && !told && !was(&[Done]) {
-                return Err(format!("{step} is undone, but nobody ever had it"));
+            let undo_began = self.deliveries(&step, true) > 0 || self.was(&step, &[Undoing, Undone]);
+            if undo_began && !is_in_doubt && !self.is_done(&step, false) && !self.was(&step, &[Done]) {
+                return Err(format!("{step} is undone, but it certainly had no effect"));
             }
-            let undid = self.events.contains(&Event::Acked { step: step.clone(), undo: true })
-                || self.events.contains(&Event::Told { step: step.clone(), undo: true });
-            if last.get(&step) == Some(&Undone) && !undid {
+            if undo_began && matches!(phase, SagaPhase::Running | SagaPhase::Completed) && !is_always_undone {
+                return Err(format!("{step} is undone, but its saga is not"));
+            }
+            if last[&step] == Undone && !self.is_done(&step, true) {
                 return Err(format!("{step} counts as undone, but nobody has undone it"));
+            }
+        }
+        Ok(())
+    }
+
+    /// "A skipped step has no effect."
+    fn gives_a_skipped_step_no_effect(&self) -> Result<(), String> {
+        let Some((_, last)) = self.shown().next_back() else { return Ok(()) };
+        let graph = self.graph();
+        for (step, state) in last.iter().filter(|(step, _)| self.was(step, &[SagaStepState::Skipped])) {
+            let has_items = last.keys().any(|other| graph.step(other).parent == *step);
+            let is_sent = self.deliveries(step, false) + self.deliveries(step, true) > 0;
+            if *state != SagaStepState::Skipped || is_sent || has_items {
+                return Err(format!("{step} was skipped, but it is sent, or {state:?}"));
+            }
+        }
+        Ok(())
+    }
+
+    /// "At most 32 items of a step are open, in either direction."
+    fn keeps_few_items_open(&self) -> Result<(), String> {
+        use SagaStepState::{Live, Stuck, Undoing};
+        let graph = self.graph();
+        for (_, states) in self.shown() {
+            let mut open: BTreeMap<String, BTreeSet<Option<usize>>> = BTreeMap::new();
+            for (step, _) in states.iter().filter(|(_, state)| matches!(state, Live | Undoing | Stuck)) {
+                open.entry(graph.step(step).parent.clone()).or_default().insert(split(step).1);
+            }
+            if let Some((each, items)) = open.iter().find(|(_, items)| items.len() > OPEN_ITEMS) {
+                return Err(format!("{} items of {each} are open", items.len()));
             }
         }
         Ok(())
@@ -176,7 +292,11 @@ impl History {
         let graph = self.graph();
         let undone = self.events.iter().find_map(|event| match event {
             Event::Delivered { step, undo: true } if graph.place(step) != Where::BeforePivot => Some(step),
-            Event::Shown { .. } | Event::Delivered { .. } | Event::Acked { .. } | Event::Told { .. } => None,
+            Event::Shown { .. }
+            | Event::Delivered { .. }
+            | Event::Acked { .. }
+            | Event::Rejected { .. }
+            | Event::Told { .. } => None,
         });
         undone.map_or(Ok(()), |step| Err(format!("{step} is undone, but is not before the pivot")))
     }

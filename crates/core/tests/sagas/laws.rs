@@ -11,7 +11,7 @@ use ticketrail_core::{
 };
 
 use crate::sagas::cases;
-use crate::sagas::story::{act, finish, story};
+use crate::sagas::story::{Story, act, finish, story, story_with_choices};
 use crate::sagas::world::{World, replayed};
 
 proptest! {
@@ -19,7 +19,7 @@ proptest! {
 
     /// A snapshot and the entries after it give what the whole log gives.
     #[test]
-    fn a_snapshot_and_the_tail_are_the_whole_log(story in story(40), cut in any::<proptest::sample::Index>()) {
+    fn a_snapshot_and_the_tail_are_the_whole_log(story in any_story(40), cut in any::<proptest::sample::Index>()) {
         let world = story.play().map_err(TestCaseError::fail)?;
         let (head, tail) = world.log.split_at(cut.index(world.log.len()));
         let view = replayed(MemView::new(), head).map_err(TestCaseError::fail)?;
@@ -34,7 +34,7 @@ proptest! {
 
     /// A batch is its requests one by one, each at the same time.
     #[test]
-    fn a_batch_is_its_requests_one_by_one(story in story(30), acts in proptest::collection::vec(act(), 1..6)) {
+    fn a_batch_is_its_requests_one_by_one(story in any_story(30), acts in proptest::collection::vec(act(), 1..6)) {
         let world = story.play().map_err(TestCaseError::fail)?;
         let commands: Vec<Command> = acts.iter().filter_map(|act| story.command(&world, act)).collect();
         if commands.is_empty() {
@@ -52,6 +52,10 @@ proptest! {
             prop_assert_eq!(asked(&batched, &query)?, asked(&view, &query)?);
         }
     }
+}
+
+fn any_story(length: usize) -> impl Strategy<Value = Story> {
+    prop_oneof![2 => story(length), 1 => story_with_choices(length / 2)]
 }
 
 type Applied = (MemView, Vec<Result<Reply, Rejection>>);
@@ -126,16 +130,43 @@ const ALL: [&str; 34] = [
 /// Laws over stories that meet nothing would say nothing: of three hundred, each of these is met.
 #[test]
 fn stories_meet_all_that_may_happen() -> Result<(), String> {
+    meet(&story(60), &ALL)
+}
+
+/// The same for stories with conditions, items and steps in doubt.
+#[test]
+fn stories_with_choices_meet_all_that_may_happen() -> Result<(), String> {
+    let all = [
+        "a condition cannot be decided",
+        "a condition waits for an undo",
+        "an item is skipped",
+        "an item is stuck",
+        "an item is undone",
+        "an item waits for a place",
+        "an undo of an item while the saga runs",
+        "an undo while the saga runs",
+        "event StepSkipped",
+        "past attempts",
+        "refusal Invalid",
+        "step Cancelled",
+        "step Skipped",
+    ];
+    meet(&story_with_choices(40), &all)
+}
+
+fn meet(stories: &impl Strategy<Value = Story>, all: &[&str]) -> Result<(), String> {
     let mut runner = proptest::test_runner::TestRunner::deterministic();
     let mut met = BTreeSet::new();
+    let mut missing = all.to_vec();
     for _ in 0..300 {
-        let story = story(60).new_tree(&mut runner).map_err(|reason| reason.to_string())?.current();
+        let story = stories.new_tree(&mut runner).map_err(|reason| reason.to_string())?.current();
         let mut world = story.play()?;
         finish(&mut world)?;
         met.extend(world.met);
+        missing.retain(|name| !met.contains(*name));
+        if missing.is_empty() {
+            return Ok(());
+        }
     }
-    match ALL.iter().find(|name| !met.contains(**name)) {
-        Some(missing) => Err(format!("no story met {missing:?}, only {met:?}")),
-        None => Ok(()),
-    }
+    Err(format!("no story met {missing:?}, only {met:?}"))
 }

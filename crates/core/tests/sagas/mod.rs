@@ -3,6 +3,7 @@
 //! `TICKETRAIL_CASES` raises the number of random histories.
 
 mod announce;
+mod choices;
 mod compare;
 mod definition;
 mod expected;
@@ -11,17 +12,20 @@ mod judge;
 mod laws;
 mod lists;
 mod model;
+mod orders;
 #[cfg(feature = "planted")]
 mod planted;
 mod schedules;
 mod script;
+mod shown;
 mod story;
 mod tell;
+mod time;
 mod world;
 
 use definition::{MISTAKES, plan};
 use proptest::prelude::*;
-use proptest::test_runner::{Config, FileFailurePersistence};
+use proptest::test_runner::{Config, FileFailurePersistence, RngSeed};
 use ticketrail_core::Rejection;
 use ticketrail_core::command::{Command, PutSaga, SagaDefinition};
 use world::World;
@@ -33,6 +37,14 @@ fn cases(usual: u32) -> Config {
         max_shrink_iters: 20_000,
         failure_persistence: Some(Box::new(FileFailurePersistence::Direct("proptest-regressions/sagas.txt"))),
         ..Config::default()
+    }
+}
+
+/// The same cases in each run, unless more are asked for.
+fn seeded(config: Config) -> Config {
+    match std::env::var("TICKETRAIL_CASES") {
+        Ok(_) => config,
+        Err(_) => Config { rng_seed: RngSeed::Fixed(1), ..config },
     }
 }
 
@@ -48,11 +60,26 @@ proptest! {
     /// every history; and every saga ends.
     #[test]
     fn the_model_explains_every_history(story in story::story(60)) {
-        let mut world = story.play().map_err(TestCaseError::fail)?;
-        story::finish(&mut world).map_err(TestCaseError::fail)?;
-        let replayed = world.replay().map_err(TestCaseError::fail)?;
-        prop_assert!(replayed == world.view, "replay(log) is not the state");
+        is_explained(&story)?;
     }
+}
+
+proptest! {
+    #![proptest_config(seeded(cases(100)))]
+
+    /// The same with conditions, items and steps in doubt.
+    #[test]
+    fn the_model_explains_every_history_with_choices(story in story::story_with_choices(40)) {
+        is_explained(&story)?;
+    }
+}
+
+fn is_explained(story: &story::Story) -> Result<(), TestCaseError> {
+    let mut world = story.play().map_err(TestCaseError::fail)?;
+    story::finish(&mut world).map_err(TestCaseError::fail)?;
+    let replayed = world.replay().map_err(TestCaseError::fail)?;
+    prop_assert!(replayed == world.view, "replay(log) is not the state");
+    Ok(())
 }
 
 proptest! {

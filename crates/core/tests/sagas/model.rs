@@ -8,20 +8,27 @@ use ticketrail_core::MessageId;
 use ticketrail_core::command::{SagaDefinition, SagaKey, SagaStep, StepResult};
 use ticketrail_core::query::SagaPhase;
 
+mod conditions;
+mod items;
+mod json;
 mod verbs;
 mod work;
 
+pub(crate) use conditions::Unanswered;
+pub(crate) use items::{Items, OPEN_ITEMS, split};
 pub(crate) use verbs::{Refusal, Told};
-pub(crate) use work::{Budget, Timer, Unacked};
+pub(crate) use work::{Attempts, Budget, Timer, Unacked};
 
 /// A set of steps.
 pub(crate) type Steps = BTreeSet<String>;
 
-/// The two clocks, in milliseconds.
+/// The two clocks, in milliseconds, and the rules in force.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Now {
     pub(crate) cluster: u64,
     pub(crate) lease: u64,
+    /// The cluster uses a format with conditions, items and steps in doubt.
+    pub(crate) knows_orders: bool,
 }
 
 /// How long a worker may go on when its work is not wanted any more.
@@ -61,6 +68,18 @@ pub(crate) struct Saga {
     pub(crate) outputs: BTreeMap<String, Bytes>,
     /// Only the outcome of the pivot counts now.
     pub(crate) pivot_has_begun: bool,
+    /// Their condition was false, or their list empty.
+    pub(crate) skipped: Steps,
+    /// Ended by the turn to compensation before any worker had them.
+    pub(crate) withdrawn: Steps,
+    /// Of each `each` that has begun.
+    pub(crate) items: BTreeMap<String, Items>,
+    /// The signals that were taken.
+    pub(crate) signals: BTreeMap<String, StepResult>,
+    /// By step, and by whether they were attempts at its undo.
+    pub(crate) attempts: BTreeMap<(String, bool), Attempts>,
+    pub(crate) priority: u8,
+    pub(crate) headers: BTreeMap<String, String>,
 }
 
 /// A step or an undo that is under way.
@@ -118,18 +137,22 @@ pub(crate) enum Where {
 
 // The graph.
 impl Saga {
+    /// The outer steps.
     pub(crate) fn steps(&self) -> Vec<String> {
-        self.definition.steps.iter().map(|step| step.name.clone()).collect()
+        self.inner("").map(|step| step.name.clone()).collect()
     }
 
-    pub(crate) fn step(&self, name: &str) -> SagaStep {
-        self.definition.steps.iter().find(|step| step.name == name).cloned().unwrap_or_default()
+    /// The definition of `reserve[3]` is that of `reserve`.
+    pub(crate) fn step(&self, name: &str) -> &SagaStep {
+        let plain = split(name).0;
+        let found = self.definition.steps.iter().find(|step| step.name == plain);
+        found.unwrap_or_else(|| panic!("the model has no step {name}"))
     }
 
     /// "Each step comes after the one above it, unless `after` says otherwise."
     pub(crate) fn comes_after(&self, name: &str) -> Steps {
-        match self.step(name).after {
-            Some(after) => after.steps.into_iter().collect(),
+        match &self.step(name).after {
+            Some(after) => after.steps.iter().cloned().collect(),
             None => {
                 let steps = self.steps();
                 let line = steps.iter().position(|step| step == name).unwrap_or_default();
@@ -162,7 +185,7 @@ impl Saga {
     pub(crate) fn place(&self, name: &str) -> Where {
         match self.pivot() {
             Some(pivot) if pivot == name => Where::Pivot,
-            Some(pivot) if self.before(name).contains(&pivot) => Where::AfterPivot,
+            Some(pivot) if self.before(&self.outer(name)).contains(&pivot) => Where::AfterPivot,
             Some(_) | None => Where::BeforePivot,
         }
     }
@@ -170,12 +193,19 @@ impl Saga {
 
 // "One rule, in both directions".
 impl Saga {
-    /// Done, or its failure counts as done: it is optional, or a person has given it up.
+    /// Done or skipped, or its failure counts as done: it is optional, or a person has given it up.
     pub(crate) fn counts_as_done(&self, name: &str) -> bool {
         let has_failed = self.not_done.contains(name) || self.unknown.contains(name);
         self.done.contains(name)
+            || self.skipped.contains(name)
             || self.given_up.contains(name)
-            || (self.step(name).optional && has_failed && !self.live.contains_key(name))
+            || (self.step(name).optional && has_failed && (!self.is_open(name) || self.is_at_undo(name)))
+    }
+
+    /// Whether it is the undo of a step that is live or stuck. Before the pivot, only an undo can be stuck.
+    pub(crate) fn is_at_undo(&self, name: &str) -> bool {
+        self.live.get(name).is_some_and(|live| live.undo)
+            || (self.stuck.contains(name) && self.place(name) == Where::BeforePivot)
     }
 
     /// Forwards: "a step starts when all that it comes after are done".
@@ -186,49 +216,63 @@ impl Saga {
     /// "Then done and unknown steps with an undo are undone."
     pub(crate) fn needs_undo(&self, name: &str) -> bool {
         let may_have_had_an_effect = self.done.contains(name) || self.unknown.contains(name);
-        let is_settled = self.undone.contains(name) || self.given_up.contains(name);
+        let is_settled = self.undone.contains(name)
+            || self.given_up.contains(name)
+            || self.given_up.contains(&self.step(name).parent);
         !self.step(name).undo.is_empty() && may_have_had_an_effect && !is_settled
     }
 
     /// Backwards: "an undo starts when no step behind it, directly or through others, is live or still needs its own undo. A
     /// stuck undo holds up no other".
     fn may_be_undone(&self, name: &str) -> bool {
-        let holds_up =
-            |step: &String| self.live.contains_key(step) || (self.needs_undo(step) && !self.stuck.contains(step));
-        self.needs_undo(name)
-            && !self.live.contains_key(name)
-            && !self.stuck.contains(name)
-            && !self.behind(name).iter().any(holds_up)
+        self.needs_undo(name) && !self.is_open(name) && !self.behind(name).iter().any(|step| self.holds_up(step))
+    }
+
+    fn holds_up(&self, name: &str) -> bool {
+        match self.items.contains_key(name) {
+            true => self.items_hold_up(name),
+            false => self.live.contains_key(name) || (self.needs_undo(name) && !self.stuck.contains(name)),
+        }
     }
 
     /// Goes on as far as the saga can.
     pub(crate) fn go_on(&mut self, now: Now) {
-        loop {
-            let steps = self.steps();
-            let next = match self.phase {
-                SagaPhase::Running => steps.iter().find(|step| self.may_start(step)),
-                SagaPhase::Compensating => steps.iter().find(|step| self.may_be_undone(step)),
-                SagaPhase::Completed | SagaPhase::Compensated => return,
-            };
-            match (next, self.phase) {
-                (Some(step), SagaPhase::Running) => self.start(step, now),
-                (Some(step), _) => self.start_undo(step, now),
-                // "All done: COMPLETED."
-                (None, SagaPhase::Running) => {
-                    if steps.iter().all(|step| self.counts_as_done(step)) {
-                        self.enter(SagaPhase::Completed, now);
-                    }
-                    return;
-                }
-                // "Nothing live and nothing left to undo: COMPENSATED."
-                (None, _) => {
-                    if self.live.is_empty() && !steps.iter().any(|step| self.needs_undo(step)) {
-                        self.enter(SagaPhase::Compensated, now);
-                    }
-                    return;
-                }
-            }
+        self.do_items(now);
+        while self.phase == SagaPhase::Running && self.start_round(now) {}
+        while self.phase == SagaPhase::Compensating && self.move_backwards(now) {}
+        // With a step in doubt, "the saga ends only when that undo is done or given up".
+        if !self.live.is_empty() || !self.stuck.is_empty() {
+            return;
         }
+        // "All done: COMPLETED."
+        if self.phase == SagaPhase::Running && self.steps().iter().all(|step| self.counts_as_done(step)) {
+            self.enter(SagaPhase::Completed, now);
+        }
+        // "Nothing live and nothing left to undo: COMPENSATED."
+        if self.phase == SagaPhase::Compensating && !self.all_steps().iter().any(|step| self.needs_undo(step)) {
+            self.enter(SagaPhase::Compensated, now);
+        }
+    }
+
+    /// Starts the steps whose turn has come, in the order of the text, until one fails the saga. Returns whether any started.
+    fn start_round(&mut self, now: Now) -> bool {
+        let ready: Vec<String> = self.steps().into_iter().filter(|step| self.may_start(step)).collect();
+        let mut has_started = false;
+        for step in ready {
+            has_started |= self.phase == SagaPhase::Running && self.start(&step, now);
+            self.do_items(now);
+        }
+        has_started
+    }
+
+    /// Makes one move. Returns whether there was one.
+    fn move_backwards(&mut self, now: Now) -> bool {
+        let steps = self.steps();
+        if let Some(step) = steps.iter().find(|step| self.may_be_undone(step)) {
+            self.start_undo(step, now);
+            return true;
+        }
+        steps.iter().any(|step| self.undo_items(step, now))
     }
 
     pub(crate) fn has_ended(&self) -> bool {
@@ -239,25 +283,66 @@ impl Saga {
         (self.phase, self.phase_since, self.deadline) = (phase, now.cluster, None);
     }
 
-    fn start(&mut self, name: &str, now: Now) {
+    /// The turn of a step has come. Returns `false` if its condition has to wait.
+    fn start(&mut self, name: &str, now: Now) -> bool {
+        // "Told early, it counts when the step is reached", "whatever its `when` says".
+        match (self.early.get(name).cloned(), self.decide(name)) {
+            (Some(StepResult::Done(output)), _) => self.is_done(name, output, now),
+            (Some(StepResult::Failed(_)), _) => self.fails(name, true, now),
+            (None, Ok(true)) => self.set_live(name, now),
+            (None, Ok(false)) => self.skip(name),
+            (None, Err(Unanswered::Error)) => self.cannot_be_read(name, now),
+            (None, Err(Unanswered::NotYet)) => return false,
+        }
         self.reached.insert(name.to_owned());
-        match self.early.get(name).cloned() {
-            // "Told early, it counts when the step is reached."
-            Some(StepResult::Done(output)) => self.is_done(name, output, now),
-            Some(StepResult::Failed(_)) => self.fails(name, true, now),
-            None => self.set_live(name, now),
+        true
+    }
+
+    /// "A skipped pivot is passed, so a cancel is too late."
+    fn skip(&mut self, name: &str) {
+        self.skipped.insert(name.to_owned());
+        if self.step(name).pivot {
+            self.pivot_begins(None);
         }
     }
 
-    /// Sends the message of a step, or awaits its signal or its time. A step with none of these is done at once.
+    /// "An error fails the step as not done, as if it were not optional. After the pivot it is stuck."
+    fn cannot_be_read(&mut self, name: &str, now: Now) {
+        self.not_done.insert(name.to_owned());
+        match self.place(name) {
+            Where::BeforePivot | Where::Pivot => self.compensate(now),
+            Where::AfterPivot => self.is_stuck(name),
+        }
+    }
+
+    /// Sends the message of a step, begins its items, or awaits its signal or its time. A step with none of these is done at
+    /// once.
     pub(crate) fn set_live(&mut self, name: &str, now: Now) {
-        let step = self.step(name);
+        let step = self.step(name).clone();
+        if !step.each.is_empty() {
+            return match self.list_of(name) {
+                // "An empty list skips the step."
+                Ok(list) if list.is_empty() => self.skip(name),
+                Ok(list) => {
+                    let items = Items { list, nth: self.items.len(), ..Items::default() };
+                    self.items.insert(name.to_owned(), items);
+                }
+                Err(_) => self.cannot_be_read(name, now),
+            };
+        }
         let awaits = if !step.queue.is_empty() && !self.key.shadow {
             Awaits::Worker(Message { queue: step.queue.clone(), ..Message::default() })
         } else if step.signal || !step.queue.is_empty() {
             Awaits::Signal
         } else if step.wait_ms > 0 {
             Awaits::Time(now.cluster + step.wait_ms)
+        } else if !step.wait_until.is_empty() {
+            match self.time_of(name, now) {
+                Ok(at) if at > now.cluster => Awaits::Time(at),
+                Err(_) if !self.reached.contains(name) => return self.cannot_be_read(name, now),
+                // "A past time does not wait." Nor does the retry of one that cannot be read.
+                Ok(_) | Err(_) => return self.is_done(name, Bytes::new(), now),
+            }
         } else {
             return self.is_done(name, Bytes::new(), now);
         };
@@ -276,7 +361,7 @@ impl Saga {
     }
 
     pub(crate) fn start_undo(&mut self, name: &str, now: Now) {
-        let queue = self.step(name).undo;
+        let queue = self.step(name).undo.clone();
         let awaits = match self.key.shadow {
             true => Awaits::Signal,
             false => Awaits::Worker(Message { queue, ..Message::default() }),
@@ -303,9 +388,13 @@ impl Saga {
         if !output.is_empty() {
             self.outputs.insert(name.to_owned(), output);
         }
-        if self.place(name) == Where::Pivot {
+        if self.step(name).pivot {
             self.pivot_begins(None);
         }
+    }
+
+    pub(crate) fn output(&self, name: &str) -> Bytes {
+        self.outputs.get(name).cloned().unwrap_or_default()
     }
 
     pub(crate) fn is_undone(&mut self, name: &str) {
@@ -334,7 +423,14 @@ impl Saga {
         } else {
             self.unknown.insert(name.to_owned());
         }
-        if self.phase != SagaPhase::Running || self.step(name).optional {
+        if self.phase != SagaPhase::Running {
+            return;
+        }
+        if self.step(name).optional {
+            // "An optional step that ends unknown, and has an undo, is undone at once, while the saga runs."
+            if now.knows_orders && self.needs_undo(name) {
+                self.start_undo(name, now);
+            }
             return;
         }
         match self.place(name) {
@@ -368,16 +464,19 @@ impl Saga {
                 self.is_done(&name, output, now);
             }
         }
-        for (name, live) in self.live.clone() {
+        // The undo of a step in doubt goes on: "it is the same undo, not a second one".
+        for (name, live) in self.live.clone().into_iter().filter(|(_, live)| !live.undo) {
             match live.awaits {
-                Awaits::Signal | Awaits::Time(_) => {
-                    self.live.remove(&name);
-                }
                 Awaits::Worker(message) if message.lease.is_some() => self.cut_lease(&name, now),
-                Awaits::Worker(message) => {
+                Awaits::Worker(message) if message.leases > 0 => {
                     self.live.remove(&name);
-                    if message.leases > 0 {
-                        self.unknown.insert(name);
+                    self.unknown.insert(name);
+                }
+                // "A step that no worker ever had shows as cancelled, not failed."
+                Awaits::Worker(_) | Awaits::Signal | Awaits::Time(_) => {
+                    self.live.remove(&name);
+                    if now.knows_orders {
+                        self.withdrawn.insert(name);
                     }
                 }
             }

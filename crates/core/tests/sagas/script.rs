@@ -12,7 +12,7 @@ use goldenscript::{ArgumentConsumer, Context};
 use ticketrail_core::command::{
     Ack, CancelSaga, Command, CompleteStep, DeleteQueue, DeleteSaga, Extend, Failure, PurgeQueue, PutSaga, Receive,
     Release, Retry, RetryPolicy, RetryStep, SagaAfter, SagaChange, SagaDefinition, SagaEnd, SagaKey, SagaName,
-    SagaReview, SagaStep, SagaVerb, Settle, StartSaga, StepResult, Verdict,
+    SagaReview, SagaStep, SagaVerb, Settle, StartSaga, StepResult, UseFormat, Verdict,
 };
 use ticketrail_core::query::{SagaFilter, SagaPhase, SagaStepInfo};
 
@@ -28,8 +28,7 @@ macro_rules! scripts {
         $(
             #[test]
             fn $name() -> std::io::Result<()> {
-                let mut runner = ScriptRunner::new().map_err(std::io::Error::other)?;
-                goldenscript::run(&mut runner, concat!("tests/sagas/golden/", stringify!($name)))
+                run(concat!("tests/sagas/golden/", stringify!($name)))
             }
         )*
 
@@ -60,6 +59,17 @@ scripts! {
     signals_may_come_early
     stuck_steps_need_a_person
     windows_and_pauses
+}
+
+/// A script has the answers of the oldest format. The newest one gives the same, but for steps that no worker ever had.
+fn run(path: &str) -> std::io::Result<()> {
+    let mut runner = ScriptRunner::new(World::new()).map_err(std::io::Error::other)?;
+    goldenscript::run(&mut runner, path)?;
+    let script = std::fs::read_to_string(path)?;
+    let mut runner = ScriptRunner::new(World::in_format(UseFormat::newest())).map_err(std::io::Error::other)?;
+    let newest = goldenscript::generate(&mut runner, &script)?;
+    assert_eq!(newest.replace(": Cancelled\n", ": Failed\n"), script, "in the newest format");
+    Ok(())
 }
 
 struct ScriptRunner {
@@ -97,8 +107,8 @@ fn failure() -> Failure {
 }
 
 impl ScriptRunner {
-    fn new() -> Result<Self, String> {
-        Ok(Self { world: World::new()?, steps: Vec::new(), tokens: BTreeMap::new() })
+    fn new(world: Result<World, String>) -> Result<Self, String> {
+        Ok(Self { world: world?, steps: Vec::new(), tokens: BTreeMap::new() })
     }
 
     fn carry_out(&mut self, name: &str, args: &mut ArgumentConsumer<'_>) -> Said {
@@ -216,6 +226,7 @@ impl ScriptRunner {
                 after_ms: time(args, "review")?,
             }),
             retention_ms: time(args, "retention")?,
+            events: None,
         })
     }
 

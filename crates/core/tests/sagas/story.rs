@@ -12,9 +12,10 @@ use ticketrail_core::query::SagaPhase;
 use ticketrail_core::reply::{Answered, CancelOutcome, PlaceRecord};
 use ticketrail_core::{Effect, Rejection};
 
-use crate::sagas::definition::{Plan, QUEUES, UNDO_QUEUES, plan};
+use crate::sagas::choices::{OUTPUTS, input, output};
+use crate::sagas::definition::{Plan, QUEUES, UNDO_QUEUES, plan, plan_with_choices};
 use crate::sagas::model::{Awaits, Saga};
-use crate::sagas::world::{World, key, queue};
+use crate::sagas::world::{ORDERS_FORMAT, World, key, queue};
 
 /// A definition, the one that replaces it, the queues' settings, and what happens.
 #[derive(Debug, Clone)]
@@ -23,6 +24,10 @@ pub(crate) struct Story {
     pub(crate) next_plan: Plan,
     pub(crate) attempts: u32,
     pub(crate) max_depth: u64,
+    /// The format that the cluster uses at first; `None`: the lowest that has its commands.
+    pub(crate) format: Option<UseFormat>,
+    /// One for each saga.
+    pub(crate) inputs: Vec<String>,
     pub(crate) acts: Vec<Act>,
 }
 
@@ -39,6 +44,13 @@ pub(crate) enum Act {
         max: u32,
         lease_s: u64,
         auto_ack: bool,
+    },
+    /// A worker receives many messages, and settles them in one commit: all in the same way, but for one.
+    Work {
+        queue: u8,
+        max: u32,
+        most: Worked,
+        one: Settling,
     },
     Purge(u8),
     Delete(u8),
@@ -94,10 +106,11 @@ pub(crate) struct Settling {
 }
 
 #[derive(Debug, Clone, Copy)]
-enum Worked {
+pub(crate) enum Worked {
     Ack(u8),
     Retry,
     Reject,
+    NoEffect,
     Release,
     Extend,
 }
@@ -106,7 +119,7 @@ fn change() -> impl Strategy<Value = Change> {
     let deadline = prop_oneof![3 => Just(None), 1 => (1u64..300).prop_map(Some)];
     prop_oneof![
         3 => (0u8..4, 0u8..8, deadline).prop_map(|(saga, input, deadline_s)| Change::Start { saga, input, deadline_s }),
-        6 => (0u8..4, any::<u8>(), prop::bool::weighted(0.2), prop::bool::weighted(0.7), 0u8..3)
+        6 => (0u8..4, any::<u8>(), prop::bool::weighted(0.2), prop::bool::weighted(0.7), 0..OUTPUTS)
             .prop_map(|(saga, step, late, done, output)| Change::Complete { saga, step, late, done, output }),
         3 => (0u8..4, any::<u8>()).prop_map(|(saga, step)| Change::Retry { saga, step }),
         1 => (0u8..4).prop_map(|saga| Change::Cancel { saga }),
@@ -115,9 +128,9 @@ fn change() -> impl Strategy<Value = Change> {
 
 fn settling() -> impl Strategy<Value = Settling> {
     let verdict = prop_oneof![
-        8 => (0u8..3).prop_map(Worked::Ack),
+        8 => (0..OUTPUTS).prop_map(Worked::Ack),
         2 => Just(Worked::Retry),
-        1 => Just(Worked::Reject),
+        1 => prop_oneof![Just(Worked::Reject), Just(Worked::NoEffect)],
         1 => Just(Worked::Release),
         1 => Just(Worked::Extend),
     ];
@@ -148,8 +161,35 @@ pub(crate) fn act() -> impl Strategy<Value = Act> {
 pub(crate) fn story(length: usize) -> impl Strategy<Value = Story> {
     let attempts = prop_oneof![Just(1u32), Just(2u32), Just(20u32)];
     let max_depth = prop_oneof![4 => Just(0u64), 1 => 1u64..4];
-    (plan(), plan(), attempts, max_depth, prop::collection::vec(act(), 1..length))
-        .prop_map(|(plan, next_plan, attempts, max_depth, acts)| Story { plan, next_plan, attempts, max_depth, acts })
+    let format =
+        prop_oneof![Just(None), Just(Some(UseFormat { format: ORDERS_FORMAT - 1 })), Just(Some(UseFormat::newest()))];
+    (plan(), plan(), attempts, max_depth, format, prop::collection::vec(act(), 1..length)).prop_map(
+        |(plan, next_plan, attempts, max_depth, format, acts)| Story {
+            plan,
+            next_plan,
+            attempts,
+            max_depth,
+            format,
+            inputs: vec!["order".into(); 4],
+            acts,
+        },
+    )
+}
+
+/// A story with conditions, items and steps in doubt. A saga starts at once, and workers are busy.
+pub(crate) fn story_with_choices(length: usize) -> impl Strategy<Value = Story> {
+    let most = prop_oneof![12 => (1u8..8).prop_map(Worked::Ack), 3 => Just(Worked::Retry), 1 => Just(Worked::Reject)];
+    let work = (any::<u8>(), prop_oneof![1 => 1u32..4, 2 => Just(40u32)], most, settling())
+        .prop_map(|(queue, max, most, one)| Act::Work { queue, max, most, one });
+    let alone = |change| Act::Commit { changes: vec![change], settlings: vec![], atomic: false };
+    let acts = prop::collection::vec(prop_oneof![5 => act(), 4 => work, 1 => change().prop_map(alone)], 1..length);
+    let inputs = prop::collection::vec(input(), 4);
+    (story(2), plan_with_choices(), plan_with_choices(), inputs, acts).prop_map(
+        move |(story, plan, next_plan, inputs, mut acts)| {
+            acts.insert(0, alone(Change::Start { saga: 0, input: 0, deadline_s: None }));
+            Story { plan, next_plan, format: Some(UseFormat::newest()), inputs, acts, ..story }
+        },
+    )
 }
 
 /// Three sagas, and the shadow of the first.
@@ -171,7 +211,7 @@ pub(crate) fn commit(changes: Vec<SagaChange>, settle: Vec<Settle>, atomic: bool
 impl Story {
     /// Plays it. All comparisons are made after each entry.
     pub(crate) fn play(&self) -> Result<World, String> {
-        let mut world = World::new()?;
+        let mut world = self.format.map_or_else(World::new, World::in_format)?;
         for name in QUEUES {
             let settings = QueueSettings {
                 max_attempts: Some(self.attempts),
@@ -202,6 +242,17 @@ impl Story {
             | Act::Delete(_)
             | Act::Redefine
             | Act::UseFormat => Ok(()),
+            Act::Work { queue, max, most, one } => {
+                let known = world.tokens.len();
+                self.act(world, &Act::Receive { queue: *queue, max: *max, lease_s: 30, auto_ack: false })?;
+                let tokens = &world.tokens[known..];
+                let settle = |(nth, token): (usize, &Bytes)| {
+                    let worked = if nth == one.lease as usize { one.verdict } else { *most };
+                    Settle { token: token.clone(), verdict: Some(verdict(world, worked)) }
+                };
+                let settle: Vec<Settle> = tokens.iter().enumerate().map(settle).collect();
+                if settle.is_empty() { Ok(()) } else { world.play(commit(vec![], settle, false)).map(drop) }
+            }
             Act::CancelMessage(pick) => cancel_message(world, *pick),
             Act::Pass { ms } => world.pass(*ms),
             Act::ToNextTimer { early_ms } => {
@@ -218,7 +269,8 @@ impl Story {
     pub(crate) fn command(&self, world: &World, act: &Act) -> Option<Command> {
         Some(match act {
             Act::Commit { changes, settlings, atomic } => {
-                let changes: Vec<SagaChange> = changes.iter().map(|change| change_of(world, change)).collect();
+                let changes: Vec<SagaChange> =
+                    changes.iter().map(|change| change_of(world, change, &self.inputs)).collect();
                 let settle: Vec<Settle> = settlings.iter().filter_map(|settling| settle_of(world, settling)).collect();
                 if changes.is_empty() && settle.is_empty() {
                     return None;
@@ -238,7 +290,12 @@ impl Story {
             Act::Delete(pick) => Command::DeleteQueue(DeleteQueue { queue: Some(queue(&self.queue(world, *pick))) }),
             Act::Redefine => define(&self.next_plan),
             Act::UseFormat => Command::UseFormat(UseFormat::newest()),
-            Act::CancelMessage(_) | Act::Pass { .. } | Act::ToNextTimer { .. } | Act::Outage { .. } | Act::Expire => {
+            Act::Work { .. }
+            | Act::CancelMessage(_)
+            | Act::Pass { .. }
+            | Act::ToNextTimer { .. }
+            | Act::Outage { .. }
+            | Act::Expire => {
                 return None;
             }
         })
@@ -249,7 +306,7 @@ impl Story {
         let mut names: Vec<String> = Vec::new();
         for saga in &world.sagas {
             let waits = |step: &String| saga.message(step).filter(|message| message.lease.is_none());
-            names.extend(saga.steps().iter().filter_map(waits).map(|message| message.queue.clone()));
+            names.extend(saga.live.keys().filter_map(waits).map(|message| message.queue.clone()));
         }
         let (pick, is_any) = (pick as usize / 8, pick % 8 == 7);
         if names.is_empty() || is_any {
@@ -263,31 +320,31 @@ impl Story {
 fn step_of(world: &World, saga: &SagaKey, pick: u8) -> String {
     let Some(saga) = world.sagas.iter().find(|known| known.key == *saga) else { return "s0".into() };
     let mut steps: Vec<String> = saga.live.keys().chain(&saga.stuck).cloned().collect();
+    steps.extend(saga.items.keys().filter(|each| saga.has_stuck_item(each)).cloned());
     let (pick, is_any) = (pick as usize / 4, pick % 4 == 3);
     if steps.is_empty() || is_any {
-        steps = saga.steps();
+        // Of the items, the first two: they need not have begun.
+        let outer = saga.steps();
+        steps = outer.iter().flat_map(|each| [saga.chain(each, 0), saga.chain(each, 1)].concat()).collect();
+        steps.extend(outer);
         steps.push("nonsense".into());
     }
     steps[pick % steps.len()].clone()
 }
 
-fn output(pick: u8) -> Bytes {
-    match pick {
-        0 => Bytes::new(),
-        pick => format!("output {pick}").into(),
-    }
-}
-
-fn change_of(world: &World, change: &Change) -> SagaChange {
+fn change_of(world: &World, change: &Change, inputs: &[String]) -> SagaChange {
     let reason = String::from("the test says so");
     let (saga, verb) = match change {
         Change::Start { saga, input, deadline_s } => {
+            let is_marked = world.now.knows_orders && input % 2 == 1;
             let start = StartSaga {
                 // Mostly the same.
-                input: format!("order {}", input / 7).into(),
+                input: format!("{}{}", inputs[*saga as usize], if *input == 7 { " " } else { "" }).into(),
                 content_type: "text/plain".into(),
                 search_keys: vec![format!("shopper-{saga}")],
                 deadline_at_ms: deadline_s.map_or(0, |seconds| world.now.cluster + seconds * 1_000),
+                headers: is_marked.then(|| ("traceparent".into(), format!("trace-{input}"))).into_iter().collect(),
+                priority: is_marked.then_some(u32::from(*input)),
             };
             (*saga, SagaVerb::Start(start))
         }
@@ -298,7 +355,7 @@ fn change_of(world: &World, change: &Change) -> SagaChange {
             };
             let step = step_of(world, &saga_key(*saga), *step);
             let known = world.sagas.iter().find(|known| known.key == saga_key(*saga));
-            let undo = known.is_some_and(|known| known.phase == SagaPhase::Compensating) != *late;
+            let undo = known.is_some_and(|known| is_about_undo(known, &step)) != *late;
             (*saga, SagaVerb::Complete(CompleteStep { step, result: Some(result), reason, undo }))
         }
         Change::Retry { saga, step } => {
@@ -308,6 +365,10 @@ fn change_of(world: &World, change: &Change) -> SagaChange {
         Change::Cancel { saga } => (*saga, SagaVerb::Cancel(CancelSaga { reason })),
     };
     SagaChange { saga: Some(saga_key(saga)), verb: Some(verb) }
+}
+
+fn is_about_undo(saga: &Saga, step: &str) -> bool {
+    saga.phase == SagaPhase::Compensating || saga.is_at_undo(step)
 }
 
 /// The tokens of the leases that are there.
@@ -320,15 +381,19 @@ fn settle_of(world: &World, settling: &Settling) -> Option<Settle> {
     let live = live_tokens(&world.sagas);
     let tokens = if settling.lease < 8 && !live.is_empty() { &live } else { &world.tokens };
     let token = tokens.get(settling.lease as usize % tokens.len().max(1))?.clone();
+    Some(Settle { token, verdict: Some(verdict(world, settling.verdict)) })
+}
+
+fn verdict(world: &World, worked: Worked) -> Verdict {
     let failure = Failure { code: "BUSY".into(), text: "try again".into() };
-    let verdict = match settling.verdict {
+    match worked {
         Worked::Ack(pick) => Verdict::Ack(Ack { output: output(pick) }),
         Worked::Retry => Verdict::Retry(Retry { failure: Some(failure), delay_ms: None }),
-        Worked::Reject => Verdict::Reject(failure),
+        Worked::NoEffect if world.now.knows_orders => Verdict::NoEffect(Failure { code: "DECLINED".into(), ..failure }),
+        Worked::Reject | Worked::NoEffect => Verdict::Reject(Failure { code: "NEVER".into(), ..failure }),
         Worked::Release => Verdict::Release(Release {}),
         Worked::Extend => Verdict::Extend(Extend { lease_ms: 40_000 }),
-    };
-    Some(Settle { token, verdict: Some(verdict) })
+    }
 }
 
 /// "Queue verbs cannot redrive, cancel or move them."
@@ -336,7 +401,7 @@ fn cancel_message(world: &mut World, pick: u8) -> Result<(), String> {
     let ids: Vec<_> = world
         .sagas
         .iter()
-        .flat_map(|saga| saga.steps().into_iter().filter_map(|step| saga.message(&step).cloned()).collect::<Vec<_>>())
+        .flat_map(|saga| saga.live.keys().filter_map(|step| saga.message(step).cloned()))
         .filter(|message| !message.is_gone)
         .filter_map(|message| message.id)
         .collect();
@@ -369,7 +434,9 @@ pub(crate) fn finish(world: &mut World) -> Result<(), String> {
     for owner_helps in [false, true] {
         for round in 0.. {
             while !receive_all(world)?.is_empty() {
-                let settle = live_tokens(&world.sagas).iter().map(|token| ack(token, "done")).collect();
+                let done = Some(Verdict::Ack(Ack { output: output(1) }));
+                let settle = live_tokens(&world.sagas).into_iter().map(|token| Settle { token, verdict: done.clone() });
+                let settle = settle.collect();
                 let _ = world.play(commit(vec![], settle, false))?;
             }
             if world.sagas.iter().all(|saga| if owner_helps { saga.has_ended() } else { is_at_rest(saga) }) {
@@ -381,8 +448,7 @@ pub(crate) fn finish(world: &mut World) -> Result<(), String> {
             let mut changes = Vec::new();
             for saga in &world.sagas {
                 let mut complete = |step: &String, result| {
-                    let (step, result) = (step.clone(), Some(result));
-                    let undo = saga.phase == SagaPhase::Compensating;
+                    let (undo, step, result) = (is_about_undo(saga, step), step.clone(), Some(result));
                     let verb = SagaVerb::Complete(CompleteStep { step, result, undo, ..CompleteStep::default() });
                     changes.push(SagaChange { saga: Some(saga.key.clone()), verb: Some(verb) });
                 };

@@ -12,6 +12,10 @@ fn change(change: &SagaChange) -> String {
             format!("start {id} until {}", start.deadline_at_ms)
         }
         Some(SagaVerb::Start(_)) => format!("start {id}"),
+        Some(SagaVerb::Complete(complete)) if complete.undo => {
+            let has_failed = matches!(complete.result, Some(StepResult::Failed(_)));
+            format!("complete {id} the undo of {}{}", complete.step, if has_failed { " as failed" } else { "" })
+        }
         Some(SagaVerb::Complete(complete)) => match &complete.result {
             Some(StepResult::Done(_)) => format!("complete {id} {}", complete.step),
             Some(StepResult::Failed(_)) => format!("complete {id} {} as failed", complete.step),
@@ -28,6 +32,7 @@ fn verdict(verdict: Option<&Verdict>) -> &'static str {
         Some(Verdict::Ack(_)) => "ack",
         Some(Verdict::Retry(_)) => "nack transient",
         Some(Verdict::Reject(_)) => "nack permanent",
+        Some(Verdict::NoEffect(_)) => "nack permanent, no effect",
         Some(Verdict::Unavailable(_)) => "nack unavailable",
         Some(Verdict::Release(_)) => "release",
         Some(Verdict::Extend(_)) => "extend",
@@ -71,7 +76,14 @@ pub(crate) fn command(command: &Command) -> String {
                         said.push_str(&format!(" {word}"));
                     }
                 }
-                for (word, text) in [("queue", &step.queue), ("undo", &step.undo)] {
+                for (word, text) in [
+                    ("queue", &step.queue),
+                    ("undo", &step.undo),
+                    ("in", &step.parent),
+                    ("each", &step.each),
+                    ("until", &step.wait_until),
+                    ("when", &step.when),
+                ] {
                     if !text.is_empty() {
                         said.push_str(&format!(" {word}={text}"));
                     }
@@ -112,6 +124,9 @@ pub(crate) fn command(command: &Command) -> String {
         | Command::DeleteTopic(_)
         | Command::Subscribe(_)
         | Command::Unsubscribe(_)
+        | Command::StartReplay(_)
+        | Command::CancelReplay(_)
+        | Command::AdvanceTopics(_)
         | Command::PutSchedule(_)
         | Command::DeleteSchedule(_)
         | Command::PauseSchedule(_)
@@ -125,7 +140,8 @@ pub(crate) fn command(command: &Command) -> String {
         | Command::SetBreaker(_)
         | Command::DeleteSaga(_)
         | Command::FireTimers(_)
-        | Command::ReviewSagas(_)) => format!("{other:?}").chars().take(120).collect(),
+        | Command::ReviewSagas(_)
+        | Command::TakeEvents(_)) => format!("{other:?}").chars().take(120).collect(),
     }
 }
 

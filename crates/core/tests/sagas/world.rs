@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use ticketrail_core::command::{
-    Command, Commit, Expire, ExpiredLease, InitCluster, QueueRef, SagaChange, SagaDefinition, SagaKey, SagaVerb,
-    ScheduleTarget, StartSaga, Tick, Verdict,
+    Command, Commit, Expire, InitCluster, QueueRef, SagaChange, SagaDefinition, SagaKey, SagaVerb, ScheduleTarget,
+    StartSaga, UseFormat, Verdict,
 };
 use ticketrail_core::query::{LeaseInfo, MessageInfo, MessageState, SagaFilter, SagaInfo, SagaPhase, ScheduleInfo};
 use ticketrail_core::reply::{Answered, Part, PartRefused, Received, SagaOutcome, SettleOutcome};
@@ -18,8 +18,11 @@ use ticketrail_core::{
 use crate::sagas::compare;
 use crate::sagas::judge::Ledger;
 use crate::sagas::model::{Budget, Lease, Now, Saga, Timer, Unacked};
-use crate::sagas::tell;
+use crate::sagas::{shown, tell};
 use crate::words::MORNING;
+
+/// The first format with conditions, items and steps in doubt.
+pub(crate) const ORDERS_FORMAT: u32 = 10;
 
 /// Settings of a queue, and how many messages it has.
 #[derive(Debug, Clone, Copy)]
@@ -51,6 +54,9 @@ pub(crate) struct World {
     pub(crate) effects: Vec<Effect>,
     /// Bytes that the last entry wrote.
     pub(crate) written: usize,
+    pub(crate) keys_written: usize,
+    /// Whether all that queries show is compared after each entry.
+    pub(crate) is_watched: bool,
     pub(crate) queues: BTreeMap<String, QueueFacts>,
 }
 
@@ -82,10 +88,19 @@ impl World {
             met: BTreeSet::new(),
             effects: Vec::new(),
             written: 0,
+            keys_written: 0,
+            is_watched: true,
             queues: BTreeMap::new(),
         };
         let secret = vec![7; 32].into();
         world.play(Command::InitCluster(InitCluster { secret }))?.map_err(|refusal| format!("{refusal:?}"))?;
+        Ok(world)
+    }
+
+    /// A cluster that uses this format.
+    pub(crate) fn in_format(format: UseFormat) -> Result<Self, String> {
+        let mut world = Self::new()?;
+        world.play(Command::UseFormat(format))?.map_err(|refusal| format!("{refusal:?}"))?;
         Ok(world)
     }
 
@@ -174,17 +189,21 @@ impl World {
             Write::DeleteRange { .. } => 0,
         };
         self.written = outcome.writes.iter().map(size).sum();
+        self.keys_written = outcome.writes.iter().count();
         if self.written > limits::ENTRY_BYTES {
             return Err(format!("the entry writes {} bytes", self.written));
         }
         let Answer::Clock(clock) = self.ask(&Query::Clock)? else { return Err("expected the clock".into()) };
-        self.now = Now { cluster: clock.cluster.0, lease: clock.lease.0 };
+        let knows_orders = self.now.knows_orders || command.format() >= ORDERS_FORMAT;
+        self.now = Now { cluster: clock.cluster.0, lease: clock.lease.0, knows_orders };
         let reply = outcome.replies.into_iter().next().ok_or("no reply")?;
         let answered = reply.map(|reply| reply.answered.unwrap_or(Answered::SessionClosed(Default::default())));
         self.explain(&command, &answered)?;
-        invariants::check_all(&self.view)?;
-        compare::all(self)?;
-        self.watch()?;
+        if self.is_watched {
+            invariants::check_all(&self.view)?;
+            compare::all(self)?;
+            self.watch()?;
+        }
         Ok(answered)
     }
 
@@ -363,8 +382,18 @@ impl World {
                 saga.is_acked(step, ack.output.clone(), now);
                 true
             }
-            Verdict::Retry(_) => saga.is_unacked(step, Unacked::Failed, budget, now),
-            Verdict::Reject(_) => saga.is_unacked(step, Unacked::Rejected, budget, now),
+            Verdict::Retry(retry) => {
+                saga.attempt_fails(step, &retry.failure.clone().unwrap_or_default().code, now);
+                saga.is_unacked(step, Unacked::Failed, budget, now)
+            }
+            Verdict::Reject(failure) => {
+                saga.attempt_fails(step, &failure.code, now);
+                saga.is_unacked(step, Unacked::Rejected, budget, now)
+            }
+            Verdict::NoEffect(failure) => {
+                saga.attempt_fails(step, &failure.code, now);
+                saga.is_unacked(step, Unacked::Vouched, budget, now)
+            }
             Verdict::Unavailable(_) | Verdict::Release(_) => saga.is_unacked(step, Unacked::Released, budget, now),
             Verdict::Extend(_) => false,
         }
@@ -420,9 +449,8 @@ impl World {
         // "A receive with `auto_ack` never gets one."
         for taken in &received.taken {
             let id = taken.id.message_id();
-            let is_sagas = |saga: &Saga| {
-                saga.steps().iter().any(|step| saga.message(step).is_some_and(|message| message.id == id))
-            };
+            let is_sagas =
+                |saga: &Saga| saga.live.keys().any(|step| saga.message(step).is_some_and(|message| message.id == id));
             if self.sagas.iter().any(is_sagas) {
                 return Err(format!("{id:?} belongs to a saga, but was taken"));
             }
@@ -440,11 +468,17 @@ impl World {
                 saga.live.get(&message.step).ok_or(format!("{message:?} is delivered, but should not be out"))?;
             let known = saga.message(&message.step);
             if live.undo != message.undo
-                || known.is_none_or(|known| known.is_gone || known.lease.is_some() || known.id != Some(delivery.id))
+                || known.is_none_or(|known| {
+                    known.is_gone || known.lease.is_some() || known.id.is_some_and(|id| id != delivery.id)
+                })
             {
                 return Err(format!("{message:?} is delivered, but the step is {live:?}"));
             }
-            compare::equal("input", &saga.input, &delivery.content.body)?;
+            compare::equal("body", &saga.body(&message.step), &delivery.content.body)?;
+            // "Every message of the saga carries them, but no undo has less than 4."
+            let priority = if message.undo { saga.priority.max(4) } else { saga.priority };
+            compare::equal("priority", &priority, &delivery.priority)?;
+            compare::equal("headers", &saga.headers, &delivery.content.headers)?;
             compare::equal("outputs", &compare::outputs(saga, &message.step, message.undo), &told.outputs)?;
             self.ledger.delivered(&message.saga, &message.step, message.undo);
             self.tokens.push(delivery.token.clone());
@@ -466,10 +500,11 @@ impl World {
                             && message.lease.as_ref().is_some_and(|lease| lease.deadline <= self.now.lease)
                     })
                 };
-                saga.steps().into_iter().find(is_it).map(|step| (index, step))
+                saga.live.keys().cloned().find(is_it).map(|step| (index, step))
             });
             if let Some((index, step)) = found {
                 let (now, budget) = (self.now, self.budget(&self.sagas[index], &step));
+                self.sagas[index].attempt_fails(&step, "", now);
                 self.sagas[index].is_unacked(&step, Unacked::Failed, budget, now);
             }
         }
@@ -495,10 +530,10 @@ impl World {
             std::mem::take(&mut self.sagas).into_iter().partition(|saga| is_over(saga));
         self.forget(forgotten)?;
         for saga in kept {
-            let info = self.info(&saga.key)?.ok_or(format!("{:?} is forgotten", saga.key))?;
+            let info = self.info_with_items(&saga.key)?.ok_or(format!("{:?} is forgotten", saga.key))?;
             let mut first_difference = None;
             let mut chosen = None;
-            for order in orders(&saga.due(now)) {
+            for order in orders(&saga.due(now), self.effects.contains(&Effect::TickAgain)) {
                 let mut other = saga.clone();
                 for timer in &order {
                     other.fire(timer, now);
@@ -524,8 +559,9 @@ impl World {
     fn watch(&mut self) -> Result<(), String> {
         for index in 0..self.sagas.len() {
             let key = self.sagas[index].key.clone();
-            let info = self.info(&key)?.ok_or("a saga is gone")?;
-            self.ledger.saw(&info, &self.sagas[index].definition);
+            let info = self.info_with_items(&key)?.ok_or("a saga is gone")?;
+            self.ledger.saw(&info, &self.sagas[index].definition, self.now.knows_orders);
+            self.met.extend(shown::met(&info));
             self.met.extend(info.steps.iter().map(|step| format!("step {:?}", step.state)));
             self.met.extend(info.events.iter().map(|event| format!("event {:?}", event.kind)));
         }
@@ -545,62 +581,6 @@ impl World {
             (Some(due), told) => Err(format!("something is due at {due}, but the next tick is told for {told:?}")),
             (None, _) => Ok(()),
         }
-    }
-
-    // What leaders do.
-
-    pub(crate) fn tick_once(&mut self) -> Result<(), String> {
-        self.play(Command::Tick(Tick {}))?.map_err(|refusal| format!("{refusal:?}"))?;
-        Ok(())
-    }
-
-    /// Ends the leases that are over.
-    pub(crate) fn expire_leases(&mut self) -> Result<(), String> {
-        let leases: Vec<ExpiredLease> = self
-            .leases()?
-            .into_iter()
-            .filter(|lease| lease.deadline.0 <= self.now.lease)
-            .map(|lease| ExpiredLease {
-                queue: lease.queue.0,
-                sequence: lease.sequence,
-                granted_index: lease.granted_index,
-            })
-            .collect();
-        if !leases.is_empty() {
-            self.play(Command::Expire(Expire { leases }))?.map_err(|refusal| format!("{refusal:?}"))?;
-        }
-        Ok(())
-    }
-
-    /// Lets time pass on both clocks, as it does under a leader that works.
-    pub(crate) fn pass(&mut self, ms: u64) -> Result<(), String> {
-        let mut left = ms;
-        while left > 0 {
-            let step = left.min(limits::CLOCK_STEP_MS);
-            left -= step;
-            self.stamp = self.now.cluster + step;
-            self.tick_until_quiet()?;
-            self.expire_leases()?;
-        }
-        Ok(())
-    }
-
-    /// The sweeps too.
-    pub(crate) fn tick_until_quiet(&mut self) -> Result<(), String> {
-        for _ in 0..100 {
-            self.tick_once()?;
-            if !self.effects.contains(&Effect::TickAgain) {
-                return Ok(());
-            }
-        }
-        Err("a hundred ticks, and still something is due".into())
-    }
-
-    /// There is no leader for some time; then there is a new one.
-    pub(crate) fn outage(&mut self, ms: u64) -> Result<(), String> {
-        self.term += 1;
-        self.stamp = self.now.cluster + ms;
-        self.tick_once()
     }
 
     pub(crate) fn sagas_by(&self, filter: SagaFilter) -> Result<Vec<SagaKey>, String> {
@@ -628,8 +608,8 @@ pub(crate) fn replayed(mut view: MemView, log: &[(LogPosition, Entry)]) -> Resul
     Ok(view)
 }
 
-/// The orders in which a tick may fire these timers.
-fn orders(due: &[Timer]) -> Vec<Vec<Timer>> {
+/// The orders in which a tick may fire these timers. One that is `cut_short` leaves some to the next.
+fn orders(due: &[Timer], cut_short: bool) -> Vec<Vec<Timer>> {
     let mut orders: Vec<Vec<Timer>> = Vec::new();
     for lease_clock_first in [true, false] {
         for ties_reversed in [false, true] {
@@ -642,6 +622,9 @@ fn orders(due: &[Timer]) -> Vec<Vec<Timer>> {
                 orders.push(order);
             }
         }
+    }
+    for order in orders.clone().into_iter().filter(|_| cut_short) {
+        orders.extend((0..order.len()).rev().map(|fired| order[..fired].to_vec()));
     }
     orders
 }

@@ -4,7 +4,7 @@
 use ticketrail_core::command::StepResult;
 use ticketrail_core::query::SagaPhase;
 
-use super::{Awaits, Now, Saga, Where};
+use super::{Awaits, Now, Saga, Where, split};
 
 /// What the caller is told.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -14,6 +14,8 @@ pub(crate) enum Told {
     },
     /// It is over, and nothing has changed: said as a duplicate or as `TOO_LATE`.
     Over,
+    /// Nothing has changed, and the design does not say how that is told: as `Over`, or as `NOT_WAITING`.
+    Unchanged,
     Retried,
     Cancelled {
         phase: SagaPhase,
@@ -31,24 +33,56 @@ pub(crate) enum Refusal {
 }
 
 impl Saga {
-    fn is_leased_now(&self, name: &str) -> bool {
+    pub(super) fn is_leased_now(&self, name: &str) -> bool {
         self.message(name).is_some_and(|message| message.lease.is_some())
     }
 
     /// `undo`: the caller speaks of the undo of the step.
     pub(crate) fn complete(&mut self, name: &str, undo: bool, result: &StepResult, now: Now) -> Told {
         let is_live = self.live.get(name).is_some_and(|live| live.undo == undo);
+        let is_open = self.is_open(name) && self.is_at_undo(name) == undo;
         let told = match (self.phase, undo) {
-            (SagaPhase::Completed | SagaPhase::Compensated, _) => return Told::Refused(Refusal::TooLate),
-            (SagaPhase::Running, true) => return Told::Refused(Refusal::NotWaiting),
+            (SagaPhase::Completed | SagaPhase::Compensated, _) => self.repeat_signal(name, undo, result, now),
+            // "To complete it is `TOO_LATE`."
+            (_, false) if self.skipped.contains(name) => Told::Refused(Refusal::TooLate),
+            _ if !self.step(name).each.is_empty() => self.complete_each(name, undo, result),
+            (SagaPhase::Running, true) if !is_open && self.has_been_in_doubt(name) => Told::Unchanged,
+            (SagaPhase::Running, true) if !is_open => Told::Refused(Refusal::NotWaiting),
             // The undo comes after the step: a word about the undo waits for the step's worker, but not the other way round.
-            _ if self.is_leased_now(name) && (is_live || undo) => return Told::Refused(Refusal::Leased),
+            _ if self.is_leased_now(name) && (is_live || undo) => Told::Refused(Refusal::Leased),
+            _ if split(name).1.is_some() && !is_open => self.repeat_inner(name, undo, result),
+            (SagaPhase::Running, false) if self.is_at_undo(name) => self.repeat_step(name, result),
             (SagaPhase::Running, false) => self.complete_step(name, result, now),
-            (SagaPhase::Compensating, true) => self.complete_undo(name, result, now),
+            (SagaPhase::Running | SagaPhase::Compensating, true) => self.complete_undo(name, result, now),
             (SagaPhase::Compensating, false) => self.repeat_step(name, result),
         };
-        self.go_on(now);
+        if told == (Told::Completed { duplicate: false }) {
+            if self.step(name).signal && !undo {
+                self.signals.entry(name.to_owned()).or_insert(result.clone());
+            }
+            self.go_on(now);
+        }
         told
+    }
+
+    /// Whether the undo of a step has ended while the saga runs.
+    fn has_been_in_doubt(&self, name: &str) -> bool {
+        self.undone.contains(name) || (self.given_up.contains(name) && !self.step(name).undo.is_empty())
+    }
+
+    /// "A repeat of a signal that was taken is a duplicate for as long as the saga is remembered, also after its end."
+    fn repeat_signal(&self, name: &str, undo: bool, result: &StepResult, now: Now) -> Told {
+        if !now.knows_orders || undo || !self.step(name).signal {
+            return Told::Refused(Refusal::TooLate);
+        }
+        // A signal that a person has failed is stuck after the pivot, and may be done after all.
+        let ended = if self.done.contains(name) { Some(StepResult::Done(self.output(name))) } else { None };
+        match (ended.as_ref().or(self.signals.get(name)), result) {
+            (Some(taken), _) if is_same(taken, result) => Told::Completed { duplicate: true },
+            // It has failed without a signal, as this one would have had it.
+            (None, StepResult::Failed(_)) if !self.skipped.contains(name) => Told::Over,
+            (Some(_) | None, _) => Told::Refused(Refusal::TooLate),
+        }
     }
 
     fn complete_step(&mut self, name: &str, result: &StepResult, now: Now) -> Told {
@@ -95,6 +129,10 @@ impl Saga {
                     false => Told::Refused(Refusal::TooLate),
                 };
             }
+            // Its window has ended it, so this is no repeat. But the saga knows that only if it was in the newest format.
+            StepResult::Failed(_) if self.step(name).signal && !self.signals.contains_key(name) && now.knows_orders => {
+                return Told::Over;
+            }
             StepResult::Failed(_) if !self.done.contains(name) => return Told::Completed { duplicate: true },
             StepResult::Done(_) | StepResult::Failed(_) => return Told::Refused(Refusal::TooLate),
         }
@@ -134,11 +172,12 @@ impl Saga {
     }
 
     pub(crate) fn retry(&mut self, name: &str, now: Now) -> Told {
-        // "Sent again, same key."
-        if self.stuck.remove(name) {
-            match self.phase {
-                SagaPhase::Running => self.set_live(name, now),
-                SagaPhase::Compensating | SagaPhase::Completed | SagaPhase::Compensated => self.start_undo(name, now),
+        // "Sent again, same key", and "without asking again".
+        let undo = self.is_at_undo(name);
+        if self.step(name).each.is_empty() && self.stuck.remove(name) {
+            match undo {
+                false => self.set_live(name, now),
+                true => self.start_undo(name, now),
             }
             self.go_on(now);
             return Told::Retried;

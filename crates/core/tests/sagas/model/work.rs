@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use ticketrail_core::query::SagaPhase;
 
-use super::{Awaits, Lease, Live, Message, Now, Saga, Where};
+use super::{Awaits, Lease, Live, Message, Now, Saga, Where, split};
 
 /// The attempts that a message gets: those of its step, else those of its queue.
 #[derive(Debug, Clone, Copy)]
@@ -21,6 +21,15 @@ pub(crate) enum Unacked {
     Failed,
     /// "nack permanent".
     Rejected,
+    /// "nack permanent" with `no_effect`.
+    Vouched,
+}
+
+/// The failed attempts of a step, or of its undo.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub(crate) struct Attempts {
+    pub(crate) failures: u64,
+    pub(crate) last_code: String,
 }
 
 /// A timer of a saga.
@@ -78,6 +87,15 @@ impl Saga {
         self.go_on(now);
     }
 
+    /// Counts a failed attempt at what is live of a step.
+    pub(crate) fn attempt_fails(&mut self, name: &str, code: &str, now: Now) {
+        if now.knows_orders {
+            let attempts = self.attempts.entry((name.to_owned(), self.is_at_undo(name))).or_default();
+            attempts.failures += 1;
+            attempts.last_code = code.to_owned();
+        }
+    }
+
     /// A lease ends without an ack. Returns whether the message is gone with it.
     pub(crate) fn is_unacked(&mut self, name: &str, how: Unacked, budget: Budget, now: Now) -> bool {
         let place = self.place(name);
@@ -95,7 +113,7 @@ impl Saga {
         // "Undos, an unknown pivot and all later steps are retried", however often they fail.
         let counts_attempts = !undo && place == Where::BeforePivot;
         let used_up = how == Unacked::Failed && budget.attempts > 0 && message.failures >= budget.attempts;
-        let ends = how == Unacked::Rejected
+        let ends = matches!(how, Unacked::Rejected | Unacked::Vouched)
             || is_last
             || message.is_gone
             // "An ack within it records done, anything else ends the step."
@@ -103,7 +121,11 @@ impl Saga {
             || (counts_attempts && used_up);
         if ends {
             let rejected_at_once = how == Unacked::Rejected && message.leases == 1;
-            self.ends(name, rejected_at_once, now);
+            // "No attempt under this idempotency key had an effect": that holds for those before a retry too.
+            if how == Unacked::Vouched && !undo {
+                self.unknown.remove(name);
+            }
+            self.ends(name, rejected_at_once || how == Unacked::Vouched, now);
         }
         ends
     }
@@ -130,7 +152,7 @@ impl Saga {
 
     /// A purge takes what nobody holds; a deletion voids the leases too.
     pub(crate) fn queue_is_emptied(&mut self, queue: &str, deleted: bool) {
-        for name in self.steps() {
+        for name in self.live.clone().into_keys() {
             if let Some(message) = self.message_mut(&name).filter(|message| message.queue == queue) {
                 message.is_gone = true;
                 if deleted {
@@ -140,10 +162,16 @@ impl Saga {
         }
     }
 
-    /// What is due, earliest first on each clock.
+    /// What is due, earliest first on each clock, and then in the order of the text.
     pub(crate) fn due(&self, now: Now) -> Vec<Timer> {
         let mut due: Vec<Timer> = self.timers().into_iter().filter(|timer| timer.wait(now) == 0).collect();
-        due.sort();
+        due.sort_by_key(|timer| match timer {
+            Timer::Over { step, .. } | Timer::Wait { step, .. } => {
+                let (plain, index) = split(step);
+                (timer.at(), false, self.definition.steps.iter().position(|step| step.name == plain), index)
+            }
+            Timer::Deadline { at } => (*at, true, None, None),
+        });
         due
     }
 
