@@ -4,10 +4,8 @@ use std::future::IntoFuture;
 use std::time::Duration;
 
 use ticketrail_proto::v1;
-use ticketrail_proto::v1::saga_service_client::SagaServiceClient;
 
 use super::{Phase, Saga, SagaInfo};
-use crate::call::service;
 use crate::queue::Calling;
 use crate::{Client, Error, wire};
 
@@ -39,8 +37,8 @@ impl Saga {
 #[derive(Debug, Clone)]
 #[must_use = "nothing is asked until it is awaited"]
 pub struct ListCall {
-    client: Client,
-    request: v1::ListSagasRequest,
+    pub(super) client: Client,
+    pub(super) request: v1::ListSagasRequest,
 }
 
 impl ListCall {
@@ -59,6 +57,27 @@ impl ListCall {
     /// Only sagas with a step that needs a person.
     pub fn stuck(mut self) -> Self {
         self.request.stuck = true;
+        self
+    }
+
+    /// Only sagas with a step or an undo that has failed 5 times or more, and is still being retried.
+    pub fn failing(mut self) -> Self {
+        self.request.failing = true;
+        self
+    }
+
+    /// Only sagas with this status. The server looks at 1,000 sagas for a page, so a page may be empty and still have a
+    /// [`SagaPage::next`].
+    pub fn status(mut self, status: impl Into<String>) -> Self {
+        self.request.status = status.into();
+        self
+    }
+
+    /// Begins with the saga that entered its phase last, over all phases; with a search key, with the one that started last. A
+    /// saga that enters another phase meanwhile moves to the top, so later pages do not have it. A server of version 0.1 ignores
+    /// this.
+    pub fn newest_first(mut self) -> Self {
+        self.request.newest_first = true;
         self
     }
 
@@ -93,8 +112,7 @@ impl IntoFuture for ListCall {
 
     fn into_future(self) -> Self::IntoFuture {
         Box::pin(async move {
-            let send = async |channel, request| service!(SagaServiceClient, channel).list_sagas(request).await;
-            let page = self.client.reading().read(|| self.request.clone(), send).await?;
+            let page = self.response().await?;
             let sagas = page.sagas.into_iter().map(SagaInfo::from_wire).collect();
             Ok(SagaPage { sagas, next: wire::maybe_text(page.next_page_token) })
         })

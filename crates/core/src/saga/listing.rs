@@ -6,19 +6,23 @@ use crate::fault::Fault;
 use crate::keys::{self, Key, Tag};
 use crate::limits;
 use crate::query::{SagaFilter, SagaInfo, SagaPage, SagaPhase};
-use crate::saga::definitions;
+use crate::saga::definitions::{self, DefinitionRecord};
 use crate::saga::instance::{Instance, id_prefix};
+use crate::saga::newest;
 use crate::saga::show::{stored, summary};
 use crate::state::Txn;
 
 /// A range of keys that a listing walks. Each ends with the number of a saga.
-type Walk = (Key, Key);
+pub(crate) type Walk = (Key, Key);
 
 /// Sagas that pass a filter.
 pub(crate) fn list(txn: &mut Txn<'_>, filter: &SagaFilter, after: &[u8], limit: usize) -> Result<SagaPage, Fault> {
     let limit = limit.min(limits::PAGE);
-    let mut page = SagaPage { sagas: Vec::new(), next: Bytes::new() };
     let mut walks = walks(txn, filter)?;
+    if filter.newest_first {
+        return newest::list(txn, filter, walks, after, limit);
+    }
+    let mut page = SagaPage { sagas: Vec::new(), next: Bytes::new() };
     // In the order of their keys: so a page goes on behind `after` even if the definition that it was in is gone.
     walks.sort_unstable();
     let resumed = if after.is_empty() { Key::default() } else { keys::after(after) };
@@ -63,7 +67,12 @@ pub(crate) fn list(txn: &mut Txn<'_>, filter: &SagaFilter, after: &[u8], limit: 
 }
 
 /// The saga of a row, if it passes the filter.
-fn listed(txn: &mut Txn<'_>, filter: &SagaFilter, key: &[u8], value: &[u8]) -> Result<Option<SagaInfo>, Fault> {
+pub(crate) fn listed(
+    txn: &mut Txn<'_>,
+    filter: &SagaFilter,
+    key: &[u8],
+    value: &[u8],
+) -> Result<Option<SagaInfo>, Fault> {
     // The rows of ids have the saga's number as their value.
     let number = keys::last_number(if key.first() == Some(&Tag::SagaId.byte()) { value } else { key })?;
     let record = txn.record::<crate::records::SagaRecord>("a saga", &keys::saga(number))?;
@@ -79,6 +88,9 @@ fn listed(txn: &mut Txn<'_>, filter: &SagaFilter, key: &[u8], value: &[u8]) -> R
         return Ok(None);
     }
     let saga = Instance::of(txn, number, record)?;
+    if !filter.status.is_empty() && saga.status()? != filter.status {
+        return Ok(None);
+    }
     let info = summary(txn, &saga)?;
     let passes = (filter.definition.is_empty() || filter.definition == info.key.definition)
         && filter.phase.is_none_or(|phase| phase == info.phase)
@@ -95,41 +107,55 @@ fn walks(txn: &Txn<'_>, filter: &SagaFilter) -> Result<Vec<Walk>, Fault> {
         let by_key = keys::saga_search_prefix(&filter.namespace, &filter.search_key);
         return Ok(vec![keys::prefix(&by_id), keys::prefix(&by_key)]);
     }
-    let definitions = if filter.definition.is_empty() {
-        every_definition(txn, &filter.namespace)?
+    let phases = if filter.definition.is_empty() {
+        phases_of_all(txn, filter)?
     } else {
-        let found = definitions::find(txn, &filter.namespace, &filter.definition)?;
-        found.into_iter().map(|record| record.number).collect::<Vec<_>>()
+        definitions::find(txn, &filter.namespace, &filter.definition)?
+            .iter()
+            .flat_map(|record| phases_of(record, filter))
+            .collect()
     };
-    let phases = [SagaPhase::Running, SagaPhase::Compensating, SagaPhase::Completed, SagaPhase::Compensated];
     let key = match (filter.stuck, filter.failing) {
         (true, _) => keys::saga_review,
         (false, true) => keys::saga_failing,
         (false, false) => keys::saga_phase,
     };
     let until = filter.phase_until.map_or(u64::MAX, |until| until.0.saturating_add(1));
-    let mut walks = Vec::new();
-    for definition in definitions {
-        for phase in phases.into_iter().filter(|phase| filter.phase.is_none_or(|wanted| wanted == *phase)) {
-            walks.push((key(definition, phase.into(), 0, 0), key(definition, phase.into(), until, 0)));
-        }
-    }
-    Ok(walks)
+    let walk = |(definition, phase): (u64, SagaPhase)| {
+        (key(definition, phase.into(), 0, 0), key(definition, phase.into(), until, 0))
+    };
+    Ok(phases.into_iter().map(walk).collect())
 }
 
-/// The numbers of all definitions.
-fn every_definition(txn: &Txn<'_>, namespace: &str) -> Result<Vec<u64>, Fault> {
-    let (mut numbers, mut after) = (Vec::new(), String::new());
+/// The phases in which a definition may have sagas that pass a filter, each with the definition's number. Its counters rule out
+/// most ranges without a read.
+fn phases_of(record: &DefinitionRecord, filter: &SagaFilter) -> Vec<(u64, SagaPhase)> {
+    let has_flagged = (!filter.stuck || record.stuck > 0) && (!filter.failing || record.failing > 0);
+    let has_unfinished = record.unfinished > 0 && has_flagged;
+    let has_finished = !filter.stuck && !filter.failing && record.versions.iter().any(|version| version.sagas > 0);
+    let phases = [
+        (SagaPhase::Running, has_unfinished),
+        (SagaPhase::Compensating, has_unfinished),
+        (SagaPhase::Completed, has_finished),
+        (SagaPhase::Compensated, has_finished),
+    ];
+    let wanted = phases.into_iter().filter(|(phase, may)| *may && filter.phase.is_none_or(|wanted| wanted == *phase));
+    wanted.map(|(phase, _)| (record.number, phase)).collect()
+}
+
+/// The same for all definitions of the filter's namespace.
+fn phases_of_all(txn: &Txn<'_>, filter: &SagaFilter) -> Result<Vec<(u64, SagaPhase)>, Fault> {
+    let (mut phases, mut after) = (Vec::new(), String::new());
     loop {
-        let found = stored(txn, namespace, &after, limits::PAGE)?;
-        let Some((last, _)) = found.last() else { return Ok(numbers) };
+        let found = stored(txn, &filter.namespace, &after, limits::PAGE)?;
+        let Some((last, _)) = found.last() else { return Ok(phases) };
         after.clone_from(last);
-        numbers.extend(found.into_iter().map(|(_, record)| record.number));
+        phases.extend(found.iter().flat_map(|(_, record)| phases_of(record, filter)));
     }
 }
 
 /// What a saga takes in a page, at most.
-fn bytes_of(saga: &SagaInfo) -> usize {
+pub(crate) fn bytes_of(saga: &SagaInfo) -> usize {
     let steps = saga.current.iter().map(|step| {
         let failures = step.past.iter().map(|past| &past.last_failure).chain(&step.attempts.last_failure);
         let failures = failures.flat_map(|failure| [&failure.worker, &failure.code, &failure.text]);

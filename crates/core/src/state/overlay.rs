@@ -112,6 +112,11 @@ impl<'v> Overlay<'v> {
         Ok(found)
     }
 
+    /// The view without the changes. A query has none.
+    pub(crate) fn unchanged(&self) -> &'v dyn View {
+        self.view
+    }
+
     /// Sets `key` to `value`.
     pub(crate) fn put(&mut self, key: Key, value: impl Into<Bytes>) {
         self.change(InlineKey::new(&key), Some(value.into()));

@@ -15,6 +15,13 @@ pub trait View {
 
     /// Up to `limit` pairs with `from <= key < to`, in ascending order of their keys.
     fn scan(&self, from: &[u8], to: &[u8], limit: usize) -> Result<Vec<(Bytes, Bytes)>, ViewError>;
+
+    /// The last `limit` pairs with `from <= key < to`, in descending order of their keys. Only queries use it.
+    ///
+    /// By default it reads the whole range, so a store that answers queries must have its own.
+    fn scan_back(&self, from: &[u8], to: &[u8], limit: usize) -> Result<Vec<(Bytes, Bytes)>, ViewError> {
+        Ok(self.scan(from, to, usize::MAX)?.into_iter().rev().take(limit).collect())
+    }
 }
 
 /// The store failed. The node stops.
@@ -55,7 +62,11 @@ impl MemView {
     }
 
     /// All pairs with `from <= key < to`, ascending.
-    pub fn range<'a>(&'a self, from: &[u8], to: &[u8]) -> impl Iterator<Item = (&'a Bytes, &'a Bytes)> + use<'a> {
+    pub fn range<'a>(
+        &'a self,
+        from: &[u8],
+        to: &[u8],
+    ) -> impl DoubleEndedIterator<Item = (&'a Bytes, &'a Bytes)> + use<'a> {
         let from = Bytes::copy_from_slice(from);
         let to = Bytes::copy_from_slice(to).max(from.clone());
         self.map.range(from..to)
@@ -84,5 +95,9 @@ impl View for MemView {
 
     fn scan(&self, from: &[u8], to: &[u8], limit: usize) -> Result<Vec<(Bytes, Bytes)>, ViewError> {
         Ok(self.range(from, to).take(limit).map(|(k, v)| (k.clone(), v.clone())).collect())
+    }
+
+    fn scan_back(&self, from: &[u8], to: &[u8], limit: usize) -> Result<Vec<(Bytes, Bytes)>, ViewError> {
+        Ok(self.range(from, to).rev().take(limit).map(|(k, v)| (k.clone(), v.clone())).collect())
     }
 }

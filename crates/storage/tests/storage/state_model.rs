@@ -121,6 +121,8 @@ fn run<S: StateStore>(mut state: S, mut crash: impl FnMut(S) -> S, steps: &[Step
                 let (some, one) = state.read(|view| (view.scan(from, to, *limit), view.get(from)));
                 assert_eq!(some.unwrap(), model.view.scan(from, to, *limit).unwrap());
                 assert_eq!(one.unwrap(), model.view.get(from).unwrap());
+                let last = state.read(|view| view.scan_back(from, to, *limit));
+                assert_eq!(last.unwrap(), model.view.scan_back(from, to, *limit).unwrap());
             }
         }
         assert_eq!(state.flushed(), flushed.applied);

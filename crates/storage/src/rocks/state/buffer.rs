@@ -70,6 +70,13 @@ impl WriteBuffer {
         self.pages[page..].iter().flat_map(|page| page.iter()).skip(at)
     }
 
+    /// The changes before `key`, the last one first.
+    pub(super) fn before(&self, key: &[u8]) -> impl Iterator<Item = &Change> {
+        let (page, at) = self.find(&InlineKey::new(key));
+        let on_its_page = self.pages.get(page).into_iter().flat_map(move |page| &page[..at]);
+        self.pages[..page].iter().flat_map(|page| page.iter()).chain(on_its_page).rev()
+    }
+
     /// Adds changes. Each replaces an earlier change of its key.
     pub(super) fn extend(&mut self, changes: impl Iterator<Item = Change>) {
         let (mut page, mut at) = (0, 0);

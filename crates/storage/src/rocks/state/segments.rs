@@ -14,7 +14,7 @@ const BODY_FROM: &[u8] = &[Family::BODY_TAG];
 const BODY_TO: &[u8] = &[Family::BODY_TAG + 1];
 
 /// Splits `from <= key < to` into segments, in order. No segment is empty.
-pub(super) fn segments<'a>(from: &'a [u8], to: &'a [u8]) -> impl Iterator<Item = Segment<'a>> {
+pub(super) fn segments<'a>(from: &'a [u8], to: &'a [u8]) -> impl DoubleEndedIterator<Item = Segment<'a>> {
     let cut = |family, low: &'a [u8], high: &'a [u8]| Segment { family, from: from.max(low), to: to.min(high) };
     [
         cut(Family::Data, b"", BODY_FROM),
