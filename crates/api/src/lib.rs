@@ -7,7 +7,7 @@
 //! - [`ScalerApi`]: tells KEDA how many workers a queue needs;
 //! - `convert`: conversions between protobuf and the domain types; every limit is checked there;
 //! - `status`: all errors, and their gRPC codes;
-//! - `call`: what all calls share: request ids, timeouts ([`parse_timeout`]), the freshness of reads;
+//! - `call`: what all calls share: request ids, timeouts ([`parse_timeout`]), the freshness of reads; `wait`: reads that wait;
 //! - `access`: who may do what, and how much; `client`: gives each call services of its own, for its client;
 //! - `audit`: what the audit log, and the log of this node, are told of each change by an operator; `refused`: counts refusals;
 //! - `stream`: `Produce`, `Consume` and `WatchSingleton`;
@@ -39,6 +39,8 @@ mod stream;
 mod topic;
 mod transport;
 mod validate;
+mod wait;
+mod workers;
 
 pub use access::{
     Access, CertificateNames, Identity, Permission, Quota, QuotaRefusals, Quotas, Rules, TokenHash, Verb,

@@ -24,6 +24,7 @@ use crate::refused;
 use crate::status::{FieldError, Refusal};
 use crate::stream::{Closing, Outgoing, consume, produce};
 use crate::transport::{Held, Outbox, Share};
+use crate::wait::Wait;
 
 /// The service. It is cheap to clone.
 #[derive(Clone)]
@@ -108,7 +109,7 @@ enum Named {
 
 impl Named {
     fn read(request: v1::GetRequest) -> Result<Self, FieldError> {
-        let v1::GetRequest { message_id, stale_ok: _, namespace, dedup_id, queue } = request;
+        let v1::GetRequest { message_id, stale_ok: _, namespace, dedup_id, queue, wait: _ } = request;
         let namespace = field::namespace(namespace)?;
         if message_id.is_empty() && !(dedup_id.is_empty() && queue.is_empty()) {
             let queue = QueueRef { namespace, name: field::queue_name("queue", queue)? };
@@ -347,10 +348,22 @@ impl QueueService for QueueApi {
         let timeout = call::timeout(request.metadata());
         let share = Share::of(&request);
         share.check()?;
+        let wait = Wait::of(&request, request.get_ref().wait.as_ref())?;
         let wire = request.into_inner();
         let freshness = call::freshness(wire.stale_ok);
         let named = Named::read(wire)?;
-        let (answer, origin) = call::ask(&self.handle, named.message(), freshness, timeout).await?;
+        let (mut answer, mut origin) = call::ask(&self.handle, named.message(), freshness, timeout).await?;
+        if let Some(wait) = wait
+            && let Answer::Message(Some(info)) = &mut answer
+            && info.queue.namespace == named.namespace()
+            && info.dead_letter.is_none()
+        {
+            // A call that waits must not hold a body of megabytes.
+            info.content = Default::default();
+            let info = &*info;
+            wait.run(|length| self.handle.wait_for_outcome(info, freshness, length)).await?;
+            (answer, origin) = call::ask(&self.handle, named.message(), freshness, timeout).await?;
+        }
         let Answer::Message(info) = answer else { return Err(Refusal::mismatch("a message").into()) };
         let mut response = v1::GetResponse { origin: Some(call::origin(origin)), ..Default::default() };
         if let Some(info) = info.filter(|info| info.queue.namespace == named.namespace()) {

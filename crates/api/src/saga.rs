@@ -1,25 +1,33 @@
 //! `SagaService`: definitions of sagas, and the sagas themselves.
 
+mod items;
+pub(crate) mod trace_context;
+
 use std::mem::take;
 use std::time::Duration;
 
 use ticketrail_core::command::{Commit, DeleteSaga, PutSaga, SagaChange, SagaKey, SagaName};
+use ticketrail_core::limits;
 use ticketrail_core::query::SagaPage;
+use ticketrail_core::query::{SagaDefinitionInfo, SagaStatuses};
 use ticketrail_core::reply::{SagaOutcome, SagaStored};
 use ticketrail_core::{Answer, Answered, Command, Query};
-use ticketrail_node::Handle;
 use ticketrail_node::call::Freshness;
+use ticketrail_node::{CountBudget, Handle};
 use ticketrail_proto::v1::saga_part_result::Outcome;
 use ticketrail_proto::v1::saga_service_server::SagaService;
 use ticketrail_proto::{reason, v1};
 use tonic::{Request, Response, Status};
 
+use self::items::Items;
 use crate::audit::{self, Asker, Caller, Deed};
 use crate::call::{self, Changed};
 use crate::convert::saga::{self, definition, info};
 use crate::convert::{field, singleton};
 use crate::status::Refusal;
 use crate::transport::Share;
+use crate::wait::Wait;
+use crate::workers;
 
 /// The service. It is cheap to clone.
 #[derive(Clone)]
@@ -94,6 +102,34 @@ impl SagaApi {
         }
     }
 
+    /// Waits for the saga of a request, if the request asks for that.
+    async fn wait_for_saga(&self, request: &Request<v1::GetSagaRequest>) -> Result<(), Refusal> {
+        let wire = request.get_ref();
+        let Some(wait) = Wait::of(request, wire.wait.as_ref())? else { return Ok(()) };
+        let key = saga::key("", None, wire.saga.clone(), wire.shadow)?;
+        let status = wire.while_status.clone().map(|status| field::text("while_status", status, limits::FIELD_BYTES));
+        let status = status.transpose()?;
+        wait.run(|length| self.handle.wait_for_saga(&key, status.as_deref(), length)).await
+    }
+
+    /// Definitions in protobuf, each with its unfinished sagas by status.
+    async fn counted(
+        &self,
+        found: Vec<SagaDefinitionInfo>,
+        timeout: Duration,
+    ) -> Result<Vec<v1::SagaDefinitionInfo>, Refusal> {
+        let counted = call::within(timeout, self.handle.saga_statuses(&found, &mut CountBudget::default())).await?;
+        let with_counts = |(info, counted): (SagaDefinitionInfo, Option<SagaStatuses>)| {
+            let counted_at = counted.as_ref().map(|counted| field::timestamp_of_ms(counted.counted_at.0));
+            let sagas = counted.into_iter().flat_map(|counted| counted.sagas);
+            let statuses = sagas.map(|(status, sagas)| v1::SagaStatusCount { status, sagas }).collect();
+            v1::SagaDefinitionInfo { statuses, counted_at, ..definition::definition_info(info) }
+        };
+        let flagged = workers::flag_definitions(&self.handle, &found).await;
+        let with_flags = |(info, queues_without_worker)| v1::SagaDefinitionInfo { queues_without_worker, ..info };
+        Ok(found.into_iter().zip(counted).map(with_counts).zip(flagged).map(with_flags).collect())
+    }
+
     /// Who asks. The request id is read with the rest of the request.
     fn asked<T>(&self, request: &Request<T>) -> ChangeRequest {
         ChangeRequest {
@@ -140,8 +176,12 @@ impl SagaService for SagaApi {
         let Some(info) = found.into_iter().next() else {
             return Err(Refusal::saga_definition_not_found(&saga, version).into());
         };
-        let (definition, origin) = (Some(definition::definition_info(info)), Some(call::origin(origin)));
-        Ok(Response::new(v1::GetSagaDefinitionResponse { definition, origin }))
+        // Who names a version is after its steps, and may ask once for each saga.
+        let definition = match version {
+            0 => self.counted(vec![info], timeout).await?.pop(),
+            _ => Some(definition::definition_info(info)),
+        };
+        Ok(Response::new(v1::GetSagaDefinitionResponse { definition, origin: Some(call::origin(origin)) }))
     }
 
     async fn list_saga_definitions(
@@ -160,7 +200,7 @@ impl SagaService for SagaApi {
         // A page ends where the answer is full, so only an empty one is certainly the last.
         let next = found.last().map(|last| last.definition.name.clone()).unwrap_or_default();
         Ok(Response::new(v1::ListSagaDefinitionsResponse {
-            definitions: found.into_iter().map(definition::definition_info).collect(),
+            definitions: self.counted(found, timeout).await?,
             next_page_token: field::page_token("definitions", next.as_bytes()),
             origin: Some(call::origin(origin)),
         }))
@@ -185,7 +225,8 @@ impl SagaService for SagaApi {
         let (asked, mut wire) = (self.asked(&request), request.into_inner());
         let asked = ChangeRequest { request_id: wire.request_id.take(), ..asked };
         let (fences, content_type) = (take(&mut wire.fences), wire.content_type.clone());
-        let (change, timeout) = (saga::start("", None, wire)?, asked.timeout);
+        let (mut change, timeout) = (saga::start("", None, wire)?, asked.timeout);
+        trace_context::drop_if_unknown(&self.handle, std::slice::from_mut(&mut change), timeout).await?;
         let key = change.saga.clone().unwrap_or_default();
         let (position, outcome) = match asked.change(change, fences).await {
             Err(refusal) if refusal.reason == reason::SAGA_EXISTS => {
@@ -237,13 +278,33 @@ impl SagaService for SagaApi {
         let timeout = call::timeout(request.metadata());
         let share = Share::of(&request);
         share.check()?;
-        let v1::GetSagaRequest { saga, shadow, with_payloads } = request.into_inner();
+        let items = Items::of(request.get_ref())?;
+        self.wait_for_saga(&request).await?;
+        let v1::GetSagaRequest { saga, shadow, with_payloads, .. } = request.into_inner();
         let key = saga::key("", None, saga, shadow)?;
         let query = Query::Saga { saga: key.clone(), with_payloads };
         let (answer, origin) = call::ask(&self.handle, query, Freshness::Linearizable, timeout).await?;
         let Answer::Saga(found) = answer else { return Err(Refusal::mismatch("a saga").into()) };
         let Some(found) = found else { return Err(Refusal::saga_not_found(key).into()) };
-        Ok(share.answer(v1::GetSagaResponse { saga: Some(info::saga(*found)), origin: Some(call::origin(origin)) })?)
+        let mut answer = v1::GetSagaResponse {
+            saga: Some(info::saga(*found)),
+            origin: Some(call::origin(origin)),
+            ..Default::default()
+        };
+        if let Some(items) = items {
+            items.add(&self.handle, key, &mut answer, timeout).await?;
+        }
+        workers::waits::explain(&self.handle, answer.saga.as_mut_slice(), &mut answer.items).await;
+        Ok(share.answer(answer)?)
+    }
+
+    async fn preview_saga(
+        &self,
+        request: Request<v1::PreviewSagaRequest>,
+    ) -> Result<Response<v1::PreviewSagaResponse>, Status> {
+        let (wire, now) = (request.into_inner(), self.handle.cluster_time());
+        let steps = self.handle.run_apart(move || saga::preview::steps(wire, now)).await?;
+        Ok(Response::new(v1::PreviewSagaResponse { steps }))
     }
 
     async fn list_sagas(
@@ -252,8 +313,12 @@ impl SagaService for SagaApi {
     ) -> Result<Response<v1::ListSagasResponse>, Status> {
         let timeout = call::timeout(request.metadata());
         let wire = request.into_inner();
-        let v1::ListSagasRequest { definition, phase, stuck, search_key, .. } = &wire;
-        let list = format!("sagas {definition} {phase} {stuck} {search_key}");
+        let v1::ListSagasRequest { definition, phase, stuck, search_key, failing, status, newest_first, .. } = &wire;
+        let mut list = format!("sagas {definition} {phase} {stuck} {search_key}");
+        // Without these options, the tokens are those of older nodes, so a list can go on at another node during an upgrade.
+        if *failing || *newest_first || !status.is_empty() {
+            list += &format!(" {failing} {newest_first} {status}");
+        }
         let (after, limit) = (field::cursor(&list, &wire.page_token)?, call::page_size(wire.page_size)?);
         let clock = call::clock(&self.handle, &wire.namespace, timeout).await?;
         let filter = info::filter(wire, &clock)?;
@@ -262,8 +327,10 @@ impl SagaService for SagaApi {
         let Answer::Sagas(SagaPage { sagas, next }) = answer else {
             return Err(Refusal::mismatch("a page of sagas").into());
         };
+        let mut sagas: Vec<_> = sagas.into_iter().map(info::saga).collect();
+        workers::waits::explain(&self.handle, &mut sagas, &mut []).await;
         Ok(Response::new(v1::ListSagasResponse {
-            sagas: sagas.into_iter().map(info::saga).collect(),
+            sagas,
             next_page_token: field::page_token(&list, &next),
             origin: Some(call::origin(origin)),
         }))

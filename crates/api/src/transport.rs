@@ -13,6 +13,7 @@ mod decoded_size;
 mod incoming;
 mod inflate;
 mod memory;
+mod read_turn;
 mod requests;
 mod spawner;
 
@@ -41,6 +42,7 @@ use self::incoming::WholeMessages;
 use self::inflate::{Inflated, Inflater};
 pub(crate) use self::memory::{Held, Outbox, Receiving};
 pub use self::memory::{Memory, Partial, Share};
+pub(crate) use self::read_turn::ReadTurn;
 pub(crate) use self::requests::{InProgress, Requests, memory_with};
 pub use self::spawner::Spawner;
 
@@ -167,7 +169,11 @@ where
         let most = request.headers().get("grpc-timeout").and_then(|text| parse_timeout(text.to_str().ok()?));
         let answer = async move {
             // This comes before the request is read, so that a waiting call uses no memory.
-            let _permit = if reads { Some(share.permit_to_read().await) } else { None };
+            let turn = reads.then(ReadTurn::default);
+            if let Some(turn) = &turn {
+                turn.take(&share).await;
+                request.extensions_mut().insert(turn.clone());
+            }
             let (head, body) = request.into_parts();
             let mut messages = WholeMessages::new(body, share.clone(), size);
             if is_patient {

@@ -128,27 +128,41 @@ impl Inner {
     where
         Fut: Future<Output = Result<Response<Resp>, Status>>,
     {
-        let mut attempts = Attempts::begin(self.policy(), false, Duration::ZERO);
+        self.long_poll(Duration::ZERO, |_| make(), send).await
+    }
+
+    /// Makes a read that the server may hold for `wait`. `make` gets what is left of that time.
+    pub(crate) async fn long_poll<Req, Resp, Fut>(
+        &self,
+        wait: Duration,
+        make: impl Fn(Duration) -> Req,
+        send: impl Fn(Channel, Request<Req>) -> Fut,
+    ) -> Result<Resp, Error>
+    where
+        Fut: Future<Output = Result<Response<Resp>, Status>>,
+    {
+        let mut attempts = Attempts::begin(self.policy(), false, wait);
         self.repeat(&mut attempts, make, send).await
     }
 
     async fn repeat<Req, Resp, Fut>(
         &self,
         attempts: &mut Attempts,
-        make: impl Fn() -> Req,
+        make: impl Fn(Duration) -> Req,
         send: impl Fn(Channel, Request<Req>) -> Fut,
     ) -> Result<Resp, Error>
     where
         Fut: Future<Output = Result<Response<Resp>, Status>>,
     {
         loop {
-            let mut request = Request::new(make());
+            let wait_left = attempts.wait_left();
+            let mut request = Request::new(make(wait_left));
             request.set_timeout(attempts.attempt_timeout());
             #[cfg(feature = "opentelemetry")]
             crate::trace::add_to_call(request.metadata_mut());
             let route = self.routes().route();
             let attempt = send(route.channel.clone(), request);
-            let ended = match self.routes().attend(&route, Duration::ZERO, attempt).await {
+            let ended = match self.routes().attend(&route, wait_left, attempt).await {
                 Ok(response) => {
                     self.routes().answered(response.metadata());
                     return Ok(response.into_inner());
@@ -203,7 +217,7 @@ impl Inner {
     /// Opens a session. If the answer is lost, nothing else is: the server ends unused sessions.
     async fn open_session(&self, attempts: &mut Attempts) -> Result<(), Error> {
         let mut opening = attempts.aside();
-        let make = || v1::OpenSessionRequest { renew: 0 };
+        let make = |_| v1::OpenSessionRequest { renew: 0 };
         let opened = self.repeat(&mut opening, make, open).await?;
         if opened.session_id == 0 {
             return Err(Error::Protocol { expected: "a session's id", found: "0".to_owned() });

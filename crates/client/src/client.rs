@@ -1,5 +1,6 @@
 //! The client: a connection that comes back by itself, its sessions and its retry policy.
 
+use std::sync::atomic::AtomicU32;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -50,6 +51,8 @@ pub(crate) struct Inner {
     policy: RetryPolicy,
     /// The task that renews the sessions. The first change starts it.
     renewer: Mutex<Option<JoinHandle<()>>>,
+    /// The highest format that the cluster has reported; 0: none yet.
+    known_format: AtomicU32,
 }
 
 /// What a change needs.
@@ -71,6 +74,10 @@ impl Inner {
 
     pub(crate) fn policy(&self) -> &RetryPolicy {
         &self.policy
+    }
+
+    pub(crate) fn known_format(&self) -> &AtomicU32 {
+        &self.known_format
     }
 }
 
@@ -238,7 +245,7 @@ impl Client {
     /// the queue remembers the dedup id of a finished message, its metadata has `message_id`, and `first_state`: `acked`,
     /// `expired` or `dropped`.
     pub async fn get(&self, message: impl Into<MessageRef>) -> Result<Found, Error> {
-        queue::get(self, message.into()).await
+        queue::get(self, message.into(), std::time::Duration::ZERO).await
     }
 
     /// Connects and opens a session now. Without this, the first change does it, and takes longer.
@@ -391,7 +398,13 @@ impl ClientBuilder {
             None => Routes::to(&self.addresses, self.security)?,
         };
         let routes = Arc::new(routes);
-        let inner = Inner { routes, sessions: Sessions::default(), policy: self.policy, renewer: Mutex::new(None) };
+        let inner = Inner {
+            routes,
+            sessions: Sessions::default(),
+            policy: self.policy,
+            renewer: Mutex::new(None),
+            known_format: AtomicU32::new(0),
+        };
         Ok(Client { inner: Arc::new(inner), namespace: self.namespace.into(), fences: Arc::default(), reason: None })
     }
 }

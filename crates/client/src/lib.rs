@@ -7,7 +7,8 @@
 //! - [`Producer`], [`Consumer`]: many messages at a time, over streams;
 //! - [`Worker`]: calls a handler for each message;
 //! - [`Delivery`], [`Settlement`]: a leased message, and the result of the work on it;
-//! - [`Topic`], [`NewEvent`]: publishes events, which go into the queue of each subscription;
+//! - [`Topic`], [`NewEvent`]: publishes events, which go into the queue of each subscription; reads and replays
+//!   those that a [`Retention`] keeps;
 //! - [`Commit`]: changes of sagas, settlements, cancels, reschedules, events and enqueues in one atomic step;
 //! - [`Schedule`]: messages, events or sagas, again and again at planned times;
 //! - [`DeadLetters`]: why messages were dead-lettered, and their way back;
@@ -60,13 +61,19 @@ mod dependency;
 mod dial;
 mod error;
 mod find;
+mod format;
 mod message;
 mod namespace;
 mod old_names;
+mod outcome;
+mod pace;
 mod position;
 mod producer;
 mod queue;
+mod queue_workers;
 mod receive;
+mod replay;
+mod retention;
 mod retry;
 mod routes;
 pub mod saga;
@@ -109,7 +116,10 @@ pub use old_names::{DeadReason, Output, Target};
 pub use position::{Batch, Position};
 pub use producer::{Confirm, Producer, ProducerBuilder};
 pub use queue::{Peek, PeekPage, Queue};
+pub use queue_workers::{QueueDetails, QueueDetailsPage, QueueWorker, QueueWorkers};
 pub use receive::{Delivery, ReceiveCall, Received, Settling, TakeCall, Taken, TakenMessage};
+pub use replay::{KeptEvent, ReadEvents, ReplayCall, ReplayCount};
+pub use retention::{Cursor, CursorState, EventPosition, KeptEvents, Retention, TopicDetails};
 pub use retry::RetryPolicy;
 pub use schedule::{
     Overlap, PutSchedule, RunOutcome, Schedule, ScheduleInfo, SchedulePut, ScheduleRun, ScheduleTarget, ScheduledSaga,

@@ -274,18 +274,20 @@ pub struct PeekPage {
     pub next: Option<String>,
 }
 
-pub(crate) async fn get(client: &Client, message: MessageRef) -> Result<Found, Error> {
-    let make = || {
+/// Reads a message or its outcome. The server may wait up to `wait` for the outcome.
+pub(crate) async fn get(client: &Client, message: MessageRef, wait: Duration) -> Result<Found, Error> {
+    let make = |wait: Duration| {
         let namespace = client.namespace().to_owned();
+        let wait = (!wait.is_zero()).then(|| crate::wire::to_duration(wait));
         match message.clone() {
-            MessageRef::Id(message_id) => v1::GetRequest { message_id, namespace, ..Default::default() },
+            MessageRef::Id(message_id) => v1::GetRequest { message_id, namespace, wait, ..Default::default() },
             MessageRef::Dedup { queue, dedup_id } => {
-                v1::GetRequest { queue, dedup_id, namespace, ..Default::default() }
+                v1::GetRequest { queue, dedup_id, namespace, wait, ..Default::default() }
             }
         }
     };
     let send = async |channel, request| service!(QueueServiceClient, channel).get(request).await;
-    let answer = client.reading().read(make, send).await?;
+    let answer = client.reading().long_poll(wait, make, send).await?;
     let none = || Error::Protocol { expected: "a message or its outcome", found: "neither".to_owned() };
     Found::from_wire(answer).ok_or_else(none)
 }

@@ -33,12 +33,16 @@
 mod call;
 mod change;
 mod contract;
+mod counts;
 mod definition;
 mod definitions;
+mod details;
 pub mod inbox;
 mod info;
+mod items;
 mod list;
 mod participant;
+mod preview;
 mod start;
 mod wait;
 
@@ -46,14 +50,19 @@ use ticketrail_proto::v1;
 
 pub use self::call::Call;
 pub use self::change::{CancelCall, Cancelled, CompleteCall, Completed, RetryCall, SagaPart, SagaPartResult};
-pub use self::definition::{Definition, Review, Step};
+pub use self::counts::SagaCounts;
+pub use self::definition::{Definition, Events, Review, Step};
 pub use self::definitions::{DefinitionInfo, StoredDefinition};
+pub use self::details::{ItemProgress, PastAttempts, SagaDetails, SagaDetailsPage, StepDetails};
 #[cfg(feature = "postgres")]
 pub use self::inbox::postgres::{PostgresInbox, Transaction};
 pub use self::inbox::{FileInbox, Inbox, MemoryInbox};
 pub use self::info::{GetCall, Phase, SagaEvent, SagaInfo, StepState, StepStatus};
+pub use self::items::{Item, ItemPage, ItemsCall};
 pub use self::list::{ListCall, SagaPage};
 pub use self::participant::Participant;
+pub use self::preview::StepPreview;
+pub(crate) use self::start::check_format as check_start_format;
 pub use self::start::{StartCall, Started};
 pub use self::wait::WaitCall;
 use crate::Client;
@@ -121,7 +130,7 @@ impl SagaKey {
 pub struct SagaDelivery {
     /// The saga.
     pub saga: SagaKey,
-    /// The name of the step.
+    /// The name of the step; `reserve[3]` for the step of an item.
     pub step: String,
     /// Whether the step is to be undone.
     pub undo: bool,
@@ -138,6 +147,11 @@ impl SagaDelivery {
         self.key("do")
     }
 
+    /// The index of the item, if this is an inner step of a [`Step::each`]. The message's body is then the item.
+    pub fn item_index(&self) -> Option<u32> {
+        item_index(&self.step)
+    }
+
     pub(crate) fn key(&self, direction: &str) -> String {
         let SagaKey { namespace, definition, id } = &self.saga;
         format!("{namespace}|{definition}|{}|{direction}|{id}", self.step)
@@ -147,4 +161,9 @@ impl SagaDelivery {
         let v1::SagaDelivery { saga, step, undo, idempotency_key, outputs } = work;
         Self { saga: SagaKey::from_wire(saga), step, undo, idempotency_key, outputs }
     }
+}
+
+/// The index in the name of an item's step. No other name has brackets.
+fn item_index(step: &str) -> Option<u32> {
+    step.strip_suffix(']')?.rsplit_once('[')?.1.parse().ok()
 }

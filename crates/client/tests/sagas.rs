@@ -1,11 +1,15 @@
 //! What the SDK asks of the saga service, and what it makes of the answers.
 
+#[path = "sagas/format.rs"]
+mod format;
+
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime};
 
 use ticketrail_client::saga::{Definition, Phase, SagaPartResult, Step, StepState};
 use ticketrail_client::{Client, Error, Part, Reason, RetryPolicy};
 use ticketrail_proto::v1;
+use ticketrail_proto::v1::cluster_service_server::ClusterServiceServer;
 use ticketrail_proto::v1::commit_service_server::{CommitService, CommitServiceServer};
 use ticketrail_proto::v1::complete_step_request::Outcome;
 use ticketrail_proto::v1::queue_service_server::{QueueService, QueueServiceServer};
@@ -32,6 +36,8 @@ struct Desk {
     /// What a look at a saga shows, one after the other; the last one stays.
     sagas: Vec<v1::Saga>,
     definition: v1::SagaDefinition,
+    /// The formats that the cluster reports, one for each call. After them it reports none, like a node of 0.1.0.
+    formats: Vec<u32>,
 }
 
 #[derive(Debug, Clone, Default)]
@@ -110,9 +116,12 @@ notes! {
         desk.got = Some(came);
         let saga = if desk.sagas.len() > 1 { Some(desk.sagas.remove(0)) } else { desk.sagas.first().cloned() };
         match saga {
-            Some(saga) => Ok(v1::GetSagaResponse { saga: Some(saga), origin: None }),
+            Some(saga) => Ok(v1::GetSagaResponse { saga: Some(saga), ..Default::default() }),
             None => Err(refusal(Code::NotFound, "SAGA_NOT_FOUND", &[])),
         }
+    };
+    preview_saga(PreviewSagaRequest) -> PreviewSagaResponse: |_came, _desk| {
+        Err(Status::unimplemented("no test asks for it"))
     };
     list_sagas(ListSagasRequest) -> ListSagasResponse: |came, desk| {
         desk.listed = Some(came);
@@ -194,6 +203,7 @@ async fn shop() -> (Client, Server) {
     // Ends with the test's runtime.
     let serving = tonic::transport::Server::builder()
         .add_service(QueueServiceServer::new(server.clone()))
+        .add_service(ClusterServiceServer::new(server.clone()))
         .add_service(CommitServiceServer::new(server.clone()))
         .add_service(SagaServiceServer::new(server.clone()));
     tokio::spawn(serving.serve_with_incoming(TcpListenerStream::new(listener)));
@@ -365,7 +375,7 @@ async fn sagas_are_shown_and_listed() {
     assert_eq!((info.key.id.as_str(), info.status.as_str(), info.input.as_ref()), ("o-1", "PAID", &b"1"[..]));
     assert_eq!((info.events[0].event_type.as_str(), info.steps[0].state), ("stuck", StepState::Stuck));
     let got = server.desk(|desk| desk.got.take());
-    assert_eq!(got, Some(v1::GetSagaRequest { saga: key("o-1"), shadow: false, with_payloads: true }));
+    assert_eq!(got, Some(v1::GetSagaRequest { saga: key("o-1"), with_payloads: true, ..Default::default() }));
 
     let hour = Duration::from_secs(3_600);
     let list = client.saga("order").list().phase(Phase::Compensating).stuck().search_key("alice").older_than(hour);
@@ -380,6 +390,7 @@ async fn sagas_are_shown_and_listed() {
         older_than: Some(prost_types::Duration { seconds: 3_600, nanos: 0 }),
         page_size: 7,
         page_token: "first".into(),
+        ..Default::default()
     };
     assert_eq!(server.desk(|desk| desk.listed.take()), Some(expected));
     client.sagas().await.expect("listed");
@@ -407,4 +418,29 @@ async fn definitions_are_stored_shown_listed_and_deleted() {
     let error = admin.delete_saga_definition("order").await.expect_err("sagas");
     assert_eq!(error.reason(), Some(&Reason::SagasUnfinished));
     assert_eq!(server.desk(|desk| desk.deleted.take()).map(|request| request.name), Some("order".to_owned()));
+}
+
+/// This server answers at once and filters nothing, as one of version 0.1 does.
+#[tokio::test]
+async fn waits_and_filters_ask_the_server_and_work_without_its_help() {
+    let (client, server) = shop().await;
+    let orders = client.saga("order");
+    let at = |status| saga(v1::SagaPhase::Running, status, &[]);
+    server.desk(|desk| desk.sagas = vec![at("PAID"), at("PAID"), at("SHIPPED")]);
+    let moved = orders.wait("o-1").while_status("PAID").timeout(Duration::from_secs(3_600)).await.expect("a saga");
+    assert_eq!(moved.expect("in time").status, "SHIPPED");
+    let asked = server.desk(|desk| desk.got.take()).expect("a request");
+    assert_eq!((asked.wait.map(|wait| wait.seconds), asked.while_status.as_deref()), (Some(30), Some("PAID")));
+
+    let failing = |status| v1::Saga { failing: true, ..at(status) };
+    server.desk(|desk| desk.sagas = vec![at("PAID"), failing("PAID"), failing("SHIPPED")]);
+    let page = orders.list().status("PAID").failing().newest_first().await.expect("a page");
+    assert_eq!(page.sagas.iter().map(|saga| saga.status.as_str()).collect::<Vec<_>>(), ["PAID"]);
+    let asked = server.desk(|desk| desk.listed.take()).expect("a request");
+    assert_eq!((asked.status.as_str(), asked.failing, asked.newest_first), ("PAID", true, true));
+
+    let counts = orders.counts().await.expect("counts");
+    assert_eq!((counts.unfinished, counts.statuses.len(), counts.counted_at), (2, 0, None));
+    let all = client.admin().saga_counts().await.expect("two pages");
+    assert_eq!(all.iter().map(|counts| counts.definition.as_str()).collect::<Vec<_>>(), ["order", "refund"]);
 }

@@ -8,11 +8,11 @@ use crate::first_release::leftovers;
 use crate::first_release::rules::{self as first_release, Rules};
 use crate::ids::QueueId;
 use crate::keys::{self, Tag};
+use crate::query::SagaSpan;
 use crate::queue::{
     commit, create, delete, group_move, lease_expiry, pause_and_close, purge, receive, redrive, update,
 };
 use crate::records::Header;
-use crate::query::SagaSpan;
 use crate::rejection::Rejection;
 use crate::reply::{Answered, Empty, Reply};
 use crate::session::{outcomes, request_token};

@@ -12,6 +12,8 @@ mod message_info;
 pub use crate::query::message_info::{
     DeadLetter, DeadReason, Delivery, FailureClass, FailureInfo, LeaseInfo, MessageInfo, Page,
 };
+pub(crate) mod saga_figures;
+pub use crate::query::saga_figures::{SagaSpan, SagaSpanKind, SagaStatuses};
 pub(crate) mod size;
 
 use bytes::Bytes;
@@ -264,6 +266,13 @@ pub enum Query {
         /// The most sagas to look at, 1 to [`crate::limits::PAGE`].
         limit: usize,
     },
+    /// Unfinished sagas by status, of as many of these definitions as have [`crate::limits::SCAN_KEYS`] of them in all.
+    SagaStatuses {
+        /// The namespace.
+        namespace: String,
+        /// The names of the definitions, at most [`crate::limits::PAGE`].
+        definitions: Vec<String>,
+    },
     /// A saga's definition.
     SagaDefinition {
         /// The definition.
@@ -399,6 +408,8 @@ pub enum Answer {
     Sagas(SagaPage),
     /// To `StalledSagas`.
     StalledSagas(StalledSagas),
+    /// To `SagaStatuses`, by the name of the definition.
+    SagaStatuses(std::collections::BTreeMap<String, SagaStatuses>),
     /// To `SagaDefinition` and `SagaDefinitions`.
     SagaDefinitions(Vec<SagaDefinitionInfo>),
     /// To `RequestSeen` and `TokenSeen`.

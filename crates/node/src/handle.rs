@@ -1,5 +1,7 @@
 //! How callers reach a node.
 
+pub(crate) mod progress;
+
 use std::future::pending;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -15,7 +17,7 @@ use crate::call::caller::Source;
 use crate::call::refusals::Refused;
 use crate::call::{
     AcquireCall, Acquired, Call, CallError, Deliveries, Denied, Done, Freshness, Guard, Observer, Origin, Outcome,
-    ReceiveCall, Requester, WhenDone,
+    ReceiveCall, Requester, SeenWorkers, WhenDone,
 };
 use crate::membership::{ChangeError, MemberChange};
 use crate::peer::members::ClusterView;
@@ -379,6 +381,22 @@ impl Handle {
         self.groups
             .get(GroupId::of_namespace(&queue.namespace))
             .map_or(0, |shared| shared.waiting_receives.waiting(queue))
+    }
+
+    /// What the leader has seen of the workers of up to 1,000 queues of one Raft group, in their order; `with_names`, of a single
+    /// queue. `None`: no leader has answered. The guard is not asked.
+    pub async fn seen_workers(&self, queues: &[(QueueId, QueueRef)], with_names: bool) -> Option<Vec<SeenWorkers>> {
+        self.groups.get(queues.first()?.0.group())?.seen_workers(queues, with_names).await
+    }
+
+    /// The same handle without the client's guard, for what a service reads on its own account.
+    pub fn unguarded(&self) -> Self {
+        Self { guard: None, ..self.clone() }
+    }
+
+    /// Whether the client may have the answer to this query.
+    pub fn may_read(&self, query: &Query) -> bool {
+        self.guard.as_ref().is_none_or(|guard| guard.read(query).is_ok())
     }
 
     /// The leader, if it is known.

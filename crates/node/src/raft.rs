@@ -6,7 +6,7 @@
 //!   cannot be true.
 //! - `snapshot`, `send`, `receive`: take, send and receive snapshots.
 //! - `apply_hints`: what `apply` reports to the leader's tasks: leases, timers, queues with new messages. `singleton_watch`: what
-//!   it reports to callers that wait for a singleton.
+//!   it reports to callers that wait for a singleton. `watches`: the same for sagas and messages. `durations`: how long they took.
 //! - `replay`: applies the log again at a start, and refuses another result than before. `overlay`: its writes until then.
 //! - `digest`: samples by which replicas are compared.
 //! - `recover`: makes a group with a single voter from the stores of one node, or from a backup.
@@ -17,6 +17,7 @@ pub(crate) mod apply_hints;
 mod codec;
 pub(crate) mod consensus;
 pub(crate) mod digest;
+pub(crate) mod durations;
 mod leader_id;
 mod log;
 pub(crate) mod log_retention;
@@ -35,6 +36,7 @@ mod state_machine;
 #[cfg(test)]
 mod suite;
 mod types;
+pub(crate) mod watches;
 mod wire;
 
 use std::collections::BTreeMap;

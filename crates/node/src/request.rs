@@ -5,7 +5,8 @@
 //!   gets the next one.
 //! - `receive`: a long poll for messages. While it waits, the leader holds it in `leader::waiting_receives`.
 //! - `read`: queries, linearizable or stale. `large_reads`: the turns of those that take long.
-//! - `singleton`: waits for a singleton while another holder has it.
+//! - `singleton`: waits for a singleton while another holder has it. `wait`: waits for a saga, or for the outcome of a message.
+//! - `workers`: asks the leader which workers it has seen.
 //! - `backup`: a copy of this node's state, read in chunks.
 //! - `admission`: what the leader refuses without a log entry, such as an enqueue into a full queue.
 //! - `format`: refuses what needs a newer format than the cluster uses, and finalizes an upgrade.
@@ -33,3 +34,5 @@ pub(crate) mod session_renewal;
 pub(crate) mod shared;
 pub(crate) mod singleton;
 pub(crate) mod status;
+pub(crate) mod wait;
+pub(crate) mod workers;

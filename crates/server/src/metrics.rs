@@ -4,6 +4,8 @@
 //! - `dependencies`: their breakers and leases, from the leader only;
 //! - `sagas`: how many are on their way, finished or stuck, from the leader only;
 //! - `schedules`: their runs, from the leader only;
+//! - `topics`: the events that they keep, from the leader only;
+//! - `durations`: how long messages and sagas took, from each node that has led;
 //! - `members`: which of them are alive and how far they are behind, from the leader only;
 //! - `raft`: the node's role, its log, and what waits for the log;
 //! - `log_sync`: the synced writes of the log;
@@ -20,6 +22,7 @@ pub(crate) mod calls;
 pub(crate) mod certificates;
 mod connections;
 mod dependencies;
+mod durations;
 mod files;
 mod log_sync;
 mod machine;
@@ -32,6 +35,7 @@ mod raft;
 mod reference;
 mod sagas;
 mod schedules;
+mod topics;
 mod traces;
 
 use std::path::PathBuf;
@@ -87,6 +91,9 @@ impl Metrics {
                 families.extend(self.queues.families(&running.node, status.uptime_ms).await?);
                 families.extend(members::families(&running.node.cluster()));
             }
+            let node = running.node.clone();
+            let durations = tokio::task::spawn_blocking(move || node.durations()).await;
+            families.extend(durations::families(durations.context("read the histograms of messages and sagas")?));
             families.push(queues::refusals(running.node.refusals()));
             families.extend(raft::families(&status, &running.node.statuses()));
             families.extend(log_sync::families(&running.syncs));

@@ -6,11 +6,11 @@
 use std::fmt;
 
 use ticketrail_core::command::{
-    CancelRedrive, CloseQueue, Commit, CreateQueue, CreateTopic, DeleteDependency, DeleteNamespace, DeleteQueue,
-    DeleteSaga, DeleteSchedule, DeleteTopic, DependencyRef, Fence, PauseQueue, PauseSchedule, PurgeQueue,
+    CancelRedrive, CancelReplay, CloseQueue, Commit, CreateQueue, CreateTopic, DeleteDependency, DeleteNamespace,
+    DeleteQueue, DeleteSaga, DeleteSchedule, DeleteTopic, DependencyRef, Fence, PauseQueue, PauseSchedule, PurgeQueue,
     PutDependency, PutSaga, PutSchedule, QueueRef, QueueSettings, ReleaseSingleton, SagaDefinition, SagaKey, SagaName,
-    SagaVerb, ScheduleRef, ScheduleTarget, SetBreaker, SetNamespace, SingletonRef, StartRedrive, Subscribe, TopicRef,
-    TriggerSchedule, Unsubscribe, UpdateQueue,
+    SagaVerb, ScheduleRef, ScheduleTarget, SetBreaker, SetNamespace, SingletonRef, StartRedrive, StartReplay,
+    Subscribe, TopicRef, TriggerSchedule, Unsubscribe, UpdateQueue,
 };
 use ticketrail_core::{Command, Query};
 use ticketrail_node::call::Denied;
@@ -111,7 +111,14 @@ pub(super) fn of_command(command: &Command) -> Result<Vec<Need<'_>>, Denied> {
         Command::Subscribe(Subscribe { topic, queue, .. }) | Command::Unsubscribe(Unsubscribe { topic, queue }) => {
             let mut needs = on(Configure, topic.as_ref());
             needs.extend(topic.as_ref().map(|topic| Need::new(Configure, &topic.namespace, queue)));
+            if matches!(command, Command::Subscribe(Subscribe { from: Some(_), .. })) {
+                needs.extend(on(Verb::Read, topic.as_ref()));
+            }
             needs
+        }
+        Command::StartReplay(replay) => of_replay(Operate, replay),
+        Command::CancelReplay(CancelReplay { topic, queue }) => {
+            topic.iter().map(|topic| Need::new(Operate, &topic.namespace, queue)).collect()
         }
         Command::PutSaga(PutSaga { namespace, definition }) => {
             definition.as_ref().map(|definition| of_definition(namespace, definition)).unwrap_or_default()
@@ -150,9 +157,11 @@ pub(super) fn of_command(command: &Command) -> Result<Vec<Need<'_>>, Denied> {
         Command::Expire(_)
         | Command::Tick(_)
         | Command::FireTimers(_)
+        | Command::AdvanceTopics(_)
         | Command::InitCluster(_)
         | Command::UseFormat(_)
         | Command::ReviewSagas(_)
+        | Command::TakeEvents(_)
         | Command::FireSchedules(_) => {
             return Err(Denied("expected a command for clients, but only the leader gives this one".to_owned()));
         }
@@ -190,6 +199,11 @@ fn of_redrive(verb: Verb, StartRedrive { queue, destination, .. }: &StartRedrive
     std::iter::once(queue.needs(verb)).chain(chosen).collect()
 }
 
+/// `read` on the topic, whose old events the queue's workers get to see, and `verb` on the queue.
+fn of_replay(verb: Verb, StartReplay { topic, queue, .. }: &StartReplay) -> Vec<Need<'_>> {
+    topic.iter().flat_map(|topic| [topic.needs(Verb::Read), Need::new(verb, &topic.namespace, queue)]).collect()
+}
+
 /// An epoch proves nothing, because the error for a wrong one names the current one. So the caller needs what a holder needs.
 fn of_fences(fences: &[Fence]) -> impl Iterator<Item = Need<'_>> {
     fences.iter().map(|fence| fence.singleton.needs(Verb::Receive))
@@ -213,7 +227,9 @@ fn of_definition<'a>(namespace: &'a str, definition: &'a SagaDefinition) -> Vec<
     let names =
         definition.steps.iter().flat_map(|step| [&step.queue, &step.undo, &step.publish]).chain(ends).chain(review);
     let sends = names.filter(|name| !name.is_empty()).map(|name| Need::new(Verb::Send, namespace, name));
-    std::iter::once(Need::new(Verb::Configure, namespace, &definition.name)).chain(sends).collect()
+    // The cluster takes the messages of this queue on the author's behalf.
+    let takes = definition.events.iter().map(|events| Need::new(Verb::Receive, namespace, &events.queue));
+    std::iter::once(Need::new(Verb::Configure, namespace, &definition.name)).chain(sends).chain(takes).collect()
 }
 
 /// The needs for a query. Only the node itself asks those that are refused here. Queries by a message's id need nothing yet: the
@@ -252,11 +268,15 @@ pub(super) fn of_query(query: &Query) -> Result<Vec<Need<'_>>, Denied> {
         | Query::SagaDefinitions { namespace, .. }
         | Query::Singletons { namespace, .. } => one(Need::in_namespace(View, namespace)),
         Query::Topic(topic) => one(topic.needs(View)),
+        Query::Events { range, .. } => one(range.topic.needs(Read)),
+        Query::CountReplay(replay) => Ok(of_replay(View, replay)),
         Query::Schedule(schedule) => one(schedule.needs(View)),
         Query::Dependency(dependency) => one(dependency.needs(View)),
         Query::Singleton(singleton) => one(singleton.needs(View)),
         Query::SagaDefinition { saga, .. } => one(saga.needs(View)),
-        Query::Saga { saga, with_payloads } => one(saga.needs(if *with_payloads { Read } else { View })),
+        Query::Saga { saga, with_payloads } | Query::SagaItems { saga, with_payloads, .. } => {
+            one(saga.needs(if *with_payloads { Read } else { View }))
+        }
         Query::Sagas { filter, .. } if filter.definition.is_empty() => one(Need::in_namespace(View, &filter.namespace)),
         Query::Sagas { filter, .. } => one(Need::new(View, &filter.namespace, &filter.definition)),
         Query::QueueById(_)
@@ -267,6 +287,7 @@ pub(super) fn of_query(query: &Query) -> Result<Vec<Need<'_>>, Denied> {
         | Query::Deliver(_)
         | Query::Leases { .. }
         | Query::StalledSagas { .. }
+        | Query::SagaStatuses { .. }
         | Query::RequestSeen { .. }
         | Query::TokenSeen { .. }
         | Query::Fences { .. } => {

@@ -73,9 +73,11 @@ impl Admin {
     ///
     /// # Errors
     /// [`Reason::Invalid`](crate::Reason::Invalid) if the steps do not fit together: the text says what to change.
-    /// [`Reason::SagasFull`](crate::Reason::SagasFull) if there are too many definitions, or versions of this one. Otherwise as
-    /// for every change.
+    /// [`Reason::SagasFull`](crate::Reason::SagasFull) if there are too many definitions, or versions of this one.
+    /// [`Reason::Upgrading`](crate::Reason::Upgrading) if it has conditions, items or events, and the cluster's upgrade to a version
+    /// that knows them is not finalized. Otherwise as for every change.
     pub async fn put_saga_definition(&self, definition: Definition) -> Result<StoredDefinition, Error> {
+        definition.check_format(self.client()).await?;
         let definition = definition.into_proto();
         let make = |attempt: Attempt| put(self.client(), definition.clone(), Some(attempt.id));
         let send = async |channel, request| service!(SagaServiceClient, channel).put_saga_definition(request).await;
@@ -164,6 +166,11 @@ impl Admin {
     /// # Errors
     /// As for every read.
     pub async fn saga_definitions(&self) -> Result<Vec<DefinitionInfo>, Error> {
+        self.each_saga_definition(DefinitionInfo::from_wire).await
+    }
+
+    /// What `read` makes of each definition of the namespace.
+    pub(super) async fn each_saga_definition<T>(&self, read: fn(v1::SagaDefinitionInfo) -> T) -> Result<Vec<T>, Error> {
         let mut definitions = Vec::new();
         let mut page_token = String::new();
         loop {
@@ -175,7 +182,7 @@ impl Admin {
             let send =
                 async |channel, request| service!(SagaServiceClient, channel).list_saga_definitions(request).await;
             let page = self.client().reading().read(make, send).await?;
-            definitions.extend(page.definitions.into_iter().map(DefinitionInfo::from_wire));
+            definitions.extend(page.definitions.into_iter().map(read));
             if page.next_page_token.is_empty() {
                 return Ok(definitions);
             }
@@ -198,6 +205,7 @@ impl Validate<'_> {
     /// # Errors
     /// As that call.
     pub async fn put_saga_definition(&self, definition: Definition) -> Result<(), Error> {
+        definition.check_format(self.client()).await?;
         let request =
             v1::PutSagaDefinitionRequest { validate_only: true, ..put(self.client(), definition.into_proto(), None) };
         let send = async |channel, request| service!(SagaServiceClient, channel).put_saga_definition(request).await;

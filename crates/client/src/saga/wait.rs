@@ -6,21 +6,21 @@ use std::time::Duration;
 use ticketrail_proto::v1;
 use ticketrail_proto::v1::saga_service_client::SagaServiceClient;
 
-use super::{GetCall, Phase, Saga, SagaInfo, StepState};
+use super::{Phase, Saga, SagaInfo, StepState};
 use crate::call::service;
+use crate::pace::Pace;
 use crate::queue::Calling;
-use crate::{Error, retry};
+use crate::{Error, wire};
 
 /// How long a wait lasts by default.
 const TIMEOUT: Duration = Duration::from_secs(60);
-/// The first pause between two looks at the saga. Each pause is half as long again as the one before.
-const PAUSE: Duration = Duration::from_millis(50);
-/// The longest pause.
-const PAUSE_MAX: Duration = Duration::from_secs(1);
+/// How long one read is held while the status of a step is awaited. A saga may turn round, and so lose the chance of that status,
+/// without any change of its status, and the server does not answer for that.
+const HOLD_FOR_A_STEP: Duration = Duration::from_secs(1);
 
 impl Saga {
     /// Waits until the saga has ended, or until it has a status. Set its options, then await it. The result is `None` if the
-    /// time is over first; the saga goes on.
+    /// time is over first; the saga goes on. The server holds the call, and answers as soon as the saga gets there.
     ///
     /// ```no_run
     /// # use std::time::Duration;
@@ -37,7 +37,7 @@ impl Saga {
     /// # Errors
     /// As for [`Saga::get`]; [`Error::Config`] if the definition does not have the status.
     pub fn wait(&self, id: impl Into<String>) -> WaitCall {
-        WaitCall { saga: self.clone(), get: self.get(id), status: None, timeout: TIMEOUT }
+        WaitCall { saga: self.clone(), key: self.key(id), status: None, while_status: None, timeout: TIMEOUT }
     }
 }
 
@@ -46,8 +46,9 @@ impl Saga {
 #[must_use = "nothing is waited for until it is awaited"]
 pub struct WaitCall {
     saga: Saga,
-    get: GetCall,
+    key: v1::SagaKey,
     status: Option<String>,
+    while_status: Option<String>,
     timeout: Duration,
 }
 
@@ -59,6 +60,13 @@ impl WaitCall {
         self
     }
 
+    /// Waits only while the saga has this status; empty: while it has none. Pass the status that you saw last, to hear of
+    /// the next one.
+    pub fn while_status(mut self, status: impl Into<String>) -> Self {
+        self.while_status = Some(status.into());
+        self
+    }
+
     /// How long to wait. Default 60 s.
     pub fn timeout(mut self, timeout: Duration) -> Self {
         self.timeout = timeout;
@@ -66,12 +74,14 @@ impl WaitCall {
     }
 
     async fn call(self) -> Result<Option<SagaInfo>, Error> {
-        let until = retry::now() + self.timeout;
-        let mut pause = PAUSE;
+        let mut pace = Pace::begin(self.timeout);
         let mut awaited = None;
+        let mut while_status = self.while_status.clone();
+        // The first look says which version of the definition explains the awaited status.
+        let mut hold = if self.status.is_some() { Duration::ZERO } else { pace.hold() };
         loop {
-            let saga = self.get.call().await?;
-            if saga.is_finished() {
+            let saga = self.look(hold, while_status.as_deref()).await?;
+            if saga.is_finished() || self.while_status.as_ref().is_some_and(|status| saga.status != *status) {
                 return Ok(Some(saga));
             }
             if let Some(status) = &self.status {
@@ -81,14 +91,33 @@ impl WaitCall {
                 if saga.status == *status || awaited.as_ref().is_some_and(|awaited| awaited.is_over(&saga)) {
                     return Ok(Some(saga));
                 }
+                // A new status is news from the server, not an answer that came too early.
+                if while_status.replace(saga.status.clone()).is_none_or(|before| before != saga.status) {
+                    pace.had_news();
+                }
             }
-            let left = until.saturating_duration_since(retry::now());
-            if left.is_zero() {
+            if !pace.goes_on().await {
                 return Ok(None);
             }
-            tokio::time::sleep(pause.min(left)).await;
-            pause = (pause * 3 / 2).min(PAUSE_MAX);
+            hold = match awaited {
+                Some(Awaited::Steps(_)) => pace.hold().min(HOLD_FOR_A_STEP),
+                Some(Awaited::Failure) | None => pace.hold(),
+            };
         }
+    }
+
+    /// Reads the saga. The server may first wait up to `hold` for its end, or for another status than `while_status`.
+    async fn look(&self, hold: Duration, while_status: Option<&str>) -> Result<SagaInfo, Error> {
+        let make = |hold: Duration| v1::GetSagaRequest {
+            saga: Some(self.key.clone()),
+            shadow: self.saga.shadow,
+            wait: (!hold.is_zero()).then(|| wire::to_duration(hold)),
+            while_status: while_status.map(str::to_owned),
+            ..Default::default()
+        };
+        let send = async |channel, request| service!(SagaServiceClient, channel).get_saga(request).await;
+        let saga = self.saga.client.reading().long_poll(hold, make, send).await?.saga;
+        saga.map(SagaInfo::from_wire).ok_or_else(|| Error::Protocol { expected: "a saga", found: "none".to_owned() })
     }
 
     /// Finds out which steps give the saga this status. A look at the status alone could miss it, if the saga goes on

@@ -144,6 +144,7 @@ impl Query {
             | Query::Schedules { namespace, .. }
             | Query::Dependencies { namespace, .. }
             | Query::SagaDefinitions { namespace, .. }
+            | Query::SagaStatuses { namespace, .. }
             | Query::Singletons { namespace, .. } => namespace,
             Query::Queue(queue)
             | Query::Causes(queue)

@@ -100,6 +100,9 @@ pub fn query(view: &dyn View, query: &Query) -> Result<Answer, Fault> {
         }
         Query::Sagas { filter, after, limit } => Answer::Sagas(saga::listing::list(txn, filter, after, *limit)?),
         Query::StalledSagas { from, limit } => Answer::StalledSagas(stalled::find(txn, from, *limit)?),
+        Query::SagaStatuses { namespace, definitions } => {
+            Answer::SagaStatuses(super::saga_figures::statuses(txn, namespace, definitions)?)
+        }
         Query::SagaDefinition { saga, version } => {
             Answer::SagaDefinitions(show::definition(txn, saga, *version)?.into_iter().collect())
         }

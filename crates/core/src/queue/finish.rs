@@ -1,5 +1,6 @@
 //! The end of a message in its queue, and what follows from it for its dedup id, its group and its schedule.
 
+use crate::apply::Effect;
 use crate::fault::Fault;
 use crate::ids::Place;
 use crate::keys;
@@ -31,8 +32,9 @@ pub(crate) fn remove(txn: &mut Txn<'_>, found: &StoredMessage) -> Result<(), Fau
     let has_state = found.lease.as_ref().map_or(found.state.is_some(), |lease| lease.has_state);
     index::leave(txn, found)?;
     index::delete_message(txn, place, has_state, found.history(), found.message.origin);
-    if let Some(lease) = &found.lease {
-        index::delete_lease(txn, place, lease);
+    match &found.lease {
+        Some(lease) => index::delete_lease(txn, place, lease),
+        None => txn.effects.push(Effect::Left { queue: place.queue, sequence: place.sequence }),
     }
     Ok(())
 }

@@ -61,6 +61,9 @@ pub(crate) struct LeaseRecord {
     /// Whether the saga of the message has withdrawn this step. The worker may finish it, but cannot extend the lease.
     #[prost(bool, tag = "14")]
     pub withdrawn: bool,
+    /// When the message came to its queue, on cluster time; 0: the lease was granted in an older format.
+    #[prost(uint64, tag = "15")]
+    pub enqueued_at_ms: u64,
 }
 
 pub(crate) fn lease_key(queue: QueueId, sequence: u64) -> Key {

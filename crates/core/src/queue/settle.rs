@@ -201,7 +201,7 @@ pub(crate) fn run(txn: &mut Txn<'_>, part: &Settle) -> Result<SettleOutcome, Err
         | Verdict::Release(_)
             if is_unwanted(txn, &leased)? =>
         {
-            end_unwanted(txn, &leased, &FailedAttempt::of(verdict))?
+            end_unwanted(txn, &leased, &FailedAttempt::of(verdict), matches!(verdict, Verdict::Release(_)))?
         }
         Verdict::Unavailable(Unavailable { dependency: _, failure, delay_ms }) => {
             hold::run(txn, &leased, failure, *delay_ms, breakers)?
@@ -291,7 +291,12 @@ pub(crate) fn end_unwanted(
     txn: &mut Txn<'_>,
     leased: &LeasedMessage,
     failed: &FailedAttempt,
+    is_released: bool,
 ) -> Result<SettleOutcome, Fault> {
+    // The queue counts no failure, but a saga keeps this one too: it is the one that ended the step.
+    if !is_released {
+        saga::message_events::attempt_failed(txn, leased, failed.record(txn, leased))?;
+    }
     let (cause, outcome) = if is_purged(txn, leased)? {
         (Cause::Purged, SettleOutcome::Purged(Empty {}))
     } else {
@@ -313,6 +318,9 @@ pub(crate) fn finish(txn: &mut Txn<'_>, leased: &LeasedMessage, cause: Cause) ->
     let origin = message.as_ref().and_then(|message| message.origin);
     index::delete_message(txn, *place, lease.has_state, lease.history, origin);
     index::delete_lease(txn, *place, lease);
+    if cause == Cause::Acked && lease.enqueued_at_ms != 0 {
+        txn.effects.push(Effect::Acked(place.queue, txn.header.cluster_ms.saturating_sub(lease.enqueued_at_ms)));
+    }
     message::delete_content(txn, lease.body, message.as_ref().and_then(|message| message.shared))?;
     if let Some(message) = &message {
         finish::follow_up(txn, *place, message, cause, Departure::Finished)?;

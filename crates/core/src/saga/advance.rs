@@ -143,6 +143,7 @@ impl Instance {
             SagaPhase::Running | SagaPhase::Compensating | SagaPhase::Compensated => SagaEventKind::Compensated,
         };
         self.note(txn, kind, None, Why::default());
+        self.hint_end(txn, phase);
         self.enter(txn, phase);
         self.end_deadline(txn);
         clock::set_retention(txn, self);

@@ -322,6 +322,11 @@ pub struct SagaFilter {
     pub search_key: String,
     /// Only sagas that have been in their phase since this cluster time or longer.
     pub phase_until: Option<Timestamp>,
+    /// Only sagas with this status; empty: any.
+    pub status: String,
+    /// The order: those that entered their phase last come first, over all definitions and phases. With a search key, those that
+    /// started last.
+    pub newest_first: bool,
 }
 
 /// A page of sagas.
@@ -340,6 +345,8 @@ pub struct StalledSagas {
     pub stalled: Vec<StalledSaga>,
     /// How many unfinished sagas were looked at.
     pub looked_at: u64,
+    /// Those that were looked at, by definition and status.
+    pub statuses: BTreeMap<crate::saga::SagaName, crate::query::SagaStatuses>,
     /// Where the next part begins; empty: this was the last.
     pub next: Bytes,
 }

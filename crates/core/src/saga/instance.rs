@@ -18,6 +18,7 @@ use crate::saga::definitions::{self, Plan};
 use crate::saga::expressions::Expressions;
 use crate::saga::facts::Texts;
 use crate::saga::graph::Graph;
+use crate::saga::hints::Standing;
 use crate::saga::items::EachRecord;
 use crate::saga::marks::ChangedItem;
 use crate::saga::parts::Part;
@@ -282,6 +283,8 @@ pub(crate) struct Instance {
     pub stirred: BTreeSet<Item>,
     /// How the lists show it now; `None`: it is new.
     listed: Option<list::Listed>,
+    /// How it stood before this change; `None`: it is new.
+    standing: Option<Standing>,
 }
 
 impl Instance {
@@ -298,6 +301,7 @@ impl Instance {
             changed_items: BTreeMap::new(),
             stirred: BTreeSet::new(),
             listed: None,
+            standing: None,
         }
     }
 
@@ -313,12 +317,14 @@ impl Instance {
         let plan = plan
             .ok_or_else(|| broken("the definition of a saga", &keys::saga(number), format!("{record:?} has none")))?;
         let listed = Some(list::Listed::of(&record));
-        Ok(Self { listed, ..Self::new(number, record, plan) })
+        let standing = Some(Standing::of(&record));
+        Ok(Self { listed, standing, ..Self::new(number, record, plan) })
     }
 
     /// Stores it, and what the lists say of it.
     pub(crate) fn save(mut self, txn: &mut Txn<'_>) -> Result<(), Fault> {
         self.save_items(txn);
+        self.hint_change(txn, self.standing);
         let listed = list::Listed::of(&self.record);
         list::update(txn, self.number, &self.record, self.listed, listed)?;
         txn.put(keys::saga(self.number), &self.record);

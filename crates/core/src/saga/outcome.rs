@@ -40,6 +40,9 @@ impl Instance {
     /// A step is done, or its undo is. Its output is stored already.
     pub(crate) fn done(&mut self, txn: &mut Txn<'_>, at: At, why: Why<'_>) -> Result<(), Fault> {
         let is_undo = self.record.open(at).is_some_and(|open| open.undo);
+        if !is_undo {
+            self.hint_step(txn, at)?;
+        }
         self.close(txn, at)?;
         if is_undo {
             return self.undone(txn, at, why);
@@ -51,6 +54,7 @@ impl Instance {
         })?;
         self.note(txn, SagaEventKind::StepDone, Some(at), why);
         if self.graph.pivot.has(at.step) {
+            self.hint_pivot(txn);
             self.end_deadline(txn);
         }
         // A worker may finish its step after the saga was cancelled. That is no news for anybody outside.
@@ -73,6 +77,7 @@ impl Instance {
         })?;
         self.note(txn, SagaEventKind::StepSkipped, Some(at), Why::default());
         if self.graph.pivot.has(at.step) {
+            self.hint_pivot(txn);
             self.end_deadline(txn);
         }
         Ok(())

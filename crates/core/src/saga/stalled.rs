@@ -6,8 +6,9 @@ use bytes::Bytes;
 use crate::fault::Fault;
 use crate::keys::{self, Key, Tag};
 use crate::limits;
-use crate::query::{SagaPhase, StallReason, StalledSaga, StalledSagas};
+use crate::query::{SagaPhase, SagaStatuses, StallReason, StalledSaga, StalledSagas};
 use crate::queue::freeze;
+use crate::saga::SagaName;
 use crate::saga::definition::StepKind;
 use crate::saga::instance::{Instance, OpenStep};
 use crate::saga::message::{self, Found};
@@ -45,6 +46,9 @@ pub(crate) fn find(txn: &mut Txn<'_>, from: &[u8], limit: usize) -> Result<Stall
         for (key, _) in found {
             let Some(saga) = Instance::load(txn, keys::last_number(&key)?)? else { continue };
             page.looked_at = page.looked_at.saturating_add(1);
+            let name =
+                SagaName { namespace: saga.record.key.namespace.clone(), name: saga.record.key.definition.clone() };
+            page.statuses.entry(name).or_insert_with(|| SagaStatuses::none(txn.header.now())).add(saga.status()?, 1);
             if let Some(Stall { open, reason }) = look(txn, &saga, is_swept)? {
                 let step = open.map(|open| saga.name(open.at())).transpose()?;
                 page.stalled.push(StalledSaga { saga: saga.record.key, step: step.unwrap_or_default(), reason });

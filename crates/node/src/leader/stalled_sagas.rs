@@ -1,14 +1,15 @@
 //! Looks for unfinished sagas that nothing will ever move. There must be none: each is a defect. So this does not depend on the
 //! timers. It names them in the log, counts them for the status, and puts them on the list of those that need a person. It repairs
-//! nothing.
+//! nothing. On its way, it counts all unfinished sagas by status.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use ticketrail_core::command::ReviewSagas;
-use ticketrail_core::query::{StallReason, StalledSaga};
+use ticketrail_core::command::{ReviewSagas, SagaName};
+use ticketrail_core::query::{SagaStatuses, StallReason, StalledSaga};
 use ticketrail_core::{Command, Fault, limits};
 use tokio::sync::watch;
 use tokio::time::sleep;
@@ -29,14 +30,36 @@ const PAUSE: Duration = Duration::from_millis(20);
 /// Sagas that one line in the log names.
 const NAMED: usize = 10;
 
-/// The last scan that was completed, for the status.
+/// What a scan has counted.
 #[derive(Debug, Default)]
-pub(crate) struct LastScan(Mutex<Option<(Instant, u64)>>);
+struct Counts {
+    stalled: u64,
+    statuses: BTreeMap<SagaName, SagaStatuses>,
+}
+
+impl Counts {
+    /// Adds the statuses of a part of the scan.
+    fn add(&mut self, part: BTreeMap<SagaName, SagaStatuses>) {
+        for (saga, SagaStatuses { counted_at, sagas }) in part {
+            let all = self.statuses.entry(saga).or_insert_with(|| SagaStatuses::none(counted_at));
+            sagas.into_iter().for_each(|(status, more)| all.add(status, more));
+        }
+    }
+}
+
+/// The last scan that was completed.
+#[derive(Debug, Default)]
+pub(crate) struct LastScan(Mutex<Option<(Instant, Counts)>>);
 
 impl LastScan {
     /// When it ended, and how many stalled sagas it found. `None`: none has ended in this term.
     pub(crate) fn last(&self) -> Option<(Instant, u64)> {
-        *self.0.lock()
+        self.0.lock().as_ref().map(|(ended, counts)| (*ended, counts.stalled))
+    }
+
+    /// The unfinished sagas of a definition by status. `None`: no scan of this term has found any.
+    pub(crate) fn statuses(&self, saga: &SagaName) -> Option<SagaStatuses> {
+        self.0.lock().as_ref()?.1.statuses.get(saga).cloned()
     }
 }
 
@@ -71,18 +94,19 @@ impl StalledSagaScan {
         let _in_this_term = ForgottenWithTerm(&self.last_scan);
         loop {
             sleep(EVERY).await;
-            let stalled = self.scan().await?;
-            *self.last_scan.0.lock() = Some((self.clock.now(), stalled));
+            let counts = self.scan().await?;
+            *self.last_scan.0.lock() = Some((self.clock.now(), counts));
         }
     }
 
-    /// Looks at all unfinished sagas, part by part. Returns how many of them are stalled.
-    async fn scan(&self) -> Result<u64, Fault> {
-        let (mut from, mut count, mut named) = (Bytes::new(), 0, Vec::new());
+    /// Looks at all unfinished sagas, part by part.
+    async fn scan(&self) -> Result<Counts, Fault> {
+        let (mut from, mut counts, mut named) = (Bytes::new(), Counts::default(), Vec::new());
         loop {
             let state = self.state.clone();
             let part = self.work.run(move || state.stalled_sagas(from, PART)).await?;
-            count += part.stalled.len() as u64;
+            counts.stalled += part.stalled.len() as u64;
+            counts.add(part.statuses);
             named.extend(part.stalled.iter().take(NAMED.saturating_sub(named.len())).map(name));
             if !part.stalled.is_empty() {
                 self.review(part.stalled).await;
@@ -93,15 +117,15 @@ impl StalledSagaScan {
             from = part.next;
             sleep(PAUSE).await;
         }
-        if count > 0 {
+        if counts.stalled > 0 {
             tracing::error!(
-                count,
+                count = counts.stalled,
                 sagas = named.join(", "),
                 "expected every unfinished saga to wait for something, but some stand still: this is a bug; see them with `rail \
                  saga stuck`, and send their steps again with `rail saga retry`"
             );
         }
-        Ok(count)
+        Ok(counts)
     }
 
     async fn review(&self, stalled: Vec<StalledSaga>) {
@@ -130,6 +154,20 @@ mod tests {
     use ticketrail_core::command::SagaKey;
 
     use super::*;
+
+    #[test]
+    fn the_parts_of_a_scan_add_up() {
+        let saga = SagaName { namespace: "shop".into(), name: "order".into() };
+        let statuses = |at, sagas: &[(&str, u64)]| SagaStatuses {
+            counted_at: ticketrail_core::Timestamp(at),
+            sagas: sagas.iter().map(|(status, sagas)| ((*status).to_owned(), *sagas)).collect(),
+        };
+        let mut counts = Counts::default();
+        counts.add([(saga.clone(), statuses(5, &[("", 40), ("PAID", 60)]))].into());
+        counts.add([(saga.clone(), statuses(25, &[("PAID", 7)]))].into());
+        let scan = LastScan(Mutex::new(Some((crate::system::clock::monotonic(), counts))));
+        assert_eq!(scan.statuses(&saga), Some(statuses(5, &[("", 40), ("PAID", 67)])));
+    }
 
     #[test]
     fn a_line_says_which_saga_and_what_is_wrong() {

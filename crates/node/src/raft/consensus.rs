@@ -185,6 +185,15 @@ pub(crate) trait AppliedState: Send + Sync + 'static {
     /// When the leader must look at the first schedule.
     fn next_schedule(&self) -> Result<Option<Timestamp>, Fault>;
 
+    /// When a cursor or the retention of a topic is due next.
+    fn next_topic_job(&self) -> Result<Option<Timestamp>, Fault>;
+
+    /// All queues that feed a saga with events. Blocks.
+    fn event_queues(&self) -> Result<Vec<QueueRef>, Fault>;
+
+    /// Whether this is one of them. The queue need not exist.
+    fn feeds_saga(&self, queue: &QueueRef) -> Result<bool, Fault>;
+
     /// The last applied entry.
     fn applied(&self) -> Option<LogId>;
 
@@ -297,6 +306,18 @@ impl AppliedState for AnyState {
         self.read(|view| ticketrail_core::next_schedule(view))
     }
 
+    fn event_queues(&self) -> Result<Vec<QueueRef>, Fault> {
+        self.read(|view| ticketrail_core::event_queues(view))
+    }
+
+    fn feeds_saga(&self, queue: &QueueRef) -> Result<bool, Fault> {
+        self.read(|view| ticketrail_core::feeds_saga(view, queue))
+    }
+
+    fn next_topic_job(&self) -> Result<Option<Timestamp>, Fault> {
+        self.read(|view| ticketrail_core::next_topic_job(view))
+    }
+
     fn applied(&self) -> Option<LogId> {
         AnyState::applied(self).last
     }
@@ -340,6 +361,8 @@ fn mismatch(expected: &'static str, answer: &Answer) -> Fault {
         Answer::Namespaces(_) => "namespaces",
         Answer::Topic(_) => "a topic",
         Answer::Topics(_) => "topics",
+        Answer::Events(_) => "kept events",
+        Answer::ReplayCount(_) => "the count of a replay",
         Answer::Schedules(_) => "schedules",
         Answer::Dependencies(_) => "dependencies",
         Answer::Limits(_) => "limits of a queue",
@@ -350,7 +373,9 @@ fn mismatch(expected: &'static str, answer: &Answer) -> Fault {
         Answer::Seen(_) => "whether a request was seen",
         Answer::Saga(_) => "a saga",
         Answer::Sagas(_) => "sagas",
+        Answer::SagaItems(_) => "items of a saga",
         Answer::StalledSagas(_) => "stalled sagas",
+        Answer::SagaStatuses(_) => "sagas by status",
         Answer::SagaDefinitions(_) => "definitions of sagas",
         Answer::Singletons(_) => "singletons",
         Answer::Counted(_) => "how many things there are",

@@ -209,6 +209,7 @@ impl<R: AsyncRuntime> RaftStateMachine<Types<R>> for StateMachine<R> {
         self.store.install(&checkpoint).map_err(io::Error::other)?;
         self.hints.reached();
         self.hints.singletons.wake_all();
+        self.hints.watches.wake_all();
         Ok(())
     }
 

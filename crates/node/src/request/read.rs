@@ -64,7 +64,11 @@ fn is_small(query: &Query) -> bool {
         Query::Peek { .. }
         | Query::Find { .. }
         | Query::Sagas { .. }
+        | Query::SagaItems { .. }
+        | Query::SagaStatuses { .. }
         | Query::Causes(_)
+        | Query::Events { .. }
+        | Query::CountReplay(_)
         | Query::Redrives { .. }
         | Query::CountRedrive { .. }
         | Query::AuditRecords { .. } => false,

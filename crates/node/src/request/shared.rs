@@ -19,6 +19,7 @@ use crate::leader::proposal_queue::ProposalQueue;
 use crate::leader::scheduler::LastPass;
 use crate::leader::stalled_sagas::LastScan;
 use crate::leader::waiting_receives::WaitingReceives;
+use crate::leader::workers::Workers;
 use crate::membership::Peering;
 use crate::peer::connections::Peers;
 use crate::raft::SnapshotCounts;
@@ -54,6 +55,7 @@ pub(crate) struct Shared {
     /// of other calls it would hold back the number below which all outcomes are known.
     pub(crate) poll_sessions: Arc<Sessions>,
     pub(crate) waiting_receives: Arc<WaitingReceives>,
+    pub(crate) workers: Workers,
     pub(crate) releases: Arc<LeaseReleases>,
     pub(crate) peers: Arc<Peers>,
     pub(crate) forwarding: Arc<ForwardingClient>,
@@ -100,6 +102,7 @@ impl Shared {
     pub(crate) fn close_receives(&self) {
         self.waiting_receives.close(&Unavailable::Draining);
         self.forwarding.drain();
+        self.hints.watches.close();
     }
 
     /// Whether a client of this node has a receive in progress.

@@ -19,7 +19,7 @@ use tokio::sync::Mutex;
 use super::page::{Family, Labels};
 use super::sagas::Sagas;
 use super::schedules::Runs;
-use super::{dependencies, sagas, schedules};
+use super::{dependencies, sagas, schedules, topics};
 
 /// The most queues with their own series.
 const SERIES: usize = 500;
@@ -49,6 +49,8 @@ struct QueueMetrics {
     sagas: Vec<Sagas>,
     /// The schedules of their namespaces.
     schedules: Vec<Runs>,
+    /// The topics with a retention in their namespaces.
+    topics: Vec<topics::Kept>,
     /// The sum of the other queues.
     other: Option<Stats>,
     queues: usize,
@@ -97,6 +99,7 @@ async fn read(node: &Handle) -> anyhow::Result<QueueMetrics> {
     }
     figures.dependencies = dependencies::read(node, named).await?;
     figures.schedules = schedules::read(node, &namespaces).await?;
+    figures.topics = topics::read(node, &namespaces).await?;
     figures.sagas = sagas::read(node, namespaces).await?;
     figures.waiting = figures.own.iter().map(|queue| node.waiting(&queue.name)).collect();
     Ok(figures)
@@ -324,6 +327,7 @@ fn families(figures: &QueueMetrics) -> Vec<Family> {
     families.extend(dependencies::families(&figures.dependencies));
     families.extend(sagas::families(&figures.sagas));
     families.push(schedules::family(&figures.schedules));
+    families.extend(topics::families(&figures.topics));
     families
 }
 
@@ -343,6 +347,7 @@ pub(super) fn of_one_queue() -> Vec<Family> {
         paused: None,
         closed: false,
         limits: Vec::new(),
+        feeds_saga: String::new(),
         stats,
     };
     let breaker =
@@ -360,8 +365,9 @@ pub(super) fn of_one_queue() -> Vec<Family> {
         own: vec![queue],
         waiting: vec![0],
         dependencies: vec![dependency],
-        sagas: vec![Sagas::default()],
+        sagas: vec![sagas::of_one_definition()],
         schedules: vec![Runs::default()],
+        topics: vec![topics::Kept::default()],
         ..QueueMetrics::default()
     })
 }

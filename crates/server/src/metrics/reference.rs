@@ -37,6 +37,7 @@ fn families() -> Vec<Family> {
     let mut families = vec![super::build()];
     families.extend(queues::of_one_queue());
     families.extend(members::families(&cluster));
+    families.extend(super::durations::of_one_each());
     families.push(queues::refusals(vec![Refused { queue: Some(queue), reason: "", count: 1 }]));
     families.extend(raft::families(&NodeStatus::default(), &[NodeStatus::default()]));
     families.extend(log_sync::families(&Syncs::default()));

@@ -1,8 +1,8 @@
 //! Where a saga is, and the lists of sagas.
 
 use ticketrail_core::query::{
-    Clock, SagaEvent, SagaEventKind, SagaFilter, SagaInfo, SagaPhase, SagaStepAttempts, SagaStepInfo, SagaStepLease,
-    SagaStepState,
+    Clock, SagaEvent, SagaEventKind, SagaFilter, SagaInfo, SagaItem, SagaItems, SagaPastAttempts, SagaPhase,
+    SagaStepAttempts, SagaStepInfo, SagaStepLease, SagaStepState,
 };
 use ticketrail_core::{Timestamp, limits};
 use ticketrail_proto::v1;
@@ -23,6 +23,9 @@ pub(crate) fn filter(wire: v1::ListSagasRequest, clock: &Clock) -> Result<SagaFi
         older_than,
         page_size: _,
         page_token: _,
+        failing,
+        status,
+        newest_first,
     } = wire;
     let older_than = match older_than {
         Some(age) => Some(field::duration_ms("older_than", &age, 0, 2 * limits::SAGA_TIME_MAX_MS)?),
@@ -38,6 +41,9 @@ pub(crate) fn filter(wire: v1::ListSagasRequest, clock: &Clock) -> Result<SagaFi
         stuck,
         search_key: field::text("search_key", search_key, limits::ID_BYTES)?,
         phase_until: older_than.map(|age| Timestamp(clock.cluster.0.saturating_sub(age))),
+        failing,
+        status: field::text("status", status, limits::FIELD_BYTES)?,
+        newest_first,
     })
 }
 
@@ -74,6 +80,10 @@ pub(crate) fn saga(info: SagaInfo) -> v1::Saga {
         input,
         input_bytes,
         content_type,
+        priority,
+        headers,
+        failing,
+        current,
     } = info;
     v1::Saga {
         shadow: key.shadow,
@@ -93,6 +103,10 @@ pub(crate) fn saga(info: SagaInfo) -> v1::Saga {
         input_bytes,
         owner,
         given_up,
+        priority: priority.into(),
+        headers,
+        failing,
+        current: current.into_iter().map(step).collect(),
     }
 }
 
@@ -108,6 +122,10 @@ fn step(step: SagaStepInfo) -> v1::SagaStepStatus {
         wait_until,
         output,
         output_bytes,
+        signal,
+        waits_for_undo,
+        past,
+        items,
     } = step;
     let SagaStepAttempts { failures, last_failure, due, lease } = attempts;
     v1::SagaStepStatus {
@@ -128,7 +146,29 @@ fn step(step: SagaStepInfo) -> v1::SagaStepStatus {
             remaining: Some(duration_of_ms(remaining_ms)),
         }),
         output_bytes,
+        signal,
+        waits_for_undo,
+        past: past.into_iter().map(self::past).collect(),
+        items: items.map(self::items),
+        // The state does not know these two. The service adds them.
+        no_worker: false,
+        held_by: String::new(),
     }
+}
+
+fn past(past: SagaPastAttempts) -> v1::SagaPastAttempts {
+    let SagaPastAttempts { undo, failures, last_failure } = past;
+    v1::SagaPastAttempts { undo, failures, last_failure: Some(message::failure(last_failure)) }
+}
+
+fn items(items: SagaItems) -> v1::SagaItems {
+    let SagaItems { count, begun, done, undone, open } = items;
+    v1::SagaItems { count, begun, done, undone, open: open.into_iter().map(step).collect() }
+}
+
+/// An item of a list in protobuf.
+pub(crate) fn item(item: SagaItem) -> v1::SagaItem {
+    v1::SagaItem { index: item.index, steps: item.steps.into_iter().map(step).collect() }
 }
 
 fn state_to_wire(state: SagaStepState) -> v1::SagaStepState {
@@ -142,6 +182,8 @@ fn state_to_wire(state: SagaStepState) -> v1::SagaStepState {
         SagaStepState::Undone => v1::SagaStepState::Undone,
         SagaStepState::Stuck => v1::SagaStepState::Stuck,
         SagaStepState::GivenUp => v1::SagaStepState::GivenUp,
+        SagaStepState::Skipped => v1::SagaStepState::Skipped,
+        SagaStepState::Cancelled => v1::SagaStepState::Cancelled,
     }
 }
 
@@ -160,6 +202,7 @@ fn event_type(kind: SagaEventKind) -> &'static str {
         SagaEventKind::StepFailed => "step_failed",
         SagaEventKind::StepUnknown => "step_unknown",
         SagaEventKind::StepEarly => "step_early",
+        SagaEventKind::StepSkipped => "step_skipped",
         SagaEventKind::UndoStarted => "undo_started",
         SagaEventKind::Undone => "undone",
         SagaEventKind::Stuck => "stuck",

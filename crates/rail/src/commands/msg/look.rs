@@ -1,7 +1,7 @@
 //! `rail msg peek|get`.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use clap::{Args, ValueEnum};
 use futures::StreamExt as _;
@@ -58,6 +58,9 @@ pub(super) struct Get {
     /// The queue to which the message was sent with that dedup id [default: all queues of the namespace]
     #[arg(long, value_name = "QUEUE", requires = "dedup")]
     queue: Option<String>,
+    /// Wait up to this long for the message to be acked, and show its outcome; the queue needs --outcome-retention
+    #[arg(long, value_parser = parse::duration, value_name = "DURATION")]
+    wait: Option<Duration>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -204,14 +207,48 @@ pub(super) fn counts<const N: usize>(counts: [(u64, &str); N]) -> String {
 pub(super) async fn get(client: &Client, args: Get, format: Format) -> Result<Exit, Failure> {
     let target = match (args.id, args.dedup, args.queue) {
         (_, Some(dedup), Some(queue)) => client.queue(queue).dedup(dedup),
+        (_, Some(_), None) if args.wait.is_some() => {
+            let what = "expected one message to wait for, but --dedup without --queue may name several";
+            return Err(Failure::new(Exit::Usage, what, "add --queue QUEUE"));
+        }
         (_, Some(dedup), None) => return get_everywhere(client, &dedup, format).await,
         (id, None, _) => MessageRef::Id(id.unwrap_or_default()),
     };
+    if let Some(wait) = args.wait {
+        return wait_for_outcome(client, target, wait, format).await;
+    }
     match client.get(target).await? {
         Found::Message(info) => output::card(format, &MessageCard::new(*info))?,
         Found::Done(outcome) => output::card(format, &OutcomeCard::new(outcome))?,
     }
     Ok(Exit::Ok)
+}
+
+/// Shows the outcome of a message as soon as it has one. Otherwise it shows the message, and fails.
+async fn wait_for_outcome(
+    client: &Client,
+    target: MessageRef,
+    wait: Duration,
+    format: Format,
+) -> Result<Exit, Failure> {
+    let info = match client.wait_for_outcome(target, wait).await? {
+        Found::Message(info) => info,
+        Found::Done(outcome) => {
+            output::card(format, &OutcomeCard::new(outcome))?;
+            return Ok(Exit::Ok);
+        }
+    };
+    let (exit, but, next) = match info.message.dead_letter {
+        Some(_) => (Exit::Failed, "it is a dead letter", "fix the cause, then send it back with `rail dlq redrive`"),
+        None => (
+            Exit::Timeout,
+            "no worker has acked it in that time",
+            "it stays in its queue; run this again to wait longer",
+        ),
+    };
+    let what = format!("expected an outcome of message {}, but {but}", info.message.id);
+    output::card(format, &MessageCard::new(*info))?;
+    Err(Failure::new(exit, what, next))
 }
 
 /// Shows the messages with this dedup id, from all queues of the namespace that remember it.

@@ -1,0 +1,251 @@
+//! All that the server says about a saga: [`SagaInfo`] and [`StepStatus`], with what was added after them.
+
+use std::collections::BTreeMap;
+use std::mem::take;
+use std::ops::Deref;
+
+use ticketrail_proto::v1;
+use ticketrail_proto::v1::saga_service_client::SagaServiceClient;
+
+use super::{GetCall, ListCall, SagaInfo, StepStatus};
+use crate::call::service;
+use crate::{Error, FailureRecord, wire};
+
+impl GetCall {
+    /// Shows the saga with skipped steps, items, past attempts, and the reasons why its steps wait.
+    ///
+    /// ```no_run
+    /// # async fn example(client: ticketrail_client::Client) -> Result<(), ticketrail_client::Error> {
+    /// let saga = client.saga("order").get("o-7001").details().await?;
+    /// for step in &saga.steps {
+    ///     match &step.items {
+    ///         Some(items) => println!("{}: {} of {} done", step.name, items.done, items.count),
+    ///         None => println!("{}: {}", step.name, step.state_name()),
+    ///     }
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// As for [`Saga::get`](super::Saga::get).
+    pub async fn details(self) -> Result<SagaDetails, Error> {
+        match self.response().await?.saga {
+            Some(saga) => Ok(SagaDetails::from_wire(saga)),
+            None => Err(Error::Protocol { expected: "a saga", found: "none".to_owned() }),
+        }
+    }
+
+    pub(super) async fn response(&self) -> Result<v1::GetSagaResponse, Error> {
+        let send = async |channel, request| service!(SagaServiceClient, channel).get_saga(request).await;
+        self.client.reading().read(|| self.request.clone(), send).await
+    }
+}
+
+impl ListCall {
+    /// Lists the sagas with their [current steps](SagaDetails::current).
+    ///
+    /// ```no_run
+    /// # async fn example(client: ticketrail_client::Client) -> Result<(), ticketrail_client::Error> {
+    /// for saga in client.saga("order").list().details().await?.sagas {
+    ///     let steps: Vec<_> = saga.current.iter().map(|step| step.name.as_str()).collect();
+    ///     println!("{} is at {}", saga.key.id, steps.join(", "));
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// As for every read.
+    pub async fn details(self) -> Result<SagaDetailsPage, Error> {
+        let page = self.response().await?;
+        let sagas = page.sagas.into_iter().map(SagaDetails::from_wire).collect();
+        Ok(SagaDetailsPage { sagas, next: wire::maybe_text(page.next_page_token) })
+    }
+
+    pub(super) async fn response(&self) -> Result<v1::ListSagasResponse, Error> {
+        let send = async |channel, request| service!(SagaServiceClient, channel).list_sagas(request).await;
+        let mut page = self.client.reading().read(|| self.request.clone(), send).await?;
+        // An older server does not know these two filters.
+        let v1::ListSagasRequest { failing, status, .. } = &self.request;
+        page.sagas.retain(|saga| (saga.failing || !failing) && (status.is_empty() || saga.status == *status));
+        Ok(page)
+    }
+}
+
+/// Where a saga is, in full. It dereferences to its [`SagaInfo`].
+#[derive(Debug, Clone, PartialEq)]
+#[non_exhaustive]
+pub struct SagaDetails {
+    /// Its phase, status, times and events.
+    pub info: SagaInfo,
+    /// The priority of its messages.
+    pub priority: u8,
+    /// The headers of its messages; empty without [`GetCall::with_payloads`].
+    pub headers: BTreeMap<String, String>,
+    /// Whether a step or an undo has failed 5 times or more, and is not stuck yet.
+    pub failing: bool,
+    /// Its steps, in the order of the definition, without inner steps. A list of sagas leaves them out.
+    pub steps: Vec<StepDetails>,
+    /// Up to 4 of its open steps, those that are stuck or failing first. A list of sagas has them too.
+    pub current: Vec<StepDetails>,
+}
+
+impl SagaDetails {
+    /// The step with this name, or the open step of an item, such as `reserve[3]`.
+    pub fn step(&self, name: &str) -> Option<&StepDetails> {
+        let inner = self.steps.iter().flat_map(|step| &step.items).flat_map(|items| &items.open);
+        self.steps.iter().chain(inner).find(|step| step.name == name)
+    }
+
+    pub(crate) fn from_wire(mut saga: v1::Saga) -> Self {
+        let steps = StepDetails::all(take(&mut saga.steps));
+        Self {
+            priority: u8::try_from(saga.priority).unwrap_or(u8::MAX),
+            headers: take(&mut saga.headers),
+            failing: saga.failing,
+            current: StepDetails::all(take(&mut saga.current)),
+            info: SagaInfo {
+                steps: steps.iter().map(|step| step.status.clone()).collect(),
+                ..SagaInfo::from_wire(saga)
+            },
+            steps,
+        }
+    }
+}
+
+/// A saga of which nothing more is known.
+impl From<SagaInfo> for SagaDetails {
+    fn from(info: SagaInfo) -> Self {
+        let steps = info.steps.iter().cloned().map(StepDetails::from).collect();
+        Self { info, priority: 4, headers: BTreeMap::new(), failing: false, steps, current: Vec::new() }
+    }
+}
+
+impl Deref for SagaDetails {
+    type Target = SagaInfo;
+
+    fn deref(&self) -> &SagaInfo {
+        &self.info
+    }
+}
+
+/// A page of sagas with their current steps.
+#[derive(Debug, Clone, PartialEq)]
+#[non_exhaustive]
+pub struct SagaDetailsPage {
+    /// The sagas, without their other steps, events and payloads.
+    pub sagas: Vec<SagaDetails>,
+    /// The token of the next page, for [`ListCall::after`]. `None`: this is the last page.
+    pub next: Option<String>,
+}
+
+/// Where a step is, in full. It dereferences to its [`StepStatus`].
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct StepDetails {
+    /// Its name, its state and its live message.
+    pub status: StepStatus,
+    /// Whether its condition was false, or its list was empty. Its state is [`Other`](super::StepState::Other).
+    pub skipped: bool,
+    /// Whether it was withdrawn before any worker had it. Its state is [`Failed`](super::StepState::Failed).
+    pub cancelled: bool,
+    /// Whether it is a signal.
+    pub signal: bool,
+    /// Whether its condition waits for the undo of an optional step whose outcome is unknown.
+    pub waits_for_undo: bool,
+    /// The failed attempts of its messages that have ended: of the step, and of its undo.
+    pub past: Vec<PastAttempts>,
+    /// The progress of its items; only for a [`Step::each`](super::Step::each) that has begun.
+    pub items: Option<ItemProgress>,
+    /// Whether its message is ready, and no worker asks for its queue.
+    pub no_worker: bool,
+    /// Why its queue does not deliver its message, such as a pause, a circuit breaker or a limit.
+    pub held_by: Option<String>,
+}
+
+impl StepDetails {
+    /// The name of its state: `skipped`, `cancelled`, or that of its [`StepState`](super::StepState).
+    pub fn state_name(&self) -> &'static str {
+        match (self.skipped, self.cancelled) {
+            (true, _) => "skipped",
+            (false, true) => "cancelled",
+            (false, false) => self.state.as_str(),
+        }
+    }
+
+    pub(super) fn all(steps: Vec<v1::SagaStepStatus>) -> Vec<Self> {
+        steps.into_iter().map(Self::from_wire).collect()
+    }
+
+    fn from_wire(mut step: v1::SagaStepStatus) -> Self {
+        Self {
+            skipped: step.state() == v1::SagaStepState::Skipped,
+            cancelled: step.state() == v1::SagaStepState::Cancelled,
+            signal: step.signal,
+            waits_for_undo: step.waits_for_undo,
+            past: take(&mut step.past).into_iter().map(PastAttempts::from_wire).collect(),
+            items: step.items.take().map(ItemProgress::from_wire),
+            no_worker: step.no_worker,
+            held_by: wire::maybe_text(take(&mut step.held_by)),
+            status: StepStatus::from_wire(step),
+        }
+    }
+}
+
+/// A step of which nothing more is known.
+impl From<StepStatus> for StepDetails {
+    fn from(status: StepStatus) -> Self {
+        Self { status, ..Self::from_wire(v1::SagaStepStatus::default()) }
+    }
+}
+
+impl Deref for StepDetails {
+    type Target = StepStatus;
+
+    fn deref(&self) -> &StepStatus {
+        &self.status
+    }
+}
+
+/// The failed attempts of a step, or of an undo, that has ended.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct PastAttempts {
+    /// Whether they are those of the undo.
+    pub undo: bool,
+    /// How many attempts failed.
+    pub failures: u64,
+    /// The last of them.
+    pub last_failure: Option<FailureRecord>,
+}
+
+impl PastAttempts {
+    fn from_wire(past: v1::SagaPastAttempts) -> Self {
+        let v1::SagaPastAttempts { undo, failures, last_failure } = past;
+        Self { undo, failures, last_failure: last_failure.map(FailureRecord::from_wire) }
+    }
+}
+
+/// The progress of a [`Step::each`](super::Step::each). [`Saga::items`](super::Saga::items) shows each item.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ItemProgress {
+    /// The length of its list.
+    pub count: u32,
+    /// How many items have begun.
+    pub begun: u32,
+    /// How many items are done.
+    pub done: u32,
+    /// How many items are undone.
+    pub undone: u32,
+    /// The open steps of its items, with names such as `reserve[3]`.
+    pub open: Vec<StepDetails>,
+}
+
+impl ItemProgress {
+    fn from_wire(items: v1::SagaItems) -> Self {
+        let v1::SagaItems { count, begun, done, undone, open } = items;
+        Self { count, begun, done, undone, open: StepDetails::all(open) }
+    }
+}
