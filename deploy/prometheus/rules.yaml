@@ -218,6 +218,15 @@ groups:
           description: Its target in namespace {{ $labels.namespace }} has refused the run, or the cluster was down at that time.
           runbook_url: https://github.com/ticketrail/ticketrail/blob/main/docs/runbooks/schedule-missed.md
 
+      - alert: TicketrailEventsMissed
+        expr: |
+          increase((max by (job, namespace, topic) (ticketrail_topic_missed_events_total))[1h:1m]) > 0
+        labels: { severity: ticket, owner: application }
+        annotations:
+          summary: "a subscription of the topic {{ $labels.topic }} has missed events in the last hour"
+          description: The retention in namespace {{ $labels.namespace }} removed them before a catch-up or a replay had copied them.
+          runbook_url: https://github.com/ticketrail/ticketrail/blob/main/docs/runbooks/events-missed.md
+
       - alert: TicketrailDependencyDown
         expr: max by (job, namespace, dependency) (ticketrail_dependency_open) == 1
         for: 10m
@@ -237,6 +246,16 @@ groups:
           summary: "sagas of {{ $labels.saga }} that need attention: {{ $value }}"
           description: A step or its undo has failed permanently. Money or stock may be held until an operator intervenes.
           runbook_url: https://github.com/ticketrail/ticketrail/blob/main/docs/runbooks/sagas-stuck.md
+
+      # One saga that fails for a while is normal, and a retry usually mends it.
+      - alert: TicketrailSagasFailing
+        expr: max by (job, namespace, saga) (ticketrail_sagas_failing) > 0
+        for: 10m
+        labels: { severity: ticket, owner: application }
+        annotations:
+          summary: "sagas of {{ $labels.saga }} with a step that keeps failing: {{ $value }}"
+          description: A step or its undo has failed 5 times or more and is still being retried. These orders are not moving.
+          runbook_url: https://github.com/ticketrail/ticketrail/blob/main/docs/runbooks/sagas-failing.md
 
       - alert: TicketrailSagasStalled
         expr: max by (job) (ticketrail_sagas_stalled) > 0

@@ -326,7 +326,7 @@ fn the_prometheus_operator_gets_the_alerts_and_grafana_the_dashboards() -> anyho
     };
     let rules: Value = serde_saphyr::from_str(&fs::read_to_string(folder().join("prometheus/rules.yaml"))?)?;
     ensure!(object("PrometheusRule", "ticketrail")?["spec"] == rules, "expected the alerts of deploy/prometheus");
-    for name in ["cluster", "queues"] {
+    for name in ["cluster", "orders", "queues"] {
         let data = &object("ConfigMap", &format!("ticketrail-dashboard-{name}"))?["data"];
         let text = data[format!("ticketrail-{name}.json")].as_str().context("a dashboard")?;
         let own = fs::read_to_string(folder().join(format!("grafana/{name}.json")))?;

@@ -92,7 +92,7 @@ fn each_panel_answers_a_question() -> anyhow::Result<()> {
 }
 
 /// Makes a server tell of everything: a message that waits, one that holds up its group, a refusal, a dependency, a schedule,
-/// a saga.
+/// a saga that has ended and one that has not.
 async fn bring_traffic(address: &str) -> anyhow::Result<()> {
     let policy = RetryPolicy { wait_for_room: false, ..RetryPolicy::default() };
     let client = Client::builder().address(address).retry(policy).connect()?;
@@ -113,12 +113,13 @@ async fn bring_traffic(address: &str) -> anyhow::Result<()> {
     orders.send("tea").await?;
     ensure!(orders.send("cake").await.is_err(), "expected a full queue");
     client.schedule("report").put("@yearly").enqueue("orders", "report").await?;
-    client
-        .admin()
-        .put_saga_definition(
-            Definition::new("order").deadline(Duration::from_secs(900)).step(Step::queue("cook", "orders")),
-        )
-        .await?;
+    let order =
+        Definition::new("order").deadline(Duration::from_secs(900)).step(Step::queue("cook", "kitchen").pivot());
+    client.admin().put_saga_definition(order).await?;
+    for id in ["o-1", "o-2"] {
+        client.saga("order").start(id, "soup").await?;
+    }
+    client.queue("kitchen").receive().await?.deliveries.pop().context("expected a step")?.ack().await?;
     Ok(())
 }
 

@@ -11,6 +11,15 @@ tests:
       - { expr: &firing 'sum without (alertstate, owner, severity) (ALERTS{alertstate="firing"})', eval_time: 1m }
       - { expr: *firing, eval_time: 2m, exp_samples: [{ labels: '{alertname="TicketrailSagasStuck", saga="order"}', value: 1 }] }
 
+  - name: an undo keeps failing, while a short outage passes without a ticket
+    interval: 1m
+    input_series:
+      - { series: 'ticketrail_sagas_failing{saga="order"}', values: 0 1x12 }
+      - { series: 'ticketrail_sagas_failing{saga="refund"}', values: 40x8 0x4 }
+    promql_expr_test:
+      - { expr: *firing, eval_time: 10m }
+      - { expr: *firing, eval_time: 11m, exp_samples: [{ labels: '{alertname="TicketrailSagasFailing", saga="order"}', value: 1 }] }
+
   - name: the search for stalled sagas has found one
     interval: 1m
     input_series:
