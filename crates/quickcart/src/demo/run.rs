@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, ensure};
 use clap::ValueEnum as _;
 use ticketrail_client::saga::{Phase, Saga, SagaInfo};
-use ticketrail_client::{Client, Error, QueueSettings, Reason};
+use ticketrail_client::{Client, QueueSettings};
 use ticketrail_demo::board::Board;
 use ticketrail_demo::course::{Course, Stuck};
 use ticketrail_demo::ledger::{self, Tail};
@@ -17,13 +17,16 @@ use ticketrail_demo::orders::{Order, orders};
 use tokio::sync::watch;
 
 use super::DemoArgs;
-use super::audit::{End, Evidence};
+use super::audit::{self, End, Evidence};
+use super::database::Database;
+use super::events;
 use super::faults::{Faults, SCRIPT};
 use super::programs::{Program, Programs};
 use super::report::{Material, Report};
 use super::watch::{self as sagas, STATES, Seen, State};
 use crate::Worker;
-use crate::checkout::{self, Accepted, Start};
+use crate::basket::Basket;
+use crate::checkout::{self, Accepted};
 use crate::desk::{Attempt, ledger_of};
 use crate::outside::Name;
 use crate::outside::company::Flaws;
@@ -56,6 +59,8 @@ pub(super) struct Run {
     pub(super) board: Board,
     nodes: Nodes,
     pub(super) programs: Programs,
+    /// `None`: checkout publishes to the topic.
+    database: Option<Database>,
     checkout: Tail,
     accepted: Vec<Accepted>,
     seen: watch::Receiver<Seen>,
@@ -76,14 +81,10 @@ impl Course for Run {
     async fn tick(&mut self) -> anyhow::Result<()> {
         tokio::time::sleep(READ_EVERY).await;
         self.accepted.extend(self.checkout.read::<Accepted>()?);
-        let mut standing = self.seen.borrow().standing.clone();
-        // All others are confirmed. Orders that were accepted since the last look would be counted too early.
-        let others: usize = standing.values().sum();
-        let at_look = self.accepted.len().saturating_sub(usize::try_from(self.args.rate()).unwrap_or(0));
-        let confirmed = if self.seen.borrow().open == 0 { self.accepted.len() } else { at_look };
-        standing.insert(State::Confirmed, confirmed.saturating_sub(others));
+        let standing = self.seen.borrow().standing.clone();
         self.board.show(&STATES.map(|(state, ..)| standing.get(&state).copied().unwrap_or(0)));
         self.nodes.check()?;
+        self.database.as_mut().map_or(Ok(()), Database::check)?;
         self.programs.check().map(drop)
     }
 }
@@ -101,6 +102,7 @@ impl Run {
             orders,
             programs: Programs::new(dir, nodes.addresses()),
             nodes,
+            database: None,
             checkout: Tail::new(&dir.join(checkout::LEDGER)),
             accepted: Vec::new(),
             seen: watch::channel(Seen::default()).1,
@@ -130,6 +132,9 @@ impl Run {
     /// Kills all remaining processes.
     pub(super) async fn end(&mut self) {
         self.programs.end().await;
+        if let Some(database) = self.database.take() {
+            database.end().await;
+        }
         self.nodes.end().await;
     }
 
@@ -144,6 +149,15 @@ impl Run {
         let settings = QueueSettings { lease: Some(LEASE), backoff_cap: Some(BACKOFF_CAP), ..QueueSettings::default() };
         client.admin().set_namespace("default", settings, true).await.context("setting the defaults of queues")?;
         self.define(&addresses).await?;
+        events::subscribe(&client).await?;
+        if !self.args.no_outbox {
+            match Database::start(&self.dir, &self.rail, &addresses).await {
+                Ok(database) => self.database = Some(database),
+                Err(why) => {
+                    self.board.event(format_args!("checkout has no outbox, and publishes to the topic: {why:#}"))
+                }
+            }
+        }
 
         let mute = self.args.gateway_mute;
         for name in Name::ALL {
@@ -158,7 +172,9 @@ impl Run {
             ("--rate", self.args.rate().to_string()),
             ("--expire-after", format!("{}s", EXPIRE_AFTER.as_secs())),
         ];
-        let flags: Vec<String> = told.into_iter().flat_map(|(flag, value)| [flag.to_owned(), value]).collect();
+        let told =
+            told.into_iter().chain(self.database.as_ref().map(|database| ("--database-url", database.url.clone())));
+        let flags: Vec<String> = told.flat_map(|(flag, value)| [flag.to_owned(), value]).collect();
         self.programs.start(Program::Checkout, &flags)?;
         self.board.event(format_args!("checkout accepts {} orders, {} a second", self.orders.len(), self.args.rate()));
 
@@ -199,6 +215,9 @@ impl Run {
         // Checkout may have written its last lines since the last tick.
         self.tick().await?;
         self.board.event("all orders are accepted");
+        if let Some(wrong) = self.wait_for_the_events().await? {
+            return Ok(Some(wrong));
+        }
         // The look that is under way may have missed the last order.
         let enough = self.seen.borrow().looks + 2;
         let mut stuck = Stuck::after(STUCK_AFTER);
@@ -217,34 +236,65 @@ impl Run {
         }
     }
 
+    /// Waits until the cluster has taken all of checkout's events. Returns what is wrong if it does not.
+    async fn wait_for_the_events(&mut self) -> anyhow::Result<Option<String>> {
+        let (client, mut stuck) = (self.client()?, Stuck::after(STUCK_AFTER));
+        loop {
+            // In this order: an event leaves the outbox only when it is in the queue.
+            let in_outbox = match &self.database {
+                Some(database) => database.waiting().await?,
+                None => 0,
+            };
+            let waiting = in_outbox + events::waiting(&client).await?;
+            if waiting == 0 {
+                return Ok(None);
+            }
+            if stuck.check(usize::try_from(waiting)?).is_err() {
+                return Ok(Some(format!("{waiting} events have not come on for {STUCK_AFTER:?}")));
+            }
+            self.tick().await?;
+        }
+    }
+
     /// Collects all that the report needs: the ledgers, and how the server says that each order ended.
-    async fn collect(&mut self, findings: Vec<String>) -> anyhow::Result<Material> {
+    async fn collect(&mut self, mut findings: Vec<String>) -> anyhow::Result<Material> {
         let client = self.client()?;
         let orders = client.saga(SAGA);
         let sagas = sagas::all(orders.list()).await.context("listing the sagas")?;
         let owned = in_review(&client).await?;
-        let promised = |accepted: &Accepted| match accepted.start {
-            Start::Started => End::None,
-            Start::TooLate => End::NeverStarted,
-        };
+        let (refused, unexpected) = events::dead_letters(&client, &self.orders).await?;
+        findings.extend(unexpected);
+        // The expiry job of a refused order may not have run yet. Then it has no saga at all.
+        let promised = |order: &String| if refused.contains(order) { End::NeverStarted } else { End::None };
         let mut ends: BTreeMap<String, End> =
-            self.accepted.iter().map(|accepted| (accepted.order.clone(), promised(accepted))).collect();
+            self.accepted.iter().map(|accepted| (accepted.order.clone(), promised(&accepted.order))).collect();
+        let late: BTreeSet<&String> =
+            self.accepted.iter().filter(|order| order.late).map(|order| &order.order).collect();
         let end = |saga: &SagaInfo| match (sagas::state(saga), saga.phase) {
             (State::Confirmed, Phase::Completed) => End::Confirmed,
-            (State::Cancelled, _) if ends.get(&saga.key.id) == Some(&End::NeverStarted) => End::NeverStarted,
+            // It has no input, so the cancel came first. For an order that was in time, that means that its event was lost.
+            (State::Cancelled, _) if saga.input_bytes == 0 && late.contains(&saga.key.id) => End::NeverStarted,
+            (State::Cancelled, _) if saga.input_bytes == 0 => promised(&saga.key.id),
             (State::Cancelled, _) => End::Cancelled,
             (State::NeedsReview, _) => End::NeedsReview { owned: owned.contains(&saga.key.id) },
             (State::Confirmed | State::Placed | State::Reserved | State::Paid | State::Cancelling, _) => End::None,
         };
         let ended: Vec<(String, End)> = sagas.iter().map(|saga| (saga.key.id.clone(), end(saga))).collect();
         ends.extend(ended);
-        let mut evidence = Evidence { ends, ..Evidence::default() };
+        let needs = self.orders.iter().map(|order| (order.order.clone(), audit::needs(&Basket::of(order)))).collect();
+        let mut evidence = Evidence { ends, needs, ..Evidence::default() };
         for name in Name::ALL {
             evidence.ledgers.insert(name, ledger::read_all(&name.ledger(&self.dir))?);
         }
         let attempts = |worker: &str| ledger::read_all::<Attempt>(&ledger_of(&self.dir, worker));
         let (payments, expiries) = (attempts("payment")?, attempts("expiry")?);
+        let relayed_ns = match &self.database {
+            Some(database) => Some(database.relayed_ns().await?),
+            None => None,
+        };
         let mut material = Material {
+            relayed_ns,
+            refused,
             orders: std::mem::take(&mut self.orders),
             accepted: std::mem::take(&mut self.accepted),
             evidence,
@@ -275,17 +325,8 @@ fn impatient() -> String {
 
 /// The orders with a message in the review queue.
 async fn in_review(client: &Client) -> anyhow::Result<BTreeSet<String>> {
-    let (mut found, mut next) = (BTreeSet::new(), Some(String::new()));
-    while let Some(token) = next {
-        let page = match client.queue(REVIEW).peek().after(token).await {
-            // This queue exists only after the first review.
-            Err(Error::Refused(refusal)) if refusal.reason == Reason::QueueNotFound => break,
-            page => page?,
-        };
-        found.extend(page.messages.into_iter().filter_map(|info| info.message.tags.get("id").cloned()));
-        next = page.next;
-    }
-    Ok(found)
+    let asked = events::peek_all(client, REVIEW).await?;
+    Ok(asked.iter().filter_map(|message| message.tags.get("id").cloned()).collect())
 }
 
 #[cfg(test)]
