@@ -316,7 +316,7 @@ fn retry(delay_ms: Option<u64>) -> v1::Retry {
 }
 
 fn reject() -> v1::Reject {
-    v1::Reject { code: "impossible".to_owned(), text: String::new() }
+    v1::Reject { code: "impossible".to_owned(), text: String::new(), no_effect: false }
 }
 
 pub(crate) fn settings(settings: &Settings) -> v1::QueueSettings {

@@ -7,6 +7,9 @@ pub const LEADER: &str = "ticketrail-leader";
 /// Why a change is made, on requests, for the audit log. Its text is at most 512 bytes long, and is written with [`encode`].
 pub const REASON: &str = "ticketrail-reason";
 
+/// The names under which calls, messages and sagas carry a W3C trace context.
+pub const TRACE_CONTEXT: [&str; 2] = ["traceparent", "tracestate"];
+
 /// Writes text as metadata can have it. Printable ASCII stays as it is, but `%` and all other bytes become `%` and two digits.
 pub fn encode(text: &str) -> String {
     use std::fmt::Write as _;

@@ -86,7 +86,7 @@ reasons! {
     /// The lease has expired, or the token is not valid.
     LEASE_LOST: FailedPrecondition;
     /// A worker has the message, or had it: it cannot be cancelled or rescheduled any more. Or the step of a saga, or
-    /// the saga itself, has ended in another way.
+    /// the saga itself, has ended in another way: the metadata then has the saga's `phase` and `status`.
     TOO_LATE: FailedPrecondition;
     /// The server has forgotten the outcome of this request, because the client said that it had seen it.
     REQUEST_ID_OLD: FailedPrecondition;

@@ -280,12 +280,15 @@ impl Load {
     }
 }
 
-/// Bytes of messages, events and inputs of sagas.
+/// Bytes of messages, events, and inputs and headers of sagas.
 fn sent_bytes(commit: &Commit) -> u64 {
     let enqueued = commit.enqueue.iter().filter_map(|part| part.message.as_ref());
     let published = commit.publish.iter().filter_map(|part| part.message.as_ref());
     let inputs = commit.saga.iter().filter_map(|part| match &part.verb {
-        Some(SagaVerb::Start(start)) => Some(start.input.len() as u64),
+        Some(SagaVerb::Start(start)) => {
+            let headers: usize = start.headers.iter().map(|(name, value)| name.len() + value.len()).sum();
+            Some((start.input.len() + headers) as u64)
+        }
         Some(SagaVerb::Cancel(_) | SagaVerb::Complete(_) | SagaVerb::Retry(_)) | None => None,
     });
     enqueued.chain(published).map(|content| content.size()).chain(inputs).fold(0, u64::saturating_add)

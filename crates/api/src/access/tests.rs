@@ -186,6 +186,9 @@ fn each_verb_allows_its_own_work() {
         shadow: false,
     };
     assert!(viewer.read(&Query::Saga { saga: saga.clone(), with_payloads: false }).is_ok());
+    let items =
+        |with_payloads| Query::SagaItems { saga: saga.clone(), step: "lines".into(), from: 0, limit: 1, with_payloads };
+    assert!(viewer.read(&items(false)).is_ok() && viewer.read(&items(true)).is_err());
     assert!(viewer.read(&Query::Saga { saga, with_payloads: true }).is_err());
     assert!(viewer.change(&receive).is_err());
     let all = |namespace: &str| Query::Sagas {

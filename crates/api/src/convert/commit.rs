@@ -178,7 +178,7 @@ mod tests {
         let settles = vec![
             ack(),
             settle(Some(Wire::Retry(v1::Retry { code: "c".into(), text: "t".into(), delay: second }))),
-            settle(Some(Wire::Reject(v1::Reject { code: "c".into(), text: "t".into() }))),
+            settle(Some(Wire::Reject(v1::Reject { code: "c".into(), text: "t".into(), no_effect: false }))),
             settle(Some(Wire::Release(v1::Release {}))),
             settle(Some(Wire::Extend(v1::Extend { lease: second }))),
             settle(Some(Wire::Extend(v1::Extend { lease: None }))),
@@ -206,7 +206,8 @@ mod tests {
         let short = v1::Settlement { lease_token: Bytes::from_static(b"short"), ..ack() };
         let lease = Some(prost_types::Duration { seconds: 0, nanos: 1 });
         let extend = settle(Some(Wire::Extend(v1::Extend { lease })));
-        let reject = settle(Some(Wire::Reject(v1::Reject { code: "c".repeat(257), text: String::new() })));
+        let reject =
+            settle(Some(Wire::Reject(v1::Reject { code: "c".repeat(257), text: String::new(), no_effect: false })));
         let rows = [
             (vec![ack(), short], vec![], ["settle[1].lease_token", "settle", "1"]),
             (vec![ack(), settle(None)], vec![], ["settle[1]", "settle", "1"]),

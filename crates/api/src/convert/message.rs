@@ -227,7 +227,7 @@ pub(crate) fn check_tags(at: impl Display + Copy, tags: &BTreeMap<String, String
     Ok(())
 }
 
-fn check_headers(at: impl Display + Copy, headers: &BTreeMap<String, String>) -> Result<(), FieldError> {
+pub(super) fn check_headers(at: impl Display + Copy, headers: &BTreeMap<String, String>) -> Result<(), FieldError> {
     if headers.contains_key("") {
         return Err(FieldError::new(at, "expected each header to have a name, but one has none"));
     }
@@ -426,7 +426,13 @@ fn message(id: MessageId, queue: ticketrail_core::command::QueueRef, said: Said)
         dead_letter: dead_letter.map(dead_letter_to_wire),
         group,
         priority: priority.into(),
-        event: event.map(|EventHeader { topic, id, version }| v1::EventHeader { topic, event_id: id, version }),
+        event: event.map(|EventHeader { topic, id, version, sequence, replayed }| v1::EventHeader {
+            topic,
+            event_id: id,
+            version,
+            sequence,
+            replayed,
+        }),
     }
 }
 

@@ -4,6 +4,7 @@
 
 pub(crate) mod definition;
 pub(crate) mod info;
+pub(crate) mod preview;
 
 use ticketrail_core::command::{
     CancelSaga, CompleteStep, RetryStep, SagaChange, SagaKey, SagaVerb, StartSaga, StepResult,
@@ -14,7 +15,7 @@ use ticketrail_core::reply::{SagaCancelled, SagaOutcome, SagaResult, SagaStarted
 use ticketrail_proto::v1;
 
 use super::field::{self, at_most};
-use super::settle;
+use super::{message, settle};
 use crate::status::{self, FieldError, Refusal};
 
 /// The namespace of a commit whose saga parts are read. `None`: the request is not a part of a commit.
@@ -88,8 +89,18 @@ fn change(saga: SagaKey, verb: SagaVerb) -> SagaChange {
 
 /// The start of a saga, from the fields after `at`.
 pub(crate) fn start(at: &str, commit: InCommit<'_>, wire: v1::StartSagaRequest) -> Result<SagaChange, FieldError> {
-    let v1::StartSagaRequest { request_id: _, fences: _, saga, input, content_type, search_keys, deadline, shadow } =
-        wire;
+    let v1::StartSagaRequest {
+        request_id: _,
+        fences: _,
+        saga,
+        input,
+        content_type,
+        search_keys,
+        deadline,
+        shadow,
+        headers,
+        priority,
+    } = wire;
     let saga = key(at, commit, saga, shadow)?;
     at_most(format_args!("{at}input"), "bytes", input.len(), limits::BODY_BYTES)?;
     at_most(format_args!("{at}search_keys"), "keys", search_keys.len(), limits::SAGA_SEARCH_KEYS)?;
@@ -106,7 +117,10 @@ pub(crate) fn start(at: &str, commit: InCommit<'_>, wire: v1::StartSagaRequest) 
         None => 0,
     };
     let content_type = field::text(format_args!("{at}content_type"), content_type, limits::FIELD_BYTES)?;
-    Ok(change(saga, SagaVerb::Start(StartSaga { input, content_type, search_keys, deadline_at_ms })))
+    message::check_headers(format_args!("{at}headers"), &headers)?;
+    let priority =
+        priority.map(|priority| field::priority(&format!("{at}priority"), priority)).transpose()?.map(u32::from);
+    Ok(change(saga, SagaVerb::Start(StartSaga { input, content_type, search_keys, deadline_at_ms, headers, priority })))
 }
 
 /// The end of a step, from the fields after `at`.
@@ -151,8 +165,20 @@ pub(crate) fn cancel(at: &str, commit: InCommit<'_>, wire: v1::CancelSagaRequest
     Ok(change(saga, SagaVerb::Cancel(CancelSaga { reason: self::reason(at, reason)? })))
 }
 
+/// The name of a step, or of an item's step, such as `reserve[3]`.
 fn step(at: &str, name: String) -> Result<String, FieldError> {
-    field::queue_name(&format!("{at}step"), name)
+    let field = format!("{at}step");
+    let Some((step, index)) = name.strip_suffix(']').and_then(|name| name.split_once('[')) else {
+        return field::queue_name(&field, name);
+    };
+    field::queue_name(&field, step.to_owned())?;
+    if !index.parse::<usize>().is_ok_and(|number| number < limits::SAGA_ITEMS && number.to_string() == index) {
+        let last = limits::SAGA_ITEMS - 1;
+        let reason =
+            format!("expected the index of an item, 0 to {last}, as in `{step}[3]`, but the brackets hold none");
+        return Err(FieldError::new(field, reason));
+    }
+    Ok(name)
 }
 
 fn reason(at: &str, text: String) -> Result<String, FieldError> {
@@ -286,6 +312,11 @@ mod tests {
             (started(|wire| wire.search_keys = vec!["k".into(), String::new()]), "search_keys[1]", "none"),
             (started(|wire| wire.content_type = "x".repeat(257)), "content_type", "257"),
             (completed(|wire| wire.step = String::new()), "step", "1 to 200 bytes"),
+            (completed(|wire| wire.step = "pay[1000]".into()), "step", "0 to 999"),
+            (completed(|wire| wire.step = "pay[03]".into()), "step", "0 to 999"),
+            (completed(|wire| wire.step = "p y[3]".into()), "step", "' '"),
+            (started(|wire| wire.priority = Some(10)), "priority", "10"),
+            (started(|wire| wire.headers = [("h".into(), "x".repeat(16 << 10))].into()), "headers", "16385"),
             (completed(|wire| wire.outcome = None), "output", "neither"),
             (completed(|wire| wire.reason = "r".repeat(513)), "reason", "513"),
             (completed(|wire| wire.outcome = Some(Outcome::Output(vec![0; (64 << 10) + 1].into()))), "output", "65537"),

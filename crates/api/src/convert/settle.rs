@@ -25,7 +25,12 @@ pub(crate) fn outputs(field: &str, parts: &[Settle]) -> Result<(), FieldError> {
     let output = |part: &Settle| match &part.verdict {
         Some(Verdict::Ack(ack)) => ack.output.len(),
         Some(
-            Verdict::Retry(_) | Verdict::Reject(_) | Verdict::Unavailable(_) | Verdict::Release(_) | Verdict::Extend(_),
+            Verdict::Retry(_)
+            | Verdict::Reject(_)
+            | Verdict::NoEffect(_)
+            | Verdict::Unavailable(_)
+            | Verdict::Release(_)
+            | Verdict::Extend(_),
         )
         | None => 0,
     };
@@ -57,8 +62,9 @@ pub(crate) fn settlement(at: &str, part: v1::Settlement) -> Result<Settle, Field
             };
             Verdict::Retry(Retry { failure: Some(failure(&at, code, text)?), delay_ms })
         }
-        Some(v1::settlement::Verdict::Reject(v1::Reject { code, text })) => {
-            Verdict::Reject(failure(&format!("{at}.reject"), code, text)?)
+        Some(v1::settlement::Verdict::Reject(v1::Reject { code, text, no_effect })) => {
+            let failure = failure(&format!("{at}.reject"), code, text)?;
+            if no_effect { Verdict::NoEffect(failure) } else { Verdict::Reject(failure) }
         }
         Some(v1::settlement::Verdict::Unavailable(v1::Unavailable { dependency, code, text, delay })) => {
             let at = format!("{at}.unavailable");
@@ -186,8 +192,10 @@ mod tests {
             Some(Verdict::Unavailable(Unavailable { dependency: "bank".into(), failure, delay_ms: 5_000 }))
         );
         assert_eq!(one(Wire::Release(v1::Release {})).unwrap().verdict, Some(Verdict::Release(Release {})));
-        let reject = v1::Reject { code: "c".into(), text: "t".into() };
+        let reject = v1::Reject { code: "c".into(), text: "t".into(), no_effect: false };
+        let vouched = v1::Reject { no_effect: true, ..reject.clone() };
         assert_eq!(one(Wire::Reject(reject)).unwrap().verdict, Some(Verdict::Reject(why())));
+        assert_eq!(one(Wire::Reject(vouched)).unwrap().verdict, Some(Verdict::NoEffect(why())));
         let retry = |delay| v1::Retry { code: "c".into(), text: "t".into(), delay };
         let domain = |delay_ms| Some(Verdict::Retry(Retry { failure: Some(why()), delay_ms }));
         assert_eq!(one(Wire::Retry(retry(None))).unwrap().verdict, domain(None));
@@ -203,8 +211,9 @@ mod tests {
         let retry = |code: usize, text: usize, delay| {
             Wire::Retry(v1::Retry { code: "c".repeat(code), text: "t".repeat(text), delay })
         };
-        let reject =
-            |code: usize, text: usize| Wire::Reject(v1::Reject { code: "c".repeat(code), text: "t".repeat(text) });
+        let reject = |code: usize, text: usize| {
+            Wire::Reject(v1::Reject { code: "c".repeat(code), text: "t".repeat(text), no_effect: false })
+        };
         let rows = [
             (retry(257, 0, None), "settlements[0].retry.code"),
             (retry(0, 513, None), "settlements[0].retry.text"),

@@ -24,6 +24,9 @@ const MAX_RECEIVE_QUEUE: &str = "kubemq-max-receive-queue";
 const EXPIRES_AT: &str = "kubemq-expires-at";
 /// The channel from which a message was moved.
 const MOVED_FROM: &str = "kubemq-re-routed-from";
+/// Tags on the message of a saga's step. KubeMQ has no other field for them, and equal items have equal bodies.
+const SAGA_ID: &str = "ticketrail-saga-id";
+const IDEMPOTENCY_KEY: &str = "ticketrail-idempotency-key";
 
 /// The most bytes of the headers above, names included. A message that is moved to another channel gets two more, with a name of a
 /// channel and an id of ours, and must still fit.
@@ -118,7 +121,12 @@ fn read(settings: &Settings, now_ms: u64, message: QueueMessage) -> Result<Sendi
 
 /// A message that a client has received.
 pub(super) fn taken(delivery: Delivery) -> Taken {
-    let Delivery { id, queue, content, enqueued_at, token, remaining_ms, receive_count, dead_letter, .. } = delivery;
+    let Delivery { id, queue, mut content, enqueued_at, token, remaining_ms, receive_count, dead_letter, saga, .. } =
+        delivery;
+    if let Some(saga) = saga {
+        content.tags.insert(IDEMPOTENCY_KEY.to_owned(), saga.message.idempotency_key());
+        content.tags.insert(SAGA_ID.to_owned(), saga.message.saga.id);
+    }
     // The token has the message's place in this queue. A message that was acked at once has none.
     let sequence = LeaseToken::from_bytes(&token).map_or(id.origin.sequence, |token| token.sequence);
     let attributes = QueueMessageAttributes {

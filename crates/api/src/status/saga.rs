@@ -2,6 +2,7 @@
 
 use ticketrail_core::Rejection;
 use ticketrail_core::command::{SagaKey, SagaName};
+use ticketrail_core::query::SagaPhase;
 use ticketrail_core::reply::{SagaLimit, SagaStepRef, SagasUnfinished};
 use ticketrail_proto::reason;
 use tonic::Code;
@@ -14,7 +15,7 @@ impl Refusal {
         self.with("namespace", namespace).with("definition", definition).with("saga_id", id)
     }
 
-    fn of_step(self, SagaStepRef { saga, step }: &SagaStepRef) -> Self {
+    fn of_step(self, SagaStepRef { saga, step, .. }: &SagaStepRef) -> Self {
         let refusal = self.of_saga(saga);
         if step.is_empty() { refusal } else { refusal.with("step", step) }
     }
@@ -83,19 +84,41 @@ pub(super) fn exists(saga: &SagaKey) -> Refusal {
 
 /// The step or the saga has ended, or the pivot has begun.
 pub(super) fn too_late(at: &SagaStepRef) -> Refusal {
+    // Only the newer formats record where the saga stood.
+    let phase = SagaPhase::try_from(at.phase).ok().map(phase_name);
+    let stands = match (phase, at.status.as_str()) {
+        (None, _) => String::new(),
+        (Some(phase), "") => format!(" (the saga is {phase})"),
+        (Some(phase), status) => format!(" (the saga is {phase}, with the status {status:?})"),
+    };
     let text = if at.step.is_empty() {
         format!(
-            "expected a saga before its point of no return, but {} {:?} has passed it, or has ended",
+            "expected a saga before its point of no return, but {} {:?} has passed it, or has ended{stands}",
             at.saga.definition, at.saga.id
         )
     } else {
         format!(
-            "expected a step that has not ended, but step {:?} of {} {:?} has, or its saga has; if you mean its undo, say so \
-             (`undo`, or --undo); see `rail saga show`",
+            "expected a step that has not ended, but step {:?} of {} {:?} has, or its saga has{stands}; if you mean its undo, \
+             say so (`undo`, or --undo); see `rail saga show`",
             at.step, at.saga.definition, at.saga.id
         )
     };
-    Refusal::new(Code::FailedPrecondition, reason::TOO_LATE, text).of_step(at)
+    let refusal = Refusal::new(Code::FailedPrecondition, reason::TOO_LATE, text).of_step(at);
+    let known = [("phase", phase.unwrap_or_default()), ("status", at.status.as_str())];
+    known
+        .into_iter()
+        .filter(|(_, value)| !value.is_empty())
+        .fold(refusal, |refusal, (name, value)| refusal.with(name, value))
+}
+
+/// The names of phases are for programs, so they never change.
+fn phase_name(phase: SagaPhase) -> &'static str {
+    match phase {
+        SagaPhase::Running => "running",
+        SagaPhase::Compensating => "compensating",
+        SagaPhase::Completed => "completed",
+        SagaPhase::Compensated => "compensated",
+    }
 }
 
 /// A worker has the message of the step.
@@ -174,7 +197,7 @@ mod tests {
     fn each_rejection_of_a_saga_has_its_row() {
         let saga = SagaKey { namespace: "shop".into(), definition: "order".into(), id: "o-1".into(), shadow: false };
         let name = SagaName { namespace: "shop".into(), name: "order".into() };
-        let at = |step: &str| SagaStepRef { saga: saga.clone(), step: step.into() };
+        let at = |step: &str| SagaStepRef { saga: saga.clone(), step: step.into(), ..Default::default() };
         let of_saga = [("definition", "order"), ("namespace", "shop"), ("saga_id", "o-1")];
         let of_step = [of_saga.as_slice(), &[("step", "pay")]].concat();
         let of_definition = [("definition", "order"), ("namespace", "shop")];
@@ -191,6 +214,16 @@ mod tests {
             (Rejection::SagaExists(saga.clone()), Code::AlreadyExists, "SAGA_EXISTS", saga_data.clone()),
             (Rejection::SagaTooLate(at("")), Code::FailedPrecondition, "TOO_LATE", saga_data),
             (Rejection::SagaTooLate(at("pay")), Code::FailedPrecondition, "TOO_LATE", step_data.clone()),
+            (
+                Rejection::SagaTooLate(SagaStepRef {
+                    phase: SagaPhase::Compensated.into(),
+                    status: "CANCELLED".into(),
+                    ..at("pay")
+                }),
+                Code::FailedPrecondition,
+                "TOO_LATE",
+                pairs(&[of_step.as_slice(), &[("phase", "compensated"), ("status", "CANCELLED")]].concat()),
+            ),
             (Rejection::SagaStepLeased(at("pay")), Code::FailedPrecondition, "LEASED", step_data.clone()),
             (Rejection::SagaStepNotWaiting(at("pay")), Code::FailedPrecondition, "STEP_NOT_WAITING", step_data.clone()),
             (Rejection::SagaStepOverdue(at("pay")), Code::FailedPrecondition, "STEP_OVERDUE", step_data.clone()),

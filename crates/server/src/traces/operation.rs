@@ -7,8 +7,8 @@ use bytes::Bytes;
 use opentelemetry::KeyValue;
 use opentelemetry::trace::SpanContext;
 use ticketrail_api::reason_of;
-use ticketrail_core::command::{Commit, Content, QueueRef, TopicRef, Verdict};
-use ticketrail_core::reply::{Committed, EnqueueOutcome, PublishOutcome, RejectionRecord, SettleOutcome};
+use ticketrail_core::command::{Commit, Content, QueueRef, SagaChange, SagaKey, SagaVerb, TopicRef, Verdict};
+use ticketrail_core::reply::{Committed, EnqueueOutcome, PublishOutcome, RejectionRecord, SagaOutcome, SettleOutcome};
 use ticketrail_core::{Answered, LeaseToken, QueueId};
 use ticketrail_node::Handle;
 use ticketrail_node::call::{CallError, Deliveries, Done};
@@ -22,6 +22,8 @@ pub(super) enum Kind {
     Publish,
     Receive,
     Settle,
+    /// The start of a saga, whose definition is the destination.
+    Start,
 }
 
 /// What a call does with the messages of one queue or topic.
@@ -34,7 +36,7 @@ pub(super) struct Operation {
     destination: QueueRef,
     pub(super) began: SystemTime,
     count: usize,
-    /// The message's id, if there is one message.
+    /// The id of the message or the saga, if there is only one.
     id: Option<String>,
     /// The spans in which its messages were sent, if they are recorded.
     pub(super) senders: Vec<SpanContext>,
@@ -56,7 +58,16 @@ pub(super) type Leases = HashMap<Bytes, Traced>;
 
 /// The span in which a message was sent, if it is recorded.
 fn sender(message: Option<&Content>) -> Option<SpanContext> {
-    let headers = &message?.headers;
+    recorded(&message?.headers)
+}
+
+/// The saga that a change starts, and the span in which it does so, if that is recorded.
+fn starter(change: &SagaChange) -> Option<(&SagaKey, SpanContext)> {
+    let Some(SagaVerb::Start(start)) = &change.verb else { return None };
+    Some((change.saga.as_ref()?, recorded(&start.headers)?))
+}
+
+fn recorded(headers: &BTreeMap<String, String>) -> Option<SpanContext> {
     Some(context(|name| headers.get(name).map(String::as_str))).filter(SpanContext::is_sampled)
 }
 
@@ -65,6 +76,7 @@ pub(super) fn is_traced(commit: &Commit, leases: &Leases) -> bool {
     let mut messages =
         commit.enqueue.iter().map(|part| &part.message).chain(commit.publish.iter().map(|part| &part.message));
     messages.any(|message| sender(message.as_ref()).is_some())
+        || commit.saga.iter().any(|change| starter(change).is_some())
         || (!leases.is_empty() && commit.settle.iter().any(|part| leases.contains_key(&part.token)))
 }
 
@@ -94,6 +106,11 @@ impl Operation {
             let TopicRef { namespace, name } = part.topic.clone().unwrap_or_default();
             let sender = sender(part.message.as_ref());
             add(Kind::Publish, "publish", &QueueRef { namespace, name }, number, sender, None);
+        }
+        for (number, change) in commit.saga.iter().enumerate() {
+            let Some((saga, sender)) = starter(change) else { continue };
+            let definition = QueueRef { namespace: saga.namespace.clone(), name: saga.definition.clone() };
+            add(Kind::Start, "start", &definition, number, Some(sender), Some(saga.id.clone()));
         }
         let mut queues = HashMap::new();
         for (number, part) in commit.settle.iter().enumerate() {
@@ -156,6 +173,10 @@ impl Operation {
                     let outcome = committed.settled.get(part).and_then(|result| result.outcome.as_ref());
                     if let Some(SettleOutcome::Rejected(record)) = outcome { Some(record) } else { None }
                 }
+                Kind::Start => {
+                    let outcome = committed.sagas.get(part).and_then(|result| result.outcome.as_ref());
+                    if let Some(SagaOutcome::Rejected(record)) = outcome { Some(record) } else { None }
+                }
                 Kind::Receive => None,
             };
             let why = rejected.and_then(|record: &RejectionRecord| record.rejection.clone());
@@ -176,7 +197,7 @@ impl Operation {
     /// The attributes of its span.
     pub(super) fn attributes(&self) -> Vec<KeyValue> {
         let kind = match self.kind {
-            Kind::Send | Kind::Publish => "send",
+            Kind::Send | Kind::Publish | Kind::Start => "send",
             Kind::Receive => "receive",
             Kind::Settle => "settle",
         };
@@ -189,7 +210,11 @@ impl Operation {
             KeyValue::new("messaging.batch.message_count", i64::try_from(self.count).unwrap_or(i64::MAX)),
         ];
         if self.count == 1 {
-            attributes.extend(self.id.clone().map(|id| KeyValue::new("messaging.message.id", id)));
+            let name = if self.kind == Kind::Start { "ticketrail.saga.id" } else { "messaging.message.id" };
+            attributes.extend(self.id.clone().map(|id| KeyValue::new(name, id)));
+        }
+        if self.kind == Kind::Start {
+            attributes.push(KeyValue::new("ticketrail.saga.definition", self.destination.name.clone()));
         }
         attributes.extend(self.refused.map(|reason| KeyValue::new("error.type", reason)));
         attributes
@@ -201,7 +226,7 @@ fn verb(verdict: &Verdict) -> Option<&'static str> {
     match verdict {
         Verdict::Ack(_) => Some("ack"),
         Verdict::Retry(_) => Some("retry"),
-        Verdict::Reject(_) => Some("reject"),
+        Verdict::Reject(_) | Verdict::NoEffect(_) => Some("reject"),
         Verdict::Unavailable(_) => Some("hold"),
         Verdict::Release(_) => Some("release"),
         Verdict::Extend(_) => None,

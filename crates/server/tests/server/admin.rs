@@ -80,7 +80,7 @@ async fn a_queue_is_made_changed_shown_and_deleted() {
 
     send(&mut client, "orders", &["a", "bb", "ccc"]).await;
     let delivery = take(&mut client, "orders", 1).await.remove(0);
-    let reject = Verdict::Reject(v1::Reject { code: "E".into(), text: String::new() });
+    let reject = Verdict::Reject(v1::Reject { code: "E".into(), text: String::new(), no_effect: false });
     settle(&mut client, vec![settlement(&delivery, reject)]).await;
     take(&mut client, "orders", 1).await;
 

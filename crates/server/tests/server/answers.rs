@@ -171,7 +171,8 @@ async fn whatever_stands_around_the_bodies_counts() {
             }
             let all = v1::ReceiveRequest { namespace: namespace.clone(), ..receive(&queue, 1_000, Duration::ZERO) };
             let all = client.receive(all).await.expect("an answer").into_inner().deliveries;
-            let reject = || Verdict::Reject(v1::Reject { code: "c".repeat(256), text: "t".repeat(512) });
+            let reject =
+                || Verdict::Reject(v1::Reject { code: "c".repeat(256), text: "t".repeat(512), no_effect: false });
             settle(&mut client, all.iter().map(|delivery| settlement(delivery, reject())).collect()).await;
         }
     }

@@ -97,6 +97,28 @@ async fn send(client: &mut KubemqClient<Channel>, channel: &str, bodies: &[&'sta
 }
 
 #[tokio::test]
+async fn a_worker_can_tell_equal_items_of_a_saga_apart() {
+    use ticketrail_client::saga::{Definition, Step};
+    let server = Server::start().await;
+    let sdk = ticketrail_client::Client::builder().address(&server.address).connect().expect("an address");
+    let lines = Step::each("lines", "input.lines").step(Step::queue("reserve", "stock"));
+    let order = Definition::new("order").deadline(Duration::from_secs(60)).step(lines);
+    sdk.admin().put_saga_definition(order).await.expect("a definition");
+    sdk.saga("order").start_bytes("o-1", r#"{"lines": ["tea", "tea"]}"#).await.expect("a start");
+
+    let mut stream = Stream::open(&mut client(&server).await).await;
+    let messages = stream.poll("stock", Duration::from_secs(10)).await.messages;
+    let tag = |name: &str| messages.iter().map(|message| message.tags[name].as_str()).collect::<Vec<_>>();
+    assert_eq!(tag("ticketrail-saga-id"), ["o-1", "o-1"]);
+    assert_eq!(
+        tag("ticketrail-idempotency-key"),
+        ["default|order|reserve[0]|do|o-1", "default|order|reserve[1]|do|o-1"]
+    );
+    drop(stream);
+    server.stop().await;
+}
+
+#[tokio::test]
 async fn a_settlement_comes_before_the_next_poll_of_its_stream() {
     let server = Server::start().await;
     let mut client = client(&server).await;

@@ -109,7 +109,8 @@ async fn a_rejected_message_is_a_dead_letter_with_its_history() {
     let mut client = server.queues().await;
     let ids = send(&mut client, "orders", &["poison"]).await;
     let delivery = take(&mut client, "orders", 1).await.remove(0);
-    let reject = Verdict::Reject(v1::Reject { code: "E_TOTAL".into(), text: "a total of zero".into() });
+    let reject =
+        Verdict::Reject(v1::Reject { code: "E_TOTAL".into(), text: "a total of zero".into(), no_effect: false });
     let outcome = settle(&mut client, vec![settlement(&delivery, reject)]).await.remove(0);
     assert!(matches!(outcome, Outcome::DeadLettered(v1::DeadLettered { sequence: 1, queue_id: 2.. })), "{outcome:?}");
 

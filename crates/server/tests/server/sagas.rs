@@ -153,7 +153,11 @@ async fn sagas_that_are_undone_or_need_a_person_are_counted_by_definition() {
         client.cancel_saga(cancel).await.expect("cancelled");
     }
     let undos = take(&mut queues, "payment.void", 2).await;
-    let reject = v1::settlement::Verdict::Reject(v1::Reject { code: "CARD_EXPIRED".into(), text: String::new() });
+    let reject = v1::settlement::Verdict::Reject(v1::Reject {
+        code: "CARD_EXPIRED".into(),
+        text: String::new(),
+        no_effect: false,
+    });
     settle(&mut queues, vec![ack(&undos[0]), settlement(&undos[1], reject)]).await;
     let page = page(&server.http()).await;
     let told = ["unfinished", "stuck", "completed_total", "compensated_total"]

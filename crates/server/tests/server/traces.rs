@@ -12,6 +12,7 @@ use opentelemetry_proto::tonic::common::v1::any_value::Value;
 use opentelemetry_proto::tonic::trace::v1::Span;
 use parking_lot::Mutex;
 use prost::Message as _;
+use ticketrail_client::saga::{Definition, Step};
 use ticketrail_client::{Client, TaskError};
 use ticketrail_proto::v1;
 use ticketrail_proto::v1::commit_service_client::CommitServiceClient;
@@ -152,6 +153,30 @@ async fn one_trace_leads_from_the_shop_over_the_queue_to_the_worker_and_on() {
 }
 
 #[tokio::test]
+async fn all_steps_of_a_saga_are_in_the_trace_of_its_start() {
+    let (collector, server) = Collector::start(0.0).await;
+    let client = Client::builder().address(&server.address).connect().expect("an address");
+    let order = Definition::new("order").deadline(Duration::from_secs(60));
+    let order = order.step(Step::queue("reserve", "stock")).step(Step::queue("pay", "payment"));
+    client.admin().put_saga_definition(order).await.expect("a definition");
+    let orders = client.saga("order");
+    let starting = async { orders.start("o-1", "espresso").await };
+    starting.with_context(Context::new().with_remote_span_context(shop())).await.expect("a start");
+
+    let ended = async { drop(orders.wait("o-1").await) };
+    let worker = client.queue("stock").worker().also("payment");
+    assert_eq!(worker.run(|_| async { Ok::<_, TaskError>(()) }, ended).await.expect("work").acked, 2);
+    for name in ["start order", "ack stock", "ack payment"] {
+        assert_eq!(collector.span(name).await.trace_id, TRACE.to_be_bytes(), "{name}");
+    }
+    has(
+        &collector.span("start order").await,
+        &[("ticketrail.saga.definition", "order"), ("ticketrail.saga.id", "o-1")],
+    );
+    server.stop().await;
+}
+
+#[tokio::test]
 async fn what_nobody_traces_is_left_alone_and_a_commit_has_a_span_for_each_part() {
     let (collector, server) = Collector::start(0.0).await;
     let mut client = server.queues().await;
@@ -190,7 +215,7 @@ async fn no_secret_is_in_a_trace() {
     sent.metadata_mut().insert("authorization", "Bearer hush-5678".parse().expect("a header"));
     client.enqueue(sent).await.expect("an enqueue");
     let delivery = take(&mut client, "orders", 1).await.remove(0);
-    let failed = v1::Reject { code: "CARD".into(), text: "card 4929-1234 is refused".into() };
+    let failed = v1::Reject { code: "CARD".into(), text: "card 4929-1234 is refused".into(), no_effect: false };
     settle(&mut client, vec![settlement(&delivery, v1::settlement::Verdict::Reject(failed))]).await;
     assert!(settle(&mut client, vec![ack(&delivery)]).await.len() == 1, "a lease that is lost");
     server.stop().await;

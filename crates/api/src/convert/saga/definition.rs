@@ -1,6 +1,6 @@
 //! Definitions of sagas.
 
-use ticketrail_core::command::{SagaAfter, SagaDefinition, SagaEnd, SagaReview, SagaStep};
+use ticketrail_core::command::{SagaAfter, SagaDefinition, SagaEnd, SagaEvents, SagaReview, SagaStep};
 use ticketrail_core::query::SagaDefinitionInfo;
 use ticketrail_core::reply::Invalid;
 use ticketrail_core::{Rejection, limits};
@@ -18,19 +18,19 @@ pub(crate) fn definition(wire: Option<v1::SagaDefinition>) -> Result<SagaDefinit
     let Some(wire) = wire else {
         return Err(FieldError::new(FIELD, "expected a definition, but there is none").into());
     };
-    let v1::SagaDefinition { name, steps, deadline, cancelled, review, retention } = wire;
+    let v1::SagaDefinition { name, steps, deadline, cancelled, review, retention, events } = wire;
     let Some(deadline) = deadline else {
         let reason = "expected how long a saga may take, but there is no deadline; add one, such as 15m";
         return Err(FieldError::new(format!("{FIELD}.deadline"), reason).into());
     };
-    let steps = steps.into_iter().enumerate().map(|(number, wire)| step(&format!("{FIELD}.steps[{number}]"), wire));
     let definition = SagaDefinition {
         name,
-        steps: steps.collect::<Result<_, _>>()?,
+        steps: flat(steps)?,
         deadline_ms: time(&format!("{FIELD}.deadline"), &deadline)?,
         cancelled: cancelled.map(|v1::SagaEnd { status, publish }| SagaEnd { status, publish }),
         review: review.map(self::review).transpose()?,
         retention_ms: retention.map(|wire| time(&format!("{FIELD}.retention"), &wire)).transpose()?,
+        events: events.map(|v1::SagaEvents { queue, start, cancel }| SagaEvents { queue, start, cancel }),
     };
     definition.check().map_err(refusal)?;
     Ok(definition)
@@ -47,9 +47,59 @@ fn time(field: &str, wire: &prost_types::Duration) -> Result<u64, FieldError> {
     field::duration_ms(field, wire, limits::SAGA_TIME_MIN_MS, limits::SAGA_TIME_MAX_MS)
 }
 
-/// A step. Names, texts and the order of the steps are checked with the whole definition.
-fn step(at: &str, wire: v1::SagaStep) -> Result<SagaStep, FieldError> {
-    let v1::SagaStep { name, after, queue, undo, signal, pivot, status, publish, window, wait, optional, retry } = wire;
+/// The steps as `core` has them: inner steps stand straight after their outer step.
+fn flat(steps: Vec<v1::SagaStep>) -> Result<Vec<SagaStep>, FieldError> {
+    // Each inner step gets a copy of a name, so a long list is refused before that.
+    let (count, most) = (steps.iter().map(|step| 1 + step.steps.len()).sum::<usize>(), limits::SAGA_STEPS);
+    if count > most {
+        let reason = format!("expected 1 to {most} steps, inner ones included, but got {count}");
+        return Err(FieldError::new(format!("{FIELD}.steps"), reason));
+    }
+    let mut flat = Vec::new();
+    for (number, mut outer) in steps.into_iter().enumerate() {
+        let (at, inner) = (format!("{FIELD}.steps[{number}]"), std::mem::take(&mut outer.steps));
+        if !inner.is_empty() && outer.each.is_empty() {
+            let reason = "expected the path of a list, since the step has inner steps, but there is none; add one, such as \
+                          input.lines";
+            return Err(FieldError::new(format!("{at}.each"), reason));
+        }
+        // Without a name, its inner steps would pass for outer ones.
+        let parent = field::queue_name(&format!("{at}.name"), outer.name.clone())?;
+        flat.push(step(&at, String::new(), outer)?);
+        for (number, inner) in inner.into_iter().enumerate() {
+            flat.push(step(&format!("{at}.steps[{number}]"), parent.clone(), inner)?);
+        }
+    }
+    Ok(flat)
+}
+
+/// A step without inner ones. Names, texts and the order of the steps are checked with the whole definition.
+fn step(at: &str, parent: String, wire: v1::SagaStep) -> Result<SagaStep, FieldError> {
+    let v1::SagaStep {
+        name,
+        after,
+        queue,
+        undo,
+        signal,
+        pivot,
+        status,
+        publish,
+        window,
+        wait,
+        optional,
+        retry,
+        when,
+        each,
+        steps,
+        wait_until,
+        done_on,
+        fail_on,
+    } = wire;
+    if !steps.is_empty() {
+        let reason =
+            "expected steps that are nested only once, but this inner step has steps of its own; flatten the list";
+        return Err(FieldError::new(format!("{at}.steps"), reason));
+    }
     let wait_ms = match wait {
         Some(wait) => field::duration_ms(&format!("{at}.wait"), &wait, 1, limits::SAGA_TIME_MAX_MS)?,
         None => 0,
@@ -67,6 +117,12 @@ fn step(at: &str, wire: v1::SagaStep) -> Result<SagaStep, FieldError> {
         wait_ms,
         optional,
         retry: retry.map(|retry| message::retry(&format!("{at}.retry"), &retry)).transpose()?,
+        when,
+        each,
+        parent,
+        wait_until,
+        done_on,
+        fail_on,
     })
 }
 
@@ -78,9 +134,19 @@ fn review(wire: v1::SagaReview) -> Result<SagaReview, FieldError> {
 
 /// A stored definition in protobuf.
 pub(crate) fn definition_info(info: SagaDefinitionInfo) -> v1::SagaDefinitionInfo {
-    let SagaDefinitionInfo { namespace: _, definition, version, created_at, unfinished, stuck, completed, compensated } =
-        info;
+    let SagaDefinitionInfo {
+        namespace: _,
+        definition,
+        version,
+        created_at,
+        unfinished,
+        stuck,
+        completed,
+        compensated,
+        failing,
+    } = info;
     v1::SagaDefinitionInfo {
+        queues_without_worker: Vec::new(),
         definition: Some(definition_to_wire(definition)),
         version,
         created_at: Some(timestamp_of_ms(created_at.0)),
@@ -88,11 +154,14 @@ pub(crate) fn definition_info(info: SagaDefinitionInfo) -> v1::SagaDefinitionInf
         stuck,
         completed,
         compensated,
+        failing,
+        statuses: Vec::new(),
+        counted_at: None,
     }
 }
 
 fn definition_to_wire(definition: SagaDefinition) -> v1::SagaDefinition {
-    let SagaDefinition { name, steps, deadline_ms, cancelled, review, retention_ms } = definition;
+    let SagaDefinition { name, steps, deadline_ms, cancelled, review, retention_ms, events } = definition;
     let review = review.map(|SagaReview { status, owner, queue, after_ms }| v1::SagaReview {
         status,
         owner,
@@ -101,17 +170,48 @@ fn definition_to_wire(definition: SagaDefinition) -> v1::SagaDefinition {
     });
     v1::SagaDefinition {
         name,
-        steps: steps.into_iter().map(step_to_wire).collect(),
+        steps: nested(steps),
         deadline: Some(duration_of_ms(deadline_ms)),
         cancelled: cancelled.map(|SagaEnd { status, publish }| v1::SagaEnd { status, publish }),
         review,
         retention: retention_ms.map(duration_of_ms),
+        events: events.map(|SagaEvents { queue, start, cancel }| v1::SagaEvents { queue, start, cancel }),
     }
 }
 
+/// The steps as their author has written them.
+fn nested(steps: Vec<SagaStep>) -> Vec<v1::SagaStep> {
+    let mut nested: Vec<v1::SagaStep> = Vec::new();
+    for step in steps {
+        match nested.last_mut().filter(|_| !step.parent.is_empty()) {
+            Some(outer) => outer.steps.push(step_to_wire(step)),
+            None => nested.push(step_to_wire(step)),
+        }
+    }
+    nested
+}
+
 fn step_to_wire(step: SagaStep) -> v1::SagaStep {
-    let SagaStep { name, after, queue, undo, signal, pivot, status, publish, window_ms, wait_ms, optional, retry } =
-        step;
+    let SagaStep {
+        name,
+        after,
+        queue,
+        undo,
+        signal,
+        pivot,
+        status,
+        publish,
+        window_ms,
+        wait_ms,
+        optional,
+        retry,
+        when,
+        each,
+        parent: _,
+        wait_until,
+        done_on,
+        fail_on,
+    } = step;
     let time = |ms: u64| (ms > 0).then(|| duration_of_ms(ms));
     v1::SagaStep {
         name,
@@ -126,6 +226,12 @@ fn step_to_wire(step: SagaStep) -> v1::SagaStep {
         wait: time(wait_ms),
         optional,
         retry: retry.map(message::retry_to_wire),
+        when,
+        each,
+        steps: Vec::new(),
+        wait_until,
+        done_on,
+        fail_on,
     }
 }
 
@@ -168,6 +274,7 @@ mod tests {
                 after: seconds(3_600),
             }),
             retention: seconds(86_400),
+            events: None,
         }
     }
 
@@ -177,6 +284,46 @@ mod tests {
         assert_eq!((stored.deadline_ms, stored.retention_ms), (900_000, Some(86_400_000)));
         assert_eq!((stored.steps[0].window_ms, stored.steps[3].wait_ms), (60_000, 10_000));
         assert_eq!(definition_to_wire(stored), order());
+    }
+
+    /// An order with a list, a condition, a signal that events end, and a pause until a time.
+    fn basket() -> v1::SagaDefinition {
+        let step = |name: &str| v1::SagaStep { name: name.to_owned(), ..Default::default() };
+        let reserve = v1::SagaStep { queue: "stock".into(), undo: "stock.release".into(), ..step("reserve") };
+        let wrap = v1::SagaStep { queue: "gift".into(), when: "has(item.gift)".into(), ..step("wrap") };
+        let steps = vec![
+            v1::SagaStep { each: "input.lines".into(), steps: vec![reserve, wrap], ..step("lines") },
+            v1::SagaStep { signal: true, done_on: "Approved".into(), fail_on: "Declined".into(), ..step("approve") },
+            v1::SagaStep { wait_until: "input.ship_at".into(), ..step("rest") },
+        ];
+        let events = v1::SagaEvents { queue: "events".into(), start: "Placed".into(), cancel: "Cancelled".into() };
+        v1::SagaDefinition { steps, events: Some(events), ..order() }
+    }
+
+    #[test]
+    fn inner_steps_are_stored_flat_and_read_back_nested() {
+        let stored = definition(Some(basket())).unwrap();
+        let steps: Vec<_> = stored.steps.iter().map(|step| (step.name.as_str(), step.parent.as_str())).collect();
+        assert_eq!(steps, [("lines", ""), ("reserve", "lines"), ("wrap", "lines"), ("approve", ""), ("rest", "")]);
+        assert_eq!(definition_to_wire(stored), basket());
+    }
+
+    #[test]
+    fn what_is_wrong_with_inner_steps_is_named_as_it_was_written() {
+        let refused = |change: fn(&mut v1::SagaStep), field: &str, says: &str| {
+            let mut wire = basket();
+            change(&mut wire.steps[0]);
+            let refusal = definition(Some(wire)).unwrap_err();
+            assert_eq!(refusal.metadata["field"], format!("definition.{field}"));
+            assert!(refusal.message.contains(says), "{field}: {}", refusal.message);
+        };
+        refused(|lines| lines.each.clear(), "steps[0].each", "path of a list");
+        refused(|lines| lines.name.clear(), "steps[0].name", "1 to 200 bytes");
+        refused(|lines| lines.steps.clear(), "steps[0].steps", "there are none");
+        refused(|lines| lines.steps = vec![Default::default(); 30], "steps", "but got 33");
+        refused(|lines| lines.steps[1].steps = vec![Default::default()], "steps[0].steps[1].steps", "nested only once");
+        refused(|lines| lines.steps[1].window = seconds(0), "steps[0].steps[1].window", "0 s");
+        refused(|lines| lines.steps[1].when = "has(steps.rest.output)".into(), "steps[0].steps[1].when", "rest");
     }
 
     #[test]

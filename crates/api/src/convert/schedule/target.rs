@@ -63,7 +63,7 @@ fn scheduled_saga(saga: v1::ScheduledSaga) -> Result<ScheduledSaga, FieldError> 
     let content_type = field::text(at("content_type"), content_type, limits::FIELD_BYTES)?;
     // The schedule's name is one more.
     at_most(at("search_keys"), "keys", search_keys.len(), limits::SAGA_SEARCH_KEYS - 1)?;
-    Ok(ScheduledSaga { definition, start: StartSaga { input, content_type, search_keys, deadline_at_ms: 0 } })
+    Ok(ScheduledSaga { definition, start: StartSaga { input, content_type, search_keys, ..StartSaga::default() } })
 }
 
 /// What each run does, in protobuf.
@@ -76,7 +76,7 @@ pub(super) fn target_to_wire(target: ScheduleTarget) -> Target {
             Target::Publish(v1::Publish { topic, event: Some(topic::new_event_to_wire(publish)) })
         }
         ScheduleTarget::Saga(ScheduledSaga { definition, start }) => {
-            let StartSaga { input, content_type, search_keys, deadline_at_ms: _ } = start;
+            let StartSaga { input, content_type, search_keys, deadline_at_ms: _, headers: _, priority: _ } = start;
             Target::Saga(v1::ScheduledSaga { definition, input, content_type, search_keys })
         }
     }
