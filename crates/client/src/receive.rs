@@ -216,6 +216,10 @@ pub struct Delivery {
     pub saga: Option<SagaDelivery>,
     /// Whether the queue has limits that count leases. Then hold no message that you do not work on.
     pub limited: bool,
+    /// If the message is the copy of an event: its sequence number in the topic. `None`: it is not, or the topic had no retention.
+    pub event_sequence: Option<u64>,
+    /// Whether it is the copy of an event that was published before the `from` or the replay that brought it.
+    pub replayed: bool,
     own_limits_only: bool,
     client: Client,
     /// The delivery's place in the consumer that received it. `None`: it did not come from a consumer, and is settled by a
@@ -228,7 +232,10 @@ impl Delivery {
     /// A delivery whose lease counts from `from`.
     fn from_wire(client: &Client, delivery: v1::Delivery, from: Instant) -> Self {
         let remaining = delivery.lease_remaining.and_then(wire::duration).unwrap_or_default();
+        let event = delivery.message.as_ref().and_then(|message| message.event.as_ref());
         Self {
+            event_sequence: event.map(|event| event.sequence).filter(|sequence| *sequence != 0),
+            replayed: event.is_some_and(|event| event.replayed),
             message: Message::from_wire(delivery.message),
             token: delivery.lease_token,
             receive_count: delivery.receive_count,
@@ -319,6 +326,22 @@ impl Delivery {
         self.settle(settlement)
     }
 
+    /// Rejects the step of a saga, and vouches that none of its attempts had an effect: see [`Settlement::no_effect`]. Until the
+    /// cluster's upgrade is finalized, this is a plain rejection, which leaves earlier attempts in doubt.
+    ///
+    /// # Errors
+    /// As for [`Delivery::ack`].
+    pub fn no_effect(self, code: impl Into<String>, text: impl Into<String>) -> Settling {
+        let (code, text) = (code.into(), text.into());
+        // It has a request of its own: on a stream, its refusal would be that of other settlements too.
+        Settling(Way::Call(Box::pin(async move {
+            match settle::settle_one(&self.client, Settlement::no_effect(&self, &code, &text)).await {
+                Err(error) if error.reason() == Some(&crate::Reason::Upgrading) => self.reject(code, text).await,
+                settled => settled,
+            }
+        })))
+    }
+
     /// The work was not done, because a dependency is unavailable: see [`Settlement::unavailable`].
     ///
     /// # Errors
@@ -359,7 +382,7 @@ impl Delivery {
 }
 
 /// A settlement; await it for its result. If the delivery came from a consumer, the settlement is already on its way,
-/// and goes out even if you drop this. Otherwise nothing happens until you await it.
+/// and goes out even if you drop this. Otherwise, and with [`Delivery::no_effect`], nothing happens until you await it.
 #[must_use = "only awaiting it tells what became of the message"]
 pub struct Settling(Way);
 

@@ -90,7 +90,22 @@ impl Settlement {
 
     /// As [`Settlement::reject`], with only the token.
     pub fn reject_token(token: Bytes, code: impl Into<String>, text: impl Into<String>) -> Self {
-        Self::new(token, Verdict::Reject(v1::Reject { code: code.into(), text: text.into() }))
+        Self::new(token, Verdict::Reject(v1::Reject { code: code.into(), text: text.into(), no_effect: false }))
+    }
+
+    /// Rejects the step of a saga, and vouches that no attempt under its idempotency key had an effect or can have one: a gateway
+    /// has answered "declined" for that key. The step counts as not done, even after a failed attempt or a lost lease. For any
+    /// other message, this is [`Settlement::reject`].
+    ///
+    /// A cluster whose upgrade is not finalized refuses the whole request with [`Reason::Upgrading`], or takes this for a plain
+    /// rejection.
+    pub fn no_effect(delivery: &Delivery, code: impl Into<String>, text: impl Into<String>) -> Self {
+        Self::no_effect_token(delivery.token.clone(), code, text)
+    }
+
+    /// As [`Settlement::no_effect`], with only the token.
+    pub fn no_effect_token(token: Bytes, code: impl Into<String>, text: impl Into<String>) -> Self {
+        Self::new(token, Verdict::Reject(v1::Reject { code: code.into(), text: text.into(), no_effect: true }))
     }
 
     /// The work was not done, because a dependency of the queue is unavailable. The message is held for up to a minute, no
@@ -134,7 +149,7 @@ impl Settlement {
 /// The size of a settlement's data without its token, in bytes.
 pub(crate) fn said(settlement: &v1::Settlement) -> usize {
     match &settlement.verdict {
-        Some(Verdict::Retry(v1::Retry { code, text, .. }) | Verdict::Reject(v1::Reject { code, text })) => {
+        Some(Verdict::Retry(v1::Retry { code, text, .. }) | Verdict::Reject(v1::Reject { code, text, .. })) => {
             code.len() + text.len()
         }
         Some(Verdict::Unavailable(v1::Unavailable { dependency, code, text, delay: _ })) => {

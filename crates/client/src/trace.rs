@@ -3,8 +3,8 @@
 //! - Calls and messages carry the current span, as [W3C Trace Context] says: a message in its header `traceparent`. A message that
 //!   already has this header keeps it. Messages of schedules get none, because each run is a trace of its own.
 //! - A [`Worker`](crate::Worker) runs each handler in a span `process QUEUE`, which continues the trace of its message. So what the
-//!   handler sends belongs to the same trace. The messages of a saga have no headers, so each of its steps begins a trace; the span says
-//!   to which saga it belongs.
+//!   handler sends belongs to the same trace. The start of a saga carries the current span too, and passes it on to the messages of
+//!   all its steps and undos: an order is one trace. The span of a handler says to which saga it belongs.
 //! - Code that receives without a worker gets the span of a message from [`Message::trace_context`].
 //!
 //! Your program sets up OpenTelemetry. If it has the spans of the crate `tracing`, add the layer of `tracing-opentelemetry` 0.34: then they

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use serde::de::DeserializeOwned;
 
 use super::{Saga, SagaDelivery, SagaKey};
-use crate::{Client, Commit, Output, Task, TaskError};
+use crate::{Client, Commit, Output, Task, TaskContext, TaskError};
 
 /// A handler at work.
 pub(super) type Handling<T = Output> = Pin<Box<dyn Future<Output = Result<T, TaskError>> + Send>>;
@@ -42,10 +42,11 @@ pub struct Call {
     /// In an undo: the output of the call that is undone, as the inbox knows it.
     pub(super) own_output: Option<Bytes>,
     pub(super) client: Client,
+    pub(super) context: TaskContext,
 }
 
 impl Call {
-    pub(super) fn new(client: &Client, work: &SagaDelivery, task: Task) -> Self {
+    pub(super) fn new(client: &Client, work: &SagaDelivery, task: Task, context: TaskContext) -> Self {
         let SagaDelivery { saga, step, undo, idempotency_key: _, outputs: _ } = work;
         Self {
             saga: saga.clone(),
@@ -59,7 +60,34 @@ impl Call {
             own_output: None,
             task,
             client: client.clone(),
+            context,
         }
+    }
+
+    /// The index of the item, if this is an inner step of a [`Step::each`](super::Step::each). The handler then gets the item
+    /// instead of the saga's input.
+    pub fn item_index(&self) -> Option<u32> {
+        super::item_index(&self.step)
+    }
+
+    /// A permanent failure that vouches for all attempts: none under this [idempotency key](Call::idempotency_key) had an effect,
+    /// or can have one. The step counts as not done even after a timeout or a lost lease, so a declined pivot needs no operator.
+    /// Return it from the handler unchanged.
+    ///
+    /// ```no_run
+    /// # use ticketrail_client::{TaskError, saga::Call};
+    /// # enum Answer { Charged, Declined, Busy }
+    /// # async fn gateway(_: &str, _: u64) -> Answer { Answer::Charged }
+    /// async fn charge(total: u64, call: Call) -> Result<(), TaskError> {
+    ///     match gateway(&call.idempotency_key, total).await {
+    ///         Answer::Charged => Ok(()),
+    ///         Answer::Declined => Err(call.no_effect("DECLINED", "the bank declined the card")),
+    ///         Answer::Busy => Err(TaskError::retry("503", "the gateway is busy")),
+    ///     }
+    /// }
+    /// ```
+    pub fn no_effect(&self, code: impl Into<String>, text: impl ToString) -> TaskError {
+        self.context.no_effect(code, text)
     }
 
     /// The output of an earlier step, from JSON. `None`: the step has no output, or is not before this one.

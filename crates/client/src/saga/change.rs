@@ -36,7 +36,8 @@ impl Saga {
     ///
     /// # Errors
     /// [`Reason::Leased`](crate::Reason::Leased) while a worker has the step's message;
-    /// [`Reason::TooLate`](crate::Reason::TooLate) if the step has ended in another way;
+    /// [`Reason::TooLate`](crate::Reason::TooLate) if the step has ended in another way, or was skipped: see
+    /// [`Refusal::saga_phase`] and [`Refusal::saga_status`];
     /// [`Reason::StepNotWaiting`](crate::Reason::StepNotWaiting) for the pivot before it is reached;
     /// [`Reason::SagaNotFound`](crate::Reason::SagaNotFound); otherwise as for every change.
     pub fn complete(&self, id: impl Into<String>, step: impl Into<String>) -> CompleteCall {
@@ -251,6 +252,21 @@ impl Cancelled {
     }
 }
 
+impl Refusal {
+    /// The saga's phase, if a signal or a cancel was [too late](crate::Reason::TooLate). `None`: the server did not say.
+    pub fn saga_phase(&self) -> Option<Phase> {
+        let name = self.metadata.get("phase")?;
+        let known = [Phase::Running, Phase::Compensating, Phase::Completed, Phase::Compensated];
+        Some(known.into_iter().find(|phase| phase.as_str() == name).unwrap_or(Phase::Other))
+    }
+
+    /// The saga's status, if a signal or a cancel was [too late](crate::Reason::TooLate). `None`: it has none, or the server did
+    /// not say.
+    pub fn saga_status(&self) -> Option<&str> {
+        self.metadata.get("status").map(String::as_str)
+    }
+}
+
 /// One change of a saga, for [`Commit::saga`](crate::Commit::saga): a [`StartCall`], [`CompleteCall`], [`RetryCall`] or
 /// [`CancelCall`].
 #[derive(Debug, Clone)]
@@ -264,7 +280,7 @@ impl SagaPart {
 
 impl From<StartCall> for SagaPart {
     fn from(call: StartCall) -> Self {
-        Self::new(call.request.map(v1::saga_part::Change::Start))
+        Self::new(call.into_wire().map(v1::saga_part::Change::Start))
     }
 }
 

@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use ticketrail_proto::v1;
 
-use crate::wire;
+use crate::format::ORDERS_FORMAT;
+use crate::{Client, Error, wire};
 
 /// The definition of a saga: its steps, and what happens if one fails. Store it with
 /// [`Admin::put_saga_definition`](crate::Admin::put_saga_definition).
@@ -88,10 +89,38 @@ impl Definition {
         self
     }
 
+    /// Lets the messages of a queue start, signal and cancel its sagas.
+    pub fn events(mut self, events: Events) -> Self {
+        self.wire.events = Some(events.wire);
+        self
+    }
+
+    /// Refuses a definition of which an older node would store only a part.
+    pub(crate) async fn check_format(&self, client: &Client) -> Result<(), Error> {
+        let events = self.wire.events.as_ref().map(|_| "events");
+        match self.wire.steps.iter().find_map(newer_field).or(events) {
+            Some(field) => client.require_format(ORDERS_FORMAT, &format!("a definition with `{field}`")).await,
+            None => Ok(()),
+        }
+    }
+
     /// The definition as protobuf, for tools that read or write definitions.
     pub fn into_proto(self) -> v1::SagaDefinition {
         self.wire
     }
+}
+
+/// A field of this step that needs [`ORDERS_FORMAT`].
+fn newer_field(step: &v1::SagaStep) -> Option<&'static str> {
+    let fields = [
+        ("when", step.when.is_empty()),
+        ("each", step.each.is_empty()),
+        ("steps", step.steps.is_empty()),
+        ("wait_until", step.wait_until.is_empty()),
+        ("done_on", step.done_on.is_empty()),
+        ("fail_on", step.fail_on.is_empty()),
+    ];
+    fields.into_iter().find_map(|(name, is_empty)| (!is_empty).then_some(name))
 }
 
 impl From<v1::SagaDefinition> for Definition {
@@ -137,6 +166,69 @@ impl Step {
         step
     }
 
+    /// A step that is done at the RFC 3339 time that `path` leads to, in the input or an earlier output; at most 366 days ahead.
+    /// A past time does not wait.
+    ///
+    /// ```
+    /// # use ticketrail_client::saga::Step;
+    /// let departure = Step::pause_until("departure", "steps.flight.output.departs_at");
+    /// ```
+    pub fn pause_until(name: impl Into<String>, path: impl Into<String>) -> Self {
+        let mut step = Self::new(name);
+        step.wire.wait_until = path.into();
+        step
+    }
+
+    /// A step that runs its [inner steps](Step::step) for each item of the list that `path` leads to, in the input or an earlier
+    /// output. The list has at most 1,000 items, of which 32 are open at a time. An empty list skips the step.
+    ///
+    /// The body of an inner step's message is the item. The step `reserve` of the item at index 3 is named `reserve[3]`.
+    ///
+    /// ```
+    /// # use ticketrail_client::saga::Step;
+    /// let lines = Step::each("lines", "input.lines")
+    ///     .step(Step::queue("reserve", "stock.reserve-line").undo("stock.release-line"))
+    ///     .step(Step::queue("wrap", "gift.wrap").when("has(item.gift) and item.gift"));
+    /// ```
+    pub fn each(name: impl Into<String>, path: impl Into<String>) -> Self {
+        let mut step = Self::new(name);
+        step.wire.each = path.into();
+        step
+    }
+
+    /// Adds an inner step to a [`Step::each`], after the one added before it. It is a [`Step::queue`], and may have an undo, a
+    /// condition, a window and retries, and be optional. It counts among the definition's 32 steps.
+    pub fn step(mut self, inner: Step) -> Self {
+        self.wire.steps.push(inner.wire);
+        self
+    }
+
+    /// Runs the step only if this condition holds when the step is reached, and skips it otherwise; at most 256 bytes. It may
+    /// read `input`, its `item`, and `steps.NAME` of an earlier step. Outside `has`, a missing path is never false: the step
+    /// fails with the code `CONDITION`.
+    ///
+    /// ```
+    /// # use ticketrail_client::saga::Step;
+    /// let car = Step::queue("car", "car.book").undo("car.cancel").when("has(input.car)");
+    /// let approve = Step::signal("approve").when(r#"steps.fraud.output.risk == "high""#);
+    /// ```
+    pub fn when(mut self, condition: impl Into<String>) -> Self {
+        self.wire.when = condition.into();
+        self
+    }
+
+    /// The type of the [event](Events) that completes this signal. The event's body is the step's output.
+    pub fn done_on(mut self, event_type: impl Into<String>) -> Self {
+        self.wire.done_on = event_type.into();
+        self
+    }
+
+    /// The type of the [event](Events) that fails this signal.
+    pub fn fail_on(mut self, event_type: impl Into<String>) -> Self {
+        self.wire.fail_on = event_type.into();
+        self
+    }
+
     /// The queue whose worker undoes the step. Without it there is nothing to undo. Only for steps with a queue, before the
     /// pivot.
     pub fn undo(mut self, queue: impl Into<String>) -> Self {
@@ -178,7 +270,8 @@ impl Step {
         self
     }
 
-    /// Counts a failure of this step as done. Only for steps with a queue or a signal, and not for the pivot.
+    /// Lets the saga go on if this step fails. If its outcome is unknown and it has an undo, it is undone at once. Only for steps
+    /// with a queue or a signal, and not for the pivot.
     pub fn optional(mut self) -> Self {
         self.wire.optional = true;
         self
@@ -191,11 +284,58 @@ impl Step {
         self
     }
 
+    /// How the step's message is retried. Replaces [`Step::max_attempts`] and [`Step::backoff`].
+    pub fn retry(mut self, retry: crate::MessageRetry) -> Self {
+        let [backoff_base, backoff_cap] =
+            [retry.backoff_base, retry.backoff_cap].map(|time| time.map(wire::to_duration));
+        self.wire.retry = Some(v1::RetryPolicy { max_attempts: retry.max_attempts, backoff_base, backoff_cap });
+        self
+    }
+
     /// The backoff of the step's message, as [`NewMessage::backoff`](crate::NewMessage::backoff). Default: the queue's.
     pub fn backoff(mut self, base: Duration, cap: Duration) -> Self {
         let retry = self.wire.retry.get_or_insert_default();
         retry.backoff_base = Some(wire::to_duration(base));
         retry.backoff_cap = Some(wire::to_duration(cap));
+        self
+    }
+}
+
+/// A queue whose messages drive the sagas of a definition. Its only worker is the cluster.
+///
+/// A message's group is the saga's id. Its type says what it does: [start](Events::start) the saga, [cancel](Events::cancel) it,
+/// or end a signal ([`Step::done_on`], [`Step::fail_on`]). A message that cannot be applied becomes a dead letter.
+///
+/// ```
+/// # use std::time::Duration;
+/// use ticketrail_client::saga::{Definition, Events, Step};
+///
+/// let order = Definition::new("order")
+///     .deadline(Duration::from_secs(900))
+///     .events(Events::new("order.events").start("OrderPlaced").cancel("OrderCancelled"))
+///     .step(Step::signal("approve").done_on("Approved").fail_on("Declined"));
+/// ```
+#[derive(Debug, Clone, PartialEq)]
+#[non_exhaustive]
+pub struct Events {
+    wire: v1::SagaEvents,
+}
+
+impl Events {
+    /// The events in this queue. It feeds only one definition, and naming it needs the permission `receive` on it.
+    pub fn new(queue: impl Into<String>) -> Self {
+        Self { wire: v1::SagaEvents { queue: queue.into(), ..Default::default() } }
+    }
+
+    /// The type of the event that starts a saga. The event's body is the input.
+    pub fn start(mut self, event_type: impl Into<String>) -> Self {
+        self.wire.start = event_type.into();
+        self
+    }
+
+    /// The type of the event that cancels a saga.
+    pub fn cancel(mut self, event_type: impl Into<String>) -> Self {
+        self.wire.cancel = event_type.into();
         self
     }
 }
@@ -293,6 +433,7 @@ mod tests {
                 after: seconds(4),
             }),
             retention: seconds(5),
+            events: None,
         };
         assert_eq!(built.clone().into_proto(), expected);
         assert_eq!(Definition::from(expected), built);

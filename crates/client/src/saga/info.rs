@@ -5,10 +5,8 @@ use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use ticketrail_proto::v1;
-use ticketrail_proto::v1::saga_service_client::SagaServiceClient;
 
 use super::{Saga, SagaKey};
-use crate::call::service;
 use crate::queue::Calling;
 use crate::{Client, Error, FailureRecord, LeaseRecord, wire};
 
@@ -29,7 +27,7 @@ impl Saga {
     /// # Errors
     /// [`Reason::SagaNotFound`](crate::Reason::SagaNotFound); otherwise as for every read.
     pub fn get(&self, id: impl Into<String>) -> GetCall {
-        let request = v1::GetSagaRequest { saga: Some(self.key(id)), shadow: self.shadow, with_payloads: false };
+        let request = v1::GetSagaRequest { saga: Some(self.key(id)), shadow: self.shadow, ..Default::default() };
         GetCall { client: self.client.clone(), request }
     }
 }
@@ -38,8 +36,8 @@ impl Saga {
 #[derive(Debug, Clone)]
 #[must_use = "nothing is asked until it is awaited"]
 pub struct GetCall {
-    client: Client,
-    request: v1::GetSagaRequest,
+    pub(super) client: Client,
+    pub(super) request: v1::GetSagaRequest,
 }
 
 impl GetCall {
@@ -50,8 +48,7 @@ impl GetCall {
     }
 
     pub(super) async fn call(&self) -> Result<SagaInfo, Error> {
-        let send = async |channel, request| service!(SagaServiceClient, channel).get_saga(request).await;
-        match self.client.reading().read(|| self.request.clone(), send).await?.saga {
+        match self.response().await?.saga {
             Some(saga) => Ok(SagaInfo::from_wire(saga)),
             None => Err(Error::Protocol { expected: "a saga", found: "none".to_owned() }),
         }
@@ -206,7 +203,7 @@ pub enum StepState {
     Live,
     /// It is done.
     Done,
-    /// It failed, and certainly had no effect.
+    /// It failed or was [cancelled](super::StepDetails::cancelled), and certainly had no effect.
     Failed,
     /// It ended without an answer: it may have had an effect.
     Unknown,
@@ -218,7 +215,7 @@ pub enum StepState {
     Stuck,
     /// It was stuck, and a person has given it up: a step after the pivot, or an undo.
     GivenUp,
-    /// A state that this version does not know.
+    /// It was [skipped](super::StepDetails::skipped), or has a state that this version does not know.
     Other,
 }
 
@@ -242,6 +239,8 @@ impl StepState {
     fn from_wire(state: v1::SagaStepState) -> Self {
         match state {
             v1::SagaStepState::Unspecified => StepState::Other,
+            v1::SagaStepState::Skipped => StepState::Other,
+            v1::SagaStepState::Cancelled => StepState::Failed,
             v1::SagaStepState::Pending => StepState::Pending,
             v1::SagaStepState::Live => StepState::Live,
             v1::SagaStepState::Done => StepState::Done,
@@ -287,7 +286,7 @@ pub struct StepStatus {
 }
 
 impl StepStatus {
-    fn from_wire(step: v1::SagaStepStatus) -> Self {
+    pub(super) fn from_wire(step: v1::SagaStepStatus) -> Self {
         let state = StepState::from_wire(step.state());
         Self {
             name: step.name,
@@ -312,9 +311,9 @@ impl StepStatus {
 pub struct SagaEvent {
     /// When.
     pub at: SystemTime,
-    /// What happened: `started`, `step_started`, `step_done`, `step_failed`, `step_unknown`, `step_early`, `undo_started`,
-    /// `undone`, `stuck`, `retried`, `given_up`, `cancelled`, `deadline`, `overdue`, `not_published`, `completed`,
-    /// `compensated`. More may come.
+    /// What happened: `started`, `step_started`, `step_done`, `step_failed`, `step_unknown`, `step_early`, `step_skipped`,
+    /// `undo_started`, `undone`, `stuck`, `retried`, `given_up`, `cancelled`, `deadline`, `overdue`, `not_published`,
+    /// `completed`, `compensated`. More may come.
     pub event_type: String,
     /// The step; empty: it is about the whole saga.
     pub step: String,

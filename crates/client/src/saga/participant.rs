@@ -9,7 +9,7 @@ use serde::de::DeserializeOwned;
 
 use super::call::{Ask, Call, Handling};
 use super::{Inbox, contract};
-use crate::{Client, Error, Output, Task, TaskError, Worked, Worker, retry};
+use crate::{Client, Error, Output, Task, TaskContext, TaskError, Worked, Worker, retry};
 
 /// How long a call may take by default.
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -35,7 +35,8 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 /// there is nothing to undo here.
 ///
 /// **A permanent failure** of a step says that this attempt had no effect, and no later one can have one. So after an effect, or
-/// in doubt, return [`TaskError::retry`]: once the attempts are used up, the step is undone.
+/// in doubt, return [`TaskError::retry`]: once the attempts are used up, the step is undone. If the other side vouches for the
+/// earlier attempts too, return [`Call::no_effect`].
 ///
 /// ```no_run
 /// use ticketrail_client::saga::{Call, FileInbox, Participant};
@@ -247,13 +248,13 @@ impl<I: Inbox> Participant<I> {
             return Err(Error::Config { expected: "a queue of an undo in `ask`", got: queue.clone() });
         }
         let receiving = more.iter().fold(client.queue(first).worker(), |worker, queue| worker.also(queue));
-        let handler = move |task: Task| {
-            let found = find(&client, &handlers, task);
+        let handler = move |task: Task, context: TaskContext| {
+            let found = find(&client, &handlers, task, context);
             let shared = shared.clone();
             let handling = found.map(|(call, handler)| handler(call, shared));
             async move { handling?.await }
         };
-        worker(receiving).run(handler, shutdown).await
+        worker(receiving).run_with_context(handler, shutdown, std::future::pending()).await
     }
 }
 
@@ -262,13 +263,14 @@ fn find<'a, I>(
     client: &Client,
     handlers: &'a BTreeMap<Place, Handler<I>>,
     task: Task,
+    context: TaskContext,
 ) -> Result<(Call, &'a Handler<I>), TaskError> {
     let queue = task.message.queue.clone();
     let Some(work) = task.saga.clone() else {
         let text = format!("expected a message of a saga on {queue}, but it belongs to none; send it to another queue");
         return Err(TaskError::permanent("NO_SAGA", text));
     };
-    let call = Call::new(client, &work, task);
+    let call = Call::new(client, &work, task, context);
     let place = (queue, work.undo);
     match handlers.get(&place) {
         Some(handler) => Ok((call, handler)),

@@ -5,11 +5,12 @@ use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use serde::Serialize;
-use ticketrail_proto::v1;
 use ticketrail_proto::v1::saga_service_client::SagaServiceClient;
+use ticketrail_proto::{metadata, v1};
 
 use super::{Phase, Saga};
 use crate::call::{Attempt, service};
+use crate::format::ORDERS_FORMAT;
 use crate::queue::Calling;
 use crate::{Client, Error, Position, wire};
 
@@ -34,8 +35,9 @@ impl Saga {
     /// # Errors
     /// [`Reason::SagaDefinitionNotFound`](crate::Reason::SagaDefinitionNotFound) if the definition is not stored;
     /// [`Reason::SagaExists`](crate::Reason::SagaExists) if the id has another input;
-    /// [`Reason::QueueFull`](crate::Reason::QueueFull) if the queue of a step is full and the policy does not wait; otherwise as for
-    /// every change.
+    /// [`Reason::QueueFull`](crate::Reason::QueueFull) if the queue of a step is full and the policy does not wait;
+    /// [`Reason::Invalid`](crate::Reason::Invalid) if a condition or a list of the definition cannot be read from this input;
+    /// otherwise as for every change.
     pub fn start<T: Serialize + ?Sized>(&self, id: impl Into<String>, input: &T) -> StartCall {
         let input = wire::json("a value that can be written as JSON", input);
         let call = self.start_bytes(id, Bytes::new());
@@ -69,7 +71,7 @@ impl Saga {
 #[must_use = "nothing is started until it is awaited"]
 pub struct StartCall {
     client: Client,
-    pub(super) request: Result<v1::StartSagaRequest, Error>,
+    request: Result<v1::StartSagaRequest, Error>,
 }
 
 impl StartCall {
@@ -95,6 +97,34 @@ impl StartCall {
     pub fn deadline_at(self, at: SystemTime) -> Self {
         self.set(|request| request.deadline = Some(at.into()))
     }
+
+    /// Sets a header on every message of the saga; at most 16 KiB of names and values together. With the feature `opentelemetry`,
+    /// the current span is added as `traceparent`, so the saga's steps are part of its trace.
+    pub fn header(self, name: impl Into<String>, value: impl Into<String>) -> Self {
+        self.set(|request| drop(request.headers.insert(name.into(), value.into())))
+    }
+
+    /// The priority of the saga's messages, 0 to 9; 9 is the highest. Default 4. An undo has at least 4.
+    pub fn priority(self, priority: u8) -> Self {
+        self.set(|request| request.priority = Some(priority.into()))
+    }
+
+    pub(super) fn into_wire(self) -> Result<v1::StartSagaRequest, Error> {
+        let request = self.request;
+        #[cfg(feature = "opentelemetry")]
+        let request =
+            request.map(|wire| v1::StartSagaRequest { headers: crate::trace::with_span(wire.headers), ..wire });
+        request
+    }
+}
+
+/// Refuses a start of which an older node would drop a part. The trace context may be dropped: no order must fail for its trace.
+pub(crate) async fn check_format(client: &Client, start: &v1::StartSagaRequest) -> Result<(), Error> {
+    let has_headers = start.headers.keys().any(|name| !metadata::TRACE_CONTEXT.contains(&name.as_str()));
+    if has_headers || start.priority.is_some() {
+        client.require_format(ORDERS_FORMAT, "a start with headers or a priority").await?;
+    }
+    Ok(())
 }
 
 impl IntoFuture for StartCall {
@@ -102,11 +132,13 @@ impl IntoFuture for StartCall {
     type IntoFuture = Calling<Started>;
 
     fn into_future(self) -> Self::IntoFuture {
+        let (client, request) = (self.client.clone(), self.into_wire());
         Box::pin(async move {
-            let request = self.request?;
+            let request = request?;
+            check_format(&client, &request).await?;
             let make = |attempt: Attempt| v1::StartSagaRequest {
                 request_id: Some(attempt.id),
-                fences: self.client.fences(),
+                fences: client.fences(),
                 ..request.clone()
             };
             let send = async |channel, request| service!(SagaServiceClient, channel).start_saga(request).await;
@@ -114,7 +146,7 @@ impl IntoFuture for StartCall {
                 let position = Position::from_wire(response.position.take());
                 Ok(Ok(Started::from_wire(response, position)))
             };
-            self.client.changing().change(Duration::ZERO, make, send, read).await
+            client.changing().change(Duration::ZERO, make, send, read).await
         })
     }
 }

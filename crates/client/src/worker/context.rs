@@ -4,6 +4,8 @@ use std::time::{Duration, Instant};
 
 use tokio::sync::watch;
 
+use super::TaskError;
+
 /// The longest hold that a handler can ask for. The server takes no more.
 const DELAY_MAX: Duration = Duration::from_secs(366 * 24 * 3_600);
 
@@ -16,6 +18,9 @@ struct State {
     must_stop: bool,
     lease_ends: Instant,
     delay: Duration,
+    /// The failure that vouches for all attempts.
+    no_effect: Option<TaskError>,
+    replayed: bool,
 }
 
 impl TaskContext {
@@ -39,8 +44,36 @@ impl TaskContext {
         self.0.send_modify(|state| state.delay = delay.min(DELAY_MAX));
     }
 
+    /// A permanent failure that vouches for all attempts of a saga's step: see
+    /// [`Delivery::no_effect`](crate::Delivery::no_effect). Return it from the handler unchanged.
+    pub fn no_effect(&self, code: impl Into<String>, text: impl ToString) -> TaskError {
+        let error = TaskError::permanent(code, text);
+        self.0.send_modify(|state| state.no_effect = Some(error.clone()));
+        error
+    }
+
+    /// Whether the task is a replayed event: see [`Delivery::replayed`](crate::Delivery::replayed).
+    pub fn is_replayed(&self) -> bool {
+        self.0.borrow().replayed
+    }
+
+    /// Whether this is the failure that [`TaskContext::no_effect`] has made.
+    pub(super) fn vouches_for(&self, error: &TaskError) -> bool {
+        self.0.borrow().no_effect.as_ref() == Some(error)
+    }
+
     pub(super) fn new(lease_ends: Instant) -> Self {
-        Self(watch::Sender::new(State { must_stop: false, lease_ends, delay: Duration::ZERO }))
+        Self(watch::Sender::new(State {
+            must_stop: false,
+            lease_ends,
+            delay: Duration::ZERO,
+            no_effect: None,
+            replayed: false,
+        }))
+    }
+
+    pub(super) fn set_replayed(&self, replayed: bool) {
+        self.0.send_modify(|state| state.replayed = replayed);
     }
 
     pub(super) fn request_stop(&self) {

@@ -129,6 +129,7 @@ impl Job {
             saga: delivery.saga.clone(),
         };
         let context = TaskContext::new(delivery.lease_ends());
+        context.set_replayed(delivery.replayed);
         let handle = |task| handle(task, context.clone());
         #[cfg(feature = "opentelemetry")]
         let handle = move |task| crate::trace::process(task, handle);
@@ -138,10 +139,14 @@ impl Job {
             Err(Interruption::Cut) => return settled(Ended::Released, delivery.release().await),
             Err(Interruption::Lost) => return Ended::Lost,
         };
+        let no_effect = handled.as_ref().is_err_and(|error| context.vouches_for(error));
         match handled {
             Ok(output) => ack(delivery, lease, output).await,
             Err(TaskError::Retry { code, text, delay }) => {
                 settled(Ended::Retried, delivery.retry(cut(code, CODE), cut(text, TEXT), delay).await)
+            }
+            Err(TaskError::Permanent { code, text }) if no_effect => {
+                settled(Ended::Rejected, delivery.no_effect(cut(code, CODE), cut(text, TEXT)).await)
             }
             Err(TaskError::Permanent { code, text }) => {
                 settled(Ended::Rejected, delivery.reject(cut(code, CODE), cut(text, TEXT)).await)

@@ -1,0 +1,94 @@
+//! The SDK sends nothing of which an older node would drop a part.
+
+use std::time::Duration;
+
+use ticketrail_client::Reason;
+use ticketrail_client::saga::{Definition, Events, Step};
+use ticketrail_proto::v1;
+use ticketrail_proto::v1::cluster_service_server::ClusterService;
+use tonic::{Request, Response, Status};
+
+use super::{Answer, Server, shop};
+
+/// Of the cluster service, only the format.
+macro_rules! cluster {
+    ($($method:ident($request:ident) -> $response:ident;)*) => {
+        #[tonic::async_trait]
+        impl ClusterService for Server {
+            async fn get_cluster(&self, _: Request<v1::GetClusterRequest>) -> Answer<v1::GetClusterResponse> {
+                let entry_format = self.desk(|desk| if desk.formats.is_empty() { 0 } else { desk.formats.remove(0) });
+                Ok(Response::new(v1::GetClusterResponse { entry_format, ..Default::default() }))
+            }
+
+            $(async fn $method(&self, _: Request<v1::$request>) -> Answer<v1::$response> {
+                Err(Status::unimplemented("not in these tests"))
+            })*
+
+            type BackupStream = tokio_stream::Empty<Result<v1::BackupResponse, Status>>;
+
+            async fn backup(&self, _: Request<v1::BackupRequest>) -> Answer<Self::BackupStream> {
+                Err(Status::unimplemented("not in these tests"))
+            }
+        }
+    };
+}
+
+cluster! {
+    add_member(AddMemberRequest) -> AddMemberResponse;
+    promote_member(PromoteMemberRequest) -> PromoteMemberResponse;
+    remove_member(RemoveMemberRequest) -> RemoveMemberResponse;
+    transfer_leader(TransferLeaderRequest) -> TransferLeaderResponse;
+    add_raft_group(AddRaftGroupRequest) -> AddRaftGroupResponse;
+    finalize_upgrade(FinalizeUpgradeRequest) -> FinalizeUpgradeResponse;
+}
+
+fn order(step: Step) -> Definition {
+    Definition::new("order").deadline(Duration::from_secs(60)).step(step)
+}
+
+#[tokio::test]
+async fn an_older_cluster_gets_no_definition_with_a_newer_field() {
+    let (client, server) = shop().await;
+    let (admin, pay) = (client.admin(), || Step::queue("pay", "payment"));
+    let rows = [
+        ("when", order(pay().when("input.total > 0"))),
+        ("each", order(Step::each("lines", "input.lines").step(pay()))),
+        ("wait_until", order(Step::pause_until("rest", "input.at"))),
+        ("done_on", order(Step::signal("approve").done_on("Approved"))),
+        ("fail_on", order(Step::signal("approve").fail_on("Declined"))),
+        ("events", order(pay()).events(Events::new("order.events").start("Placed"))),
+    ];
+    for (field, definition) in rows {
+        server.desk(|desk| desk.formats = vec![9, 9]);
+        let refused = admin.put_saga_definition(definition.clone()).await.expect_err(field);
+        assert_eq!(refused.reason(), Some(&Reason::Upgrading));
+        assert!(refused.to_string().contains(&format!("`{field}` needs, but the cluster uses 9")), "{refused}");
+        let refused = admin.validate().put_saga_definition(definition).await.expect_err(field);
+        assert!(refused.to_string().contains("too old to report a format"), "{refused}");
+    }
+    assert_eq!(server.desk(|desk| desk.put.take()), None);
+    admin.put_saga_definition(order(pay())).await.expect("a definition without them is stored");
+}
+
+#[tokio::test]
+async fn an_older_cluster_gets_no_start_with_headers_or_a_priority_but_one_with_a_trace() {
+    let (client, server) = shop().await;
+    let start = || client.saga("order").start_bytes("o-1", "espresso");
+    for start in [start().priority(9), start().header("tenant", "north")] {
+        let in_commit = client.commit().saga(start.clone()).send().await.expect_err("refused");
+        let alone = start.await.expect_err("refused");
+        assert_eq!([alone.reason(), in_commit.reason()], [Some(&Reason::Upgrading); 2]);
+    }
+    assert_eq!(server.desk(|desk| (desk.started.take(), desk.commit.take())), (None, None));
+    start().header("traceparent", "00-1").await.expect("started");
+}
+
+#[tokio::test]
+async fn a_node_that_is_behind_is_asked_again_and_the_answer_is_remembered() {
+    let (client, server) = shop().await;
+    server.desk(|desk| desk.formats = vec![9, 10]);
+    for priority in [8, 9] {
+        client.saga("order").start_bytes("o-1", "espresso").priority(priority).await.expect("started");
+        assert_eq!(server.desk(|desk| desk.started.take()).and_then(|start| start.priority), Some(priority.into()));
+    }
+}
