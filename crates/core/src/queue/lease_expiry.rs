@@ -67,7 +67,7 @@ pub(crate) fn run(txn: &mut Txn<'_>, command: &Expire) -> Result<Answered, Error
         let leased = LeasedMessage { place: lease.place(queue, sequence)?, lease };
         let breakers = breaker_signals::lease_ended(txn, &leased, LeaseEnd::Expired)?;
         if settle::is_unwanted(txn, &leased)? {
-            settle::end_unwanted(txn, &leased, &FailedAttempt::lease_expired())?;
+            settle::end_unwanted(txn, &leased, &FailedAttempt::lease_expired(), false)?;
         } else if breakers.is_open {
             let record = &mut txn.queue_mut(queue)?.record;
             record.lease_expired = record.lease_expired.saturating_add(1);

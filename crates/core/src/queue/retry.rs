@@ -119,6 +119,18 @@ impl FailedAttempt {
     pub(crate) fn lease_expired() -> Self {
         Self::reported(FailureClass::LeaseExpired, None)
     }
+
+    /// What is kept of it.
+    pub(crate) fn record(&self, txn: &Txn<'_>, leased: &LeasedMessage) -> FailureRecord {
+        FailureRecord {
+            worker: leased.lease.worker.clone(),
+            started_at_ms: leased.lease.granted_at_ms,
+            failed_at_ms: txn.header.cluster_ms,
+            class: self.class.into(),
+            code: self.failure.code.clone(),
+            text: self.failure.text.clone(),
+        }
+    }
 }
 
 /// Counts a failure within its window and adds it to the history. Returns the message's new state, which is not stored
@@ -153,15 +165,7 @@ pub(crate) fn note(
     state: &mut StateRecord,
     failed: &FailedAttempt,
 ) -> Result<(), Fault> {
-    let LeasedMessage { place, lease } = leased;
-    let record = FailureRecord {
-        worker: lease.worker.clone(),
-        started_at_ms: lease.granted_at_ms,
-        failed_at_ms: txn.header.cluster_ms,
-        class: failed.class.into(),
-        code: failed.failure.code.clone(),
-        text: failed.failure.text.clone(),
-    };
+    let (place, record) = (leased.place, failed.record(txn, leased));
     txn.put(keys::failure(place.queue, place.sequence, state.history), &record);
     if let Some(oldest) = state.history.checked_sub(limits::HISTORY) {
         txn.overlay.delete(keys::failure(place.queue, place.sequence, oldest));
