@@ -65,6 +65,7 @@ bugs! {
     ConditionErrorSkips "condition-error-skips" "an error in a condition skips the step",
     ItemNotUndone "item-not-undone" "the last item of a list is not undone",
     DoubtNotUndone "doubt-not-undone" "an optional step that ended without an answer is not undone while the saga runs",
+    ConditionByReplica "condition-by-replica" "a replica remembers what a step's condition came to, and answers the same for the next saga",
     // In `core`, in bounds, dead letters and singletons: see `OF_SCRIPTS`.
     OneOverBound "one-over-bound" "a full queue takes one more message, or one more byte",
     RedriveTwice "redrive-twice" "a redrive also takes messages that came after its start",
@@ -108,6 +109,7 @@ impl Bug {
         Bug::ConditionErrorSkips,
         Bug::ItemNotUndone,
         Bug::DoubtNotUndone,
+        Bug::ConditionByReplica,
     ];
 
     /// The bugs of bounds, dead letters and singletons. A golden script catches each: see `tests/golden.rs`.
@@ -137,6 +139,26 @@ pub fn is_planted(bug: Bug) -> bool {
 #[inline(always)]
 pub const fn is_planted(_: Bug) -> bool {
     false
+}
+
+/// What the condition of a step comes to: `decided`, but with [`Bug::ConditionByReplica`] what it first came to on this thread.
+#[cfg(feature = "planted")]
+pub(crate) fn remembered(step: u32, decided: bool) -> bool {
+    use std::cell::RefCell;
+    use std::collections::BTreeMap;
+
+    thread_local!(static DECIDED: RefCell<BTreeMap<u32, bool>> = const { RefCell::new(BTreeMap::new()) });
+    if !is_planted(Bug::ConditionByReplica) {
+        return decided;
+    }
+    DECIDED.with_borrow_mut(|known| *known.entry(step).or_insert(decided))
+}
+
+/// What the condition of a step comes to: always `decided`, without the feature `planted`.
+#[cfg(not(feature = "planted"))]
+#[inline(always)]
+pub(crate) const fn remembered(_step: u32, decided: bool) -> bool {
+    decided
 }
 
 #[cfg(feature = "planted")]

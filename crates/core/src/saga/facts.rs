@@ -15,7 +15,7 @@ use crate::saga::instance::Instance;
 use crate::saga::items::List;
 use crate::saga::message;
 use crate::state::Txn;
-use crate::{keys, limits};
+use crate::{keys, limits, planted};
 
 /// A text as JSON; `None`: it is empty.
 pub(crate) type Scanned = Result<Option<Rc<Document>>, Undecided>;
@@ -59,7 +59,9 @@ impl Instance {
             return Ok(Ok(true));
         }
         let expressions = self.expressions.clone();
-        self.read(txn, at, |facts| expressions.when(at.step).map_or(Ok(true), |when| when.decide(facts)))
+        let decided =
+            self.read(txn, at, |facts| expressions.when(at.step).map_or(Ok(true), |when| when.decide(facts)))?;
+        Ok(decided.map(|is_wanted| planted::remembered(at.step, is_wanted)))
     }
 
     /// The list of an `each`.

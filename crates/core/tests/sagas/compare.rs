@@ -5,7 +5,7 @@ use std::fmt::Debug;
 
 use ticketrail_core::command::{SagaName, StepResult};
 use ticketrail_core::query::{
-    LeaseInfo, MessageState, SagaFilter, SagaInfo, SagaMessage, SagaOutput, SagaPhase, SagaStepState,
+    LeaseInfo, MessageState, SagaFilter, SagaInfo, SagaMessage, SagaOutput, SagaPhase, SagaStepState, StallReason,
 };
 use ticketrail_core::{Answer, Effect, Place, Query, Space};
 
@@ -46,7 +46,17 @@ pub(crate) fn all(world: &mut World) -> Result<(), String> {
     }
     messages(world)?;
     lists(world)?;
+    none_is_stalled(world)?;
     world.check_next_due()
+}
+
+/// "An unfinished saga without a live message, signal, timer or stuck step is a defect of ours." A timer may be late.
+fn none_is_stalled(world: &World) -> Result<(), String> {
+    let Answer::StalledSagas(found) = world.ask(&Query::StalledSagas { from: Default::default(), limit: 100 })? else {
+        return Err("expected stalled sagas".into());
+    };
+    let stalled = found.stalled.iter().find(|saga| matches!(saga.reason, StallReason::Idle | StallReason::Message));
+    equal("a stalled saga", &None, &stalled)
 }
 
 /// A worker that waits must hear of a new message.

@@ -4,6 +4,7 @@ mod conditions;
 mod doubt;
 mod formats;
 mod items;
+mod judged;
 mod messages;
 mod refused;
 

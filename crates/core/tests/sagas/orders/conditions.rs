@@ -131,6 +131,27 @@ fn a_step_waits_until_a_time_in_the_input() -> Done {
     Ok(())
 }
 
+#[test]
+fn a_preview_says_which_steps_an_input_would_run() {
+    use ticketrail_core::query::SagaStepRuns::{Depends, No, Yes};
+    let preview = |input: &'static str| definition(order()).preview(input.into(), Timestamp(0));
+    let steps = preview(r#"{"total": 0, "lines": [{}, {"gift": true}, {"gift": false}]}"#).unwrap();
+    let steps: Vec<_> = steps.iter().map(|step| (step.name.as_str(), step.runs, step.items)).collect();
+    let expected = [
+        ("lines", Yes, Some(3)),
+        ("reserve", Yes, Some(3)),
+        ("wrap", Yes, Some(1)),
+        ("fraud", Yes, None),
+        ("approve", Depends, None),
+        ("pay", No, None),
+        ("courier", Yes, None),
+        ("partner", Depends, None),
+        ("confirm", Yes, None),
+    ];
+    assert_eq!(steps, expected);
+    assert!(matches!(preview(r#"{"lines": []}"#), Err(Rejection::Invalid(invalid)) if invalid.field == "input"));
+}
+
 /// One replica has applied the whole log, and the other begins with a snapshot, on a thread that has seen nothing. The model
 /// has no part in this: only their states are compared.
 #[test]

@@ -85,6 +85,18 @@ fn the_cancel_of_four_long_lists_fits_into_half_an_entry() -> Done {
     end(&world)
 }
 
+/// No item waits for anything, so one transition goes through all of them.
+#[test]
+fn four_long_lists_whose_items_are_all_skipped_fit_into_half_an_entry() -> Done {
+    let list =
+        |name: &str| each(name, "input.lines", vec![when("item != 7", step(&format!("{name}-work"), "work", ""))]);
+    let world = started(["a", "b", "c", "d"].into_iter().flat_map(list).collect(), &lines(1_000))?;
+    assert!(world.written <= limits::ENTRY_BYTES / 2, "the start writes {} bytes", world.written);
+    assert!(world.keys_written <= limits::ENTRY_KEYS / 2, "the start writes {} keys", world.keys_written);
+    shows(&world, Completed, "", &[("d", SagaStepState::Done), ("d-work[999]", Skipped)]);
+    Ok(())
+}
+
 #[test]
 fn an_item_is_rejected_the_next_acks_late_and_the_leader_dies() -> Done {
     let mut world = started(reserve_lines(), &lines(100))?;
