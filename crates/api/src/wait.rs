@@ -50,3 +50,21 @@ impl Wait {
         Ok(())
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_wait_ends_before_the_clients_deadline() {
+        let mut request = Request::new(());
+        let length = |request: &Request<()>, seconds| {
+            Wait::of(request, Some(&prost_types::Duration { seconds, nanos: 0 }))
+                .unwrap()
+                .map(|wait| wait.length.as_millis())
+        };
+        assert_eq!([0, 60].map(|seconds| length(&request, seconds)), [None, Some(60_000)]);
+        request.set_timeout(Duration::from_millis(2_050));
+        assert_eq!([1, 60].map(|seconds| length(&request, seconds)), [Some(1_000), Some(1_900)]);
+    }
+}

@@ -79,13 +79,10 @@ async fn a_wait_for_a_saga_ends_with_its_status_or_its_end() {
     let missing = wait(&client, "o-9", LONG, None).await.unwrap_err();
     assert_eq!(code_and_reason(&missing), (Code::NotFound, "SAGA_NOT_FOUND".into()));
     let too_long = wait(&client, "idle", LONG * 2, None).await.unwrap_err();
-    assert_eq!(why(&too_long).2, [("field".to_owned(), "wait".to_owned())]);
-    // The client's deadline cuts the wait short, and the saga still comes.
-    let mut request =
-        tonic::Request::new(v1::GetSagaRequest { saga: key("idle"), wait: LONG.try_into().ok(), ..Default::default() });
-    request.set_timeout(Duration::from_secs(3));
-    let idle = client.clone().get_saga(request).await.unwrap().into_inner().saga.unwrap();
-    assert_eq!(idle.phase(), v1::SagaPhase::Running);
+    assert_eq!(
+        why(&too_long).2,
+        [("field", "wait"), ("limit", "60000")].map(|(key, value)| (key.into(), value.into()))
+    );
     server.stop().await;
 }
 
