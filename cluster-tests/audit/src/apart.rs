@@ -39,7 +39,7 @@ impl Apart {
                 self.note(put);
                 Ok(true)
             }
-            Command::DeleteSaga(_) | Command::ReviewSagas(_) => Ok(true),
+            Command::DeleteSaga(_) | Command::ReviewSagas(_) | Command::TakeEvents(_) => Ok(true),
             Command::Commit(commit) => self.have_commit(view, commit),
             Command::Receive(receive) => {
                 let theirs = receive.queues.iter().filter(|queue| self.has(Some(queue))).count();
@@ -73,6 +73,9 @@ impl Apart {
             | Command::DeleteTopic(_)
             | Command::Subscribe(_)
             | Command::Unsubscribe(_)
+            | Command::StartReplay(_)
+            | Command::CancelReplay(_)
+            | Command::AdvanceTopics(_)
             | Command::PutSchedule(_)
             | Command::DeleteSchedule(_)
             | Command::PauseSchedule(_)

@@ -15,10 +15,17 @@ use ticketrail_history::format::{
 /// Converts a command.
 pub fn command(command: &Command) -> anyhow::Result<format::Command> {
     Ok(match command {
-        Command::PutSaga(_) | Command::DeleteSaga(_) | Command::ReviewSagas(_) => format::Command::Apart,
+        Command::PutSaga(_) | Command::DeleteSaga(_) | Command::ReviewSagas(_) | Command::TakeEvents(_) => {
+            format::Command::Apart
+        }
         Command::Commit(commit) if !commit.saga.is_empty() => format::Command::Apart,
         // Where its copies are, only the state tells.
         Command::Commit(commit) if !commit.publish.is_empty() => format::Command::Publish { e: Vec::new() },
+        Command::StartReplay(_) | Command::CancelReplay(_) | Command::AdvanceTopics(_) => {
+            anyhow::bail!(
+                "expected no topic with a retention: the model of histories does not know the copies of cursors"
+            )
+        }
         Command::CreateTopic(_) | Command::DeleteTopic(_) | Command::Subscribe(_) | Command::Unsubscribe(_) => {
             format::Command::Topic
         }
@@ -180,7 +187,7 @@ fn settle(settle: &command::Settle) -> anyhow::Result<Settle> {
         Some(Verdict::Unavailable(_)) => bail!("{NO_DEPENDENCIES}"),
         Some(Verdict::Ack(_)) => format::Verdict::Ack,
         Some(Verdict::Retry(retry)) => format::Verdict::Retry { d: retry.delay_ms },
-        Some(Verdict::Reject(_)) => format::Verdict::Reject,
+        Some(Verdict::Reject(_) | Verdict::NoEffect(_)) => format::Verdict::Reject,
         // A settlement without a verdict is refused, so this value does not matter.
         Some(Verdict::Release(_)) | None => format::Verdict::Release,
         Some(Verdict::Extend(extend)) => format::Verdict::Extend { lease: extend.lease_ms },
@@ -232,9 +239,11 @@ pub fn answered(answered: &Answered) -> anyhow::Result<Applied> {
         Answered::Committed(Committed { published, .. }) if !published.is_empty() => {
             Applied::Published { e: Vec::new() }
         }
-        Answered::TopicCreated(_) | Answered::TopicDeleted(_) | Answered::Subscribed(_) | Answered::Unsubscribed(_) => {
-            Applied::Topic
-        }
+        Answered::TopicCreated(_)
+        | Answered::TopicDeleted(_)
+        | Answered::Subscribed(_)
+        | Answered::Unsubscribed(_)
+        | Answered::ReplayChanged(_) => Applied::Topic,
         // The caller has already left out the requests of sagas.
         Answered::Committed(Committed { enqueued, settled, cancelled, rescheduled, published: _, sagas: _ }) => {
             Applied::Committed {
@@ -270,7 +279,7 @@ pub fn answered(answered: &Answered) -> anyhow::Result<Applied> {
         Answered::QueueChanged(changed) => Applied::Changed { q: changed.queue },
         Answered::QueueDeleted(removed) | Answered::QueuePurged(removed) => Applied::Removed { n: removed.count },
         Answered::NamespaceChanged(_) => Applied::Namespace,
-        Answered::SagaStored(_) | Answered::SagaDeleted(_) | Answered::SagasReviewed(_) => {
+        Answered::SagaStored(_) | Answered::SagaDeleted(_) | Answered::SagasReviewed(_) | Answered::EventsTaken(_) => {
             Applied::Apart { kept: true, q: 0 }
         }
         Answered::SchedulePut(_)

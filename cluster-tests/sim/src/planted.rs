@@ -59,7 +59,7 @@ fn plant(bug: Bug) -> Result<(), String> {
 
 /// The bugs that are hunted here. Those of sagas, dead letters, singletons and dependencies are left to the tests of `core`.
 fn bugs() -> Vec<Bug> {
-    let elsewhere = [Bug::OF_SAGAS, Bug::OF_SCRIPTS, Bug::OF_DEPENDENCIES].concat();
+    let elsewhere = [Bug::OF_SAGAS, Bug::OF_EVENTS, Bug::OF_SCRIPTS, Bug::OF_DEPENDENCIES, Bug::OF_RETENTION].concat();
     Bug::ALL.iter().copied().filter(|bug| !elsewhere.contains(bug)).collect()
 }
 

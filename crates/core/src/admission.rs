@@ -166,7 +166,13 @@ impl Cost {
                 (fire.firings.len().saturating_mul(limits::EVENT_MESSAGES).min(limits::ENTRY_KEYS / 2), bytes)
             }
             // These stop at half an entry.
-            Some(Command::Tick(_) | Command::AdvanceTopics(_) | Command::FireTimers(_) | Command::ReviewSagas(_) | Command::TakeEvents(_)) => {
+            Some(
+                Command::Tick(_)
+                | Command::AdvanceTopics(_)
+                | Command::FireTimers(_)
+                | Command::ReviewSagas(_)
+                | Command::TakeEvents(_),
+            ) => {
                 let (keys, written) = (limits::ENTRY_KEYS / 2, limits::ENTRY_BYTES / 2);
                 (keys, written.saturating_sub(keys.saturating_mul(RECORD_BYTES)))
             }

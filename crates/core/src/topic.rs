@@ -1,13 +1,21 @@
 //! Topics: an event that is published to a topic goes into the queue of each subscription whose filter it passes, all in
 //! one entry (docs/semantics.md "Topics"). A subscription is an ordinary queue with its own settings and its own pace.
+//!
+//! A topic with a `retention` also keeps its events in a `log`, from which a `cursor` copies them later.
 
+pub(crate) mod advance;
 pub(crate) mod counters;
 pub(crate) mod create;
+pub(crate) mod cursor;
 pub(crate) mod delete;
 pub(crate) mod event_id;
 pub(crate) mod filter;
 pub(crate) mod info;
+pub(crate) mod log;
 pub(crate) mod publish;
+pub(crate) mod read;
+pub(crate) mod replay;
+pub(crate) mod retention;
 pub(crate) mod room;
 pub(crate) mod shared_content;
 pub(crate) mod subscription;
@@ -45,6 +53,9 @@ pub(crate) struct TopicRecord {
     /// Its subscriptions, in the order in which they were made.
     #[prost(message, repeated, tag = "4")]
     pub subscriptions: Vec<SubscriptionRecord>,
+    /// The id of the log of its kept events; 0: it has no retention.
+    #[prost(uint64, tag = "5")]
+    pub log: u64,
 }
 
 /// The key of a topic, by its name.

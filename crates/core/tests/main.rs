@@ -11,6 +11,8 @@ mod golden;
 mod laws;
 mod partners;
 mod restore;
+mod retention;
+mod saga_events;
 mod sagas;
 mod situations;
 

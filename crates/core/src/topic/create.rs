@@ -8,6 +8,7 @@ use crate::records::{TopicCounters, TopicRecord};
 use crate::rejection::{LimitReached, Rejection};
 use crate::reply::Answered;
 use crate::state::Txn;
+use crate::topic::retention::{self, Retention};
 use crate::topic::{self, TopicRef, check_name};
 
 /// Creates a topic. If it exists, only the given settings change: so a publisher can send this whenever it starts, and
@@ -20,6 +21,9 @@ pub struct CreateTopic {
     /// How long event ids are remembered, in milliseconds, 1 s to 30 days; absent: as before, and at first 1 h.
     #[prost(uint64, optional, tag = "2")]
     pub dedup_window_ms: Option<u64>,
+    /// Which events it keeps from now on; absent: as before, and at first none. [`Retention::NONE`] removes them all.
+    #[prost(message, optional, tag = "3")]
+    pub retention: Option<Retention>,
 }
 
 /// There is such a topic now.
@@ -41,6 +45,9 @@ pub(crate) fn run(txn: &mut Txn<'_>, command: &CreateTopic) -> Result<Answered, 
         None => add(txn, name)?,
     };
     record.dedup_window_ms = command.dedup_window_ms.unwrap_or(record.dedup_window_ms);
+    if let Some(wanted) = command.retention {
+        retention::set(txn, name, &mut record, wanted)?;
+    }
     topic::put(txn, name, &record);
     Ok(Answered::TopicCreated(TopicCreated { is_new }))
 }
@@ -57,6 +64,7 @@ pub(crate) fn add(txn: &mut Txn<'_>, name: &TopicRef) -> Result<TopicRecord, Rej
         created_at_ms: txn.header.cluster_ms,
         dedup_window_ms: limits::DEDUP_WINDOW_DEFAULT_MS,
         subscriptions: Vec::new(),
+        log: 0,
     };
     topic::put(txn, name, &record);
     txn.put(keys::topic_counters(record.id), &TopicCounters::default());

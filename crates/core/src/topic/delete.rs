@@ -1,10 +1,11 @@
-//! `DeleteTopic`: its subscriptions end. Their queues stay, with the copies that they hold.
+//! `DeleteTopic`: its subscriptions end. Their queues stay, with the copies that they hold. Later ticks remove the events
+//! that it has kept.
 
 use crate::fault::Error;
 use crate::keys::{self, Builder, Tag};
 use crate::reply::Answered;
 use crate::state::Txn;
-use crate::topic::{self, TopicRef, subscription};
+use crate::topic::{self, TopicRef, retention, subscription};
 
 /// Deletes a topic.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
@@ -24,7 +25,8 @@ pub struct TopicDeleted {
 
 /// Carries out a `DeleteTopic`.
 pub(crate) fn run(txn: &mut Txn<'_>, command: &DeleteTopic) -> Result<Answered, Error> {
-    let (name, record) = topic::find(txn, command.topic.as_ref())?;
+    let (name, mut record) = topic::find(txn, command.topic.as_ref())?;
+    retention::end(txn, &mut record)?;
     for subscription in &record.subscriptions {
         subscription::forget_topic(txn, subscription.queue(), &name.name)?;
     }

@@ -1,12 +1,14 @@
 //! What queries tell of topics.
 
-use crate::command::{EventFilter, OnFull, QueueRef, TopicRef};
+use crate::command::{EventFilter, OnFull, QueueRef, Retention, TopicRef};
 use crate::fault::Fault;
 use crate::keys;
 use crate::limits;
 use crate::records::{TopicRecord, decode};
 use crate::state::Txn;
 use crate::time::Timestamp;
+use crate::topic::cursor::{self, CursorRecord, CursorState};
+use crate::topic::log::{self, LogRecord};
 use crate::topic::{self, counters};
 
 /// A topic with its counters.
@@ -22,6 +24,54 @@ pub struct TopicInfo {
     pub subscriptions: usize,
     /// Its counters.
     pub stats: TopicStats,
+    /// The events that it keeps; `None`: it has no retention.
+    pub kept: Option<KeptEvents>,
+}
+
+/// The events that a topic keeps.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct KeptEvents {
+    /// Its retention.
+    pub retention: Retention,
+    /// The sequence number of the oldest; if there is none, that of the next event.
+    pub first: u64,
+    /// How many there are.
+    pub events: u64,
+    /// Their bytes, as the retention counts them.
+    pub bytes: u64,
+    /// When the oldest was published.
+    pub oldest_at: Option<Timestamp>,
+    /// Events that were removed before a cursor came to them, once for each cursor.
+    pub missed: u64,
+    /// Subscriptions that are catching up.
+    pub behind: usize,
+}
+
+/// The catch-up of a subscription, or its latest replay.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct CursorInfo {
+    /// Whether it is a replay.
+    pub is_replay: bool,
+    /// What it does.
+    pub state: CursorState,
+    /// The sequence number at which it began.
+    pub first: u64,
+    /// The one that it reads next.
+    pub next: u64,
+    /// The last one to read. For a catch-up it grows with the topic.
+    pub last: u64,
+    /// Copies made.
+    pub copied: u64,
+    /// Events that were removed before it came to them.
+    pub missed: u64,
+    /// The same for all cursors that the subscription has had.
+    pub missed_ever: u64,
+    /// Copies a second; 0: no limit.
+    pub rate: u32,
+    /// When it began.
+    pub started_at: Timestamp,
+    /// When it ended.
+    pub ended_at: Option<Timestamp>,
 }
 
 /// The counters of one topic.
@@ -50,6 +100,8 @@ pub struct SubscriptionInfo {
     pub filter: EventFilter,
     /// What happens when the queue is full.
     pub on_full: OnFull,
+    /// Its cursor, if it began with kept events or has had a replay.
+    pub cursor: Option<CursorInfo>,
 }
 
 /// One topic with its subscriptions, in the order in which they were made.
@@ -58,11 +110,14 @@ pub(crate) fn find(txn: &mut Txn<'_>, name: &TopicRef) -> Result<Option<(TopicIn
         return Ok(None);
     }
     let Some(record) = topic::stored(txn, name)? else { return Ok(None) };
+    let log = log::of(txn, record.log)?;
     let mut subscriptions = Vec::with_capacity(record.subscriptions.len());
     for subscription in &record.subscriptions {
         let queue = txn.existing_queue(subscription.queue())?.config.name.clone();
         let (filter, on_full) = (subscription.filter.clone(), subscription.on_full());
-        subscriptions.push(SubscriptionInfo { queue, filter, on_full });
+        let cursor = cursor::find(txn, record.log, subscription.queue())?;
+        let cursor = cursor.zip(log.as_ref()).map(|(cursor, log)| cursor_info(&cursor, log));
+        subscriptions.push(SubscriptionInfo { queue, filter, on_full, cursor });
     }
     Ok(Some((info(txn, name.clone(), &record)?, subscriptions)))
 }
@@ -99,5 +154,35 @@ fn info(txn: &Txn<'_>, name: TopicRef, record: &TopicRecord) -> Result<TopicInfo
             shed: counted.shed,
             event_ids: counted.event_ids,
         },
+        kept: log::of(txn, record.log)?.map(|log| kept(txn, record, &log)).transpose()?,
     })
+}
+
+fn kept(txn: &Txn<'_>, topic: &TopicRecord, log: &LogRecord) -> Result<KeptEvents, Fault> {
+    let oldest = (log.first < log.next).then(|| log.event(txn, log.first)).transpose()?;
+    Ok(KeptEvents {
+        retention: log.retention.unwrap_or_default(),
+        first: log.first,
+        events: log.next.saturating_sub(log.first),
+        bytes: log.bytes,
+        oldest_at: oldest.map(|event| Timestamp(event.at_ms)),
+        missed: log.missed,
+        behind: topic.subscriptions.iter().filter(|subscription| subscription.behind).count(),
+    })
+}
+
+fn cursor_info(cursor: &CursorRecord, log: &LogRecord) -> CursorInfo {
+    CursorInfo {
+        is_replay: cursor.is_replay,
+        state: cursor.state(),
+        first: cursor.first,
+        next: cursor.next,
+        last: cursor.last(log),
+        copied: cursor.copied,
+        missed: cursor.missed,
+        missed_ever: cursor.missed_before.saturating_add(cursor.missed),
+        rate: cursor.rate,
+        started_at: Timestamp(cursor.started_ms),
+        ended_at: (!cursor.is_running()).then_some(Timestamp(cursor.ended_ms)),
+    }
 }

@@ -12,6 +12,7 @@ use crate::records::{MessageRecord, SharedContent, SubscriptionRecord};
 use crate::rejection::{Rejection, RejectionRecord, TopicFull, invalid};
 use crate::state::Txn;
 use crate::time::timer::Timer;
+use crate::topic::log::{self, EventRecord};
 use crate::topic::subscription::OnFull;
 use crate::topic::{self, TopicRef, counters, event_id, room, shared_content};
 
@@ -59,7 +60,7 @@ pub enum PublishOutcome {
 /// An event was published.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub struct Published {
-    /// How many queues got a copy. This may be 0: a publisher does not depend on subscribers.
+    /// How many queues got a copy. This may be 0: a publisher does not depend on subscribers. Those that are behind get theirs later.
     #[prost(uint32, tag = "1")]
     pub copies: u32,
     /// Whether the topic remembered the event id. Then it made no copies, and `copies` says how many the first event had.
@@ -83,7 +84,7 @@ pub(crate) fn run(txn: &mut Txn<'_>, part: &Publish, passes_bounds: bool) -> Res
     }
     let size = event.size();
     let mut receivers: Vec<&SubscriptionRecord> =
-        topic.subscriptions.iter().filter(|s| s.filter.admits(event)).collect();
+        topic.subscriptions.iter().filter(|s| !s.behind && s.filter.admits(event)).collect();
     for subscription in &receivers {
         if subscription.on_full() == OnFull::Refuse {
             let now = txn.header.cluster_ms;
@@ -101,10 +102,16 @@ pub(crate) fn run(txn: &mut Txn<'_>, part: &Publish, passes_bounds: bool) -> Res
     if is_planted(Bug::CopyLost) && receivers.len() > 1 && txn.at.index.is_multiple_of(8) {
         receivers.pop();
     }
-    if copies > 0 {
-        let header = EventHeader { topic: name.name.clone(), id: part.event_id.clone(), version: part.version };
-        let users = u64::try_from(receivers.len()).unwrap_or(u64::MAX);
+    let log = log::of(txn, topic.log)?;
+    if copies > 0 || log.is_some() {
+        let (id, sequence) = (part.event_id.clone(), log.as_ref().map_or(0, |log| log.next));
+        let header = EventHeader { topic: name.name.clone(), id, version: part.version, sequence, replayed: false };
+        let users = u64::try_from(receivers.len()).unwrap_or(u64::MAX).saturating_add(log.is_some().into());
         let shared = shared_content::store(txn, &Content { event: Some(header), ..event.clone() }, users);
+        if let Some(log) = log {
+            let at_ms = txn.header.cluster_ms;
+            log.append(txn, &EventRecord { at_ms, aggregate: part.aggregate_id.clone(), size, shared });
+        }
         for subscription in receivers {
             let queue = subscription.queue();
             shed = shed.saturating_add(room::make(txn, queue, size, subscription.on_full())?);
@@ -132,7 +139,13 @@ pub(crate) fn check(part: &Publish) -> Result<&Content, Rejection> {
 }
 
 /// Puts a copy of an event on a queue. It is a message like any other, with the queue's own settings.
-fn copy(txn: &mut Txn<'_>, queue: QueueId, group: &str, size: u64, shared: SharedContent) -> Result<(), Fault> {
+pub(super) fn copy(
+    txn: &mut Txn<'_>,
+    queue: QueueId,
+    group: &str,
+    size: u64,
+    shared: SharedContent,
+) -> Result<(), Fault> {
     let now = txn.header.cluster_ms;
     let ttl_ms = txn.existing_queue(queue)?.config.settings.ttl_ms();
     let expires_at_ms = if ttl_ms > 0 { now.saturating_add(ttl_ms) } else { 0 };

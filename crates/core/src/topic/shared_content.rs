@@ -1,4 +1,5 @@
-//! The content of an event. It is stored once, however many copies there are, and deleted with the last of them.
+//! The content of an event. It is stored once, however many copies there are, and deleted with the last of them. An event
+//! that its topic keeps counts as one more copy.
 
 use prost::Message;
 
@@ -16,6 +17,9 @@ pub(crate) struct SharedContent {
     /// The length of the encoded [`Content`].
     #[prost(uint64, tag = "2")]
     pub encoded_bytes: u64,
+    /// Whether the copy was made by a cursor, of an event that is older than that cursor.
+    #[prost(bool, tag = "3")]
+    pub replayed: bool,
 }
 
 /// How many copies refer to a content. It has a key of its own, so that the end of a copy rewrites only this number.
@@ -38,12 +42,24 @@ pub(crate) fn store(txn: &mut Txn<'_>, content: &Content, copies: u64) -> Shared
     let encoded_bytes = u64::try_from(encoded.len()).unwrap_or(u64::MAX);
     txn.overlay.put(keys::body(id), encoded);
     txn.put(keys::content_users(id), &ContentUsersRecord { count: copies });
-    SharedContent { id, encoded_bytes }
+    SharedContent { id, encoded_bytes, replayed: false }
+}
+
+/// Counts one more copy of a content.
+pub(crate) fn share(txn: &mut Txn<'_>, shared: SharedContent) -> Result<(), Fault> {
+    let key = keys::content_users(shared.id);
+    let users: ContentUsersRecord = txn.existing("the number of an event's copies", &key)?;
+    txn.put(key, &ContentUsersRecord { count: users.count.saturating_add(1) });
+    Ok(())
 }
 
 /// Reads a content.
 pub(crate) fn read(txn: &Txn<'_>, shared: SharedContent) -> Result<Content, Fault> {
-    txn.existing("the content of an event", &keys::body(shared.id))
+    let mut content: Content = txn.existing("the content of an event", &keys::body(shared.id))?;
+    if let Some(event) = &mut content.event {
+        event.replayed = shared.replayed;
+    }
+    Ok(content)
 }
 
 /// A copy has ended. The last one takes the content along.

@@ -9,11 +9,13 @@ use crate::records::ConfigRecord;
 use crate::rejection::{LimitReached, Rejection, TopicFull, invalid};
 use crate::reply::{Answered, Empty};
 use crate::state::Txn;
+use crate::topic::cursor::{self, CursorRecord};
+use crate::topic::log::{self, EventPosition};
 use crate::topic::{self, TopicRef, check_name, create, filter};
 use crate::{limits, namespace};
 
 /// Subscribes a queue to a topic of its namespace, or changes its subscription. Events that were published before are
-/// not copied.
+/// copied only with `from`.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct Subscribe {
     /// The topic.
@@ -31,6 +33,10 @@ pub struct Subscribe {
     /// Whether to create a topic or a queue that does not exist, if the namespace allows it.
     #[prost(bool, tag = "5")]
     pub auto_create: bool,
+    /// The kept event with which a new subscription begins; absent: the next one that is published. It does nothing to a
+    /// subscription that exists.
+    #[prost(message, optional, tag = "6")]
+    pub from: Option<EventPosition>,
 }
 
 /// What happens to an event when the queue of a subscription has reached its bound on depth or bytes.
@@ -79,6 +85,9 @@ pub(crate) struct SubscriptionRecord {
     /// What happens when the queue is full.
     #[prost(enumeration = "OnFull", tag = "3")]
     pub on_full: i32,
+    /// Whether it is still catching up. Then publishes pass it by, and its cursor brings their events later.
+    #[prost(bool, tag = "4")]
+    pub behind: bool,
 }
 
 impl SubscriptionRecord {
@@ -105,18 +114,19 @@ pub(crate) fn subscribe(txn: &mut Txn<'_>, command: &Subscribe) -> Result<Answer
         None if auto_create => create_queue::by_subscription(txn, &queue)?,
         None => return Err(Rejection::QueueNotFound(queue).into()),
     };
-    let subscription = SubscriptionRecord { queue: queue.0, filter, on_full: command.on_full };
+    let subscription = SubscriptionRecord { queue: queue.0, filter, on_full: command.on_full, behind: false };
     let count = record.subscriptions.len();
     let known = record.subscriptions.iter_mut().find(|known| known.queue == queue.0);
     let is_new = known.is_none();
     match known {
-        Some(known) => *known = subscription,
+        Some(known) => *known = SubscriptionRecord { behind: known.behind, ..subscription },
         None if count >= limits::SUBSCRIPTIONS => {
             let limit = u64::try_from(limits::SUBSCRIPTIONS).unwrap_or(u64::MAX);
             return Err(Rejection::TopicFull(TopicFull::new(name, "subscriptions", limit)).into());
         }
         None => {
-            record.subscriptions.push(subscription);
+            let behind = command.from.map_or(Ok(false), |from| catch_up(txn, name, record.log, queue, from))?;
+            record.subscriptions.push(SubscriptionRecord { behind, ..subscription });
             note_topic(txn, queue, &name.name)?;
         }
     }
@@ -124,8 +134,19 @@ pub(crate) fn subscribe(txn: &mut Txn<'_>, command: &Subscribe) -> Result<Answer
     Ok(Answered::Subscribed(Subscribed { queue: queue.0, is_new }))
 }
 
+/// Gives a new subscription its cursor, unless it begins with the next event. Returns whether it is behind.
+fn catch_up(txn: &mut Txn<'_>, topic: &TopicRef, log: u64, queue: QueueId, from: EventPosition) -> Result<bool, Error> {
+    let log = log::of(txn, log)?.ok_or_else(|| log::no_retention("from", topic))?;
+    let name = txn.existing_queue(queue)?.config.name.clone();
+    let (first, now) = (cursor::first_for(txn, &log, &name, from)?, txn.header.cluster_ms);
+    if first < log.next {
+        CursorRecord::new(now, first, log.last()).go_on_at(txn, log.id, queue, now);
+    }
+    Ok(first < log.next)
+}
+
 /// The queue of that name in the topic's namespace.
-fn queue_of(topic: &TopicRef, queue: &str) -> Result<QueueRef, Rejection> {
+pub(super) fn queue_of(topic: &TopicRef, queue: &str) -> Result<QueueRef, Rejection> {
     QueueName::parse(queue).map_err(|e| invalid("queue", e.to_string()))?;
     Ok(QueueRef { namespace: topic.namespace.clone(), name: queue.to_owned() })
 }
@@ -139,6 +160,7 @@ pub(crate) fn unsubscribe(txn: &mut Txn<'_>, command: &Unsubscribe) -> Result<An
         return Err(Rejection::SubscriptionNotFound(queue).into());
     };
     let ended = record.subscriptions.remove(at);
+    cursor::forget(txn, record.log, ended.queue())?;
     topic::put(txn, name, &record);
     forget_topic(txn, ended.queue(), &name.name)?;
     Ok(Answered::Unsubscribed(Empty {}))
@@ -168,6 +190,7 @@ pub(crate) fn end_all(txn: &mut Txn<'_>, queue: QueueId, config: &ConfigRecord) 
         let name = TopicRef { namespace: config.name.namespace.clone(), name: name.clone() };
         if let Some(mut record) = topic::stored(txn, &name)? {
             record.subscriptions.retain(|known| known.queue() != queue);
+            cursor::forget(txn, record.log, queue)?;
             topic::put(txn, &name, &record);
         }
     }

@@ -223,7 +223,10 @@ impl Model {
             Command::DeleteTopic(delete) => self.delete_topic(delete),
             Command::Subscribe(subscribe) => self.subscribe(subscribe, heard)?,
             Command::Unsubscribe(unsubscribe) => self.unsubscribe(unsubscribe),
-            Command::PutSaga(_) | Command::DeleteSaga(_) | Command::ReviewSagas(_) => {
+            Command::StartReplay(_) | Command::CancelReplay(_) | Command::AdvanceTopics(_) => {
+                return Err("expected no kept events: tests/retention has a model for them".into());
+            }
+            Command::PutSaga(_) | Command::DeleteSaga(_) | Command::ReviewSagas(_) | Command::TakeEvents(_) => {
                 return Err("expected no sagas: tests/sagas has a model for them".into());
             }
             Command::FireTimers(_) => {
@@ -304,9 +307,11 @@ pub(crate) fn took_effect(answered: &Answered) -> bool {
         | Answered::TopicDeleted(_)
         | Answered::Subscribed(_)
         | Answered::Unsubscribed(_)
+        | Answered::ReplayChanged(_)
         | Answered::SagaStored(_)
         | Answered::SagaDeleted(_)
         | Answered::SagasReviewed(_)
+        | Answered::EventsTaken(_)
         | Answered::SchedulePut(_)
         | Answered::ScheduleDeleted(_)
         | Answered::SchedulePaused(_)

@@ -42,6 +42,7 @@ impl Topic {
             dedup_window_ms: self.window,
             subscriptions: self.subscriptions.len(),
             stats: TopicStats { event_ids: self.ids.len() as u64, ..self.stats },
+            kept: None,
         }
     }
 }
@@ -153,7 +154,7 @@ impl Model {
         };
         let queue = QueueRef { namespace: name.namespace, name: subscribe.queue.clone() };
         let index = self.queue_to_fill(&queue, subscribe.auto_create)?;
-        let subscription = SubscriptionInfo { queue: queue.clone(), filter, on_full };
+        let subscription = SubscriptionInfo { queue: queue.clone(), filter, on_full, cursor: None };
         let count = self.topics[topic].subscriptions.len();
         if let Some(known) = self.topics[topic].subscriptions.iter_mut().find(|known| known.queue == queue) {
             *known = subscription;
@@ -217,7 +218,12 @@ impl Model {
         }
         let wanting: Vec<SubscriptionInfo> =
             topic.subscriptions.iter().filter(|s| passes(&s.filter, &event)).cloned().collect();
-        let header = EventHeader { topic: topic.name.name.clone(), id: id.clone(), version: publish.version };
+        let header = EventHeader {
+            topic: topic.name.name.clone(),
+            id: id.clone(),
+            version: publish.version,
+            ..EventHeader::default()
+        };
         let content = Content { event: Some(header), ..event };
         for subscription in wanting.iter().filter(|s| s.on_full == OnFull::Refuse && bounded) {
             let Some(queue) = self.queue(&subscription.queue) else { continue };

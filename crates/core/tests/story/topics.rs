@@ -58,9 +58,11 @@ fn filter(pick: u8) -> EventFilter {
 impl TopicAct {
     pub(crate) fn command(&self) -> Command {
         match self {
-            TopicAct::Create(pick, dedup_window_ms) => {
-                Command::CreateTopic(CreateTopic { topic: Some(topic(*pick)), dedup_window_ms: *dedup_window_ms })
-            }
+            TopicAct::Create(pick, dedup_window_ms) => Command::CreateTopic(CreateTopic {
+                topic: Some(topic(*pick)),
+                dedup_window_ms: *dedup_window_ms,
+                retention: None,
+            }),
             TopicAct::Delete(pick) => Command::DeleteTopic(DeleteTopic { topic: Some(topic(*pick)) }),
             TopicAct::Subscribe { topic: pick, queue: of, filter: by, on_full, auto_create } => {
                 Command::Subscribe(Subscribe {
@@ -69,6 +71,7 @@ impl TopicAct {
                     filter: Some(filter(*by)),
                     on_full: *on_full,
                     auto_create: *auto_create,
+                    from: None,
                 })
             }
             TopicAct::Unsubscribe(pick, of) => {

@@ -53,9 +53,11 @@ impl ScriptRunner {
                 | Answered::TopicDeleted(_)
                 | Answered::Subscribed(_)
                 | Answered::Unsubscribed(_)
+                | Answered::ReplayChanged(_)
                 | Answered::SagaStored(_)
                 | Answered::SagaDeleted(_)
                 | Answered::SagasReviewed(_)
+                | Answered::EventsTaken(_)
                 | Answered::SchedulePut(_)
                 | Answered::ScheduleDeleted(_)
                 | Answered::SchedulePaused(_)
@@ -175,8 +177,16 @@ impl ScriptRunner {
                 said.push_str(if subscribed.is_new { "subscribed\n" } else { "subscription changed\n" });
             }
             Some(Answered::Unsubscribed(_)) => said.push_str("unsubscribed\n"),
+            Some(Answered::ReplayChanged(range)) => {
+                let _ = writeln!(said, "events {} to {}", range.first, range.last);
+            }
             // The scripts of sagas are in tests/sagas.
-            Some(answered @ (Answered::SagaStored(_) | Answered::SagaDeleted(_) | Answered::SagasReviewed(_))) => {
+            Some(
+                answered @ (Answered::SagaStored(_)
+                | Answered::SagaDeleted(_)
+                | Answered::SagasReviewed(_)
+                | Answered::EventsTaken(_)),
+            ) => {
                 let _ = writeln!(said, "{answered:?}");
             }
             Some(Answered::SchedulePut(set)) => said.push_str(if set.created { "created\n" } else { "replaced\n" }),

@@ -27,6 +27,7 @@ pub(super) fn command(name: &str, args: &mut ArgumentConsumer<'_>) -> Result<Opt
         "create_topic" => Command::CreateTopic(CreateTopic {
             topic: Some(topic(need(args, "a topic")?)),
             dedup_window_ms: args.take_key("dedup_window").map(millis).transpose()?,
+            retention: None,
         }),
         "delete_topic" => Command::DeleteTopic(DeleteTopic { topic: Some(topic(need(args, "a topic")?)) }),
         "subscribe" => Command::Subscribe(Subscribe {
@@ -40,6 +41,7 @@ pub(super) fn command(name: &str, args: &mut ArgumentConsumer<'_>) -> Result<Opt
                 Some(number) => number.parse()?,
             },
             auto_create: args.take_key("auto_create") != Some("no"),
+            from: None,
         }),
         "unsubscribe" => Command::Unsubscribe(Unsubscribe {
             topic: Some(topic(need(args, "a topic")?)),
@@ -113,7 +115,7 @@ impl ScriptRunner {
         };
         let Some((info, subscriptions)) = found else { return Ok("no such topic".into()) };
         let mut said = format!("event ids for {}, {} kept\n", span(info.dedup_window_ms), info.stats.event_ids);
-        for SubscriptionInfo { queue, filter, on_full } in subscriptions {
+        for SubscriptionInfo { queue, filter, on_full, cursor: _ } in subscriptions {
             let _ = write!(said, "to {}, {on_full:?}", short(&queue));
             if !filter.types.is_empty() {
                 let _ = write!(said, ", types {:?}", filter.types);
