@@ -10,12 +10,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ticketrail_core::command::{
-    AuditNote, ByHand, CancelRedrive, CancelSaga, CloseQueue, CompleteStep, CreateQueue, CreateTopic, DeadLetterFilter,
-    DeleteDependency, DeleteNamespace, DeleteQueue, DeleteSaga, DeleteSchedule, DeleteTopic, DependencyRef,
-    NotedChange, OnFull, Pause, PauseQueue, PauseSchedule, PurgeQueue, PutDependency, PutSaga, PutSchedule, QueueRef,
-    QueueSettings, RecordChange, ReleaseSingleton, RetryStep, SagaChange, SagaVerb, ScheduleRef, SetBreaker,
-    SetNamespace, SingletonRef, StartRedrive, StepResult, Subscribe, TopicRef, TriggerSchedule, Unsubscribe,
-    UpdateQueue,
+    AuditNote, ByHand, CancelRedrive, CancelReplay, CancelSaga, CloseQueue, CompleteStep, CreateQueue, CreateTopic,
+    DeadLetterFilter, DeleteDependency, DeleteNamespace, DeleteQueue, DeleteSaga, DeleteSchedule, DeleteTopic,
+    DependencyRef, NotedChange, OnFull, Pause, PauseQueue, PauseSchedule, PurgeQueue, PutDependency, PutSaga,
+    PutSchedule, QueueRef, QueueSettings, RecordChange, ReleaseSingleton, RetryStep, SagaChange, SagaVerb, ScheduleRef,
+    SetBreaker, SetNamespace, SingletonRef, StartRedrive, StartReplay, StepResult, Subscribe, TopicRef,
+    TriggerSchedule, Unsubscribe, UpdateQueue,
 };
 use ticketrail_core::query::DeadReason;
 use ticketrail_core::{Answered, Command, limits};
@@ -216,19 +216,33 @@ impl Deed {
             Command::DeleteNamespace(DeleteNamespace { namespace }) => {
                 Some(of_namespace("delete namespace", namespace, String::new()))
             }
-            Command::CreateTopic(CreateTopic { topic, dedup_window_ms }) => {
+            Command::CreateTopic(CreateTopic { topic, dedup_window_ms, retention }) => {
                 let settings = QueueSettings { dedup_window_ms: *dedup_window_ms, ..QueueSettings::default() };
-                of_topic("create topic", topic, details::of_queue(Some(&settings)))
+                let retention = retention.map(details::of_retention).unwrap_or_default();
+                of_topic(
+                    "create topic",
+                    topic,
+                    format!("{} {retention}", details::of_queue(Some(&settings))).trim().to_owned(),
+                )
             }
             Command::DeleteTopic(DeleteTopic { topic }) => of_topic("delete topic", topic, String::new()),
-            Command::Subscribe(Subscribe { topic, queue, filter, on_full, auto_create: _ }) => {
+            Command::Subscribe(Subscribe { topic, queue, filter, on_full, from, auto_create: _ }) => {
                 let filter = filter.as_ref().map(details::of_filter).unwrap_or_default();
                 let on_full = details::name(OnFull::try_from(*on_full).unwrap_or_default());
-                let details = format!("queue={queue:?} on_full={on_full} {filter}");
+                let from = details::of_position("from", *from);
+                let details = format!("queue={queue:?}{from} on_full={on_full} {filter}");
                 of_topic("subscribe queue", topic, details.trim_end().to_owned())
             }
             Command::Unsubscribe(Unsubscribe { topic, queue }) => {
                 of_topic("unsubscribe queue", topic, format!("queue={queue:?}"))
+            }
+            Command::StartReplay(StartReplay { topic, queue, from, until, rate }) => {
+                let (from, until) = (details::of_position("from", Some(*from)), details::of_position("until", *until));
+                let rate = if *rate == 0 { String::new() } else { format!(" rate={rate}") };
+                of_topic("replay events", topic, format!("queue={queue:?}{from}{until}{rate}"))
+            }
+            Command::CancelReplay(CancelReplay { topic, queue }) => {
+                of_topic("cancel replay", topic, format!("queue={queue:?}"))
             }
             Command::PutSaga(PutSaga { namespace, definition }) => {
                 let definition = definition.as_ref()?;
@@ -306,11 +320,13 @@ impl Deed {
             | Command::RenewSingleton(_)
             | Command::FireSchedules(_)
             | Command::ReviewSagas(_)
+            | Command::TakeEvents(_)
             | Command::Commit(_)
             | Command::Receive(_)
             | Command::Expire(_)
             | Command::Tick(_)
             | Command::FireTimers(_)
+            | Command::AdvanceTopics(_)
             | Command::InitCluster(_)
             | Command::UseFormat(_)
             | Command::RecordChange(_)
@@ -467,6 +483,7 @@ mod tests {
             filter: Some(filter),
             on_full: OnFull::Shed.into(),
             auto_create: true,
+            from: None,
         };
         let deed = Deed::of(&Command::Subscribe(subscribe)).expect("an operator's work");
         assert_eq!((deed.action, &*deed.namespace, &*deed.name), ("subscribe queue", "shop", "order-events"));

@@ -5,7 +5,7 @@
 //! - [`message`]: enqueues, messages and deliveries;
 //! - [`receive`], [`settle`]: the requests of workers; [`cancel`]: cancels and reschedules; [`commit`]: commits of
 //!   several changes;
-//! - [`topic`]: topics, subscriptions and events;
+//! - [`topic`]: topics, subscriptions and events; [`retention`]: what topics keep, and replays;
 //! - [`saga`]: sagas and their definitions;
 //! - [`dead_letter`]: causes and redrives of dead letters;
 //! - [`settings`]: queues; [`schedule`]: schedules; [`singleton`]: singletons and fences; [`dependency`]: dependencies;
@@ -22,6 +22,7 @@ pub(crate) mod find;
 pub(crate) mod message;
 pub(crate) mod node;
 pub(crate) mod receive;
+pub(crate) mod retention;
 pub(crate) mod saga;
 pub(crate) mod schedule;
 pub(crate) mod settings;

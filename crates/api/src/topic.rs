@@ -1,6 +1,8 @@
 //! `TopicService`: topics, their subscriptions, and the events that are published to them.
 
-use ticketrail_core::command::{Commit, DeleteTopic};
+use std::time::Duration;
+
+use ticketrail_core::command::{CancelReplay, Commit, DeleteTopic, EventPosition, StartReplay};
 use ticketrail_core::{Answer, Answered, Command, Query};
 use ticketrail_node::Handle;
 use ticketrail_proto::v1;
@@ -10,7 +12,7 @@ use tonic::{Request, Response, Status};
 use crate::Settings;
 use crate::audit::{self, Asker};
 use crate::call::{self, Changed};
-use crate::convert::{change, field, singleton, topic};
+use crate::convert::{change, field, retention, singleton, topic};
 use crate::queue::each;
 use crate::status::Refusal;
 
@@ -25,6 +27,29 @@ impl TopicApi {
     /// The service for the node behind `handle`.
     pub fn new(handle: Handle, settings: Settings) -> Self {
         Self { handle, settings }
+    }
+
+    /// Counts part by part. The first part fixes the end of the range.
+    async fn count(&self, mut replay: StartReplay, timeout: Duration) -> Result<v1::CountReplayResponse, Refusal> {
+        let mut total: Option<v1::CountReplayResponse> = None;
+        let at = |sequence| EventPosition { sequence, time_ms: 0 };
+        loop {
+            let query = Query::CountReplay(Box::new(replay.clone()));
+            let (answer, origin) = call::ask(&self.handle, query, call::freshness(total.is_some()), timeout).await?;
+            let Answer::ReplayCount(part) = answer else { return Err(Refusal::mismatch("the count of a replay")) };
+            let part = part.map_err(|rejection| Refusal::from(&rejection))?;
+            let sum = total.get_or_insert_with(|| v1::CountReplayResponse {
+                first_sequence: part.first,
+                last_sequence: part.last,
+                origin: Some(call::origin(origin)),
+                ..Default::default()
+            });
+            sum.events += part.events;
+            sum.bytes += part.bytes;
+            sum.missed += part.missed;
+            let Some(next) = part.next else { return Ok(total.unwrap_or_default()) };
+            (replay.from, replay.until) = (at(next), Some(at(part.last)));
+        }
     }
 }
 
@@ -132,5 +157,64 @@ impl TopicService for TopicApi {
         };
         let results = each(asked, &committed.published, topic::publish_result)?;
         Ok(Response::new(v1::PublishResponse { position: Some(position), results }))
+    }
+
+    async fn read_events(
+        &self,
+        request: Request<v1::ReadEventsRequest>,
+    ) -> Result<Response<v1::ReadEventsResponse>, Status> {
+        let timeout = call::timeout(request.metadata());
+        let request = request.into_inner();
+        let (limit, freshness) = (call::page_size(request.page_size)?, call::freshness(request.stale_ok));
+        let query = Query::Events { range: Box::new(retention::range(request)?), limit };
+        let (answer, origin) = call::ask(&self.handle, query, freshness, timeout).await?;
+        let Answer::Events(page) = answer else { return Err(Refusal::mismatch("a page of events").into()) };
+        let page = page.map_err(|rejection| Refusal::from(&rejection))?;
+        Ok(Response::new(v1::ReadEventsResponse {
+            events: page.events.into_iter().map(retention::kept_event).collect(),
+            next_page_token: retention::page_token(page.next),
+            origin: Some(call::origin(origin)),
+        }))
+    }
+
+    async fn start_replay(
+        &self,
+        request: Request<v1::StartReplayRequest>,
+    ) -> Result<Response<v1::StartReplayResponse>, Status> {
+        let asker = Asker::of(&request);
+        let mut request = request.into_inner();
+        let request_id = request.request_id.take();
+        let command = Command::StartReplay(retention::replay(request)?);
+        let Changed { position, answered } = audit::propose(&self.handle, command, request_id, asker).await?;
+        let Answered::ReplayChanged(range) = answered else {
+            return Err(Refusal::mismatch("the start of a replay").into());
+        };
+        let (first_sequence, last_sequence) = (range.first, range.last);
+        Ok(Response::new(v1::StartReplayResponse { position: Some(position), first_sequence, last_sequence }))
+    }
+
+    async fn count_replay(
+        &self,
+        request: Request<v1::StartReplayRequest>,
+    ) -> Result<Response<v1::CountReplayResponse>, Status> {
+        let timeout = call::timeout(request.metadata());
+        let counting = self.count(retention::replay(request.into_inner())?, timeout);
+        // Each part is quick, but there may be millions of events.
+        let counted = tokio::time::timeout(timeout, counting).await.map_err(|_| Refusal::read_timeout(timeout))?;
+        Ok(Response::new(counted?))
+    }
+
+    async fn cancel_replay(
+        &self,
+        request: Request<v1::CancelReplayRequest>,
+    ) -> Result<Response<v1::CancelReplayResponse>, Status> {
+        let asker = Asker::of(&request);
+        let v1::CancelReplayRequest { request_id, namespace, topic, queue } = request.into_inner();
+        let cancel =
+            CancelReplay { topic: Some(topic::topic(namespace, topic)?), queue: field::queue_name("queue", queue)? };
+        let Changed { position, answered } =
+            audit::propose(&self.handle, Command::CancelReplay(cancel), request_id, asker).await?;
+        let Answered::ReplayChanged(_) = answered else { return Err(Refusal::mismatch("the end of a replay").into()) };
+        Ok(Response::new(v1::CancelReplayResponse { position: Some(position) }))
     }
 }

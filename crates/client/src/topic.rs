@@ -24,6 +24,10 @@ impl Topic {
         Self { client, name }
     }
 
+    pub(crate) fn client(&self) -> &Client {
+        &self.client
+    }
+
     /// The topic's name.
     pub fn name(&self) -> &str {
         &self.name
@@ -204,8 +208,8 @@ impl NewEvent {
         Self { wire }
     }
 
-    /// For a schedule, which publishes it again and again.
-    pub(crate) fn into_template(self) -> v1::NewEvent {
+    /// The event as protobuf, for tools that read or write schedules. It has no headers of the current trace.
+    pub fn into_proto(self) -> v1::NewEvent {
         self.wire
     }
 
@@ -378,7 +382,7 @@ pub struct TopicInfo {
 }
 
 impl TopicInfo {
-    fn from_wire(info: v1::TopicInfo) -> Self {
+    pub(crate) fn from_wire(info: v1::TopicInfo) -> Self {
         let v1::TopicStats { published, copies, duplicates, refused, shed, event_ids } = info.stats.unwrap_or_default();
         Self {
             namespace: info.namespace,
@@ -420,7 +424,7 @@ pub struct Subscription {
 }
 
 impl Subscription {
-    fn from_wire(subscription: v1::Subscription) -> Self {
+    pub(crate) fn from_wire(subscription: v1::Subscription) -> Self {
         let on_full = OnFull::from_wire(subscription.on_full());
         let filter = EventFilter::from_wire(subscription.filter.unwrap_or_default());
         Self { queue: subscription.queue, filter, on_full }
@@ -462,7 +466,7 @@ impl Admin {
         change!(
             self,
             topic,
-            CreateTopicRequest { dedup_window: dedup_window },
+            CreateTopicRequest { dedup_window: dedup_window, retention: None, remove_retention: false },
             create_topic,
             |answer: v1::CreateTopicResponse| answer.created
         )
@@ -497,7 +501,8 @@ impl Admin {
             SubscribeRequest {
                 queue: queue.to_owned(),
                 filter: Some(filter.clone()),
-                on_full: on_full.to_wire().into()
+                on_full: on_full.to_wire().into(),
+                from: None
             },
             subscribe,
             |answer: v1::SubscribeResponse| answer.created
@@ -518,19 +523,7 @@ impl Admin {
     /// # Errors
     /// [`Reason::TopicNotFound`](crate::Reason::TopicNotFound); otherwise as for every read.
     pub async fn topic(&self, topic: &str) -> Result<(TopicInfo, Vec<Subscription>), Error> {
-        let make = || v1::GetTopicRequest {
-            namespace: self.client().namespace().to_owned(),
-            topic: topic.to_owned(),
-            stale_ok: false,
-        };
-        let send = async |channel, request| service!(TopicServiceClient, channel).get_topic(request).await;
-        let v1::GetTopicResponse { topic, subscriptions, origin: _ } = self.client().reading().read(make, send).await?;
-        match topic {
-            Some(info) => {
-                Ok((TopicInfo::from_wire(info), subscriptions.into_iter().map(Subscription::from_wire).collect()))
-            }
-            None => Err(Error::Protocol { expected: "a topic", found: "none".to_owned() }),
-        }
+        self.topic_details(topic).await.map(|details| (details.info, details.subscriptions))
     }
 
     /// Lists all topics of the namespace, by name. It reads page by page, at most 10,000 topics.

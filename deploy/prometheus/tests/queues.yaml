@@ -101,6 +101,16 @@ tests:
         exp_samples:
           - { labels: '{alertname="TicketrailDependencyDown", dependency="payment-gateway"}', value: 1 }
 
+  - name: retention overtakes a cursor; a topic whose count stands still is quiet
+    interval: 1m
+    input_series:
+      - { series: 'ticketrail_topic_missed_events_total{topic="order-events"}', values: 0x5 40x80 }
+      - { series: 'ticketrail_topic_missed_events_total{topic="prices"}', values: 7x85 }
+    promql_expr_test:
+      - { expr: *firing, eval_time: 4m }
+      - { expr: *firing, eval_time: 8m, exp_samples: [{ labels: '{alertname="TicketrailEventsMissed", topic="order-events"}', value: 1 }] }
+      - { expr: *firing, eval_time: 80m }
+
   - name: a run is missed while there is no leader, and the next leader tells of it; an old miss does not count
     interval: 1m
     input_series:

@@ -83,6 +83,9 @@ pub(super) fn of_command(command: &Command) -> Vec<Creates> {
         | Command::DeleteNamespace(_)
         | Command::DeleteTopic(_)
         | Command::Unsubscribe(_)
+        | Command::StartReplay(_)
+        | Command::CancelReplay(_)
+        | Command::AdvanceTopics(_)
         | Command::DeleteSaga(_)
         | Command::DeleteSchedule(_)
         | Command::PauseSchedule(_)
@@ -99,6 +102,7 @@ pub(super) fn of_command(command: &Command) -> Vec<Creates> {
         | Command::UseFormat(_)
         | Command::AddRaftGroup(_)
         | Command::ReviewSagas(_)
+        | Command::TakeEvents(_)
         | Command::FireSchedules(_) => Vec::new(),
     }
 }

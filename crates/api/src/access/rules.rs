@@ -17,13 +17,13 @@ use crate::convert::field::DEFAULT_NAMESPACE;
 pub enum Verb {
     /// List and show: names, settings, counts and states, but no contents of messages.
     View,
-    /// See the contents of messages, and the input and the outputs of sagas.
+    /// See the contents of messages and of kept events, and the input and the outputs of sagas.
     Read,
     /// Enqueue messages, publish events, start sagas; cancel them, and reschedule messages.
     Send,
     /// Receive messages and settle them, complete steps of sagas, hold singletons.
     Receive,
-    /// Pause, resume, close, purge, redrive, discard, trigger, retry, and open or close breakers.
+    /// Pause, resume, close, purge, redrive, discard, replay, trigger, retry, and open or close breakers.
     Operate,
     /// Create, change and delete queues, topics, schedules, definitions of sagas, dependencies, and defaults of namespaces.
     Configure,

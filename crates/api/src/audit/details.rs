@@ -4,9 +4,11 @@
 use std::fmt::Debug;
 
 use ticketrail_core::command::{
-    DependencyNames, DependencySettings, EventFilter, OnExhausted, OnExpired, OnGroupFailure, QueueSettings, Shed,
+    DependencyNames, DependencySettings, EventFilter, EventPosition, OnExhausted, OnExpired, OnGroupFailure,
+    QueueSettings, Retention, Shed,
 };
 
+use crate::convert::field::timestamp_of_ms;
 use crate::convert::settings::rate;
 
 /// Settings that are numbers in thousandths a second end with this.
@@ -55,6 +57,24 @@ impl Value for Shed {
         let rules =
             self.rules.iter().map(|rule| format!("above {}%: below {}", rule.above_percent, rule.below_priority));
         list(name, &rules.collect::<Vec<_>>())
+    }
+}
+
+/// The retention of a topic.
+pub(super) fn of_retention(retention: Retention) -> String {
+    if retention == Retention::NONE {
+        return "retention=none".to_owned();
+    }
+    format!("{} {}", retention.max_age_ms.say("retention.max_age_ms"), retention.max_bytes.say("retention.max_bytes"))
+}
+
+/// A position among kept events, after a space. Empty: there is none.
+pub(super) fn of_position(name: &str, position: Option<EventPosition>) -> String {
+    match position {
+        None => String::new(),
+        Some(EventPosition { sequence: 0, time_ms: 0 }) => format!(" {name}=earliest"),
+        Some(EventPosition { sequence: 0, time_ms }) => format!(" {name}={}", timestamp_of_ms(time_ms)),
+        Some(EventPosition { sequence, .. }) => format!(" {name}={sequence}"),
     }
 }
 

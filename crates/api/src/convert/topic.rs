@@ -7,7 +7,7 @@ use ticketrail_core::reply::{PublishOutcome, PublishResult, Published};
 use ticketrail_proto::v1;
 
 use super::field::{self, at_most, duration_of_ms, timestamp_of_ms};
-use super::message;
+use super::{message, retention};
 use crate::Settings;
 use crate::status::{self, FieldError, Refusal};
 
@@ -174,7 +174,7 @@ fn on_full_to_wire(choice: OnFull) -> v1::OnFull {
 
 /// A topic in protobuf.
 pub(crate) fn topic_info(info: TopicInfo) -> v1::TopicInfo {
-    let TopicInfo { name, created_at, dedup_window_ms, subscriptions, stats } = info;
+    let TopicInfo { name, created_at, dedup_window_ms, subscriptions, stats, kept } = info;
     let TopicStats { published, copies, duplicates, refused, shed, event_ids } = stats;
     v1::TopicInfo {
         namespace: name.namespace,
@@ -183,16 +183,18 @@ pub(crate) fn topic_info(info: TopicInfo) -> v1::TopicInfo {
         dedup_window: Some(duration_of_ms(dedup_window_ms)),
         subscription_count: u32::try_from(subscriptions).unwrap_or(u32::MAX),
         stats: Some(v1::TopicStats { published, copies, duplicates, refused, shed, event_ids }),
+        kept: kept.map(retention::kept_events),
     }
 }
 
 /// A subscription in protobuf.
 pub(crate) fn subscription(info: SubscriptionInfo) -> v1::Subscription {
-    let SubscriptionInfo { queue, filter, on_full } = info;
+    let SubscriptionInfo { queue, filter, on_full, cursor } = info;
     v1::Subscription {
         queue: queue.name,
         filter: Some(filter_to_wire(filter)),
         on_full: on_full_to_wire(on_full).into(),
+        cursor: cursor.map(retention::cursor),
     }
 }
 

@@ -87,7 +87,7 @@ async fn create(handle: &Handle, asker: Asker, kind: Kind, channel: &str) -> Res
         Kind::Queues => Command::CreateQueue(CreateQueue { queue: Some(queue(channel)?), settings: None }),
         Kind::Events | Kind::EventsStore => {
             let topic = Some(events(kind, channel)?.topic);
-            Command::CreateTopic(CreateTopic { topic, dedup_window_ms: None })
+            Command::CreateTopic(CreateTopic { topic, ..CreateTopic::default() })
         }
     };
     match audit::propose(handle, command, None, asker).await {

@@ -3,6 +3,7 @@
 //! - this file: the names of channels and subscribers;
 //! - `publishing`: events on their way to a topic;
 //! - `subscription`: the queue of a subscriber;
+//! - `start`: where a new one begins, if its topic keeps events;
 //! - `presence`: a queue that is there only while its subscribers listen;
 //! - `generated_id`: subscribers that have a new client id at each start;
 //! - `wildcard`: subscriptions to all channels that match a pattern;
@@ -16,6 +17,7 @@ mod generated_id;
 pub(super) mod listening;
 pub(super) mod presence;
 pub(super) mod publishing;
+mod start;
 mod subscription;
 mod wildcard;
 

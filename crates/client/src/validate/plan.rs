@@ -5,7 +5,8 @@ use std::time::Duration;
 use ticketrail_proto::v1;
 use ticketrail_proto::v1::planned_change::Request;
 
-use crate::{DependencySettings, EventFilter, OnFull, QueueSettings, wire};
+use crate::saga::Definition;
+use crate::{DependencySettings, EventFilter, OnFull, PutSchedule, QueueSettings, Retention, wire};
 
 /// Changes to the configuration of one namespace, in order, for [`Validate::plan`](crate::Validate::plan). Each method adds what
 /// the call of that name would do.
@@ -67,6 +68,11 @@ impl Plan {
         self.with(Request::CreateTopic(v1::CreateTopicRequest { topic, dedup_window, ..Default::default() }))
     }
 
+    /// Sets or removes the retention of a topic.
+    pub fn set_retention(self, topic: impl Into<String>, retention: Option<Retention>) -> Self {
+        self.with(Request::CreateTopic(Retention::request(retention, topic.into())))
+    }
+
     /// Subscribes a queue to a topic.
     pub fn subscribe(
         self,
@@ -78,6 +84,31 @@ impl Plan {
         let (topic, queue, filter, on_full) =
             (topic.into(), queue.into(), Some(filter.into_wire()), on_full.to_wire().into());
         self.with(Request::Subscribe(v1::SubscribeRequest { topic, queue, filter, on_full, ..Default::default() }))
+    }
+
+    /// Stores the definition of a saga.
+    pub fn put_saga_definition(self, definition: Definition) -> Self {
+        let definition = Some(definition.into_proto());
+        self.with(Request::PutSagaDefinition(v1::PutSagaDefinitionRequest { definition, ..Default::default() }))
+    }
+
+    /// Deletes the definition of a saga.
+    pub fn delete_saga_definition(self, name: impl Into<String>) -> Self {
+        let request = v1::DeleteSagaDefinitionRequest { name: name.into(), ..Default::default() };
+        self.with(Request::DeleteSagaDefinition(request))
+    }
+
+    /// Creates a schedule, or replaces its settings, as awaiting `put` would.
+    pub fn put_schedule(self, put: PutSchedule) -> Self {
+        self.with(Request::PutSchedule(put.into_planned()))
+    }
+
+    /// Deletes a schedule.
+    pub fn delete_schedule(self, schedule: impl Into<String>) -> Self {
+        self.with(Request::DeleteSchedule(v1::DeleteScheduleRequest {
+            schedule: schedule.into(),
+            ..Default::default()
+        }))
     }
 
     /// Ends a subscription.

@@ -246,7 +246,7 @@ impl TopicService for Server {
         let v1::GetTopicRequest { namespace, topic: name, .. } = request.into_inner();
         let condition = v1::TagCondition { tag: "region".into(), any_of: vec!["eu".into()], ..Default::default() };
         let filter = Some(v1::EventFilter { types: vec![], tags: vec![condition] });
-        let mail = v1::Subscription { queue: "mail".into(), filter, on_full: v1::OnFull::Shed.into() };
+        let mail = v1::Subscription { queue: "mail".into(), filter, on_full: v1::OnFull::Shed.into(), cursor: None };
         let topic = Some(v1::TopicInfo { namespace, name, dedup_window: seconds(60), ..Default::default() });
         Ok(Response::new(v1::GetTopicResponse { topic, subscriptions: vec![mail], origin: None }))
     }
@@ -260,6 +260,22 @@ impl TopicService for Server {
     async fn subscribe(&self, request: Request<v1::SubscribeRequest>) -> Answer<v1::SubscribeResponse> {
         self.note(|came| came.subscribes.push(request.into_inner()));
         Ok(Response::new(v1::SubscribeResponse { created: true, ..Default::default() }))
+    }
+
+    async fn read_events(&self, _: Request<v1::ReadEventsRequest>) -> Answer<v1::ReadEventsResponse> {
+        Err(tonic::Status::unimplemented("the topic keeps no events"))
+    }
+
+    async fn start_replay(&self, _: Request<v1::StartReplayRequest>) -> Answer<v1::StartReplayResponse> {
+        Err(tonic::Status::unimplemented("the topic keeps no events"))
+    }
+
+    async fn count_replay(&self, _: Request<v1::StartReplayRequest>) -> Answer<v1::CountReplayResponse> {
+        Err(tonic::Status::unimplemented("the topic keeps no events"))
+    }
+
+    async fn cancel_replay(&self, _: Request<v1::CancelReplayRequest>) -> Answer<v1::CancelReplayResponse> {
+        Err(tonic::Status::unimplemented("the topic keeps no events"))
     }
 
     async fn unsubscribe(&self, _: Request<v1::UnsubscribeRequest>) -> Answer<v1::UnsubscribeResponse> {

@@ -65,7 +65,7 @@ async fn an_event_goes_to_each_subscription_that_wants_it_with_its_envelope() {
     let message = mail[0].message.as_ref().unwrap();
     assert_eq!((message.r#type.as_str(), message.group.as_str()), ("order.placed", "order-7"));
     assert_eq!(message.tags["region"], "eu");
-    let header = v1::EventHeader { topic: TOPIC.into(), event_id: "e-1".into(), version: 3 };
+    let header = v1::EventHeader { topic: TOPIC.into(), event_id: "e-1".into(), version: 3, ..Default::default() };
     assert_eq!(message.event, Some(header));
     let audit = take(&mut queues, "audit", 10).await;
     assert_eq!(audit.iter().map(body).collect::<Vec<_>>(), [&b"placed"[..], b"paid"]);

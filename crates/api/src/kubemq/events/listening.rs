@@ -66,7 +66,7 @@ pub(in crate::kubemq) async fn serve(
     let receiving = share.receive().ok_or_else(Refusal::too_many_receives)?;
     let request = request.into_inner();
     let is_stored = is_stored(&request)?;
-    let start = request.events_store_type_data();
+    let (start, start_value) = (request.events_store_type_data(), request.events_store_type_value);
     let Subscribe { client_id, channel, group, .. } = request;
     let channel = Channel::subscribed(channel, is_stored).map_err(Status::invalid_argument)?;
     let name = subscribers.name(work.queue.handle.status().node_id);
@@ -84,7 +84,7 @@ pub(in crate::kubemq) async fn serve(
         } else {
             None
         };
-        subscription.resume(start, timeout).await?;
+        subscription.resume(start, start_value, timeout).await?;
         presence
     } else {
         Some(presence::listen(subscribers, subscription, &name, client_id.clone(), timeout).await?)
@@ -185,7 +185,12 @@ impl Listening {
     fn taken(&self, event: Delivery) -> Taken {
         let is_copy = self.channel.is_pattern() && !event.content.r#type.is_empty();
         let channel = if is_copy { &event.content.r#type } else { &self.channel.name }.clone();
+        let in_topic = event.content.event.as_ref().map(|header| header.sequence).filter(|sequence| *sequence != 0);
         let mut taken = message::taken(event);
+        // A client may give this number as the start of another subscription.
+        if let (Some(attributes), Some(sequence)) = (&mut taken.message.attributes, in_topic) {
+            attributes.sequence = sequence;
+        }
         taken.message.channel = channel;
         taken
     }

@@ -200,7 +200,7 @@ async fn commit(
     }
     let topics: BTreeSet<_> = left.iter().filter_map(|part| part.publish.topic.clone()).collect();
     for topic in topics {
-        let create = Command::CreateTopic(CreateTopic { topic: Some(topic), dedup_window_ms: None });
+        let create = Command::CreateTopic(CreateTopic { topic: Some(topic), ..CreateTopic::default() });
         work.change(create, timeout).await?;
     }
     Ok(left)

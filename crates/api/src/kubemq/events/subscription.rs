@@ -3,14 +3,15 @@
 use std::time::Duration;
 
 use ticketrail_core::command::{
-    CreateQueue, DeleteQueue, DeleteTopic, OnFull, QueueRef, QueueSettings, Subscribe, TopicRef,
+    CreateQueue, DeleteQueue, DeleteTopic, EventPosition, OnFull, QueueRef, QueueSettings, Subscribe, TopicRef,
 };
 use ticketrail_core::query::{Query, SubscriptionInfo, TopicInfo};
 use ticketrail_core::{Answer, Command, limits};
 use ticketrail_proto::kubemq::subscribe::EventsStoreType as Start;
 use ticketrail_proto::reason;
 
-use super::{Channel, OF_CLIENT, OF_GROUP, generated_id};
+use super::{Channel, OF_CLIENT, OF_GROUP, generated_id, start};
+use crate::call;
 use crate::convert::field;
 use crate::kubemq::channel;
 use crate::kubemq::work::Work;
@@ -74,6 +75,11 @@ impl Subscription {
 
     /// Subscribes the queue. Returns whether it is new.
     pub(super) async fn open(&self, timeout: Duration) -> Result<bool, Refusal> {
+        self.open_from(None, timeout).await
+    }
+
+    /// The same, beginning with a kept event.
+    async fn open_from(&self, from: Option<EventPosition>, timeout: Duration) -> Result<bool, Refusal> {
         let settings = QueueSettings { ttl_ms: Some(LIVE_TTL_MS), max_depth: Some(LIVE_DEPTH), ..Default::default() };
         let settings = (!self.channel.is_stored).then_some(settings);
         let create = CreateQueue { queue: Some(self.queue.clone()), settings };
@@ -88,6 +94,7 @@ impl Subscription {
             // A subscriber that stays away must not hold up the publishers.
             on_full: OnFull::Shed.into(),
             auto_create: self.work.queue.settings.auto_create,
+            from,
         };
         let subscribed = self.subscribe(Command::Subscribe(subscribe), timeout).await;
         if subscribed.is_err() && is_new {
@@ -134,10 +141,17 @@ impl Subscription {
     }
 
     /// Subscribes the queue to events that are stored, from `start` on. A subscription that is there goes on where it was.
-    pub(super) async fn resume(&self, start: Start, timeout: Duration) -> Result<(), Refusal> {
+    pub(super) async fn resume(&self, start: Start, value: i64, timeout: Duration) -> Result<(), Refusal> {
         let Some((topic, subscriptions)) = self.look(timeout).await? else { return self.begin(start, timeout).await };
         if subscriptions.iter().any(|subscription| subscription.queue == self.queue) {
             return Ok(());
+        }
+        if let Some(kept) = &topic.kept {
+            let now = call::clock(&self.work.queue.handle, &self.queue.namespace, timeout).await?.cluster;
+            let (subscription, from) = (self.clone(), start::position(start, value, kept, now)?);
+            // As in `begin`, this goes on if the client leaves meanwhile.
+            let begun = tokio::spawn(async move { subscription.open_from(from, timeout).await.map(drop) });
+            return begun.await.unwrap_or_else(|_| Err(Refusal::draining()));
         }
         if start != Start::StartNewOnly && topic.stats.published > 0 {
             return Err(self.no_history(start));
@@ -166,7 +180,7 @@ impl Subscription {
     fn no_history(&self, start: Start) -> Refusal {
         let reason = format!(
             "expected StartNewOnly for a new subscription, but got {}: the events of {:?} before a subscription are not \
-             kept; later connections of the same client or group go on where it was",
+             kept unless its topic has a retention; later connections of the same client or group go on where it was",
             start.as_str_name(),
             self.channel.name
         );

@@ -1,0 +1,302 @@
+//! Topics that keep their events: retention, subscriptions that begin in the past, and the progress of their cursors.
+
+use std::time::{Duration, SystemTime};
+
+use ticketrail_proto::v1;
+use ticketrail_proto::v1::event_position::Position;
+use ticketrail_proto::v1::topic_service_client::TopicServiceClient;
+
+use crate::call::{Attempt, service};
+use crate::format::ORDERS_FORMAT;
+use crate::{Admin, Error, EventFilter, OnFull, Subscription, TopicInfo, wire};
+
+/// Which events a topic keeps. The oldest are removed once either limit is passed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Retention {
+    /// For how long an event is kept: 1 s to 3,660 days.
+    pub max_age: Duration,
+    /// How many bytes are kept. An event counts with its size and 128 bytes more.
+    pub max_bytes: u64,
+}
+
+impl Retention {
+    /// A retention with both of its limits.
+    pub fn new(max_age: Duration, max_bytes: u64) -> Self {
+        Self { max_age, max_bytes }
+    }
+
+    /// The request that gives a topic this retention, or none.
+    pub(crate) fn request(retention: Option<Self>, topic: String) -> v1::CreateTopicRequest {
+        let remove_retention = retention.is_none();
+        let retention = retention
+            .map(|Self { max_age, max_bytes }| v1::Retention { max_age: Some(wire::to_duration(max_age)), max_bytes });
+        v1::CreateTopicRequest { topic, retention, remove_retention, ..Default::default() }
+    }
+}
+
+/// A place among the kept events of a topic.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum EventPosition {
+    /// The oldest event that is kept.
+    Earliest,
+    /// The event with this sequence number, from 1.
+    Sequence(u64),
+    /// This time. A range begins with the first event at or after it, or ends with the last one at or before it.
+    Time(SystemTime),
+}
+
+impl EventPosition {
+    pub(crate) fn to_wire(self) -> v1::EventPosition {
+        let position = match self {
+            Self::Earliest => Position::Earliest(true),
+            Self::Sequence(sequence) => Position::Sequence(sequence),
+            Self::Time(time) => Position::Time(time.into()),
+        };
+        v1::EventPosition { position: Some(position) }
+    }
+}
+
+/// What a topic with a retention keeps now.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct KeptEvents {
+    /// Its retention.
+    pub retention: Retention,
+    /// The sequence number of the oldest event. If there is none, that of the next one.
+    pub first_sequence: u64,
+    /// How many events. Their sequence numbers have no gaps.
+    pub events: u64,
+    /// Their bytes, as the retention counts them.
+    pub bytes: u64,
+    /// When the oldest event was published. `None`: there is none.
+    pub oldest_at: Option<SystemTime>,
+    /// Events that were removed before a cursor had read them, once for each cursor.
+    pub missed: u64,
+}
+
+impl KeptEvents {
+    fn from_wire(kept: v1::KeptEvents) -> Self {
+        let v1::KeptEvents { retention, first_sequence, events, bytes, oldest_at, missed, subscriptions_behind: _ } =
+            kept;
+        let v1::Retention { max_age, max_bytes } = retention.unwrap_or_default();
+        let retention = Retention::new(max_age.and_then(wire::duration).unwrap_or_default(), max_bytes);
+        Self { retention, first_sequence, events, bytes, oldest_at: wire::maybe_time(oldest_at), missed }
+    }
+}
+
+/// What a cursor does.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum CursorState {
+    /// It copies events, as fast as its rate allows.
+    Moving,
+    /// It waits for room in its queue.
+    QueueFull,
+    /// It waits for room on the disks.
+    DiskLow,
+    /// It waits until its queue is resumed after a paused restore.
+    Frozen,
+    /// It has reached its end.
+    Completed,
+    /// Its replay was cancelled.
+    Cancelled,
+    /// A state that this version does not know.
+    Other,
+}
+
+impl CursorState {
+    /// The state's name.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Moving => "moving",
+            Self::QueueFull => "queue_full",
+            Self::DiskLow => "disk_low",
+            Self::Frozen => "frozen",
+            Self::Completed => "completed",
+            Self::Cancelled => "cancelled",
+            Self::Other => "other",
+        }
+    }
+
+    /// Why the cursor stands still, in words. `None`: it does not wait.
+    pub fn waits_because(self) -> Option<&'static str> {
+        match self {
+            Self::QueueFull => Some("its queue is full"),
+            Self::DiskLow => Some("the disk is nearly full"),
+            Self::Frozen => Some("its queue is paused since a restore"),
+            Self::Moving | Self::Completed | Self::Cancelled | Self::Other => None,
+        }
+    }
+}
+
+/// The progress of a subscription's catch-up, or of its latest replay.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Cursor {
+    /// The subscribed queue.
+    pub queue: String,
+    /// Whether it is a replay. Otherwise the subscription is behind until the cursor has ended.
+    pub replay: bool,
+    /// What it does.
+    pub state: CursorState,
+    /// The sequence number at which it began.
+    pub first_sequence: u64,
+    /// The sequence number that it reads next.
+    pub next_sequence: u64,
+    /// The last one to read. For a catch-up it grows with the topic.
+    pub last_sequence: u64,
+    /// Copies made.
+    pub copied: u64,
+    /// Events that were removed before it had read them. Some may not have matched the filter.
+    pub missed: u64,
+    /// The same for all cursors that the subscription has had.
+    pub missed_ever: u64,
+    /// Copies a second; 0: no limit.
+    pub rate: u32,
+    /// When it began.
+    pub started_at: SystemTime,
+    /// When it ended. `None`: it is running.
+    pub ended_at: Option<SystemTime>,
+}
+
+impl Cursor {
+    /// How many events of its range it has not read.
+    pub fn remaining(&self) -> u64 {
+        self.last_sequence.saturating_add(1).saturating_sub(self.next_sequence)
+    }
+
+    /// Whether its subscription is behind: new events reach the queue only after the older ones.
+    pub fn is_behind(&self) -> bool {
+        !self.replay && self.ended_at.is_none()
+    }
+
+    fn from_wire(queue: String, cursor: v1::Cursor) -> Self {
+        let state = match cursor.state() {
+            v1::CursorState::Moving => CursorState::Moving,
+            v1::CursorState::QueueFull => CursorState::QueueFull,
+            v1::CursorState::DiskLow => CursorState::DiskLow,
+            v1::CursorState::Frozen => CursorState::Frozen,
+            v1::CursorState::Completed => CursorState::Completed,
+            v1::CursorState::Cancelled => CursorState::Cancelled,
+            v1::CursorState::Unspecified => CursorState::Other,
+        };
+        Self {
+            queue,
+            replay: cursor.replay,
+            state,
+            first_sequence: cursor.first_sequence,
+            next_sequence: cursor.next_sequence,
+            last_sequence: cursor.last_sequence,
+            copied: cursor.copied,
+            missed: cursor.missed,
+            missed_ever: cursor.missed_ever,
+            rate: cursor.rate,
+            started_at: wire::some_time(cursor.started_at),
+            ended_at: wire::maybe_time(cursor.ended_at),
+        }
+    }
+}
+
+/// A topic with its subscriptions, its kept events and its cursors.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct TopicDetails {
+    /// Its settings and counters.
+    pub info: TopicInfo,
+    /// Its subscriptions, in the order in which they were made.
+    pub subscriptions: Vec<Subscription>,
+    /// What it keeps. `None`: it has no retention.
+    pub kept: Option<KeptEvents>,
+    /// The cursors of the subscriptions that began in the past or had a replay.
+    pub cursors: Vec<Cursor>,
+}
+
+impl TopicDetails {
+    /// The cursor of a subscribed queue, if it has one.
+    pub fn cursor(&self, queue: &str) -> Option<&Cursor> {
+        self.cursors.iter().find(|cursor| cursor.queue == queue)
+    }
+}
+
+impl Admin {
+    /// Makes a topic keep its events from now on, or changes for how long. `None` removes the retention with all kept events. A
+    /// topic that does not exist is created. Returns whether it is new.
+    ///
+    /// ```no_run
+    /// # use std::time::Duration;
+    /// # use ticketrail_client::{EventFilter, EventPosition, OnFull, Retention};
+    /// # async fn example(client: ticketrail_client::Client) -> Result<(), ticketrail_client::Error> {
+    /// let admin = client.admin();
+    /// admin.set_retention("order-events", Some(Retention::new(Duration::from_secs(7 * 86_400), 1 << 30))).await?;
+    /// admin.subscribe_from("order-events", "search", EventFilter::default(), OnFull::Grow, EventPosition::Earliest).await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// As for every change: see [`Error`]. It is refused until the cluster's upgrade from 0.1.0 is finalized.
+    pub async fn set_retention(&self, topic: &str, retention: Option<Retention>) -> Result<bool, Error> {
+        self.client().require_format(ORDERS_FORMAT, "the retention of a topic").await?;
+        let make = |attempt: Attempt| v1::CreateTopicRequest {
+            request_id: Some(attempt.id),
+            namespace: self.client().namespace().to_owned(),
+            ..Retention::request(retention, topic.to_owned())
+        };
+        let send = async |channel, request| service!(TopicServiceClient, channel).create_topic(request).await;
+        self.client().changing().change(Duration::ZERO, make, send, |answer| Ok(Ok(answer.created))).await
+    }
+
+    /// As [`Admin::subscribe`], but a new subscription begins with the kept events from `from` on. It gets them and all later ones
+    /// once and in order. For a subscription that exists, `from` does nothing.
+    ///
+    /// # Errors
+    /// [`Reason::Invalid`](crate::Reason::Invalid) if the topic has no retention, or the queue feeds a saga; otherwise as for
+    /// [`Admin::set_retention`].
+    pub async fn subscribe_from(
+        &self,
+        topic: &str,
+        queue: &str,
+        filter: EventFilter,
+        on_full: OnFull,
+        from: EventPosition,
+    ) -> Result<bool, Error> {
+        self.client().require_format(ORDERS_FORMAT, "a subscription with `from`").await?;
+        let filter = filter.into_wire();
+        let make = |attempt: Attempt| v1::SubscribeRequest {
+            request_id: Some(attempt.id),
+            namespace: self.client().namespace().to_owned(),
+            topic: topic.to_owned(),
+            queue: queue.to_owned(),
+            filter: Some(filter.clone()),
+            on_full: on_full.to_wire().into(),
+            from: Some(from.to_wire()),
+        };
+        let send = async |channel, request| service!(TopicServiceClient, channel).subscribe(request).await;
+        self.client().changing().change(Duration::ZERO, make, send, |answer| Ok(Ok(answer.created))).await
+    }
+
+    /// As [`Admin::topic`], with what the topic keeps and how far its cursors have come.
+    ///
+    /// # Errors
+    /// [`Reason::TopicNotFound`](crate::Reason::TopicNotFound); otherwise as for every read.
+    pub async fn topic_details(&self, topic: &str) -> Result<TopicDetails, Error> {
+        let make = || v1::GetTopicRequest {
+            namespace: self.client().namespace().to_owned(),
+            topic: topic.to_owned(),
+            stale_ok: false,
+        };
+        let send = async |channel, request| service!(TopicServiceClient, channel).get_topic(request).await;
+        let v1::GetTopicResponse { topic, subscriptions, origin: _ } = self.client().reading().read(make, send).await?;
+        let mut info = topic.ok_or_else(|| Error::Protocol { expected: "a topic", found: "none".to_owned() })?;
+        let cursors =
+            subscriptions.iter().filter_map(|it| Some(Cursor::from_wire(it.queue.clone(), it.cursor?))).collect();
+        Ok(TopicDetails {
+            kept: info.kept.take().map(KeptEvents::from_wire),
+            info: TopicInfo::from_wire(info),
+            subscriptions: subscriptions.into_iter().map(Subscription::from_wire).collect(),
+            cursors,
+        })
+    }
+}
