@@ -70,11 +70,11 @@ enum Verb {
     Outbox(outbox::OutboxArgs),
     /// Namespaces: the defaults for their queues
     Namespace(namespace::NamespaceArgs),
-    /// Create and update queues, dependencies, topics and namespaces to match a file; nothing is deleted without --prune
+    /// Create and update queues, dependencies, topics, sagas, schedules and namespaces to match a file; nothing is deleted without --prune
     Apply(apply::ApplyArgs),
-    /// Show how queues, dependencies, topics and namespaces differ from a file
+    /// Show how queues, dependencies, topics, sagas, schedules and namespaces differ from a file
     Diff(apply::DiffArgs),
-    /// Print queues, dependencies, topics and namespaces as a file for `rail apply`: TOML, or JSON with -o json
+    /// Print queues, dependencies, topics, sagas, schedules and namespaces as a file for `rail apply`: TOML, or JSON with -o json
     Export(apply::ExportArgs),
     /// The audit log: who has changed what, and why
     Audit(audit::AuditArgs),
@@ -308,6 +308,10 @@ mod tests {
             "rail saga complete order o-1 accept --reason asked --fail CLOSED",
             "rail saga retry order o-1 pay --reason back",
             "rail saga cancel order o-1 --reason asked",
+            "rail saga ls order --status PAID --failing --oldest-first",
+            "rail saga show order o-1 --items lines --from 100 --limit 10",
+            "rail saga start order o-1 espresso -H tenant=eu --priority 7 --wait",
+            "rail saga graph order --input o-1.json --mermaid",
             "rail saga stuck",
             "rail saga stuck order",
             "rail saga graph order",
@@ -341,6 +345,11 @@ mod tests {
             "rail topic publish order-events -f order.json --aggregate order-7 --aggregate-version 3",
             "rail topic subscribe order-events mail --type order.placed --tag region=eu-* --on-full shed --create",
             "rail topic unsubscribe order-events mail",
+            "rail topic create order-events --retention-age 7d --retention-bytes 10GiB",
+            "rail topic subscribe order-events search --from earliest",
+            "rail topic read order-events --from 2h --until 1200 --aggregate order-7 --limit 0",
+            "rail topic replay order-events mail --from 2026-12-24T18:00:00Z --rate 100 --wait --yes",
+            "rail topic replay order-events mail --cancel",
             "rail topic delete order-events --yes --if-exists",
             "rail queue ls --address http://a:1,http://b:1 --address c:1",
             "rail cluster remove rail-2 --yes",
@@ -423,6 +432,8 @@ mod tests {
             "rail check queue",
             "rail topic publish order-events {} --aggregate-version 3",
             "rail topic subscribe order-events",
+            "rail topic create order-events --retention-age 7d",
+            "rail topic replay order-events mail",
             "rail saga apply",
             "rail saga graph",
             "rail saga cancel order o-1",

@@ -1,21 +1,31 @@
-//! Queues, dependencies, topics and namespaces in a file, and how they differ from those of the server.
+//! Queues, dependencies, topics, sagas, schedules and namespaces in a file, and how they differ from those of the server.
 
+mod compare;
 pub(crate) mod dependencies;
+mod sagas;
+mod schedules;
 pub(crate) mod topics;
+mod workflows;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+use ticketrail_client::saga::Definition;
 use ticketrail_client::{
-    DependencyInfo, DependencySettings, EventFilter, NamespaceInfo, OnFull, QueueInfo, QueueSettings,
+    DependencyInfo, DependencySettings, EventFilter, NamespaceInfo, OnFull, QueueInfo, QueueSettings, Retention,
+    ScheduleInfo,
 };
 use ticketrail_input::Mistake;
 use ticketrail_input::document::Node;
 
 use self::dependencies::Dependencies;
+use self::sagas::Sagas;
+use self::schedules::{ScheduleTable, Schedules};
 use self::topics::{FoundTopic, Topics};
+use self::workflows::Workflows;
 use crate::output::Row;
+use crate::saga_file::SagaFile;
 use crate::settings::SETTINGS;
 use crate::settings::table::Table;
 use crate::view::queue::dead_letter_queue;
@@ -41,7 +51,13 @@ pub(crate) struct File {
     /// The topics of that namespace.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     topics: Topics,
-    /// The namespaces, with their defaults, queues and topics.
+    /// The definitions of sagas of that namespace.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    sagas: Option<Sagas>,
+    /// The schedules of that namespace.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    schedules: Option<Schedules>,
+    /// The namespaces, with their defaults and all that is in them.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     namespaces: BTreeMap<String, NamespaceTable>,
 }
@@ -59,6 +75,10 @@ struct NamespaceTable {
     dependencies: Dependencies,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     topics: Topics,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    sagas: Option<Sagas>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    schedules: Option<Schedules>,
 }
 
 impl File {
@@ -73,6 +93,8 @@ impl File {
                 queues: queues.collect(),
                 dependencies: dependencies::tables(&there.dependencies),
                 topics: topics::tables(&there.topics),
+                sagas: Sagas::of(&there.sagas),
+                schedules: Some(schedules::tables(&there.schedules)).filter(|tables| !tables.is_empty()),
             };
             (info.name.clone(), table)
         };
@@ -81,10 +103,27 @@ impl File {
 
     /// Reads a file.
     pub(crate) fn parse(text: &str, syntax: Syntax) -> Result<Self, Mistake> {
-        match syntax {
-            Syntax::Toml => Node::from_toml(text)?.read(),
-            Syntax::Yaml => Node::from_yaml(text)?.read(),
+        let root = match syntax {
+            Syntax::Toml => Node::from_toml(text)?,
+            Syntax::Yaml => Node::from_yaml(text)?,
+        };
+        let mut file: Self = root.read()?;
+        file.sagas = Sagas::read(&root)?;
+        for (name, table) in &mut file.namespaces {
+            if let Some(entry) = root.entry("namespaces").and_then(|all| all.node.entry(name)) {
+                table.sagas = Sagas::read(&entry.node)?;
+            }
         }
+        Ok(file)
+    }
+
+    /// Sets what errors in its definitions call the file.
+    pub(crate) fn with_origin(mut self, origin: &str) -> Self {
+        let sections = self.namespaces.values_mut().map(|table| &mut table.sagas).chain([&mut self.sagas]);
+        for saga in sections.flatten().flat_map(|Sagas(sagas)| sagas.values_mut()) {
+            origin.clone_into(&mut saga.origin);
+        }
+        self
     }
 }
 
@@ -96,6 +135,7 @@ pub(crate) struct Wanted {
     queues: BTreeMap<String, QueueSettings>,
     dependencies: Dependencies,
     topics: BTreeMap<String, topics::Wanted>,
+    workflows: Workflows,
 }
 
 /// The wanted state, by namespace.
@@ -107,11 +147,14 @@ pub(crate) struct Topology {
 impl Topology {
     /// Adds the content of a file. Queues without a namespace belong to `own`.
     pub(crate) fn add(&mut self, file: File, own: &str) -> Result<(), String> {
-        let File { queues, dependencies, topics, namespaces } = file;
+        let File { queues, dependencies, topics, sagas, schedules, namespaces } = file;
         self.add_queues(own, queues)?;
         self.add_dependencies(own, dependencies)?;
         self.add_topics(own, topics)?;
-        for (namespace, NamespaceTable { auto_create, defaults, queues, dependencies, topics }) in namespaces {
+        self.namespaces.entry(own.to_owned()).or_default().workflows.add(own, sagas, schedules)?;
+        for (namespace, table) in namespaces {
+            let NamespaceTable { auto_create, defaults, queues, dependencies, topics, sagas, schedules } = table;
+            self.namespaces.entry(namespace.clone()).or_default().workflows.add(&namespace, sagas, schedules)?;
             if auto_create.is_some() || defaults.is_some() {
                 let at = |wrong| format!("namespace {namespace}: {wrong}");
                 let defaults = defaults.unwrap_or_default().settings().map_err(at)?;
@@ -161,16 +204,20 @@ impl Topology {
     /// The namespaces that the files mention.
     pub(crate) fn namespaces(&self) -> impl Iterator<Item = &str> {
         let said = |(_, wanted): &(&String, &Wanted)| {
-            let Wanted { defaults, queues, dependencies, topics } = wanted;
-            defaults.is_some() || !queues.is_empty() || !dependencies.is_empty() || !topics.is_empty()
+            let Wanted { defaults, queues, dependencies, topics, workflows } = wanted;
+            defaults.is_some()
+                || !queues.is_empty()
+                || !dependencies.is_empty()
+                || !topics.is_empty()
+                || workflows.is_mentioned()
         };
         self.namespaces.iter().filter(said).map(|(name, _)| name.as_str())
     }
 
-    /// The changes that turn the current state `there` into the wanted one. Namespaces come first, then dependencies, queues and
-    /// topics, and deletions of queues last. Settings that the files do not mention stay as they are. With `prune`, queues of these
-    /// namespaces that the files do not mention are deleted, except the dead-letter queues of wanted queues, and the
-    /// subscriptions of wanted topics that the files do not mention end.
+    /// The changes that turn the current state `there` into the wanted one. Namespaces come first, then dependencies, queues,
+    /// topics, sagas and schedules, and deletions last. Settings that the files do not mention stay as they are. With `prune`,
+    /// queues of these namespaces that the files do not mention are deleted, except the dead-letter queues of wanted queues, and
+    /// the subscriptions of wanted topics that the files do not mention end. [`Workflows`] says which sagas and schedules go.
     pub(crate) fn changes(&self, there: &[There], prune: bool) -> Vec<Change> {
         let mut changes = Vec::new();
         let both = || there.iter().filter_map(|there| Some((there, self.namespaces.get(&there.namespace.name)?)));
@@ -191,13 +238,16 @@ impl Topology {
         }
         for (there, wanted) in both() {
             for (name, wanted) in &wanted.topics {
-                let found = there.topics.iter().find(|(info, _)| info.name == *name);
+                let found = there.topics.iter().find(|(info, ..)| info.name == *name);
                 changes.extend(wanted.changes(&there.namespace.name, name, found, prune));
             }
         }
+        changes.extend(both().flat_map(|(there, wanted)| wanted.workflows.changes(there)));
         if prune {
             for (there, wanted) in both() {
-                changes.extend(unwanted(there, wanted));
+                let (deletions, used) = wanted.workflows.pruned(there);
+                changes.extend(deletions);
+                changes.extend(unwanted(there, wanted, &used));
             }
         }
         changes
@@ -211,7 +261,10 @@ pub(crate) struct There {
     pub(crate) queues: Vec<QueueInfo>,
     pub(crate) dependencies: Vec<DependencyInfo>,
     pub(crate) topics: Vec<FoundTopic>,
-    /// Queues that sagas and schedules use.
+    /// The newest version of each definition.
+    pub(crate) sagas: Vec<Definition>,
+    pub(crate) schedules: Vec<ScheduleInfo>,
+    /// Queues of older versions that may have unfinished sagas. They are read only for a prune.
     pub(crate) used: BTreeSet<String>,
 }
 
@@ -233,7 +286,14 @@ impl Change {
             | Action::UpdateQueue { queue, .. }
             | Action::DeleteQueue { queue, .. } => format!("queue {}/{queue}", self.namespace),
             Action::PutDependency { dependency, .. } => format!("dependency {}/{dependency}", self.namespace),
-            Action::SetTopic { topic, .. } => format!("topic {}/{topic}", self.namespace),
+            Action::PutSaga { file, .. } => format!("saga {}/{}", self.namespace, file.definition.name()),
+            Action::DeleteSaga { saga } => format!("saga {}/{saga}", self.namespace),
+            Action::PutSchedule { schedule, .. } | Action::DeleteSchedule { schedule } => {
+                format!("schedule {}/{schedule}", self.namespace)
+            }
+            Action::SetTopic { topic, .. } | Action::SetRetention { topic, .. } => {
+                format!("topic {}/{topic}", self.namespace)
+            }
             Action::Subscribe { topic, queue, .. } | Action::Unsubscribe { topic, queue } => {
                 format!("subscription {}/{topic} -> {queue}", self.namespace)
             }
@@ -273,8 +333,13 @@ pub(crate) enum Action {
     DeleteQueue { queue: String, messages: u64 },
     PutDependency { dependency: String, settings: DependencySettings, is_new: bool },
     SetTopic { topic: String, dedup_window: Option<Duration>, is_new: bool },
+    SetRetention { topic: String, retention: Retention },
     Subscribe { topic: String, queue: String, filter: EventFilter, on_full: OnFull, is_new: bool },
     Unsubscribe { topic: String, queue: String },
+    PutSaga { file: Box<SagaFile>, is_new: bool },
+    DeleteSaga { saga: String },
+    PutSchedule { schedule: String, table: Box<ScheduleTable>, is_new: bool },
+    DeleteSchedule { schedule: String },
 }
 
 /// A setting whose value changes.
@@ -328,15 +393,15 @@ fn queue_change(namespace: &str, name: &str, found: Option<&QueueInfo>, wanted: 
     })
 }
 
-/// Deletions for the queues that exist and are not wanted.
-fn unwanted(there: &There, wanted: &Wanted) -> Vec<Change> {
+/// Deletions for the queues that exist and are not wanted. `used`: the queues of sagas and schedules.
+fn unwanted(there: &There, wanted: &Wanted, used: &BTreeSet<String>) -> Vec<Change> {
     let subscribed = wanted.topics.values().flat_map(topics::Wanted::queues);
-    let mut kept: BTreeSet<String> = wanted.queues.keys().chain(subscribed).chain(&there.used).cloned().collect();
+    let mut kept: BTreeSet<String> = wanted.queues.keys().chain(subscribed).chain(used).cloned().collect();
     for (name, settings) in &wanted.queues {
         kept.insert(dead_letter_queue(name, settings));
     }
     for queue in
-        there.queues.iter().filter(|queue| wanted.queues.contains_key(&queue.name) || there.used.contains(&queue.name))
+        there.queues.iter().filter(|queue| wanted.queues.contains_key(&queue.name) || used.contains(&queue.name))
     {
         kept.insert(dead_letter_queue(&queue.name, &queue.settings));
     }
@@ -360,6 +425,10 @@ pub(crate) struct ChangeLine {
     queue: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     dependency: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    saga: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    schedule: Option<String>,
     differences: Vec<Difference>,
     /// How many messages are deleted with the queue.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -369,13 +438,31 @@ pub(crate) struct ChangeLine {
 impl ChangeLine {
     pub(crate) fn new(change: &Change) -> Self {
         let new_or = |is_new: bool| if is_new { "create" } else { "change" };
+        let (mut saga, mut schedule) = (None, None);
         let (action, topic, queue) = match &change.action {
+            Action::PutSaga { file, is_new } => {
+                saga = Some(file.definition.name().to_owned());
+                (new_or(*is_new), None, None)
+            }
+            Action::DeleteSaga { saga: name } => {
+                saga = Some(name.clone());
+                ("delete", None, None)
+            }
+            Action::PutSchedule { schedule: name, is_new, .. } => {
+                schedule = Some(name.clone());
+                (new_or(*is_new), None, None)
+            }
+            Action::DeleteSchedule { schedule: name } => {
+                schedule = Some(name.clone());
+                ("delete", None, None)
+            }
             Action::SetNamespace { .. } => ("change", None, None),
             Action::CreateQueue { queue, .. } => ("create", None, Some(queue)),
             Action::UpdateQueue { queue, .. } => ("change", None, Some(queue)),
             Action::DeleteQueue { queue, .. } => ("delete", None, Some(queue)),
             Action::PutDependency { is_new, .. } => (new_or(*is_new), None, None),
             Action::SetTopic { topic, is_new, .. } => (new_or(*is_new), Some(topic), None),
+            Action::SetRetention { topic, .. } => ("change", Some(topic), None),
             Action::Subscribe { topic, queue, is_new, .. } => (new_or(*is_new), Some(topic), Some(queue)),
             Action::Unsubscribe { topic, queue } => ("delete", Some(topic), Some(queue)),
         };
@@ -383,6 +470,8 @@ impl ChangeLine {
             if let Action::PutDependency { dependency, .. } = &change.action { Some(dependency) } else { None };
         let kind = match (topic, queue) {
             (None, None) if dependency.is_some() => "dependency",
+            (None, None) if saga.is_some() => "saga",
+            (None, None) if schedule.is_some() => "schedule",
             (None, None) => "namespace",
             (None, Some(_)) => "queue",
             (Some(_), None) => "topic",
@@ -396,6 +485,8 @@ impl ChangeLine {
             topic: topic.cloned(),
             queue: queue.cloned(),
             dependency: dependency.cloned(),
+            saga,
+            schedule,
             differences: change.differences.clone(),
             messages,
         }
@@ -406,13 +497,19 @@ impl ChangeLine {
             return format!("with its {messages} messages");
         }
         if self.action == "delete" {
-            return "it gets no more events".to_owned();
+            return match (&self.saga, &self.schedule) {
+                (Some(_), _) => "with its finished sagas",
+                (None, Some(_)) => "it starts no more runs",
+                (None, None) => "it gets no more events",
+            }
+            .to_owned();
         }
+        let absent = if self.saga.is_some() || self.schedule.is_some() { "none" } else { "built in" };
         let difference = |difference: &Difference| {
-            let to = difference.to.as_deref().unwrap_or("built in");
+            let to = difference.to.as_deref().unwrap_or(absent);
             match (&difference.from, self.action) {
                 (None, "create") => format!("{} {to}", difference.setting),
-                (from, _) => format!("{} {} -> {to}", difference.setting, from.as_deref().unwrap_or("built in")),
+                (from, _) => format!("{} {} -> {to}", difference.setting, from.as_deref().unwrap_or(absent)),
             }
         };
         let said: Vec<String> = self.differences.iter().map(difference).collect();
@@ -425,7 +522,8 @@ impl Row for ChangeLine {
 
     fn cells(&self) -> Vec<String> {
         let namespace = &self.namespace;
-        let name = match (&self.topic, self.queue.as_ref().or(self.dependency.as_ref())) {
+        let own = [&self.queue, &self.dependency, &self.saga, &self.schedule].into_iter().flatten().next();
+        let name = match (&self.topic, own) {
             (None, None) => namespace.clone(),
             (Some(name), None) | (None, Some(name)) => format!("{namespace}/{name}"),
             (Some(topic), Some(queue)) => format!("{namespace}/{topic} -> {queue}"),
@@ -435,204 +533,4 @@ impl Row for ChangeLine {
 }
 
 #[cfg(test)]
-mod tests {
-    use std::time::{Duration, SystemTime};
-
-    use ticketrail_client::QueueStats;
-
-    use super::*;
-
-    const TOML: &str = r#"
-        [queues.orders]
-        max_depth = 2400
-        lease = "30s"
-
-        [namespaces.shop]
-        auto_create = false
-        defaults = { owner = "shop" }
-
-        [namespaces.shop.queues.mail]
-        shed = [{ above_percent = 80, below_priority = 5 }]
-        expected_rate = 2.5
-    "#;
-    const YAML: &str = r#"
-queues:
-  orders: {max_depth: 2400, lease: 30s}
-namespaces:
-  shop:
-    auto_create: false
-    defaults: {owner: shop}
-    queues:
-      mail:
-        shed: [{above_percent: 80, below_priority: 5}]
-        expected_rate: 2.5
-"#;
-
-    fn topology(text: &str, syntax: Syntax) -> Result<Topology, String> {
-        let mut topology = Topology::default();
-        topology.add(File::parse(text, syntax).map_err(|mistake| mistake.to_string())?, "default")?;
-        Ok(topology)
-    }
-
-    fn queue(namespace: &str, name: &str, settings: QueueSettings) -> QueueInfo {
-        QueueInfo {
-            namespace: namespace.to_owned(),
-            name: name.to_owned(),
-            id: 1,
-            created_at: SystemTime::UNIX_EPOCH,
-            settings,
-            pause: None,
-            closed: false,
-            stats: QueueStats { ready: 12, ..QueueStats::default() },
-            dead_letters: 0,
-            limits: vec![],
-        }
-    }
-
-    pub(super) fn there(name: &str, queues: Vec<QueueInfo>) -> There {
-        let namespace = NamespaceInfo {
-            name: name.to_owned(),
-            defaults: QueueSettings::default(),
-            auto_create: true,
-            configured: false,
-        };
-        There { namespace, queues, dependencies: Vec::new(), topics: Vec::new(), used: BTreeSet::new() }
-    }
-
-    fn said(changes: &[Change]) -> Vec<String> {
-        changes.iter().map(|change| ChangeLine::new(change).cells().join(" ")).collect()
-    }
-
-    #[test]
-    fn toml_yaml_and_json_say_the_same() {
-        let toml = topology(TOML, Syntax::Toml).expect("TOML");
-        assert_eq!(topology(YAML, Syntax::Yaml).expect("YAML"), toml);
-        let json = serde_json::to_string(&File::parse(TOML, Syntax::Toml).expect("TOML")).expect("JSON");
-        assert_eq!(topology(&json, Syntax::Yaml).expect("JSON"), toml);
-        assert_eq!(toml.namespaces().collect::<Vec<_>>(), ["default", "shop"]);
-        assert_eq!(topology("", Syntax::Yaml).expect("nothing"), topology("", Syntax::Toml).expect("nothing"));
-    }
-
-    #[test]
-    fn names_stay_as_they_are_written_and_choices_are_spelt_as_flags_are() {
-        let yaml = "queues:\n  007:\n  a: {dead_letter_queue: 007, dependencies: [1.10], on_expired: dead-letter, max_bytes: 1Ki}";
-        let toml = r#"
-            queues.007 = {}
-            queues.a = { dead_letter_queue = "007", dependencies = ["1.10"], on_expired = "dead_letter", max_bytes = 1024 }
-        "#;
-        assert_eq!(topology(yaml, Syntax::Yaml).expect("YAML"), topology(toml, Syntax::Toml).expect("TOML"));
-    }
-
-    #[test]
-    fn what_is_wanted_and_not_there_is_made_and_the_rest_is_changed() {
-        let topology = topology(TOML, Syntax::Toml).expect("TOML");
-        let lease = Some(Duration::from_secs(60));
-        let orders = QueueSettings { max_depth: Some(2_400), lease, max_attempts: Some(5), ..Default::default() };
-        let there = [there("default", vec![queue("default", "orders", orders)]), there("shop", vec![])];
-        assert_eq!(
-            said(&topology.changes(&there, false)),
-            [
-                "change namespace shop auto_create true -> false, owner built in -> shop",
-                "change queue default/orders lease 1m -> 30s",
-                "create queue shop/mail expected_rate 2.5, shed above 80 % below 5",
-            ]
-        );
-    }
-
-    #[test]
-    fn a_new_queue_is_checked_with_the_defaults_that_its_namespace_gets() {
-        let seconds = |seconds| Some(Duration::from_secs(seconds));
-        let old = QueueSettings { backoff_base: seconds(2), backoff_cap: seconds(5), ..Default::default() };
-        let checked = |text: &str| {
-            let mut there = there("shop", vec![]);
-            there.namespace = NamespaceInfo { defaults: old.clone(), configured: true, ..there.namespace };
-            let changes = topology(text, Syntax::Toml).expect("TOML").changes(&[there], false);
-            let Some(Action::CreateQueue { settings, .. }) = changes.last().map(|change| &change.action) else {
-                panic!("expected a new queue, but got {changes:?}");
-            };
-            with_new_defaults(settings, "shop", &changes).map(|settings| (settings.backoff_base, settings.backoff_cap))
-        };
-        let queue = "[namespaces.shop.queues.mail]\nbackoff_base = \"10s\"\n";
-        assert_eq!(checked(queue), Some((seconds(10), None)));
-        let defaults = "[namespaces.shop]\ndefaults = { backoff_cap = \"20s\" }\n";
-        assert_eq!(checked(&format!("{defaults}{queue}")), Some((seconds(10), seconds(20))));
-        let none = "[namespaces.shop]\ndefaults = {}\n";
-        assert_eq!(checked(&format!("{none}{queue}")), None);
-    }
-
-    #[test]
-    fn applied_twice_nothing_is_left_to_do() {
-        let topology = topology(TOML, Syntax::Toml).expect("TOML");
-        let mut now = [there("default", vec![]), there("shop", vec![])];
-        for change in topology.changes(&now, true) {
-            let there = now.iter_mut().find(|there| there.namespace.name == change.namespace).expect("there");
-            match change.action {
-                Action::SetNamespace { defaults, auto_create } => {
-                    there.namespace =
-                        NamespaceInfo { defaults, auto_create, configured: true, ..there.namespace.clone() };
-                }
-                Action::CreateQueue { queue: name, settings } => {
-                    there.queues.push(queue(&change.namespace, &name, settings));
-                }
-                other @ (Action::UpdateQueue { .. }
-                | Action::DeleteQueue { .. }
-                | Action::PutDependency { .. }
-                | Action::SetTopic { .. }
-                | Action::Subscribe { .. }
-                | Action::Unsubscribe { .. }) => panic!("expected that nothing was there, but got {other:?}"),
-            }
-        }
-        assert_eq!(topology.changes(&now, true), []);
-        // The exported current state must equal the wanted state.
-        let exported = toml::to_string(&File::of(&now)).expect("TOML");
-        assert_eq!(super::tests::topology(&exported, Syntax::Toml).expect("TOML").changes(&now, true), []);
-    }
-
-    #[test]
-    fn nothing_is_removed_unless_asked_and_dead_letters_of_wanted_queues_never() {
-        let topology = topology("[queues.orders]\n[queues.mail]\ndead_letter_queue = \"morgue\"\n", Syntax::Toml);
-        let topology = topology.expect("TOML");
-        let plain = |name: &str| queue("default", name, QueueSettings::default());
-        let morgue = QueueSettings { dead_letter_queue: Some("morgue".to_owned()), ..Default::default() };
-        let queues =
-            vec![plain("orders"), plain("orders.dlq"), queue("default", "mail", morgue), plain("morgue"), plain("old")];
-        let there = [there("default", queues), there("other", vec![queue("other", "theirs", Default::default())])];
-        assert_eq!(topology.changes(&there, false), []);
-        assert_eq!(said(&topology.changes(&there, true)), ["delete queue default/old with its 12 messages"]);
-    }
-
-    #[test]
-    fn the_dead_letter_queue_that_is_meant_anyway_is_no_difference() {
-        let wanted = topology("[queues.orders]\ndead_letter_queue = \"orders.dlq\"\n", Syntax::Toml).expect("TOML");
-        let unnamed = QueueSettings { dead_letter_queue: Some(String::new()), ..Default::default() };
-        let there = [there("default", vec![queue("default", "orders", unnamed)])];
-        assert_eq!(wanted.changes(&there, false), []);
-    }
-
-    #[test]
-    fn mistakes_in_a_file_say_where_they_are() {
-        for (text, expected) in [
-            ("[queue.orders]\n", "line 1: expected one of queues, dependencies, topics, namespaces, but got \"queue\""),
-            (
-                "[queues.orders]\nmax_dept = 5\n",
-                "line 2: queues.orders: expected a known key, but got \"max_dept\"; did you mean max_depth?",
-            ),
-            (
-                "[namespaces.shop]\ndefaults = { lease = 5 }\n",
-                "line 2: namespaces.shop.defaults.lease: expected a duration",
-            ),
-            ("[namespaces.shop]\nauto_make = true\n", "line 2: namespaces.shop: expected one of auto_create,"),
-            ("[queues.a]\n[namespaces.default.queues.a]\n", "expected queue default/a once"),
-            ("queues = 5", "line 1: queues: expected a table"),
-            (
-                "[queues.stock.reserve]\nlease = \"30s\"",
-                "queues.\"stock.reserve\": expected a name with dots in quotes",
-            ),
-            ("[topics.t]\n\ndedup_window = \"1M\"", "line 3: topics.t.dedup_window: expected a duration"),
-        ] {
-            let error = topology(text, Syntax::Toml).expect_err(text);
-            assert!(error.contains(expected), "{text}: {error}");
-        }
-        assert!(topology("queues: [", Syntax::Yaml).is_err());
-    }
-}
+mod tests;

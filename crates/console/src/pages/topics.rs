@@ -1,13 +1,13 @@
 //! Topics: a list, and one with its subscriptions.
 
 use maud::{Markup, html};
-use ticketrail_client::EventFilter;
+use ticketrail_client::{Cursor, EventFilter, KeptEvents};
 
 use crate::look::Look;
 use crate::page::{Page, Tab};
 use crate::problem::Problem;
 use crate::rail;
-use crate::text::{clip, count, number, short, stamp};
+use crate::text::{clip, count, number, short, size, stamp};
 use crate::ui::{self, Sheet, facts};
 
 use super::schedules::{Asked, Named};
@@ -53,38 +53,59 @@ pub(crate) async fn list(look: Look, asked: Asked) -> Result<Page, Problem> {
 /// Shows one topic.
 pub(crate) async fn one(look: Look, named: Named) -> Result<Page, Problem> {
     let name = named.name();
-    let (info, subscriptions) = look.client.admin().topic(name).await?;
+    let topic = look.client.admin().topic_details(name).await?;
+    let (info, subscriptions) = (&topic.info, &topic.subscriptions);
     let stats = info.stats;
     let head = html! {
         th scope="col" { "Queue" }
         th scope="col" { "Which events" }
+        @if topic.kept.is_some() { th scope="col" { "State" } }
         th.w scope="col" { "If it is full" }
     };
     let rows = html! {
-        @for subscription in &subscriptions {
+        @for subscription in subscriptions {
             tr data-key=(subscription.queue) {
                 th scope="row" {
                     a href=(look.queue(&subscription.queue)) { (crate::text::name(&subscription.queue)) }
                 }
                 td { (filter(&subscription.filter)) }
+                @if topic.kept.is_some() { td { (state(topic.cursor(&subscription.queue))) } }
                 td.w { (subscription.on_full.as_str()) }
             }
         }
     };
     let live = html! {
+        @for cursor in topic.cursors.iter().filter(|cursor| cursor.missed > 0) {
+            div.notice.bad data-key=(cursor.queue) {
+                (crate::text::name(&cursor.queue))
+                " has missed "
+                (count(cursor.missed, "event"))
+                ": the retention removed them before they were copied."
+            }
+        }
         dl.figures {
             (ui::figure("Events", &number(stats.published), ""))
             (ui::figure("Copies", &number(stats.copies), ""))
             (ui::figure("Duplicates skipped", &number(stats.duplicates), ""))
             (ui::figure("Refused", &number(stats.refused), if stats.refused > 0 { "bad" } else { "" }))
+            @if let Some(kept) = &topic.kept {
+                (ui::figure("Kept", &number(kept.events), ""))
+                (ui::figure("Missed", &number(kept.missed), if kept.missed > 0 { "bad" } else { "" }))
+            }
         }
         section {
             h2 { "Subscriptions" }
             @if subscriptions.is_empty() {
-                p.none { "There are no subscriptions, so its events go nowhere." }
+                p.none {
+                    @if topic.kept.is_some() { "There are no subscriptions. A new one can begin with the kept events." } @else {
+                        "There are no subscriptions, so its events go nowhere."
+                    }
+                }
             } @else { (ui::table("Subscriptions", &head, &rows)) }
         }
         (facts([
+            ("Retention", Some(retention(topic.kept.as_ref()))),
+            ("Kept events", topic.kept.as_ref().and_then(range)),
             (
                 "Event ids are remembered",
                 Some(html! { (short(info.dedup_window)) ", " (count(stats.event_ids, "id")) " now" })
@@ -95,6 +116,39 @@ pub(crate) async fn one(look: Look, named: Named) -> Result<Page, Problem> {
     };
     let rest = rail::same(&look, "topic show", &[name]);
     Ok(Page { title: name.to_owned(), tab: Tab::Topics, live, rest, ..Page::default() })
+}
+
+fn retention(kept: Option<&KeptEvents>) -> Markup {
+    html! {
+        @if let Some(kept) = kept {
+            (short(kept.retention.max_age)) " or " (size(kept.retention.max_bytes)) ", of which " (size(kept.bytes)) " are used"
+        } @else { "none: events cannot be read or replayed" }
+    }
+}
+
+fn range(kept: &KeptEvents) -> Option<Markup> {
+    let (oldest, last) = (kept.oldest_at?, kept.first_sequence + kept.events - 1);
+    Some(html! { (number(kept.first_sequence)) " to " (number(last)) ", since " (stamp(oldest)) })
+}
+
+/// Whether a subscription is live, and how far its cursor has come.
+fn state(cursor: Option<&Cursor>) -> Markup {
+    html! {
+        @if cursor.is_some_and(Cursor::is_behind) { (ui::chip("warn", "behind")) } @else { "live" }
+        @if let Some(cursor) = cursor.filter(|cursor| cursor.replay || cursor.is_behind()) {
+            div {
+                @if cursor.replay {
+                    "replay "
+                    (if cursor.ended_at.is_some() { cursor.state.as_str() } else { "running" })
+                    ": "
+                }
+                (number(cursor.copied))
+                " copied"
+                @if cursor.remaining() > 0 { ", " (number(cursor.remaining())) " not read" }
+                @if let Some(why) = cursor.state.waits_because() { "; waits because " (why) }
+            }
+        }
+    }
 }
 
 /// A filter in words.

@@ -1,5 +1,5 @@
-//! `rail apply|diff|export`: creates queues, dependencies, topics and namespaces from a file, compares them with it, or writes
-//! them to one.
+//! `rail apply|diff|export`: creates queues, dependencies, topics, sagas, schedules and namespaces from a file, compares them
+//! with it, or writes them to one.
 
 mod validate;
 
@@ -7,7 +7,9 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use ticketrail_client::{Client, Error, ScheduleTarget};
+use futures::StreamExt as _;
+use ticketrail_client::saga::DefinitionInfo;
+use ticketrail_client::{Admin, Client, Error, Reason};
 use ticketrail_input::Mistake;
 
 use crate::confirm::{Sure, confirm};
@@ -15,6 +17,7 @@ use crate::connect::Connection;
 use crate::exit::{Exit, Failure};
 use crate::input;
 use crate::output::{self, Format};
+use crate::saga_file::table::SagaTable;
 use crate::topology::{Action, Change, ChangeLine, File, Syntax, There, Topology};
 
 /// The files to read.
@@ -24,7 +27,8 @@ struct Files {
     #[arg(short, long = "file", required = true, value_name = "FILE")]
     files: Vec<PathBuf>,
     /// Delete queues in the file's namespaces that it does not list, with all their messages, except dead-letter queues in use
-    /// and the queues of sagas and schedules. Also remove unlisted subscriptions of its topics
+    /// and the queues of sagas and schedules. Also remove unlisted subscriptions of its topics, and unlisted saga definitions
+    /// and schedules if it has a section `sagas` or `schedules`
     #[arg(long)]
     prune: bool,
 }
@@ -70,6 +74,11 @@ async fn carry_out(client: &Client, args: ApplyArgs, format: Format) -> Result<E
     let changes = plan(client, &args.files).await?;
     print(&changes, format)?;
     validate::all(client, &changes).await?;
+    for change in &changes {
+        if let Action::PutSaga { file, .. } = &change.action {
+            super::saga::advise(file);
+        }
+    }
     if changes.is_empty() || args.dry_run {
         return Ok(Exit::Ok);
     }
@@ -100,11 +109,11 @@ pub(crate) async fn diff(args: DiffArgs, format: Format) -> Result<Exit, Failure
 
 pub(crate) async fn export(args: ExportArgs, format: Format) -> Result<Exit, Failure> {
     let client = args.connection.client()?;
-    let mut there = vec![there(&client, client.namespace()).await?];
+    let mut there = vec![there(&client, client.namespace(), false).await?];
     if args.all {
         for namespace in client.admin().namespaces().await? {
             if namespace.name != client.namespace() {
-                there.push(self::there(&client, &namespace.name).await?);
+                there.push(self::there(&client, &namespace.name, false).await?);
             }
         }
     }
@@ -120,25 +129,37 @@ pub(crate) async fn export(args: ExportArgs, format: Format) -> Result<Exit, Fai
 }
 
 fn question(changes: &[Change]) -> String {
-    let (mut queues, mut lost) = (0, 0);
+    let (mut queues, mut lost, mut sagas, mut schedules) = (0, 0, 0, 0);
     for change in changes {
         match &change.action {
             Action::DeleteQueue { messages, .. } => {
                 queues += 1;
                 lost += messages;
             }
+            Action::DeleteSaga { .. } => sagas += 1,
+            Action::DeleteSchedule { .. } => schedules += 1,
             Action::SetNamespace { .. }
+            | Action::PutSaga { .. }
+            | Action::PutSchedule { .. }
             | Action::CreateQueue { .. }
             | Action::UpdateQueue { .. }
             | Action::PutDependency { .. }
             | Action::SetTopic { .. }
+            | Action::SetRetention { .. }
             | Action::Subscribe { .. }
             | Action::Unsubscribe { .. } => {}
         }
     }
-    match queues {
-        0 => format!("make {} changes?", changes.len()),
-        _ => format!("make {} changes, and so remove {queues} queues with {lost} messages?", changes.len()),
+    let removed = [
+        (queues, format!("queues with {lost} messages")),
+        (sagas, "definitions with their finished sagas".to_owned()),
+        (schedules, "schedules".to_owned()),
+    ];
+    let removed: Vec<String> =
+        removed.iter().filter(|(count, _)| *count > 0).map(|(count, what)| format!("{count} {what}")).collect();
+    match removed.is_empty() {
+        true => format!("make {} changes?", changes.len()),
+        false => format!("make {} changes, and so remove {}?", changes.len(), removed.join(", ")),
     }
 }
 
@@ -164,11 +185,13 @@ async fn plan(client: &Client, files: &Files) -> Result<Vec<Change>, Failure> {
         if read == File::default() {
             output::say(format!("{} names nothing; is it the right file?", input::name(file)));
         }
-        wanted.add(read, client.namespace()).map_err(|what| wrong(Mistake::new(0, what)))?;
+        wanted
+            .add(read.with_origin(&input::name(file)), client.namespace())
+            .map_err(|what| wrong(Mistake::new(0, what)))?;
     }
     let mut found = Vec::new();
     for namespace in wanted.namespaces() {
-        found.push(there(client, namespace).await?);
+        found.push(there(client, namespace, files.prune).await?);
     }
     Ok(wanted.changes(&found, files.prune))
 }
@@ -189,37 +212,45 @@ fn parse(path: &Path, text: &str) -> Result<File, Mistake> {
     }
 }
 
-/// The current state of a namespace, its queues and its topics.
-async fn there(client: &Client, namespace: &str) -> Result<There, Error> {
+/// The current state of a namespace, and of all that is in it.
+async fn there(client: &Client, namespace: &str, prune: bool) -> Result<There, Error> {
     let admin = client.in_namespace(namespace).admin();
     let mut topics = Vec::new();
     for info in admin.topics().await? {
-        topics.push(admin.topic(&info.name).await?);
+        let topic = admin.topic_details(&info.name).await?;
+        topics.push((topic.info, topic.subscriptions, topic.kept.map(|kept| kept.retention)));
     }
-    let used = used(client, namespace).await?;
+    let definitions = admin.saga_definitions().await?;
+    let used = if prune { used_by_older_versions(&admin, &definitions).await? } else { BTreeSet::new() };
     let dependencies = client.in_namespace(namespace).dependencies().await?;
     Ok(There {
         namespace: admin.namespace(namespace).await?,
         queues: admin.queues().await?,
         dependencies,
         topics,
+        sagas: definitions.into_iter().map(|info| info.definition).collect(),
+        schedules: client.in_namespace(namespace).schedules().await?,
         used,
     })
 }
 
-/// The queues that sagas and schedules use. They make them by themselves, so a file rarely names them.
-async fn used(client: &Client, namespace: &str) -> Result<BTreeSet<String>, Error> {
-    let client = client.in_namespace(namespace);
+/// How many versions of definitions are read at one time.
+const AT_ONCE: usize = 16;
+
+/// The queues of the older versions that the server keeps of definitions with unfinished sagas. These sagas may have messages there.
+async fn used_by_older_versions(admin: &Admin, definitions: &[DefinitionInfo]) -> Result<BTreeSet<String>, Error> {
     let mut used = BTreeSet::new();
-    for info in client.admin().saga_definitions().await? {
-        let definition = info.definition.into_proto();
-        used.extend(definition.steps.into_iter().flat_map(|step| [step.queue, step.undo]));
-        used.extend(definition.review.map(|review| review.queue));
+    for info in definitions.iter().filter(|info| info.unfinished > 0) {
+        let reads = (1..info.version).map(|version| admin.saga_definition_version(info.definition.name(), version));
+        let mut older = futures::stream::iter(reads).buffered(AT_ONCE);
+        while let Some(read) = older.next().await {
+            match read {
+                Ok(older) => used.extend(SagaTable::of(&older.definition).queues().cloned()),
+                Err(error) if error.reason() == Some(&Reason::SagaDefinitionNotFound) => {}
+                Err(error) => return Err(error),
+            }
+        }
     }
-    used.extend(client.schedules().await?.into_iter().filter_map(|schedule| match schedule.target {
-        Some(ScheduleTarget::Enqueue { queue, .. }) => Some(queue),
-        Some(_) | None => None,
-    }));
     Ok(used)
 }
 
@@ -236,9 +267,16 @@ async fn make(client: &Client, change: &Change) -> Result<(), Error> {
             client.in_namespace(&change.namespace).dependency(dependency).put(settings.clone()).await.map(drop)
         }
         Action::SetTopic { topic, dedup_window, .. } => admin.create_topic(topic, *dedup_window).await.map(drop),
+        Action::SetRetention { topic, retention } => admin.set_retention(topic, Some(*retention)).await.map(drop),
         Action::Subscribe { topic, queue, filter, on_full, .. } => {
             admin.subscribe(topic, queue, filter.clone(), *on_full).await.map(drop)
         }
         Action::Unsubscribe { topic, queue } => admin.unsubscribe(topic, queue).await,
+        Action::PutSaga { file, .. } => admin.put_saga_definition(file.definition.clone()).await.map(drop),
+        Action::DeleteSaga { saga } => admin.delete_saga_definition(saga).await,
+        Action::PutSchedule { schedule, table, .. } => {
+            table.put(&client.in_namespace(&change.namespace).schedule(schedule)).await.map(drop)
+        }
+        Action::DeleteSchedule { schedule } => client.in_namespace(&change.namespace).schedule(schedule).delete().await,
     }
 }

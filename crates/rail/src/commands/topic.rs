@@ -1,5 +1,7 @@
 //! `rail topic`: topics, their subscriptions, and events.
 
+mod kept;
+
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -7,7 +9,9 @@ use bytes::Bytes;
 use clap::{Args, Subcommand};
 use serde::Serialize;
 use ticketrail_client::command_line::command;
-use ticketrail_client::{Client, Error, EventFilter, NewEvent, OnFull, Published, Reason, TagCondition, TopicInfo};
+use ticketrail_client::{
+    Client, Error, EventFilter, EventPosition, NewEvent, OnFull, Published, Reason, TagCondition, TopicDetails,
+};
 
 use crate::confirm::{Sure, confirm};
 use crate::connect::Connection;
@@ -15,6 +19,7 @@ use crate::exit::{Exit, Failure};
 use crate::output::{self, Format, Row, short};
 use crate::parse;
 use crate::topology::topics::Full;
+use crate::view::kept::retention_text;
 use crate::view::topic::{TopicCard, TopicLine};
 
 #[derive(Debug, Args)]
@@ -27,18 +32,22 @@ pub(crate) struct TopicArgs {
 
 #[derive(Debug, Subcommand)]
 enum Verb {
-    /// Create a topic; if it exists, change how long it remembers event ids
+    /// Create a topic; if it exists, change its retention, or how long it remembers event ids
     Create {
         /// The topic
         topic: String,
         /// How long event ids are remembered [default: 1h]
         #[arg(long, value_parser = parse::duration, value_name = "DURATION")]
         dedup_window: Option<Duration>,
+        #[command(flatten)]
+        retention: kept::RetentionArgs,
+        #[command(flatten)]
+        sure: Sure,
     },
     /// List topics: subscriptions, events, copies
     #[command(visible_alias = "list")]
     Ls,
-    /// Show one topic: its subscriptions with their filters, and its counters
+    /// Show one topic: its counters, the events that it keeps, and its subscriptions with their filters and progress
     Show {
         /// The topic
         topic: String,
@@ -47,6 +56,10 @@ enum Verb {
     Publish(Box<Publish>),
     /// Subscribe a queue to a topic, or change its subscription; omitted settings are unchanged
     Subscribe(Subscribe),
+    /// Print the events that a topic with a retention keeps, the oldest first; nothing is consumed
+    Read(kept::Read),
+    /// Copy kept events to a subscribed queue once more; the subscription keeps getting new events meanwhile
+    Replay(kept::Replay),
     /// Remove a subscription; the queue and its events are kept
     Unsubscribe {
         /// The topic
@@ -54,7 +67,7 @@ enum Verb {
         /// The queue
         queue: String,
     },
-    /// Delete a topic and its subscriptions; their queues are kept
+    /// Delete a topic with its subscriptions and its kept events; their queues are kept
     Delete {
         /// The topic
         topic: String,
@@ -117,6 +130,9 @@ struct Subscribe {
     /// What happens to an event when the queue is full [default: grow]
     #[arg(long, value_enum)]
     on_full: Option<Full>,
+    /// Begin a new subscription with kept events: `earliest`, a sequence number, a time, or a duration before now such as 2h
+    #[arg(long, value_parser = kept::position, value_name = "POSITION")]
+    from: Option<EventPosition>,
     /// Create the topic if it does not exist
     #[arg(long)]
     create: bool,
@@ -147,12 +163,8 @@ pub(crate) async fn run(args: TopicArgs, format: Format) -> Result<Exit, Failure
 async fn carry_out(client: &Client, verb: Verb, format: Format) -> Result<Exit, Failure> {
     let admin = client.admin();
     match verb {
-        Verb::Create { topic, dedup_window } => {
-            let before = existing(client, &topic).await?;
-            admin.create_topic(&topic, dedup_window).await?;
-            if let Some(before) = before {
-                output::say(already_there(&before, dedup_window));
-            }
+        Verb::Create { topic, dedup_window, retention, sure } => {
+            create(client, &topic, dedup_window, &retention, &sure).await?;
             show(client, &topic, format).await
         }
         Verb::Ls => {
@@ -166,6 +178,8 @@ async fn carry_out(client: &Client, verb: Verb, format: Format) -> Result<Exit, 
         Verb::Show { topic } => show(client, &topic, format).await,
         Verb::Publish(publish) => self::publish(client, *publish, format).await,
         Verb::Subscribe(args) => subscribe(client, args, format).await,
+        Verb::Read(args) => kept::read(client, args, format).await,
+        Verb::Replay(args) => kept::replay(client, args, format).await,
         Verb::Unsubscribe { topic, queue } => {
             admin.unsubscribe(&topic, &queue).await?;
             show(client, &topic, format).await
@@ -175,8 +189,11 @@ async fn carry_out(client: &Client, verb: Verb, format: Format) -> Result<Exit, 
                 output::say(format!("topic {topic} does not exist"));
                 return Ok(Exit::Ok);
             }
-            let subscriptions = admin.topic(&topic).await?.1.len();
-            let question = format!("delete topic {topic} with its {subscriptions} subscriptions? their queues stay");
+            let details = admin.topic_details(&topic).await?;
+            let kept = details.kept.map(|kept| format!("{} kept events and ", kept.events)).unwrap_or_default();
+            let subscriptions = details.subscriptions.len();
+            let question =
+                format!("delete topic {topic} with its {kept}{subscriptions} subscriptions? their queues stay");
             confirm(&sure, &question)?;
             admin.delete_topic(&topic).await?;
             output::say(format!("topic {topic} is deleted"));
@@ -187,7 +204,7 @@ async fn carry_out(client: &Client, verb: Verb, format: Format) -> Result<Exit, 
 
 /// The server replaces a subscription as a whole, so what is not given is taken from the one that is there.
 async fn subscribe(client: &Client, args: Subscribe, format: Format) -> Result<Exit, Failure> {
-    let Subscribe { topic, queue, types, tags, all_events, on_full, create } = args;
+    let Subscribe { topic, queue, types, tags, all_events, on_full, from, create } = args;
     let before = match client.admin().topic(&topic).await {
         Ok((_, subscriptions)) => subscriptions.into_iter().find(|known| known.queue == queue),
         Err(error) if error.reason() == Some(&Reason::TopicNotFound) => {
@@ -198,29 +215,59 @@ async fn subscribe(client: &Client, args: Subscribe, format: Format) -> Result<E
         }
         Err(error) => return Err(error.into()),
     };
+    if before.is_some() && from.is_some() {
+        let replay = command("topic replay", &[&topic, &queue], "");
+        output::say(format!("{queue} is subscribed already, so --from does nothing; `{replay}` copies events again"));
+    }
     let is_kept = types.is_empty() && tags.is_empty() && !all_events;
     let (old_filter, old_on_full) = before.map(|before| (before.filter, before.on_full)).unwrap_or_default();
     let filter = if is_kept { old_filter } else { filter(types, tags) };
-    client.admin().subscribe(&topic, &queue, filter, on_full.map_or(old_on_full, OnFull::from)).await?;
+    let (admin, on_full) = (client.admin(), on_full.map_or(old_on_full, OnFull::from));
+    match from {
+        Some(from) => admin.subscribe_from(&topic, &queue, filter, on_full, from).await?,
+        None => admin.subscribe(&topic, &queue, filter, on_full).await?,
+    };
     show(client, &topic, format).await
 }
 
 /// The topic, if it exists.
-async fn existing(client: &Client, topic: &str) -> Result<Option<TopicInfo>, Error> {
-    match client.admin().topic(topic).await {
-        Ok((info, _)) => Ok(Some(info)),
+async fn existing(client: &Client, topic: &str) -> Result<Option<TopicDetails>, Error> {
+    match client.admin().topic_details(topic).await {
+        Ok(details) => Ok(Some(details)),
         Err(error) if error.reason() == Some(&Reason::TopicNotFound) => Ok(None),
         Err(error) => Err(error),
     }
 }
 
-/// What `create` has done to a topic that existed.
-fn already_there(before: &TopicInfo, dedup_window: Option<Duration>) -> String {
-    let (name, old) = (&before.name, before.dedup_window);
-    match dedup_window.filter(|new| *new != old) {
-        Some(new) => format!("topic {name} already exists; changed: dedup window {} -> {}", short(old), short(new)),
-        None => format!("topic {name} already exists, and is unchanged"),
+/// Creates a topic, or changes one and says how.
+async fn create(
+    client: &Client,
+    topic: &str,
+    dedup_window: Option<Duration>,
+    retention: &kept::RetentionArgs,
+    sure: &Sure,
+) -> Result<(), Failure> {
+    let before = existing(client, topic).await?;
+    let kept = before.as_ref().and_then(|before| before.kept);
+    let old = kept.map(|kept| kept.retention);
+    let new = retention.wanted(old);
+    let mut changes = Vec::new();
+    if let (Some(kept), None) = (kept.filter(|kept| kept.events > 0), new) {
+        confirm(sure, &format!("delete the {} events that topic {topic} keeps?", kept.events))?;
     }
+    if new != old {
+        client.admin().set_retention(topic, new).await?;
+        changes.push(format!("retention {} -> {}", retention_text(old), retention_text(new)));
+    }
+    client.admin().create_topic(topic, dedup_window).await?;
+    let Some(old_window) = before.map(|before| before.info.dedup_window) else { return Ok(()) };
+    let new_window = dedup_window.filter(|new| *new != old_window);
+    changes.extend(new_window.map(|new| format!("dedup window {} -> {}", short(old_window), short(new))));
+    output::say(match changes.is_empty() {
+        true => format!("topic {topic} already exists, and is unchanged"),
+        false => format!("topic {topic} already exists; changed: {}", changes.join(", ")),
+    });
+    Ok(())
 }
 
 /// A subscription would create a topic that is missing. That is hardly ever meant: nobody publishes to a name that was mistyped.
@@ -247,8 +294,8 @@ fn near<'a>(meant: &str, names: impl Iterator<Item = &'a str>) -> Vec<&'a str> {
 }
 
 async fn show(client: &Client, topic: &str, format: Format) -> Result<Exit, Failure> {
-    let (info, subscriptions) = client.admin().topic(topic).await?;
-    output::card(format, &TopicCard::new(info, subscriptions))?;
+    let TopicDetails { info, subscriptions, kept, cursors, .. } = client.admin().topic_details(topic).await?;
+    output::card(format, &TopicCard::new(info, subscriptions).keeping(kept, &cursors))?;
     Ok(Exit::Ok)
 }
 

@@ -5,10 +5,11 @@ use std::time::Duration;
 
 use clap::ValueEnum;
 use serde::{Deserialize, Serialize};
-use ticketrail_client::{EventFilter, OnFull, Subscription, TagCondition, TopicInfo};
+use ticketrail_client::{EventFilter, OnFull, Retention, Subscription, TagCondition, TopicInfo};
 
 use super::{Action, Change, Difference};
 use crate::settings::dependency::Span;
+use crate::view::kept::retention_text;
 
 /// The topics of a file, by name.
 pub(super) type Topics = BTreeMap<String, TopicTable>;
@@ -19,9 +20,38 @@ pub(super) type Topics = BTreeMap<String, TopicTable>;
 pub(super) struct TopicTable {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     dedup_window: Option<Span>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    retention: Option<RetentionTable>,
     /// Its subscriptions, by queue.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     subscriptions: BTreeMap<String, SubscriptionTable>,
+}
+
+/// Which events a topic keeps.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct RetentionTable {
+    max_age: Span,
+    max_bytes: Size,
+}
+
+/// Bytes, as a number or as text such as `10GiB`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(try_from = "serde_json::Value", into = "String")]
+struct Size(u64);
+
+impl TryFrom<serde_json::Value> for Size {
+    type Error = String;
+
+    fn try_from(value: serde_json::Value) -> Result<Self, String> {
+        crate::parse::size(&value.as_str().map_or_else(|| value.to_string(), str::to_owned)).map(Self)
+    }
+}
+
+impl From<Size> for String {
+    fn from(Size(bytes): Size) -> Self {
+        ticketrail_input::size_text(bytes)
+    }
 }
 
 /// A subscription. Its fields are those that `rail topic show -o json` prints.
@@ -114,15 +144,16 @@ impl SubscriptionTable {
     }
 }
 
-/// A topic of the server, with its subscriptions.
-pub(crate) type FoundTopic = (TopicInfo, Vec<Subscription>);
+/// A topic of the server, with its subscriptions and its retention.
+pub(crate) type FoundTopic = (TopicInfo, Vec<Subscription>, Option<Retention>);
 
 /// The topics of the server, as a file has them.
 pub(super) fn tables(found: &[FoundTopic]) -> Topics {
-    let table = |(info, subscriptions): &FoundTopic| {
+    let table = |(info, subscriptions, retention): &FoundTopic| {
         let subscriptions = subscriptions.iter().map(|it| (it.queue.clone(), SubscriptionTable::of(it)));
         let dedup_window = Some(Span(info.dedup_window));
-        (info.name.clone(), TopicTable { dedup_window, subscriptions: subscriptions.collect() })
+        let retention = retention.map(|it| RetentionTable { max_age: Span(it.max_age), max_bytes: Size(it.max_bytes) });
+        (info.name.clone(), TopicTable { dedup_window, retention, subscriptions: subscriptions.collect() })
     };
     found.iter().map(table).collect()
 }
@@ -132,13 +163,20 @@ pub(super) fn tables(found: &[FoundTopic]) -> Topics {
 pub(super) struct Wanted {
     /// `None`: the file does not say.
     dedup_window: Option<Duration>,
+    /// `None`: the file does not say.
+    retention: Option<Retention>,
     subscriptions: BTreeMap<String, SubscriptionTable>,
 }
 
 impl Wanted {
     pub(super) fn read(table: TopicTable) -> Self {
         let subscriptions = table.subscriptions.into_iter().map(|(queue, table)| (queue, table.sorted()));
-        Self { dedup_window: table.dedup_window.map(|Span(window)| window), subscriptions: subscriptions.collect() }
+        let retention = table.retention.map(|it| Retention::new(it.max_age.0, it.max_bytes.0));
+        Self {
+            dedup_window: table.dedup_window.map(|Span(window)| window),
+            retention,
+            subscriptions: subscriptions.collect(),
+        }
     }
 
     /// The queues that are to be subscribed.
@@ -152,7 +190,7 @@ impl Wanted {
         let topic = topic.to_owned();
         let mut changes = Vec::new();
         let text = |window: Duration| humantime::format_duration(window).to_string();
-        let known_window = found.map(|(info, _)| info.dedup_window);
+        let known_window = found.map(|(info, ..)| info.dedup_window);
         let new_window = self.dedup_window.filter(|window| Some(*window) != known_window);
         if found.is_none() || new_window.is_some() {
             let difference = new_window.map(|to| Difference {
@@ -164,7 +202,13 @@ impl Wanted {
                 Action::SetTopic { topic: topic.clone(), dedup_window: self.dedup_window, is_new: found.is_none() };
             changes.push(change(action, difference.into_iter().collect()));
         }
-        let known = found.map(|(_, subscriptions)| subscriptions.as_slice()).unwrap_or_default();
+        let known_retention = found.and_then(|(.., retention)| *retention);
+        if let Some(retention) = self.retention.filter(|wanted| Some(*wanted) != known_retention) {
+            let (from, to) = (Some(retention_text(known_retention)), Some(retention_text(Some(retention))));
+            let difference = Difference { setting: "retention", from, to };
+            changes.push(change(Action::SetRetention { topic: topic.clone(), retention }, vec![difference]));
+        }
+        let known = found.map(|(_, subscriptions, _)| subscriptions.as_slice()).unwrap_or_default();
         for (queue, wanted) in &self.subscriptions {
             let before = known.iter().find(|it| it.queue == *queue).map(SubscriptionTable::of);
             if before.as_ref() == Some(wanted) {
@@ -225,7 +269,7 @@ mod tests {
             subscription_count: 0,
             stats: TopicStats::default(),
         };
-        (info, subscriptions)
+        (info, subscriptions, None)
     }
 
     fn said(changes: &[Change]) -> Vec<String> {

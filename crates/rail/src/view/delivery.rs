@@ -92,7 +92,7 @@ impl DeliveryLine {
 
     pub(crate) fn new(delivery: &Delivery) -> Self {
         Self {
-            message: MessageView::new(delivery.message.clone()),
+            message: MessageView::delivered(delivery),
             receive_count: delivery.receive_count,
             failures: delivery.failures,
             lease_remaining_ms: Some(millis(delivery.lease_remaining())),

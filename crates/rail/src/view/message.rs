@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 use ticketrail_client::{
-    DeadLetter, EventHeader, FailureRecord, LeaseRecord, Message, MessageInfo, MessageRetry, Outcome,
+    DeadLetter, Delivery, EventHeader, FailureRecord, LeaseRecord, Message, MessageInfo, MessageRetry, Outcome,
 };
 
 use super::delivery::StepView;
@@ -51,6 +51,11 @@ struct EventView {
     topic: String,
     event_id: String,
     version: u64,
+    /// Only a delivery with a lease tells these, and only if the topic has a retention.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    sequence: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    replayed: Option<bool>,
 }
 
 #[derive(Debug, Serialize)]
@@ -90,8 +95,24 @@ impl MessageView {
                 failures: dead.failures,
                 code: dead.code,
             }),
-            event: message.event.map(|EventHeader { topic, event_id, version }| EventView { topic, event_id, version }),
+            event: message.event.map(|EventHeader { topic, event_id, version }| EventView {
+                topic,
+                event_id,
+                version,
+                sequence: None,
+                replayed: None,
+            }),
         }
+    }
+
+    /// The message of a delivery, which knows more of an event.
+    pub(super) fn delivered(delivery: &Delivery) -> Self {
+        let mut view = Self::new(delivery.message.clone());
+        if let Some(event) = &mut view.event {
+            event.sequence = delivery.event_sequence;
+            event.replayed = delivery.event_sequence.map(|_| delivery.replayed);
+        }
+        view
     }
 
     pub(super) fn body_text(&self) -> String {
@@ -328,7 +349,7 @@ impl Card for MessageCard {
         if let Some(step) = &self.saga {
             fields.push(("saga", step.name()));
         }
-        if let Some(EventView { topic, event_id, version }) = &message.event {
+        if let Some(EventView { topic, event_id, version, .. }) = &message.event {
             let version = if *version == 0 { String::new() } else { format!(", version {version}") };
             fields.push(("event", format!("{} of topic {topic}{version}", or_dash(event_id))));
         }

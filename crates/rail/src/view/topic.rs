@@ -1,8 +1,9 @@
 //! How topics are printed.
 
 use serde::Serialize;
-use ticketrail_client::{EventFilter, Subscription, TagCondition, TopicInfo, TopicStats};
+use ticketrail_client::{Cursor, EventFilter, KeptEvents, Subscription, TagCondition, TopicInfo, TopicStats};
 
+use super::kept::{CursorView, KeptView};
 use super::ms;
 use crate::output::{Card, Row, millis, timestamp};
 
@@ -60,6 +61,9 @@ impl Row for TopicLine {
 pub(crate) struct TopicCard {
     #[serde(flatten)]
     topic: TopicLine,
+    /// `None`: it has no retention.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    kept: Option<KeptView>,
     subscriptions: Vec<SubscriptionView>,
 }
 
@@ -69,6 +73,10 @@ struct SubscriptionView {
     types: Vec<String>,
     tags: Vec<ConditionView>,
     on_full: &'static str,
+    /// `live`, or `behind` while it catches up.
+    state: &'static str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    cursor: Option<CursorView>,
 }
 
 #[derive(Debug, Serialize)]
@@ -86,8 +94,22 @@ impl TopicCard {
             types,
             tags: tags.into_iter().map(condition).collect(),
             on_full: on_full.as_str(),
+            state: "live",
+            cursor: None,
         };
-        Self { topic: TopicLine::new(info), subscriptions: subscriptions.into_iter().map(view).collect() }
+        Self { topic: TopicLine::new(info), kept: None, subscriptions: subscriptions.into_iter().map(view).collect() }
+    }
+
+    /// Adds what the topic keeps, and the cursors of its subscriptions.
+    pub(crate) fn keeping(mut self, kept: Option<KeptEvents>, cursors: &[Cursor]) -> Self {
+        for view in &mut self.subscriptions {
+            let cursor = cursors.iter().find(|cursor| cursor.queue == view.queue);
+            view.cursor = cursor.map(CursorView::new);
+            if cursor.is_some_and(Cursor::is_behind) {
+                view.state = "behind";
+            }
+        }
+        Self { kept: kept.map(KeptView::new), ..self }
     }
 }
 
@@ -106,7 +128,9 @@ impl SubscriptionView {
         if said.is_empty() {
             said.push("all events".to_owned());
         }
-        format!("{}: {}; on full: {}", self.queue, said.join("; "), self.on_full)
+        let cursor =
+            self.cursor.as_ref().map(|cursor| format!("; {}; {}", self.state, cursor.text())).unwrap_or_default();
+        format!("{}: {}; on full: {}{cursor}", self.queue, said.join("; "), self.on_full)
     }
 }
 
@@ -126,6 +150,7 @@ impl Card for TopicCard {
             ("refused ever", refused.to_string()),
             ("shed ever", shed.to_string()),
         ];
+        fields.extend(self.kept.iter().flat_map(KeptView::fields));
         if self.subscriptions.is_empty() {
             fields.push(("subscriptions", "none".to_owned()));
         }

@@ -25,13 +25,21 @@ pub(super) async fn all(client: &Client, changes: &[Change]) -> Result<(), Failu
     }
     let Some((_, first)) = refused.first() else { return Ok(()) };
     let each: String =
-        refused.iter().map(|(change, refusal)| format!("\n{}: {}", change.target(), refusal.text)).collect();
+        refused.iter().map(|(change, refusal)| format!("\n{}: {}", change.target(), why(change, refusal))).collect();
     let what = format!(
         "nothing was changed, because the server refuses {} of {} changes:{each}",
         refused.len(),
         changes.len()
     );
     Err(Failure { what, ..Failure::from(Error::Refused(first.clone())) })
+}
+
+/// The text of a refusal, with the line if it is about a definition.
+fn why(change: &Change, refusal: &Refusal) -> String {
+    match (&change.action, refusal.metadata.get("field")) {
+        (Action::PutSaga { file, .. }, Some(field)) => file.about(field, &refusal.text),
+        _ => refusal.text.clone(),
+    }
 }
 
 fn unchanged(failure: Failure) -> Failure {
@@ -52,10 +60,18 @@ async fn together<'a>(client: &Client, changes: &[&'a Change]) -> Result<Option<
         Action::DeleteQueue { queue, .. } => plan.delete_queue(queue),
         Action::PutDependency { dependency, settings, .. } => plan.put_dependency(dependency, settings),
         Action::SetTopic { topic, dedup_window, .. } => plan.create_topic(topic, dedup_window),
+        Action::SetRetention { topic, retention } => plan.set_retention(topic, Some(retention)),
         Action::Subscribe { topic, queue, filter, on_full, .. } => plan.subscribe(topic, queue, filter, on_full),
         Action::Unsubscribe { topic, queue } => plan.unsubscribe(topic, queue),
+        Action::PutSaga { file, .. } => plan.put_saga_definition(file.definition),
+        Action::DeleteSaga { saga } => plan.delete_saga_definition(saga),
+        Action::PutSchedule { schedule, table, .. } => plan.put_schedule(table.put(&client.schedule(schedule))),
+        Action::DeleteSchedule { schedule } => plan.delete_schedule(schedule),
     };
+    // A server of 0.2.0 takes a change of a saga or a schedule for one without a request.
+    let is_unknown = |(_, why): &(usize, Refusal)| why.metadata.get("field").is_some_and(|field| field == "request");
     match client.admin().validate().plan(changes.iter().fold(Plan::default(), add)).await {
+        Ok(refused) if refused.iter().any(is_unknown) => Ok(None),
         Ok(refused) => Ok(Some(refused.into_iter().filter_map(|(at, why)| Some((*changes.get(at)?, why))).collect())),
         Err(Error::Refused(refusal)) if refusal.code == Code::Unimplemented => Ok(None),
         Err(error) => Err(error),
@@ -65,7 +81,7 @@ async fn together<'a>(client: &Client, changes: &[&'a Change]) -> Result<Option<
 /// Checks what a server of 0.1.0 can check.
 async fn one_by_one<'a>(client: &Client, changes: &[&'a Change], all: &[Change]) -> Result<Refused<'a>, Error> {
     output::say(format!(
-        "only the settings of queues and namespaces are checked beforehand: the server is older than this program, or one \
+        "only saga definitions and the settings of queues and namespaces are checked beforehand: the server is older than this program, or one \
          namespace has more than {TOGETHER} changes"
     ));
     let mut refused = Vec::new();
@@ -94,9 +110,14 @@ async fn would_succeed(client: &Client, change: &Change, all: &[Change]) -> Resu
         Action::UpdateQueue { queue, settings } => {
             validate.update_queue(queue, without_new_ones(settings, &change.namespace, all)).await
         }
+        Action::PutSaga { file, .. } => validate.put_saga_definition(file.definition.clone()).await,
         Action::DeleteQueue { .. }
+        | Action::DeleteSaga { .. }
+        | Action::PutSchedule { .. }
+        | Action::DeleteSchedule { .. }
         | Action::PutDependency { .. }
         | Action::SetTopic { .. }
+        | Action::SetRetention { .. }
         | Action::Subscribe { .. }
         | Action::Unsubscribe { .. } => Ok(()),
     }
