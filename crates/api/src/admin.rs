@@ -20,7 +20,7 @@ use crate::audit::{self, Asker};
 use crate::call::{self, Changed};
 use crate::convert::{audit_log, change, field, find, node, settings};
 use crate::status::{FieldError, Refusal};
-use crate::{About, Settings, validate};
+use crate::{About, Settings, validate, workers};
 
 /// The service. It is cheap to clone.
 #[derive(Clone)]
@@ -244,13 +244,17 @@ impl AdminService for AdminApi {
 
     async fn get_queue(&self, request: Request<v1::GetQueueRequest>) -> Result<Response<v1::GetQueueResponse>, Status> {
         let timeout = call::timeout(request.metadata());
-        let v1::GetQueueRequest { namespace, queue, stale_ok } = request.into_inner();
+        let v1::GetQueueRequest { namespace, queue, stale_ok, with_workers } = request.into_inner();
         let name = field::queue(namespace, queue)?;
         let query = Query::Queue(name.clone());
         let (answer, origin) = call::ask(&self.handle, query, call::freshness(stale_ok), timeout).await?;
         let Answer::Queue(info) = answer else { return Err(Refusal::mismatch("a queue").into()) };
         let Some(info) = info else { return Err(Refusal::queue_not_found(&name.namespace, &name.name).into()) };
-        let queue = self.to_wire(vec![info], timeout).await?.pop();
+        let workers = match with_workers {
+            true => workers::of_queues(&self.handle, std::slice::from_ref(&info), true).await.pop().flatten(),
+            false => None,
+        };
+        let queue = self.to_wire(vec![info], timeout).await?.pop().map(|queue| v1::QueueInfo { workers, ..queue });
         Ok(Response::new(v1::GetQueueResponse { queue, origin: Some(call::origin(origin)) }))
     }
 
@@ -259,7 +263,8 @@ impl AdminService for AdminApi {
         request: Request<v1::ListQueuesRequest>,
     ) -> Result<Response<v1::ListQueuesResponse>, Status> {
         let timeout = call::timeout(request.metadata());
-        let v1::ListQueuesRequest { namespace, page_size, page_token, stale_ok, all_namespaces } = request.into_inner();
+        let v1::ListQueuesRequest { namespace, page_size, page_token, stale_ok, all_namespaces, with_workers } =
+            request.into_inner();
         let limit = call::page_size(page_size)?.min(limits::PAGE_QUEUES);
         let list = if all_namespaces { "all queues" } else { "queues" };
         let query = if all_namespaces {
@@ -278,8 +283,11 @@ impl AdminService for AdminApi {
             true => last.id.0.to_be_bytes().to_vec(),
             false => last.name.name.clone().into_bytes(),
         });
+        let workers = if with_workers { workers::of_queues(&self.handle, &queues, false).await } else { Vec::new() };
+        let mut queues = self.to_wire(queues, timeout).await?;
+        queues.iter_mut().zip(workers).for_each(|(queue, workers)| queue.workers = workers);
         Ok(Response::new(v1::ListQueuesResponse {
-            queues: self.to_wire(queues, timeout).await?,
+            queues,
             next_page_token: field::page_token(list, &next.unwrap_or_default()),
             origin: Some(call::origin(origin)),
         }))

@@ -146,6 +146,7 @@ impl Admin {
             namespace: self.client.namespace().to_owned(),
             queue: queue.to_owned(),
             stale_ok: false,
+            with_workers: false,
         };
         let send = async |channel, request| service!(AdminServiceClient, channel).get_queue(request).await;
         match self.client.reading().read(make, send).await?.queue {
@@ -200,8 +201,8 @@ impl Admin {
 #[derive(Debug, Clone)]
 #[must_use = "nothing is asked until it is awaited"]
 pub struct ListQueues {
-    client: Client,
-    request: v1::ListQueuesRequest,
+    pub(crate) client: Client,
+    pub(crate) request: v1::ListQueuesRequest,
 }
 
 impl ListQueues {
@@ -313,7 +314,7 @@ pub struct QueueInfo {
 }
 
 impl QueueInfo {
-    fn from_wire(info: v1::QueueInfo) -> Self {
+    pub(crate) fn from_wire(info: v1::QueueInfo) -> Self {
         Self {
             namespace: info.namespace,
             name: info.name,

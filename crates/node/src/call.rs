@@ -11,6 +11,7 @@ pub(crate) mod quota;
 pub(crate) mod refusals;
 pub(crate) mod requester;
 pub(crate) mod sessions;
+mod workers;
 
 use std::time::Duration;
 
@@ -22,6 +23,7 @@ pub use self::guard::{Denied, Guard};
 pub use self::observer::{Observer, Outcome, WhenDone};
 pub use self::quota::{Creation, OverQuota, Refuse, Turns};
 pub use self::requester::{Requester, network};
+pub use self::workers::{SeenWorker, SeenWorkers};
 
 /// A command to put through the log.
 #[derive(Debug, Clone)]

@@ -251,7 +251,7 @@ pub(crate) fn dead_letter_queue(queue: &QueueInfo) -> String {
 
 /// A queue in protobuf, with `dead_letters` messages in its dead-letter queue. Ages are computed from `clock`.
 pub(crate) fn queue_info(info: QueueInfo, dead_letters: u64, clock: &Clock) -> v1::QueueInfo {
-    let QueueInfo { id, name, created_at, mut settings, paused, closed, limits, stats } = info;
+    let QueueInfo { id, name, created_at, mut settings, paused, closed, limits, feeds_saga, stats } = info;
     // The queues of older versions have none of these, which is their default.
     settings.dependencies.get_or_insert_default();
     settings.max_hold_ms.get_or_insert_default();
@@ -269,6 +269,8 @@ pub(crate) fn queue_info(info: QueueInfo, dead_letters: u64, clock: &Clock) -> v
         stats: Some(stats_to_wire(&stats, clock)),
         dead_letters,
         limits: limits.into_iter().map(super::dependency::limit).collect(),
+        feeds_saga,
+        workers: None,
     }
 }
 
@@ -556,6 +558,7 @@ mod tests {
             paused: Some(Pause { reason: "r".into(), author: "a".into(), until_ms: 0 }),
             closed: true,
             limits: Vec::new(),
+            feeds_saga: String::new(),
             stats: Stats {
                 ready: 2,
                 oldest_ready_at: Some(Timestamp(4_000)),

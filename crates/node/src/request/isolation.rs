@@ -145,6 +145,9 @@ pub(crate) async fn run(shared: Arc<Shared>, tell: watch::Sender<bool>, mut stop
                 (false, _) => tracing::info!("there is a leader with a quorum again: serving calls"),
             }
         }
+        if !shared.commits() {
+            shared.workers.miss();
+        }
         shared.look_at_peers(&mut detector);
     }
 }

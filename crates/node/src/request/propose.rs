@@ -125,6 +125,9 @@ impl Shared {
         if let Some(command) = request.command.as_mut().filter(|_| self.disk.is_very_low()) {
             strip_failures(command);
         }
+        if let Some(command) = &request.command {
+            self.workers.settle(command);
+        }
         let ready: Vec<_> = admitted
             .demands
             .iter()

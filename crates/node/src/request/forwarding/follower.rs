@@ -475,6 +475,12 @@ impl Shared {
         outcome.await.map(|outcome| wire::to_read_point(leader, outcome))
     }
 
+    /// Asks the leader which workers it has seen.
+    pub(crate) async fn workers_at(self: &Arc<Self>, bound: ForwardLimits, asked: pb::AskWorkers) -> Attempt<Outcome> {
+        let bytes = prost::Message::encoded_len(&asked);
+        self.exchange(bound, Kind::Call, Caller::default(), bytes, |_| What::Workers(asked)).await
+    }
+
     async fn exchange(
         self: &Arc<Self>,
         bound: ForwardLimits,
@@ -541,7 +547,7 @@ impl Shared {
     }
 }
 
-pub(super) fn millis(time: Duration) -> u64 {
+pub(crate) fn millis(time: Duration) -> u64 {
     u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
 }
 

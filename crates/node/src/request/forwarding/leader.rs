@@ -245,6 +245,9 @@ impl Answering {
             Some(What::Propose(propose)) => {
                 self.calls.start(call, async move { wire::of_done(propose_for(&shared, propose).await) });
             }
+            Some(What::Workers(asked)) => {
+                self.calls.start(call, async move { wire::of_workers(shared.workers_for(asked)) });
+            }
             Some(What::Poll(poll)) => self.calls.start(call, poll_for(shared, poll)),
             Some(What::ReadIndex(_)) => self.calls.start(call, async move {
                 let deadline = shared.config.clock.now() + READ;
@@ -308,7 +311,7 @@ async fn poll_for(shared: Arc<Shared>, poll: pb::Poll) -> Outcome {
     let outcome = wire::of_deliveries(attempt);
     let size = match &outcome {
         Outcome::Polled(polled) => polled.encoded_len(),
-        Outcome::Replied(_) | Outcome::ReadAt(_) | Outcome::Refused(_) => 0,
+        Outcome::Replied(_) | Outcome::Workers(_) | Outcome::ReadAt(_) | Outcome::Refused(_) => 0,
     };
     if size + ENVELOPE > MESSAGE_BYTES {
         shared.releases.give_back(tokens);

@@ -52,6 +52,11 @@ pub(super) fn of_read_point(attempt: Attempt<ReadPoint>) -> Outcome {
     outcome(attempt, |ReadPoint { index, origin }| Outcome::ReadAt(pb::ReadAt { index, term: origin.term }))
 }
 
+/// Encodes the workers of queues for a follower.
+pub(super) fn of_workers(attempt: Attempt<pb::WorkersSeen>) -> Outcome {
+    outcome(attempt, Outcome::Workers)
+}
+
 fn outcome<T>(attempt: Attempt<T>, done: impl FnOnce(T) -> Outcome) -> Outcome {
     match attempt {
         Attempt::Done(answer) => done(answer),
@@ -101,7 +106,9 @@ pub(super) fn to_done(node: u64, outcome: Outcome) -> Attempt<Done> {
             Err(error) => unreadable(&error),
         },
         Outcome::Refused(refused) => to_refusal(refused),
-        Outcome::Polled(_) | Outcome::ReadAt(_) => unreadable(&"an answer to another kind of call"),
+        Outcome::Polled(_) | Outcome::Workers(_) | Outcome::ReadAt(_) => {
+            unreadable(&"an answer to another kind of call")
+        }
     }
 }
 
@@ -121,7 +128,9 @@ pub(super) fn to_deliveries(node: u64, outcome: Outcome) -> Attempt<Deliveries> 
             }
         }
         Outcome::Refused(refused) => to_refusal(refused),
-        Outcome::Replied(_) | Outcome::ReadAt(_) => unreadable(&"an answer to another kind of call"),
+        Outcome::Replied(_) | Outcome::Workers(_) | Outcome::ReadAt(_) => {
+            unreadable(&"an answer to another kind of call")
+        }
     }
 }
 
@@ -132,7 +141,9 @@ pub(super) fn to_read_point(node: u64, outcome: Outcome) -> Attempt<ReadPoint> {
             Attempt::Done(ReadPoint { index, origin: Origin { node, term } })
         }
         Outcome::Refused(refused) => to_refusal(refused),
-        Outcome::Replied(_) | Outcome::Polled(_) => unreadable(&"an answer to another kind of call"),
+        Outcome::Replied(_) | Outcome::Workers(_) | Outcome::Polled(_) => {
+            unreadable(&"an answer to another kind of call")
+        }
     }
 }
 
@@ -140,7 +151,7 @@ pub(super) fn to_read_point(node: u64, outcome: Outcome) -> Attempt<ReadPoint> {
 pub(super) fn tokens(outcome: Outcome) -> Vec<Bytes> {
     match outcome {
         Outcome::Polled(polled) => polled.messages.into_iter().map(|message| message.token).collect(),
-        Outcome::Replied(_) | Outcome::ReadAt(_) | Outcome::Refused(_) => Vec::new(),
+        Outcome::Replied(_) | Outcome::Workers(_) | Outcome::ReadAt(_) | Outcome::Refused(_) => Vec::new(),
     }
 }
 

@@ -1,0 +1,99 @@
+//! Which queues belong to sagas, as their definitions say.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use ticketrail_core::command::SagaName;
+use ticketrail_core::query::SagaDefinitionInfo;
+use ticketrail_core::{Answer, GroupId, Query};
+use ticketrail_node::Handle;
+
+use super::Look;
+
+/// The most definitions of a namespace that are read, and how many at a time.
+const DEFINITIONS: usize = 1_000;
+const PART: usize = 100;
+/// How many earlier versions of a definition are read. Their sagas may wait at a queue that the newest has dropped.
+const EARLIER_VERSIONS: u32 = 8;
+/// The most definitions that are named for one queue.
+const NAMED: usize = 4;
+
+/// The queues that definitions name.
+#[derive(Default)]
+pub(super) struct SagaQueues {
+    /// The queues of steps and undos, each with its definitions.
+    steps: BTreeMap<String, BTreeSet<String>>,
+    review: BTreeSet<String>,
+}
+
+impl SagaQueues {
+    /// Those of all definitions of a namespace.
+    pub(super) async fn of_namespace(look: &Look, namespace: &str) -> Self {
+        let (mut queues, mut after) = (Self::default(), String::new());
+        for _ in 0..DEFINITIONS / PART {
+            let query = Query::SagaDefinitions { namespace: namespace.to_owned(), after, limit: PART };
+            let Some(Answer::SagaDefinitions(page)) = look.read(query).await else { break };
+            let Some(last) = page.last() else { break };
+            after = last.definition.name.clone();
+            for info in &page {
+                queues.add_with_earlier(look, info).await;
+            }
+        }
+        queues
+    }
+
+    async fn add_with_earlier(&mut self, look: &Look, info: &SagaDefinitionInfo) {
+        self.add(info);
+        if info.unfinished == 0 {
+            return;
+        }
+        for version in info.version.saturating_sub(EARLIER_VERSIONS).max(1)..info.version {
+            let saga = SagaName { namespace: info.namespace.clone(), name: info.definition.name.clone() };
+            if let Some(Answer::SagaDefinitions(found)) = look.read(Query::SagaDefinition { saga, version }).await {
+                found.iter().for_each(|earlier| self.add(earlier));
+            }
+        }
+    }
+
+    fn add(&mut self, SagaDefinitionInfo { definition, .. }: &SagaDefinitionInfo) {
+        for queue in
+            definition.steps.iter().flat_map(|step| [&step.queue, &step.undo]).filter(|queue| !queue.is_empty())
+        {
+            self.steps.entry(queue.clone()).or_default().insert(definition.name.clone());
+        }
+        self.review.extend(definition.review.as_ref().map(|review| review.queue.clone()));
+    }
+
+    pub(super) fn definitions_with_steps_in(&self, queue: &str) -> Vec<String> {
+        self.steps.get(queue).into_iter().flatten().take(NAMED).cloned().collect()
+    }
+
+    pub(super) fn is_for_review(&self, queue: &str) -> bool {
+        self.review.contains(queue)
+    }
+}
+
+/// For each definition of one namespace, the queues of its steps and undos that have no worker. A definition without an unfinished
+/// saga has none.
+pub(crate) async fn flag_definitions(handle: &Handle, definitions: &[SagaDefinitionInfo]) -> Vec<Vec<String>> {
+    let mut flagged = vec![Vec::new(); definitions.len()];
+    let Some(SagaDefinitionInfo { namespace, .. }) = definitions.iter().find(|info| info.unfinished > 0) else {
+        return flagged;
+    };
+    let Some(look) = Look::new(handle, GroupId::of_namespace(namespace)).await else { return flagged };
+    let mut named = SagaQueues::default();
+    for info in definitions.iter().filter(|info| info.unfinished > 0) {
+        named.add_with_earlier(&look, info).await;
+    }
+    let mut queues = Vec::new();
+    for name in named.steps.keys() {
+        queues.extend(look.queue(namespace, name).await);
+    }
+    for queue in look.without_worker(&queues).await {
+        for (info, flagged) in definitions.iter().zip(&mut flagged) {
+            if named.steps.get(&queue).is_some_and(|names| names.contains(&info.definition.name)) {
+                flagged.push(queue.clone());
+            }
+        }
+    }
+    flagged
+}
