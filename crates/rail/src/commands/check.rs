@@ -7,15 +7,16 @@ mod schedules;
 use std::fmt::Write as _;
 use std::time::Duration;
 
-use clap::{Args, Subcommand};
+use clap::{Args, Subcommand, ValueEnum};
 use serde::Serialize;
-use ticketrail_client::{LimitKind, QueueInfo};
+use ticketrail_client::{LimitKind, QueueInfo, QueueWorkers};
 
 use crate::connect::Connection;
 use crate::exit::{Exit, Failure};
 use crate::output::{self, Format, millis, short};
 use crate::parse;
 use crate::view::queue::{limit_text, rate_text};
+use crate::view::queue_workers::no_worker_text;
 
 #[derive(Debug, Args)]
 pub(crate) struct CheckArgs {
@@ -31,7 +32,7 @@ enum Verb {
     Queue(Queue),
     /// Check for dependencies whose circuit breaker is not closed
     Dependencies(dependencies::Dependencies),
-    /// Check for sagas that need attention or have been running for too long
+    /// Check for sagas that need attention, are failing, have no worker, or have been running for too long
     Sagas(sagas::Sagas),
     /// Check for schedules that are paused, overdue, ended or ambiguous, whose last run failed, or whose target is missing
     Schedules(schedules::Schedules),
@@ -78,6 +79,17 @@ struct Thresholds {
     /// Critical if workers finish fewer messages per second than this while messages are ready
     #[arg(long, value_name = "RATE")]
     rate_crit: Option<f64>,
+    /// The result if messages are ready and no worker asks for them [default: warning for the steps of sagas, otherwise ok]
+    #[arg(long, value_enum, value_name = "RESULT")]
+    no_worker: Option<Level>,
+}
+
+/// A result that the caller chooses.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+enum Level {
+    Ok,
+    Warning,
+    Critical,
 }
 
 /// The result of a check.
@@ -246,6 +258,18 @@ fn stuck(queue: &QueueInfo, warn: u64, crit: Option<u64>) -> Option<Figure> {
     (groups > 0).then(|| count("stuck", "groups wait for a dead letter to go", groups, warn, crit))
 }
 
+/// Whether the queue has no worker. By default that alarms only for the steps of sagas: other queues may be read once a night.
+fn no_worker(workers: &QueueWorkers, level: Option<Level>) -> Option<Figure> {
+    let by_default = if workers.waiting_sagas.is_empty() { Level::Ok } else { Level::Warning };
+    let from = |alarm| (level.unwrap_or(by_default) == alarm).then_some(1);
+    let figure = count("no_worker", "", workers.no_worker.into(), from(Level::Warning), from(Level::Critical));
+    match (workers.no_worker, level) {
+        (true, _) => Some(Figure { text: no_worker_text(workers), ..figure }),
+        (false, Some(_)) => Some(Figure { text: "no lack of workers".to_owned(), ..figure }),
+        (false, None) => None,
+    }
+}
+
 /// Seconds, rounded to milliseconds.
 fn seconds(duration: Duration) -> f64 {
     millis(duration) as f64 / 1_000.0
@@ -266,7 +290,7 @@ fn rate(queue: &QueueInfo, warn: Option<f64>, crit: Option<f64>) -> Figure {
 }
 
 /// Checks a queue.
-fn judge(queue: &QueueInfo, thresholds: &Thresholds) -> Report {
+fn judge_with_workers(queue: &QueueInfo, workers: Option<&QueueWorkers>, thresholds: &Thresholds) -> Report {
     let slo = queue.settings.age_slo.filter(|slo| !slo.is_zero());
     let (age_warn, age_crit) = match (thresholds.age_warn, thresholds.age_crit) {
         (None, None) => (slo.map(|slo| slo * 4 / 5), slo),
@@ -282,6 +306,7 @@ fn judge(queue: &QueueInfo, thresholds: &Thresholds) -> Report {
     if queue.stats.rate.is_some() || thresholds.rate_warn.is_some() || thresholds.rate_crit.is_some() {
         figures.push(rate(queue, thresholds.rate_warn, thresholds.rate_crit));
     }
+    figures.extend(workers.and_then(|workers| no_worker(workers, thresholds.no_worker)));
     let bounded = figures.iter().any(|figure| figure.warn.is_some() || figure.crit.is_some());
     let health = figures.iter().map(|figure| figure.health).max().unwrap_or(Health::Ok);
     let health = if bounded { health } else { Health::Unknown };
@@ -326,11 +351,11 @@ pub(crate) async fn run(args: CheckArgs, format: Format) -> Result<Exit, Failure
 async fn check_queue(connection: &Connection, args: &Queue, format: Format) -> Result<Exit, Failure> {
     let Queue { queue, thresholds } = args;
     let looked = match connection.client() {
-        Ok(client) => client.admin().queue(queue).await,
+        Ok(client) => client.admin().queue_details(queue).await,
         Err(error) => Err(error),
     };
     let report = match looked {
-        Ok(info) => judge(&info, thresholds),
+        Ok(found) => judge_with_workers(&found.info, found.workers.as_ref(), thresholds),
         Err(error) => Report::unknown(queue, Failure::from(error).what),
     };
     print(format, &report, &report.lines())?;
@@ -368,6 +393,10 @@ mod tests {
             dead_letters: 0,
             limits: vec![],
         }
+    }
+
+    fn judge(queue: &QueueInfo, thresholds: &Thresholds) -> Report {
+        judge_with_workers(queue, None, thresholds)
     }
 
     fn secs(seconds: u64) -> Option<Duration> {

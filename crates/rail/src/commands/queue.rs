@@ -13,6 +13,7 @@ use crate::output::{self, Card, Format};
 use crate::parse;
 use crate::settings::SettingsArgs;
 use crate::view::queue::{QueueCard, QueueLine, dead_letter_queue};
+use crate::view::queue_workers::WorkersView;
 
 #[derive(Debug, Args)]
 pub(crate) struct QueueArgs {
@@ -43,7 +44,7 @@ enum Verb {
         #[arg(long)]
         stale_ok: bool,
     },
-    /// Show one queue: its settings and counters
+    /// Show one queue: its workers, settings and counters
     Show {
         /// The queue
         queue: String,
@@ -138,7 +139,7 @@ async fn carry_out(admin: Admin, verb: Verb, format: Format) -> Result<Exit, Fai
         }
         Verb::Ls { scope, stale_ok } => {
             let list = scope.list(&admin);
-            let queues = if stale_ok { list.stale_ok() } else { list }.all_pages().await?;
+            let queues = if stale_ok { list.stale_ok() } else { list }.all_details().await?;
             let lines: Vec<QueueLine> = queues.iter().map(|queue| QueueLine::new(queue, scope)).collect();
             output::list(format, &lines)?;
             if lines.is_empty() {
@@ -212,8 +213,8 @@ async fn carry_out(admin: Admin, verb: Verb, format: Format) -> Result<Exit, Fai
 async fn warn_of_sagas(admin: &Admin, queue: &str) -> Result<(), Failure> {
     for info in admin.saga_definitions().await?.into_iter().filter(|info| info.unfinished > 0) {
         let (name, unfinished) = (info.definition.name().to_owned(), info.unfinished);
-        let steps = info.definition.into_proto().steps;
-        if let Some(step) = steps.iter().find(|step| step.queue == queue || step.undo == queue) {
+        let steps = crate::saga_file::table::SagaTable::of(&info.definition);
+        if let Some(step) = steps.all_steps().find(|step| step.queue == queue || step.undo == queue) {
             let what = if step.queue == queue { step.name.clone() } else { format!("the undo of {}", step.name) };
             output::say(format!(
                 "{queue} has the messages for {what} of {name}, which has {unfinished} unfinished sagas: those whose \
@@ -230,11 +231,13 @@ async fn changed(admin: &Admin, queue: &str, format: Format) -> Result<Exit, Fai
         return show(admin, queue, format).await;
     }
     let scope = Scope { all_namespaces: false };
-    output::list(format, &[QueueLine::new(&admin.queue(queue).await?, scope)])?;
+    output::list(format, &[QueueLine::new(&admin.queue_details(queue).await?, scope)])?;
     Ok(Exit::Ok)
 }
 
 async fn show(admin: &Admin, queue: &str, format: Format) -> Result<Exit, Failure> {
-    output::card(format, &QueueCard::new(admin.queue(queue).await?))?;
+    let queue = admin.queue_details(queue).await?;
+    let workers = WorkersView::new(&queue);
+    output::card(format, &QueueCard::new(queue.info, workers))?;
     Ok(Exit::Ok)
 }

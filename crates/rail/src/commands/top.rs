@@ -1,6 +1,6 @@
 //! `rail top`: shows queues and their rates, again and again.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, IsTerminal as _, Read as _};
 use std::time::{Duration, Instant};
 
@@ -63,12 +63,15 @@ const NAME_LEAST: usize = 8;
 struct Look {
     at: Instant,
     queues: Vec<QueueInfo>,
+    /// The ids of those that have no worker.
+    without_worker: BTreeSet<u64>,
 }
 
 impl Look {
     async fn take(client: &Client, scope: Scope) -> Result<Self, Error> {
-        let queues = scope.queues(&client.admin()).await?;
-        Ok(Self { at: monotonic(), queues })
+        let queues = scope.list(&client.admin()).all_details().await?;
+        let without_worker = queues.iter().filter(|queue| queue.has_no_worker()).map(|queue| queue.info.id).collect();
+        Ok(Self { at: monotonic(), queues: queues.into_iter().map(|queue| queue.info).collect(), without_worker })
     }
 }
 
@@ -96,11 +99,12 @@ struct TopLine {
     out_rate: f64,
     paused: bool,
     closed: bool,
+    no_worker: bool,
 }
 
 impl TopLine {
     /// The rates of a queue between two updates, `seconds` apart. A new queue has no rates yet.
-    fn new(queue: &QueueInfo, before: Option<&QueueInfo>, seconds: f64, scope: Scope) -> Self {
+    fn new(queue: &QueueInfo, before: Option<&QueueInfo>, seconds: f64, scope: Scope, no_worker: bool) -> Self {
         let came = |queue: &QueueInfo| queue.stats.enqueued.saturating_add(queue.stats.moved_in);
         let rate = |count: fn(&QueueInfo) -> u64, now: u64| match before {
             Some(before) if seconds > 0.0 => now.saturating_sub(count(before)) as f64 / seconds,
@@ -108,7 +112,7 @@ impl TopLine {
         };
         let shown = marked(
             &scope.name(&queue.namespace, &queue.name),
-            [queue.pause.is_some(), is_held(queue), queue.closed, queue.stats.groups_blocked > 0],
+            [queue.pause.is_some(), is_held(queue), queue.closed, queue.stats.groups_blocked > 0, no_worker],
         );
         Self {
             shown,
@@ -126,6 +130,7 @@ impl TopLine {
             out_rate: rate(|queue| queue.stats.finished(), queue.stats.finished()),
             paused: queue.pause.is_some(),
             closed: queue.closed,
+            no_worker,
         }
     }
 }
@@ -161,7 +166,9 @@ impl Row for TopLine {
 fn lines(before: &Look, now: &Look, &TopArgs { sort, limit, scope, .. }: &TopArgs) -> Vec<TopLine> {
     let known: BTreeMap<u64, &QueueInfo> = before.queues.iter().map(|queue| (queue.id, queue)).collect();
     let seconds = now.at.saturating_duration_since(before.at).as_secs_f64();
-    let line = |queue: &QueueInfo| TopLine::new(queue, known.get(&queue.id).copied(), seconds, scope);
+    let line = |queue: &QueueInfo| {
+        TopLine::new(queue, known.get(&queue.id).copied(), seconds, scope, now.without_worker.contains(&queue.id))
+    };
     let mut lines: Vec<TopLine> = now.queues.iter().map(line).collect();
     // The sort is stable, so equal queues stay in alphabetical order.
     match sort {
@@ -335,10 +342,12 @@ mod tests {
     #[test]
     fn rates_are_what_happened_between_two_looks() {
         let before = Look {
+            without_worker: BTreeSet::new(),
             at: monotonic(),
             queues: vec![queue("a", 1, stats(100, 50, None)), queue("b", 2, stats(10, 10, None))],
         };
         let now = Look {
+            without_worker: BTreeSet::new(),
             at: before.at + Duration::from_secs(2),
             queues: vec![
                 queue("a", 1, stats(140, 60, Some(5))),
@@ -372,6 +381,7 @@ mod tests {
         let long = "a-queue-with-a-name-that-is-as-long-as-names-of-queues-are-where-teams-have-many-of-them";
         let stats = stats(123_456, 456, Some(3_700));
         let now = Look {
+            without_worker: BTreeSet::new(),
             at: monotonic(),
             queues: (0..50).map(|n| queue(&format!("{n}-{long}"), n, stats.clone())).collect(),
         };

@@ -2,9 +2,12 @@
 
 use serde::Serialize;
 use serde_json::{Map, Value};
-use ticketrail_client::{BreakerState, DeliveryLimit, HeldBy, LimitKind, Pause, QueueInfo, QueueSettings, QueueStats};
+use ticketrail_client::{
+    BreakerState, DeliveryLimit, HeldBy, LimitKind, Pause, QueueDetails, QueueInfo, QueueSettings, QueueStats,
+};
 
 use super::ms;
+use super::queue_workers::WorkersView;
 use crate::connect::Scope;
 use crate::old_names::{self, Renamed};
 use crate::output::{Card, Row, millis, short, timestamp};
@@ -29,6 +32,8 @@ pub(crate) struct QueueLine {
     closed: bool,
     /// Whether the breaker of a dependency is not closed.
     held: bool,
+    /// Whether messages are ready, and no worker asks for them.
+    no_worker: bool,
     #[serde(skip)]
     oldest: String,
     /// The name to show in a table.
@@ -38,7 +43,8 @@ pub(crate) struct QueueLine {
 
 impl QueueLine {
     /// A row for a queue in a list of `scope`.
-    pub(crate) fn new(queue: &QueueInfo, scope: Scope) -> Self {
+    pub(crate) fn new(details: &QueueDetails, scope: Scope) -> Self {
+        let queue = &details.info;
         let oldest = queue.stats.oldest_ready_age;
         Self {
             shown: scope.name(&queue.namespace, &queue.name),
@@ -57,6 +63,7 @@ impl QueueLine {
             paused: queue.pause.is_some(),
             closed: queue.closed,
             held: is_held(queue),
+            no_worker: details.has_no_worker(),
             oldest: oldest.map(short).unwrap_or_default(),
         }
     }
@@ -68,7 +75,7 @@ impl Row for QueueLine {
 
     fn cells(&self) -> Vec<String> {
         vec![
-            marked(&self.shown, [self.paused, self.held, self.closed, self.groups_blocked > 0]),
+            marked(&self.shown, [self.paused, self.held, self.closed, self.groups_blocked > 0, self.no_worker]),
             self.ready.to_string(),
             self.leased.to_string(),
             self.delayed.to_string(),
@@ -84,9 +91,10 @@ pub(crate) fn is_held(queue: &QueueInfo) -> bool {
     queue.limits.iter().any(|limit| limit.kind == LimitKind::Breaker)
 }
 
-/// A queue's name, marked if the queue is paused, held or closed, or if one of its groups waits for a dead letter.
-pub(crate) fn marked(name: &str, is_so: [bool; 4]) -> String {
-    let marks = is_so.into_iter().zip(["paused", "held", "closed", "stuck group"]);
+/// A queue's name, marked if the queue is paused, held or closed, if one of its groups waits for a dead letter, or if it
+/// has no worker.
+pub(crate) fn marked(name: &str, is_so: [bool; 5]) -> String {
+    let marks = is_so.into_iter().zip(["paused", "held", "closed", "stuck group", "no worker"]);
     let marks: Vec<_> = marks.filter_map(|(is_so, mark)| is_so.then_some(mark)).collect();
     if marks.is_empty() { name.to_owned() } else { format!("{name} ({})", marks.join(", ")) }
 }
@@ -108,6 +116,8 @@ pub(crate) struct QueueCard {
     said: QueueSettings,
     #[serde(serialize_with = "old_names::stats")]
     stats: StatsView,
+    #[serde(flatten)]
+    workers: WorkersView,
 }
 
 /// Why delivery or a schedule is paused.
@@ -261,7 +271,7 @@ struct StatsView {
 }
 
 impl QueueCard {
-    pub(crate) fn new(queue: QueueInfo) -> Self {
+    pub(crate) fn new(queue: QueueInfo, workers: WorkersView) -> Self {
         let mut said = queue.settings;
         said.dead_letter_queue = Some(dead_letter_queue(&queue.name, &said));
         Self {
@@ -276,6 +286,7 @@ impl QueueCard {
             closed: queue.closed,
             pause: queue.pause.map(PauseView::new),
             limits: queue.limits.into_iter().map(LimitView::new).collect(),
+            workers,
         }
     }
 }
@@ -369,6 +380,9 @@ impl Card for QueueCard {
             ("created", self.created_at.clone()),
             ("delivery", delivery),
             ("enqueues", if self.closed { "closed" } else { "open" }.to_owned()),
+        ];
+        fields.extend(self.workers.fields());
+        fields.extend([
             ("ready", stats.ready.to_string()),
             ("leased", stats.leased.to_string()),
             ("delayed", stats.delayed.to_string()),
@@ -383,7 +397,7 @@ impl Card for QueueCard {
             ),
             ("dedup ids", stats.dedup_ids.to_string()),
             ("outcomes kept", stats.outcomes.to_string()),
-        ];
+        ]);
         fields.extend(SETTINGS.iter().filter(|setting| setting.name != "dead_letter_queue").map(|setting| {
             let text = setting.text(&self.said).unwrap_or_else(|| "-".to_owned());
             // For these settings, 0 means no limit, and the output should say so.
@@ -448,7 +462,7 @@ mod tests {
             shed: Some(vec![]),
             ..QueueSettings::default()
         };
-        let card = QueueCard::new(QueueInfo {
+        let info = QueueInfo {
             namespace: "default".to_owned(),
             name: "orders".to_owned(),
             id: 1,
@@ -459,7 +473,8 @@ mod tests {
             stats: QueueStats { blocked: 3, groups_blocked: 2, rate: Some(2.5), ..QueueStats::default() },
             dead_letters: 1,
             limits: vec![],
-        });
+        };
+        let card = QueueCard::new(info, WorkersView::default());
         let fields = card.fields();
         let field = |name: &str| fields.iter().find(|(field, _)| *field == name).map(|(_, text)| text.as_str());
         assert_eq!(

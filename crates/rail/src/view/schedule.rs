@@ -90,7 +90,7 @@ impl Row for ScheduleLine {
 
     fn cells(&self) -> Vec<String> {
         vec![
-            marked(&self.name, [self.paused, false, false, false]),
+            marked(&self.name, [self.paused, false, false, false, false]),
             self.expression.clone(),
             self.next.clone(),
             self.last_outcome.unwrap_or_default().to_owned(),
