@@ -3,25 +3,31 @@
 use std::time::SystemTime;
 
 use maud::{Markup, html};
-use ticketrail_client::saga::{Definition, StepState, StepStatus};
+use ticketrail_client::saga::{Definition, StepDetails, StepState, StepStatus};
 
 use crate::text::{cut, short};
 
-/// The size of a box, and the space around it.
-const WIDTH: usize = 226;
-const HEIGHT: usize = 56;
-const BESIDE: usize = 20;
+/// The width that a page has on a screen of 1,280 pixels, less a scroll bar.
+const ROOM: usize = 996;
+/// The widest box, and the narrowest, of which eight fit into that room. A picture with more in a line scrolls.
+const WIDEST: usize = 226;
+const NARROWEST: usize = 117;
+/// The space around a box.
+const BESIDE: usize = 8;
 const BELOW: usize = 30;
-/// How many letters fit into a box.
-const LETTERS: usize = 22;
 
-/// What the picture needs of a step's definition.
-#[derive(Debug, Clone, PartialEq, Eq)]
+/// What the page needs of a step's definition.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Plan {
-    name: String,
+    pub(crate) name: String,
     after: Vec<String>,
     is_pivot: bool,
-    is_optional: bool,
+    pub(crate) is_optional: bool,
+    /// Its condition; empty: none.
+    pub(crate) when: String,
+    /// The path of its list, and the steps of each item.
+    pub(crate) each: String,
+    pub(crate) inner: Vec<Plan>,
 }
 
 /// The steps of a definition.
@@ -29,106 +35,199 @@ pub(crate) fn plan(definition: Definition) -> Vec<Plan> {
     let mut plan: Vec<Plan> = Vec::new();
     for step in definition.into_proto().steps {
         let above = plan.last().map(|last| last.name.clone());
+        let inner = step.steps.into_iter();
+        let inner =
+            inner.map(|step| Plan { name: step.name, is_optional: step.optional, when: step.when, ..Plan::default() });
         plan.push(Plan {
             // Without a list, a step comes after the one above it.
             after: step.after.map_or_else(|| above.into_iter().collect(), |after| after.steps),
             name: step.name,
             is_pivot: step.pivot,
             is_optional: step.optional,
+            when: step.when,
+            each: step.each,
+            inner: inner.collect(),
         });
     }
     plan
 }
 
+/// The definition of a step, also of one of an item, such as `reserve[3]`.
+pub(crate) fn plan_of<'p>(plan: &'p [Plan], step: &str) -> Option<&'p Plan> {
+    let name = step.split_once('[').map_or(step, |(name, _)| name);
+    plan.iter().chain(plan.iter().flat_map(|outer| &outer.inner)).find(|known| known.name == name)
+}
+
+/// What the picture shows of a step.
+pub(crate) struct Drawn<'a> {
+    pub(crate) step: &'a StepStatus,
+    /// Its items, and why it waits.
+    pub(crate) details: Option<&'a StepDetails>,
+    /// Whether what is open of it is its undo.
+    pub(crate) is_undo: bool,
+}
+
+impl<'a> From<&'a StepDetails> for Drawn<'a> {
+    fn from(details: &'a StepDetails) -> Self {
+        Self { step: &details.status, details: Some(details), is_undo: false }
+    }
+}
+
+impl Drawn<'_> {
+    fn is(&self, so: impl Fn(&StepDetails) -> bool) -> bool {
+        self.details.is_some_and(so)
+    }
+
+    /// Whether it was skipped or cancelled, and so had no effect.
+    fn is_left_out(&self) -> bool {
+        self.is(|step| step.skipped || step.cancelled)
+    }
+
+    /// Its state in a word or two.
+    pub(crate) fn words(&self) -> &'static str {
+        let (state, is_live) = (self.step.state, self.step.state == StepState::Live);
+        match () {
+            () if self.is(|step| step.skipped) => "skipped",
+            () if self.is(|step| step.cancelled) => "cancelled",
+            () if self.is(|step| step.waits_for_undo) => "awaits undo",
+            () if state == StepState::Stuck && self.is_undo => "undo stuck",
+            () if is_live && self.is(|step| step.held_by.is_some()) => "held back",
+            () if is_live && self.is(|step| step.no_worker) => "no worker",
+            () => words(state),
+        }
+    }
+
+    fn class(&self) -> &'static str {
+        if self.is_left_out() { "skipped" } else { class(self.step.state) }
+    }
+}
+
 /// A step with its place: line and column.
 struct Placed<'a> {
-    step: &'a StepStatus,
+    drawn: &'a Drawn<'a>,
     plan: Option<&'a Plan>,
     line: usize,
     column: usize,
 }
 
-fn placed<'a>(steps: &'a [StepStatus], plan: &'a [Plan]) -> Vec<Placed<'a>> {
+fn placed<'a>(steps: &'a [Drawn<'a>], plan: &'a [Plan]) -> Vec<Placed<'a>> {
     let mut all: Vec<Placed<'a>> = Vec::new();
     // A step stands below all those that it comes after. They are defined before it, or found in a later round.
     let mut lines = vec![0_usize; steps.len()];
     for _ in 0..steps.len() {
-        for (place, step) in steps.iter().enumerate() {
-            let known = plan.iter().find(|known| known.name == step.name);
-            let above = |name: &String| steps.iter().position(|other| other.name == *name).map(|at| lines[at] + 1);
-            let line = match known {
+        for (place, drawn) in steps.iter().enumerate() {
+            let above = |name: &String| steps.iter().position(|other| other.step.name == *name).map(|at| lines[at] + 1);
+            let line = match plan_of(plan, &drawn.step.name) {
                 Some(known) => known.after.iter().filter_map(above).max().unwrap_or(0),
                 None => place,
             };
             lines[place] = line.min(steps.len());
         }
     }
-    for (step, line) in steps.iter().zip(lines) {
+    for (drawn, line) in steps.iter().zip(lines) {
         let column = all.iter().filter(|other| other.line == line).count();
-        all.push(Placed { step, plan: plan.iter().find(|known| known.name == step.name), line, column });
+        all.push(Placed { drawn, plan: plan_of(plan, &drawn.step.name), line, column });
     }
     all
 }
 
-/// The picture. Open steps lead to their details. `is_undone`: the saga is being undone, so a stuck step is a stuck undo.
-pub(crate) fn picture(steps: &[StepStatus], plan: &[Plan], is_undone: bool, now: SystemTime) -> Markup {
+fn columns(all: &[Placed<'_>]) -> usize {
+    all.iter().map(|one| one.column + 1).max().unwrap_or(1)
+}
+
+/// Whether the picture leaves room for something beside it.
+pub(crate) fn is_narrow(steps: &[Drawn<'_>], plan: &[Plan]) -> bool {
+    columns(&placed(steps, plan)) <= 2
+}
+
+/// The size of each box. One that is not of full width has its time in a line of its own.
+#[derive(Clone, Copy)]
+struct Size {
+    width: usize,
+    height: usize,
+}
+
+impl Size {
+    fn of(columns: usize) -> Self {
+        let width = ((ROOM - 4 + BESIDE) / columns).saturating_sub(BESIDE).clamp(NARROWEST, WIDEST);
+        Self { width, height: if width == WIDEST { 56 } else { 70 } }
+    }
+}
+
+/// The picture. Open steps lead to their details.
+pub(crate) fn picture(steps: &[Drawn<'_>], plan: &[Plan], now: SystemTime) -> Markup {
     let all = placed(steps, plan);
-    let widest = all.iter().map(|one| one.column + 1).max().unwrap_or(1);
-    let lines = all.iter().map(|one| one.line + 1).max().unwrap_or(0);
-    let width = widest * (WIDTH + BESIDE) - BESIDE + 4;
+    let (columns, lines) = (columns(&all), all.iter().map(|one| one.line + 1).max().unwrap_or(0));
+    let size = Size::of(columns);
+    let width = columns * (size.width + BESIDE) - BESIDE + 4;
     // Below a box is room for its mark.
-    let height = (lines * (HEIGHT + BELOW)).saturating_sub(BELOW) + 18;
+    let height = (lines * (size.height + BELOW)).saturating_sub(BELOW) + 18;
     // The first column stays in sight on a narrow screen.
-    let corner = |one: &Placed<'_>| (2 + one.column * (WIDTH + BESIDE), 2 + one.line * (HEIGHT + BELOW));
+    let corner = |one: &Placed<'_>| (2 + one.column * (size.width + BESIDE), 2 + one.line * (size.height + BELOW));
     let edges = all.iter().flat_map(|to| {
-        let before = all.iter().filter(|from| to.plan.is_some_and(|plan| plan.after.contains(&from.step.name)));
-        before.map(|from| (corner(from), corner(to), from.step.state)).collect::<Vec<_>>()
+        let before = all.iter().filter(|from| to.plan.is_some_and(|plan| plan.after.contains(&from.drawn.step.name)));
+        before.map(|from| (corner(from), corner(to), from.drawn.class())).collect::<Vec<_>>()
     });
     html! {
-        svg .narrow[widest <= 2]
+        svg .narrow[columns <= 2]
             viewBox=(format!("0 0 {width} {height}"))
             width=(width)
             height=(height)
             role="list"
         {
-            @for ((from_x, from_y), (to_x, to_y), state) in edges {
-                @let (x, y, to_x) = (from_x + WIDTH / 2, from_y + HEIGHT, to_x + WIDTH / 2);
+            @for ((from_x, from_y), (to_x, to_y), class) in edges {
+                @let (x, y, to_x) = (from_x + size.width / 2, from_y + size.height, to_x + size.width / 2);
                 @let middle = (y + to_y) / 2;
-                path.edge.(class(state)) d=(format!("M{x} {y}C{x} {middle} {to_x} {middle} {to_x} {to_y}")) {}
+                path.edge.(class) d=(format!("M{x} {y}C{x} {middle} {to_x} {middle} {to_x} {to_y}")) {}
             }
-            @for one in &all { (boxed(one, corner(one), is_undone, now)) }
+            @for one in &all { (boxed(one, corner(one), size, now)) }
         }
     }
 }
 
-fn boxed(one: &Placed<'_>, (x, y): (usize, usize), is_undone: bool, now: SystemTime) -> Markup {
-    let Placed { step, plan, .. } = one;
-    let state = if is_undone && step.state == StepState::Stuck { "undo stuck" } else { words(step.state) };
+fn boxed(one: &Placed<'_>, (x, y): (usize, usize), Size { width, height }: Size, now: SystemTime) -> Markup {
+    let (drawn, plan, step) = (one.drawn, one.plan, one.drawn.step);
+    let is_open = matches!(step.state, StepState::Live | StepState::Undoing | StepState::Stuck);
     let time = step.since.map(|at| short(now.duration_since(at).unwrap_or_default()));
-    let text = match (step.state, time) {
-        (StepState::Live | StepState::Undoing | StepState::Stuck, Some(time)) => format!("{state} for {time}"),
-        (_, Some(time)) => format!("{state} {time} ago"),
-        (_, None) => state.to_owned(),
+    let more = match (drawn.details.and_then(|step| step.items.as_ref()), time) {
+        (Some(items), _) if items.undone > 0 => format!("{}/{} undone", items.undone, items.count),
+        (Some(items), _) => format!("{}/{} items", items.done, items.count),
+        (None, Some(time)) if is_open => format!("for {time}"),
+        (None, Some(time)) => format!("{time} ago"),
+        (None, None) => String::new(),
     };
+    let (state, sign) = (drawn.words(), if drawn.is_left_out() { "–" } else { sign(step.state) });
+    let text = format!("{state}{}{more}", if drawn.is(|step| step.items.is_some()) { ", " } else { " " });
     let mark = match plan {
         Some(plan) if plan.is_pivot => Some("no return"),
         Some(plan) if plan.is_optional => Some("optional"),
+        Some(plan) if !plan.when.is_empty() => Some("if"),
         Some(_) | None => None,
     };
-    let is_open = matches!(step.state, StepState::Live | StepState::Undoing | StepState::Stuck);
     let inside = html! {
-        rect x=(x) y=(y) width=(WIDTH) height=(HEIGHT) rx="8" {}
-        circle cx=(x + 24) cy=(y + HEIGHT / 2) r="11" {}
-        text.sign x=(x + 24) y=(y + HEIGHT / 2 + 5) text-anchor="middle" { (sign(step.state)) }
-        text.name x=(x + 45) y=(y + 24) { (cut(&step.name, LETTERS)) }
-        text.state x=(x + 45) y=(y + 42) { (text) }
-        @if let Some(mark) = mark {
-            text.mark x=(x + WIDTH - 4) y=(y + HEIGHT + 13) text-anchor="end" { (mark) }
+        rect x=(x) y=(y) width=(width) height=(height) rx="8" {}
+        @if width == WIDEST {
+            circle cx=(x + 24) cy=(y + height / 2) r="11" {}
+            text.sign x=(x + 24) y=(y + height / 2 + 5) text-anchor="middle" { (sign) }
+            text.name x=(x + 45) y=(y + 24) { (cut(&step.name, 20)) }
+            text.state x=(x + 45) y=(y + 42) { (cut(&text, 25)) }
+        } @else {
+            text.name x=(x + 7) y=(y + 20) { (cut(&step.name, (width - 20) / 8)) }
+            circle cx=(x + 15) cy=(y + 36) r="8" {}
+            text.sign x=(x + 15) y=(y + 40) text-anchor="middle" { (sign) }
+            text.state x=(x + 28) y=(y + 40) { (state) }
+            text.state x=(x + 7) y=(y + 60) { (more) }
         }
-        title { (step.name) ": " (text) }
+        @if let Some(mark) = mark {
+            text.mark x=(x + width - 4) y=(y + height + 13) text-anchor="end" { (mark) }
+        }
+        title {
+            (step.name) ": " (text)
+            @if let Some(plan) = plan.filter(|plan| !plan.when.is_empty()) { "; runs when " (plan.when) }
+        }
     };
     html! {
-        g.step.(class(step.state)).pivot[plan.is_some_and(|plan| plan.is_pivot)] role="listitem" {
+        g.step.(drawn.class()).small[width < WIDEST].pivot[plan.is_some_and(|plan| plan.is_pivot)] role="listitem" {
             @if is_open {
                 a href=(crate::pages::saga::anchor(step)) { (inside) }
             } @else { (inside) }
@@ -186,6 +285,10 @@ mod tests {
     use super::*;
     use crate::pages::tests::step;
 
+    fn drawn(step: &StepStatus) -> Drawn<'_> {
+        Drawn { step, details: None, is_undo: false }
+    }
+
     #[test]
     fn steps_stand_below_those_that_they_come_after() {
         let definition = Definition::new("order")
@@ -194,10 +297,10 @@ mod tests {
             .step(Step::queue("pay", "q").after(["stock", "fraud"]))
             .step(Step::instant("confirm").pivot());
         let steps = ["stock", "fraud", "pay", "confirm"].map(|name| step(name, StepState::Pending));
-        let plan = plan(definition);
+        let (steps, plan) = (steps.each_ref().map(drawn), plan(definition));
         let places: Vec<_> = placed(&steps, &plan).iter().map(|one| (one.line, one.column)).collect();
         assert_eq!(places, [(0, 0), (0, 1), (1, 0), (2, 0)]);
-        let picture = picture(&steps, &plan, false, SystemTime::UNIX_EPOCH).into_string();
+        let picture = picture(&steps, &plan, SystemTime::UNIX_EPOCH).into_string();
         assert_eq!(picture.matches("class=\"edge").count(), 3);
         assert!(picture.contains("no return"));
     }
@@ -206,7 +309,7 @@ mod tests {
     fn a_step_says_its_state_and_since_when() {
         let mut live = step("<pay>", StepState::Live);
         live.since = Some(SystemTime::UNIX_EPOCH);
-        let picture = picture(&[live], &[], false, SystemTime::UNIX_EPOCH + Duration::from_secs(250)).into_string();
+        let picture = picture(&[drawn(&live)], &[], SystemTime::UNIX_EPOCH + Duration::from_secs(250)).into_string();
         assert!(picture.contains("waits for 4m 10s") && picture.contains("&lt;pay&gt;"), "{picture}");
     }
 }

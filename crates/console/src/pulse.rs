@@ -10,7 +10,7 @@ use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
-use ticketrail_client::{Client, ClusterInfo, Error, LimitKind, Pause, QueueInfo};
+use ticketrail_client::{Client, ClusterInfo, ClusterVersions, Error, LimitKind, Pause, QueueDetails, QueueInfo};
 
 use crate::clock;
 
@@ -32,6 +32,8 @@ const SHARE: u32 = 10;
 pub(crate) struct Reading {
     /// The cluster, as far as the node knows it.
     pub(crate) cluster: Result<ClusterInfo, Error>,
+    /// Its versions and its format.
+    pub(crate) versions: ClusterVersions,
     /// The queues of all namespaces, in the order in which they were created.
     pub(crate) queues: Result<Vec<QueueRow>, Error>,
     taken: Instant,
@@ -42,7 +44,8 @@ impl Reading {
     /// Made-up answers, for tests.
     #[cfg(test)]
     pub(crate) fn made_up(cluster: ClusterInfo, queues: Vec<QueueRow>) -> Self {
-        Self { cluster: Ok(cluster), queues: Ok(queues), taken: clock::tick(), took: Duration::ZERO }
+        let versions = ClusterVersions::default();
+        Self { cluster: Ok(cluster), versions, queues: Ok(queues), taken: clock::tick(), took: Duration::ZERO }
     }
 
     /// Whether it can still be shown.
@@ -97,14 +100,19 @@ pub(crate) struct QueueRow {
     pub(crate) closed: bool,
     /// The dependency whose breaker holds its messages back.
     pub(crate) broken: Option<String>,
+    /// Whether messages are ready, and no worker asks for them.
+    pub(crate) no_worker: bool,
+    /// Then: the definitions of sagas that have steps in it.
+    pub(crate) waiting_sagas: Vec<String>,
     /// Messages that arrive and finish each second. `None`: there is no earlier reading.
     pub(crate) rates: Option<Rates>,
 }
 
 impl QueueRow {
     /// What lists show of this queue.
-    fn new(queue: QueueInfo) -> Self {
-        let QueueInfo { namespace, name, id, settings, pause, closed, stats, dead_letters, limits, .. } = queue;
+    fn new(queue: QueueDetails) -> Self {
+        let no_worker = queue.has_no_worker();
+        let QueueInfo { namespace, name, id, settings, pause, closed, stats, dead_letters, limits, .. } = queue.info;
         let broken = limits.into_iter().find(|limit| limit.kind == LimitKind::Breaker).map(|limit| limit.dependency);
         let dead_letter_queue = settings.dead_letter_queue.filter(|queue| !queue.is_empty());
         Self {
@@ -124,6 +132,8 @@ impl QueueRow {
             pause,
             closed,
             broken,
+            no_worker,
+            waiting_sagas: queue.workers.map(|known| known.waiting_sagas).unwrap_or_default(),
             rates: None,
             namespace,
             name,
@@ -218,12 +228,15 @@ impl Pulse {
         }
         let begun = clock::tick();
         let admin = client.admin();
-        let (cluster, mut queues) = futures::join!(admin.cluster(), all_queues(client));
+        let (cluster, mut queues) = futures::join!(admin.cluster_with_versions(), all_queues(client));
+        let versions = cluster.as_ref().map(|(_, versions)| versions.clone()).unwrap_or_default();
+        let cluster = cluster.map(|(cluster, _)| cluster);
         let taken = clock::tick();
         if let Ok(queues) = &mut queues {
             self.history.lock().add(queues, taken);
         }
-        let reading = Arc::new(Reading { cluster, queues, taken, took: taken.saturating_duration_since(begun) });
+        let reading =
+            Arc::new(Reading { cluster, versions, queues, taken, took: taken.saturating_duration_since(begun) });
         *self.latest.lock() = Some(Arc::clone(&reading));
         reading
     }
@@ -255,7 +268,7 @@ async fn all_queues(client: &Client) -> Result<Vec<QueueRow>, Error> {
     let mut rows = Vec::new();
     let mut call = client.admin().list_queues().all_namespaces().page_size(1_000);
     loop {
-        let page = call.clone().await?;
+        let page = call.clone().details().await?;
         rows.extend(page.queues.into_iter().map(QueueRow::new));
         match page.next {
             Some(token) => call = call.after(token),

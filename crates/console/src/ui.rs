@@ -109,6 +109,7 @@ pub(crate) fn troubles(row: &QueueRow) -> Markup {
         @if row.closed { " " (chip("warn", "closed")) }
         @if row.broken.is_some() { " " (chip("bad", "held")) }
         @if row.stuck_groups > 0 { " " (chip("bad", "stuck group")) }
+        @if row.no_worker { " " (chip(if row.waiting_sagas.is_empty() { "warn" } else { "bad" }, "no worker")) }
     }
 }
 

@@ -28,6 +28,13 @@ pub(crate) async fn show(look: Look, _: Asked) -> Result<Page, Problem> {
     Ok(Page { title: "Cluster".to_owned(), tab: Tab::Cluster, live, rest, ..Page::default() })
 }
 
+/// The Raft groups without a leader, while the cluster as a whole has one.
+pub(super) fn leaderless(cluster: &ClusterInfo) -> Vec<u32> {
+    let groups =
+        cluster.raft_group_leaders.iter().filter(|(_, leader)| cluster.leader_id.is_some() && leader.is_none());
+    groups.map(|(group, _)| *group).collect()
+}
+
 /// The members, and what is wrong with them.
 pub(crate) fn members(look: &Look, cluster: &ClusterInfo, versions: &ClusterVersions) -> Markup {
     let alive = cluster.members.iter().filter(|member| member.voter && member.alive).count();
@@ -61,6 +68,7 @@ pub(crate) fn members(look: &Look, cluster: &ClusterInfo, versions: &ClusterVers
                         (true, true) => (chip("good", "leads")),
                         (true, false) => (chip("good", "alive")),
                     }
+                    @if versions.outdated.contains(&member.node_id) { " " (chip("bad", "too old to replicate")) }
                     @if !member.voter { " " (chip("", "no vote")) }
                     @if member.disk_low { " " (chip("bad", "disk nearly full")) }
                 }
@@ -88,6 +96,12 @@ pub(crate) fn members(look: &Look, cluster: &ClusterInfo, versions: &ClusterVers
         @if alive * 2 <= voters && voters > 1 && cluster.leader_id.is_some() {
             div.notice.bad {
                 strong { "Only " (alive) " of " (voters) " nodes answer." }
+            }
+        }
+        @for group in leaderless(cluster) {
+            div.notice.bad {
+                strong { "Raft group " (group) " has no leader" }
+                ": its namespaces are not served."
             }
         }
         @if let Some(pending) = versions.pending_format {

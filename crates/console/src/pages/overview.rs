@@ -1,14 +1,18 @@
 //! The first page: what needs a person, then the queues.
 
+mod schedules;
+mod steps;
+
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use maud::{Markup, html};
 use serde::Deserialize;
-use ticketrail_client::saga::{DefinitionInfo, SagaInfo, SagaPage, StepState};
+use ticketrail_client::saga::{SagaCounts, SagaDetails, SagaInfo, SagaPage, StepState};
 use ticketrail_client::{
-    BreakerState, Cause, ClusterMember, DependencyInfo, Error, Pause, Redrive, RedriveState, ScheduleInfo, ScheduleRun,
+    BreakerState, Cause, ClusterMember, DependencyInfo, Error, Pause, Redrive, RedriveState, ScheduleInfo,
+    ScheduleTarget,
 };
 
 use crate::look::Look;
@@ -33,9 +37,12 @@ pub(crate) struct Asked {}
 struct Seen {
     reading: Arc<Reading>,
     stuck: Result<SagaPage, Error>,
-    definitions: Result<Vec<DefinitionInfo>, Error>,
+    failing: Result<Vec<SagaDetails>, Error>,
+    definitions: Result<Vec<SagaCounts>, Error>,
     dependencies: Result<Vec<DependencyInfo>, Error>,
     schedules: Result<Vec<ScheduleInfo>, Error>,
+    /// The names of the topics, if a schedule publishes and they could be read.
+    topics: Option<Vec<String>>,
     redrives: Result<Vec<Redrive>, Error>,
     /// The causes of the largest dead-letter queues.
     causes: Vec<(String, u64, Result<Vec<Cause>, Error>)>,
@@ -57,7 +64,7 @@ pub(crate) async fn show(look: Look, _: Asked) -> Result<Page, Problem> {
     let admin = client.admin();
     let (mut stuck, definitions, dependencies, schedules, redrives, causes) = futures::join!(
         client.sagas().stuck().page_size(EACH as u32).into_future(),
-        admin.saga_definitions(),
+        admin.saga_counts(),
         client.dependencies(),
         client.schedules(),
         client.redrives(),
@@ -66,7 +73,16 @@ pub(crate) async fn show(look: Look, _: Asked) -> Result<Page, Problem> {
     if let Ok(page) = &mut stuck {
         super::saga::add_details(&look, page.sagas.iter_mut().collect()).await;
     }
-    let seen = Seen { reading, stuck, definitions, dependencies, schedules, redrives, causes };
+    let failing = match definitions.iter().flatten().any(|info| info.failing > 0) {
+        true => client.sagas().failing().page_size(EACH as u32).details().await.map(|page| page.sagas),
+        false => Ok(Vec::new()),
+    };
+    let topics =
+        match schedules.iter().flatten().any(|info| matches!(info.target, Some(ScheduleTarget::Publish { .. }))) {
+            true => admin.topics().await.ok().map(|topics| topics.into_iter().map(|topic| topic.name).collect()),
+            false => None,
+        };
+    let seen = Seen { reading, stuck, failing, definitions, dependencies, schedules, topics, redrives, causes };
     Ok(Page { title: "Overview".to_owned(), tab: Tab::Overview, live: page(&look, &seen), ..Page::default() })
 }
 
@@ -121,7 +137,7 @@ fn page(look: &Look, seen: &Seen) -> Markup {
                 }
             }
             @if needs.is_empty() {
-                p.calm { "No saga is stuck, no message is late or dead, and every node answers." }
+                p.calm { "No saga is stuck, failing or without a worker, no message is late or dead, and every node answers." }
             } @else {
                 ul {
                     @for need in &needs {
@@ -199,14 +215,18 @@ fn needs(look: &Look, seen: &Seen, rows: &[&QueueRow]) -> Vec<Need> {
     let mut needs = cluster(look, seen);
     needs.extend(breakers(look, seen));
     needs.extend(sagas(look, seen));
+    needs.extend(steps::without_worker(look, rows));
+    needs.extend(steps::failing(look, seen));
     needs.extend(dead_letters(look, seen));
     needs.extend(stuck_groups(look, rows));
     needs.extend(full(look, rows));
     needs.extend(late(look, rows));
-    needs.extend(schedules(look, seen));
+    needs.extend(schedules::troubled(look, seen, rows));
     needs.extend(stopped(look, rows));
+    needs.extend(upgrade(look, seen));
     let errors = [
         seen.stuck.as_ref().err(),
+        seen.failing.as_ref().err(),
         seen.definitions.as_ref().err(),
         seen.dependencies.as_ref().err(),
         seen.schedules.as_ref().err(),
@@ -259,9 +279,33 @@ fn cluster(look: &Look, seen: &Seen) -> Vec<Need> {
             (are(full.len(), "disk"))
             " nearly full. Enqueues are refused until there is room"
         };
-        needs.push(Need::new("bad", what, &full, name, link));
+        needs.push(Need::new("bad", what, &full, name, link.clone()));
+    }
+    let outdated = &seen.reading.versions.outdated;
+    let outdated: Vec<_> = cluster.members.iter().filter(|member| outdated.contains(&member.node_id)).collect();
+    if !outdated.is_empty() {
+        let what = html! { (are(outdated.len(), "node")) " too old for the cluster's format. It replicates only after an upgrade" };
+        needs.push(Need::new("bad", what, &outdated, name, link.clone()));
+    }
+    let leaderless = super::cluster::leaderless(cluster);
+    if !leaderless.is_empty() {
+        let what = html! { (are(leaderless.len(), "Raft group")) " without a leader" };
+        let line = |group: &u32| html! { "The namespaces of group " (group) " are not served" };
+        needs.push(Need::new("bad", what, &leaderless, line, link));
     }
     needs
+}
+
+fn upgrade(look: &Look, seen: &Seen) -> Option<Need> {
+    let line = |pending: &u32| {
+        html! {
+            "Features that need format " (pending) " are refused. Once all nodes are upgraded, run "
+            code { "rail cluster finalize-upgrade" }
+        }
+    };
+    let (what, help) =
+        (html! { "The upgrade is not finalized" }, button(&look.url("/cluster", []), "See the versions"));
+    Some(Need::new("warn", what, &[seen.reading.versions.pending_format?], line, help))
 }
 
 fn breakers(look: &Look, seen: &Seen) -> Option<Need> {
@@ -300,7 +344,7 @@ fn sagas(look: &Look, seen: &Seen) -> Option<Need> {
             @if !saga.status.is_empty() { ", " (clip(&saga.status, 60)) }
             @if !saga.owner.is_empty() { ", for " (clip(&saga.owner, 60)) }
             @if let Some(step) = saga.steps.iter().find(|step| step.state == StepState::Stuck) {
-                ". At " (step.name) ": " (super::saga::why_stuck(saga, step))
+                ". At " (step.name) ": " (super::saga::waits::why_stuck(saga, step))
             }
         }
     };
@@ -403,14 +447,16 @@ fn full(look: &Look, rows: &[&QueueRow]) -> Option<Need> {
 }
 
 fn late(look: &Look, rows: &[&QueueRow]) -> Option<Need> {
-    let is_late = |row: &QueueRow| ui::is_late(row) || (row.goal.is_zero() && row.oldest > Some(LONG));
-    // What is paused or waits for a dependency has its own line, and dead letters are old by nature.
+    // From four fifths of its goal on, as for `rail check queue`.
+    let is_late = |row: &QueueRow| row.oldest > Some(if row.goal.is_zero() { LONG } else { row.goal / 5 * 4 });
+    // What is paused, waits for a dependency or holds up sagas has its own line, and dead letters are old by nature.
     let is_dead = |name: &str| rows.iter().any(|row| row.dead_letters > 0 && row.dead_letter_queue == name);
-    let is_stopped = |row: &QueueRow| row.pause.is_some() || row.broken.is_some() || is_dead(&row.name);
+    let is_stopped = |row: &QueueRow| {
+        row.pause.is_some() || row.broken.is_some() || !row.waiting_sagas.is_empty() || is_dead(&row.name)
+    };
     let mut late: Vec<_> = rows.iter().filter(|row| is_late(row) && !is_stopped(row)).collect();
     late.sort_by_key(|row| (row.goal.is_zero(), std::cmp::Reverse(row.oldest)));
     let line = |row: &&&QueueRow| {
-        let is_idle = row.leased == 0 && row.rates.is_some_and(|rates| rates.finish == 0.0);
         html! {
             a href=(look.queue(&row.name)) { (row.name) }
             " for "
@@ -419,39 +465,16 @@ fn late(look: &Look, rows: &[&QueueRow]) -> Option<Need> {
             ", "
             (number(row.ready))
             " ready"
-            @if is_idle { ", and no worker appears to be connected" }
+            @if row.no_worker { ", and no worker is receiving" }
         }
     };
-    let class = if late.iter().any(|row| !row.goal.is_zero()) { "bad" } else { "warn" };
+    let class = if late.iter().any(|row| ui::is_late(row)) { "bad" } else { "warn" };
     let what = html! {
         "Messages are waiting too long in "
         (count(late.len() as u64, "queue"))
     };
     let help = button(&look.url("/queues", [("sort", "oldest")]), "See the slowest queues");
     (!late.is_empty()).then(|| Need::new(class, what, &late, line, help))
-}
-
-fn schedules(look: &Look, seen: &Seen) -> Option<Need> {
-    let all = seen.schedules.iter().flatten();
-    let failed = all.filter_map(|info| Some((info, info.runs.last().filter(|run| run.outcome.is_failure())?)));
-    let failed: Vec<_> = failed.collect();
-    let line = |(info, run): &(&ScheduleInfo, &ScheduleRun)| {
-        let url = look.url("/schedule", [("name", info.name.as_str())]);
-        html! {
-            a href=(url) { (info.name) }
-            ": "
-            (run.outcome.as_str())
-            ", "
-            (ago(run.at, look.now))
-        }
-    };
-    let what = html! {
-        "The last run of "
-        (count(failed.len() as u64, "schedule"))
-        " failed"
-    };
-    let help = button(&look.url("/schedules", []), "See the schedules");
-    (!failed.is_empty()).then(|| Need::new("warn", what, &failed, line, help))
 }
 
 fn stopped(look: &Look, rows: &[&QueueRow]) -> Option<Need> {
@@ -485,6 +508,8 @@ mod tests {
         Seen {
             reading: Arc::new(Reading::made_up(cluster(alive), queues)),
             stuck: Ok(SagaPage { sagas: Vec::new(), next: None }),
+            failing: Ok(Vec::new()),
+            topics: None,
             definitions: Ok(Vec::new()),
             dependencies: Ok(Vec::new()),
             schedules: Ok(Vec::new()),
@@ -503,6 +528,19 @@ mod tests {
         assert!(text.contains("Nothing needs attention") && !text.contains("first message"), "{text}");
         let text = page(&look(), &seen(&[true], Vec::new())).into_string();
         assert!(text.contains("Send the first message"), "{text}");
+    }
+
+    #[tokio::test]
+    async fn what_the_cluster_status_warns_of_needs_a_person() {
+        let mut reading = Reading::made_up(cluster(&[true; 3]), vec![row("orders")]);
+        (reading.versions.pending_format, reading.versions.outdated) = (Some(10), vec![3]);
+        if let Ok(cluster) = &mut reading.cluster {
+            cluster.raft_group_leaders = [(1, Some(1)), (2, None)].into();
+        }
+        let text = page(&look(), &Seen { reading: Arc::new(reading), ..seen(&[], Vec::new()) }).into_string();
+        for expected in ["1 node is too old", "rail-2", "namespaces of group 2", "not finalized", "need format 10"] {
+            assert!(text.contains(expected), "{expected}: {text}");
+        }
     }
 
     #[tokio::test]

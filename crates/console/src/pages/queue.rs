@@ -1,4 +1,6 @@
-//! One queue: what it has, why it delivers nothing, its messages, its settings.
+//! One queue: what it has, why it delivers nothing, its workers, its messages, its settings.
+
+mod workers;
 
 use std::time::Duration;
 
@@ -41,9 +43,14 @@ pub(crate) struct Asked {
 
 /// Shows the page.
 pub(crate) async fn show(look: Look, asked: Asked) -> Result<Page, Problem> {
-    let info = look.client.admin().queue(&asked.name).await?;
+    let queue = look.client.admin().queue_details(&asked.name).await?;
+    let info = &queue.info;
     let points = look.points([info.id]).pop().unwrap_or_default();
-    let live = live(&look, &info, &points);
+    let live = html! {
+        (workers::missing(&look, &queue))
+        (live(&look, info, &points))
+        (workers::section(&look, &queue))
+    };
     let rest = if look.is_refresh {
         html! {}
     } else {
@@ -65,13 +72,13 @@ pub(crate) async fn show(look: Look, asked: Asked) -> Result<Page, Problem> {
         };
         html! {
             @match &page {
-                Ok(page) => (messages(&look, &info, state, &asked, page)),
+                Ok(page) => (messages(&look, info, state, &asked, page)),
                 Err(denied) => p.none { "The messages cannot be shown: " (denied) },
             }
-            (settings(&look, &info))
+            (settings(&look, info))
         }
     };
-    Ok(Page { title: info.name.clone(), tab: Tab::Queues, head: actions(&look, &info), live, rest, ..Page::default() })
+    Ok(Page { title: info.name.clone(), tab: Tab::Queues, head: actions(&look, info), live, rest, ..Page::default() })
 }
 
 fn actions(look: &Look, info: &QueueInfo) -> Markup {
@@ -132,6 +139,10 @@ fn live(look: &Look, info: &QueueInfo, points: &[Point]) -> Markup {
                 "Groups blocked by a dead letter",
                 (stats.groups_blocked > 0).then(|| html! { (number(stats.groups_blocked)) })
             ),
+            (
+                "Longest wait of a group for a retry",
+                stats.oldest_delayed_head_age.map(|age| html! { span.late[!goal.is_zero() && age > goal] { (short(age)) } })
+            ),
             ("Size", Some(html! { (size(stats.bytes)) })),
             (
                 "Workers finish",
@@ -157,6 +168,12 @@ fn stopped(look: &Look, info: &QueueInfo) -> Markup {
             div.notice.warn {
                 strong { "Closed" }
                 ": producers are refused."
+            }
+        }
+        @if info.stats.groups_blocked > 0 {
+            div.notice.bad {
+                strong { "Blocked" }
+                ": " (count(info.stats.groups_blocked, "group")) " cannot go on until a dead letter is resolved."
             }
         }
         @for limit in info.limits.iter().filter(|limit| limit.free == 0) {

@@ -17,7 +17,8 @@ use crate::ui::{self, Sheet};
 pub(crate) struct Asked {
     /// A part of their names.
     find: String,
-    /// Empty: all; `stopped`: those that are paused, closed or wait for a dependency; `dead`: those with dead letters.
+    /// Empty: all; `stopped`: those that are paused, closed or wait for a dependency; `no-worker`: those without one;
+    /// `dead`: those with dead letters.
     only: String,
     /// The column by which they are sorted.
     sort: String,
@@ -45,6 +46,7 @@ pub(crate) async fn show(look: Look, asked: Asked) -> Result<Page, Problem> {
                     @for (value, text) in [
                         ("", "all queues"),
                         ("stopped", "stopped queues"),
+                        ("no-worker", "queues without a worker"),
                         ("dead", "queues with dead letters"),
                         ("full", "queues with messages")
                     ] {
@@ -79,6 +81,7 @@ fn chosen<'a>(rows: impl Iterator<Item = &'a QueueRow>, asked: &Asked) -> Vec<&'
     let is_asked = |row: &&QueueRow| {
         let is_kind = match asked.only.as_str() {
             "stopped" => row.pause.is_some() || row.closed || row.broken.is_some(),
+            "no-worker" => row.no_worker,
             "dead" => row.dead_letters > 0,
             "full" => row.depth() > 0,
             _ => true,

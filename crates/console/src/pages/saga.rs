@@ -1,20 +1,23 @@
 //! One saga: where it is, as a picture; what it waits for; what has happened.
 
+mod steps;
+pub(super) mod waits;
+
 use std::time::{Duration, SystemTime};
 
 use maud::{Markup, html};
 use serde::Deserialize;
-use ticketrail_client::saga::{Phase, SagaEvent, SagaInfo, StepState, StepStatus};
+use ticketrail_client::saga::{Saga, SagaDetails, SagaEvent, SagaInfo, StepState, StepStatus};
 use ticketrail_client::{Error, Reason};
 
 use crate::act::Verb;
 use crate::body;
-use crate::graph::{self, Plan};
+use crate::graph::{self, Drawn, Plan};
 use crate::look::Look;
 use crate::page::{Page, Tab};
 use crate::problem::Problem;
 use crate::rail;
-use crate::text::{ago, clip, count, cut, said, short, since, stamp, when, why};
+use crate::text::{ago, clip, count, cut, short, since, stamp, when, why};
 use crate::ui::{chip, facts, some};
 
 /// Which saga.
@@ -25,6 +28,9 @@ pub(crate) struct Asked {
     id: String,
     /// Not empty: the shadow with this id.
     shadow: String,
+    /// The step whose items are shown from the index `from` on.
+    items: String,
+    from: String,
 }
 
 /// The page of a saga.
@@ -33,29 +39,31 @@ pub(crate) fn url(look: &Look, saga: &SagaInfo) -> String {
     look.url("/saga", [("definition", saga.key.definition.as_str()), ("id", &saga.key.id), ("shadow", shadow)])
 }
 
-/// Adds their steps and events to sagas of a list, which has neither. A saga that cannot be read stays as it is.
+fn of_definition(look: &Look, definition: &str, is_shadow: bool) -> Saga {
+    let sagas = look.client.saga(definition);
+    if is_shadow { sagas.shadow() } else { sagas }
+}
+
+/// Adds their current steps and their events to sagas of a list. A saga that cannot be read stays as it is.
 pub(super) async fn add_details(look: &Look, sagas: Vec<&mut SagaInfo>) {
     futures::future::join_all(sagas.into_iter().map(|saga| add_details_of(look, saga)).collect::<Vec<_>>()).await;
 }
 
 async fn add_details_of(look: &Look, saga: &mut SagaInfo) {
-    let sagas = look.client.saga(&saga.key.definition);
-    let sagas = if saga.shadow { sagas.shadow() } else { sagas };
-    if let Ok(whole) = sagas.get(&saga.key.id).await {
-        *saga = whole;
+    if let Ok(whole) = of_definition(look, &saga.key.definition, saga.shadow).get(&saga.key.id).details().await {
+        *saga = SagaInfo { steps: whole.current.into_iter().map(|step| step.status).collect(), ..whole.info };
     }
 }
 
 /// Shows the page.
 pub(crate) async fn show(look: Look, asked: Asked) -> Result<Page, Problem> {
-    let sagas = look.client.saga(&asked.definition);
-    let sagas = if asked.shadow.is_empty() { sagas } else { sagas.shadow() };
+    let sagas = of_definition(&look, &asked.definition, !asked.shadow.is_empty());
     let (saga, denied) = if look.is_refresh {
-        (sagas.get(&asked.id).await?, None)
+        (sagas.get(&asked.id).details().await?, None)
     } else {
-        match sagas.get(&asked.id).with_payloads().await {
+        match sagas.get(&asked.id).with_payloads().details().await {
             Err(error) if error.reason() == Some(&Reason::PermissionDenied) => {
-                (sagas.get(&asked.id).await?, Some(error))
+                (sagas.get(&asked.id).details().await?, Some(error))
             }
             whole => (whole?, None),
         }
@@ -80,7 +88,13 @@ pub(crate) async fn show(look: Look, asked: Asked) -> Result<Page, Problem> {
         payloads(&look, &saga)
     };
     let title = format!("{} {}", saga.key.definition, cut(&saga.key.id, 120));
-    Ok(Page { title, tab: Tab::Sagas, head, live: live(&look, &saga, &plan), rest, ..Page::default() })
+    let items = steps::read_items(&look, &saga, (&asked.items, asked.from.parse().unwrap_or(0))).await?;
+    let live = html! {
+        (live(&look, &saga, &plan))
+        (steps::notes(&look, &saga, &plan))
+        @for items in &items { (steps::items(&look, &saga, &plan, items)) }
+    };
+    Ok(Page { title, tab: Tab::Sagas, head, live, rest, ..Page::default() })
 }
 
 /// The saga and its step, for an action.
@@ -94,14 +108,16 @@ fn object<'a>(saga: &'a SagaInfo, step: &'a str, is_undo: bool) -> [(&'a str, &'
     ]
 }
 
-fn live(look: &Look, saga: &SagaInfo, plan: &[Plan]) -> Markup {
+fn live(look: &Look, saga: &SagaDetails, plan: &[Plan]) -> Markup {
+    let drawn = saga.steps.iter().map(|step| Drawn { is_undo: waits::is_undo(saga, plan, step), ..Drawn::from(step) });
+    let drawn: Vec<_> = drawn.collect();
     html! {
         // The stuck step and its buttons come first.
-        (waits(look, saga))
+        (waits::notices(look, saga, plan))
         (facts([
             ("Where", Some(html! { (super::sagas::phase(saga)) " " (since(saga.phase_since, look.now)) })),
             ("Status", some(&saga.status)),
-            ("Next deadline", deadline(look, saga)),
+            ("Next deadline", deadline(look, saga, plan)),
             ("Started", Some(html! { (ago(saga.started_at, look.now)) " with version " (saga.version) })),
             (
                 "Search keys",
@@ -112,13 +128,14 @@ fn live(look: &Look, saga: &SagaInfo, plan: &[Plan]) -> Markup {
                     }
                 })
             ),
+            ("Priority", (saga.priority != 4).then(|| html! { (saga.priority) })),
             ("Owner of stuck steps", some(&saga.owner)),
         ]))
-        div.columns {
+        div.columns[graph::is_narrow(&drawn, plan)] {
             section {
                 h2 { "Steps" }
                 div.graph tabindex="0" role="region" aria-label="Diagram of the steps" {
-                    (graph::picture(&saga.steps, plan, saga.phase == Phase::Compensating, look.now))
+                    (graph::picture(&drawn, plan, look.now))
                 }
             }
             section {
@@ -133,7 +150,7 @@ fn live(look: &Look, saga: &SagaInfo, plan: &[Plan]) -> Markup {
 }
 
 /// The next deadline of the saga or of one of its steps, and what happens then.
-fn deadline(look: &Look, saga: &SagaInfo) -> Option<Markup> {
+fn deadline(look: &Look, saga: &SagaInfo, plan: &[Plan]) -> Option<Markup> {
     let by_saga = saga.deadline.map(|at| {
         (
             at.duration_since(look.now).unwrap_or_default(),
@@ -145,6 +162,13 @@ fn deadline(look: &Look, saga: &SagaInfo) -> Option<Markup> {
     });
     let by_step = saga.steps.iter().filter_map(|step| {
         let left = step.window_remaining?;
+        let then = match graph::plan_of(plan, &step.name) {
+            _ if waits::is_undo(saga, plan, step) => ", then its undo needs attention",
+            Some(known) if known.is_optional => ", then the saga continues without it",
+            // The saga's deadline ends when the pivot begins.
+            Some(_) if saga.deadline.is_some() => ", then the saga is undone",
+            Some(_) | None => "",
+        };
         Some((
             left,
             html! {
@@ -152,6 +176,7 @@ fn deadline(look: &Look, saga: &SagaInfo) -> Option<Markup> {
                 (short(left))
                 ", for "
                 a href=(anchor(step)) { (step.name) }
+                (then)
             },
         ))
     });
@@ -161,102 +186,6 @@ fn deadline(look: &Look, saga: &SagaInfo) -> Option<Markup> {
 /// Where the details of a step stand.
 pub(crate) fn anchor(step: &StepStatus) -> String {
     format!("#step-{}", step.name)
-}
-
-/// Whether what is open of a step is its undo.
-fn is_undo(saga: &SagaInfo, step: &StepStatus) -> bool {
-    step.state == StepState::Undoing || (step.state == StepState::Stuck && saga.phase == Phase::Compensating)
-}
-
-/// Who has to do what, so that the saga goes on.
-fn waits(look: &Look, saga: &SagaInfo) -> Markup {
-    let open = |step: &&StepStatus| matches!(step.state, StepState::Live | StepState::Undoing | StepState::Stuck);
-    html! {
-        @for step in saga.steps.iter().filter(open) {
-            @let undo = is_undo(saga, step);
-            @let is_stuck = step.state == StepState::Stuck;
-            div.notice.wait.(if is_stuck { "bad" } else { "busy" }) id=(&anchor(step)[1..]) data-key=(step.name) {
-                div {
-                    p {
-                        "Waits for "
-                        (who(look, saga, step))
-                        " "
-                        @if undo { "to undo " } @else if step.wait_until.is_none() { "to do " }
-                        strong { (step.name) }
-                        @if let Some(at) = step.since { ", " (since(at, look.now)) }
-                    }
-                    @if is_stuck {
-                        p { (why_stuck(saga, step)) }
-                    }
-                    @if let Some(failure) = &step.last_failure {
-                        p {
-                            (count(step.failures, "attempt"))
-                            " failed, the last one "
-                            (ago(failure.failed_at, look.now))
-                            ": "
-                            (why(&failure.code, &failure.text))
-                        }
-                    }
-                    p.text {
-                        @if let Some(lease) = &step.lease {
-                            (said(&lease.worker))
-                            " has it for another "
-                            (short(lease.remaining))
-                            ". "
-                        }
-                        @if let Some(at) = step.next_attempt_at { "Next attempt " (when(at, look.now)) ". " }
-                        @if !step.message_id.is_empty() {
-                            a href=(look.message(&step.message_id)) { "Its message" }
-                        }
-                    }
-                }
-                div.buttons { (help(look, saga, step, undo)) }
-            }
-        }
-    }
-}
-
-fn who(look: &Look, saga: &SagaInfo, step: &StepStatus) -> Markup {
-    html! {
-        @if step.state == StepState::Stuck {
-            "an operator"
-            @if !saga.owner.is_empty() { " of " (clip(&saga.owner, 60)) }
-        } @else if let Some(at) = step.wait_until {
-            "the end of the pause " (when(at, look.now)) ": "
-        } @else if step.queue.is_empty() {
-            "an answer"
-        } @else {
-            "a worker of "
-            a href=(look.queue(&step.queue)) { (step.queue) }
-        }
-    }
-}
-
-fn help(look: &Look, saga: &SagaInfo, step: &StepStatus, undo: bool) -> Markup {
-    let object = || object(saga, &step.name, undo);
-    html! {
-        @if step.wait_until.is_none() && step.lease.is_none() {
-            @if step.state == StepState::Stuck || step.next_attempt_at.is_some() {
-                (Verb::RetryStep.link(look, "Retry", object()))
-            }
-            (Verb::CompleteStep.link(look, "Mark as done", object()))
-            (Verb::FailStep.link(look, "Mark as failed", object()))
-        }
-    }
-}
-
-/// Why a step needs a person, as the saga's events say.
-pub(super) fn why_stuck(saga: &SagaInfo, step: &StepStatus) -> Markup {
-    match saga.events.iter().rfind(|event| event.event_type == "stuck" && event.step == step.name) {
-        Some(event) if event.code == "window" => html! {
-            "Its time is over. "
-            (why("", &event.text))
-        },
-        Some(event) => why(&event.code, &event.text),
-        None => html! {
-            "Its event is no longer kept."
-        },
-    }
 }
 
 /// What an event says, and its colour.
@@ -269,6 +198,7 @@ fn told(event: &SagaEvent) -> (&'static str, &'static str, &'static str) {
         "step_failed" => ("", " failed", "bad"),
         "step_unknown" => ("", " ended without an answer: it may have had an effect", "warn"),
         "step_early" => ("", " was answered before it was reached", ""),
+        "step_skipped" => ("", " was skipped", ""),
         "undo_started" => ("The undo of ", " started", "warn"),
         "undone" => ("", " is undone", "warn"),
         "stuck" => ("", " needs attention", "bad"),

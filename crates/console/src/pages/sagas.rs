@@ -4,14 +4,15 @@ use std::time::Duration;
 
 use maud::{Markup, html};
 use serde::Deserialize;
-use ticketrail_client::saga::{DefinitionInfo, Phase, SagaInfo, StepState};
+use ticketrail_client::saga::{Phase, SagaCounts, SagaDetails, SagaInfo, StepDetails, StepState};
 
+use super::saga::waits;
 use crate::link;
 use crate::look::Look;
 use crate::page::{Page, Tab};
 use crate::problem::Problem;
 use crate::rail;
-use crate::text::{clip, number, since, when};
+use crate::text::{ago, clip, number, since, when};
 use crate::ui::{self, chip};
 
 /// How many sagas a page shows.
@@ -25,6 +26,9 @@ pub(crate) struct Asked {
     phase: String,
     /// Not empty: only those with a step that needs a person.
     stuck: String,
+    /// Not empty: only those with a step or an undo that fails again and again.
+    failing: String,
+    status: String,
     /// Only those that have been in their phase for so many minutes.
     older: String,
     /// Only those with this search key or id.
@@ -32,8 +36,17 @@ pub(crate) struct Asked {
     after: String,
 }
 
-/// The phase of a saga, with a colour.
-pub(crate) fn phase(saga: &SagaInfo) -> Markup {
+/// The phase of a saga, with a colour, and what is wrong with it.
+pub(crate) fn phase(saga: &SagaDetails) -> Markup {
+    html! {
+        (plain_phase(saga))
+        @if saga.current.iter().any(|step| step.state == StepState::Stuck) { " " (chip("bad", "needs attention")) }
+        @if saga.failing { " " (chip("bad", "failing")) }
+        @if saga.current.iter().any(|step| step.no_worker) { " " (chip("bad", "no worker")) }
+    }
+}
+
+fn plain_phase(saga: &SagaInfo) -> Markup {
     let class = match saga.phase {
         Phase::Running => "busy",
         Phase::Compensating => "warn",
@@ -42,7 +55,6 @@ pub(crate) fn phase(saga: &SagaInfo) -> Markup {
     };
     html! {
         (chip(class, saga.phase.as_str()))
-        @if saga.steps.iter().any(|step| step.state == StepState::Stuck) { " " (chip("bad", "needs attention")) }
         @if saga.shadow { " " (chip("", "shadow")) }
         @if saga.given_up > 0 { " " (chip("bad", &format!("{} given up", saga.given_up))) }
     }
@@ -54,13 +66,19 @@ pub(crate) async fn show(look: Look, asked: Asked) -> Result<Page, Problem> {
         "" => look.client.sagas(),
         definition => look.client.saga(definition).list(),
     };
-    call = call.page_size(SAGAS).after(&asked.after);
+    call = call.newest_first().page_size(SAGAS).after(&asked.after);
     let phases = [Phase::Running, Phase::Compensating, Phase::Completed, Phase::Compensated];
     if let Some(phase) = phases.into_iter().find(|phase| phase.as_str() == asked.phase) {
         call = call.phase(phase);
     }
     if !asked.stuck.is_empty() {
         call = call.stuck();
+    }
+    if !asked.failing.is_empty() {
+        call = call.failing();
+    }
+    if !asked.status.is_empty() {
+        call = call.status(&asked.status);
     }
     if !asked.key.is_empty() {
         call = call.search_key(&asked.key);
@@ -69,18 +87,14 @@ pub(crate) async fn show(look: Look, asked: Asked) -> Result<Page, Problem> {
         call = call.older_than(Duration::from_secs(minutes.saturating_mul(60)));
     }
     let admin = look.client.admin();
-    let (mut page, definitions) = futures::try_join!(call.into_future(), admin.saga_definitions())?;
-    let has_stuck = |name: &str| definitions.iter().any(|info| info.stuck > 0 && info.definition.name() == name);
-    let may_be_stuck =
-        page.sagas.iter_mut().filter(|saga| !saga.is_finished() && has_stuck(&saga.key.definition)).collect();
-    super::saga::add_details(&look, may_be_stuck).await;
+    let (page, definitions) = futures::try_join!(call.details(), admin.saga_counts())?;
     let head = html! {
         form.filter action="/sagas" {
             (look.hidden_namespace())
             label { "Definition" select name="definition" {
                 option value="" { "all" }
                 @for info in &definitions {
-                    @let name = info.definition.name();
+                    @let name = info.definition.as_str();
                     option value=(name) selected[name == asked.definition] { (name) }
                 }
             } }
@@ -90,6 +104,7 @@ pub(crate) async fn show(look: Look, asked: Asked) -> Result<Page, Problem> {
                     option value=(phase.as_str()) selected[phase.as_str() == asked.phase] { (phase.as_str()) }
                 }
             } }
+            label { "Status" input name="status" value=(asked.status) maxlength="256" size="14"; }
             label { "In this phase for at least" select name="older" {
                 @for (minutes, text) in [("", "any time"), ("5", "5 minutes"), ("60", "1 hour"), ("1440", "1 day")] {
                     option value=(minutes) selected[minutes == asked.older] { (text) }
@@ -98,6 +113,9 @@ pub(crate) async fn show(look: Look, asked: Asked) -> Result<Page, Problem> {
             label { "Id or search key" input type="search" name="key" value=(asked.key) maxlength="256"; }
             label.check {
                 input type="checkbox" name="stuck" value="1" checked[!asked.stuck.is_empty()]; "needs attention"
+            }
+            label.check {
+                input type="checkbox" name="failing" value="1" checked[!asked.failing.is_empty()]; "failing"
             }
             button { "Show" }
         }
@@ -110,9 +128,13 @@ pub(crate) async fn show(look: Look, asked: Asked) -> Result<Page, Problem> {
             ("older", &asked.older),
             ("key", &asked.key),
             ("stuck", &asked.stuck),
+            ("failing", &asked.failing),
+            ("status", &asked.status),
         ],
     );
+    let chosen = definitions.iter().filter(|info| asked.definition.is_empty() || info.definition == asked.definition);
     let live = html! {
+        @for info in chosen { (troubles(&look, info)) }
         @if definitions.is_empty() {
             p.none {
                 "There are no sagas yet. "
@@ -122,8 +144,8 @@ pub(crate) async fn show(look: Look, asked: Asked) -> Result<Page, Problem> {
                 " starts one."
             }
         } @else if page.sagas.is_empty() {
-            p.none { "No saga matches." }
-        } @else { (list(&look, &page.sagas)) }
+            p.none { "No saga matches" @if page.next.is_some() { " on this page" } "." }
+        } @else { (with_steps(&look, &page.sagas)) }
         nav.pages {
             @if !asked.after.is_empty() {
                 a.button href=(url) { "First" }
@@ -143,58 +165,105 @@ pub(crate) async fn show(look: Look, asked: Asked) -> Result<Page, Problem> {
     Ok(Page { title: "Sagas".to_owned(), tab: Tab::Sagas, head, live, rest, ..Page::default() })
 }
 
-/// A table of sagas.
+/// Notices of what holds up the sagas of a definition. They may be far down the list.
+fn troubles(look: &Look, info: &SagaCounts) -> Markup {
+    let name = info.definition.as_str();
+    html! {
+        @if !info.queues_without_worker.is_empty() {
+            div.notice.bad {
+                strong { "No worker is receiving" } " steps of " (name) " from"
+                @for queue in &info.queues_without_worker { " " a href=(look.queue(queue)) { (queue) } }
+            }
+        }
+        @if info.failing > 0 {
+            div.notice.bad {
+                "A step or an undo keeps failing in "
+                a href=(look.url("/sagas", [("definition", name), ("failing", "1")])) {
+                    (crate::text::count(info.failing, "saga")) " of " (name)
+                }
+            }
+        }
+    }
+}
+
+/// A table of sagas whose steps are not known.
 pub(crate) fn list(look: &Look, sagas: &[SagaInfo]) -> Markup {
+    let rows = html! { @for saga in sagas { (row(look, saga, &plain_phase(saga), None)) } };
+    table(false, &rows)
+}
+
+/// A table of sagas, each with the step that it is at.
+fn with_steps(look: &Look, sagas: &[SagaDetails]) -> Markup {
+    let rows = html! { @for saga in sagas { (row(look, saga, &phase(saga), Some(&saga.current))) } };
+    table(true, &rows)
+}
+
+fn table(has_steps: bool, rows: &Markup) -> Markup {
     let head = html! {
         th scope="col" { "Saga" }
         th scope="col" { "Phase" }
         th.w scope="col" { "Status" }
-        th scope="col" { "Since" }
+        @if has_steps { th scope="col" { "Current step" } }
+        th.w scope="col" { "Since" }
         th.w scope="col" { "Deadline" }
     };
-    let rows = html! {
-        @for saga in sagas {
-            tr data-key=(format!("{} {} {}", saga.key.definition, saga.key.id, saga.shadow)) {
-                th scope="row" {
-                    a href=(super::saga::url(look, saga)) { (clip(&saga.key.id, 60)) }
-                    " "
-                    span.text { (saga.key.definition) }
-                }
-                td { (phase(saga)) }
-                td.w { (clip(&saga.status, 60)) }
-                td { (since(saga.phase_since, look.now)) }
-                td.w {
-                    @if let Some(at) = saga.deadline { (when(at, look.now)) }
-                }
-            }
-        }
-    };
-    ui::table("Sagas", &head, &rows)
+    ui::table("Sagas", &head, rows)
 }
 
-fn by_definition(look: &Look, definitions: &[DefinitionInfo]) -> Markup {
+fn row(look: &Look, saga: &SagaInfo, phase: &Markup, current: Option<&[StepDetails]>) -> Markup {
+    html! {
+        tr data-key=(format!("{} {} {}", saga.key.definition, saga.key.id, saga.shadow)) {
+            th scope="row" {
+                a href=(super::saga::url(look, saga)) { (clip(&saga.key.id, 60)) }
+                " "
+                span.text { (saga.key.definition) }
+            }
+            td { (phase) }
+            td.w { (clip(&saga.status, 60)) }
+            @if let Some(current) = current {
+                td {
+                    @for step in current {
+                        div {
+                            @if step.state == StepState::Undoing { "undo " }
+                            (step.name) " " span.text { (waits::in_short(look, step)) }
+                        }
+                    }
+                }
+            }
+            td.w { (since(saga.phase_since, look.now)) }
+            td.w {
+                @if let Some(at) = saga.deadline { (when(at, look.now)) }
+            }
+        }
+    }
+}
+
+fn by_definition(look: &Look, definitions: &[SagaCounts]) -> Markup {
     let head = html! {
         th scope="col" { "Definition" }
         th.n scope="col" { "In progress" }
+        th scope="col" { "By status" }
         th.n scope="col" { "Stuck" }
+        th.n scope="col" { "Failing" }
         th.n.w scope="col" { "Completed" }
         th.n.w scope="col" { "Undone" }
         th.n.w scope="col" { "Version" }
     };
     let rows = html! {
         @for info in definitions {
-            @let name = info.definition.name();
+            @let name = info.definition.as_str();
             tr data-key=(name) {
                 th scope="row" {
                     a href=(look.url("/sagas", [("definition", name)])) { (name) }
                 }
                 td.n { (number(info.unfinished)) }
-                td.n {
-                    @if info.stuck > 0 {
-                        a.dead href=(
-                            look.url("/sagas", [("definition", name), ("stuck", "1")])
-                        ) { (number(info.stuck)) }
-                    } @else { "0" }
+                td { (by_status(look, info)) }
+                @for (sagas, filter) in [(info.stuck, "stuck"), (info.failing, "failing")] {
+                    td.n {
+                        @if sagas > 0 {
+                            a.dead href=(look.url("/sagas", [("definition", name), (filter, "1")])) { (number(sagas)) }
+                        } @else { "0" }
+                    }
                 }
                 td.n.w { (number(info.completed)) }
                 td.n.w { (number(info.compensated)) }
@@ -206,6 +275,25 @@ fn by_definition(look: &Look, definitions: &[DefinitionInfo]) -> Markup {
         section {
             h2 { "Definitions" }
             (ui::table("Definitions", &head, &rows))
+        }
+    }
+}
+
+/// The unfinished sagas of a definition by status, as the leader last counted them.
+fn by_status(look: &Look, info: &SagaCounts) -> Markup {
+    let name = info.definition.as_str();
+    html! {
+        @for (status, sagas) in &info.statuses {
+            div {
+                @if status.is_empty() { span.none { "no status" } } @else {
+                    a href=(look.url("/sagas", [("definition", name), ("status", status)])) { (clip(status, 40)) }
+                }
+                " " (number(*sagas))
+            }
+        }
+        @match info.counted_at {
+            Some(at) => { @if !info.statuses.is_empty() { span.text { "counted " (ago(at, look.now)) } } }
+            None => { @if info.unfinished > 0 { span.text { "not counted yet" } } }
         }
     }
 }

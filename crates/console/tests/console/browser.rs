@@ -129,6 +129,12 @@ impl Browser {
         self.call("Emulation.setDeviceMetricsOverride", phone);
     }
 
+    /// From now on, the screen is 1,280 pixels wide.
+    pub(crate) fn be_a_laptop(&mut self) {
+        let laptop = json!({ "width": 1280, "height": 800, "deviceScaleFactor": 1, "mobile": false });
+        self.call("Emulation.setDeviceMetricsOverride", laptop);
+    }
+
     /// Presses a key: a letter, `Tab` or `Enter`.
     pub(crate) fn press(&mut self, key: &str) {
         let mut event = match key {

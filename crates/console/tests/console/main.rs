@@ -1,6 +1,7 @@
 //! The console before a real node, as HTTP requests and in a browser.
 
 mod browser;
+mod sagas;
 mod site;
 
 use std::collections::{BTreeMap, BTreeSet};
