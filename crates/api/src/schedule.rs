@@ -42,6 +42,25 @@ impl ScheduleApi {
         Ok((found.into_iter().next(), origin))
     }
 
+    /// The command that stores a schedule now.
+    pub(crate) async fn put_command(
+        &self,
+        name: ScheduleRef,
+        settings: Option<v1::ScheduleSettings>,
+        timeout: Duration,
+    ) -> Result<Command, Refusal> {
+        let expression = settings.as_ref().map(|settings| settings.expression.clone()).unwrap_or_default();
+        let is_ambiguous = self.handle.run_apart(move || schedule::is_ambiguous(&expression)).await;
+        let stored = if is_ambiguous { self.stored_expression(name.clone(), timeout).await? } else { None };
+        let (api, now) = (self.settings, self.handle.cluster_time());
+        let put = self.handle.run_apart(move || schedule::put(&api, name, settings, stored.as_deref(), now)).await?;
+        // A leader that cannot read the expression would skip its runs.
+        if put.settings.as_ref().is_some_and(|settings| !ticketrail_cron::is_read_by_0_1_0(&settings.expression)) {
+            self.handle.require_format(UseFormat::FIRST_WITH_CRON_DIALECTS).await.map_err(Refusal::from)?;
+        }
+        Ok(Command::PutSchedule(put))
+    }
+
     /// The expression that a schedule has, for a caller who may replace it. `None`: there is no such schedule.
     async fn stored_expression(&self, name: ScheduleRef, timeout: Duration) -> Result<Option<String>, Refusal> {
         let put = Command::PutSchedule(PutSchedule { schedule: Some(name.clone()), ..PutSchedule::default() });
@@ -61,17 +80,8 @@ impl ScheduleService for ScheduleApi {
         let timeout = asker.timeout;
         let v1::PutScheduleRequest { request_id, namespace, schedule, settings } = request.into_inner();
         let name = field::schedule(namespace, schedule)?;
-        let expression = settings.as_ref().map(|settings| settings.expression.clone()).unwrap_or_default();
-        let is_ambiguous = self.handle.run_apart(move || schedule::is_ambiguous(&expression)).await;
-        let stored = if is_ambiguous { self.stored_expression(name.clone(), timeout).await? } else { None };
-        let (api, now, of) = (self.settings, self.handle.cluster_time(), name.clone());
-        let put = self.handle.run_apart(move || schedule::put(&api, of, settings, stored.as_deref(), now)).await?;
-        // A leader that cannot read the expression would skip its runs.
-        if put.settings.as_ref().is_some_and(|settings| !ticketrail_cron::is_read_by_0_1_0(&settings.expression)) {
-            self.handle.require_format(UseFormat::FIRST_WITH_CRON_DIALECTS).await.map_err(Refusal::from)?;
-        }
-        let Changed { position, answered } =
-            audit::propose(&self.handle, Command::PutSchedule(put), request_id, asker).await?;
+        let put = self.put_command(name.clone(), settings, timeout).await?;
+        let Changed { position, answered } = audit::propose(&self.handle, put, request_id, asker).await?;
         let Answered::SchedulePut(put) = answered else { return Err(Refusal::mismatch("a schedule stored").into()) };
         // A schedule that was there before may go on with the times that it had. It is stored, so a failed read is no error.
         let found = self.find(name, Freshness::Linearizable, timeout).await.ok().and_then(|(found, _)| found);

@@ -7,7 +7,9 @@ use ticketrail_node::Handle;
 use ticketrail_node::call::Freshness;
 use ticketrail_proto::v1;
 
-use crate::convert::{change, field};
+use crate::convert::change::{self, Planned};
+use crate::convert::field;
+use crate::schedule::ScheduleApi;
 use crate::status::{FieldError, Refusal};
 use crate::{Settings, call};
 
@@ -28,13 +30,19 @@ pub(crate) async fn changes(
     }
     let (mut refused, mut indexes, mut commands) = (Vec::new(), Vec::new(), Vec::new());
     let mut refuse = |index, why: Refusal| refused.push(v1::RefusedChange { index, error: Some(why.into_item()) });
+    let schedules = ScheduleApi::new(handle.clone(), settings);
     for (index, planned) in (0..).zip(changes) {
-        match change::planned(planned, namespace.clone(), settings.auto_create) {
+        let command = match change::planned(planned, namespace.clone(), settings.auto_create) {
+            Ok(Planned::Command(command)) => Ok(*command),
+            Ok(Planned::PutSchedule(name, wire)) => schedules.put_command(name, wire.map(|wire| *wire), timeout).await,
+            Err(refusal) => Err(refusal),
+        };
+        match command {
             Ok(command) => {
                 indexes.push(index);
                 commands.push(command);
             }
-            Err(error) => refuse(index, error.into()),
+            Err(refusal) => refuse(index, refusal),
         }
     }
     if !commands.is_empty() {

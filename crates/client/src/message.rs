@@ -158,8 +158,8 @@ impl NewMessage {
         Self { wire }
     }
 
-    /// For a schedule, which sends it again and again.
-    pub(crate) fn into_template(self) -> v1::NewMessage {
+    /// The message as protobuf, for tools that read or write schedules. It has no headers of the current trace.
+    pub fn into_proto(self) -> v1::NewMessage {
         self.wire
     }
 

@@ -191,6 +191,11 @@ pub struct PutSchedule {
 }
 
 impl PutSchedule {
+    /// Its request in a [`Plan`](crate::Plan).
+    pub(crate) fn into_planned(self) -> v1::PutScheduleRequest {
+        v1::PutScheduleRequest { schedule: self.schedule.name, settings: Some(self.settings), ..Default::default() }
+    }
+
     fn target(mut self, target: Target) -> Self {
         self.settings.target = Some(target);
         self
@@ -198,14 +203,14 @@ impl PutSchedule {
 
     /// Each run enqueues this message, of at most 64 KiB. It must have no delay, dedup id or time at which it expires.
     pub fn enqueue(self, queue: impl Into<String>, message: impl Into<NewMessage>) -> Self {
-        let message = Some(message.into().into_template());
+        let message = Some(message.into().into_proto());
         self.target(Target::Enqueue(v1::Enqueue { queue: queue.into(), message }))
     }
 
     /// Each run publishes this event, of at most 64 KiB, to a topic that exists. It must have no event id and no version: its
     /// id is made of the schedule's name and the planned time, such as `hourly-prices@2026-12-17T02:00:00Z`.
     pub fn publish(self, topic: impl Into<String>, event: impl Into<NewEvent>) -> Self {
-        let event = Some(event.into().into_template());
+        let event = Some(event.into().into_proto());
         self.target(Target::Publish(v1::Publish { topic: topic.into(), event }))
     }
 

@@ -1,20 +1,32 @@
 //! Definitions of sagas in a file: YAML, or JSON, which is a subset of it. Each mistake is named with its line, whether it is found
 //! here or by the server.
 
+pub(crate) mod table;
+
 use std::time::Duration;
 
-use ticketrail_client::saga::{Definition, Review, Step};
+use ticketrail_client::MessageRetry;
+use ticketrail_client::saga::{Definition, Events, Review, Step};
 use ticketrail_input::Mistake;
 use ticketrail_input::document::{Entry, Node, Plain, Value, unknown_key};
 
 use crate::parse;
 
 /// A definition, and where each of its fields stands in the file.
-#[derive(Debug)]
+#[derive(Debug, Clone, PartialEq)]
 pub(crate) struct SagaFile {
     /// The definition.
     pub(crate) definition: Definition,
-    root: Node,
+    /// What errors call the file.
+    pub(crate) origin: String,
+    /// `None`: the definition is from the server.
+    root: Option<Node>,
+}
+
+impl From<Definition> for SagaFile {
+    fn from(definition: Definition) -> Self {
+        Self { definition, origin: String::new(), root: None }
+    }
 }
 
 type Read<T> = Result<T, Mistake>;
@@ -23,20 +35,41 @@ impl SagaFile {
     /// Reads a file.
     pub(crate) fn parse(text: &str) -> Read<Self> {
         let root = Node::from_yaml(text)?;
-        Ok(Self { definition: definition(Part(&root))?, root })
+        Part(&root).of_keys("a definition", &KEYS)?;
+        let name = Part(&root).text("saga")?.ok_or_else(|| Part(&root).lacks("saga", "order"))?;
+        Self::read(name, root)
+    }
+
+    /// Reads a definition in a file for `rail apply`, where its key is its name.
+    pub(crate) fn named(entry: &Entry) -> Read<Self> {
+        let mut root = entry.node.clone();
+        root.line = entry.line;
+        Part(&root).of_keys(&format!("saga {}", entry.key), &KEYS[1..])?;
+        Self::read(entry.key.clone(), root)
+    }
+
+    fn read(name: String, root: Node) -> Read<Self> {
+        let definition = definition(name, Part(&root))?;
+        Ok(Self { root: Some(root), ..definition.into() })
+    }
+
+    /// A text about a field, after the file and the field's line.
+    pub(crate) fn about(&self, field: &str, what: &str) -> String {
+        Mistake::new(self.line_of(field), what.trim_start_matches("definition.")).in_file(&self.origin)
     }
 
     /// The line of a field that the server names, such as `definition.steps[2].after`. If the field is not in the file, it is the
     /// line of what should have it.
-    pub(crate) fn line_of(&self, field: &str) -> u64 {
-        let mut node = &self.root;
+    fn line_of(&self, field: &str) -> u64 {
+        let Some(root) = &self.root else { return 0 };
+        let mut node = root;
         let mut line = node.line;
         for part in field.trim_start_matches("definition").split(['.', '[']).filter(|part| !part.is_empty()) {
             let found =
                 if let (Value::List(items), Ok(number)) = (&node.value, part.trim_end_matches(']').parse::<usize>()) {
                     items.get(number).map(|item| (item, item.line))
                 } else {
-                    let key = if part == "name" && std::ptr::eq(node, &self.root) { "saga" } else { part };
+                    let key = if part == "name" && std::ptr::eq(node, root) { "saga" } else { part };
                     node.entry(key).map(|entry| (&entry.node, entry.line))
                 };
             let Some(found) = found else { break };
@@ -47,8 +80,9 @@ impl SagaFile {
 
     /// The queues and topics whose names are empty, which means the same as none. A template may have lacked a value.
     pub(crate) fn empty_names(&self) -> Vec<Mistake> {
-        let part = |key| self.root.entry(key).map(|entry| &entry.node);
-        let steps = if let Some(Value::List(steps)) = part("steps").map(|node| &node.value) { &steps[..] } else { &[] };
+        let Some(root) = &self.root else { return Vec::new() };
+        let part = |key| root.entry(key).map(|entry| &entry.node);
+        let steps = steps_of(root).iter().flat_map(|step| [step].into_iter().chain(steps_of(step)));
         let empty = |node: &Node| {
             let entries = ["undo", "publish", "queue"].map(|key| node.entry(key)).into_iter().flatten();
             let say = |Entry { key, line, .. }: &Entry| {
@@ -56,8 +90,13 @@ impl SagaFile {
             };
             entries.filter(|entry| entry.node.as_text() == Some("")).map(say).collect::<Vec<_>>()
         };
-        steps.iter().chain(part("cancelled")).chain(part("review")).flat_map(empty).collect()
+        steps.chain(part("cancelled")).chain(part("review")).flat_map(empty).collect()
     }
+}
+
+/// The steps of a definition, or the inner steps of a step.
+fn steps_of(node: &Node) -> &[Node] {
+    if let Some(Value::List(steps)) = node.entry("steps").map(|entry| &entry.node.value) { steps } else { &[] }
 }
 
 /// A value of the file.
@@ -71,6 +110,10 @@ impl<'a> Part<'a> {
 
     fn not(self, expected: &str) -> Mistake {
         self.wrong(format!("expected {expected}, but got {}", self.0.show()))
+    }
+
+    fn lacks(self, key: &str, example: &str) -> Mistake {
+        self.wrong(format!("expected {key}, but there is none; add `{key}: {example}`"))
     }
 
     fn find(self, key: &str) -> Option<Part<'a>> {
@@ -92,6 +135,24 @@ impl<'a> Part<'a> {
         let text =
             |part: Part<'_>| part.0.as_text().map(str::to_owned).ok_or_else(|| part.not(&format!("a text for {key}")));
         self.find(key).map(text).transpose()
+    }
+
+    /// A text that must not be empty. The server takes an empty one for none, so a template that lacked a value would make a step
+    /// run always, or not wait.
+    fn filled(self, key: &str) -> Read<Option<String>> {
+        match (self.find(key), self.text(key)?) {
+            (Some(part), Some(text)) if text.trim().is_empty() => {
+                Err(part.wrong(format!("expected a value for {key}, but it is empty; to have none, remove `{key}:`")))
+            }
+            (_, text) => Ok(text),
+        }
+    }
+
+    /// Its list `steps`. `None`: it has none.
+    fn steps(self) -> Read<Option<&'a [Node]>> {
+        let Some(part) = self.find("steps") else { return Ok(None) };
+        let Value::List(steps) = &part.0.value else { return Err(part.not("steps as a list")) };
+        Ok(Some(steps))
     }
 
     fn flag(self, key: &str) -> Read<bool> {
@@ -130,21 +191,40 @@ fn with<T, V>(target: T, value: Option<V>, set: impl FnOnce(T, V) -> T) -> T {
     }
 }
 
-const KEYS: [&str; 6] = ["saga", "deadline", "steps", "cancelled", "review", "retention"];
-const STEP_KEYS: [&str; 12] =
-    ["name", "after", "queue", "undo", "signal", "pivot", "status", "publish", "window", "wait", "optional", "retry"];
+const KEYS: [&str; 7] = ["saga", "deadline", "steps", "events", "cancelled", "review", "retention"];
+const STEP_KEYS: [&str; 18] = [
+    "name",
+    "after",
+    "when",
+    "queue",
+    "undo",
+    "signal",
+    "done_on",
+    "fail_on",
+    "each",
+    "steps",
+    "pivot",
+    "status",
+    "publish",
+    "window",
+    "wait",
+    "wait_until",
+    "optional",
+    "retry",
+];
 
-fn definition(root: Part<'_>) -> Read<Definition> {
-    root.of_keys("a definition", &KEYS)?;
-    let missing =
-        |key: &str, example: &str| root.wrong(format!("expected {key}, but there is none; add `{key}: {example}`"));
-    let name = root.text("saga")?.ok_or_else(|| missing("saga", "order"))?;
-    let deadline = root.time("deadline")?.ok_or_else(|| missing("deadline", "15m"))?;
-    let steps = root.find("steps").ok_or_else(|| missing("steps", "[{name: pay, queue: payment}]"))?;
-    let Value::List(steps) = &steps.0.value else { return Err(steps.not("steps as a list")) };
+fn definition(name: String, root: Part<'_>) -> Read<Definition> {
+    let deadline = root.time("deadline")?.ok_or_else(|| root.lacks("deadline", "15m"))?;
+    let steps = root.steps()?.ok_or_else(|| root.lacks("steps", "[{name: pay, queue: payment}]"))?;
     let mut definition = Definition::new(name).deadline(deadline);
     for node in steps {
-        definition = definition.step(step(Part(node))?);
+        definition = definition.step(outer_step(Part(node))?);
+    }
+    if let Some(node) = root.find("events") {
+        node.of_keys("events", &["queue", "start", "cancel"])?;
+        let events = Events::new(node.filled("queue")?.ok_or_else(|| node.lacks("queue", "order.events"))?);
+        let events = with(events, node.filled("start")?, Events::start);
+        definition = definition.events(with(events, node.filled("cancel")?, Events::cancel));
     }
     if let Some(cancelled) = root.find("cancelled") {
         cancelled.of_keys("cancelled", &["status", "publish"])?;
@@ -161,28 +241,62 @@ fn definition(root: Part<'_>) -> Read<Definition> {
     Ok(with(definition, root.time("retention")?, Definition::retention))
 }
 
-fn step(node: Part<'_>) -> Read<Step> {
-    node.of_keys("a step", &STEP_KEYS)?;
+/// A step with its inner steps.
+fn outer_step(node: Part<'_>) -> Read<Step> {
+    let outer = step(node)?;
+    let inner = match (node.find("each"), node.steps()?) {
+        (Some(_), Some(inner)) => inner,
+        (Some(_), None) => return Err(node.lacks("steps", "[{name: reserve, queue: stock}]")),
+        (None, Some(_)) => return Err(node.lacks("each", "input.lines")),
+        (None, None) => &[],
+    };
+    inner.iter().try_fold(outer, |outer, node| {
+        let inner = step(Part(node))?;
+        match node.entry("each").or(node.entry("steps")) {
+            Some(Entry { key, line, .. }) => Err(Mistake::new(
+                *line,
+                format!("expected an inner step with a queue, but it has {key}; lists do not nest"),
+            )),
+            None => Ok(outer.step(inner)),
+        }
+    })
+}
+
+/// A step with nothing but its name and its work.
+fn bare_step(node: Part<'_>) -> Read<Step> {
     let name =
         node.text("name")?.ok_or_else(|| node.wrong("expected a step with a name, but it has none; add `name:`"))?;
-    let step = match (node.text("queue")?, node.flag("signal")?, node.time("wait")?) {
-        // The server takes a step without a queue for one that is done at once.
-        (Some(queue), false, None) if queue.is_empty() => {
-            let what = format!(
-                "expected the name of a queue for step {name}, but it is empty; a step without work has no `queue:`"
-            );
-            return Err(node.find("queue").unwrap_or(node).wrong(what));
-        }
-        (Some(queue), false, None) => Step::queue(name, queue),
-        (None, true, None) => Step::signal(name),
-        (None, false, Some(time)) => Step::pause(name, time),
-        (None, false, None) => Step::instant(name),
-        _ => {
-            let what =
-                format!("expected one of queue, signal and wait, but step {name} has several; make two steps of it");
-            return Err(node.wrong(what));
-        }
-    };
+    let queue = node.text("queue")?;
+    // The server takes a step without a queue for one that is done at once.
+    if queue.as_deref() == Some("") {
+        let what = format!(
+            "expected the name of a queue for step {name}, but it is empty; a step without work has no `queue:`"
+        );
+        return Err(node.find("queue").unwrap_or(node).wrong(what));
+    }
+    let kinds = [
+        queue.map(|queue| Step::queue(&name, queue)),
+        node.flag("signal")?.then(|| Step::signal(&name)),
+        node.time("wait")?.map(|time| Step::pause(&name, time)),
+        node.filled("wait_until")?.map(|path| Step::pause_until(&name, path)),
+        node.filled("each")?.map(|path| Step::each(&name, path)),
+    ];
+    let mut kinds = kinds.into_iter().flatten();
+    match (kinds.next(), kinds.next()) {
+        (None, _) => Ok(Step::instant(name)),
+        (Some(step), None) => Ok(step),
+        (Some(_), Some(_)) => Err(node.wrong(format!(
+            "expected one of queue, signal, wait, wait_until and each, but step {name} has several; make two steps of it"
+        ))),
+    }
+}
+
+/// A step without its inner steps.
+fn step(node: Part<'_>) -> Read<Step> {
+    node.of_keys("a step", &STEP_KEYS)?;
+    let step = with(bare_step(node)?, node.filled("when")?, Step::when);
+    let step = with(step, node.filled("done_on")?, Step::done_on);
+    let step = with(step, node.filled("fail_on")?, Step::fail_on);
     let step = with(step, node.names("after")?, Step::after);
     let step = with(step, node.text("undo")?, Step::undo);
     let step = with(step, node.text("status")?, Step::status);
@@ -192,12 +306,12 @@ fn step(node: Part<'_>) -> Read<Step> {
     let step = if node.flag("optional")? { step.optional() } else { step };
     let Some(retry) = node.find("retry") else { return Ok(step) };
     retry.of_keys("retry", &["max_attempts", "backoff_base", "backoff_cap"])?;
-    let step = with(step, retry.count("max_attempts")?, Step::max_attempts);
-    match (retry.time("backoff_base")?, retry.time("backoff_cap")?) {
-        (Some(base), Some(cap)) => Ok(step.backoff(base, cap)),
-        (None, None) => Ok(step),
-        _ => Err(retry.wrong("expected backoff_base and backoff_cap together, but there is only one; add the other")),
-    }
+    let retry = MessageRetry {
+        max_attempts: retry.count("max_attempts")?,
+        backoff_base: retry.time("backoff_base")?,
+        backoff_cap: retry.time("backoff_cap")?,
+    };
+    Ok(if retry == MessageRetry::default() { step } else { step.retry(retry) })
 }
 
 #[cfg(test)]
@@ -281,7 +395,13 @@ retention: 7d
             ("signal: true", "signal: true, queue: store", 9, "make two steps"),
             ("after: []", "after: reserve", 7, "as a list of steps"),
             ("max_attempts: 3", "max_attempts: many", 8, "expected a whole number"),
-            (", backoff_cap: 1m", "", 8, "add the other"),
+            ("backoff_cap: 1m", "backoff_cap: 1", 8, "each number needs a unit"),
+            ("signal: true", "signal: true, when: ''", 9, "expected a value for when, but it is empty"),
+            ("wait: 10s", "wait: 10s, wait_until: input.at", 11, "make two steps"),
+            ("wait: 10s", "each: input.lines", 11, "add `steps:"),
+            ("wait: 10s", "steps: [{name: a, queue: a}]", 11, "add `each:"),
+            ("wait: 10s", "each: input.a, steps: [\n      {name: b, each: item.b}]", 12, "lists do not nest"),
+            ("retention: 7d", "events: {start: Placed}", 15, "add `queue: order.events`"),
             ("{ name: rest, wait: 10s }", "{ wait: 10s }", 11, "add `name:`"),
         ] {
             let text = ORDER.replacen(from, to, 1);

@@ -1,0 +1,125 @@
+//! `rail apply`, `diff` and `export` with sagas and schedules.
+
+use serde_json::Value;
+
+use crate::orders::{blocks, rail};
+use crate::server::{Ran, Server};
+
+/// Every key that a definition or a schedule can have.
+const ALL: &str = r#"
+topics: { prices: {} }
+sagas:
+  order.v2:
+    deadline: 17m
+    retention: 3d
+    events: { queue: order.events, start: Placed, cancel: Cancelled }
+    cancelled: { status: CANCELLED, publish: prices }
+    review: { status: REVIEW, owner: shop, queue: review, after: 2h }
+    steps:
+      - name: lines
+        each: input.lines
+        steps: [{ name: reserve, queue: stock, undo: release, when: 'item.kind != "gift"', retry: { backoff_cap: 9s } }]
+      - { name: fraud, queue: fraud, after: [], window: 1m, optional: true, retry: { max_attempts: 73, backoff_base: 5ms } }
+      - { name: approve, signal: true, done_on: Approved, fail_on: Declined, after: [lines, fraud] }
+      - { name: confirm, pivot: true, status: 007, publish: prices }
+      - { name: rest, wait: 1500ms }
+      - { name: pickup, wait_until: input.at }
+schedules:
+  message:
+    { expression: " 30 2 * * mon-fri", time_zone: Europe/Berlin, overlap: allow, catch_up: 0, start: "2026-01-01T00:00:00+01:00",
+      end: "2999-01-01T00:00:00Z", queue: reports, body_base64: /wA=, content_type: a/b, type: daily, tags: { a: 1 },
+      headers: { X-Tenant: eu }, correlation_id: c, reply_to: r, group: g, priority: 4, ttl: 1h,
+      retry: { max_attempts: 2 }, dead_letter_queue: morgue }
+  event: { expression: "@every 300d", topic: prices, body: "two\nlines", aggregate: eur, type: look }
+  saga: { expression: "@yearly", saga: order.v2, body_base64: e30=, search_keys: [k] }
+"#;
+
+fn with_file(server: &Server, line: &str, file: &str) -> Ran {
+    server.rail_with(&line.split(' ').chain(["-f", "-"]).collect::<Vec<_>>(), file)
+}
+
+/// The changes of `rail diff --prune`, each as action, kind and name.
+fn pruned(server: &Server, file: &str) -> Vec<String> {
+    let changes = with_file(server, "diff --prune -o json", file).json();
+    let words = |change: &Value| {
+        let keys = ["action", "kind", "saga", "schedule", "queue"];
+        keys.iter().filter_map(|key| change[key].as_str()).collect::<Vec<_>>().join(" ")
+    };
+    changes.as_array().expect("a list").iter().map(words).collect()
+}
+
+#[test]
+fn an_export_rebuilds_its_namespace() {
+    let (first, second) = (Server::start(&[]), Server::start(&[]));
+    with_file(&first, "apply --dry-run", ALL).ends(0);
+    rail(&first, "saga ls").says("no definitions yet");
+    with_file(&first, "apply --yes", ALL).ends(0).says("5 changes made");
+    with_file(&first, "diff", ALL).ends(0);
+    let [toml, json] = ["export", "export -o json"].map(|line| rail(&first, line).ends(0).stdout);
+    assert!(toml.contains("max_attempts = 73"), "{toml}");
+    with_file(&second, "apply --yes", &toml).ends(0);
+    for file in [&toml, &json, ALL] {
+        with_file(&second, "diff --prune", file).ends(0);
+    }
+    assert_eq!(rail(&second, "export").ends(0).stdout, toml);
+    // The server itself finds no difference between the file and its export.
+    let exported: Value = serde_json::from_str(&json).expect("JSON");
+    let mut definition = exported["namespaces"]["default"]["sagas"]["order.v2"].clone();
+    definition["saga"] = "order.v2".into();
+    first.rail_with(&["saga", "apply", "-"], &definition.to_string()).ends(0).says("has not changed");
+
+    let changed = ALL.replace("window: 1m", "window: 2m").replace("kind != ", "kind == ").replace(" ttl: 1h,", "");
+    let said = with_file(&first, "diff", &changed).ends(1).stdout;
+    for says in ["step fraud (window 1m) -> fraud (window 2m)", "step reserve (when item.kind != ", "ttl 1h -> none"] {
+        assert!(said.contains(says), "expected {says:?} in {said}");
+    }
+}
+
+#[test]
+fn only_a_file_with_their_section_prunes_sagas_and_schedules() {
+    let server = Server::start(&[]);
+    let page = blocks("queues-from-a-file.md", "yaml").into_iter().find(|block| block.starts_with("sagas:"));
+    let page = page.expect("the example");
+    with_file(&server, "apply --yes", &page).ends(0);
+    rail(&server, "saga start count-stock s-1 x").ends(0);
+    assert_eq!(pruned(&server, "queues: {other: {}}"), ["create queue other"]);
+    assert_eq!(pruned(&server, "queues: {other: {}}\nsagas:\nschedules:"), ["create queue other"]);
+    // A schedule that stays keeps its definition.
+    assert_eq!(pruned(&server, "sagas: {}"), [""; 0]);
+    assert_eq!(pruned(&server, "schedules: {}"), ["delete schedule nightly-report", "delete schedule stock"]);
+
+    // The unfinished saga keeps the queue of its version, and its definition.
+    let renamed = page.replace("stock.count", "stock.tally");
+    with_file(&server, "apply --yes --prune", &renamed).ends(0).says("1 changes made");
+    assert_eq!(pruned(&server, &renamed), [""; 0]);
+    let nothing = "sagas: {}\nschedules: {}";
+    with_file(&server, "apply --yes --prune", nothing)
+        .ends(5)
+        .says("nothing was changed")
+        .says("saga default/count-stock");
+    rail(&server, "schedule show stock").ends(0);
+    rail(&server, "saga cancel count-stock s-1 --reason over").ends(0);
+    with_file(&server, "apply --prune", nothing).ends(2).says("1 definitions with their finished sagas, 2 schedules");
+    with_file(&server, "apply --yes --prune", nothing).ends(0);
+    assert_eq!(rail(&server, "export").ends(0).stdout.trim(), "[namespaces.default]");
+}
+
+#[test]
+fn a_mistake_in_a_saga_or_a_schedule_changes_nothing() {
+    let server = Server::start(&[]);
+    for (from, to, code, says) in [
+        ("item.kind != ", "item.kind <> ", 2, "stdin:13: steps[0].steps[0].when: "),
+        ("wait: 1500ms", "wiat: 1500ms", 2, "stdin:17: in a step: "),
+        ("    deadline: 17m\n", "", 2, "stdin:4: expected deadline"),
+        ("@yearly", "0 25 * * *", 2, "schedule default/saga: settings.expression"),
+        ("saga: order.v2", "saga: order.v3", 4, "schedule default/saga: "),
+        ("saga: order.v2", "saga: order.v2, queue: q", 2, "but got queue and saga"),
+        ("aggregate: eur", "group: eur", 2, "expected group only beside queue"),
+        ("e30=", "e30=, body: x", 2, "but got both"),
+        ("/wA=", "'!'", 2, "expected base64"),
+    ] {
+        assert!(ALL.contains(from), "{from}");
+        with_file(&server, "apply --yes", &ALL.replace(from, to)).ends(code).says(says);
+    }
+    assert_eq!(rail(&server, "export").ends(0).stdout.trim(), "[namespaces.default]");
+}
