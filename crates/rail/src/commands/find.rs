@@ -3,6 +3,7 @@
 use clap::Args;
 use ticketrail_client::Client;
 
+use super::saga::list;
 use crate::connect::Connection;
 use crate::exit::{Exit, Failure};
 use crate::output::{self, Format};
@@ -17,24 +18,33 @@ pub(crate) struct FindArgs {
     /// The maximum number of results
     #[arg(long, value_name = "N", default_value_t = 100)]
     limit: usize,
+    /// List the oldest sagas first, instead of the newest
+    #[arg(long)]
+    oldest_first: bool,
 }
 
 pub(crate) async fn run(args: FindArgs, format: Format) -> Result<Exit, Failure> {
     let client = args.connection.client()?;
-    let done = find(&client, &args.text, args.limit, format).await;
+    let done = find(&client, &args.text, args.limit, args.oldest_first, format).await;
     client.close().await;
     done
 }
 
-async fn find(client: &Client, text: &str, limit: usize, format: Format) -> Result<Exit, Failure> {
-    let (mut lines, mut next): (Vec<FindLine>, Option<String>) = (Vec::new(), None);
+async fn find(client: &Client, text: &str, limit: usize, oldest_first: bool, format: Format) -> Result<Exit, Failure> {
+    let (mut lines, mut next, mut has_sagas): (Vec<FindLine>, Option<String>, _) = (Vec::new(), None, false);
     loop {
         let call = client.admin().find(text);
         let page = match next.take() {
             Some(token) => call.after(token).await?,
             None => call.await?,
         };
-        lines.extend(page.sagas.iter().map(FindLine::saga));
+        if !page.sagas.is_empty() && !std::mem::replace(&mut has_sagas, true) {
+            // Sagas come first. A list has what the search lacks: a choice of order, and their current steps.
+            let found =
+                list::sagas(list::in_order(client.sagas().search_key(text), oldest_first), limit.saturating_add(1))
+                    .await?;
+            lines.extend(found.sagas.iter().map(FindLine::saga));
+        }
         lines.extend(page.messages.iter().map(FindLine::message));
         lines.extend(page.finished.iter().map(|message| FindLine::finished(message, text)));
         next = page.next;

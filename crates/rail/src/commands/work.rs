@@ -41,7 +41,7 @@ RAIL_FAILURES, RAIL_GROUP, RAIL_PRIORITY, RAIL_TYPE, RAIL_CONTENT_TYPE, RAIL_COR
 and tag as RAIL_HEADER_<NAME> and RAIL_TAG_<KEY>, in capitals, with _ for anything but letters and digits. A value that no \
 variable can hold is named on stderr, and is in the JSON file that RAIL_OMITTED_FILE names.
 
-A step of a saga: the body is the saga's input. RAIL_SAGA is the definition, RAIL_SAGA_ID the id, RAIL_SAGA_STEP the step, and \
+A step of a saga: the body is the saga's input, or the item. RAIL_SAGA is the definition, RAIL_SAGA_ID the id, RAIL_SAGA_STEP the step, and \
 RAIL_SAGA_UNDO is `true` if the step is to be undone, else `false`. RAIL_IDEMPOTENCY_KEY is the same for each attempt; \
 RAIL_FORWARD_KEY is that of the step even when it is undone. RAIL_OUTPUT_<STEP> has the output of each earlier step, and with an \
 undo that of the step itself. What the command writes to stdout is the output of the step, up to 64 KiB, without trailing \
@@ -97,6 +97,10 @@ pub(crate) struct WorkArgs {
     /// Map an exit code of the command to a failure code; repeatable
     #[arg(long = "code", value_parser = named_exit, conflicts_with = "url", value_name = "EXIT=CODE")]
     codes: Vec<(i32, String)>,
+    /// This exit code, or with --url this status, is a permanent failure that vouches that no attempt of the saga step had an
+    /// effect; repeatable
+    #[arg(long, value_name = "N")]
+    no_effect: Vec<u16>,
     /// How long running commands may continue after the worker is asked to stop
     #[arg(long, value_parser = parse::duration, default_value = "20s", value_name = "DURATION")]
     drain: Duration,
@@ -113,7 +117,8 @@ pub(crate) struct WorkArgs {
 /// What is done with each message.
 enum Handler {
     Exec(Exec),
-    Post(Box<Endpoint>),
+    /// With the statuses that say that no attempt had an effect.
+    Post(Box<Endpoint>, Vec<u16>),
 }
 
 impl Handler {
@@ -121,9 +126,9 @@ impl Handler {
         let id = task.message.id.clone();
         let done = match self {
             Handler::Exec(exec) => exec.run(task, &context).await,
-            Handler::Post(endpoint) => tokio::select! {
+            Handler::Post(endpoint, no_effect) => tokio::select! {
                 biased;
-                done = post::post(endpoint, task, &context) => done,
+                done = post::post(endpoint, no_effect, task, &context) => done,
                 () = context.stop_requested() => Err(TaskError::retry(STOPPED, "")),
             },
         };
@@ -160,13 +165,41 @@ impl Card for WorkedCard {
     }
 }
 
+/// Makes a failure a rejection without an effect, if its exit code or status `vouches` for that.
+fn vouched(error: TaskError, vouches: bool, context: &TaskContext) -> TaskError {
+    match error {
+        TaskError::Retry { code, text, .. } | TaskError::Permanent { code, text } if vouches => {
+            context.no_effect(code, text)
+        }
+        TaskError::Retry { .. } | TaskError::Permanent { .. } | TaskError::Unavailable { .. } => error,
+    }
+}
+
+/// Checks the values of --no-effect. Those that mean success or an outage say nothing about earlier attempts.
+fn no_effect(values: Vec<u16>, is_exec: bool) -> Result<Vec<u16>, Failure> {
+    let (expected, range, outages): (_, _, &[u16]) = match is_exec {
+        true => ("an exit code from 1 to 255, except 69", 1..=255, &[69]),
+        false => ("a status from 400 to 599, except 429 and 503", 400..=599, &[429, 503]),
+    };
+    match values.iter().find(|value| !range.contains(*value) || outages.contains(value)) {
+        Some(value) => Err(Failure::plain(Exit::Usage, format!("--no-effect: expected {expected}, but got {value}"))),
+        None => Ok(values),
+    }
+}
+
 pub(crate) async fn run(args: WorkArgs, format: Format) -> Result<Exit, Failure> {
     let client = args.connection.client()?;
+    let no_effect = no_effect(args.no_effect, args.exec.is_some())?;
     let handler = Arc::new(match args.exec {
-        Some(command) => {
-            Handler::Exec(Exec { command, codes: args.codes, grace: args.grace, format, children: Children::new()? })
-        }
-        None => Handler::Post(Box::new(Endpoint::new(&args.endpoint)?)),
+        Some(command) => Handler::Exec(Exec {
+            command,
+            codes: args.codes,
+            no_effect,
+            grace: args.grace,
+            format,
+            children: Children::new()?,
+        }),
+        None => Handler::Post(Box::new(Endpoint::new(&args.endpoint)?), no_effect),
     });
     say_why_nothing_comes(&client, &args.queues).await;
     let mut queues = args.queues.into_iter();

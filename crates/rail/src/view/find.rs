@@ -4,14 +4,16 @@ use std::time::SystemTime;
 
 use serde::Serialize;
 use ticketrail_client::command_line::{command, in_namespace, option};
-use ticketrail_client::saga::SagaInfo;
+use ticketrail_client::saga::SagaDetails;
 use ticketrail_client::{FinishedMessage, First, FoundMessage, MessageState};
 
 use super::queue::HeldByView;
+use super::saga_step::{StepLine, current_step, last_failure};
+use super::saga_waits::said;
 use crate::output::{Row, cut, timestamp};
 
 /// How many characters of the state a table shows.
-const STATE_WIDTH: usize = 60;
+const STATE_WIDTH: usize = 80;
 
 /// One find: a saga, a message, or what is remembered of one.
 #[derive(Debug, Serialize)]
@@ -35,6 +37,12 @@ pub(crate) struct FindLine {
     code: Option<String>,
     /// Why no worker gets the message.
     held_by: Option<HeldByView>,
+    /// Whether a step of a saga fails again and again.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    failing: Option<bool>,
+    /// Some open steps of a saga, those in trouble first.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    current: Option<Vec<StepLine>>,
     /// The command that shows more.
     show: String,
     /// The state as text for people.
@@ -68,19 +76,26 @@ impl FindLine {
             reason: None,
             code: None,
             held_by: None,
+            failing: None,
+            current: None,
             show,
             text: state.to_owned(),
         }
     }
 
-    pub(crate) fn saga(saga: &SagaInfo) -> Self {
+    pub(crate) fn saga(saga: &SagaDetails) -> Self {
         let (key, phase) = (&saga.key, saga.phase.as_str());
         let shadow = if saga.shadow { "--shadow" } else { "" };
         let verb = format!("saga show{}", in_namespace(&key.namespace));
         let show = command(&verb, &[&key.definition, &key.id], shadow);
-        let text = [phase, &saga.status].into_iter().filter(|text| !text.is_empty()).collect::<Vec<_>>().join(", ");
+        let step = some(&current_step(saga)).map(|step| format!("at {step}")).unwrap_or_default();
+        let text =
+            [phase, &saga.status, &step].into_iter().filter(|text| !text.is_empty()).collect::<Vec<_>>().join(", ");
+        let text = said(&text, &saga.current.first().map(last_failure).unwrap_or_default());
         Self {
             definition: Some(key.definition.clone()),
+            failing: Some(saga.failing),
+            current: Some(saga.current.iter().map(|step| StepLine::new(step, false)).collect()),
             text,
             ..Self::new("saga", &key.namespace, &key.id, phase, Some(saga.phase_since), show)
         }
@@ -167,7 +182,7 @@ mod tests {
     #[test]
     fn a_saga_is_shown_with_the_command_that_shows_more() {
         let mut info = saga(Phase::Running, Vec::new());
-        (info.key.id, info.key.namespace, info.phase_since) = ("o 1; id".into(), "shop".into(), at(9));
+        (info.info.key.id, info.info.key.namespace, info.info.phase_since) = ("o 1; id".into(), "shop".into(), at(9));
         let line = FindLine::saga(&info);
         assert_eq!(line.show, "rail saga show -n shop order 'o 1; id'");
         assert_eq!(&line.cells()[..2], ["saga", "order"]);

@@ -1,14 +1,18 @@
 //! How sagas and their definitions are printed.
 
+use std::collections::BTreeMap;
 use std::time::SystemTime;
 
 use serde::Serialize;
-use ticketrail_client::saga::{DefinitionInfo, Phase, SagaEvent, SagaInfo, StepState, StepStatus};
+use ticketrail_client::saga::{DefinitionInfo, Phase, SagaCounts, SagaDetails, SagaEvent};
 
-use super::message::{FailureView, LeaseView};
+use super::saga_step::{StepLine, current_step, last_failure, past_attempts, payload};
 use super::saga_waits::{self, Around, Wait};
-use crate::output::{Card, Row, millis, timestamp};
-use crate::parse;
+use crate::output::{Card, Row, timestamp};
+use crate::saga_file::table::SagaTable;
+
+/// The priority of a saga whose start names none.
+const DEFAULT_PRIORITY: u8 = 4;
 
 /// A definition in a list.
 #[derive(Debug, Serialize)]
@@ -21,11 +25,21 @@ pub(crate) struct DefinitionLine {
     completed: u64,
     compensated: u64,
     created_at: String,
+    /// Sagas with a step or an undo that fails again and again.
+    failing: u64,
+    /// Its unfinished sagas by status, as of `counted_at`.
+    statuses: BTreeMap<String, u64>,
+    counted_at: Option<String>,
+    queues_without_worker: Vec<String>,
 }
 
 impl DefinitionLine {
-    pub(crate) fn new(info: DefinitionInfo) -> Self {
+    pub(crate) fn new(info: &DefinitionInfo, counts: SagaCounts) -> Self {
         Self {
+            failing: counts.failing,
+            statuses: counts.statuses,
+            counted_at: counts.counted_at.map(timestamp),
+            queues_without_worker: counts.queues_without_worker,
             definition: info.definition.name().to_owned(),
             version: info.version,
             unfinished: info.unfinished,
@@ -33,16 +47,24 @@ impl DefinitionLine {
             completed: info.completed,
             compensated: info.compensated,
             created_at: timestamp(info.created_at),
-            steps: info.definition.into_proto().steps.len(),
+            steps: SagaTable::of(&info.definition).all_steps().count(),
         }
+    }
+
+    /// What a person should look at.
+    pub(crate) fn warning(&self) -> Option<String> {
+        let queues = Some(self.queues_without_worker.join(", ")).filter(|queues| !queues.is_empty())?;
+        Some(format!("{}: steps wait in {queues}, and no worker asks for them", self.definition))
     }
 }
 
 impl Row for DefinitionLine {
     const COLUMNS: &'static [&'static str] =
-        &["DEFINITION", "VERSION", "STEPS", "UNFINISHED", "STUCK", "DONE", "UNDONE", "STORED"];
+        &["DEFINITION", "VERSION", "STEPS", "UNFINISHED", "STUCK", "DONE", "UNDONE", "STORED", "FAILING", "BY STATUS"];
 
     fn cells(&self) -> Vec<String> {
+        let status =
+            |(status, sagas): (&String, &u64)| format!("{sagas} {}", if status.is_empty() { "(none)" } else { status });
         vec![
             self.definition.clone(),
             self.version.to_string(),
@@ -52,6 +74,8 @@ impl Row for DefinitionLine {
             self.completed.to_string(),
             self.compensated.to_string(),
             self.created_at.clone(),
+            self.failing.to_string(),
+            self.statuses.iter().map(status).collect::<Vec<_>>().join(", "),
         ]
     }
 }
@@ -71,10 +95,21 @@ pub(crate) struct SagaLine {
     started_at: String,
     deadline: Option<String>,
     search_keys: Vec<String>,
+    priority: u8,
+    /// Whether a step or an undo fails again and again.
+    failing: bool,
+    /// Whether no worker asks for the queue of a current step.
+    no_worker: bool,
+    /// Some of its open steps, those in trouble first.
+    current: Vec<StepLine>,
+    #[serde(skip)]
+    step: String,
+    #[serde(skip)]
+    last_failure: String,
 }
 
 impl SagaLine {
-    pub(crate) fn new(saga: &SagaInfo) -> Self {
+    pub(crate) fn new(saga: &SagaDetails) -> Self {
         Self {
             definition: saga.key.definition.clone(),
             id: saga.key.id.clone(),
@@ -87,12 +122,19 @@ impl SagaLine {
             started_at: timestamp(saga.started_at),
             deadline: saga.deadline.map(timestamp),
             search_keys: saga.search_keys.clone(),
+            priority: saga.priority,
+            failing: saga.failing,
+            no_worker: saga.current.iter().any(|step| step.no_worker),
+            current: saga.current.iter().map(|step| StepLine::new(step, false)).collect(),
+            step: current_step(saga),
+            last_failure: saga.current.first().map(last_failure).unwrap_or_default(),
         }
     }
 }
 
 impl Row for SagaLine {
-    const COLUMNS: &'static [&'static str] = &["DEFINITION", "VERSION", "ID", "PHASE", "STATUS", "SINCE", "DEADLINE"];
+    const COLUMNS: &'static [&'static str] =
+        &["DEFINITION", "VERSION", "ID", "PHASE", "STATUS", "SINCE", "DEADLINE", "STEP", "LAST FAILURE"];
 
     fn cells(&self) -> Vec<String> {
         vec![
@@ -106,6 +148,8 @@ impl Row for SagaLine {
             },
             self.phase_since.clone(),
             self.deadline.clone().unwrap_or_default(),
+            self.step.clone(),
+            self.last_failure.clone(),
         ]
     }
 }
@@ -128,6 +172,11 @@ pub(crate) struct SagaCard {
     pub(crate) steps: Vec<StepLine>,
     pub(crate) events: Vec<EventLine>,
     events_dropped: u64,
+    /// The failed attempts that are over, as text for people.
+    #[serde(skip)]
+    past_attempts: Vec<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    headers: Option<BTreeMap<String, String>>,
     content_type: String,
     input_bytes: u64,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -138,7 +187,7 @@ pub(crate) struct SagaCard {
 
 impl SagaCard {
     /// `with_payloads`: the input and the outputs were asked for. `now` only decides which deadline is the next one.
-    pub(crate) fn new(info: &SagaInfo, around: &Around, with_payloads: bool, now: SystemTime) -> Self {
+    pub(crate) fn new(info: &SagaDetails, around: &Around, with_payloads: bool, now: SystemTime) -> Self {
         let (input, input_base64) = payload(&info.input, with_payloads);
         let waits = saga_waits::waits(info, around);
         let mut deadlines = saga_waits::deadlines(info, around, now).into_iter();
@@ -152,6 +201,8 @@ impl SagaCard {
             steps: info.steps.iter().map(|step| StepLine::new(step, with_payloads)).collect(),
             events: info.events.iter().map(EventLine::new).collect(),
             events_dropped: info.events_dropped,
+            past_attempts: info.steps.iter().flat_map(past_attempts).collect(),
+            headers: with_payloads.then(|| info.headers.clone()),
             content_type: info.content_type.clone(),
             input_bytes: info.input_bytes,
             input,
@@ -166,15 +217,6 @@ impl SagaCard {
         let is_failure =
             |event: &&EventLine| event.step == step && event.event_type.starts_with("step_") && !event.why().is_empty();
         self.events.iter().rfind(is_failure).map(|event| format!(": {}", event.why())).unwrap_or_default()
-    }
-}
-
-/// A payload as text, or in base64 if it is none.
-fn payload(bytes: &[u8], is_asked_for: bool) -> (Option<String>, Option<String>) {
-    match std::str::from_utf8(bytes) {
-        _ if !is_asked_for => (None, None),
-        Ok(text) => (Some(text.to_owned()), None),
-        Err(_) => (None, Some(parse::base64_text(bytes))),
     }
 }
 
@@ -202,12 +244,17 @@ impl Card for SagaCard {
         // Its end says nothing of an optional step that failed, such as the mail to the customer.
         let failed = self.steps.iter().filter(|step| saga.phase == Phase::Completed.as_str() && step.has_failed());
         fields.extend(failed.map(|step| ("not done", format!("{}{}", step.step, self.why_failed(&step.step)))));
+        fields.extend(self.past_attempts.iter().map(|text| ("had failed", text.clone())));
         fields.push(("next deadline", self.next_deadline.clone().unwrap_or_else(|| "none".to_owned())));
         fields.extend(self.later_deadlines.iter().map(|what| ("then", what.clone())));
         fields.push(("started", format!("{} with version {}", saga.started_at, saga.version)));
         if !saga.search_keys.is_empty() {
             fields.push(("search keys", saga.search_keys.join(", ")));
         }
+        if saga.priority != DEFAULT_PRIORITY {
+            fields.push(("priority", saga.priority.to_string()));
+        }
+        fields.extend(self.headers.iter().flatten().map(|(name, value)| ("header", format!("{name}={value}"))));
         let payload = self.input.clone().or_else(|| self.input_base64.as_ref().map(|text| format!("base64:{text}")));
         let size = || format!("{} bytes; --payloads shows it, and the outputs", self.input_bytes);
         fields.push(("input", payload.unwrap_or_else(size)));
@@ -215,75 +262,6 @@ impl Card for SagaCard {
             fields.push(("older events", format!("{} are no longer kept", self.events_dropped)));
         }
         fields
-    }
-}
-
-/// A step of a saga.
-#[derive(Debug, Serialize)]
-pub(crate) struct StepLine {
-    step: String,
-    state: &'static str,
-    since: Option<String>,
-    queue: String,
-    message_id: String,
-    window_remaining_ms: Option<u64>,
-    wait_until: Option<String>,
-    failures: u64,
-    last_failure: Option<FailureView>,
-    next_attempt_at: Option<String>,
-    lease: Option<LeaseView>,
-    output_bytes: u64,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    output: Option<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    output_base64: Option<String>,
-}
-
-impl StepLine {
-    fn new(step: &StepStatus, with_payloads: bool) -> Self {
-        let (output, output_base64) = payload(&step.output, with_payloads && !step.output.is_empty());
-        Self {
-            step: step.name.clone(),
-            state: step.state.as_str(),
-            since: step.since.map(timestamp),
-            queue: step.queue.clone(),
-            message_id: step.message_id.clone(),
-            window_remaining_ms: step.window_remaining.map(millis),
-            wait_until: step.wait_until.map(timestamp),
-            failures: step.failures,
-            last_failure: step.last_failure.clone().map(FailureView::new),
-            next_attempt_at: step.next_attempt_at.map(timestamp),
-            lease: step.lease.clone().map(LeaseView::new),
-            output_bytes: step.output_bytes,
-            output,
-            output_base64,
-        }
-    }
-}
-
-impl StepLine {
-    fn is_given_up(&self) -> bool {
-        self.state == StepState::GivenUp.as_str()
-    }
-
-    fn has_failed(&self) -> bool {
-        [StepState::Failed, StepState::Unknown].map(StepState::as_str).contains(&self.state)
-    }
-}
-
-impl Row for StepLine {
-    const COLUMNS: &'static [&'static str] = &["STEP", "STATE", "SINCE", "QUEUE", "OUTPUT"];
-
-    fn cells(&self) -> Vec<String> {
-        let output = self.output.clone().or_else(|| self.output_base64.as_ref().map(|text| format!("base64:{text}")));
-        let size = || (self.output_bytes > 0).then(|| format!("{} bytes", self.output_bytes));
-        vec![
-            self.step.clone(),
-            self.state.to_owned(),
-            self.since.clone().unwrap_or_default(),
-            self.queue.clone(),
-            output.or_else(size).unwrap_or_default(),
-        ]
     }
 }
 
@@ -327,6 +305,8 @@ impl Row for EventLine {
 #[cfg(test)]
 mod tests {
     use std::time::Duration;
+
+    use ticketrail_client::saga::{StepState, StepStatus};
 
     use super::*;
     use crate::view::saga_waits::tests::{at, saga, step};

@@ -1,7 +1,7 @@
 //! What has come of a change of a saga.
 
 use serde::Serialize;
-use ticketrail_client::saga::{Phase, SagaInfo, StepState};
+use ticketrail_client::saga::{Phase, SagaDetails, StepDetails, StepState};
 
 use crate::output::Card;
 
@@ -26,6 +26,9 @@ pub(crate) struct Changed {
     pub(crate) state: Option<&'static str>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) phase: Option<&'static str>,
+    /// The status of a saga that was waited for.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) status: Option<String>,
 }
 
 /// What happened, in a word.
@@ -52,6 +55,7 @@ impl Changed {
             never_started: false,
             state: None,
             phase: None,
+            status: None,
         }
     }
 
@@ -60,8 +64,8 @@ impl Changed {
     }
 
     /// Adds where the saga and the step are after the change.
-    pub(crate) fn now(self, saga: &SagaInfo) -> Self {
-        let state = self.step.as_ref().and_then(|step| saga.step(step)).map(|step| step.state.as_str());
+    pub(crate) fn now(self, saga: &SagaDetails) -> Self {
+        let state = self.step.as_ref().and_then(|step| saga.step(step)).map(StepDetails::state_name);
         Self { state, ..self }.in_phase(saga.phase)
     }
 
@@ -94,6 +98,7 @@ impl Card for Changed {
             false => ("state", state.to_owned()),
         }));
         fields.extend(self.phase.map(|phase| ("phase", phase.to_owned())));
+        fields.extend(self.status.clone().filter(|status| !status.is_empty()).map(|status| ("status", status)));
         fields
     }
 }

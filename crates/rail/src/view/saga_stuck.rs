@@ -1,9 +1,9 @@
 //! Steps of sagas that need a person.
 
 use serde::Serialize;
-use ticketrail_client::saga::{SagaInfo, StepState, StepStatus};
+use ticketrail_client::saga::{SagaDetails, StepDetails, StepState};
 
-use super::saga_waits::{Help, is_undo, why_stuck};
+use super::saga_waits::{Around, Help, all_steps, why_stuck};
 use crate::output::{Row, cut, timestamp};
 
 /// How many characters of the reason a table shows.
@@ -33,16 +33,16 @@ pub(crate) struct StuckLine {
 
 impl StuckLine {
     /// One line for each stuck step of a saga.
-    pub(crate) fn each(saga: &SagaInfo) -> Vec<Self> {
-        let line = |step: &StepStatus| {
-            let Help { retry: mend, done, give_up } = Help::of(saga, step);
+    pub(crate) fn each(saga: &SagaDetails, around: &Around) -> Vec<Self> {
+        let line = |step: &StepDetails| {
+            let Help { retry: mend, done, give_up } = Help::of(saga, step, around);
             Self {
                 definition: saga.key.definition.clone(),
                 id: saga.key.id.clone(),
                 shadow: saga.shadow,
                 status: saga.status.clone(),
                 step: step.name.clone(),
-                undo: is_undo(saga, step),
+                undo: around.is_undo(saga, step),
                 since: step.since.map(timestamp),
                 owner: saga.owner.clone(),
                 why: why_stuck(saga, step),
@@ -51,7 +51,7 @@ impl StuckLine {
                 give_up,
             }
         };
-        saga.steps.iter().filter(|step| step.state == StepState::Stuck).map(line).collect()
+        all_steps(saga).filter(|step| step.state == StepState::Stuck).map(line).collect()
     }
 }
 
@@ -71,7 +71,7 @@ impl Row for StuckLine {
 
 #[cfg(test)]
 mod tests {
-    use ticketrail_client::saga::{Phase, SagaEvent};
+    use ticketrail_client::saga::{Phase, SagaEvent, StepStatus};
 
     use super::*;
     use crate::view::saga_waits::tests::{at, saga, step};
@@ -80,14 +80,14 @@ mod tests {
     fn a_line_says_who_must_do_what_and_why() {
         let pay = StepStatus { since: Some(at(9)), ..step("pay", StepState::Stuck) };
         let mut info = saga(Phase::Compensating, vec![step("reserve", StepState::Undoing), pay]);
-        info.events.push(SagaEvent {
+        info.info.events.push(SagaEvent {
             at: at(9),
             event_type: "stuck".into(),
             step: "pay".into(),
             code: "window".into(),
             text: "CLOSED: the bank is closed".into(),
         });
-        let lines = StuckLine::each(&info);
+        let lines = StuckLine::each(&info, &Around::default());
         let why = "its time is over: CLOSED: the bank is c…";
         assert_eq!(lines[0].cells(), ["order o-7001", "undo pay", "1970-01-01T00:00:09.000Z", "orders-team", why]);
         assert_eq!(lines[0].mend, "rail saga retry order o-7001 pay --reason WHY");

@@ -1,11 +1,11 @@
 //! What a saga waits for, in words: who has to do what, what went wrong so far, and what happens if nobody does.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::SystemTime;
 
-use ticketrail_client::command_line::{command, in_namespace};
-use ticketrail_client::saga::{Phase, SagaInfo, StepState, StepStatus};
-use ticketrail_client::{Client, Error, Reason};
+use ticketrail_client::command_line::{command, in_namespace, option};
+use ticketrail_client::saga::{ItemProgress, Phase, SagaDetails, SagaInfo, StepDetails, StepState, StepStatus};
+use ticketrail_client::{Client, Error, FailureRecord, Reason};
 
 use super::saga_graph::{self, GraphStep};
 use crate::output::{short, timestamp};
@@ -21,15 +21,11 @@ pub(crate) struct Around {
 
 impl Around {
     /// Reads it. What is gone meanwhile is left out.
-    pub(crate) async fn of(client: &Client, saga: &SagaInfo) -> Result<Self, Error> {
-        let (admin, mut around) = (client.admin(), Self::default());
-        match admin.saga_definition_version(&saga.key.definition, saga.version).await {
-            Ok(info) => around.steps = saga_graph::steps(info.definition),
-            Err(error) if error.reason() == Some(&Reason::SagaDefinitionNotFound) => {}
-            Err(error) => return Err(error),
-        }
-        for queue in saga.steps.iter().map(|step| &step.queue).filter(|queue| !queue.is_empty()) {
-            match admin.queue(queue).await {
+    pub(crate) async fn of(client: &Client, saga: &SagaDetails) -> Result<Self, Error> {
+        let mut around = Self::of_definition(client, saga).await?;
+        let queues: BTreeSet<&String> = all_steps(saga).map(|step| &step.queue).filter(|it| !it.is_empty()).collect();
+        for queue in queues {
+            match client.admin().queue(queue).await {
                 Ok(info) => around.paused.extend(info.pause.map(|pause| (queue.clone(), pause.reason))),
                 Err(error) if error.reason() == Some(&Reason::QueueNotFound) => {}
                 Err(error) => return Err(error),
@@ -37,6 +33,41 @@ impl Around {
         }
         Ok(around)
     }
+
+    /// Reads only the steps of its definition.
+    pub(crate) async fn of_definition(client: &Client, saga: &SagaInfo) -> Result<Self, Error> {
+        match client.admin().saga_definition_version(&saga.key.definition, saga.version).await {
+            Ok(info) => Ok(Self { steps: saga_graph::steps(&info.definition), ..Self::default() }),
+            Err(error) if error.reason() == Some(&Reason::SagaDefinitionNotFound) => Ok(Self::default()),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// What the definition says of a step, or of the step of an item.
+    pub(crate) fn step(&self, name: &str) -> Option<&GraphStep> {
+        self.steps.iter().find(|known| known.step == without_index(name))
+    }
+
+    /// Whether what is open of a step is its undo. A step with an undo comes before the pivot, where only undos get stuck: so also
+    /// while the saga runs, if the step is in doubt.
+    pub(super) fn is_undo(&self, saga: &SagaInfo, step: &StepStatus) -> bool {
+        let has_undo = self.step(&step.name).is_some_and(|known| !known.undo.is_empty());
+        step.state == StepState::Undoing
+            || (step.state == StepState::Stuck && (has_undo || saga.phase == Phase::Compensating))
+    }
+}
+
+/// The name that a step has in its definition: `reserve` for `reserve[3]`.
+pub(crate) fn without_index(step: &str) -> &str {
+    step.split_once('[').map_or(step, |(name, _)| name)
+}
+
+/// The steps of a saga. Where items are open, their open steps stand in place of their `each`.
+pub(crate) fn all_steps(saga: &SagaDetails) -> impl Iterator<Item = &StepDetails> {
+    saga.steps.iter().flat_map(|step| match &step.items {
+        Some(items) if !items.open.is_empty() => &items.open[..],
+        Some(_) | None => std::slice::from_ref(step),
+    })
 }
 
 /// One thing that must happen so that the saga goes on.
@@ -48,24 +79,62 @@ pub(super) struct Wait {
     pub(super) details: Vec<(&'static str, String)>,
 }
 
-/// What the saga waits for: one thing for each step that is live or stuck.
-pub(super) fn waits(saga: &SagaInfo, around: &Around) -> Vec<Wait> {
-    saga.steps.iter().filter_map(|step| wait(saga, step, around)).collect()
+/// For how many steps of the items of one list the reason is given.
+const ITEMS_SHOWN: usize = 3;
+
+/// What the saga waits for: one thing for each step that is open, and for the open items with the most trouble.
+pub(super) fn waits(saga: &SagaDetails, around: &Around) -> Vec<Wait> {
+    let of_step = |step: &StepDetails| match &step.items {
+        Some(items) if !items.open.is_empty() => item_waits(saga, step, items, around),
+        Some(_) | None => wait(saga, step, around).into_iter().collect(),
+    };
+    saga.steps.iter().flat_map(of_step).collect()
 }
 
-fn wait(saga: &SagaInfo, step: &StepStatus, around: &Around) -> Option<Wait> {
-    let (name, queue) = (&step.name, &step.queue);
-    let work = if is_undo(saga, step) { format!("to undo {name}") } else { format!("to do {name}") };
+fn item_waits(saga: &SagaDetails, each: &StepDetails, items: &ItemProgress, around: &Around) -> Vec<Wait> {
+    let mut open: Vec<&StepDetails> = items.open.iter().collect();
+    open.sort_by_key(|step| std::cmp::Reverse((step.state == StepState::Stuck, step.failures)));
+    let more = open.len().checked_sub(ITEMS_SHOWN).filter(|more| *more > 0).map(|more| {
+        let (verb, shadow) =
+            (format!("saga show{}", in_namespace(&saga.key.namespace)), if saga.shadow { " --shadow" } else { "" });
+        let show =
+            command(&verb, &[&saga.key.definition, &saga.key.id], &format!("{}{shadow}", option("items", &each.name)));
+        ("  more", format!("{more} open steps are left out: {show}"))
+    });
+    let whole =
+        Wait { what: format!("the items of {}: {}", each.name, progress(items)), details: more.into_iter().collect() };
+    [whole].into_iter().chain(open.into_iter().filter_map(|step| wait(saga, step, around)).take(ITEMS_SHOWN)).collect()
+}
+
+/// How far the items of a step are: `3 of 10 done`.
+pub(super) fn progress(items: &ItemProgress) -> String {
+    let undone = if items.undone > 0 { format!(", {} undone", items.undone) } else { String::new() };
+    format!("{} of {} done{undone}", items.done, items.count)
+}
+
+fn wait(saga: &SagaDetails, step: &StepDetails, around: &Around) -> Option<Wait> {
+    let (name, queue, is_undo) = (&step.name, &step.queue, around.is_undo(saga, step));
+    let work = if is_undo { format!("to undo {name}") } else { format!("to do {name}") };
+    let held_back = held_back(step, around);
     let what = match (step.state, step.wait_until) {
         (StepState::Stuck, _) => {
             let who =
                 if saga.owner.is_empty() { "an operator".to_owned() } else { format!("an operator of {}", saga.owner) };
             format!("{who} {work}")
         }
+        (StepState::Pending, _) if step.waits_for_undo => {
+            format!("the undo of a step in doubt, which the condition of {name} reads")
+        }
+        // Its items have ended, and it waits for another step.
+        (StepState::Live | StepState::Undoing, _) if step.items.is_some() => format!("the items of {name}"),
         (StepState::Live | StepState::Undoing, Some(until)) => format!("{name}, a pause until {}", timestamp(until)),
         (StepState::Undoing, None) if queue.is_empty() => format!("the signal that {name} is undone"),
         (StepState::Live, None) if queue.is_empty() => format!("the signal {name}"),
-        (StepState::Live | StepState::Undoing, None) => format!("a worker of {queue} {work}"),
+        (StepState::Live | StepState::Undoing, None) => match (&step.lease, &held_back, step.next_attempt_at) {
+            (None, Some(_), _) => format!("{queue} to deliver the message {work}"),
+            (None, None, Some(_)) => format!("the next attempt {work}"),
+            (Some(_), _, _) | (None, None, None) => format!("a worker of {queue} {work}"),
+        },
         (
             StepState::Pending
             | StepState::Done
@@ -78,41 +147,68 @@ fn wait(saga: &SagaInfo, step: &StepStatus, around: &Around) -> Option<Wait> {
         ) => return None,
     };
     let since = step.since.map(|since| format!(", since {}", timestamp(since))).unwrap_or_default();
-    let details = if step.state == StepState::Stuck {
-        let Help { retry, done, give_up } = Help::of(saga, step);
-        let is_pivot = around.steps.iter().any(|known| known.pivot && known.step == *name);
-        // Its failure turns the saga round.
-        let (heading, before) = if is_pivot && saga.phase == Phase::Running {
-            ("  or undo all", "if it had no effect: ")
-        } else {
-            ("  or give it up", "")
-        };
-        vec![
-            ("  why", why_stuck(saga, step)),
-            ("  try it again", retry),
-            ("  or it is done", done),
-            (heading, format!("{before}{give_up}")),
-        ]
+    let mut details = Vec::new();
+    if is_undo && saga.phase == Phase::Running {
+        details.push(("  in doubt", "its outcome is unknown, so it is undone while the saga runs".to_owned()));
+    }
+    if step.state == StepState::Stuck {
+        details.extend(help(saga, step, around));
     } else {
-        let paused = around.paused.get(queue);
-        let paused = paused.map(|why| ("  paused", format!("nothing leaves {queue} before it is resumed: {why}")));
-        paused.into_iter().chain(attempts(step)).collect()
-    };
+        details.extend(held_back);
+        details.extend(step.no_worker.then(|| ("  no worker", format!("no worker asks for {queue}"))));
+        details.extend(around.step(name).and_then(events).map(|types| ("  events", types)));
+        details.extend(attempts(step));
+    }
     Some(Wait { what: format!("{what}{since}"), details })
 }
 
-/// Whether what is open of a step is its undo.
-pub(super) fn is_undo(saga: &SagaInfo, step: &StepStatus) -> bool {
-    step.state == StepState::Undoing || (step.state == StepState::Stuck && saga.phase == Phase::Compensating)
+/// Why the queue of a step does not deliver its message. Older servers do not say, so a pause is also read from the queue.
+fn held_back(step: &StepDetails, around: &Around) -> Option<(&'static str, String)> {
+    match around.paused.get(&step.queue) {
+        Some(why) => Some(("  paused", format!("nothing leaves {} before it is resumed: {why}", step.queue))),
+        None => step.held_by.clone().map(|why| ("  held back", why)),
+    }
+}
+
+/// The types of the events that end a signal.
+fn events(step: &GraphStep) -> Option<String> {
+    let types = [(&step.done_on, "completes"), (&step.fail_on, "fails")];
+    let types: Vec<String> =
+        types.iter().filter_map(|(it, does)| Some(format!("{} {does} it", it.as_ref()?))).collect();
+    (!types.is_empty()).then(|| types.join(", "))
+}
+
+/// Why a step is stuck, and what a person can do.
+fn help(saga: &SagaInfo, step: &StepStatus, around: &Around) -> Vec<(&'static str, String)> {
+    let Help { retry, done, give_up } = Help::of(saga, step, around);
+    let known = around.step(&step.name);
+    // The failure of a pivot turns the saga round.
+    let give_up = if known.is_some_and(|known| known.pivot) && saga.phase == Phase::Running {
+        ("  or undo all", format!("if it had no effect: {give_up}"))
+    } else {
+        ("  or give it up", give_up)
+    };
+    let why = ("  why", why_stuck(saga, step));
+    if known.is_some_and(|known| known.each.is_some()) {
+        return vec![why, ("  give it up", give_up.1)];
+    }
+    vec![why, ("  try it again", retry), ("  or it is done", done), give_up]
+}
+
+/// The code and the text of a failure.
+pub(super) fn failure(last: &FailureRecord) -> String {
+    said(if last.code.is_empty() { last.class.as_str() } else { &last.code }, &last.text)
+}
+
+/// How often something has failed, and why it did the last time.
+pub(super) fn failures(count: u64, last: &FailureRecord) -> String {
+    let times = if count == 1 { "once".to_owned() } else { format!("{count} times") };
+    format!("{times}; the last: {}", failure(last))
 }
 
 /// What workers have done with the message of a live step.
 fn attempts(step: &StepStatus) -> Vec<(&'static str, String)> {
-    let failed = step.last_failure.as_ref().map(|last| {
-        let times = if step.failures == 1 { "once".to_owned() } else { format!("{} times", step.failures) };
-        let code = if last.code.is_empty() { last.class.as_str() } else { &last.code };
-        format!("{times}; the last: {}", said(code, &last.text))
-    });
+    let failed = step.last_failure.as_ref().map(|last| failures(step.failures, last));
     let next = step.next_attempt_at.map(|at| format!("at {}", timestamp(at)));
     let lease = step.lease.as_ref().map(|lease| {
         let worker = if lease.worker.is_empty() { "a worker without a name" } else { &lease.worker };
@@ -150,11 +246,11 @@ pub(super) struct Help {
 }
 
 impl Help {
-    pub(super) fn of(saga: &SagaInfo, step: &StepStatus) -> Self {
+    pub(super) fn of(saga: &SagaInfo, step: &StepStatus, around: &Around) -> Self {
         let key = &saga.key;
         let namespace = in_namespace(&key.namespace);
         let shadow = if saga.shadow { "--shadow " } else { "" };
-        let undo = if is_undo(saga, step) { "--undo " } else { "" };
+        let undo = if around.is_undo(saga, step) { "--undo " } else { "" };
         let of_step = |verb: &str, options: String| {
             command(&format!("saga {verb}{namespace}"), &[&key.definition, &key.id, &step.name], &options)
         };
@@ -168,16 +264,21 @@ impl Help {
 
 /// What happens if nothing else does, the next first. The time of a step counts on the cluster's own clock, so it is a length of
 /// time.
-pub(super) fn deadlines(saga: &SagaInfo, around: &Around, now: SystemTime) -> Vec<String> {
+pub(super) fn deadlines(saga: &SagaDetails, around: &Around, now: SystemTime) -> Vec<String> {
     let from_pivot_on = saga_graph::from_pivot_on(&around.steps);
-    let by_step = saga.steps.iter().filter_map(|step| {
+    // Of the items of a list, only the one whose time ends first.
+    let first_due = saga.steps.iter().filter_map(|step| match &step.items {
+        Some(items) => items.open.iter().min_by_key(|step| (step.window_remaining.is_none(), step.window_remaining)),
+        None => Some(step),
+    });
+    let by_step = first_due.filter_map(|step| {
         let (left, name) = (step.window_remaining?, &step.name);
         // The saga's deadline ends when a worker begins with the pivot.
         let is_pivot_in_queue = |step: &GraphStep| step.pivot && saga.deadline.is_some();
-        let then = match around.steps.iter().find(|known| known.step == *name) {
-            _ if is_undo(saga, step) => format!("the undo of {name} needs attention"),
+        let then = match around.step(name) {
+            _ if around.is_undo(saga, step) => format!("the undo of {name} needs attention"),
             Some(known) if known.optional => format!("the saga continues without {name}"),
-            Some(known) if from_pivot_on.contains(&name.as_str()) && !is_pivot_in_queue(known) => {
+            Some(known) if from_pivot_on.contains(&without_index(name)) && !is_pivot_in_queue(known) => {
                 format!("{name} needs attention")
             }
             Some(_) => format!("{name} is overdue, and the saga is undone"),
@@ -224,8 +325,8 @@ pub(super) mod tests {
         }
     }
 
-    pub(in crate::view) fn saga(phase: Phase, steps: Vec<StepStatus>) -> SagaInfo {
-        SagaInfo {
+    pub(in crate::view) fn saga(phase: Phase, steps: Vec<StepStatus>) -> SagaDetails {
+        SagaDetails::from(SagaInfo {
             key: SagaKey { namespace: "default".into(), definition: "order".into(), id: "o-7001".into() },
             version: 2,
             phase,
@@ -249,7 +350,7 @@ pub(super) mod tests {
             input_bytes: 8,
             owner: "orders-team".into(),
             given_up: 0,
-        }
+        })
     }
 
     #[test]
@@ -290,8 +391,8 @@ pub(super) mod tests {
     #[test]
     fn a_stuck_step_names_its_owner_and_the_command_that_helps() {
         let mut info = saga(Phase::Running, vec![step("tell", StepState::Stuck)]);
-        info.key.id = "o 1".into();
-        info.key.namespace = "shop".into();
+        info.info.key.id = "o 1".into();
+        info.info.key.namespace = "shop".into();
         let waits = waits(&info, &Around::default());
         assert_eq!(waits[0].what, "an operator of orders-team to do tell");
         let help: Vec<&str> = waits[0].details[1..].iter().map(|(_, command)| command.as_str()).collect();
@@ -301,6 +402,26 @@ pub(super) mod tests {
             "rail saga complete -n shop order 'o 1' tell --fail CODE --reason WHY",
         ];
         assert_eq!(help, expected);
+    }
+
+    #[test]
+    fn a_message_that_no_worker_has_says_why() {
+        let said = |change: fn(&mut StepDetails)| {
+            let mut saga =
+                saga(Phase::Running, vec![StepStatus { queue: "bank".into(), ..step("pay", StepState::Live) }]);
+            change(&mut saga.steps[0]);
+            let Wait { what, details } = waits(&saga, &Around::default()).remove(0);
+            details.iter().fold(what, |text, (heading, detail)| format!("{text};{heading}: {detail}"))
+        };
+        assert_eq!(said(|pay| pay.no_worker = true), "a worker of bank to do pay;  no worker: no worker asks for bank");
+        assert_eq!(
+            said(|pay| pay.held_by = Some("a breaker is open".into())),
+            "bank to deliver the message to do pay;  held back: a breaker is open"
+        );
+        assert_eq!(
+            said(|pay| pay.status.next_attempt_at = Some(at(60))),
+            "the next attempt to do pay;  next attempt: at 1970-01-01T00:01:00.000Z"
+        );
     }
 
     #[test]
@@ -319,10 +440,12 @@ pub(super) mod tests {
             .step(Step::queue("gift", "gift").optional())
             .step(Step::queue("confirm", "confirm").pivot())
             .step(Step::queue("tell", "tell"));
-        let around = Around { steps: saga_graph::steps(definition), ..Around::default() };
+        let around = Around { steps: saga_graph::steps(&definition), ..Around::default() };
         let then = |name: &str, deadline: Option<SystemTime>| {
             let late = StepStatus { window_remaining: Some(Duration::from_secs(60)), ..step(name, StepState::Live) };
-            deadlines(&SagaInfo { deadline, ..saga(Phase::Running, vec![late]) }, &around, at(5))[0].clone()
+            let mut saga = saga(Phase::Running, vec![late]);
+            saga.info.deadline = deadline;
+            deadlines(&saga, &around, at(5))[0].clone()
         };
         assert_eq!(then("reserve", Some(at(900))), "in 1m: reserve is overdue, and the saga is undone");
         assert_eq!(then("gift", Some(at(900))), "in 1m: the saga continues without gift");

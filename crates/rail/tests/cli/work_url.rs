@@ -205,3 +205,14 @@ fn a_service_that_cannot_be_reached_or_trusted_is_unavailable() {
         assert!(worker.said().contains(why) && !worker.said().contains("secret"), "{}", worker.said());
     }
 }
+
+#[test]
+fn a_status_can_say_that_a_step_had_no_effect() {
+    let (server, service) = (server(), Service::start(None));
+    let definition = "{saga: pay, deadline: 1h, steps: [{name: hold, queue: hold, undo: void}]}";
+    server.rail_with(&["saga", "apply", "-"], definition).ends(0);
+    let _worker = Background::rail(&server, &["work", "hold", "--url", &service.url(), "--no-effect", "520"]);
+    // Without the flag, the step would be retried, and then succeed.
+    server.rail(&["saga", "start", "pay", "o-1", "HTTP/1.0 520 Declined\r\n\r\n", "--wait"]).ends(5);
+    assert_eq!(crate::orders::states(&server, "pay o-1"), "compensated failed");
+}

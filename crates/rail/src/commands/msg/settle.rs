@@ -79,6 +79,9 @@ pub(super) struct Nack {
     /// No attempt can succeed: dead-letter the message at once
     #[arg(long, conflicts_with = "delay")]
     permanent: bool,
+    /// As --permanent, and vouch that no attempt of this saga step had an effect: it counts as not done, even after a lost lease
+    #[arg(long, conflicts_with_all = ["delay", "unavailable"])]
+    no_effect: bool,
     /// A dependency of the queue is unavailable: hold the message for up to a minute, and count no failure
     #[arg(long, conflicts_with_all = ["delay", "permanent"])]
     unavailable: bool,
@@ -115,8 +118,9 @@ pub(super) async fn ack(client: &Client, args: Ack, format: Format) -> Result<Ex
 }
 
 pub(super) async fn nack(client: &Client, args: Nack, format: Format) -> Result<Exit, Failure> {
-    let Nack { tokens, permanent, unavailable, dependency, code, text, delay } = args;
+    let Nack { tokens, permanent, no_effect, unavailable, dependency, code, text, delay } = args;
     let verdict = |token| match (permanent, unavailable) {
+        _ if no_effect => Settlement::no_effect_token(token, &*code, &*text),
         (true, _) => Settlement::reject_token(token, &*code, &*text),
         (false, true) => Settlement::unavailable_token(token, &*dependency, &*code, &*text),
         (false, false) => Settlement::retry_token(token, &*code, &*text, delay),

@@ -10,18 +10,18 @@ use crate::exit::{Exit, Failure};
 use crate::input;
 use crate::output::{self, Format};
 use crate::saga_file::SagaFile;
+use crate::saga_file::table::SagaTable;
 use crate::view::saga::DefinitionLine;
 use crate::view::saga_graph;
 
 /// Stores definitions. All files are read, and the server checks all definitions, before the first one is stored.
 pub(super) async fn apply(client: &Client, files: &[PathBuf], dry_run: bool, format: Format) -> Result<Exit, Failure> {
     let admin = client.admin();
-    let read: Vec<(&PathBuf, SagaFile)> =
-        files.iter().map(|file| Ok((file, self::read(file)?))).collect::<Result<_, Failure>>()?;
-    for (path, file) in &read {
-        check(client, path, file).await?;
-        advise(path, file);
-        match name_missing(client, path, file).await {
+    let read: Vec<SagaFile> = files.iter().map(|file| self::read(file)).collect::<Result<_, _>>()?;
+    for file in &read {
+        check(client, file).await?;
+        advise(file);
+        match name_missing(client, file).await {
             // A token for some names cannot list all.
             Err(error) if error.reason() == Some(&Reason::PermissionDenied) => {}
             named => named?,
@@ -32,14 +32,14 @@ pub(super) async fn apply(client: &Client, files: &[PathBuf], dry_run: bool, for
         return Ok(Exit::Ok);
     }
     let mut lines = Vec::new();
-    for (path, file) in &read {
+    for file in &read {
         let name = file.definition.name().to_owned();
         let stored = admin.put_saga_definition(file.definition.clone()).await;
-        let stored = stored.map_err(|error| refused(path, file, error))?;
+        let stored = stored.map_err(|error| refused(file, error))?;
         if stored.unchanged {
             output::say(format!("{name} has not changed"));
         }
-        lines.push(DefinitionLine::new(admin.saga_definition(&name).await?));
+        lines.push(DefinitionLine::new(&admin.saga_definition(&name).await?, client.saga(&name).counts().await?));
     }
     output::list(format, &lines)?;
     Ok(Exit::Ok)
@@ -48,75 +48,73 @@ pub(super) async fn apply(client: &Client, files: &[PathBuf], dry_run: bool, for
 /// Reads a definition, and lets the server check it.
 pub(super) async fn checked(client: &Client, path: &Path) -> Result<SagaFile, Failure> {
     let file = read(path)?;
-    match check(client, path, &file).await {
+    match check(client, &file).await {
         Err(failure) if failure.exit == Exit::Unavailable => output::say("not checked, since no server answers"),
         checked => checked?,
     }
-    advise(path, &file);
+    advise(&file);
     Ok(file)
 }
 
 /// Lets the server check a definition.
-async fn check(client: &Client, path: &Path, file: &SagaFile) -> Result<(), Failure> {
+async fn check(client: &Client, file: &SagaFile) -> Result<(), Failure> {
     let checked = client.admin().validate().put_saga_definition(file.definition.clone()).await;
-    checked.map_err(|error| refused(path, file, error))
+    checked.map_err(|error| refused(file, error))
 }
 
 /// Names what is allowed in a definition, but is hardly ever meant.
-fn advise(path: &Path, file: &SagaFile) {
+pub(in crate::commands) fn advise(file: &SagaFile) {
     for empty in file.empty_names() {
-        output::say(empty.in_file(path.display()));
+        output::say(empty.in_file(&file.origin));
     }
-    let steps = saga_graph::steps(file.definition.clone());
+    let steps = saga_graph::steps(&file.definition);
     let later = saga_graph::from_pivot_on(&steps);
     let is_last = |name: &String| !steps.iter().any(|step| step.after.contains(name));
     let needs_pivot = later.is_empty() && steps.iter().any(|step| !step.undo.is_empty());
-    for (number, step) in file.definition.clone().into_proto().steps.iter().enumerate() {
-        if needs_pivot && !step.queue.is_empty() && step.undo.is_empty() && is_last(&step.name) {
-            let line = file.line_of(&format!("definition.steps[{number}].name"));
-            output::say(format!(
-                "{}:{line}: {} has no undo: if the saga is cancelled while a worker does it, the steps before it are undone \
-                 anyway; `pivot: true` prevents that",
-                path.display(),
-                step.name
-            ));
+    let say = |at: &str, key: &str, what: String| output::say(file.about(&format!("definition.{at}.{key}"), &what));
+    for (number, outer) in SagaTable::of(&file.definition).steps.iter().enumerate() {
+        let at = format!("steps[{number}]");
+        if needs_pivot && !outer.queue.is_empty() && outer.undo.is_empty() && is_last(&outer.name) {
+            let what = format!(
+                "{} has no undo: if the saga is cancelled while a worker does it, the steps before it are undone anyway; \
+                 `pivot: true` prevents that",
+                outer.name
+            );
+            say(&at, "name", what);
         }
-        let attempts = step.retry.and_then(|retry| retry.max_attempts).unwrap_or(0);
-        if attempts > 0 && later.contains(&step.name.as_str()) {
-            let line = file.line_of(&format!("definition.steps[{number}].retry.max_attempts"));
-            output::say(format!(
-                "{}:{line}: max_attempts of {} has no effect: from the pivot on, a step is tried until its window or \
-                 review.after is over",
-                path.display(),
-                step.name
-            ));
+        let inner = outer.steps.iter().enumerate().map(|(number, step)| (format!("{at}.steps[{number}]"), step));
+        for (at, step) in [(at.clone(), outer)].into_iter().chain(inner) {
+            if step.retry.max_attempts.unwrap_or(0) > 0 && later.contains(&step.name.as_str()) {
+                let what = format!(
+                    "max_attempts of {} has no effect: from the pivot on, a step is tried until its window or review.after is over",
+                    step.name
+                );
+                say(&at, "retry.max_attempts", what);
+            }
         }
     }
 }
 
 /// Names queues and topics that do not exist: they may be mistyped. An event for a missing topic is lost.
-async fn name_missing(client: &Client, path: &Path, file: &SagaFile) -> Result<(), Error> {
+async fn name_missing(client: &Client, file: &SagaFile) -> Result<(), Error> {
     let admin = client.admin();
-    let definition = file.definition.clone().into_proto();
+    let definition = SagaTable::of(&file.definition);
     let queues: Vec<String> = admin.queues().await?.into_iter().map(|info| info.name).collect();
     let topics: Vec<String> = admin.topics().await?.into_iter().map(|info| info.name).collect();
     let missing = |names: Vec<&String>, known: &[String]| {
         let names = names.into_iter().filter(|name| !name.is_empty() && !known.contains(name)).cloned();
         names.collect::<BTreeSet<String>>().into_iter().collect::<Vec<_>>().join(", ")
     };
-    let events = definition.cancelled.iter().map(|end| &end.publish);
-    let new = missing(definition.steps.iter().flat_map(|step| [&step.queue, &step.undo]).collect(), &queues);
+    let events = [&definition.cancelled.publish];
+    let new = missing(definition.step_queues().collect(), &queues);
     let lost = missing(definition.steps.iter().map(|step| &step.publish).chain(events).collect(), &topics);
     if !new.is_empty() {
-        output::say(format!(
-            "{}: these queues are new, and are created with their first message: {new}",
-            path.display()
-        ));
+        output::say(format!("{}: these queues are new, and are created with their first message: {new}", file.origin));
     }
     if !lost.is_empty() {
         output::say(format!(
             "{}: events for {lost} are lost until you create that with `rail topic create`",
-            path.display()
+            file.origin
         ));
     }
     Ok(())
@@ -125,15 +123,14 @@ async fn name_missing(client: &Client, path: &Path, file: &SagaFile) -> Result<(
 const HELP: &str = "the format of a definition is described in https://github.com/ticketrail/ticketrail/blob/main/docs/how-to/run-a-saga.md";
 
 fn read(path: &Path) -> Result<SagaFile, Failure> {
-    SagaFile::parse(&input::text(path)?).map_err(|mistake| wrong(path, &mistake))
-}
-
-fn wrong(path: &Path, mistake: &Mistake) -> Failure {
-    Failure::usage(mistake.in_file(path.display()), HELP)
+    let wrong = |mistake: Mistake| Failure::usage(mistake.in_file(path.display()), HELP);
+    let mut file = SagaFile::parse(&input::text(path)?).map_err(wrong)?;
+    file.origin = path.display().to_string();
+    Ok(file)
 }
 
 /// Adds the line to what the server says of a field.
-fn refused(path: &Path, file: &SagaFile, error: Error) -> Failure {
+fn refused(file: &SagaFile, error: Error) -> Failure {
     let field = match &error {
         Error::Refused(refusal) => refusal.metadata.get("field").cloned(),
         Error::Unavailable { .. } | Error::Unknown { .. } | Error::Config { .. } | Error::Protocol { .. } => None,
@@ -141,8 +138,7 @@ fn refused(path: &Path, file: &SagaFile, error: Error) -> Failure {
     let mut failure = Failure::from(error);
     if let Some(field) = field {
         let said = failure.said.as_ref().map_or(failure.what.as_str(), |said| said.message());
-        let what = said.trim_start_matches("definition.").to_owned();
-        failure.what = wrong(path, &Mistake::new(file.line_of(&field), what)).what;
+        failure.what = file.about(&field, said);
         failure.next = Some(HELP.to_owned());
     }
     failure

@@ -1,11 +1,12 @@
 //! Lists of definitions, of sagas, and of steps that need a person.
 
+use std::collections::btree_map::{BTreeMap, Entry};
 use std::io;
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 use futures::StreamExt as _;
-use ticketrail_client::saga::{ListCall, Phase, SagaInfo};
+use ticketrail_client::saga::{DefinitionInfo, ListCall, Phase, SagaDetails};
 use ticketrail_client::{Client, Error, Reason};
 
 use crate::exit::{Exit, Failure};
@@ -13,6 +14,7 @@ use crate::output::{self, Format};
 use crate::parse;
 use crate::view::saga::{DefinitionLine, SagaLine};
 use crate::view::saga_stuck::StuckLine;
+use crate::view::saga_waits::Around;
 
 /// How many sagas a list shows if the command line does not say.
 pub(super) const LIMIT: usize = 100;
@@ -24,6 +26,15 @@ pub(super) struct Ls {
     /// Only sagas in this phase
     #[arg(long, value_enum)]
     phase: Option<PhaseArg>,
+    /// Only sagas with this status
+    #[arg(long, value_parser = clap::builder::NonEmptyStringValueParser::new(), value_name = "STATUS")]
+    status: Option<String>,
+    /// Only sagas with a step or an undo that has failed 5 times or more, and is not stuck yet
+    #[arg(long)]
+    failing: bool,
+    /// List the sagas that have been in their phase for the longest time first
+    #[arg(long)]
+    oldest_first: bool,
     /// Only sagas with this search key or id
     #[arg(long, value_name = "KEY")]
     search: Option<String>,
@@ -56,17 +67,18 @@ impl From<PhaseArg> for Phase {
 }
 
 pub(super) async fn ls(client: &Client, args: Ls, format: Format) -> Result<Exit, Failure> {
-    let Ls { definition, phase, search, older_than, limit } = args;
-    if definition.is_none() && phase.is_none() && search.is_none() && older_than.is_none() {
-        let found = client.admin().saga_definitions().await?;
-        let lines: Vec<DefinitionLine> = found.into_iter().map(DefinitionLine::new).collect();
-        output::list(format, &lines)?;
-        if lines.is_empty() {
-            output::say("no definitions yet: store one with `rail saga apply FILE`");
-        }
-        return Ok(Exit::Ok);
+    let Ls { definition, phase, status, failing, oldest_first, search, older_than, limit } = args;
+    let has_filter = phase.is_some() || status.is_some() || failing || search.is_some() || older_than.is_some();
+    if definition.is_none() && !has_filter && !oldest_first {
+        return definitions(client, format).await.map(|()| Exit::Ok);
     }
-    let mut call = calls(client, definition.as_deref());
+    let mut call = in_order(calls(client, definition.as_deref()), oldest_first);
+    if let Some(status) = status {
+        call = call.status(status);
+    }
+    if failing {
+        call = call.failing();
+    }
     if let Some(phase) = phase {
         call = call.phase(phase.into());
     }
@@ -85,6 +97,28 @@ pub(super) async fn ls(client: &Client, args: Ls, format: Format) -> Result<Exit
     Ok(Exit::Ok)
 }
 
+/// Lists the definitions with their counts.
+async fn definitions(client: &Client, format: Format) -> Result<(), Failure> {
+    let found = client.admin().saga_definitions().await?;
+    let counts = client.admin().saga_counts().await?;
+    let mut counts: BTreeMap<String, _> =
+        counts.into_iter().map(|counts| (counts.definition.clone(), counts)).collect();
+    let line =
+        |info: &DefinitionInfo| DefinitionLine::new(info, counts.remove(info.definition.name()).unwrap_or_default());
+    let lines: Vec<DefinitionLine> = found.iter().map(line).collect();
+    output::list(format, &lines)?;
+    if lines.is_empty() {
+        output::say("no definitions yet: store one with `rail saga apply FILE`");
+    }
+    lines.iter().filter_map(DefinitionLine::warning).for_each(output::say);
+    Ok(())
+}
+
+/// Lists come newest first, unless the command line says otherwise.
+pub(in crate::commands) fn in_order(call: ListCall, oldest_first: bool) -> ListCall {
+    if oldest_first { call } else { call.newest_first() }
+}
+
 /// The sagas of one definition, or of all.
 fn calls(client: &Client, definition: Option<&str>) -> ListCall {
     match definition {
@@ -94,8 +128,8 @@ fn calls(client: &Client, definition: Option<&str>) -> ListCall {
 }
 
 /// The saga with this id or search key, whatever its definition. If there are several, they are listed.
-pub(super) async fn find(client: &Client, key: &str, format: Format) -> Result<Option<SagaInfo>, Failure> {
-    let mut found = sagas(client.sagas().search_key(key), LIMIT).await?;
+pub(super) async fn find(client: &Client, key: &str, format: Format) -> Result<Option<SagaDetails>, Failure> {
+    let mut found = sagas(client.sagas().search_key(key).newest_first(), LIMIT).await?;
     match found.sagas.len() {
         0 => {
             let what = format!("expected a saga with the id or search key {key:?}, but there is none");
@@ -121,20 +155,20 @@ async fn is_known(client: &Client, definition: Option<&str>) -> Result<(), Error
 }
 
 /// Sagas that were found, and whether there are more.
-pub(super) struct Found {
-    sagas: Vec<SagaInfo>,
+pub(in crate::commands) struct Found {
+    pub(in crate::commands) sagas: Vec<SagaDetails>,
     more: bool,
 }
 
 /// Reads page by page up to `limit` sagas.
-pub(super) async fn sagas(call: ListCall, limit: usize) -> Result<Found, Error> {
+pub(in crate::commands) async fn sagas(call: ListCall, limit: usize) -> Result<Found, Error> {
     let mut found = Found { sagas: Vec::new(), more: false };
     let mut next: Option<String> = None;
     while found.sagas.len() < limit {
         let call = call.clone().page_size(u32::try_from((limit - found.sagas.len()).min(1_000)).unwrap_or(1_000));
         let page = match next.take() {
-            Some(token) => call.after(token).await?,
-            None => call.await?,
+            Some(token) => call.after(token).details().await?,
+            None => call.details().await?,
         };
         found.sagas.extend(page.sagas);
         found.more = page.next.is_some();
@@ -163,15 +197,14 @@ fn say_more(found: &Found) {
 pub(super) const AT_ONCE: usize = 16;
 
 /// Reads each of the sagas with its steps. Those that were forgotten meanwhile are left out.
-pub(super) async fn each(client: &Client, found: &Found) -> Result<Vec<SagaInfo>, Error> {
+pub(super) async fn each(client: &Client, found: &Found) -> Result<Vec<SagaDetails>, Error> {
     let looks = found.sagas.iter().map(|saga| {
         let sagas = client.saga(&saga.key.definition);
         let sagas = if saga.shadow { sagas.shadow() } else { sagas };
-        sagas.get(&saga.key.id).into_future()
+        sagas.get(&saga.key.id).details()
     });
-    let looks: Vec<Result<SagaInfo, Error>> = futures::stream::iter(looks).buffered(AT_ONCE).collect().await;
-    let is_there =
-        |look: &Result<SagaInfo, Error>| !matches!(look, Err(error) if error.reason() == Some(&Reason::SagaNotFound));
+    let looks: Vec<Result<SagaDetails, Error>> = futures::stream::iter(looks).buffered(AT_ONCE).collect().await;
+    let is_there = |look: &Result<SagaDetails, Error>| !matches!(look, Err(error) if error.reason() == Some(&Reason::SagaNotFound));
     looks.into_iter().filter(is_there).collect()
 }
 
@@ -183,7 +216,14 @@ pub(super) async fn stuck(
     format: Format,
 ) -> Result<(), Failure> {
     let found = sagas(calls(client, definition.as_deref()).stuck(), limit).await?;
-    let lines: Vec<StuckLine> = each(client, &found).await?.iter().flat_map(StuckLine::each).collect();
+    let (mut lines, mut versions) = (Vec::new(), BTreeMap::new());
+    for saga in each(client, &found).await? {
+        let around = match versions.entry((saga.key.definition.clone(), saga.version)) {
+            Entry::Occupied(known) => known.into_mut(),
+            Entry::Vacant(new) => new.insert(Around::of_definition(client, &saga).await?),
+        };
+        lines.extend(StuckLine::each(&saga, around));
+    }
     output::list(format, &lines)?;
     if let (Some(first), Format::Table) = (lines.first(), format) {
         output::say(

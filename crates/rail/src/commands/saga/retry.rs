@@ -12,7 +12,9 @@ use super::list::{AT_ONCE, each, sagas};
 use crate::exit::Failure;
 use crate::output::{self, Card, Format};
 use crate::parse;
+use crate::saga_file::table::SagaTable;
 use crate::view::saga_change::Done;
+use crate::view::saga_waits::{all_steps, without_index};
 
 #[derive(Debug, Args)]
 pub(super) struct Retry {
@@ -21,7 +23,7 @@ pub(super) struct Retry {
     /// The saga's id, such as an order number
     #[arg(required_unless_present = "all", conflicts_with = "all")]
     id: Option<String>,
-    /// The step
+    /// The step; `reserve[3]` for that of an item
     #[arg(required_unless_present = "all", conflicts_with = "all")]
     step: Option<String>,
     /// The shadow with this id
@@ -30,7 +32,7 @@ pub(super) struct Retry {
     /// Every step that is stuck or waiting for its next attempt, in all sagas of the definition
     #[arg(long)]
     all: bool,
-    /// With --all: only this step
+    /// With --all: only this step; the name of an inner step means it in every item
     #[arg(long = "step", value_name = "STEP", requires = "all")]
     only: Option<String>,
     /// The reason, shown in the timeline
@@ -72,19 +74,25 @@ pub(super) async fn run(client: &Client, args: Retry, format: Format) -> Result<
     }
     let info = client.admin().saga_definition(&definition).await?;
     if let Some(only) = &only
-        && !info.definition.into_proto().steps.iter().any(|step| step.name == *only)
+        && !SagaTable::of(&info.definition).all_steps().any(|step| step.name == without_index(only))
     {
         let what = format!("expected a step of {definition}, but it has no {only:?}");
         return Err(Failure::usage(what, format!("see `{}`", command("saga graph", &[&definition], ""))));
     }
+    let lists = SagaTable::of(&info.definition).steps.into_iter().filter(|step| !step.each.is_empty());
+    let lists: Vec<String> = lists.map(|step| step.name).collect();
     let mut calls = Vec::new();
     for phase in [Phase::Running, Phase::Compensating] {
         let found = sagas(client.saga(&definition).list().phase(phase), usize::MAX).await?;
         for saga in each(client, &found).await? {
             let sagas = client.saga(&definition);
             let sagas = if saga.shadow { sagas.shadow() } else { sagas };
-            let steps = saga.steps.iter().filter(|step| can_be_retried(step));
-            let steps = steps.filter(|step| only.as_ref().is_none_or(|only| step.name == *only));
+            let steps = all_steps(&saga).filter(|step| can_be_retried(step));
+            // A stuck `each` can only be given up.
+            let steps = steps.filter(|step| !lists.contains(&step.name));
+            let steps = steps.filter(|step| {
+                only.as_ref().is_none_or(|only| step.name == *only || without_index(&step.name) == only)
+            });
             calls.extend(steps.map(|step| sagas.retry(&saga.key.id, &step.name, &reason).into_future()));
         }
     }

@@ -15,7 +15,7 @@ use tokio::process::{ChildStderr, ChildStdin, ChildStdout};
 use tokio::time::timeout;
 
 use super::environment::Environment;
-use super::{OUTPUT, TEXT, metadata};
+use super::{OUTPUT, TEXT, metadata, vouched};
 use crate::output::{self, Format};
 use crate::process_group::{Cause, Children, Ended, Group, Timing};
 
@@ -37,6 +37,8 @@ pub(super) struct Exec {
     pub(super) command: String,
     /// The failures that have a code of their own.
     pub(super) codes: Vec<(i32, String)>,
+    /// The exit codes that say that no attempt had an effect.
+    pub(super) no_effect: Vec<u16>,
     pub(super) grace: Duration,
     pub(super) format: Format,
     pub(super) children: Children,
@@ -86,7 +88,8 @@ impl Exec {
             Some(Cause::Stop) => Err(TaskError::retry(STOPPED, said)),
             Some(Cause::Lease) => Err(TaskError::retry("LEASE_LOST", "the command was ended before its lease ran out")),
             None => {
-                judge(status, &self.codes, said)?;
+                let vouches = self.no_effect.iter().any(|exit| status.code() == Some((*exit).into()));
+                judge(status, &self.codes, said).map_err(|error| vouched(error, vouches, context))?;
                 finished(std::mem::take(&mut *output.lock()))
             }
         }

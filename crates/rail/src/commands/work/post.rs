@@ -12,7 +12,7 @@ use ticketrail_client::{Output, Task, TaskContext, TaskError};
 use tokio::time::timeout;
 
 use super::endpoint::Endpoint;
-use super::{OUTPUT, TEXT, metadata, request_headers};
+use super::{OUTPUT, TEXT, metadata, request_headers, vouched};
 use crate::{clock, output};
 
 /// How long the body of an answer that is no success is read. It only explains the status.
@@ -21,7 +21,12 @@ const EXPLANATION: Duration = Duration::from_secs(2);
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(24 * 3_600);
 
 /// Posts one message.
-pub(super) async fn post(endpoint: &Endpoint, task: Task, context: &TaskContext) -> Result<Output, TaskError> {
+pub(super) async fn post(
+    endpoint: &Endpoint,
+    no_effect: &[u16],
+    task: Task,
+    context: &TaskContext,
+) -> Result<Output, TaskError> {
     let place = endpoint.place();
     let request = request_headers::add(Request::post("/"), &metadata::of(&task))
         // Some servers demand it also for an empty body.
@@ -44,7 +49,8 @@ pub(super) async fn post(endpoint: &Endpoint, task: Task, context: &TaskContext)
         let _ = timeout(EXPLANATION, read(&mut body, &mut bytes, TEXT)).await;
         let delay = retry_after(&head.headers, clock::wall());
         context.retry_after(delay.unwrap_or_default());
-        return Err(judge(head.status, &bytes[..bytes.len().min(TEXT)], delay));
+        let error = judge(head.status, &bytes[..bytes.len().min(TEXT)], delay);
+        return Err(vouched(error, no_effect.contains(&head.status.as_u16()), context));
     }
     let has_length = [header::CONTENT_LENGTH, header::TRANSFER_ENCODING].iter().any(|it| head.headers.contains_key(it));
     match read(&mut body, &mut bytes, OUTPUT).await {
