@@ -46,6 +46,10 @@ const EFFECTS: &[&str] = &[
     "sagas: completed",
     "sagas: compensated",
     "sagas: effects undone",
+    "sagas: steps skipped",
+    "sagas: steps of items undone",
+    "sagas: steps undone in doubt",
+    "sagas: steps declined",
 ];
 
 /// A seed to run.

@@ -23,36 +23,75 @@ use crate::world::World;
 const WORD: &str = "matrix";
 /// The text of `sim matrix --help`.
 const USAGE: &str = include_str!("matrix.txt");
-/// The saga: its steps, and the undos of one that no courier takes.
-const SAGA: &str = "chain";
-const ACKS: [(&str, bool); 6] =
-    [("reserve", false), ("pay", false), ("ship", false), ("tell", false), ("pay", true), ("reserve", true)];
+/// The steps of a saga, and the undos of one that no courier takes.
+const ACKS: [Ack; 6] = [
+    Ack::of("chain", "", "reserve", false),
+    Ack::of("chain", "", "pay", false),
+    Ack::of("chain", "", "ship", false),
+    Ack::of("chain", "", "tell", false),
+    Ack::of("chain", REFUSED, "pay", true),
+    Ack::of("chain", REFUSED, "reserve", true),
+];
+/// What decides a condition of an item, and one of the saga; ends the last item; vouches for the pivot; undoes an item; and ends a
+/// doubt that a step waits for.
+const CHOICES: [Ack; 6] = [
+    Ack::of("lines", ".pg", "wrap[1]", false),
+    Ack::of("lines", ".p.free", "score", false),
+    Ack::of("lines", ".p", "tell[0]", false),
+    Ack::of("lines", ".p.declined", "ship", false),
+    Ack::of("lines", ".pp.declined", "reserve[0]", true),
+    Ack::of("courier", "..silent", "own", true),
+];
 /// How long a node stays away.
 const AWAY: Duration = Duration::from_millis(300);
 /// How long one saga may take, with the crash.
 const ENDED: Duration = Duration::from_secs(30);
 
+/// A settlement that ends a step or an undo.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+struct Ack {
+    definition: &'static str,
+    /// The end of the saga's id, which says what becomes of it.
+    order: &'static str,
+    step: &'static str,
+    undo: bool,
+}
+
+impl Ack {
+    const fn of(definition: &'static str, order: &'static str, step: &'static str, undo: bool) -> Self {
+        Self { definition, order, step, undo }
+    }
+
+    /// How its saga must end.
+    fn end(self) -> SagaPhase {
+        let is_undone = self.order == REFUSED || self.order.ends_with(".declined");
+        if is_undone { SagaPhase::Compensated } else { SagaPhase::Completed }
+    }
+}
+
 /// One cell of the matrix, but for its point.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Cell {
-    step: &'static str,
-    undo: bool,
+    ack: Ack,
     /// Whether the leader loses its power. Otherwise it is the follower that the worker asked.
     leads: bool,
 }
 
 impl Cell {
-    /// The cells of a point. The short form has every third one, so that each step and each role comes with several points.
+    /// The cells of a point. The short form has every third one of `ACKS` and every sixth of `CHOICES`, so that each ack in each
+    /// role comes with some point.
     fn all(point: Point, short: bool) -> Vec<Self> {
         let first = Point::ALL.iter().position(|other| *other == point).unwrap_or(0);
-        let cells = ACKS.into_iter().flat_map(|(step, undo)| [true, false].map(|leads| Cell { step, undo, leads }));
-        let chosen = cells.enumerate().filter(|(number, _)| !short || (number + first).is_multiple_of(3));
-        chosen.map(|(_, cell)| cell).collect()
+        let some = |(acks, period): ([Ack; 6], usize)| {
+            let cells = acks.into_iter().flat_map(|ack| [true, false].map(|leads| Cell { ack, leads }));
+            cells.enumerate().filter(move |(number, _)| !short || (number + first).is_multiple_of(period))
+        };
+        [(ACKS, 3), (CHOICES, 6)].into_iter().flat_map(some).map(|(_, cell)| cell).collect()
     }
 
     fn name(self) -> String {
-        let (what, who) = (if self.undo { "undo" } else { "do" }, if self.leads { "leader" } else { "follower" });
-        format!("{what} {}, {who}", self.step)
+        let (what, who) = (if self.ack.undo { "undo" } else { "do" }, if self.leads { "leader" } else { "follower" });
+        format!("{what} {} of {}, {who}", self.ack.step, self.ack.definition)
     }
 }
 
@@ -160,7 +199,7 @@ fn one(point: Point, short: bool) -> Result<ExitCode, String> {
 /// Returns how many cells reached their point, and what went wrong.
 fn play(point: Point, cells: &[Cell], dir: &Path) -> Result<(usize, Vec<String>), String> {
     // The crashes are the only faults.
-    let options = Options { skews_ms: [0; 3], latency_to_us: 2_000, ..Options::of(1) };
+    let options = Options { skews_ms: [0; 3], latency_to_us: 2_000, choices: true, ..Options::of(1) };
     let trace = Trace::new(None).map_err(|error| error.to_string())?;
     let clock = trace.clone();
     let recorder = Recorder::create(dir, move || clock.now()).map_err(|error| error.to_string())?;
@@ -179,9 +218,10 @@ fn play(point: Point, cells: &[Cell], dir: &Path) -> Result<(usize, Vec<String>)
         }
         let Some(leader) = world.leader() else { continue };
         let victim = if cell.leads { leader } else { (leader + 1) % world.places.len() };
-        let id = format!("c-{number}{}", if cell.undo { REFUSED } else { "" });
-        sagas.aim(Aim { of: (id.clone(), cell.step.to_owned()), undo: cell.undo, victim, point });
-        sagas.order(SAGA, id.clone());
+        let Ack { definition, order, step, undo } = cell.ack;
+        let id = format!("c-{number}{order}");
+        sagas.aim(Aim { of: (id.clone(), step.to_owned()), undo, victim, point });
+        sagas.order(definition, id.clone());
         let mut crashed = false;
         let ended = world.until(ENDED, |world| {
             if !crashed && world.trap.has_sprung() {
@@ -199,9 +239,10 @@ fn play(point: Point, cells: &[Cell], dir: &Path) -> Result<(usize, Vec<String>)
             breaches.push(format!("{}: expected saga {id} to end within {ENDED:?}, but it has not", cell.name()));
             break;
         }
-        let expected = if cell.undo { SagaPhase::Compensated } else { SagaPhase::Completed };
+        let expected = cell.ack.end();
         let is_level = world.until(ENDED, is_quiet)?;
-        let phase = sagas::phase(&checks::view_of(&world, victim), SAGA, &id).map_err(|fault| fault.to_string())?;
+        let phase =
+            sagas::phase(&checks::view_of(&world, victim), definition, &id).map_err(|fault| fault.to_string())?;
         if !is_level || phase != Some(expected) {
             breaches
                 .push(format!("{}: expected saga {id} to be {expected:?} everywhere, but got {phase:?}", cell.name()));
@@ -235,15 +276,15 @@ mod tests {
     #[test]
     fn each_ack_is_cut_at_each_point_in_both_roles() {
         let sizes: BTreeSet<usize> = Point::ALL.iter().map(|point| Cell::all(*point, false).len()).collect();
-        assert_eq!(sizes, BTreeSet::from([ACKS.len() * 2]));
+        assert_eq!(sizes, BTreeSet::from([(ACKS.len() + CHOICES.len()) * 2]));
     }
 
     #[test]
     fn the_short_form_has_each_ack_in_each_role_and_each_point() {
         let short: Vec<Vec<Cell>> = Point::ALL.iter().map(|point| Cell::all(*point, true)).collect();
-        assert!(short.iter().all(|cells| cells.len() == ACKS.len() * 2 / 3));
+        assert!(short.iter().all(|cells| cells.len() == ACKS.len() * 2 / 3 + CHOICES.len() * 2 / 6));
         let cells: BTreeSet<String> = short.into_iter().flatten().map(Cell::name).collect();
-        assert_eq!(cells.len(), ACKS.len() * 2);
+        assert_eq!(cells.len(), (ACKS.len() + CHOICES.len()) * 2);
     }
 
     #[test]

@@ -44,6 +44,8 @@ pub struct Options {
     pub events: Option<u32>,
     /// The number of sagas. `None`: there are none.
     pub sagas: Option<u32>,
+    /// Whether the sagas have conditions, items and steps in doubt.
+    pub choices: bool,
     /// The number of charges at a partner with outages. `None`: there are none.
     pub charges: Option<u32>,
     /// Whether a second Raft group is added, with a load of its own.
@@ -79,6 +81,8 @@ impl Options {
         if kinds.is_empty() {
             kinds = Kind::ALL.to_vec();
         }
+        // One seed in thirteen. None of `seeds/` is among them.
+        let choices = seed % 13 == 10;
         Self {
             seed,
             latency_from_us,
@@ -100,7 +104,8 @@ impl Options {
             // One seed in ten. Nothing is drawn for it, and none of `seeds/` is among them, so that those stay what they were.
             events: (seed % 10 == 8).then_some(6),
             // One seed in nine, for the same reason.
-            sagas: (seed % 9 == 6).then_some(16),
+            sagas: (seed % 9 == 6 || choices).then_some(16),
+            choices,
             // One seed in eleven, for the same reason.
             charges: (seed % 11 == 5).then_some(60),
             // Another seed in ten, for the same reason.
@@ -140,7 +145,11 @@ impl fmt::Display for Options {
             writeln!(f, "  {events} events a second to three subscriptions")?;
         }
         if let Some(sagas) = self.sagas {
-            writeln!(f, "  {sagas} sagas")?;
+            writeln!(
+                f,
+                "  {sagas} sagas{}",
+                if self.choices { " with conditions, items and steps in doubt" } else { "" }
+            )?;
         }
         if let Some(charges) = self.charges {
             writeln!(f, "  {charges} charges")?;

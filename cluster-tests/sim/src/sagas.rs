@@ -1,14 +1,17 @@
 //! Sagas through all faults. The parts:
 //!
-//! - [`definitions`]: their steps; `customer`: starts, cancels and looks after one saga;
+//! - [`definitions`]: their steps; `order`: the inputs of those that choose their steps;
+//! - `customer`: starts, cancels and looks after one saga;
 //! - `participant`: workers that carry out the steps, and undo them; [`ledger`]: what they remember;
-//! - `judge`: what must hold of each saga in the end; `timeline`: of its events.
+//! - `judge`: what must hold of each saga in the end; `steps`: of each step; `timeline`: of its events.
 
 mod customer;
 pub mod definitions;
 mod judge;
 pub mod ledger;
+mod order;
 mod participant;
+mod steps;
 mod timeline;
 
 use std::fmt;
@@ -29,6 +32,7 @@ use self::customer::Customer;
 use self::definitions::{QUEUES, REVIEW};
 pub use self::judge::phase;
 use self::ledger::{Ledger, Of};
+use self::order::Order;
 use self::participant::Participant;
 use crate::nodes::Nodes;
 use crate::rng::Rng;
@@ -117,6 +121,8 @@ fn is_hopeless((id, step): &Of) -> bool {
 pub struct Sagas {
     shared: Shared,
     keys: Vec<v1::SagaKey>,
+    /// [`Options::choices`](crate::options::Options::choices).
+    choices: bool,
 }
 
 impl Sagas {
@@ -135,11 +141,11 @@ impl Sagas {
         };
         let rng = Rng::new(world.options.seed).fork(HOST);
         let (latest_ms, lease) = (world.options.safety_ms, Duration::from_millis(world.options.lease_ms));
-        let of_host = shared.clone();
+        let (of_host, choices) = (shared.clone(), world.options.choices);
         world.add_client(HOST, move || {
             let (shared, rng) = (of_host.clone(), rng.clone());
             async move {
-                define(&shared, &mut rng.fork("define")).await;
+                define(&shared, choices, &mut rng.fork("define")).await;
                 for number in 0..WORKERS {
                     let rng = rng.fork(&format!("worker {number}"));
                     tokio::spawn(Participant { shared: shared.clone(), rng, lease }.run());
@@ -160,16 +166,18 @@ impl Sagas {
                 }
             }
         });
-        Self { shared, keys: Vec::new() }
+        Self { shared, keys: Vec::new(), choices }
     }
 
     /// Starts this many sagas of all kinds, at different times.
     pub fn order_some(&mut self, seed: u64, count: u32) {
         let mut rng = Rng::new(seed).fork("orders");
-        let names = definitions::all().map(|definition| definition.name);
+        let definitions = if self.choices { definitions::with_choices().to_vec() } else { definitions::all().to_vec() };
         for number in 1..=count {
             let kind = *rng.pick(&[LOST, REFUSED, "", "", "", "", "", ""]).unwrap_or(&"");
-            self.order(rng.pick(&names).map_or("", |name| name), format!("o-{number}{kind}"));
+            let order = if self.choices { Order::draw(&mut rng) } else { String::new() };
+            let name = rng.pick(&definitions).map_or("", |definition| &definition.name);
+            self.order(name, format!("o-{number}{order}{kind}"));
         }
     }
 
@@ -207,7 +215,7 @@ impl Sagas {
 }
 
 /// Creates the queues, and stores the definitions.
-async fn define(shared: &Shared, rng: &mut Rng) {
+async fn define(shared: &Shared, choices: bool, rng: &mut Rng) {
     for queue in QUEUES.iter().chain(&[REVIEW]) {
         let request = v1::CreateQueueRequest { queue: (*queue).to_owned(), ..Default::default() };
         let create = |channel| {
@@ -221,7 +229,8 @@ async fn define(shared: &Shared, rng: &mut Rng) {
             shared.wrong(format!("expected a new queue {queue}, but got {status}"));
         }
     }
-    for definition in definitions::all() {
+    for definition in definitions::all().into_iter().chain(definitions::with_choices().into_iter().filter(|_| choices))
+    {
         let request = v1::PutSagaDefinitionRequest { definition: Some(definition), ..Default::default() };
         let put = |channel| {
             let request = request.clone();

@@ -10,6 +10,7 @@ use ticketrail_proto::v1::saga_service_client::SagaServiceClient;
 use tonic::{Code, Status};
 
 use super::definitions::SIGNAL;
+use super::order::Order;
 use super::{Shared, is_hopeless, is_refused};
 use crate::rng::Rng;
 
@@ -74,7 +75,7 @@ impl Customer {
 
     /// Starts the saga. A second start must find the first one.
     async fn start(&mut self) {
-        let input = self.saga.id.clone().into_bytes();
+        let input = Order::of(&self.saga.id).map_or_else(|| self.saga.id.clone(), Order::input);
         let request = v1::StartSagaRequest { saga: Some(self.saga.clone()), input: input.into(), ..Default::default() };
         let start = |channel| {
             let request = request.clone();
@@ -151,8 +152,11 @@ impl Customer {
             return true;
         }
         let mut is_over = true;
-        for step in &saga.steps {
+        let inner = saga.steps.iter().flat_map(|step| &step.items).flat_map(|items| &items.open);
+        for step in saga.steps.iter().chain(inner) {
             match step.state() {
+                // One of its inner steps is.
+                v1::SagaStepState::Stuck if step.items.is_some() => is_over = false,
                 v1::SagaStepState::Stuck if is_hopeless(&(self.saga.id.clone(), step.name.clone())) => {}
                 // The partner says no each time. If a worker has died with an earlier attempt, only a person's word counts.
                 v1::SagaStepState::Stuck if is_refused(&(self.saga.id.clone(), step.name.clone())) => {
@@ -174,6 +178,8 @@ impl Customer {
                 | v1::SagaStepState::Failed
                 | v1::SagaStepState::Unknown
                 | v1::SagaStepState::Undone
+                | v1::SagaStepState::Skipped
+                | v1::SagaStepState::Cancelled
                 | v1::SagaStepState::GivenUp => {}
             }
         }

@@ -1,8 +1,11 @@
-//! The sagas of the simulation: a chain, parallel steps, a step that a customer ends, and steps with little time.
+//! The sagas of the simulation: a chain, parallel steps, a step that a customer ends, and steps with little time; and
+//! those that choose their steps.
 
 use std::time::Duration;
 
 use ticketrail_proto::v1;
+
+use super::order::{OWN, PARTNER, SCORE};
 
 /// The queues of all steps and undos, in the order in which they are created.
 pub const QUEUES: [&str; 9] =
@@ -12,7 +15,7 @@ pub const REVIEW: &str = "review";
 /// The step that a customer ends.
 pub const SIGNAL: &str = "accept";
 
-/// All definitions.
+/// The definitions without conditions and items.
 pub fn all() -> [v1::SagaDefinition; 4] {
     let pay = || v1::SagaStep { status: "PAID".to_owned(), ..step("pay", "payment", "payment.undo") };
     let reserve = || step("reserve", "stock", "stock.undo");
@@ -43,6 +46,39 @@ pub fn all() -> [v1::SagaDefinition; 4] {
     ]
 }
 
+/// The definitions with conditions, items and optional steps that can be undone. `Order::wants` says when each step runs.
+pub fn with_choices() -> [v1::SagaDefinition; 2] {
+    let when = |when: &str, step| v1::SagaStep { when: when.to_owned(), ..step };
+    let optional = |step| v1::SagaStep { optional: true, ..step };
+    let each = |name, steps| v1::SagaStep { each: "input.lines".to_owned(), steps, ..step(name, "", "") };
+    let pay = || step("pay", "payment", "payment.undo");
+    let ship = || v1::SagaStep { pivot: true, ..step("ship", "courier", "") };
+    let line = vec![
+        step("reserve", "stock", "stock.undo"),
+        when("has(item.gift) and item.gift", optional(step("wrap", "store", "store.undo"))),
+        when("steps.wrap.done", step("card", "store", "store.undo")),
+    ];
+    let accept = v1::SagaStep { signal: true, window: seconds(3), ..step(SIGNAL, "", "") };
+    let lines = vec![
+        each("lines", line),
+        v1::SagaStep { after: after(&[]), ..step(SCORE, "fraud", "") },
+        when(r#"steps.score.output.risk == "high""#, accept),
+        when("input.total > 0", v1::SagaStep { after: after(&["lines", SIGNAL]), ..pay() }),
+        ship(),
+        each("parcels", vec![step("tell", "notify", "")]),
+    ];
+    let courier = vec![
+        pay(),
+        optional(v1::SagaStep { window: seconds(2), ..step(OWN, "courier", "store.undo") }),
+        when("steps.own.failed", step(PARTNER, "courier", "store.undo")),
+        // Nothing waits for its undo but the end of the saga.
+        optional(step("insure", "fraud", "payment.undo")),
+        when("input.total != 0", ship()),
+        step("tell", "notify", ""),
+    ];
+    [saga("lines", 30, lines), saga("courier", 30, courier)]
+}
+
 fn saga(name: &str, deadline: i64, steps: Vec<v1::SagaStep>) -> v1::SagaDefinition {
     v1::SagaDefinition {
         name: name.to_owned(),
@@ -56,6 +92,7 @@ fn saga(name: &str, deadline: i64, steps: Vec<v1::SagaStep>) -> v1::SagaDefiniti
             after: seconds(15),
         }),
         retention: None,
+        events: None,
     }
 }
 

@@ -1,12 +1,14 @@
 //! What must hold of each saga in the end: its timeline keeps the rules of sagas, and its workers' ledger says the same.
 
-use ticketrail_core::command::{QueueRef, SagaDefinition, SagaKey, SagaName};
-use ticketrail_core::query::{SagaEvent, SagaEventKind, SagaInfo, SagaPhase, SagaStepState};
+use ticketrail_core::command::{QueueRef, SagaDefinition, SagaKey, SagaName, SagaStep};
+use ticketrail_core::query::{SagaEvent, SagaEventKind, SagaInfo, SagaPhase, SagaStepInfo, SagaStepState};
 use ticketrail_core::{Answer, Fault, MemView, Query, answer, limits};
 use ticketrail_proto::v1;
 
 use super::definitions::REVIEW;
 use super::ledger::Ledger;
+use super::order::{OWN, Order, PARTNER, Quirk, SCORE};
+use super::steps::Ended;
 use super::timeline::{self, Graph, Told};
 use super::{Counts, is_hopeless, participant};
 
@@ -18,6 +20,7 @@ pub(super) fn check(
     breaches: &mut Vec<String>,
 ) -> Result<Counts, Fault> {
     let (mut completed, mut compensated, mut on_review, mut asked, mut stuck) = (0, 0, 0, 0, 0);
+    let (mut skipped, mut items_undone, mut in_doubt, mut declined, mut dropped) = (0, 0, 0, 0, 0);
     for key in keys {
         let key = self::key(&key.definition, &key.id);
         let name = SagaName { namespace: key.namespace.clone(), name: key.definition.clone() };
@@ -36,7 +39,15 @@ pub(super) fn check(
         }
         asked += info.events.iter().filter(|event| event.kind == SagaEventKind::Stuck).count() as u64;
         stuck += u64::from(info.stuck);
-        let case = Case { definition: &definition.definition, info: &info, ledger };
+        dropped += info.events_dropped;
+        let case = Case { definition: &definition.definition, info: &info, inner: inner_steps(view, &info)?, ledger };
+        let is_undone = |step: &SagaStepInfo| u64::from(step.state == SagaStepState::Undone);
+        items_undone += case.inner.iter().map(is_undone).sum::<u64>();
+        for step in case.steps() {
+            skipped += u64::from(step.state == SagaStepState::Skipped);
+            in_doubt += u64::from(info.phase == SagaPhase::Completed) * is_undone(step);
+            declined += u64::from(ledger.page(&(id.clone(), step.name.clone())).vouched);
+        }
         if let Err(wrong) = case.judge() {
             breaches.push(format!("saga {} {id}: {wrong}; its events are {}", info.key.definition, case.events()));
         }
@@ -47,7 +58,8 @@ pub(super) fn check(
     }
     let review = QueueRef { namespace: "default".to_owned(), name: REVIEW.to_owned() };
     if let Answer::Queue(Some(review)) = answer(view, &Query::Queue(review))?
-        && (review.stats.enqueued, review.stats.ready) != (asked, stuck)
+        // Any event that is not kept may have been a step that got stuck.
+        && !((asked..=asked + dropped).contains(&review.stats.enqueued) && review.stats.ready == stuck)
     {
         let (sent, left) = (review.stats.enqueued, review.stats.ready);
         breaches.push(format!(
@@ -55,7 +67,32 @@ pub(super) fn check(
              {left} are left"
         ));
     }
-    Ok(vec![("completed", completed), ("compensated", compensated), ("on review", on_review), ("stuck steps", asked)])
+    Ok(vec![
+        ("completed", completed),
+        ("compensated", compensated),
+        ("on review", on_review),
+        ("stuck steps", asked),
+        ("steps skipped", skipped),
+        ("steps of items undone", items_undone),
+        ("steps undone in doubt", in_doubt),
+        ("steps declined", declined),
+    ])
+}
+
+/// The steps of all items of a saga.
+fn inner_steps(view: &MemView, info: &SagaInfo) -> Result<Vec<SagaStepInfo>, Fault> {
+    let mut steps = Vec::new();
+    for each in info.steps.iter().filter(|step| step.items.is_some()) {
+        let mut next = Some(0);
+        while let Some(from) = next {
+            let (saga, step) = (info.key.clone(), each.name.clone());
+            let query = Query::SagaItems { saga, step, from, limit: 20, with_payloads: true };
+            let Answer::SagaItems(Some(page)) = answer(view, &query)? else { break };
+            steps.extend(page.items.into_iter().flat_map(|item| item.steps));
+            next = page.next;
+        }
+    }
+    Ok(steps)
 }
 
 /// The phase of a saga. `None`: it has not started.
@@ -73,16 +110,51 @@ fn key(definition: &str, id: &str) -> SagaKey {
 struct Case<'a> {
     definition: &'a SagaDefinition,
     info: &'a SagaInfo,
+    /// The steps of its items.
+    inner: Vec<SagaStepInfo>,
     ledger: &'a Ledger,
 }
 
 impl Case<'_> {
     fn judge(&self) -> Result<(), String> {
         self.has_ended_or_waits_for_a_person()?;
+        self.has_followed_its_order()?;
+        let outer = timeline::outer(self.definition);
+        self.steps().try_for_each(|step| self.agrees(Graph(&outer), step))?;
         // The first events of a long story are not kept.
-        let told =
-            if self.info.events_dropped == 0 { Some(timeline::follow(self.definition, self.info)?) } else { None };
-        (0..self.definition.steps.len()).try_for_each(|step| self.agrees(step, told.as_ref().map(|told| told[step])))
+        if self.info.events_dropped > 0 {
+            return Ok(());
+        }
+        let told = timeline::follow(self.definition, self.info)?;
+        outer.steps.iter().zip(told).try_for_each(|(step, told)| self.agrees_with_timeline(step, told))
+    }
+
+    fn steps(&self) -> impl Iterator<Item = &SagaStepInfo> {
+        self.info.steps.iter().chain(&self.inner)
+    }
+
+    /// What must hold of a saga with an [`Order`], beyond its single steps.
+    fn has_followed_its_order(&self) -> Result<(), String> {
+        let Some(order) = Order::of(&self.info.key.id) else { return Ok(()) };
+        let eaches = self.info.steps.iter().filter(|step| step.items.is_some());
+        let per_item =
+            eaches.flat_map(|each| self.definition.steps.iter().filter(|step| step.parent == each.name)).count();
+        if self.inner.len() != per_item * order.lines() {
+            return Err(format!(
+                "expected {per_item} steps for each of {} items, but got {}",
+                order.lines(),
+                self.inner.len()
+            ));
+        }
+        let has = |name: &str| self.info.steps.iter().any(|step| step.name == name);
+        let page = |step: &str| self.ledger.page(&(self.info.key.id.clone(), step.to_owned()));
+        if has(SCORE) && order.is(Quirk::Unscored) && (page("pay").received || page("ship").received) {
+            return Err("it went on, although a condition read a path that is missing".to_owned());
+        }
+        if has(OWN) && self.info.phase == SagaPhase::Completed && page(OWN).in_force == page(PARTNER).in_force {
+            return Err(format!("expected exactly one courier, but got {:?} and {:?}", page(OWN), page(PARTNER)));
+        }
+        Ok(())
     }
 
     fn events(&self) -> String {
@@ -111,33 +183,39 @@ impl Case<'_> {
         Err(format!("expected it to have ended, but it is {:?}: {states:?}", self.info.phase))
     }
 
-    /// Compares a step with the ledger.
-    fn agrees(&self, number: usize, told: Option<Told>) -> Result<(), String> {
-        let step = &self.definition.steps[number];
+    /// Compares the state of a step with the ledger.
+    fn agrees(&self, graph: Graph<'_>, step: &SagaStepInfo) -> Result<(), String> {
+        let (id, name, state) = (&self.info.key.id, &step.name, step.state);
+        let unknown = || format!("expected only steps of its definition, but got {name}");
+        let definition = timeline::defined(self.definition, name).ok_or_else(unknown)?;
+        let outer = graph.0.steps.iter().position(|outer| outer.name == *name || outer.name == definition.parent);
+        let of = (id.clone(), name.clone());
+        let page = &self.ledger.page(&of);
+        let ended = Ended {
+            definition,
+            state,
+            phase: self.info.phase,
+            is_late: graph.is_from_pivot_on(outer.ok_or_else(unknown)?),
+            is_lost: self.is_lost(name),
+            is_wanted: Order::of(id).map_or(Some(true), |order| order.wants(&self.definition.name, name, self.ledger)),
+            page,
+        };
+        let was_done = page.acked || (state == SagaStepState::Done && !definition.queue.is_empty());
+        let is_other = was_done && step.output != Some(participant::output(&of, false));
+        match ended.breach().or(is_other.then_some("has another output than its worker gave it")) {
+            Some(text) => Err(format!("{name}, which is {state:?}, {text}: {page:?}")),
+            None => Ok(()),
+        }
+    }
+
+    /// Compares the events of an outer step with the ledger.
+    fn agrees_with_timeline(&self, step: &SagaStep, told: Told) -> Result<(), String> {
         if step.queue.is_empty() {
             return Ok(());
         }
         let name = &step.name;
         let page = self.ledger.page(&(self.info.key.id.clone(), name.clone()));
         let wrong = |text: &str| Err(format!("{name} {text}: {page:?}"));
-        match self.info.phase {
-            SagaPhase::Completed if !step.optional && !page.in_force => {
-                return wrong("has no effect, but the saga is completed");
-            }
-            SagaPhase::Completed if page.times > 1 => return wrong("took effect twice"),
-            SagaPhase::Compensated | SagaPhase::Compensating
-                if Graph(self.definition).is_from_pivot_on(number) && page.times > 0 =>
-            {
-                return wrong("took effect, but the saga is undone");
-            }
-            SagaPhase::Compensated | SagaPhase::Compensating
-                if !step.undo.is_empty() && page.in_force && !self.is_lost(name) =>
-            {
-                return wrong("is still in force, but the saga is undone");
-            }
-            SagaPhase::Running | SagaPhase::Compensating | SagaPhase::Completed | SagaPhase::Compensated => {}
-        }
-        let Some(told) = told else { return Ok(()) };
         if page.received && !told.started {
             return wrong("came to a worker, but was never started");
         }
@@ -151,7 +229,7 @@ impl Case<'_> {
             return wrong("and its saga do not agree on its undo");
         }
         let expected = participant::output(&(self.info.key.id.clone(), name.clone()), false);
-        if told.done && self.info.steps[number].output.as_ref() != Some(&expected) {
+        if told.done && !self.steps().any(|step| step.name == *name && step.output.as_ref() == Some(&expected)) {
             return wrong("has another output than its worker gave it");
         }
         Ok(())

@@ -29,6 +29,10 @@ pub struct Page {
     pub undo_acked: bool,
     /// Whether a worker got the message of the step.
     pub received: bool,
+    /// Whether the cluster has confirmed a rejection that vouches for all attempts.
+    pub vouched: bool,
+    /// Whether the other side has declined its key. From then on, no call takes effect.
+    declined: bool,
     /// Calls that have begun and not ended.
     open: u32,
     /// When the last of them can have no effect any more.
@@ -87,13 +91,23 @@ impl Ledger {
         })
     }
 
-    /// A call takes effect. The other side knows a call that is made twice by its key.
-    pub fn take_effect(&self, of: &Of) {
+    /// A call takes effect. The other side knows a call that is made twice by its key. False: it has declined that key.
+    pub fn take_effect(&self, of: &Of) -> bool {
         self.change(of, |page| {
             page.open -= 1;
-            page.times += u32::from(!page.in_force);
-            page.in_force = true;
-        });
+            page.times += u32::from(!page.in_force && !page.declined);
+            page.in_force = !page.declined;
+            page.in_force
+        })
+    }
+
+    /// A call has ended without an effect, and the other side declines its key for good. False: another call has had one.
+    pub fn decline(&self, of: &Of) -> bool {
+        self.change(of, |page| {
+            page.open -= 1;
+            page.declined = page.times == 0;
+            page.declined
+        })
     }
 
     /// A call has ended without an effect. Returns whether no other call can have had one.
@@ -124,6 +138,11 @@ impl Ledger {
     /// The cluster has confirmed an ack.
     pub fn acked(&self, of: &Of, undo: bool) {
         self.change(of, |page| if undo { page.undo_acked = true } else { page.acked = true });
+    }
+
+    /// The cluster has confirmed a rejection that vouches for all attempts.
+    pub fn vouched(&self, of: &Of) {
+        self.change(of, |page| page.vouched = true);
     }
 
     /// How many steps took effect, and how many of these effects are no more in force.
@@ -159,6 +178,18 @@ mod tests {
         ledger.undo(&pay());
         assert_eq!(ledger.begin_undo(&pay(), TIMEOUT / 2), ToUndo::Nothing);
         assert_eq!(ledger.totals(), (1, 1));
+    }
+
+    #[test]
+    fn a_key_is_declined_for_all_its_calls_or_for_none() {
+        for is_declined_first in [true, false] {
+            let ledger = Ledger::default();
+            assert_eq!([(); 2].map(|()| ledger.begin(&pay(), Duration::ZERO)), [Begun::Call; 2]);
+            let calls = [Ledger::decline, Ledger::take_effect];
+            let first = usize::from(!is_declined_first);
+            assert!(calls[first](&ledger, &pay()) && !calls[1 - first](&ledger, &pay()));
+            assert_eq!(ledger.page(&pay()).in_force, !is_declined_first);
+        }
     }
 
     #[test]

@@ -11,6 +11,7 @@ use ticketrail_proto::v1::settlement::Verdict;
 
 use super::definitions::{QUEUES, duration};
 use super::ledger::{Begun, Of, ToUndo};
+use super::order::{OWN, Order, PARTNER, SCORE, can_be_declined, is_declined, is_silent};
 use super::{Aim, HOST, Shared, is_hopeless, is_refused};
 use crate::nodes::{Nodes, request_id};
 use crate::rng::Rng;
@@ -41,6 +42,8 @@ enum Fate {
     Fails,
     /// It never can.
     Rejects,
+    /// It never can, and knows that no other attempt could.
+    Declines,
     /// It dies before its work is done.
     DiesBefore,
     /// It dies between its work and its ack.
@@ -85,7 +88,8 @@ impl Participant {
             return self.shared.wrong(format!("expected a message of a saga, but got {:?}", delivery.message));
         };
         let of = (saga.id, step);
-        let fate = if is_refused(&of) && !undo { Fate::Rejects } else { self.fate() };
+        self.check(&of, undo, delivery.message.as_ref().map_or(&[], |message| &message.body));
+        let fate = if undo { self.fate() } else { self.fate_of_step(&of, delivery.receive_count) };
         let what = if undo { "undo" } else { "do" };
         self.shared.tell(format_args!("{what} {of:?} as {}: {fate:?}", delivery.receive_count));
         let verdict = if undo { self.undo(&of, fate).await } else { self.call(&of, fate).await };
@@ -94,13 +98,29 @@ impl Participant {
                 if fate == Fate::IsLate {
                     pass_async(self.lease + AGAIN).await;
                 }
-                let aimed = self.shared.aim.lock().take_if(|aim| aim.of == of && aim.undo == undo);
+                let ends_it = !matches!(verdict, Verdict::Retry(_));
+                let vouches = matches!(verdict, Verdict::Reject(v1::Reject { no_effect: true, .. }));
+                let aimed = self.shared.aim.lock().take_if(|aim| ends_it && aim.of == of && aim.undo == undo);
                 let node = aimed.map(|aim| self.arm(&aim));
-                if self.settle(node, delivery.lease_token, verdict).await {
-                    self.shared.ledger.acked(&of, undo);
+                match self.settle(node, delivery.lease_token, verdict).await {
+                    Some(Outcome::Acked(_)) => self.shared.ledger.acked(&of, undo),
+                    Some(Outcome::Dropped(_)) if vouches => self.shared.ledger.vouched(&of),
+                    Some(_) | None => {}
                 }
             }
             None => pass_async(AGAIN).await,
+        }
+    }
+
+    /// Notes a message that must not have come, or not yet.
+    fn check(&self, of: &Of, undo: bool, body: &[u8]) {
+        let Some(order) = Order::of(&of.0) else { return };
+        if order.body(&of.1).as_ref().map(String::as_bytes) != Some(body) {
+            self.shared.wrong(format!("expected the item or the input for {of:?}, but got {}", body.escape_ascii()));
+        }
+        let own = self.shared.ledger.page(&(of.0.clone(), OWN.to_owned()));
+        if of.1 == PARTNER && !undo && own.in_force {
+            self.shared.wrong(format!("expected no {of:?} while the courier is on the way: {own:?}"));
         }
     }
 
@@ -108,7 +128,7 @@ impl Participant {
     async fn call(&mut self, of: &Of, fate: Fate) -> Option<Verdict> {
         match self.shared.ledger.begin(of, self.shared.now()) {
             Begun::Refused => return Some(reject("STEP_UNDONE")),
-            Begun::Before => return Some(ack(of, false)),
+            Begun::Before => return Some(done(of)),
             Begun::Call => {}
         }
         if fate == Fate::DiesBefore {
@@ -119,8 +139,11 @@ impl Participant {
             let is_certain = self.shared.ledger.fail(of);
             return Some(if fate == Fate::Rejects && is_certain { reject("NEVER") } else { retry(None) });
         }
-        self.shared.ledger.take_effect(of);
-        (fate != Fate::DiesAfter).then(|| ack(of, false))
+        if fate == Fate::Declines {
+            return Some(if self.shared.ledger.decline(of) { declined(of) } else { retry(None) });
+        }
+        let took_effect = self.shared.ledger.take_effect(of);
+        (fate != Fate::DiesAfter).then(|| if took_effect { done(of) } else { declined(of) })
     }
 
     /// Undoes a step. `None`: the worker has died.
@@ -133,7 +156,7 @@ impl Participant {
         }
         match fate {
             Fate::DiesBefore => return None,
-            Fate::Fails | Fate::Rejects => return Some(retry(None)),
+            Fate::Fails | Fate::Rejects | Fate::Declines => return Some(retry(None)),
             Fate::Works | Fate::DiesAfter | Fate::IsLate => {}
         }
         self.work().await;
@@ -144,6 +167,17 @@ impl Participant {
     async fn work(&mut self) {
         let (from, to) = if !self.shared.is_calm() && self.rng.chance(10) { SLOW } else { (0, 40) };
         pass_async(self.rng.millis(from, to)).await;
+    }
+
+    fn fate_of_step(&mut self, of: &Of, receive_count: u32) -> Fate {
+        if is_declined(of) {
+            return if receive_count == 1 { Fate::Fails } else { Fate::Declines };
+        }
+        if is_refused(of) {
+            return Fate::Rejects;
+        }
+        let fate = self.fate();
+        if fate == Fate::Rejects && can_be_declined(of) && self.rng.chance(50) { Fate::Declines } else { fate }
     }
 
     fn fate(&mut self) -> Fate {
@@ -170,9 +204,9 @@ impl Participant {
         nodes.only(victim)
     }
 
-    /// Settles a message at one of the `nodes`, by default of all. Returns whether the cluster has confirmed an ack. If it has
-    /// not, the message may come again.
-    async fn settle(&mut self, nodes: Option<Nodes>, lease_token: Bytes, verdict: Verdict) -> bool {
+    /// Settles a message at one of the `nodes`, by default of all. Returns what the cluster has confirmed. If nothing, the
+    /// message may come again.
+    async fn settle(&mut self, nodes: Option<Nodes>, lease_token: Bytes, verdict: Verdict) -> Option<Outcome> {
         let settlements = vec![v1::Settlement { lease_token, verdict: Some(verdict) }];
         let request = v1::SettleRequest { settlements, ..Default::default() };
         let settle = |channel| async move { QueueServiceClient::new(channel).settle(request).await };
@@ -182,9 +216,19 @@ impl Participant {
         if aimed && settled.is_ok() {
             self.shared.trap.answered();
         }
-        let results = settled.map(|settled| settled.results).unwrap_or_default();
-        matches!(results.as_slice(), [v1::SettleResult { outcome: Some(Outcome::Acked(_)) }])
+        settled.ok()?.results.pop()?.outcome
     }
+}
+
+/// What a worker says of a step that has taken effect.
+fn done(of: &Of) -> Verdict {
+    if is_silent(of) { retry(None) } else { ack(of, false) }
+}
+
+/// Its text is the step's output, by which the trap knows it.
+fn declined(of: &Of) -> Verdict {
+    let text = String::from_utf8_lossy(&output(of, false)).into_owned();
+    Verdict::Reject(v1::Reject { code: "DECLINED".to_owned(), text, no_effect: true })
 }
 
 /// The output says what was done.
@@ -194,11 +238,12 @@ fn ack(of: &Of, undo: bool) -> Verdict {
 
 /// The output of a step, or of its undo.
 pub(super) fn output((id, step): &Of, undo: bool) -> Bytes {
-    format!("{} {step} of {id}.", if undo { "undo" } else { "do" }).into()
+    let text = format!("{} {step} of {id}.", if undo { "undo" } else { "do" });
+    Order::of(id).filter(|_| step == SCORE).map(|order| order.score(&text)).unwrap_or(text).into()
 }
 
 fn reject(code: &str) -> Verdict {
-    Verdict::Reject(v1::Reject { code: code.to_owned(), text: String::new() })
+    Verdict::Reject(v1::Reject { code: code.to_owned(), text: String::new(), no_effect: false })
 }
 
 fn retry(delay: Option<Duration>) -> Verdict {

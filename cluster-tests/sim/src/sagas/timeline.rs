@@ -1,9 +1,26 @@
 //! The timeline of a saga: whether its events follow each other as the rules of sagas say.
 
-use ticketrail_core::command::SagaDefinition;
+use ticketrail_core::command::{SagaDefinition, SagaStep};
 use ticketrail_core::query::{SagaEvent, SagaEventKind, SagaInfo, SagaPhase};
 
-/// The steps of a definition, and which of them come after which.
+/// The code of a step whose condition could not be decided.
+const CONDITION: &str = "CONDITION";
+
+/// A definition without its inner steps. A step with items has an undo if one of these has.
+pub(super) fn outer(definition: &SagaDefinition) -> SagaDefinition {
+    let steps = definition.steps.iter().filter(|step| step.parent.is_empty()).map(|step| {
+        let undone = definition.steps.iter().find(|inner| inner.parent == step.name && !inner.undo.is_empty());
+        SagaStep { undo: undone.unwrap_or(step).undo.clone(), ..step.clone() }
+    });
+    SagaDefinition { steps: steps.collect(), ..definition.clone() }
+}
+
+/// The definition of the step with this name, such as `pay` or `reserve[3]`.
+pub(super) fn defined<'a>(definition: &'a SagaDefinition, name: &str) -> Option<&'a SagaStep> {
+    definition.steps.iter().find(|step| name.split('[').next() == Some(&step.name))
+}
+
+/// The outer steps of a definition, and which of them come after which.
 #[derive(Clone, Copy)]
 pub(super) struct Graph<'a>(pub &'a SagaDefinition);
 
@@ -45,6 +62,11 @@ pub(super) struct Told {
     /// It failed, or its outcome is unknown.
     failed: bool,
     unknown: bool,
+    skipped: bool,
+    /// It is optional, and ended unknown while its saga ran: it is undone at once.
+    in_doubt: bool,
+    /// That holds for a step of one of its items, whose undo has no events.
+    has_item_in_doubt: bool,
     /// Its undo has started.
     pub undoing: bool,
     /// Its undo is done.
@@ -59,14 +81,18 @@ impl Told {
     }
 }
 
-/// Follows the timeline of a saga. Each event must be lawful after those before it.
+/// Follows the timeline of a saga. Each event must be lawful after those before it. Returns what they say of each outer step.
 pub(super) fn follow(definition: &SagaDefinition, info: &SagaInfo) -> Result<Vec<Told>, String> {
-    let steps = vec![Told::default(); definition.steps.len()];
-    let mut path = Path { graph: Graph(definition), steps, turned: false, end: None };
+    let outer = outer(definition);
+    let steps = vec![Told::default(); outer.steps.len()];
+    let mut path = Path { definition, graph: Graph(&outer), steps, turned: false, end: None };
     // The ack of a step and the start of the next one are one entry of the log, and so of one time.
     for entry in info.events.chunk_by(|one, next| one.at == next.at) {
         entry.iter().try_for_each(|event| path.step(event))?;
-        if !path.turned && path.end.is_none() && !path.steps.iter().any(|step| step.open) {
+        if let Some(at) = path.steps.iter().position(|step| step.in_doubt && !step.undoing) {
+            return Err(format!("{} is in doubt, but its undo does not start at once", outer.steps[at].name));
+        }
+        if !path.turned && path.end.is_none() && !path.steps.iter().any(|step| step.open || step.has_item_in_doubt) {
             return Err(format!("nothing is under way after {:?} at {}", entry.last(), entry[0].at.to_rfc3339()));
         }
     }
@@ -83,6 +109,8 @@ pub(super) fn follow(definition: &SagaDefinition, info: &SagaInfo) -> Result<Vec
 
 /// A timeline, up to an event.
 struct Path<'a> {
+    /// With the inner steps.
+    definition: &'a SagaDefinition,
     graph: Graph<'a>,
     steps: Vec<Told>,
     /// Whether the saga is being undone.
@@ -97,6 +125,9 @@ impl Path<'_> {
         if self.end.is_some() {
             return wrong("comes after the end");
         }
+        if let Some(inner) = defined(self.definition, &event.step).filter(|step| !step.parent.is_empty()) {
+            return self.inner(inner, event);
+        }
         let graph = self.graph;
         let steps = &graph.0.steps;
         let Some(number) = steps.iter().position(|step| step.name == event.step) else {
@@ -106,12 +137,22 @@ impl Path<'_> {
         let is_late = graph.is_from_pivot_on(number);
         let told = &mut self.steps[number];
         match event.kind {
-            SagaEventKind::StepStarted => {
-                (told.started, told.open) = (true, true);
+            SagaEventKind::StepStarted | SagaEventKind::StepSkipped => {
+                let starts = event.kind == SagaEventKind::StepStarted;
+                (told.started, told.open, told.skipped) = (starts, starts, !starts);
+                // Its items may have an effect from now on.
+                told.unknown |= starts && !definition.each.is_empty();
+                if before.skipped
+                    || (!starts && (before.started || (definition.when.is_empty() && definition.each.is_empty())))
+                {
+                    return wrong("although it must be carried out, or else skipped, once");
+                }
                 if self.turned || before.undoing {
                     return wrong("comes after the saga has turned round");
                 }
-                let counts = |at: usize| self.steps[at].done || (steps[at].optional && self.steps[at].failed);
+                let counts = |at: usize| {
+                    self.steps[at].done || self.steps[at].skipped || (steps[at].optional && self.steps[at].failed)
+                };
                 if !graph.before(number).into_iter().all(counts) {
                     return wrong("comes before the steps before it are done");
                 }
@@ -121,8 +162,10 @@ impl Path<'_> {
                 (told.open, told.done, told.failed) = (false, is_done, !is_done);
                 told.unknown = event.kind == SagaEventKind::StepUnknown;
                 let is_pivot = definition.pivot && event.kind == SagaEventKind::StepFailed;
-                self.turned |= !is_done && !definition.optional && (!is_late || is_pivot);
-                let is_behind = |at: usize| self.steps[at].undoing && graph.is_behind(number, at);
+                told.in_doubt = told.unknown && definition.optional && !definition.undo.is_empty() && !self.turned;
+                self.turned |= !is_done && (!definition.optional || event.code == CONDITION) && (!is_late || is_pivot);
+                let is_behind =
+                    |at: usize| self.steps[at].undoing && !self.steps[at].in_doubt && graph.is_behind(number, at);
                 if before.undoing || (0..steps.len()).any(is_behind) {
                     return wrong("comes after the undo of the step, or of one before it");
                 }
@@ -134,15 +177,18 @@ impl Path<'_> {
             SagaEventKind::StepEarly => self.turned |= !event.code.is_empty() && !definition.optional && !is_late,
             SagaEventKind::UndoStarted => {
                 (told.undoing, told.open) = (true, true);
-                if is_late || !self.turned || definition.undo.is_empty() {
+                if is_late || !(self.turned || before.in_doubt) || before.skipped || definition.undo.is_empty() {
                     return wrong("although nothing there is to undo");
+                }
+                if before.undoing {
+                    return wrong("comes a second time");
                 }
                 let waits = |at: &usize| {
                     let other = self.steps[*at];
                     let is_undoing = other.undoing && !other.undone && !other.stuck;
                     graph.is_behind(*at, number) && !steps[*at].undo.is_empty() && (is_undoing || other.needs_undo())
                 };
-                if let Some(at) = (0..steps.len()).find(waits) {
+                if let Some(at) = (0..steps.len()).find(waits).filter(|_| !before.in_doubt) {
                     return wrong(&format!("comes before {} is undone, which comes after it", steps[at].name));
                 }
             }
@@ -161,16 +207,37 @@ impl Path<'_> {
         Ok(())
     }
 
+    /// An event of a step of an item. Only what goes wrong has one.
+    fn inner(&mut self, step: &SagaStep, event: &SagaEvent) -> Result<(), String> {
+        let each = self.graph.0.steps.iter().position(|each| each.name == step.parent);
+        let Some(each) = each.filter(|each| self.steps[*each].started && !self.steps[*each].undone) else {
+            return Err(format!("{:?} {} comes while its list is not open", event.kind, event.step));
+        };
+        let fails =
+            [SagaEventKind::StepFailed, SagaEventKind::StepUnknown, SagaEventKind::Overdue].contains(&event.kind);
+        let told = &mut self.steps[each];
+        told.has_item_in_doubt |= event.kind == SagaEventKind::StepUnknown && step.optional && !step.undo.is_empty();
+        // The events do not say when the last stuck undo of a list is retried.
+        told.stuck |= event.kind == SagaEventKind::Stuck;
+        self.turned |= fails && (!step.optional || event.code == CONDITION) && !self.graph.is_from_pivot_on(each);
+        Ok(())
+    }
+
     /// An event of the whole saga.
     fn whole(&mut self, event: &SagaEvent) -> Result<(), String> {
         let wrong = |text: String| Err(format!("{:?} {text}", event.kind));
-        let pivot = self.graph.pivot();
+        let pivot = self.graph.pivot().map(|pivot| self.steps[pivot]);
         match event.kind {
-            SagaEventKind::Cancelled | SagaEventKind::Deadline if pivot.is_some_and(|pivot| self.steps[pivot].done) => {
+            SagaEventKind::Cancelled | SagaEventKind::Deadline
+                if pivot.is_some_and(|pivot| pivot.done || pivot.skipped) =>
+            {
                 return wrong("comes after the pivot".to_owned());
             }
             SagaEventKind::Cancelled | SagaEventKind::Deadline => self.turned = true,
             SagaEventKind::Completed if self.turned => return wrong("although it was undone".to_owned()),
+            SagaEventKind::Completed if self.steps.iter().any(|step| step.in_doubt && !step.undone) => {
+                return wrong("although a step in doubt is not undone".to_owned());
+            }
             SagaEventKind::Compensated if !self.turned => return wrong("although nothing has failed".to_owned()),
             SagaEventKind::Compensated if self.lacks_undo().is_some() => {
                 let step = self.lacks_undo().unwrap_or_default();
@@ -183,6 +250,7 @@ impl Path<'_> {
             | SagaEventKind::StepFailed
             | SagaEventKind::StepUnknown
             | SagaEventKind::StepEarly
+            | SagaEventKind::StepSkipped
             | SagaEventKind::UndoStarted
             | SagaEventKind::Undone
             | SagaEventKind::Stuck
@@ -207,7 +275,7 @@ impl Path<'_> {
 mod tests {
     use bytes::Bytes;
     use ticketrail_core::Timestamp;
-    use ticketrail_core::command::{SagaKey, SagaStep};
+    use ticketrail_core::command::SagaKey;
 
     use super::*;
 
@@ -224,7 +292,17 @@ mod tests {
         SagaDefinition { name: "order".to_owned(), steps, ..SagaDefinition::default() }
     }
 
-    /// Follows events like `+pay`, `pay`, `-pay`, `~pay`: started, done, its undo started, undone. A `|` is between two entries.
+    /// The same, but `reserve` is a step of each of the `lines`, `pay` is optional, and `ship` has a condition.
+    fn with_choices() -> SagaDefinition {
+        let mut order = order();
+        (order.steps[0].parent, order.steps[1].optional, order.steps[2].when) =
+            ("lines".into(), true, "input.a".into());
+        order.steps.insert(0, SagaStep { name: "lines".into(), each: "input.lines".into(), ..SagaStep::default() });
+        order
+    }
+
+    /// Follows events like `+pay`, `pay`, `-pay`, `~pay`: started, done, its undo started, undone; `?pay`, `/pay`: unknown,
+    /// skipped. A `|` is between two entries.
     fn told(phase: SagaPhase, text: &str) -> Result<(), String> {
         let mut at = 0;
         let mut events = Vec::new();
@@ -240,6 +318,7 @@ mod tests {
                 (_, ("+", step)) => (SagaEventKind::StepStarted, step),
                 (_, ("-", step)) => (SagaEventKind::UndoStarted, step),
                 (_, ("~", step)) => (SagaEventKind::Undone, step),
+                (_, ("/", step)) => (SagaEventKind::StepSkipped, step),
                 (_, ("?", step)) => (SagaEventKind::StepUnknown, step),
                 _ => (SagaEventKind::StepDone, word),
             };
@@ -264,8 +343,12 @@ mod tests {
             events_dropped: 0,
             input: None::<Bytes>,
             content_type: String::new(),
+            priority: 4,
+            headers: Default::default(),
+            failing: false,
+            current: Vec::new(),
         };
-        follow(&order(), &info).map(drop)
+        follow(&if text.contains("lines") { with_choices() } else { order() }, &info).map(drop)
     }
 
     #[test]
@@ -274,6 +357,9 @@ mod tests {
         assert_eq!(told(SagaPhase::Completed, forwards), Ok(()));
         let back = "+reserve | reserve +pay | ?pay -pay | ~pay -reserve | ~reserve compensated";
         assert_eq!(told(SagaPhase::Compensated, back), Ok(()));
+        let in_doubt = "/lines +pay | ?pay -pay /ship +tell | tell | ~pay completed";
+        assert_eq!(told(SagaPhase::Completed, in_doubt), Ok(()));
+        assert_eq!(told(SagaPhase::Compensated, "+lines | ?reserve[1] -lines | ~lines compensated"), Ok(()));
     }
 
     #[test]
@@ -287,6 +373,14 @@ mod tests {
             ("+reserve | reserve +pay | ?pay -pay | +pay", "has turned round"),
             ("+reserve | reserve +pay | ?pay -pay | pay", "comes after the undo"),
             ("+reserve | cancelled compensated | -reserve", "comes after the end"),
+            ("/lines +pay | ?pay +ship", "its undo does not start at once"),
+            ("/lines +pay | ?pay -pay /ship +tell | tell completed", "a step in doubt is not undone"),
+            ("/lines +pay | ?pay -pay +ship | cancelled -pay", "comes a second time"),
+            ("+lines | lines +pay | ?pay -pay +ship | cancelled -lines", "before pay is undone"),
+            ("/lines +pay | pay /ship +tell | cancelled", "comes after the pivot"),
+            ("/lines +pay | cancelled -lines", "nothing there is to undo"),
+            ("/lines /pay", "must be carried out"),
+            ("+lines | ?reserve[1] compensated", "lines is not undone"),
         ];
         for (text, why) in breaches {
             let found = told(SagaPhase::Compensated, text).expect_err(text);
