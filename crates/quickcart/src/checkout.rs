@@ -1,9 +1,11 @@
-//! Checkout. It accepts orders: it starts the saga of each one, and then the shopper may go.
+//! Checkout. It accepts orders: it announces each one with the event `OrderPlaced`, and then the shopper may go. The cluster starts
+//! the saga from that event, so checkout knows nothing of sagas.
 //!
-//! One commit starts the saga and sends the expiry job (`expiry.rs`). Both happen, or none of it.
+//! The event and the expiry job (`expiry.rs`) are sent together, or not at all: by one transaction of the shop's database
+//! (`outbox.rs`), or, without a database, by one commit to the cluster.
 //!
-//! Some orders come late, as after a crash of the program that brings the events from the shop's database. Their expiry
-//! job is sent in time, but their saga is started only when the job is over. It must not start any more.
+//! Some orders come late, as if their event had been held up on its way. Their expiry job is sent in time, but the event only
+//! when the job is over. The saga must not start any more.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,8 +13,7 @@ use std::time::Duration;
 use anyhow::Context as _;
 use clap::Args;
 use serde::{Deserialize, Serialize};
-use ticketrail_client::saga::{Phase, Saga};
-use ticketrail_client::{Client, Error, NewMessage};
+use ticketrail_client::{Client, NewEvent, NewMessage};
 use ticketrail_demo::clock::monotonic_ns;
 use ticketrail_demo::ledger::Ledger;
 use ticketrail_demo::orders::{Order, orders};
@@ -20,9 +21,13 @@ use tokio::sync::{Mutex, Semaphore};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
 
+use crate::basket::Basket;
 use crate::expiry;
-use crate::shop::{SAGA, Shop};
+use crate::outbox::Outbox;
+use crate::shop::{Shop, TOPIC};
 
+/// The type of the event that starts a saga.
+pub(crate) const PLACED: &str = "OrderPlaced";
 /// The most orders that are on their way at one time.
 const IN_FLIGHT: usize = 64;
 /// Of a thousand orders, how many come late.
@@ -44,6 +49,9 @@ pub(crate) struct CheckoutArgs {
     /// When an order that is not confirmed is cancelled
     #[arg(long, default_value = "10m", value_parser = humantime::parse_duration, value_name = "DURATION")]
     pub(crate) expire_after: Duration,
+    /// The PostgreSQL database with the outbox, without TLS [default: none; events go straight to the topic]
+    #[arg(long, value_name = "URL")]
+    pub(crate) database_url: Option<String>,
 }
 
 /// A line of checkout's ledger: an order for which the shopper got an answer.
@@ -51,38 +59,35 @@ pub(crate) struct CheckoutArgs {
 pub(crate) struct Accepted {
     /// The order.
     pub(crate) order: String,
-    /// When the cluster answered, in nanoseconds of the machine's monotonic clock.
+    /// When the database or the cluster answered, in nanoseconds of the machine's monotonic clock.
     pub(crate) at_ns: u64,
-    /// What became of its saga at once.
-    pub(crate) start: Start,
-}
-
-/// The answer to the start of a saga.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub(crate) enum Start {
-    /// It runs.
-    Started,
-    /// The event was late, and the order had been cancelled before.
-    TooLate,
+    /// Whether its event was held back until its expiry job was over.
+    pub(crate) late: bool,
 }
 
 /// The ledger of checkout.
 pub(crate) const LEDGER: &str = "checkout.jsonl";
 
+/// Where checkout sends its events and jobs.
+enum Way {
+    Outbox(Outbox),
+    Cluster(Client),
+}
+
 struct Checkout {
-    client: Client,
-    sagas: Saga,
+    way: Way,
     ledger: Mutex<Ledger>,
     expire_after: Duration,
 }
 
 /// Accepts the orders, and ends.
 pub(crate) async fn run(shop: &Shop, args: &CheckoutArgs) -> anyhow::Result<()> {
-    let client = shop.client()?;
+    let way = match &args.database_url {
+        Some(url) => Way::Outbox(Outbox::open(url).await?),
+        None => Way::Cluster(shop.client()?),
+    };
     let checkout = Arc::new(Checkout {
-        sagas: client.saga(SAGA),
-        client,
+        way,
         ledger: Mutex::new(Ledger::open(&shop.dir.join(LEDGER))?),
         expire_after: args.expire_after,
     });
@@ -117,52 +122,54 @@ pub(crate) fn is_late(order: &Order) -> bool {
     order.is_among(LATE, "event comes late")
 }
 
-/// Whether this order has a body that no worker can read.
+/// Whether this order has a body that nobody can read. Its event becomes a dead letter.
 pub(crate) fn is_malformed(order: &Order) -> bool {
     !is_late(order) && order.is_among(MALFORMED, "malformed")
 }
 
 impl Checkout {
-    /// Starts the saga of an order and sends its expiry job, in one commit.
+    /// Sends the event of an order and its expiry job together.
     async fn accept(&self, order: Order) -> anyhow::Result<()> {
-        let start = self.sagas.start_bytes(&order.order, body(&order)?).content_type("application/json");
-        let job = self.expiry_job(&order)?;
-        let accepted = self.client.commit().saga(start).enqueue(expiry::QUEUE, job).send().await;
-        accepted.with_context(|| format!("accepting {}", order.order))?;
-        self.write(order, Start::Started).await
+        self.send(&order.order, Some(&body(&order)?), Some(self.expire_after)).await?;
+        self.write(order, false).await
     }
 
-    /// Sends the expiry job in time, and starts the saga only after it.
+    /// Sends the expiry job in time, and the event only after it.
     async fn accept_late(&self, order: Order) -> anyhow::Result<()> {
-        self.client.queue(expiry::QUEUE).send(self.expiry_job(&order)?).await?;
+        self.send(&order.order, None, Some(self.expire_after)).await?;
         tokio::time::sleep(self.expire_after + LATE_BY).await;
-        let started = self.sagas.start(&order.order, &order).await?;
-        let start = match started.phase {
-            Phase::Compensated => Start::TooLate,
-            Phase::Running | Phase::Compensating | Phase::Completed | Phase::Other => Start::Started,
+        self.send(&order.order, Some(&body(&order)?), None).await?;
+        self.write(order, true).await
+    }
+
+    /// Sends the event with this basket, the job that cancels the order unless it is confirmed by then, or both.
+    async fn send(&self, order: &str, basket: Option<&str>, expire_after: Option<Duration>) -> anyhow::Result<()> {
+        let mut commit = match &self.way {
+            Way::Outbox(outbox) => return outbox.write(order, basket, expire_after).await,
+            Way::Cluster(client) => client.commit(),
         };
-        self.write(order, start).await
+        if let Some(basket) = basket {
+            // The aggregate becomes the id of the saga.
+            let event = NewEvent::new(basket.to_owned()).event_type(PLACED).aggregate(order, 1);
+            commit = commit.publish(TOPIC, event.content_type("application/json"));
+        }
+        if let Some(after) = expire_after {
+            let job = NewMessage::json(&order)?.dedup(format!("expire-order:{order}"));
+            commit = commit.enqueue(expiry::QUEUE, job.delay(after));
+        }
+        commit.send().await.map(drop).with_context(|| format!("accepting {order}"))
     }
 
-    /// The message that cancels the order unless it is confirmed by then. Its dedup id makes a repeat harmless.
-    fn expiry_job(&self, order: &Order) -> Result<NewMessage, Error> {
-        let id = format!("expire-order:{}", order.order);
-        Ok(NewMessage::json(&order.order)?.dedup(id).delay(self.expire_after))
-    }
-
-    async fn write(&self, order: Order, start: Start) -> anyhow::Result<()> {
-        let accepted = Accepted { order: order.order, at_ns: monotonic_ns(), start };
+    async fn write(&self, order: Order, late: bool) -> anyhow::Result<()> {
+        let accepted = Accepted { order: order.order, at_ns: monotonic_ns(), late };
         self.ledger.lock().await.append(&accepted)
     }
 }
 
-/// The input of the saga: JSON, or only half of it if the order is malformed.
-fn body(order: &Order) -> anyhow::Result<Vec<u8>> {
-    let mut body = serde_json::to_vec(order)?;
-    if is_malformed(order) {
-        body.truncate(body.len() / 2);
-    }
-    Ok(body)
+/// The body of the event: JSON, or only half of it if the order is malformed.
+fn body(order: &Order) -> anyhow::Result<String> {
+    let body = serde_json::to_string(&Basket::of(order))?;
+    Ok(if is_malformed(order) { body.chars().take(body.len() / 2).collect() } else { body })
 }
 
 #[cfg(test)]
@@ -176,7 +183,7 @@ mod tests {
         assert!((5..50).contains(&count(is_late)), "{}", count(is_late));
         assert!((5..50).contains(&count(is_malformed)), "{}", count(is_malformed));
         for order in &orders {
-            let read = serde_json::from_slice::<Order>(&body(order).expect("a body")).ok();
+            let read = serde_json::from_str::<Order>(&body(order).expect("a body")).ok();
             assert_eq!(read.as_ref(), (!is_malformed(order)).then_some(order));
         }
     }

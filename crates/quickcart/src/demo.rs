@@ -2,10 +2,13 @@
 //! order.
 //!
 //! - [`mod@run`]: the course of the run; [`faults`]: what is broken, and when; [`programs`]: the processes of QuickCart;
+//! - [`database`]: PostgreSQL with the outbox; [`events`]: the queue that feeds the saga;
 //! - [`watch`]: how many orders are in which state;
 //! - [`audit`], [`report`] and [`timeline`]: the result.
 
 mod audit;
+mod database;
+mod events;
 mod faults;
 mod programs;
 mod report;
@@ -48,6 +51,9 @@ pub(crate) struct DemoArgs {
     /// How long no courier is free
     #[arg(long, default_value = "12s", value_parser = humantime::parse_duration, value_name = "DURATION")]
     pub(crate) courier_shortage: Duration,
+    /// Let checkout publish straight to the topic, even if PostgreSQL is installed
+    #[arg(long)]
+    no_outbox: bool,
     /// The program `rail` [default: beside this program]
     #[arg(long, value_name = "PATH")]
     rail: Option<PathBuf>,

@@ -14,7 +14,6 @@ use ticketrail_client::TaskError;
 use ticketrail_client::saga::Call;
 use ticketrail_demo::clock::monotonic_ns;
 use ticketrail_demo::ledger::Ledger;
-use ticketrail_demo::orders::Order;
 
 use crate::outside::{Company, Name};
 use crate::shop::Shop;
@@ -53,22 +52,23 @@ impl Desk {
     }
 
     /// Gives the company to a handler that does or undoes a step, and writes down how each of its calls ended.
-    pub(crate) fn does<H, F, T>(&self, handler: H) -> impl Fn(Order, Call) -> Later<T> + Send + Sync + 'static
+    pub(crate) fn does<H, I, F, T>(&self, handler: H) -> impl Fn(I, Call) -> Later<T> + Send + Sync + 'static
     where
-        H: Fn(Company, Order, Call) -> F + Send + Sync + 'static,
+        I: 'static,
+        H: Fn(Company, I, Call) -> F + Send + Sync + 'static,
         F: Future<Output = Result<T, TaskError>> + Send + 'static,
         T: Send + 'static,
     {
         let desk = self.clone();
-        move |order, call| {
+        move |input, call| {
             let attempt = Attempt {
                 at_ns: 0,
-                order: order.order.clone(),
+                order: call.saga.id.clone(),
                 step: call.step.clone(),
                 receive_count: call.task.receive_count,
                 code: String::new(),
             };
-            let (desk, running) = (desk.clone(), handler(desk.company.clone(), order, call));
+            let (desk, running) = (desk.clone(), handler(desk.company.clone(), input, call));
             Box::pin(async move {
                 let done = running.await;
                 let code = done.as_ref().err().map(code).unwrap_or_default();

@@ -5,13 +5,14 @@
 //!
 //! **To see how a step is made, read `payment.rs`.**
 //!
-//! - [`checkout`]: accepts orders;
+//! - [`checkout`]: accepts orders, each a [`basket`], and announces them, by way of its [`outbox`] if it has a database;
 //! - [`stock`], [`fraud`], [`payment`], [`store`], [`courier`], [`notification`]: the workers, one for each step;
 //! - [`expiry`]: cancels orders that take too long;
 //! - [`shop`], [`desk`]: what all programs share;
 //! - [`outside`]: the companies that QuickCart works with, such as the payment gateway;
 //! - [`demo`]: runs all of it, breaks it, and audits the ledgers.
 
+mod basket;
 mod checkout;
 mod courier;
 mod demo;
@@ -19,6 +20,7 @@ mod desk;
 mod expiry;
 mod fraud;
 mod notification;
+mod outbox;
 mod outside;
 mod payment;
 mod shop;

@@ -77,10 +77,10 @@ impl fmt::Display for Name {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Request {
-    /// Hold something for the order.
-    Hold { key: String, order: Order },
+    /// Hold something for a line of the order. Only the warehouse has more than line 0.
+    Hold { key: String, order: Order, line: u32 },
     /// Release what is held under this key.
-    Release { key: String, order: Order },
+    Release { key: String, order: Order, line: u32 },
     /// Say whether something is held under this key, or was.
     LookUp { key: String },
 }
@@ -126,23 +126,29 @@ impl From<Trouble> for TaskError {
 pub(crate) struct Company {
     name: Name,
     socket: PathBuf,
+    line: u32,
 }
 
 impl Company {
     /// The company whose program has its socket in `dir`.
     pub(crate) fn new(name: Name, dir: &Path) -> Self {
-        Self { name, socket: name.socket(dir) }
+        Self { name, socket: name.socket(dir), line: 0 }
+    }
+
+    /// The same company, for requests about this line of an order.
+    pub(crate) fn for_line(self, line: u32) -> Self {
+        Self { line, ..self }
     }
 
     /// Holds something for an order: CDs, money, a courier.
     pub(crate) async fn hold(&self, key: &str, order: &Order) -> Result<(), Trouble> {
-        let request = Request::Hold { key: key.to_owned(), order: order.clone() };
+        let request = Request::Hold { key: key.to_owned(), order: order.clone(), line: self.line };
         self.ask(request).await.map(drop)
     }
 
     /// Releases what is held under this key. If nothing is, the company remembers that it must not hold anything later.
     pub(crate) async fn release(&self, key: &str, order: &Order) -> Result<(), Trouble> {
-        let request = Request::Release { key: key.to_owned(), order: order.clone() };
+        let request = Request::Release { key: key.to_owned(), order: order.clone(), line: self.line };
         self.ask(request).await.map(drop)
     }
 

@@ -15,6 +15,9 @@ use crate::outside::{Company, Name};
 /// The definition of the saga, in `quickcart-order.yaml`.
 pub(crate) const SAGA: &str = "quickcart-order";
 
+/// The topic of all events about orders.
+pub(crate) const TOPIC: &str = "orders";
+
 /// The command to stop between the effect and the ack of the next call.
 pub(crate) const HALT: &str = "halt";
 

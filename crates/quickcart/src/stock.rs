@@ -1,11 +1,13 @@
 //! The stock worker. It reserves the CDs of an order in the warehouse, and puts them back if the order is cancelled.
 //!
+//! It is called once for each line of the order, and gets only that line. Each line has a key of its own.
+//!
 //! `payment.rs` explains how such a worker is made.
 
 use ticketrail_client::saga::{Call, FileInbox, Participant};
 use ticketrail_client::{TaskError, stop_signal};
-use ticketrail_demo::orders::Order;
 
+use crate::basket::Line;
 use crate::desk::Desk;
 use crate::outside::{Company, LATEST, Name};
 use crate::shop::Shop;
@@ -23,14 +25,14 @@ pub(crate) async fn run(shop: &Shop) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Reserves the CDs.
-async fn reserve(warehouse: Company, order: Order, call: Call) -> Result<(), TaskError> {
-    warehouse.hold(&call.idempotency_key, &order).await?;
+/// Reserves the CDs of a line.
+async fn reserve(warehouse: Company, line: Line, call: Call) -> Result<(), TaskError> {
+    warehouse.for_line(line.line).hold(&call.idempotency_key, &line.part).await?;
     Ok(())
 }
 
 /// Puts them back on the shelf.
-async fn release(warehouse: Company, order: Order, call: Call) -> Result<(), TaskError> {
-    warehouse.release(&call.forward_key, &order).await?;
+async fn release(warehouse: Company, line: Line, call: Call) -> Result<(), TaskError> {
+    warehouse.for_line(line.line).release(&call.forward_key, &line.part).await?;
     Ok(())
 }

@@ -1,25 +1,23 @@
 //! The store. A worker shows it an order, and the store answers when it has looked at it.
 //!
 //! The answer comes from people, so no worker waits for it. The saga has a step without a queue, `store-accepts`, and the
-//! store's [`tablet`] ends that step with a call. If the store does not answer within the step's window, the order is
+//! store's [`tablet`] ends that step with an event. If the store does not answer within the step's window, the order is
 //! cancelled.
 //!
 //! `payment.rs` explains how a worker with an undo is made.
 
 use std::time::Duration;
 
-use ticketrail_client::saga::{Call, FileInbox, Participant, Saga};
-use ticketrail_client::{Error, Reason, TaskError, stop_signal};
+use ticketrail_client::saga::{Call, FileInbox, Participant};
+use ticketrail_client::{Error, NewEvent, TaskError, Topic, stop_signal};
 use ticketrail_demo::ledger::Tail;
 use ticketrail_demo::orders::{Order, share};
 
 use crate::desk::Desk;
 use crate::outside::book::{Effect, Entry};
 use crate::outside::{Company, LATEST, Name};
-use crate::shop::Shop;
+use crate::shop::{Shop, TOPIC};
 
-/// The name of the step that waits for the store's answer.
-const ANSWER: &str = "store-accepts";
 /// Of a thousand orders, how many the store does not accept.
 const DECLINED: u64 = 5;
 /// How often the tablet looks for new orders.
@@ -55,7 +53,7 @@ async fn withdraw(store: Company, order: Order, call: Call) -> Result<(), TaskEr
 /// The store's tablet: it shows the orders, and someone accepts them or not.
 pub(crate) async fn tablet(shop: &Shop) -> anyhow::Result<()> {
     use futures::{StreamExt as _, TryStreamExt as _};
-    let orders = shop.orders()?;
+    let orders = shop.client()?.topic(TOPIC);
     let mut shown = Tail::new(&Name::Store.ledger(&shop.dir));
     let mut stop = std::pin::pin!(stop_signal());
     loop {
@@ -69,16 +67,12 @@ pub(crate) async fn tablet(shop: &Shop) -> anyhow::Result<()> {
     }
 }
 
-/// Ends the step for an order. It may be told early: then it counts as soon as the saga comes to the step.
-async fn answer(orders: &Saga, order: String) -> Result<(), Error> {
-    let answer = orders.complete(&order, ANSWER);
-    let told = match share(&order, "declined") < DECLINED {
-        true => answer.failure("CLOSED", "the store closes early today").await,
-        false => answer.output("ready in 12 minutes").await,
+/// Answers for an order. An answer that is early counts as soon as the saga comes to the step. One for an order that was
+/// cancelled meanwhile becomes a dead letter with the code `TOO_LATE`.
+async fn answer(orders: &Topic, order: String) -> Result<(), Error> {
+    let event = match share(&order, "declined") < DECLINED {
+        true => NewEvent::new("the store closes early today").event_type("StoreDeclined"),
+        false => NewEvent::new("ready in 12 minutes").event_type("StoreAccepted"),
     };
-    match told {
-        // The order was cancelled meanwhile.
-        Err(Error::Refused(refusal)) if refusal.reason == Reason::TooLate => Ok(()),
-        told => told.map(drop),
-    }
+    orders.publish(event.aggregate(order, 2)).await.map(drop)
 }

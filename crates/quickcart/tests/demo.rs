@@ -1,5 +1,6 @@
 //! `quickcart demo`, small: its faults take effect, its audit is clean, and it cleans up.
 
+use std::path::Path;
 use std::process::Command;
 
 use serde_json::Value;
@@ -31,6 +32,8 @@ fn a_small_demo_breaks_no_rule_and_leaves_nothing() {
     assert_eq!(output.status.code(), Some(0), "{said}\n{}", String::from_utf8_lossy(&output.stdout));
     let report: Value = serde_json::from_slice(&output.stdout).expect("json");
     assert_eq!(report["accepted"], 500, "{report}");
+    assert_eq!(report["outbox"], Path::new("/usr/lib/postgresql").is_dir(), "{said}");
+    assert!(report["with_lines"].as_u64() > Some(50) && report["picked_up"].as_u64() > Some(10), "{report}");
     assert_eq!(report["breaches"].as_object().map(serde_json::Map::len), Some(0), "{report}");
     let ended = ["confirmed", "cancelled", "needs_review"].map(|end| report[end].as_u64().expect("a count"));
     assert_eq!(ended.iter().sum::<u64>(), 500, "{report}");

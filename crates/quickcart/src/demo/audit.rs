@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Serialize;
 
+use crate::basket::Basket;
 use crate::outside::Name;
 use crate::outside::book::{Effect, Entry};
 
@@ -19,8 +20,10 @@ pub(crate) enum Rule {
     Unfinished,
     /// The gateway holds money for an order at most once, whatever the key.
     DoubleCharge,
-    /// The same for all other companies.
+    /// The same for all other companies, and for each line of an order.
     DoubleHold,
+    /// No company hears of what an order does not need: a courier for a pick-up, a payment of nothing, a line that it lacks.
+    NotOrdered,
     /// Once an order is cancelled, nothing is held for it any more. If a company cannot release what it holds, a person has
     /// to help, and the others release it all the same.
     StuckHold,
@@ -29,7 +32,7 @@ pub(crate) enum Rule {
     Revived,
     /// Nothing is undone once an order is confirmed.
     UndoneAfterPivot,
-    /// A confirmed order has its CDs, its money, its store and its courier, and its shopper knows.
+    /// A confirmed order has all that it needs: each line, its money, its store and its courier. Its shopper knows.
     ConfirmedInVain,
     /// Steps are undone in reverse: the money is not given back before the courier is.
     UndoneOutOfOrder,
@@ -39,7 +42,7 @@ pub(crate) enum Rule {
 
 impl Rule {
     /// All rules, the most expensive ones to break first.
-    pub(crate) const ALL: [Rule; 9] = [
+    pub(crate) const ALL: [Rule; 10] = [
         Rule::DoubleCharge,
         Rule::StuckHold,
         Rule::Revived,
@@ -47,6 +50,7 @@ impl Rule {
         Rule::ConfirmedInVain,
         Rule::Unfinished,
         Rule::DoubleHold,
+        Rule::NotOrdered,
         Rule::UndoneOutOfOrder,
         Rule::WithoutOwner,
     ];
@@ -61,6 +65,7 @@ impl Rule {
             Rule::ConfirmedInVain => "confirmed in vain",
             Rule::Unfinished => "unfinished",
             Rule::DoubleHold => "held twice",
+            Rule::NotOrdered => "not ordered",
             Rule::UndoneOutOfOrder => "undone out of order",
             Rule::WithoutOwner => "without an owner",
         }
@@ -75,7 +80,7 @@ pub(crate) enum End {
     Confirmed,
     /// All that was done is undone.
     Cancelled,
-    /// It was cancelled before it started.
+    /// It was cancelled before it started, or its event was refused.
     NeverStarted,
     /// A person has to help. `true`: the review queue has a message about it.
     NeedsReview { owned: bool },
@@ -88,6 +93,8 @@ pub(crate) enum End {
 pub(crate) struct Evidence {
     /// How each order ended that the shopper was promised.
     pub(crate) ends: BTreeMap<String, End>,
+    /// What each order needs.
+    pub(crate) needs: BTreeMap<String, Needs>,
     /// The ledger of each company.
     pub(crate) ledgers: BTreeMap<Name, Vec<Entry>>,
 }
@@ -95,22 +102,40 @@ pub(crate) struct Evidence {
 /// The orders that break a rule.
 pub(crate) type Breaches = BTreeMap<Rule, BTreeSet<String>>;
 
-/// What one company did for one order, in its own order.
-type Deeds<'a> = BTreeMap<Name, Vec<&'a Entry>>;
+/// One thing that an order may need: a company, and a line of the order.
+type Part = (Name, u32);
+
+/// All that a confirmed order must have, and nothing else.
+pub(crate) type Needs = BTreeSet<Part>;
+
+/// What the companies did for each part of one order, in their own order.
+type Deeds<'a> = BTreeMap<Part, Vec<&'a Entry>>;
+
+/// What the shopper has asked for.
+pub(crate) fn needs(basket: &Basket) -> Needs {
+    let lines = basket.lines.iter().map(|line| (Name::Warehouse, line.line));
+    let others = [
+        (Name::Gateway, basket.order.cents > 0),
+        (Name::Store, true),
+        (Name::Couriers, !basket.pick_up),
+        (Name::Mail, true),
+    ];
+    lines.chain(others.into_iter().filter(|(_, is_needed)| *is_needed).map(|(name, _)| (name, 0))).collect()
+}
 
 /// Judges each order by each rule. An order that nobody placed, but for which something is held, is judged too.
 pub(crate) fn audit(evidence: &Evidence) -> Breaches {
     let mut deeds: BTreeMap<&str, Deeds> = evidence.ends.keys().map(|order| (order.as_str(), Deeds::new())).collect();
     for (name, ledger) in &evidence.ledgers {
         for entry in ledger {
-            deeds.entry(&entry.order).or_default().entry(*name).or_default().push(entry);
+            deeds.entry(&entry.order).or_default().entry((*name, entry.line)).or_default().push(entry);
         }
     }
     let mut breaches = Breaches::new();
     for (order, deeds) in deeds {
         let end = evidence.ends.get(order).copied().unwrap_or(End::None);
         for rule in Rule::ALL {
-            if is_broken(rule, end, &deeds) {
+            if is_broken(rule, end, evidence.needs.get(order), &deeds) {
                 breaches.entry(rule).or_default().insert(order.to_owned());
             }
         }
@@ -118,17 +143,18 @@ pub(crate) fn audit(evidence: &Evidence) -> Breaches {
     breaches
 }
 
-fn is_broken(rule: Rule, end: End, deeds: &Deeds) -> bool {
+fn is_broken(rule: Rule, end: End, needs: Option<&Needs>, deeds: &Deeds) -> bool {
     let is_undone = matches!(end, End::Cancelled | End::NeverStarted | End::NeedsReview { .. });
+    let holds = |name: Name| parts(deeds, name).map(|part| count(part, Effect::Held));
     match rule {
         Rule::Unfinished => end == End::None,
-        Rule::DoubleCharge => count(deeds, Name::Gateway, Effect::Held) > 1,
+        Rule::DoubleCharge => holds(Name::Gateway).sum::<usize>() > 1,
         Rule::DoubleHold => {
-            let others = Name::ALL.into_iter().filter(|name| *name != Name::Gateway);
-            others.into_iter().any(|name| count(deeds, name, Effect::Held) > 1)
+            Name::ALL.into_iter().filter(|name| *name != Name::Gateway).flat_map(holds).any(|held| held > 1)
         }
+        Rule::NotOrdered => needs.is_some_and(|needs| deeds.keys().any(|part| !needs.contains(part))),
         Rule::StuckHold => {
-            let held = HOLDERS.into_iter().filter(|name| is_held(deeds, *name)).count();
+            let held = HOLDERS.into_iter().flat_map(|name| parts(deeds, name)).filter(|part| is_held(part)).count();
             match end {
                 End::Cancelled | End::NeverStarted => held > 0,
                 End::NeedsReview { .. } => held > 1,
@@ -136,16 +162,20 @@ fn is_broken(rule: Rule, end: End, deeds: &Deeds) -> bool {
             }
         }
         Rule::Revived => {
-            let never =
-                end == End::NeverStarted && Name::ALL.into_iter().any(|name| count(deeds, name, Effect::Held) > 0);
-            let told = is_undone && count(deeds, Name::Mail, Effect::Held) > 0;
+            let never = end == End::NeverStarted && Name::ALL.into_iter().flat_map(holds).any(|held| held > 0);
+            let told = is_undone && holds(Name::Mail).any(|held| held > 0);
             never || told || deeds.values().any(|deeds| is_revived(deeds))
         }
         Rule::UndoneAfterPivot => end == End::Confirmed && deeds.values().flatten().any(|entry| undoes(entry)),
-        Rule::ConfirmedInVain => end == End::Confirmed && Name::ALL.into_iter().any(|name| !is_held(deeds, name)),
+        Rule::ConfirmedInVain => {
+            let has = |part: &Part| deeds.get(part).is_some_and(|part| is_held(part));
+            end == End::Confirmed && !needs.is_some_and(|needs| needs.iter().all(has))
+        }
         Rule::UndoneOutOfOrder => {
-            let undone: Vec<u64> = HOLDERS.into_iter().filter_map(|name| undone_at(deeds, name)).collect();
-            undone.windows(2).any(|pair| pair[0] < pair[1])
+            let undone = |name| parts(deeds, name).filter_map(undone_at);
+            let spans: Vec<(u64, u64)> =
+                HOLDERS.into_iter().filter_map(|name| undone(name).min().zip(undone(name).max())).collect();
+            spans.windows(2).any(|pair| pair[0].0 < pair[1].1)
         }
         Rule::WithoutOwner => end == End::NeedsReview { owned: false },
     }
@@ -154,16 +184,17 @@ fn is_broken(rule: Rule, end: End, deeds: &Deeds) -> bool {
 /// The companies that can release what they hold, in the order in which a saga comes to them.
 const HOLDERS: [Name; 4] = [Name::Warehouse, Name::Gateway, Name::Store, Name::Couriers];
 
-fn of<'a>(deeds: &'a Deeds, name: Name) -> impl Iterator<Item = &'a Entry> {
-    deeds.get(&name).into_iter().flatten().copied()
+/// What a company did for each line.
+fn parts<'a>(deeds: &'a Deeds<'a>, name: Name) -> impl Iterator<Item = &'a [&'a Entry]> {
+    deeds.range((name, 0)..=(name, u32::MAX)).map(|(_, part)| part.as_slice())
 }
 
-fn count(deeds: &Deeds, name: Name, effect: Effect) -> usize {
-    of(deeds, name).filter(|entry| entry.effect == effect).count()
+fn count(part: &[&Entry], effect: Effect) -> usize {
+    part.iter().filter(|entry| entry.effect == effect).count()
 }
 
-fn is_held(deeds: &Deeds, name: Name) -> bool {
-    count(deeds, name, Effect::Held) > count(deeds, name, Effect::Released)
+fn is_held(part: &[&Entry]) -> bool {
+    count(part, Effect::Held) > count(part, Effect::Released)
 }
 
 fn undoes(entry: &Entry) -> bool {
@@ -177,8 +208,8 @@ fn is_revived(deeds: &[&Entry]) -> bool {
 }
 
 /// When a company undid its part, on the machine's clock. `None`: it did not.
-fn undone_at(deeds: &Deeds, name: Name) -> Option<u64> {
-    of(deeds, name).filter(|entry| undoes(entry)).map(|entry| entry.at_ns).min()
+fn undone_at(part: &[&Entry]) -> Option<u64> {
+    part.iter().filter(|entry| undoes(entry)).map(|entry| entry.at_ns).min()
 }
 
 #[cfg(test)]

@@ -14,7 +14,8 @@ use super::audit::{Breaches, End, Evidence, Rule, audit};
 use super::faults::{Fault, Faults, SCRIPT};
 use super::timeline::{Event, Story, picture, seconds};
 use crate::Worker;
-use crate::checkout::{self, Accepted, Start};
+use crate::basket::Basket;
+use crate::checkout::{self, Accepted};
 use crate::desk::Attempt;
 use crate::outside::Name;
 use crate::outside::book::{Effect, Entry};
@@ -29,6 +30,10 @@ pub(super) struct Material {
     pub(super) orders: Vec<Order>,
     /// The ledger of checkout.
     pub(super) accepted: Vec<Accepted>,
+    /// When the cluster took each order from the outbox. `None`: checkout had no database.
+    pub(super) relayed_ns: Option<Vec<u64>>,
+    /// The orders whose event `OrderPlaced` is a dead letter.
+    pub(super) refused: BTreeSet<String>,
     pub(super) evidence: Evidence,
     /// The attempts of the payment workers, and of the expiry worker.
     pub(super) payments: Vec<Attempt>,
@@ -83,6 +88,7 @@ impl Material {
             let mut later = self.ledger(company).iter().filter(|entry| entry.at_ns > call.at_ns);
             later.any(|entry| {
                 entry.order == call.order
+                    && entry.key.contains(&format!("|{}|", call.step))
                     && matches!(entry.effect, Effect::Repeated | Effect::Released | Effect::Refused)
             })
         };
@@ -97,7 +103,12 @@ pub(crate) struct Report {
     orders: usize,
     /// Orders that were accepted.
     accepted: usize,
+    /// Whether they came through the outbox in PostgreSQL, and not straight to the topic.
+    outbox: bool,
     confirmed: usize,
+    /// Of these, the orders with several lines, and those that skipped the courier.
+    with_lines: usize,
+    picked_up: usize,
     cancelled: usize,
     needs_review: usize,
     /// The orders that break a rule, by rule.
@@ -107,7 +118,7 @@ pub(crate) struct Report {
     /// Each fault, with how often it had an effect.
     effects: Vec<FaultEffect>,
     leader_kills: Vec<LeaderKill>,
-    /// The longest time without an accepted order, in milliseconds.
+    /// The longest time in which the cluster took no order, in milliseconds.
     longest_write_outage_ms: u64,
     /// Faults without effect. With any of them, the run proves nothing.
     invalid: Vec<String>,
@@ -129,9 +140,11 @@ struct FaultEffect {
 
 impl Report {
     pub(super) fn new(material: Material, took: Duration) -> Self {
-        // An order that was too late had waited on purpose.
-        let started = material.accepted.iter().filter(|accepted| accepted.start == Start::Started);
-        let mut accepted_ns: Vec<u64> = started.map(|accepted| accepted.at_ns).collect();
+        // An order that was late had waited on purpose.
+        let in_time = material.accepted.iter().filter(|accepted| !accepted.late).map(|accepted| accepted.at_ns);
+        let mut accepted_ns = material.relayed_ns.clone().unwrap_or_else(|| in_time.collect());
+        let is_confirmed = |order: &&Order| material.evidence.ends.get(&order.order) == Some(&End::Confirmed);
+        let confirmed: Vec<Basket> = material.orders.iter().filter(is_confirmed).map(Basket::of).collect();
         accepted_ns.sort_unstable();
         let effects = effects(&material);
         let shown = material.shown.as_ref().map(|saga| picture(&story(saga, &material.orders)));
@@ -139,7 +152,10 @@ impl Report {
         let mut report = Self {
             orders: material.orders.len(),
             accepted: material.accepted.len(),
+            outbox: material.relayed_ns.is_some(),
             confirmed: material.ended(|end| end == End::Confirmed),
+            with_lines: confirmed.iter().filter(|basket| basket.lines.len() > 1).count(),
+            picked_up: confirmed.iter().filter(|basket| basket.pick_up).count(),
             cancelled: material.ended(is_cancelled),
             needs_review: material.ended(|end| matches!(end, End::NeedsReview { .. })),
             breaches: audit(&material.evidence),
@@ -176,15 +192,15 @@ impl Report {
 
 /// What came of each fault, according to the ledgers.
 fn effects(material: &Material) -> Vec<FaultEffect> {
-    let Material { orders, evidence, payments, expiries, faults, .. } = material;
+    let Material { orders, refused, evidence, payments, expiries, faults, .. } = material;
     let planned = |is: fn(Fault) -> bool| SCRIPT.into_iter().filter(|(_, fault)| is(*fault)).count();
     let unanswered = faults.gateway_paused_ns.map_or(0, |(since, until)| {
         let failed = payments.iter().filter(|attempt| attempt.code == "NO_ANSWER");
         failed.filter(|attempt| (since..=until).contains(&attempt.at_ns)).count()
     });
-    let cancelled = |is: fn(&Order) -> bool, as_: End| {
-        orders.iter().filter(|order| is(order) && evidence.ends.get(&order.order) == Some(&as_)).count()
-    };
+    let never_started = |order: &&Order| evidence.ends.get(&order.order) == Some(&End::NeverStarted);
+    let late = orders.iter().filter(never_started).filter(|order| checkout::is_late(order)).count();
+    let malformed = orders.iter().filter(never_started).filter(|order| refused.contains(&order.order)).count();
     let effect = |fault, count, of, least| FaultEffect { fault, count, of, least };
     vec![
         effect("leader killed -9", faults.leader_kills.len(), "times", planned(|fault| fault == Fault::KillLeader)),
@@ -202,8 +218,8 @@ fn effects(material: &Material) -> Vec<FaultEffect> {
             "found an order that was not confirmed",
             1,
         ),
-        effect("late events", cancelled(checkout::is_late, End::NeverStarted), "orders stayed cancelled", 1),
-        effect("malformed orders", cancelled(checkout::is_malformed, End::Cancelled), "cancelled, no other held up", 1),
+        effect("late events", late, "orders stayed cancelled", 1),
+        effect("malformed orders", malformed, "dead-lettered, no other held up", 1),
     ]
 }
 
@@ -248,8 +264,10 @@ fn named(names: Option<&BTreeSet<String>>) -> String {
 impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut line = |name: &str, value: String| writeln!(f, "{name:24}{value}");
-        line("orders accepted", format!("{} of {}", self.accepted, self.orders))?;
-        line("CONFIRMED", self.confirmed.to_string())?;
+        let way = if self.outbox { "through the outbox" } else { "straight to the topic" };
+        line("orders accepted", format!("{} of {}, {way}", self.accepted, self.orders))?;
+        let Self { confirmed, with_lines, picked_up, .. } = self;
+        line("CONFIRMED", format!("{confirmed}: {with_lines} with several lines, {picked_up} without a courier"))?;
         line("CANCELLED", format!("{}, with nothing held or charged", self.cancelled))?;
         line("NEEDS_REVIEW", format!("{}, each with an owner", self.needs_review))?;
         for rule in Rule::ALL {
@@ -281,7 +299,10 @@ mod tests {
         Report {
             orders: 3,
             accepted: 3,
+            outbox: false,
             confirmed: 2,
+            with_lines: 1,
+            picked_up: 0,
             cancelled: 1,
             needs_review: 0,
             breaches,

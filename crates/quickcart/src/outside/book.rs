@@ -7,7 +7,7 @@ use ticketrail_demo::orders::Order;
 
 use super::{Answer, Name};
 
-/// CDs of one title on the shelf. The warehouse refuses an order with more.
+/// CDs of one title on the shelf. The warehouse refuses a line with more.
 const SHELF: u32 = 14;
 
 /// Of a thousand shoppers, how many close their card before the gateway can give the money back. Then a person has to help.
@@ -20,6 +20,9 @@ pub(crate) struct Entry {
     pub(crate) at_ns: u64,
     /// The order.
     pub(crate) order: String,
+    /// The line of the order; 0 for all companies but the warehouse.
+    #[serde(default)]
+    pub(crate) line: u32,
     /// The key of the request.
     pub(crate) key: String,
     /// What happened.
@@ -202,6 +205,7 @@ mod tests {
         let entry = |key: &str, effect| Entry {
             at_ns: 1,
             order: order.order.clone(),
+            line: 0,
             key: key.to_owned(),
             effect,
             answered: true,

@@ -69,22 +69,22 @@ fn serve(
     let Ok(request) = serde_json::from_slice::<Request>(&text) else {
         return Ok(Err(std::io::Error::other("expected a request in JSON")));
     };
-    let (key, order, (effect, answer)) = match request {
+    let (key, order, line, (effect, answer)) = match request {
         Request::LookUp { key } => {
             let answer = if book.knows(&key) { Answer::Yes } else { Answer::No };
             return Ok(stream.write_all(&serde_json::to_vec(&answer)?));
         }
-        Request::Hold { key, order } => {
+        Request::Hold { key, order, line } => {
             let done = book.hold(&key, &order, busy);
-            (key, order, done)
+            (key, order, line, done)
         }
-        Request::Release { key, order } => {
+        Request::Release { key, order, line } => {
             let done = book.release(&key, &order, busy);
-            (key, order, done)
+            (key, order, line, done)
         }
     };
     let answered = !mute;
-    ledger.append(&Entry { at_ns: monotonic_ns(), order: order.order, key, effect, answered })?;
+    ledger.append(&Entry { at_ns: monotonic_ns(), order: order.order, line, key, effect, answered })?;
     Ok(if answered { stream.write_all(&serde_json::to_vec(&answer)?) } else { Ok(()) })
 }
 

@@ -65,6 +65,7 @@ impl World {
                 |order: &Order| order.is_among(CARDS_CLOSED, "card closed") == (*fate == Fate::NeedsReview);
             let order = numbers.by_ref().map(numbered).find(of_its_kind).expect("one of many");
             let end = world.live(*fate, &order, *repeats);
+            world.evidence.needs.insert(order.order.clone(), needs(&Basket { pick_up: false, ..Basket::of(&order) }));
             world.evidence.ends.insert(order.order, end);
         }
         world.evidence
@@ -87,12 +88,13 @@ impl World {
     }
 
     fn ask(&mut self, name: Name, request: Request, order: &Order, repeats: usize) {
-        let key = format!("{}/{name}", order.order);
-        for _ in 0..repeats {
+        let lines = if name == Name::Warehouse { order.items } else { 1 };
+        for line in (0..lines).flat_map(|line| std::iter::repeat_n(line, repeats)) {
+            let key = format!("{}/{name}/{line}", order.order);
             let (effect, answer) = request(self.books.get_mut(&name).expect("a company"), &key, order, false);
             assert!(matches!(answer, Answer::Yes | Answer::Refused(..)), "{answer:?}");
             self.now_ns += 1;
-            self.evidence.write(name, &order.order, &key, effect, self.now_ns);
+            self.evidence.write((name, line), &order.order, &key, effect, self.now_ns);
         }
     }
 }
@@ -105,14 +107,14 @@ fn numbered(number: u32) -> Order {
         order: format!("CD-{number:05}"),
         customer: "1".to_owned(),
         placed_on: "1997-01-01".to_owned(),
-        items: 1,
+        items: 2,
         cents: 1_177,
     }
 }
 
 impl Evidence {
-    fn write(&mut self, name: Name, order: &str, key: &str, effect: Effect, at_ns: u64) {
-        let entry = Entry { at_ns, order: order.to_owned(), key: key.to_owned(), effect, answered: true };
+    fn write(&mut self, (name, line): Part, order: &str, key: &str, effect: Effect, at_ns: u64) {
+        let entry = Entry { at_ns, order: order.to_owned(), line, key: key.to_owned(), effect, answered: true };
         self.ledgers.entry(name).or_default().push(entry);
     }
 
@@ -123,12 +125,13 @@ impl Evidence {
 
     /// Adds an entry after all others.
     fn plant(&mut self, name: Name, order: &str, effect: Effect) {
-        self.write(name, order, "another key", effect, u64::MAX);
+        self.write((name, 0), order, "another key", effect, u64::MAX);
     }
 
+    /// Removes the entries with this effect for line 0.
     fn forget(&mut self, name: Name, order: &str, effect: Effect) {
         let ledger = self.ledgers.get_mut(&name).expect("a ledger");
-        ledger.retain(|entry| entry.order != order || entry.effect != effect);
+        ledger.retain(|entry| entry.order != order || entry.effect != effect || entry.line != 0);
     }
 }
 
@@ -152,6 +155,14 @@ const PLANTED: &[Planted] = &[
     (Rule::UndoneOutOfOrder, End::Cancelled, |evidence, order| {
         evidence.forget(Name::Gateway, order, Effect::Released);
         evidence.plant(Name::Gateway, order, Effect::Released);
+    }),
+    (Rule::DoubleHold, End::Confirmed, |evidence, order| evidence.plant(Name::Warehouse, order, Effect::Held)),
+    (Rule::ConfirmedInVain, End::Confirmed, |evidence, order| evidence.forget(Name::Warehouse, order, Effect::Held)),
+    (Rule::NotOrdered, End::Confirmed, |evidence, order| {
+        evidence.needs.get_mut(order).expect("needs").remove(&(Name::Couriers, 0));
+    }),
+    (Rule::NotOrdered, End::Confirmed, |evidence, order| {
+        evidence.write((Name::Warehouse, 2), order, "a third line", Effect::Held, u64::MAX);
     }),
     (Rule::Unfinished, End::Confirmed, |evidence, order| {
         evidence.ends.insert(order.to_owned(), End::None);
