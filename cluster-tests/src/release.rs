@@ -22,6 +22,7 @@ pub use self::calls::Caller;
 
 mod answers;
 mod calls;
+pub mod features;
 
 /// Where the fixtures are: one `NAME.tar.gz` for each release.
 pub const FIXTURES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/fixtures/releases");

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context as _, ensure};
-use ticketrail_cluster_tests::release::{Caller, FIXTURES, Fixture, NODE_NAME};
+use ticketrail_cluster_tests::release::{Caller, FIXTURES, Fixture, NODE_NAME, features};
 use ticketrail_cluster_tests::server::{Server, rail};
 use ticketrail_cluster_tests::{cluster, ports, replay};
 use ticketrail_core::command::UseFormat;
@@ -68,6 +68,8 @@ fn an_upgraded_cluster_keeps_its_format_until_the_upgrade_is_finalized() -> anyh
     for feature in new_features {
         says(feature, false, "`rail cluster finalize-upgrade`")?;
     }
+    features::node_refuses_conditions(&url)?;
+    features::traced_sagas_go_on(&url)?;
     says("schedule|put|quarter|*/15 * * * *|reports|x", true, "")?;
     says("cluster|status", true, &format!("{kept}; `rail cluster finalize-upgrade` switches to {newest}"))?;
     says("cluster|members", true, env!("CARGO_PKG_VERSION"))?;
@@ -86,6 +88,7 @@ fn an_upgraded_cluster_keeps_its_format_until_the_upgrade_is_finalized() -> anyh
     for feature in new_features {
         says(feature, true, "")?;
     }
+    features::node_stores_conditions(&url)?;
     says("cluster|finalize-upgrade", true, "the newest already")?;
     says("audit|ls|-A", true, "finalize upgrade")?;
     ensure!(server.stop()?.success(), "expected a clean stop:\n{}", server.log());

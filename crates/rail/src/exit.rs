@@ -342,9 +342,10 @@ fn judge(error: &Error) -> (Exit, Option<String>) {
         | Reason::NoQuorum
         | Reason::Draining
         | Reason::NotInitialized
-        | Reason::Upgrading
         | Reason::UnknownOutcome
         | Reason::Broken => "try again".to_owned(),
+        // The error says how to finalize the upgrade, and no retry helps before that.
+        Reason::Upgrading => return (exit_of(refusal), None),
         Reason::Timeout => "try again, or allow more time with --timeout".to_owned(),
         Reason::None | Reason::Other(_) => return (exit_of(refusal), None),
     };
