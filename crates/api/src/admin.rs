@@ -250,7 +250,8 @@ impl AdminService for AdminApi {
         let (answer, origin) = call::ask(&self.handle, query, call::freshness(stale_ok), timeout).await?;
         let Answer::Queue(info) = answer else { return Err(Refusal::mismatch("a queue").into()) };
         let Some(info) = info else { return Err(Refusal::queue_not_found(&name.namespace, &name.name).into()) };
-        let workers = match with_workers {
+        // Only the leader knows them, and a stale read does not ask it.
+        let workers = match with_workers && !stale_ok {
             true => workers::of_queues(&self.handle, std::slice::from_ref(&info), true).await.pop().flatten(),
             false => None,
         };
@@ -283,7 +284,8 @@ impl AdminService for AdminApi {
             true => last.id.0.to_be_bytes().to_vec(),
             false => last.name.name.clone().into_bytes(),
         });
-        let workers = if with_workers { workers::of_queues(&self.handle, &queues, false).await } else { Vec::new() };
+        let workers =
+            if with_workers && !stale_ok { workers::of_queues(&self.handle, &queues, false).await } else { Vec::new() };
         let mut queues = self.to_wire(queues, timeout).await?;
         queues.iter_mut().zip(workers).for_each(|(queue, workers)| queue.workers = workers);
         Ok(Response::new(v1::ListQueuesResponse {
