@@ -172,7 +172,10 @@ fn troubles(look: &Look, info: &SagaCounts) -> Markup {
         @if !info.queues_without_worker.is_empty() {
             div.notice.bad {
                 strong { "No worker is receiving" } " steps of " (name) " from"
-                @for queue in &info.queues_without_worker { " " a href=(look.queue(queue)) { (queue) } }
+                @for (place, queue) in info.queues_without_worker.iter().enumerate() {
+                    @if place > 0 { "," }
+                    " " a href=(look.queue(queue)) { (queue) }
+                }
             }
         }
         @if info.failing > 0 {

@@ -41,6 +41,7 @@ pub(super) async fn read_items<'s>(
 fn state(step: &StepDetails) -> Markup {
     let class = match step.state {
         _ if step.cancelled => "",
+        _ if step.no_worker => "bad",
         StepState::Done => "good",
         StepState::Live => "busy",
         StepState::Unknown | StepState::Undoing | StepState::Undone => "warn",
