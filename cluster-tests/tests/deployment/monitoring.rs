@@ -92,7 +92,7 @@ fn each_panel_answers_a_question() -> anyhow::Result<()> {
 }
 
 /// Makes a server tell of everything: a message that waits, one that holds up its group, a refusal, a dependency, a schedule,
-/// a saga that has ended and one that has not.
+/// a topic with a retention, a saga that has ended and one that has not.
 async fn bring_traffic(address: &str) -> anyhow::Result<()> {
     let policy = RetryPolicy { wait_for_room: false, ..RetryPolicy::default() };
     let client = Client::builder().address(address).retry(policy).connect()?;
@@ -112,6 +112,10 @@ async fn bring_traffic(address: &str) -> anyhow::Result<()> {
     soup.retry("BURNT", "once more", Some(Duration::from_secs(3_600))).await?;
     orders.send("tea").await?;
     ensure!(orders.send("cake").await.is_err(), "expected a full queue");
+    client
+        .admin()
+        .set_retention("news", Some(ticketrail_client::Retention::new(Duration::from_secs(60), 1 << 20)))
+        .await?;
     client.schedule("report").put("@yearly").enqueue("orders", "report").await?;
     let order =
         Definition::new("order").deadline(Duration::from_secs(900)).step(Step::queue("cook", "kitchen").pivot());
