@@ -3,7 +3,9 @@
 //!
 //! There are sagas with a pivot, without one, and with steps beside each other. Of ten sagas, a partner refuses a step of two,
 //! one is cancelled while it runs, one before its start, one is started twice, and in one all partners are busy at first.
+//! Sagas with conditions, items and steps in doubt are in `basket`.
 
+mod basket;
 mod judge;
 mod ledger;
 mod partner;
@@ -25,6 +27,7 @@ use tokio::runtime::Runtime;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
+use self::basket::{Basket, Trouble};
 use self::judge::{End, judge};
 use self::ledger::{Deed, What};
 pub use self::partner::Mood;
@@ -53,6 +56,8 @@ pub struct Plan {
     pub input: usize,
     /// Who carries out the steps.
     pub workers: Workers,
+    /// Whether a third of the sagas have conditions, items and steps in doubt. The cluster must use the newest format.
+    pub baskets: bool,
 }
 
 /// Who carries out the steps of the sagas.
@@ -117,6 +122,8 @@ pub struct Load {
     told: Arc<Told>,
     partners: Arc<Partners>,
     client: Client,
+    /// The names of the definitions.
+    names: Vec<&'static str>,
     starters: Vec<JoinHandle<anyhow::Result<()>>>,
     workers: Vec<JoinHandle<Result<Worked, Error>>>,
     working: watch::Sender<bool>,
@@ -133,11 +140,17 @@ impl Load {
         let partners = Partners::open(ledger, None)?;
         let entered = runtime.enter();
         let own = client(addresses)?;
-        runtime.block_on(define(&own))?;
+        runtime.block_on(define(&own, plan))?;
         let (working, stopped) = watch::channel(true);
         let mut workers = Vec::new();
+        let mut participants = Vec::new();
         for shape in SHAPES.iter().filter(|_| plan.workers != Workers::Posts) {
-            let participant = worker::participant(&client(addresses)?, shape, MemoryInbox::new(), &partners);
+            participants.push(worker::participant(&client(addresses)?, shape, MemoryInbox::new(), &partners));
+        }
+        if plan.baskets {
+            participants.push(basket::participant(&client(addresses)?, MemoryInbox::new(), &partners));
+        }
+        for participant in participants {
             let (mut stopped, mut complete) = (stopped.clone(), told.complete.subscribe());
             let is_late = plan.workers == Workers::Late;
             workers.push(runtime.spawn(async move {
@@ -152,7 +165,8 @@ impl Load {
             starters.push(runtime.spawn(start_sagas(client(addresses)?, told.clone(), plan.clone())));
         }
         drop(entered);
-        Ok(Self { told, partners, client: own, starters, workers, working, runtime })
+        let names = SHAPES.iter().map(|shape| shape.name).chain(plan.baskets.then_some(basket::NAME)).collect();
+        Ok(Self { told, partners, client: own, names, starters, workers, working, runtime })
     }
 
     /// Sagas started so far.
@@ -208,9 +222,9 @@ impl Load {
     pub fn unfinished(&self) -> anyhow::Result<u64> {
         self.runtime.block_on(async {
             let mut unfinished = 0;
-            for shape in &SHAPES {
-                let info = self.client.admin().saga_definition(shape.name).await?;
-                ensure!(info.stuck == 0, "expected no {} to need a person, but {} do", shape.name, info.stuck);
+            for name in &self.names {
+                let info = self.client.admin().saga_definition(name).await?;
+                ensure!(info.stuck == 0, "expected no {name} to need a person, but {} do", info.stuck);
                 unfinished += info.unfinished;
             }
             Ok(unfinished)
@@ -240,8 +254,8 @@ impl Load {
     /// Compares what the clients were told, what the cluster says, and what the partners did.
     fn judge(&self, sum: &mut Sum) -> anyhow::Result<()> {
         let mut seen = BTreeMap::new();
-        for shape in &SHAPES {
-            seen.extend(self.runtime.block_on(list(&self.client.saga(shape.name)))?);
+        for name in &self.names {
+            seen.extend(self.runtime.block_on(list(&self.client.saga(*name)))?);
         }
         let deeds = self.partners.ledger.read()?;
         let mut by_saga: BTreeMap<Key, Vec<&Deed>> = BTreeMap::new();
@@ -261,10 +275,12 @@ impl Load {
                 End::Undone => &mut sum.undone,
                 End::Never => &mut sum.never,
             } += 1;
-            let shape = SHAPES.iter().find(|shape| shape.name == key.0).context("expected a shape for each saga")?;
             let seen = seen.get(key).map(|(phase, status)| (*phase, status.as_str()));
             let own = by_saga.get(key).map(Vec::as_slice).unwrap_or_default();
-            let breaches = judge(shape, *end, seen, own);
+            let breaches = match SHAPES.iter().find(|shape| shape.name == key.0) {
+                Some(shape) => judge(shape, *end, seen, own),
+                None => Basket::of(key.1.parse()?).judge(*end, seen, own),
+            };
             if !breaches.is_empty() {
                 wrong.push((key, format!("{}; its partners: {own:?}", breaches.join(", "))));
             }
@@ -281,12 +297,15 @@ impl Load {
     }
 }
 
-async fn define(client: &Client) -> anyhow::Result<()> {
+async fn define(client: &Client, plan: &Plan) -> anyhow::Result<()> {
     // The queues of undos have no retry policy of their own.
     let settings = QueueSettings { backoff_cap: Some(BACKOFF_CAP), ..QueueSettings::default() };
     client.admin().set_namespace(client.namespace(), settings, true).await?;
     for shape in &SHAPES {
         client.admin().put_saga_definition(shape.definition()).await?;
+    }
+    if plan.baskets {
+        client.admin().put_saga_definition(basket::definition()).await?;
     }
     Ok(())
 }
@@ -316,8 +335,14 @@ async fn start_sagas(client: Client, told: Arc<Told>, plan: Plan) -> anyhow::Res
         if plan.sagas.is_some_and(|sagas| number >= sagas) {
             return Ok(());
         }
-        let end = start(&client, number, plan.input).await.with_context(|| format!("saga number {number}"))?;
-        told.ends.lock().unwrap().insert((Shape::of(number).name.to_owned(), number.to_string()), end);
+        // Of nine sagas, three in a row: so each shape keeps its turn.
+        let (name, end) = if plan.baskets && number % 9 < 3 {
+            (basket::NAME, start_basket(&client, number).await)
+        } else {
+            (Shape::of(number).name, start(&client, number, plan.input).await)
+        };
+        let end = end.with_context(|| format!("saga number {number}"))?;
+        told.ends.lock().unwrap().insert((name.to_owned(), number.to_string()), end);
         told.meter.lock().unwrap().tick(Instant::now());
         let started = told.started.fetch_add(1, Ordering::Relaxed) + 1;
         if plan.sagas == Some(started) {
@@ -352,11 +377,27 @@ async fn start(client: &Client, number: u64, size: usize) -> anyhow::Result<End>
             ensure!(started.phase == Phase::Compensated, "expected a late start to find the cancel, but {started:?}");
             Ok(End::Never)
         }
-        Fate::Cancelled => match sagas.cancel(&id, "the shopper changed her mind").await {
-            Ok(_) => Ok(End::Undone),
-            Err(error) if error.reason() == Some(&Reason::TooLate) => Ok(End::Done),
-            Err(error) => Err(error.into()),
-        },
+        Fate::Cancelled => cancel(&sagas, &id).await,
+    }
+}
+
+/// The same for a basket.
+async fn start_basket(client: &Client, number: u64) -> anyhow::Result<End> {
+    let (basket, sagas, id) = (Basket::of(number), client.saga(basket::NAME), number.to_string());
+    sagas.start_bytes(&id, basket.input()).await?;
+    match basket.trouble {
+        Trouble::None | Trouble::NoCourier | Trouble::SilentCourier => Ok(End::Done),
+        Trouble::SoldOut | Trouble::Declined => Ok(End::Undone),
+        Trouble::Cancelled => cancel(&sagas, &id).await,
+    }
+}
+
+/// Cancels a saga that would otherwise be done. Returns how it must end.
+async fn cancel(sagas: &Saga, id: &str) -> anyhow::Result<End> {
+    match sagas.cancel(id, "the shopper changed her mind").await {
+        Ok(_) => Ok(End::Undone),
+        Err(error) if error.reason() == Some(&Reason::TooLate) => Ok(End::Done),
+        Err(error) => Err(error.into()),
     }
 }
 

@@ -92,6 +92,7 @@ pub static ALL: &[Drill] = &[
     sagas::ROLLING_RESTART,
     sagas::BLACK_HOLE,
     sagas::FULL_DISK,
+    sagas::BASKETS,
     clocks::DRILL,
     schedules::DRILL,
     partners::DRILL,

@@ -19,19 +19,12 @@ pub(super) enum End {
 /// What is wrong with a saga; empty: nothing. `seen`: its phase and status. `deeds`: what its partners were asked for, in the
 /// order in which they were.
 pub(super) fn judge(shape: &Shape, end: End, seen: Option<(Phase, &str)>, deeds: &[&Deed]) -> Vec<String> {
-    let mut wrong = Vec::new();
-    let expected = match end {
-        End::Done => (Phase::Completed, DONE),
-        End::Undone | End::Never => (Phase::Compensated, UNDONE),
-    };
-    if seen != Some(expected) {
-        wrong.push(format!("expected it to end as {expected:?}, but it is {seen:?}"));
-    }
+    let mut wrong = Vec::from_iter(ended_otherwise(end, seen));
     if end == End::Never && !deeds.is_empty() {
         wrong.push("expected nothing to be done: it was cancelled before its start".to_owned());
     }
     for stage in shape.stages.iter().filter(|stage| stage.has_worker()) {
-        let own = Own::of(stage, deeds);
+        let own = Own::of(stage.name, deeds);
         let undoes = end == End::Undone && stage.kind == Kind::Undoable;
         let may_be_done = end == End::Done || !shape.is_final(stage);
         let checks = [
@@ -45,7 +38,7 @@ pub(super) fn judge(shape: &Shape, end: End, seen: Option<(Phase, &str)>, deeds:
         ];
         wrong.extend(checks.iter().filter(|(is, _)| *is).map(|(_, what)| format!("{} {what}", stage.name)));
         for before in stage.after.iter().filter_map(|name| workers(shape, name)).flatten() {
-            let earlier = Own::of(before, deeds);
+            let earlier = Own::of(before.name, deeds);
             if own.done.is_some() && (earlier.done.is_none() || earlier.done > own.done) {
                 wrong.push(format!("{} was done before {}", stage.name, before.name));
             }
@@ -55,6 +48,15 @@ pub(super) fn judge(shape: &Shape, end: End, seen: Option<(Phase, &str)>, deeds:
         }
     }
     wrong
+}
+
+/// What is wrong with the phase and the status of a saga, if anything.
+pub(super) fn ended_otherwise(end: End, seen: Option<(Phase, &str)>) -> Option<String> {
+    let expected = match end {
+        End::Done => (Phase::Completed, DONE),
+        End::Undone | End::Never => (Phase::Compensated, UNDONE),
+    };
+    (seen != Some(expected)).then(|| format!("expected it to end as {expected:?}, but it is {seen:?}"))
 }
 
 /// The step with this name, or those before it if no worker does it.
@@ -68,22 +70,26 @@ fn workers<'a>(shape: &'a Shape, name: &str) -> Option<Vec<&'a Stage>> {
 
 /// What happened to one step.
 #[derive(Default)]
-struct Own {
+pub(super) struct Own {
     /// The place in the ledger where the partner did it first.
-    done: Option<usize>,
-    undone: Option<usize>,
+    pub(super) done: Option<usize>,
+    pub(super) undone: Option<usize>,
     /// Whether a worker asked for it after it was undone.
-    revived: bool,
+    pub(super) revived: bool,
     /// Whether a worker asked again for what it had noted.
-    repeated: bool,
+    pub(super) repeated: bool,
 }
 
 impl Own {
-    fn of(stage: &Stage, deeds: &[&Deed]) -> Self {
+    pub(super) fn is_in_force(&self) -> bool {
+        self.done.is_some() && self.undone.is_none()
+    }
+
+    pub(super) fn of(step: &str, deeds: &[&Deed]) -> Self {
         let mut own = Self::default();
         // Whether the end of the step, and that of its undo, are noted.
         let mut noted = [false; 2];
-        for (at, deed) in deeds.iter().enumerate().filter(|(_, deed)| deed.step == stage.name) {
+        for (at, deed) in deeds.iter().enumerate().filter(|(_, deed)| deed.step == step) {
             let noted = &mut noted[usize::from(deed.undo)];
             match deed.what {
                 What::Asked => {
@@ -102,15 +108,15 @@ impl Own {
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use super::*;
 
     /// Deeds like `pay`, `-pay` (its undo) and `pay?` (whose answer the worker did not note).
-    fn wrong(shape: u64, end: End, deeds: &str) -> String {
+    pub(in crate::sagas) fn deeds(definition: &str, words: &str) -> Vec<Deed> {
         let mut all = Vec::new();
-        for word in deeds.split_whitespace() {
+        for word in words.split_whitespace() {
             let deed = Deed {
-                definition: Shape::of(shape).name.into(),
+                definition: definition.into(),
                 id: "1".into(),
                 step: word.trim_matches(['-', '?']).into(),
                 undo: word.starts_with('-'),
@@ -119,8 +125,16 @@ mod tests {
             all.extend([deed.clone(), Deed { what: What::Did, ..deed.clone() }]);
             all.extend((!word.ends_with('?')).then_some(Deed { what: What::Noted, ..deed }));
         }
-        let seen = if end == End::Done { (Phase::Completed, DONE) } else { (Phase::Compensated, UNDONE) };
-        judge(Shape::of(shape), end, Some(seen), &all.iter().collect::<Vec<_>>()).join("; ")
+        all
+    }
+
+    pub(in crate::sagas) fn seen(end: End) -> (Phase, &'static str) {
+        if end == End::Done { (Phase::Completed, DONE) } else { (Phase::Compensated, UNDONE) }
+    }
+
+    fn wrong(shape: u64, end: End, words: &str) -> String {
+        let all = deeds(Shape::of(shape).name, words);
+        judge(Shape::of(shape), end, Some(seen(end)), &all.iter().collect::<Vec<_>>()).join("; ")
     }
 
     #[test]

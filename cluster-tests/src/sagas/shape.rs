@@ -5,9 +5,9 @@ use std::time::Duration;
 use ticketrail_client::saga::{Definition, Step};
 
 /// Longer than any test. So a saga is undone because a partner refuses or a client cancels it, never because its time is over.
-const DEADLINE: Duration = Duration::from_secs(24 * 3_600);
+pub(super) const DEADLINE: Duration = Duration::from_secs(24 * 3_600);
 /// The backoff of a step: a partner that is busy is asked again soon.
-const BACKOFF: [Duration; 2] = [Duration::from_millis(100), Duration::from_secs(1)];
+pub(super) const BACKOFF: [Duration; 2] = [Duration::from_millis(100), Duration::from_secs(1)];
 /// The status of a saga whose steps are all done.
 pub(super) const DONE: &str = "DONE";
 /// The status of a saga that was undone.

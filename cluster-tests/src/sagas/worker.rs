@@ -26,24 +26,36 @@ pub(super) fn participant<I: Inbox>(
     inbox: I,
     partners: &Arc<Partners>,
 ) -> Participant<Noting<I>> {
+    let stages = shape.stages.iter().filter(|stage| stage.has_worker());
+    let queues =
+        stages.map(|stage| (shape.queue(stage), (stage.kind == Kind::Undoable).then(|| shape.undo_queue(stage))));
+    serve(
+        client,
+        queues,
+        inbox,
+        partners,
+        |partners, input, call| async move { carry_out(&partners, &input, &call).await },
+    )
+}
+
+/// The participant that gives `handler` the messages of these `queues`: that of a step, and that of its undo.
+pub(super) fn serve<I: Inbox, F: Future<Output = Result<Output, TaskError>> + Send + 'static>(
+    client: &Client,
+    queues: impl Iterator<Item = (String, Option<String>)>,
+    inbox: I,
+    partners: &Arc<Partners>,
+    handler: fn(Arc<Partners>, Bytes, Call) -> F,
+) -> Participant<Noting<I>> {
     let inbox = Noting { inbox, partners: Arc::clone(partners) };
     let empty =
         Participant::new(client, inbox).timeout(LATEST).worker(|worker| worker.concurrency(CONCURRENCY).lease(LEASE));
-    shape.stages.iter().filter(|stage| stage.has_worker()).fold(empty, |participant, stage| {
+    queues.fold(empty, |participant, (queue, undo)| {
         let own = Arc::clone(partners);
-        let participant = participant.step_bytes(shape.queue(stage), move |input, call| {
-            let partners = Arc::clone(&own);
-            async move { carry_out(&partners, &input, &call).await }
-        });
-        if stage.kind != Kind::Undoable {
-            return participant;
-        }
+        let participant = participant.step_bytes(queue, move |input, call| handler(Arc::clone(&own), input, call));
+        let Some(queue) = undo else { return participant };
         let (own, asked) = (Arc::clone(partners), Arc::clone(partners));
-        let queue = shape.undo_queue(stage);
-        let participant = participant.undo_bytes(queue.clone(), move |input, call| {
-            let partners = Arc::clone(&own);
-            async move { carry_out(&partners, &input, &call).await }
-        });
+        let participant =
+            participant.undo_bytes(queue.clone(), move |input, call| handler(Arc::clone(&own), input, call));
         participant.ask(queue, move |call| {
             let partners = Arc::clone(&asked);
             async move { partners.has_done(&call) }

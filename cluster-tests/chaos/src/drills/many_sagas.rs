@@ -31,7 +31,14 @@ const HELD: &str = "pay";
 fn run(scene: &mut Scene) -> anyhow::Result<()> {
     let sagas = if scene.options.large { 100_000 } else { scene.sized(500, 10_000) };
     // The workers begin when all sagas have started.
-    scene.use_sagas(Plan { starters: 64, per_second: None, sagas: Some(sagas), input: 256, workers: Workers::Late });
+    scene.use_sagas(Plan {
+        starters: 64,
+        per_second: None,
+        sagas: Some(sagas),
+        input: 256,
+        workers: Workers::Late,
+        baskets: false,
+    });
     scene.warm()?;
     scene.sagas()?.partners(Mood::Holding { step: HELD.to_owned(), undo: false });
     scene.sagas()?.until_started(sagas)?;

@@ -30,6 +30,18 @@ pub(super) const FULL_DISK: Drill =
 pub(super) const BLACK_HOLE: Drill =
     with_sagas("sagas-black-hole", black_hole::DRILL, |scene| run(scene, 16 << 10, black_hole::DRILL));
 
+/// A third of the sagas have conditions, items and steps in doubt.
+pub(super) const BASKETS: Drill = Drill {
+    name: "sagas-baskets",
+    holds: "Each saga ends as its client was told. The steps of items are undone if and only if their saga is, an optional step in doubt \
+            always is, a skipped step reaches no worker, and a declined pivot needs no operator.",
+    run: |scene| {
+        scene.use_sagas(Plan { baskets: true, ..plan(128) });
+        (kill_leader::DRILL.run)(scene)
+    },
+    ..kill_leader::DRILL
+};
+
 /// The same drill under a load of sagas.
 const fn with_sagas(name: &'static str, drill: Drill, run: fn(&mut Scene) -> anyhow::Result<()>) -> Drill {
     Drill { name, holds: HOLDS, run, ..drill }
@@ -42,5 +54,5 @@ fn run(scene: &mut Scene, input: usize, drill: Drill) -> anyhow::Result<()> {
 
 /// The usual sagas, with inputs of this size in bytes.
 pub(super) fn plan(input: usize) -> Plan {
-    Plan { starters: 4, per_second: Some(30), sagas: None, input, workers: Workers::Own }
+    Plan { starters: 4, per_second: Some(30), sagas: None, input, workers: Workers::Own, baskets: false }
 }

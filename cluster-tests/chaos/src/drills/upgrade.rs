@@ -6,6 +6,7 @@ mod ticker;
 use std::ffi::OsString;
 
 use anyhow::{Context as _, ensure};
+use ticketrail_cluster_tests::release::features;
 use ticketrail_cluster_tests::sagas;
 
 use self::ticker::Ticker;
@@ -64,6 +65,9 @@ fn rolling(scene: &mut Scene) -> anyhow::Result<()> {
             if program.is_empty() && at == 1 {
                 let old = format!("({}) runs", scene.world.name(2));
                 refused("finalizing beside an old node", &scene.world.cluster.rail(0, &FINALIZE)?, &old)?;
+                features::node_refuses_conditions(&url(scene, 0)?)?;
+                features::node_refuses_conditions(&url(scene, 1)?)?;
+                features::sdk_refuses_conditions(&url(scene, 2)?)?;
             }
         }
         if program.is_empty() {
@@ -72,6 +76,7 @@ fn rolling(scene: &mut Scene) -> anyhow::Result<()> {
                 &clients::use_new_feature(scene)?,
                 "`rail cluster finalize-upgrade`",
             )?;
+            features::node_refuses_conditions(&url(scene, 2)?)?;
             clients::released_rail_works(scene, &release)?;
         }
         ensure!(format(scene)? == kept, "expected format {kept} on the {what} nodes, but it has changed");
@@ -84,6 +89,7 @@ fn rolling(scene: &mut Scene) -> anyhow::Result<()> {
     ensure!(newest > kept, "expected a format above {kept} after the upgrade was finalized, but it is {newest}");
     scene.say(format!("finalized: format {newest} after {kept}"));
     succeeded("a feature of the new format", &clients::use_new_feature(scene)?)?;
+    features::node_stores_conditions(&url(scene, follower)?)?;
     kill_leader(scene)?;
     clients::released_rail_works(scene, &release)?;
     refuse_rollback(scene, &release)?;
@@ -130,6 +136,10 @@ fn stopped(scene: &mut Scene) -> anyhow::Result<()> {
 
 fn release(scene: &Scene) -> anyhow::Result<Release> {
     scene.options.from.clone().map(Release).context("expected a release after --from; run `cargo xtask upgrade`")
+}
+
+fn url(scene: &Scene, at: usize) -> anyhow::Result<String> {
+    Ok(scene.world.cluster.node(at)?.server.url())
 }
 
 fn use_program(scene: &mut Scene, program: &[OsString]) {
