@@ -493,14 +493,14 @@ impl World {
         for expired in &expire.leases {
             let found = (0..self.sagas.len()).find_map(|index| {
                 let saga = &self.sagas[index];
-                let is_it = |step: &String| {
+                let is_it = |step: &&String| {
                     saga.message(step).is_some_and(|message| {
                         let place = message.id.map(|id| id.origin);
                         place.is_some_and(|at| at.queue.0 == expired.queue && at.sequence == expired.sequence)
                             && message.lease.as_ref().is_some_and(|lease| lease.deadline <= self.now.lease)
                     })
                 };
-                saga.live.keys().cloned().find(is_it).map(|step| (index, step))
+                saga.live.keys().find(is_it).map(|step| (index, step.clone()))
             });
             if let Some((index, step)) = found {
                 let (now, budget) = (self.now, self.budget(&self.sagas[index], &step));
