@@ -65,6 +65,8 @@ fn rolling(scene: &mut Scene) -> anyhow::Result<()> {
             if program.is_empty() && at == 1 {
                 let old = format!("({}) runs", scene.world.name(2));
                 refused("finalizing beside an old node", &scene.world.cluster.rail(0, &FINALIZE)?, &old)?;
+                // A node that still catches up cannot tell the format.
+                scene.world.cluster.until_level_under_load()?;
                 features::node_refuses_conditions(&url(scene, 0)?)?;
                 features::node_refuses_conditions(&url(scene, 1)?)?;
                 features::sdk_refuses_conditions(&url(scene, 2)?)?;
@@ -76,6 +78,7 @@ fn rolling(scene: &mut Scene) -> anyhow::Result<()> {
                 &clients::use_new_feature(scene)?,
                 "`rail cluster finalize-upgrade`",
             )?;
+            scene.world.cluster.until_level_under_load()?;
             features::node_refuses_conditions(&url(scene, 2)?)?;
             clients::released_rail_works(scene, &release)?;
         }
