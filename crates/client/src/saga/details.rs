@@ -101,7 +101,7 @@ impl SagaDetails {
     pub(crate) fn from_wire(mut saga: v1::Saga) -> Self {
         let steps = StepDetails::all(take(&mut saga.steps));
         Self {
-            priority: u8::try_from(saga.priority).unwrap_or(u8::MAX),
+            priority: saga.priority.map_or(4, |priority| u8::try_from(priority).unwrap_or(u8::MAX)),
             headers: take(&mut saga.headers),
             failing: saga.failing,
             current: StepDetails::all(take(&mut saga.current)),

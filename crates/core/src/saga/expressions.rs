@@ -90,7 +90,7 @@ fn check_read(definition: &SagaDefinition, graph: &Graph, reader: u32, read: &Re
         Read::Text(Root::Input) => return Ok(()),
         Read::Text(Root::Item) if graph.each_of(reader).is_some() => return Ok(()),
         Read::Text(Root::Item) => {
-            return Err("expected `item` only in the inner steps of an `each`, but this step is none".into());
+            return Err("expected `item` only in the inner steps of an `each`, but this is an outer step".into());
         }
         Read::Text(Root::Output(name)) => (name, true),
         Read::Flag(name, Flag::Done | Flag::Skipped | Flag::Failed) => (name, false),

@@ -25,7 +25,9 @@ pub(crate) fn scan(text: Bytes) -> Scanned {
     if text.is_empty() {
         return Ok(None);
     }
-    Document::parse(text).map(|document| Some(Rc::new(document))).map_err(|e| Undecided::Error(e.to_string()))
+    Document::parse(text)
+        .map(|document| Some(Rc::new(document)))
+        .map_err(|e| Undecided::Error(format!("it is not JSON: {e}")))
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

@@ -10,7 +10,7 @@ use crate::query::{
 use crate::queue::message as stored_message;
 use crate::saga::at::{At, Item};
 use crate::saga::definition::StepKind;
-use crate::saga::instance::{Instance, OpenStep};
+use crate::saga::instance::Instance;
 use crate::saga::items::EachRecord;
 use crate::saga::steps::Steps;
 use crate::state::Txn;
@@ -55,9 +55,12 @@ impl Instance {
     }
 
     fn show_list(&self, txn: &mut Txn<'_>, each: &EachRecord) -> Result<SagaItems, Fault> {
-        let mut open: Vec<At> = self.record.open_of_items(each.step).iter().map(OpenStep::at).collect();
-        open.sort_by_key(|at| at.number());
-        let open = open.into_iter().take(limits::SAGA_OPEN_ITEMS).map(|at| self.show_step(txn, at, false));
+        let mut open = self.record.open_of_items(each.step);
+        // With undos of steps in doubt there are more than an answer has room for. Stuck ones are left out last.
+        open.sort_by_key(|open| (!open.stuck, open.at().number()));
+        open.truncate(limits::SAGA_OPEN_ITEMS);
+        open.sort_by_key(|open| open.at().number());
+        let open = open.iter().map(|open| self.show_step(txn, open.at(), false));
         let EachRecord { count, begun, done, undone, .. } = *each;
         Ok(SagaItems { count, begun, done, undone, open: open.collect::<Result<_, _>>()? })
     }

@@ -23,6 +23,7 @@ impl Queue {
             paused: self.paused.clone(),
             closed: self.closed,
             limits: Vec::new(),
+            feeds_saga: String::new(),
             stats: self.stats(),
         }
     }

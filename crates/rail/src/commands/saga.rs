@@ -102,7 +102,7 @@ struct Which {
     definition: String,
     /// The saga's id, such as an order number
     id: String,
-    /// The shadow with this id
+    /// Use the shadow saga with this id, which sends no messages, instead of the real one
     #[arg(long)]
     shadow: bool,
 }

@@ -39,7 +39,8 @@ const HELP: &str = "\
 The message's body is the command's stdin. Its environment has RAIL_MESSAGE_ID, RAIL_QUEUE, RAIL_RECEIVE_COUNT, \
 RAIL_FAILURES, RAIL_GROUP, RAIL_PRIORITY, RAIL_TYPE, RAIL_CONTENT_TYPE, RAIL_CORRELATION_ID, RAIL_REPLY_TO, and each header \
 and tag as RAIL_HEADER_<NAME> and RAIL_TAG_<KEY>, in capitals, with _ for anything but letters and digits. A value that no \
-variable can hold is named on stderr, and is in the JSON file that RAIL_OMITTED_FILE names.
+variable can hold is named on stderr, and is in the JSON file that RAIL_OMITTED_FILE names. RAIL_REPLAYED is `true` \
+for a replayed event, and otherwise not set.
 
 A step of a saga: the body is the saga's input, or the item. RAIL_SAGA is the definition, RAIL_SAGA_ID the id, RAIL_SAGA_STEP the step, and \
 RAIL_SAGA_UNDO is `true` if the step is to be undone, else `false`. RAIL_IDEMPOTENCY_KEY is the same for each attempt; \

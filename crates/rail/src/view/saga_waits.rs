@@ -155,6 +155,7 @@ fn wait(saga: &SagaDetails, step: &StepDetails, around: &Around) -> Option<Wait>
         details.extend(help(saga, step, around));
     } else {
         details.extend(held_back);
+        details.extend(overdue(saga, step));
         details.extend(step.no_worker.then(|| ("  no worker", format!("no worker asks for {queue}"))));
         details.extend(around.step(name).and_then(events).map(|types| ("  events", types)));
         details.extend(attempts(step));
@@ -168,6 +169,13 @@ fn held_back(step: &StepDetails, around: &Around) -> Option<(&'static str, Strin
         Some(why) => Some(("  paused", format!("nothing leaves {} before it is resumed: {why}", step.queue))),
         None => step.held_by.clone().map(|why| ("  held back", why)),
     }
+}
+
+/// A step whose window ended while a worker had it waits for the end of that lease.
+fn overdue(saga: &SagaInfo, step: &StepStatus) -> Option<(&'static str, String)> {
+    let last = saga.events.iter().rfind(|event| event.step == step.name)?;
+    let is_overdue = last.event_type == "overdue" && step.lease.is_some() && step.window_remaining.is_none();
+    is_overdue.then(|| ("  overdue", "its time is over; it ends when its worker answers or its lease ends".to_owned()))
 }
 
 /// The types of the events that end a signal.
@@ -284,7 +292,9 @@ pub(super) fn deadlines(saga: &SagaDetails, around: &Around, now: SystemTime) ->
             Some(_) => format!("{name} is overdue, and the saga is undone"),
             None => format!("{name} is overdue"),
         };
-        Some((left, format!("in {}: {then}", short(left))))
+        let goes_on = around.step(name).is_some_and(|known| known.optional) && step.lease.is_some();
+        let when = if goes_on { ", once its worker's lease has ended" } else { "" };
+        Some((left, format!("in {}: {then}{when}", short(left))))
     });
     let by_saga = saga.deadline.map(|at| {
         (at.duration_since(now).unwrap_or_default(), format!("at {}: the saga is cancelled and undone", timestamp(at)))

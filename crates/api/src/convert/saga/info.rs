@@ -103,7 +103,7 @@ pub(crate) fn saga(info: SagaInfo) -> v1::Saga {
         input_bytes,
         owner,
         given_up,
-        priority: priority.into(),
+        priority: Some(priority.into()),
         headers,
         failing,
         current: current.into_iter().map(step).collect(),

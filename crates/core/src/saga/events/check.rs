@@ -26,8 +26,7 @@ pub(crate) fn definition(definition: &SagaDefinition) -> Checked {
             }
             let field = definition.field(number, name);
             if !step.signal {
-                let reason =
-                    "expected an event type only on a signal step, but this step is none; add a step with `signal`";
+                let reason = "expected an event type only on a signal step, but this is another kind of step; add a step with `signal`";
                 return Err(invalid(&field, reason));
             }
             if definition.events.is_none() {

@@ -237,7 +237,9 @@ pub(super) async fn stuck(
         output::say(format!("  {}  # it had no effect, and never will; a pivot's saga is then undone", first.give_up));
     } else if lines.is_empty() {
         is_known(client, definition.as_deref()).await?;
-        output::say("no saga needs attention");
+        output::say(
+            "no saga needs attention for a stuck step; `rail saga ls --failing` lists those that are still retrying",
+        );
     }
     say_more(&found);
     Ok(())

@@ -15,8 +15,16 @@ use crate::{output, parse};
 const FILE: &str = "RAIL_OMITTED_FILE";
 /// Variables that begin like this come from some messages only. A worker that was started by the command of another one must
 /// not pass on its own.
-const OF_SOME_MESSAGES: [&str; 7] =
-    ["RAIL_HEADER_", "RAIL_TAG_", "RAIL_OUTPUT_", "RAIL_SAGA", "RAIL_IDEMPOTENCY_KEY", "RAIL_FORWARD_KEY", FILE];
+const OF_SOME_MESSAGES: [&str; 8] = [
+    "RAIL_HEADER_",
+    "RAIL_TAG_",
+    "RAIL_OUTPUT_",
+    "RAIL_SAGA",
+    "RAIL_IDEMPOTENCY_KEY",
+    "RAIL_FORWARD_KEY",
+    "RAIL_REPLAYED",
+    FILE,
+];
 /// So many omitted values are named in a warning.
 const NAMED: usize = 8;
 

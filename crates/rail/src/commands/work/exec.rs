@@ -53,7 +53,7 @@ impl Exec {
         let term_within = (lease / 3).min(kill_within.saturating_add(self.grace));
         let timing = Timing { grace: self.grace, term_within, kill_within };
 
-        let mut environment = Environment::new(metadata::of(&task));
+        let mut environment = Environment::new(metadata::of(&task, context));
         let (group, child, _omitted) = self.spawn(&task, &mut environment)?;
         let no_pipe = |error| no_command(format!("expected pipes to the command, but {error}"));
         let stdin = child.stdin.map(ChildStdin::from_std).transpose().map_err(no_pipe)?;

@@ -1,8 +1,8 @@
 //! What a command or a web service learns of a message beside its body.
 
 use serde::Serialize;
-use ticketrail_client::Task;
 use ticketrail_client::saga::SagaKey;
+use ticketrail_client::{Task, TaskContext};
 
 /// Where a value comes from.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
@@ -43,7 +43,7 @@ impl Item {
 }
 
 /// All values of a message.
-pub(super) fn of(task: &Task) -> Vec<Item> {
+pub(super) fn of(task: &Task, context: &TaskContext) -> Vec<Item> {
     let message = &task.message;
     let field = |name, value: &str| Item::new(Kind::Field, name, value);
     let mut items = vec![
@@ -58,6 +58,7 @@ pub(super) fn of(task: &Task) -> Vec<Item> {
         field("correlation-id", &message.correlation_id),
         field("reply-to", &message.reply_to),
     ];
+    items.extend(context.is_replayed().then(|| field("replayed", "true")));
     items.extend(message.headers.iter().map(|(name, value)| Item::new(Kind::Header, name, value)));
     items.extend(message.tags.iter().map(|(key, value)| Item::new(Kind::Tag, key, value)));
     if let Some(step) = &task.saga {

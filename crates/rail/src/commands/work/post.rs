@@ -28,7 +28,7 @@ pub(super) async fn post(
     context: &TaskContext,
 ) -> Result<Output, TaskError> {
     let place = endpoint.place();
-    let request = request_headers::add(Request::post("/"), &metadata::of(&task))
+    let request = request_headers::add(Request::post("/"), &metadata::of(&task, context))
         // Some servers demand it also for an empty body.
         .header(header::CONTENT_LENGTH, task.message.body.len())
         .body(Full::new(task.message.body.clone()))
