@@ -62,6 +62,7 @@ fn each_other_runbook_leads_to_the_cause() -> anyhow::Result<()> {
     files(&mut shell)?;
     mistakes(&mut shell)?;
     saga(&mut shell)?;
+    topic(&mut shell)?;
     outbox(&mut shell)?;
     elections(&mut shell, &cluster)?;
     one_node(&mut shell, &mut cluster)?;
@@ -172,6 +173,29 @@ fn saga(shell: &mut Shell) -> anyhow::Result<()> {
          take payment.void | rail msg nack - --permanent --code CARD_EXPIRED --text 'the card has expired'",
     )?;
     shell.look("sagas-stuck.md", &["order o-7002 undo hold-money … CARD_EXPIRED: the card has expired"])?;
+
+    shell.stage(
+        "rail saga start order o-7003 soup
+         for attempt in 1 2 3 4 5; do
+             take payment.hold | rail msg nack - --code BANK_500 --text 'the bank is down' --delay 0s
+         done",
+    )?;
+    shell.look("sagas-failing.md", &["o-7003 running … hold-money (failing) BANK_500: the bank is down"])?;
+    Ok(())
+}
+
+/// A subscription asks for two events that the topic does not have.
+fn topic(shell: &mut Shell) -> anyhow::Result<()> {
+    shell.stage(
+        "rail topic create order-events
+         rail topic publish order-events one
+         rail topic publish order-events two
+         rail topic create order-events --retention-age 7d --retention-bytes 1GiB
+         rail topic publish order-events three
+         rail queue create search
+         rail topic subscribe order-events search --from 1",
+    )?;
+    shell.look("events-missed.md", &["missed ever 2", "search: … 1 copied, 2 MISSED"])?;
     Ok(())
 }
 

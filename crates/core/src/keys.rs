@@ -121,7 +121,7 @@ pub(crate) enum Tag {
     ContentUsers = b'B',
     /// Log: [`LogRecord`](crate::topic::log::LogRecord). Or log, queue: [`CursorRecord`](crate::topic::cursor::CursorRecord).
     TopicLog = b'1',
-    /// Log, sequence number: [`EventRecord`](crate::topic::log::EventRecord).
+    /// Log, sequence number: [`KeptEventRecord`](crate::topic::log::KeptEventRecord).
     KeptEvent = b'2',
     /// Log, aggregate's length (2 bytes), aggregate, sequence number: a kept event of that aggregate.
     EventOfAggregate = b'3',

@@ -146,7 +146,7 @@ impl<'a> Parser<'a> {
             room.checked_sub(1).ok_or_else(|| self.error(start, "at most 32 levels of brackets", "found one more"))?;
         let inner = self.or()?;
         self.room = room;
-        self.expect(")", "a comparison, `and`, `or` or `)`")?;
+        self.require(")", "a comparison, `and`, `or` or `)`")?;
         Ok(inner)
     }
 
@@ -155,9 +155,9 @@ impl<'a> Parser<'a> {
         match self.word() {
             "has" => {
                 self.take("has");
-                self.expect("(", "`(`")?;
+                self.require("(", "`(`")?;
                 let path = self.path()?;
-                self.expect(")", "`)`")?;
+                self.require(")", "`)`")?;
                 Ok(Expression::Has(path))
             }
             "input" | "item" | "steps" => self.reference(),
@@ -295,7 +295,7 @@ impl<'a> Parser<'a> {
         self.word() == keyword && self.take(keyword)
     }
 
-    fn expect(&mut self, sign: &str, expected: &'static str) -> Result<(), SyntaxError> {
+    fn require(&mut self, sign: &str, expected: &'static str) -> Result<(), SyntaxError> {
         self.skip_space();
         if self.take(sign) { Ok(()) } else { Err(self.unexpected(expected)) }
     }

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use super::{Image, number, read};
 use crate::topic::advance::Job;
 use crate::topic::cursor::CursorRecord;
-use crate::topic::log::{EventRecord, LogRecord, aggregate_key};
+use crate::topic::log::{KeptEventRecord, LogRecord, aggregate_key};
 
 /// The records of topics with a retention.
 #[derive(Default)]
@@ -17,7 +17,7 @@ pub(super) struct Logs {
     /// By log and queue.
     cursors: BTreeMap<(u64, u64), CursorRecord>,
     /// By log and sequence number.
-    pub(super) events: BTreeMap<(u64, u64), EventRecord>,
+    pub(super) events: BTreeMap<(u64, u64), KeptEventRecord>,
     of_aggregates: BTreeSet<Vec<u8>>,
     jobs: BTreeMap<Bytes, Job>,
 }

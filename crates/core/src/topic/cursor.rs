@@ -13,7 +13,7 @@ use crate::records::SharedContent;
 use crate::rejection::invalid;
 use crate::state::Txn;
 use crate::topic::advance::{self, Budget, Job};
-use crate::topic::log::{self, EventPosition, EventRecord, LogRecord};
+use crate::topic::log::{self, EventPosition, KeptEventRecord, LogRecord};
 use crate::topic::{self, counters, publish, shared_content};
 use crate::{limits, saga};
 
@@ -115,7 +115,7 @@ pub(crate) fn first_for(txn: &Txn<'_>, log: &LogRecord, queue: &QueueRef, from: 
 }
 
 /// Whether a kept event passes a filter, and how many bytes of its content were read to tell.
-pub(crate) fn passes(txn: &Txn<'_>, filter: &EventFilter, event: &EventRecord) -> Result<(bool, u64), Fault> {
+pub(crate) fn passes(txn: &Txn<'_>, filter: &EventFilter, event: &KeptEventRecord) -> Result<(bool, u64), Fault> {
     if filter.types.is_empty() && filter.tags.is_empty() {
         return Ok((true, 0));
     }

@@ -41,7 +41,7 @@ pub(crate) struct LogRecord {
     /// The sequence number that the next event gets.
     #[prost(uint64, tag = "5")]
     pub next: u64,
-    /// The sum of [`EventRecord::bytes`].
+    /// The sum of [`KeptEventRecord::bytes`].
     #[prost(uint64, tag = "6")]
     pub bytes: u64,
     /// Events that were removed before a cursor came to them, once for each cursor.
@@ -54,7 +54,7 @@ pub(crate) struct LogRecord {
 
 /// A kept event.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
-pub(crate) struct EventRecord {
+pub(crate) struct KeptEventRecord {
     /// When it was published, on cluster time.
     #[prost(uint64, tag = "1")]
     pub at_ms: u64,
@@ -69,7 +69,7 @@ pub(crate) struct EventRecord {
     pub shared: SharedContent,
 }
 
-impl EventRecord {
+impl KeptEventRecord {
     /// What it counts against the `max_bytes` of a retention.
     pub(crate) fn bytes(&self) -> u64 {
         self.size.saturating_add(limits::KEPT_EVENT_BYTES)
@@ -116,7 +116,7 @@ impl LogRecord {
     }
 
     /// Keeps the next event.
-    pub(crate) fn append(mut self, txn: &mut Txn<'_>, event: &EventRecord) {
+    pub(crate) fn append(mut self, txn: &mut Txn<'_>, event: &KeptEventRecord) {
         txn.put(event_key(self.id, self.next), event);
         if !event.aggregate.is_empty() {
             txn.overlay.put(aggregate_key(self.id, &event.aggregate, self.next), Bytes::new());
@@ -140,7 +140,7 @@ impl LogRecord {
     }
 
     /// One kept event.
-    pub(crate) fn event(&self, txn: &Txn<'_>, sequence: u64) -> Result<EventRecord, Fault> {
+    pub(crate) fn event(&self, txn: &Txn<'_>, sequence: u64) -> Result<KeptEventRecord, Fault> {
         txn.existing("a kept event", &event_key(self.id, sequence))
     }
 
@@ -151,7 +151,7 @@ impl LogRecord {
         from: u64,
         last: u64,
         limit: usize,
-    ) -> Result<Vec<(u64, EventRecord)>, Fault> {
+    ) -> Result<Vec<(u64, KeptEventRecord)>, Fault> {
         let (from, to) = (event_key(self.id, from.max(self.first)), event_key(self.id, last.saturating_add(1)));
         let found = txn.overlay.scan(&from, &to, limit)?.into_iter();
         found.map(|(key, value)| Ok((keys::last_number(&key)?, decode("a kept event", &key, value)?))).collect()

@@ -12,7 +12,7 @@ use crate::records::{MessageRecord, SharedContent, SubscriptionRecord};
 use crate::rejection::{Rejection, RejectionRecord, TopicFull, invalid};
 use crate::state::Txn;
 use crate::time::timer::Timer;
-use crate::topic::log::{self, EventRecord};
+use crate::topic::log::{self, KeptEventRecord};
 use crate::topic::subscription::OnFull;
 use crate::topic::{self, TopicRef, counters, event_id, room, shared_content};
 
@@ -110,7 +110,7 @@ pub(crate) fn run(txn: &mut Txn<'_>, part: &Publish, passes_bounds: bool) -> Res
         let shared = shared_content::store(txn, &Content { event: Some(header), ..event.clone() }, users);
         if let Some(log) = log {
             let at_ms = txn.header.cluster_ms;
-            log.append(txn, &EventRecord { at_ms, aggregate: part.aggregate_id.clone(), size, shared });
+            log.append(txn, &KeptEventRecord { at_ms, aggregate: part.aggregate_id.clone(), size, shared });
         }
         for subscription in receivers {
             let queue = subscription.queue();

@@ -32,6 +32,8 @@ async fn every_node_names_the_workers_and_a_new_leader_knows_only_its_own_time()
     }
 
     let new = (old + 2) % 3;
+    // A follower notes with each heartbeat that it sees no receives.
+    until("some heartbeats", || cluster.running[&new].status().uptime_ms > 1_000).await;
     let to = cluster.places[new].disk.identity().node;
     assert_eq!(follower.change_members(MemberChange::TransferLeader(Some(to))).await, Ok(to));
     until("the receive has followed", || cluster.running[&new].status().waiting_receives == 1).await;

@@ -189,8 +189,7 @@ async fn plan(client: &Client, files: &Files) -> Result<Vec<Change>, Failure> {
             .add(read.with_origin(&input::name(file)), client.namespace())
             .map_err(|what| wrong(Mistake::new(0, what)))?;
     }
-    let (given, named) =
-        (client.namespace(), wanted.namespaces().into_iter().map(ToString::to_string).collect::<Vec<_>>());
+    let (given, named) = (client.namespace(), wanted.namespaces().map(ToString::to_string).collect::<Vec<_>>());
     if given != "default" && !named.is_empty() && !named.iter().any(|name| name == given) {
         output::say(format!("the namespace {given} is not used: the file names its own ({})", named.join(", ")));
     }

@@ -316,7 +316,7 @@ fn topics_and_their_subscriptions_come_from_a_file() {
     let page = std::fs::read_to_string(page).expect("the page");
     let (_, file) = page.split_once("```toml\n[topics.").expect("an example with a topic");
     let file = format!("[topics.{}", file.split_once("```").expect("its end").0);
-    server.rail_with(&["apply", "-f", "-", "--yes"], &file).ends(0).says("3 changes made");
+    server.rail_with(&["apply", "-f", "-", "--yes"], &file).ends(0).says("4 changes made");
     server.rail_with(&["diff", "-f", "-"], &file).ends(0).says("nothing to change");
     let shown = server.rail(&["topic", "show", "order-events"]).ends(0).stdout;
     assert!(shown.contains("mail: type order.placed; region=us|eu-*; on full: shed"), "{shown}");

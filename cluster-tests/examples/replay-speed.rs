@@ -1,6 +1,6 @@
 //! Measures a replay. It fills a topic, replays it to a queue, and meanwhile sends to another queue and watches the server's memory.
 //!
-//! `replay_bench [EVENTS [ADDRESS [HTTP_ADDRESS]]]`: by default a million events, and the addresses of `rail dev`. The HTTP address
+//! `replay-speed [EVENTS [ADDRESS [HTTP_ADDRESS]]]`: by default a million events, and the addresses of `rail dev`. The HTTP address
 //! serves `/metrics`. All that it creates is in a namespace of its own, and is deleted at the end.
 
 use std::error::Error;
@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use ticketrail_client::{Client, EventFilter, EventPosition, NewEvent, OnFull, QueueSettings, Retention};
-use tokio::time::sleep;
+use tokio::time::{Interval, MissedTickBehavior, interval};
 
 type Outcome<T> = Result<T, Box<dyn Error + Send + Sync>>;
 
@@ -58,6 +58,7 @@ async fn measure(client: &Client, events: u64, http: &str) -> Outcome<()> {
     let plain = tokio::spawn(plain_sends(client.clone(), is_over.clone()));
     let (began, mut peak) = (Instant::now(), before);
     client.topic(TOPIC).replay(REPLAYED, EventPosition::Earliest).start().await?;
+    let mut samples = every(Duration::from_millis(100));
     let copied = loop {
         let topic = admin.topic_details(TOPIC).await?;
         let cursor = topic.cursor(REPLAYED).ok_or("expected a replay, but there is none")?;
@@ -65,7 +66,7 @@ async fn measure(client: &Client, events: u64, http: &str) -> Outcome<()> {
             break cursor.copied;
         }
         peak = peak.max(resident_mib(http).await?);
-        sleep(Duration::from_millis(100)).await;
+        samples.tick().await;
     };
     let seconds = began.elapsed().as_secs_f64();
     is_over.store(true, Ordering::Relaxed);
@@ -122,13 +123,21 @@ fn event(number: u64) -> NewEvent {
 /// Sends one message after the other to a queue that has nothing to do with the topic. Returns how long each took.
 async fn plain_sends(client: Client, is_over: Arc<AtomicBool>) -> Outcome<Vec<Duration>> {
     let (queue, mut took) = (client.queue(PLAIN), Vec::new());
+    let mut sends = every(Duration::from_millis(2));
     while took.is_empty() || !is_over.load(Ordering::Relaxed) {
         let began = Instant::now();
         queue.send("plain").await?;
         took.push(began.elapsed());
-        sleep(Duration::from_millis(2)).await;
+        sends.tick().await;
     }
     Ok(took)
+}
+
+/// Paces samples. One that is late does not make the next ones come sooner.
+fn every(period: Duration) -> Interval {
+    let mut ticks = interval(period);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    ticks
 }
 
 /// The server's resident memory, from its metrics.
