@@ -97,7 +97,7 @@ pub(crate) fn incoming(definition: &SagaDefinition) -> Checked {
 }
 
 /// Checks that a queue which a saga creates has room for a dead-letter queue beside it.
-fn queue(field: &str, name: &str) -> Checked {
+pub(crate) fn queue(field: &str, name: &str) -> Checked {
     let (len, most) = (name.len(), settings::NAME_WITH_DEAD_LETTERS);
     if len <= most {
         return Ok(());

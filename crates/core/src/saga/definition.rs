@@ -152,7 +152,7 @@ impl SagaStep {
 }
 
 impl StepKind {
-    /// Whether somebody answers such a step, with an output or a failure.
+    /// Whether a worker or a client ends such a step, with an output or a failure.
     pub(crate) fn has_output(self) -> bool {
         match self {
             StepKind::Queue | StepKind::Signal => true,

@@ -51,7 +51,7 @@ impl Expressions {
         self.0.get(usize::try_from(step).ok()?)?.path.as_ref()
     }
 
-    /// Checks that each step reads only what is there when it is reached.
+    /// Checks that each step reads only the input, its item, and earlier steps.
     pub(crate) fn check(&self, definition: &SagaDefinition, graph: &Graph) -> Result<(), Rejection> {
         for (number, (step, StepExpressions { when, path })) in (0u32..).zip(definition.steps.iter().zip(&self.0)) {
             let of_when = when.iter().flat_map(Condition::reads).map(|read| ("when", read));

@@ -33,20 +33,22 @@ impl Listed {
 
 /// The key of a saga in the list of its definition: by phase, and by when that began.
 pub(crate) fn phase_key(definition: u64, phase: i32, since_ms: u64, saga: u64) -> Key {
-    let phase = u8::try_from(phase).unwrap_or(u8::MAX);
-    Builder::new(Tag::SagaPhase).number(definition).byte(phase).number(since_ms).number(saga).0
+    listed_key(Tag::SagaPhase, definition, phase, since_ms, saga)
 }
 
 /// The key of a saga in the list of those of its definition that need a person.
 pub(crate) fn review_key(definition: u64, phase: i32, since_ms: u64, saga: u64) -> Key {
-    let phase = u8::try_from(phase).unwrap_or(u8::MAX);
-    Builder::new(Tag::SagaReview).number(definition).byte(phase).number(since_ms).number(saga).0
+    listed_key(Tag::SagaReview, definition, phase, since_ms, saga)
 }
 
 /// The key of a saga in the list of those of its definition that keep failing.
 pub(crate) fn failing_key(definition: u64, phase: i32, since_ms: u64, saga: u64) -> Key {
+    listed_key(Tag::SagaFailing, definition, phase, since_ms, saga)
+}
+
+fn listed_key(list: Tag, definition: u64, phase: i32, since_ms: u64, saga: u64) -> Key {
     let phase = u8::try_from(phase).unwrap_or(u8::MAX);
-    Builder::new(Tag::SagaFailing).number(definition).byte(phase).number(since_ms).number(saga).0
+    Builder::new(list).number(definition).byte(phase).number(since_ms).number(saga).0
 }
 
 /// The beginning of the keys of all sagas with a search key.

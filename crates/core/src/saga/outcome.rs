@@ -119,7 +119,7 @@ impl Instance {
         }
     }
 
-    /// Goes on after an optional step has failed. If it may have had an effect, that is undone at once: nobody counts on it, and a
+    /// Goes on after an optional step has failed. If it may have had an effect, that is undone at once: no later step relies on it, and a
     /// saga that completes would never undo it.
     fn go_on_without(&mut self, txn: &mut Txn<'_>, at: At, is_unknown: bool) -> Result<(), Fault> {
         self.mark(txn, at, |marks| marks.done.insert(at.step))?;

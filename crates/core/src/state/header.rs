@@ -222,7 +222,7 @@ impl Header {
     ///
     /// - An optional step that ends unknown is undone at once.
     /// - A saga keeps the failed attempts of its steps, and which steps it withdrew before a worker had them.
-    /// - A repeated signal is a duplicate after the end of its saga too, and a late one is told the saga's phase and status.
+    /// - A repeated signal is a duplicate after the end of its saga too, and `TOO_LATE` gives the saga's phase and status.
     pub(crate) fn knows_orders(&self) -> bool {
         self.format >= state_format(ORDERS_FORMAT)
     }

@@ -4,9 +4,8 @@ use std::collections::BTreeMap;
 
 use crate::limits;
 use crate::names::QueueName;
-use crate::queue::settings;
 use crate::rejection::{Rejection, invalid};
-use crate::saga::check::readable;
+use crate::saga::check::{self, readable};
 use crate::saga::definition::SagaDefinition;
 
 type Checked = Result<(), Rejection>;
@@ -65,14 +64,7 @@ fn meanings(types: &[(String, &str)]) -> Checked {
 fn queue(definition: &SagaDefinition, name: &str) -> Checked {
     const FIELD: &str = "events.queue";
     QueueName::parse(name).map_err(|e| invalid(FIELD, e.to_string()))?;
-    let (len, most) = (name.len(), settings::NAME_WITH_DEAD_LETTERS);
-    if len > most {
-        let reason = format!(
-            "expected a name of at most {most} bytes, which leaves room for that of its dead-letter queue, but it has {len}; \
-             shorten it"
-        );
-        return Err(invalid(FIELD, reason));
-    }
+    check::queue(FIELD, name)?;
     let of_steps = definition.steps.iter().flat_map(|step| [&step.queue, &step.undo]);
     if of_steps.chain(definition.review.iter().map(|review| &review.queue)).any(|other| other == name) {
         let reason =
