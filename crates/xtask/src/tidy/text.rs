@@ -25,7 +25,7 @@ const TOP_FILES: [&str; 11] = [
 ];
 
 /// The folders that are allowed at the top.
-const TOP_FOLDERS: [&str; 7] = ["proto", "docs", "crates", "cluster-tests", "deploy", ".cargo", ".ci"];
+const TOP_FOLDERS: [&str; 8] = ["proto", "docs", "crates", "sdks", "cluster-tests", "deploy", ".cargo", ".ci"];
 
 /// Returns one line for each breach.
 pub(super) fn breaches(tree: &Tree) -> Vec<String> {
