@@ -1,6 +1,6 @@
 """What docs/how-to/without-an-sdk.md says, with gRPC's own client for Python: python3 plain.py HOST:PORT
 
-On PYTHONPATH must be the stubs that docs/how-to/use-from-python.md makes. Each function is one test. The program ends
+On PYTHONPATH must be the stubs that this page makes for Python. Each function is one test. The program ends
 with 1 at the first one that fails.
 """
 

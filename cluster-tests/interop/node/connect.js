@@ -1,6 +1,6 @@
 // Connect's client for Node, unmodified, against a server's JSON port: node connect.js HOST:PORT
 //
-// Beside this file must be `gen`, with the stubs that docs/how-to/use-from-node.md makes. Each function is one test.
+// Beside this file must be `gen`, with the stubs that docs/how-to/without-an-sdk.md makes. Each function is one test.
 // The program ends with 1 at the first one that fails.
 import assert from "node:assert/strict";
 import { Code, ConnectError, createClient } from "@connectrpc/connect";

@@ -5,7 +5,7 @@ use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use crate::pages::Page;
+use crate::pages::{Page, STUBS};
 use crate::scene::{Scene, packages, repository, run};
 
 /// The folder with `node_modules`.
@@ -28,7 +28,7 @@ pub(crate) fn install_programs(folder: &Path, installed: &Path) -> anyhow::Resul
             fs::copy(entry.path(), folder.join(entry.file_name()))?;
         }
     }
-    Page::read("use-from-node")?.make_stubs(folder, &installed.join("node_modules/.bin"))
+    Page::read(STUBS)?.make_stubs("buf generate", folder, &installed.join("node_modules/.bin"))
 }
 
 #[test]

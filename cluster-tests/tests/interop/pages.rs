@@ -1,4 +1,4 @@
-//! The pages about other languages, as their readers copy them.
+//! The pages about generated clients, as their readers copy them.
 
 use std::fs::{self, File};
 use std::os::unix::fs::symlink;
@@ -16,6 +16,12 @@ const SERVER: &str = "localhost:50000";
 
 /// The most lines of a program on a page.
 const LINES: usize = 60;
+
+/// The page with the commands that make stubs.
+pub(crate) const STUBS: &str = "without-an-sdk";
+
+/// The page with the programs that use the stubs.
+const PROGRAMS: &str = "generated-clients";
 
 /// A page in `docs/how-to`.
 pub(crate) struct Page(String);
@@ -46,15 +52,15 @@ impl Page {
         Ok(())
     }
 
-    /// Runs the commands that make stubs in `folder`, with the programs in `installed`. This repository stands beside
-    /// the folder, as the page says.
-    pub(crate) fn make_stubs(&self, folder: &Path, installed: &Path) -> anyhow::Result<()> {
+    /// Runs the block that makes stubs with `generator` in `folder`, with the programs in `installed`. This repository
+    /// stands beside the folder, as the page says.
+    pub(crate) fn make_stubs(&self, generator: &str, folder: &Path, installed: &Path) -> anyhow::Result<()> {
         let beside = folder.with_file_name("ticketrail");
         if !beside.exists() {
             symlink(fs::canonicalize(repository(""))?, beside)?;
         }
-        let commands =
-            self.blocks().find(|block| block.contains("../ticketrail/proto")).context("expected commands")?;
+        let commands = self.blocks().find(|block| block.contains(generator));
+        let commands = commands.with_context(|| format!("expected a block with `{generator}`"))?;
         let path = std::env::var_os("PATH").unwrap_or_default();
         let path = std::env::join_paths([installed.to_owned()].into_iter().chain(std::env::split_paths(&path)))?;
         run(Command::new("sh").args(["-e", "-c", commands]).current_dir(folder).env("PATH", path))?;
@@ -104,9 +110,9 @@ fn grpc_for_python() -> Option<PathBuf> {
 async fn the_page_about_python_works_as_it_is_written() -> anyhow::Result<()> {
     let Some(programs) = grpc_for_python() else { return Ok(()) };
     let scene = Scene::start()?;
-    let (page, folder) = (Page::read("use-from-python")?, scene.folder("shop")?);
-    page.make_stubs(&folder, &programs)?;
-    page.write_programs(&folder, &scene.grpc()?)?;
+    let folder = scene.folder("shop")?;
+    Page::read(STUBS)?.make_stubs("grpc_tools.protoc", &folder, &programs)?;
+    Page::read(PROGRAMS)?.write_programs(&folder, &scene.grpc()?)?;
     three_orders_are_delivered(&scene, |name| {
         let mut command = Command::new(programs.join("python3"));
         command.arg(format!("{name}.py")).current_dir(&folder);
@@ -124,10 +130,10 @@ async fn the_page_about_python_works_as_it_is_written() -> anyhow::Result<()> {
 async fn the_page_about_node_works_as_it_is_written() -> anyhow::Result<()> {
     let Some(installed) = node::installed() else { return Ok(()) };
     let scene = Scene::start()?;
-    let (page, folder) = (Page::read("use-from-node")?, scene.folder("shop")?);
+    let folder = scene.folder("shop")?;
     node::furnish(&folder, &installed)?;
-    page.make_stubs(&folder, &installed.join("node_modules/.bin"))?;
-    page.write_programs(&folder, &scene.grpc()?)?;
+    Page::read(STUBS)?.make_stubs("buf generate", &folder, &installed.join("node_modules/.bin"))?;
+    Page::read(PROGRAMS)?.write_programs(&folder, &scene.grpc()?)?;
     three_orders_are_delivered(&scene, |name| {
         let mut command = Command::new("node");
         command.arg(format!("{name}.js")).current_dir(&folder);
