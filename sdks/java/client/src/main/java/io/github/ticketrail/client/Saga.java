@@ -1,0 +1,94 @@
+package io.github.ticketrail.client;
+
+import io.github.ticketrail.v1.StartSagaResponse;
+import java.time.Duration;
+import java.util.Optional;
+import java.util.concurrent.TimeUnit;
+import org.jspecify.annotations.Nullable;
+
+/** The sagas of one definition. Definitions are stored with {@code rail apply}. */
+public final class Saga {
+    /** Proxies cut calls that are silent for a minute. */
+    private static final long HOLD = TimeUnit.SECONDS.toNanos(30);
+    private static final long FIRST_PAUSE = TimeUnit.MILLISECONDS.toNanos(50);
+    private static final long LONGEST_PAUSE = TimeUnit.SECONDS.toNanos(1);
+
+    private final TicketrailClient client;
+    private final String definition;
+
+    Saga(TicketrailClient client, String definition) {
+        this.client = client;
+        this.definition = definition;
+    }
+
+    /** Returns the name of the definition. */
+    public String definition() {
+        return definition;
+    }
+
+    /**
+     * Starts a saga under your own id, such as an order number. A second start with the same id and input finds the first saga,
+     * so a start can be repeated. A {@code byte[]} is sent as it is, and any other input as JSON.
+     */
+    public Started start(String id, Object input) {
+        return start(id, input, StartOptions.create());
+    }
+
+    /** As {@link #start(String, Object)}, with options. */
+    public Started start(String id, Object input, StartOptions options) {
+        record Result(boolean isAlreadyStarted, SagaInfo.Phase phase) implements Started {}
+        StartSagaResponse started = client.calls.start(options.toWire(client.wire, definition, id, input));
+        return new Result(started.getAlreadyStarted(), SagaInfo.Phase.of(started.getPhase()));
+    }
+
+    /** Completes a step that no worker has, such as a signal. It may come before the saga has reached that step. */
+    public void signal(String id, String step) {
+        signal(id, step, null);
+    }
+
+    /** As {@link #signal(String, String)}, with an output for later steps. */
+    public void signal(String id, String step, @Nullable Object output) {
+        client.calls.complete(client.wire.signal(definition, id, step, output));
+    }
+
+    /** Fails a step that no worker has, such as a signal. */
+    public void fail(String id, String step, String code, String text) {
+        client.calls.complete(client.wire.fail(definition, id, step, code, text));
+    }
+
+    /**
+     * Cancels a saga: its steps are undone. If it has not started yet, it never will. Once its pivot has begun, this is refused
+     * with {@code TOO_LATE}.
+     */
+    public void cancel(String id, String reason) {
+        client.calls.cancel(client.wire.cancel(definition, id, reason));
+    }
+
+    /** Returns where a saga is now. If there is none with this id, it is refused with {@code SAGA_NOT_FOUND}. */
+    public SagaInfo get(String id) {
+        return look(id, 0);
+    }
+
+    /** Waits until a saga is completed or compensated. The result is empty if the time is over first; the saga goes on. */
+    public Optional<SagaInfo> await(String id, Duration timeout) {
+        long until = System.nanoTime() + Time.nanos(timeout);
+        for (long pause = FIRST_PAUSE; ; pause = Math.min(pause * 3 / 2, LONGEST_PAUSE)) {
+            long asked = System.nanoTime();
+            SagaInfo saga = look(id, Math.min(Time.left(until), HOLD));
+            if (saga.isFinished()) {
+                return Optional.of(saga);
+            }
+            if (Time.isOver(until)) {
+                return Optional.empty();
+            }
+            // An older server does not hold the call.
+            if (!Time.sleep(Math.min(Time.left(asked + pause), Time.left(until)))) {
+                throw new UnavailableException("expected to wait for the saga, but the thread was interrupted", "");
+            }
+        }
+    }
+
+    private SagaInfo look(String id, long hold) {
+        return new SagaInfo(client.calls.getSaga(client.wire.key(definition, id), hold).getSaga(), client.wire.bodies);
+    }
+}

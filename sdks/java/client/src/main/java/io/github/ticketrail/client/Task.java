@@ -1,0 +1,113 @@
+package io.github.ticketrail.client;
+
+import io.github.ticketrail.v1.Delivery;
+import io.github.ticketrail.v1.EventHeader;
+import java.time.Instant;
+import java.util.Map;
+import java.util.Optional;
+
+/** What a handler gets beside the decoded body: the message, its counters, and whether to stop. */
+public final class Task {
+    final Delivery delivery;
+    final Attention attention;
+    final Wire wire;
+
+    Task(Delivery delivery, Attention attention, Wire wire) {
+        this.delivery = delivery;
+        this.attention = attention;
+        this.wire = wire;
+    }
+
+    /** Returns the message's id. It is the same in each attempt. */
+    public String id() {
+        return delivery.getMessage().getId();
+    }
+
+    /** Returns the queue that the message came from. */
+    public String queue() {
+        return delivery.getMessage().getQueue();
+    }
+
+    /** Returns the type of the message or event; empty if it has none. */
+    public String type() {
+        return delivery.getMessage().getType();
+    }
+
+    /** Returns the body's media type; empty if it has none. */
+    public String contentType() {
+        return delivery.getMessage().getContentType();
+    }
+
+    /** Returns the headers. */
+    public Map<String, String> headers() {
+        return delivery.getMessage().getHeadersMap();
+    }
+
+    /** Returns the tags. */
+    public Map<String, String> tags() {
+        return delivery.getMessage().getTagsMap();
+    }
+
+    /** Returns the group, or the aggregate id of an event; empty if there is none. */
+    public String group() {
+        return delivery.getMessage().getGroup();
+    }
+
+    /** Returns the priority, 0 to 9. */
+    public int priority() {
+        return delivery.getMessage().getPriority();
+    }
+
+    /** Returns when the message was added to its queue, in cluster time. */
+    public Instant enqueuedAt() {
+        var at = delivery.getMessage().getEnqueuedAt();
+        return Instant.ofEpochSecond(at.getSeconds(), at.getNanos());
+    }
+
+    /** Returns how often the message was leased, this lease included. It can serve as a fencing token. */
+    public int receiveCount() {
+        return delivery.getReceiveCount();
+    }
+
+    /** Returns the failures counted in the queue's current failure window. */
+    public int failures() {
+        return delivery.getFailures();
+    }
+
+    /** Returns the event that the message is a copy of, if it was published to a topic. */
+    public Optional<EventInfo> event() {
+        record Header(String topic, String id, long version, long sequence, boolean isReplayed) implements EventInfo {}
+        if (!delivery.getMessage().hasEvent()) {
+            return Optional.empty();
+        }
+        EventHeader event = delivery.getMessage().getEvent();
+        return Optional.of(new Header(event.getTopic(), event.getEventId(), event.getVersion(), event.getSequence(), event.getReplayed()));
+    }
+
+    /** Returns the step that the message is for, if it belongs to a saga. */
+    public Optional<SagaDelivery> saga() {
+        return delivery.hasSaga() ? Optional.of(new SagaDelivery(this)) : Optional.empty();
+    }
+
+    /**
+     * Returns whether the handler was told to stop: its lease is lost, or its timeout or the worker's drain time is over. Its
+     * thread is also interrupted then.
+     */
+    public boolean isStopRequested() {
+        return attention.isTold();
+    }
+
+    /** Returns when the handler's timeout is over, if it has one. */
+    public Optional<Instant> deadline() {
+        return attention.deadline();
+    }
+
+    /** The decoded body. One that cannot be decoded never will be. */
+    <T> T body(TypeRef<T> type) {
+        try {
+            return wire.bodies.decode(delivery.getMessage().getBody(), contentType(), type);
+        } catch (IllegalArgumentException error) {
+            throw TaskException.permanent("DECODE", error.getMessage());
+        }
+    }
+}

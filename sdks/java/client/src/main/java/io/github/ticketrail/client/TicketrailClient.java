@@ -1,0 +1,182 @@
+package io.github.ticketrail.client;
+
+import java.nio.file.Path;
+import java.time.Duration;
+import java.util.List;
+import java.util.Map;
+import java.util.Set;
+import java.util.concurrent.ConcurrentHashMap;
+import org.jspecify.annotations.Nullable;
+
+/**
+ * The connection to one cluster, for one namespace. Make one for the program, and share it. It connects when it is first used.
+ *
+ * <pre>{@code
+ * try (TicketrailClient client = TicketrailClient.create()) {
+ *     client.queue("orders").send(new Order("espresso"));
+ * }
+ * }</pre>
+ *
+ * <p>Each write is retried under one request id until its deadline, so it takes effect once. A call that fails throws a
+ * {@link TicketrailException}, whose class says whether anything happened.
+ */
+public final class TicketrailClient implements AutoCloseable {
+    final Calls calls;
+    final Wire wire;
+    final Set<Worker> workers = ConcurrentHashMap.newKeySet();
+    private final Routes routes;
+
+    private TicketrailClient(Builder builder) {
+        Settings settings = builder.settings;
+        routes = settings.routes();
+        wire = new Wire(settings.namespace(), new Bodies(builder.codec), builder.tracing);
+        calls = new Calls(routes, builder.timeout, wire.namespace);
+    }
+
+    /** Returns a client with the settings of the environment: {@code TICKETRAIL_ADDR} and the others, as for {@code rail}. */
+    public static TicketrailClient create() {
+        return builder().build();
+    }
+
+    /** Returns a builder. What it is not given comes from the environment. */
+    public static Builder builder() {
+        return new Builder();
+    }
+
+    /** Returns the namespace of all queues, topics and sagas of this client. */
+    public String namespace() {
+        return wire.namespace;
+    }
+
+    /** Returns the queue with this name. Nothing is sent. */
+    public Queue queue(String name) {
+        return new Queue(this, name);
+    }
+
+    /** Returns the topic with this name. Nothing is sent. */
+    public Topic topic(String name) {
+        return new Topic(this, name);
+    }
+
+    /** Returns the sagas of the definition with this name. Nothing is sent. */
+    public Saga saga(String definition) {
+        return new Saga(this, definition);
+    }
+
+    /** Returns a participant without steps. All workers of a step and of its undo must share one inbox. */
+    public Participant participant(Inbox inbox) {
+        return new Participant(this, inbox);
+    }
+
+    /** Makes all changes in one atomic step. If one is refused, none happens. */
+    public void commit(Commit commit) {
+        calls.commit(commit.toWire(wire));
+    }
+
+    /**
+     * Checks that a node answers, accepts this client's credentials and knows a leader. It needs no permission.
+     *
+     * @throws TicketrailException if that is not so within {@code timeout}
+     */
+    public void ping(Duration timeout) {
+        calls.ping(Settings.positive("a timeout", timeout));
+    }
+
+    /** Stops this client's workers gracefully, waits for them, and closes its connections. */
+    @Override
+    public void close() {
+        List<Worker> running = List.copyOf(workers);
+        running.forEach(Worker::stop);
+        running.forEach(Worker::close);
+        routes.close();
+    }
+
+    /** The settings of a client. A wrong one throws {@link IllegalArgumentException}, at the latest in {@link #build}. */
+    public static final class Builder {
+        private final Settings settings = new Settings();
+        private Duration timeout = Duration.ofSeconds(30);
+        private @Nullable JsonCodec codec;
+        private Tracing tracing = Tracing.global();
+
+        private Builder() {}
+
+        /**
+         * Sets the nodes, each as {@code HOST:PORT} or {@code https://HOST:PORT}. Default: {@code TICKETRAIL_ADDR}, or
+         * {@code 127.0.0.1:50000}.
+         */
+        public Builder addresses(String... addresses) {
+            return addresses(List.of(addresses));
+        }
+
+        /** Sets the nodes, as {@link #addresses(String...)} does. */
+        public Builder addresses(List<String> addresses) {
+            settings.addresses = String.join(",", addresses);
+            return this;
+        }
+
+        /** Sets the namespace. Default: {@code TICKETRAIL_NAMESPACE}, or {@code default}. */
+        public Builder namespace(String namespace) {
+            settings.namespace = namespace;
+            return this;
+        }
+
+        /** Sets the token. Default: {@code TICKETRAIL_TOKEN}, or the file in {@code TICKETRAIL_TOKEN_FILE}. */
+        public Builder token(String token) {
+            settings.token = token;
+            settings.tokenFile = null;
+            return this;
+        }
+
+        /** Reads the token from a file, when the client is built. */
+        public Builder tokenFile(Path file) {
+            settings.token = null;
+            settings.tokenFile = file;
+            return this;
+        }
+
+        /** Turns TLS on, and trusts only the CAs in this PEM file. Default: {@code TICKETRAIL_TLS_CA}, or the JVM's CAs. */
+        public Builder caFile(Path file) {
+            settings.caFile = file;
+            return this;
+        }
+
+        /**
+         * Turns TLS on, and identifies the client by a certificate. Both files are PEM, and the key is PKCS #8. Default:
+         * {@code TICKETRAIL_TLS_CERT} and {@code TICKETRAIL_TLS_KEY}.
+         */
+        public Builder clientCertificate(Path certificate, Path key) {
+            settings.certificate = certificate;
+            settings.key = key;
+            return this;
+        }
+
+        /** Sets the deadline of a call, over all its attempts; at most 5 minutes. Default: 30 s. */
+        public Builder timeout(Duration timeout) {
+            this.timeout = Settings.within("a timeout", timeout, Duration.ofMillis(1), Duration.ofMinutes(5));
+            return this;
+        }
+
+        /** Sets how values become JSON, and back. Default: {@link JacksonCodec#create}. */
+        public Builder codec(JsonCodec codec) {
+            this.codec = codec;
+            return this;
+        }
+
+        /** Sets where spans go. Default: {@link Tracing#global}. */
+        public Builder tracing(Tracing tracing) {
+            this.tracing = tracing;
+            return this;
+        }
+
+        /** Takes the defaults from these variables instead of the process's. An empty map leaves the built-in ones. */
+        public Builder environment(Map<String, String> variables) {
+            settings.environment = Map.copyOf(variables);
+            return this;
+        }
+
+        /** Returns the client. It reads its files now, and connects when it is first used. */
+        public TicketrailClient build() {
+            return new TicketrailClient(this);
+        }
+    }
+}

@@ -1,0 +1,161 @@
+package io.github.ticketrail.client;
+
+import java.lang.System.Logger.Level;
+import java.time.Duration;
+import java.util.Optional;
+import java.util.Set;
+import java.util.concurrent.Callable;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.ExecutionException;
+import java.util.function.Function;
+import org.jspecify.annotations.Nullable;
+
+/**
+ * A running worker: it calls a handler for each message, keeps the leases, and sends the acks in batches. It waits for a cluster
+ * that is down, and ends only if it is stopped or refused, as for a wrong token.
+ */
+public final class Worker implements AutoCloseable {
+    private final WorkLoop loop;
+    private final CompletableFuture<@Nullable Void> ended = new CompletableFuture<>();
+    private volatile @Nullable Throwable failure;
+
+    private Worker(WorkLoop loop) {
+        this.loop = loop;
+    }
+
+    static Worker start(WorkerBuilder<?> options) {
+        Worker worker = new Worker(new WorkLoop(options));
+        Set<Worker> running = options.client.workers;
+        Thread hook = new Thread(worker::close, "ticketrail-shutdown");
+        if (options.stopOnShutdown) {
+            Runtime.getRuntime().addShutdownHook(hook);
+        }
+        running.add(worker);
+        Thread receiver = new Thread(() -> worker.run(running, hook), "ticketrail-receiver-" + options.queues.iterator().next());
+        receiver.setDaemon(false);
+        receiver.start();
+        return worker;
+    }
+
+    private void run(Set<Worker> running, Thread hook) {
+        try {
+            loop.run();
+        } catch (RuntimeException | Error error) {
+            Log.LOG.log(Level.ERROR, "the worker has ended", error);
+            failure = error;
+        }
+        running.remove(this);
+        try {
+            Runtime.getRuntime().removeShutdownHook(hook);
+        } catch (IllegalStateException shuttingDown) {
+            // The hook is running, and waits for the next lines.
+        }
+        if (failure == null) {
+            ended.complete(null);
+        } else {
+            ended.completeExceptionally(failure);
+        }
+    }
+
+    /** Returns whether the worker receives messages, or waits for the cluster: it was neither stopped nor refused. */
+    public boolean isRunning() {
+        return !loop.isStopping();
+    }
+
+    /** Returns the error with which the worker has ended, if it has. */
+    public Optional<Throwable> failure() {
+        return Optional.ofNullable(failure);
+    }
+
+    /** Returns a future that completes when the worker has ended; exceptionally if it has failed. */
+    public CompletableFuture<@Nullable Void> ended() {
+        return ended.copy();
+    }
+
+    /**
+     * Begins a graceful stop, and returns at once. The worker receives no more, and gives running handlers the drain time. It then
+     * tells them to stop, and releases their messages. No failure is counted.
+     */
+    public void stop() {
+        loop.stop();
+    }
+
+    /**
+     * Waits until the worker has ended. If this thread is interrupted, it closes the worker, and keeps its interrupt flag.
+     *
+     * @throws TicketrailException if the server refused the worker
+     */
+    public void await() {
+        try {
+            ended.get();
+        } catch (InterruptedException interrupted) {
+            close();
+            Thread.currentThread().interrupt();
+        } catch (ExecutionException failed) {
+            if (failed.getCause() instanceof Error error) {
+                throw error;
+            }
+            throw (RuntimeException) failed.getCause();
+        }
+    }
+
+    /** Stops the worker, and waits until it has ended: for the drain time and 8 s at most. It does not throw its failure. */
+    @Override
+    public void close() {
+        stop();
+        ended.exceptionally(error -> null).join();
+    }
+
+    /** A worker that has not started yet: see {@link Queue#worker(Class, Handler)}. */
+    public static final class Builder extends WorkerBuilder<Builder> {
+        private final Function<Task, Callable<@Nullable Object>> decoding;
+        private @Nullable Duration timeout;
+
+        <T> Builder(TicketrailClient client, String queue, TypeRef<T> type, Handler<T> handler) {
+            super(client);
+            queues.add(queue);
+            decoding = task -> {
+                T body = task.body(type);
+                return () -> handler.handle(body, task);
+            };
+        }
+
+        /** Works on another queue too; at most 15 more. The messages of earlier queues come first. */
+        public Builder also(String queue) {
+            queues.add(queue);
+            return this;
+        }
+
+        /**
+         * Sets the longest time for a handler. It is then told to stop, and its message is retried with the code {@code TIMEOUT},
+         * or held if its queue names a dependency. The handler keeps its slot until it returns. Default: no limit.
+         */
+        public Builder timeout(Duration timeout) {
+            this.timeout = Settings.positive("a timeout", timeout);
+            return this;
+        }
+
+        @Override
+        Builder self() {
+            return this;
+        }
+
+        @Override
+        Function<Task, Verdict> work() {
+            Duration limit = timeout;
+            return task -> {
+                Callable<@Nullable Object> handler = decoding.apply(task);
+                Attention.Limit until = limit == null ? null : overdue(task, limit);
+                return Verdict.returned(task.attention.run(until, handler), task);
+            };
+        }
+
+        private static Attention.Limit overdue(Task task, Duration timeout) {
+            return new Attention.Limit(System.nanoTime() + Time.nanos(timeout), () -> {
+                String text = "the handler gave no answer within " + Time.text(timeout);
+                // Without a breaker, nothing would ever end the holds of a message that always hangs.
+                return Job.hasDependency(task.delivery) ? TaskException.unavailable(text) : TaskException.retry("TIMEOUT", text);
+            });
+        }
+    }
+}

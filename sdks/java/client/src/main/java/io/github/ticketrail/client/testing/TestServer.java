@@ -1,0 +1,176 @@
+package io.github.ticketrail.client.testing;
+
+import io.github.ticketrail.client.TicketrailClient;
+import java.io.IOException;
+import java.io.UncheckedIOException;
+import java.nio.charset.StandardCharsets;
+import java.nio.file.Files;
+import java.nio.file.Path;
+import java.util.Comparator;
+import java.util.List;
+import java.util.Map;
+import java.util.concurrent.TimeUnit;
+import java.util.stream.Stream;
+import org.jspecify.annotations.Nullable;
+
+/**
+ * A real server for tests: a {@code rail} process with its own directory, on a free port of 127.0.0.1. The program is the file in
+ * {@code TICKETRAIL_TEST_RAIL_BIN}, or else {@code rail} on the {@code PATH}. It ends with the JVM, even if that is killed.
+ */
+public final class TestServer implements AutoCloseable {
+    private static final long PATIENCE_SECONDS = 30;
+
+    private final Path directory;
+    private final Process process;
+    private String address = "";
+    private @Nullable TicketrailClient client;
+
+    private TestServer(Path directory, Process process) {
+        this.directory = directory;
+        this.process = process;
+    }
+
+    /**
+     * Starts one node without data, and waits until it serves.
+     *
+     * @throws IllegalStateException if there is no program, or if the server does not get ready; then with its log
+     */
+    public static TestServer start() {
+        Path directory = unchecked(() -> Files.createTempDirectory("ticketrail-test-"));
+        List<String> serve = List.of(
+                "serve", "--stop-with-stdin", "--listen", "127.0.0.1:0", "--http-listen", "none",
+                "--disk-low-bytes", "64MiB", "--disk-critical-bytes", "0", "--ballast-bytes", "0",
+                "--data-dir", directory.resolve("data").toString(), "--ready-file", directory.resolve("ready").toString());
+        TestServer server = null;
+        try {
+            server = new TestServer(directory, launch(serve, Map.of(), directory.resolve("server.log")));
+            server.address = unchecked(server::awaitAddress);
+            return server;
+        } catch (RuntimeException error) {
+            if (server == null) {
+                delete(directory);
+            } else {
+                server.close();
+            }
+            throw error;
+        }
+    }
+
+    /** Returns the server's address, {@code 127.0.0.1:PORT}. */
+    public String address() {
+        return address;
+    }
+
+    /** Returns a client for this server. It is the same each time, and is closed with the server. */
+    public synchronized TicketrailClient client() {
+        if (client == null) {
+            client = clientBuilder().build();
+        }
+        return client;
+    }
+
+    /** Returns the builder of another client for this server. It takes nothing from the environment. */
+    public TicketrailClient.Builder clientBuilder() {
+        return TicketrailClient.builder().environment(Map.of()).addresses(address);
+    }
+
+    /** Applies the queues, topics and saga definitions of a YAML file, as {@code rail apply} does. */
+    public void apply(Path file) {
+        rail("apply", file.toString());
+    }
+
+    /** As {@link #apply(Path)}, with the text of the file. */
+    public void apply(String yaml) {
+        apply(unchecked(() -> Files.writeString(Files.createTempFile(directory, "apply-", ".yaml"), yaml)));
+    }
+
+    /**
+     * Runs a command of {@code rail} against this server, and returns what it printed.
+     *
+     * @throws IllegalStateException if it fails, or takes more than 30 s
+     */
+    public String rail(String... arguments) {
+        return unchecked(() -> {
+            Path printed = Files.createTempFile(directory, "rail-", ".log");
+            Process command = launch(List.of(arguments), Map.of("TICKETRAIL_ADDR", address), printed);
+            try {
+                command.getOutputStream().close();
+                if (!command.waitFor(PATIENCE_SECONDS, TimeUnit.SECONDS) || command.exitValue() != 0) {
+                    throw new IllegalStateException(
+                            "expected `rail " + String.join(" ", arguments) + "` to succeed, but it printed:\n" + read(printed));
+                }
+                return read(printed);
+            } finally {
+                command.destroyForcibly();
+            }
+        });
+    }
+
+    /** Returns the server's log so far. */
+    public String log() {
+        return read(directory.resolve("server.log"));
+    }
+
+    /** Closes the client and its workers, ends the server, and removes its directory. */
+    @Override
+    public synchronized void close() {
+        if (client != null) {
+            client.close();
+        }
+        process.destroyForcibly().onExit().join();
+        delete(directory);
+    }
+
+    private String awaitAddress() throws InterruptedException {
+        Path ready = directory.resolve("ready");
+        long until = System.nanoTime() + TimeUnit.SECONDS.toNanos(PATIENCE_SECONDS);
+        while (!process.waitFor(5, TimeUnit.MILLISECONDS) && System.nanoTime() - until < 0) {
+            String written = Files.exists(ready) ? read(ready).strip() : "";
+            if (written.contains(":")) {
+                return written;
+            }
+        }
+        String why = process.isAlive() ? "it does not serve in time" : "it ended with the code " + process.exitValue();
+        throw new IllegalStateException("expected a server, but " + why + "; it logged:\n" + log());
+    }
+
+    private static Process launch(List<String> arguments, Map<String, String> variables, Path output) {
+        String program = System.getenv().getOrDefault("TICKETRAIL_TEST_RAIL_BIN", "rail");
+        ProcessBuilder command = new ProcessBuilder(Stream.concat(Stream.of(program), arguments.stream()).toList());
+        command.environment().keySet().removeIf(name -> name.startsWith("TICKETRAIL_"));
+        command.environment().putAll(variables);
+        try {
+            return command.redirectErrorStream(true).redirectOutput(output.toFile()).start();
+        } catch (IOException error) {
+            throw new IllegalStateException("expected to run " + program + ", but " + error.getMessage()
+                    + "; put `rail` on the PATH, or its path into TICKETRAIL_TEST_RAIL_BIN", error);
+        }
+    }
+
+    private static String read(Path file) {
+        return new String(unchecked(() -> Files.readAllBytes(file)), StandardCharsets.UTF_8);
+    }
+
+    private static void delete(Path directory) {
+        if (Files.exists(directory)) {
+            try (Stream<Path> files = unchecked(() -> Files.walk(directory))) {
+                files.sorted(Comparator.reverseOrder()).forEach(file -> unchecked(() -> Files.deleteIfExists(file)));
+            }
+        }
+    }
+
+    private interface Action<T> {
+        T run() throws IOException, InterruptedException;
+    }
+
+    private static <T> T unchecked(Action<T> action) {
+        try {
+            return action.run();
+        } catch (IOException error) {
+            throw new UncheckedIOException(error);
+        } catch (InterruptedException interrupted) {
+            Thread.currentThread().interrupt();
+            throw new IllegalStateException("expected to wait for `rail`, but the thread was interrupted", interrupted);
+        }
+    }
+}
