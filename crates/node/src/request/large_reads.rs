@@ -15,8 +15,8 @@ const PLACES: usize = 1_024;
 /// A read first waits among those of its connection, then among those of its address, then among all. So a caller with a thousand
 /// reads is ahead of another with no more than can run at one time.
 pub(crate) struct LargeReads {
-    of_connections: Vec<Semaphore>,
-    of_addresses: Vec<Semaphore>,
+    of_connections: Vec<Arc<Semaphore>>,
+    of_addresses: Vec<Arc<Semaphore>>,
     of_all: Arc<Semaphore>,
 }
 
@@ -27,7 +27,7 @@ impl LargeReads {
     }
 
     fn at_once(reads: usize) -> Self {
-        let places = || (0..PLACES).map(|_| Semaphore::new(reads)).collect();
+        let places = || (0..PLACES).map(|_| Arc::new(Semaphore::new(reads))).collect();
         Self { of_connections: places(), of_addresses: places(), of_all: Arc::new(Semaphore::new(reads)) }
     }
 
@@ -42,12 +42,13 @@ impl LargeReads {
         for (places, number) in [(&self.of_connections, share.wrapping_add(port)), (&self.of_addresses, share)] {
             if let Some(place) = places.get(number as usize % PLACES) {
                 // The semaphores are never closed, so this cannot fail.
-                turns.push(place.acquire().await);
+                turns.push(place.clone().acquire_owned().await);
             }
         }
-        let turn = self.of_all.clone().acquire_owned().await;
-        // A read that has begun goes on if its caller leaves, so the read itself holds the turn.
-        work.run(move || (read(), drop(turn)).0).await
+        turns.push(self.of_all.clone().acquire_owned().await);
+        // A read that has begun goes on if its caller leaves, so the read itself holds the turns. The turn among all ends last:
+        // otherwise any number of reads could pass those that wait behind this one.
+        work.run(move || (read(), drop(turns)).0).await
     }
 }
 
