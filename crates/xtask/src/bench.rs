@@ -1,16 +1,16 @@
-//! `cargo xtask bench`: builds an optimised `rail` and runs `rail bench`, or compares Ticketrail with another broker.
+//! `cargo xtask bench`: builds an optimised `rail` and runs `rail bench`, compares Ticketrail with another broker, or measures
+//! the SDKs.
 
 use std::process::{Command, ExitCode};
 
-use crate::peers;
 use crate::workspace::{Profile, Workspace, become_program};
+use crate::{peers, sdks};
 
 /// Builds the program, then replaces this process with it. Returns only if that fails.
 pub(crate) fn run(workspace: &Workspace, args: &[String]) -> Result<ExitCode, String> {
-    if let Some((first, rest)) = args.split_first()
-        && first == "peers"
-    {
-        return peers::run(workspace, rest);
+    match args.split_first() {
+        Some((first, rest)) if first == "peers" => peers::run(workspace, rest),
+        Some((first, rest)) if first == "sdks" => sdks::bench(workspace, rest),
+        Some(_) | None => become_program(Command::new(workspace.build_rail(Profile::Release)?).arg("bench").args(args)),
     }
-    become_program(Command::new(workspace.build_rail(Profile::Release)?).arg("bench").args(args))
 }

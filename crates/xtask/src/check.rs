@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::process::{Command, ExitCode, Stdio};
 
 use crate::report::Report;
+use crate::sdks::{self, Sdk, Sdks};
 use crate::suite::Suite;
 use crate::workspace::{FEATURES, Workspace};
 use crate::{arrows, lint};
@@ -22,9 +23,9 @@ const TRUNK: &str = "main";
 
 /// Runs every step, even if an earlier one has failed, and prints the summary line.
 pub(crate) fn run(workspace: &Workspace) -> Result<ExitCode, String> {
-    let touched = match changed_paths(workspace) {
-        Some(paths) => touched(&paths),
-        None => Touched::All,
+    let (touched, touched_sdks) = match changed_paths(workspace) {
+        Some(paths) => (touched(&paths), touched_sdks(&paths)),
+        None => (Touched::All, Sdk::ALL.to_vec()),
     };
     let mut report = Report::default();
     report.command("format", workspace.cargo("fmt").args(["--all", "--check"]));
@@ -36,12 +37,26 @@ pub(crate) fn run(workspace: &Workspace) -> Result<ExitCode, String> {
         report.command("clippy", workspace.cargo("clippy").args(&selection).args(clippy));
     }
     report.step("linters", || lint::check(workspace));
+    let mut sdks = Sdks::prepare(workspace, &touched_sdks, &mut report);
+    sdks.lint(&mut report);
     let tested = self::selection(&touched.clone().with(ALWAYS_TESTED));
     let drives_rail = DRIVE_RAIL.iter().any(|package| touched.includes(package));
     if let Some(suite) = Suite::build(workspace, &tested, drives_rail, &mut report) {
         suite.run_all(&mut report);
     }
+    sdks.build(&mut report);
+    if !sdks.usable().is_empty()
+        && let Some(rail) = sdks::build_rail(workspace, &mut report)
+    {
+        sdks.test(&rail, &mut report);
+    }
     Ok(report.finish())
+}
+
+/// The SDKs that `paths` belong to. All of them generate code from `proto/`.
+fn touched_sdks(paths: &[String]) -> Vec<Sdk> {
+    let touches = |sdk: Sdk, path: &String| path.starts_with("proto/") || Sdk::of_path(path) == Some(sdk);
+    Sdk::ALL.into_iter().filter(|sdk| paths.iter().any(|path| touches(*sdk, path))).collect()
 }
 
 /// The packages that a change affects.
@@ -99,7 +114,7 @@ fn touched(paths: &[String]) -> Touched {
             // The tests of this crate check the files in that folder.
             (Some("deploy"), _) => packages.insert(CLUSTER_TESTS.to_owned()),
             (Some("docs" | ".ci" | "README.md" | "CHANGELOG.md" | "CONTRIBUTING.md" | "LICENSE"), _)
-            | (Some(".gitignore" | "deny.toml" | "rustfmt.toml"), _) => false,
+            | (Some(sdks::FOLDER | ".gitignore" | "deny.toml" | "rustfmt.toml"), _) => false,
             _ => return Touched::All,
         };
     }
@@ -166,6 +181,15 @@ mod tests {
         );
         assert_eq!(selection(&packages(&[])), [""; 0]);
         assert_eq!(selection(&Touched::All), ["--workspace"]);
+    }
+
+    #[test]
+    fn an_sdk_is_touched_by_its_own_files_and_by_the_protos() {
+        let by = |paths: &[&str]| touched_sdks(&paths.iter().map(|path| (*path).to_owned()).collect::<Vec<_>>());
+        assert_eq!(by(&["sdks/go/worker.go", "sdks/go/tasks", "sdks/java/pom.xml"]), [Sdk::Java, Sdk::Go]);
+        assert_eq!(by(&["proto/ticketrail/v1/a.proto"]), Sdk::ALL);
+        assert_eq!(by(&["Cargo.lock", "crates/client/src/lib.rs", "sdks/README.md"]), []);
+        assert_eq!(touched_by(&["sdks/go/worker.go"]), packages(&[]));
     }
 
     #[test]

@@ -3,6 +3,7 @@
 use std::process::ExitCode;
 
 use crate::report::Report;
+use crate::sdks::{Sdk, Sdks};
 use crate::suite;
 use crate::workspace::Workspace;
 use crate::{arrows, baselines, dist, lint, sim, site, tidy};
@@ -14,6 +15,8 @@ pub(crate) fn run(workspace: &Workspace) -> Result<ExitCode, String> {
     report.step("arrows", || arrows::check(workspace));
     report.step("tidy", || tidy::check(workspace));
     report.step("linters", || lint::check(workspace));
+    let sdks = Sdks::prepare(workspace, &Sdk::ALL, &mut report);
+    sdks.lint(&mut report);
     report.step("simulation without RocksDB", || sim::is_lean(workspace));
     report.step("packages of the SDK", || dist::sdk::check(workspace));
     // It must be possible to install the command line without a C++ compiler, and to build the simulation without RocksDB.
@@ -25,7 +28,7 @@ pub(crate) fn run(workspace: &Workspace) -> Result<ExitCode, String> {
     let mut doc = workspace.cargo("doc");
     // This does not set RUSTFLAGS, because that would compile RocksDB again.
     report.command("docs", doc.args(["--workspace", "--no-deps"]).env("RUSTDOCFLAGS", "-D warnings"));
-    suite::add_all_tests(workspace, &mut report);
+    suite::add_all_tests(workspace, sdks, &mut report);
     report.step("baselines", || baselines::check(workspace));
     report.step("site", || site::check(workspace));
     Ok(report.finish())

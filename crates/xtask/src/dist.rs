@@ -1,11 +1,13 @@
 //! `cargo xtask dist`: makes what a release publishes, and tries each part outside the checkout.
 //!
 //! - [`program`], [`image`], [`chart`], [`sdk`]: one part each; [`dockerfile`]: the configuration of the image;
+//! - [`languages`]: tries the SDKs in `sdks/`;
 //! - [`node`]: a node to try a program with.
 
 mod chart;
 mod dockerfile;
 pub(crate) mod image;
+mod languages;
 mod node;
 mod program;
 pub(crate) mod sdk;
@@ -17,13 +19,15 @@ use std::process::{Command, ExitCode};
 use crate::files::{self, Scratch, failed, output};
 use crate::libtest::Tally;
 use crate::report::Report;
+use crate::sdks::{Sdk, Sdks};
 use crate::workspace::{Profile, Workspace};
 
 /// The help text.
 pub(crate) const USAGE: &str = "\
 Makes these in `dist` in the target folder, and publishes nothing: an archive with an optimised `rail` and its
-completions, the container image, the Helm package, the crates of the Rust SDK, and SHA256SUMS. Then it tries each
-outside the checkout, and ends with `N passed, N failed`. It needs Debian or a derivative, but no Docker.
+completions, the container image, the Helm package, the packages of the five SDKs, a wheel with `rail`, and
+SHA256SUMS. Then it tries each outside the checkout, and ends with `N passed, N failed`. The trials from a git URL
+take the last commit. It needs Debian or a derivative, but no Docker; for the toolchains, see `cargo xtask help sdks`.
 To run the image it needs root or user namespaces; without them that step is skipped, and with CI=true it fails.
 
   --rail PROGRAM  packs this program instead of building one, which compiles RocksDB once more
@@ -65,11 +69,15 @@ pub(crate) fn run(workspace: &Workspace, args: &[String]) -> Result<ExitCode, St
     });
     let chart = report.step("make the Helm package", || chart::build(workspace, &dist));
     let crates = report.step("make the crates", || sdk::build(workspace, &dist));
+    let mut sdks = Sdks::prepare(workspace, &Sdk::ALL, &mut report);
+    sdks.package(&rail, &dist, &mut report);
     report.step("make the checksums", || write_sums(&dist));
 
     trial(&mut report, "checksums", || output(Command::new("sha256sum").args(["--check", SUMS]).current_dir(&dist)));
     trial(&mut report, "SDK: dependencies and files", || sdk::check(workspace));
-    let node = archive.and_then(|archive| try_archive(&mut report, &archive, &folder("archive")));
+    let unpack = |archive: PathBuf| program::Unpacked::of(&archive, &folder("archive"));
+    let unpacked = archive.and_then(|archive| report.step("archive: unpack", || unpack(archive)));
+    let node = unpacked.as_ref().and_then(|unpacked| try_archive(&mut report, unpacked));
     if let Some(image) = image {
         try_image(&mut report, &image, &folder("image"));
     }
@@ -80,6 +88,9 @@ pub(crate) fn run(workspace: &Workspace, args: &[String]) -> Result<ExitCode, St
         let try_out = |example: PathBuf| sdk::try_out(&example, &node.address);
         trial(&mut report, "SDK: from the crates", || try_out(sdk::from_crates(workspace, &dist, &folder("crates"))?));
         trial(&mut report, "SDK: from a git URL", || try_out(sdk::from_git(workspace, &folder("git"))?));
+    }
+    if let Some(unpacked) = &unpacked {
+        languages::try_out(workspace, sdks, unpacked, [&dist, &outside.0], &mut report);
     }
     println!("the files of {VERSION}: {}", dist.display());
     Ok(report.finish())
@@ -96,8 +107,7 @@ fn trial<T>(report: &mut Report, name: &str, work: impl FnOnce() -> Result<T, St
 }
 
 /// Returns a node that runs the program of the archive.
-fn try_archive(report: &mut Report, archive: &Path, folder: &Path) -> Option<node::Node> {
-    let unpacked = report.step("archive: unpack", || program::Unpacked::of(archive, folder))?;
+fn try_archive(report: &mut Report, unpacked: &program::Unpacked) -> Option<node::Node> {
     trial(report, "archive: version and completions", || unpacked.describes_itself());
     trial(report, "archive: send and receive", || unpacked.serve())
 }
@@ -114,9 +124,32 @@ fn try_image(report: &mut Report, archive: &Path, folder: &Path) {
     });
 }
 
+/// Lists all files in `dist` and in its folders.
 fn write_sums(dist: &Path) -> Result<(), String> {
-    let names = fs::read_dir(dist).and_then(|entries| entries.map(|entry| Ok(entry?.file_name())).collect());
-    let mut names: Vec<_> = names.map_err(failed("read", dist))?;
+    let (mut names, mut folders) = (Vec::new(), vec![PathBuf::new()]);
+    while let Some(folder) = folders.pop() {
+        let place = dist.join(&folder);
+        for entry in fs::read_dir(&place).map_err(failed("read", &place))? {
+            let name = folder.join(entry.map_err(failed("read", &place))?.file_name());
+            if dist.join(&name).is_dir() { folders.push(name) } else { names.push(name) }
+        }
+    }
     names.sort();
     files::write(&dist.join(SUMS), &output(Command::new("sha256sum").args(names).current_dir(dist))?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn files_in_folders_have_checksums_too() {
+        let dist = Scratch::new("sums").expect("a folder");
+        let names = ["a.whl", "maven/io/client.jar", "z.tgz"];
+        names.iter().for_each(|name| files::write(&dist.0.join(name), name).expect("a file"));
+        write_sums(&dist.0).expect("checksums");
+        let sums = files::read(&dist.0.join(SUMS)).expect("checksums");
+        let line = |name| format!("{}  {name}\n", files::sha256(&dist.0.join(name)).expect("a checksum"));
+        assert_eq!(sums, names.map(line).concat());
+    }
 }

@@ -10,6 +10,7 @@ pub(crate) enum Command {
     Check,
     Ci,
     Soak,
+    Sdks,
     Lint,
     Arrows,
     Tidy,
@@ -34,6 +35,7 @@ impl Command {
         Command::Check,
         Command::Ci,
         Command::Soak,
+        Command::Sdks,
         Command::Lint,
         Command::Arrows,
         Command::Tidy,
@@ -63,6 +65,7 @@ impl Command {
             Command::Check => "check",
             Command::Ci => "ci",
             Command::Soak => "soak",
+            Command::Sdks => "sdks",
             Command::Lint => "lint",
             Command::Arrows => "arrows",
             Command::Tidy => "tidy",
@@ -85,6 +88,7 @@ impl Command {
         match self {
             Command::Demo
             | Command::Soak
+            | Command::Sdks
             | Command::Dist
             | Command::Bench
             | Command::CheckHistory
@@ -118,6 +122,8 @@ impl Command {
             | Command::Kubernetes
             | Command::Interop
             | Command::Baselines => Some(Purpose::Test),
+            // It checks the machine itself, if its task needs a server.
+            Command::Sdks => None,
             Command::Arrows
             | Command::Lint
             | Command::Tidy
@@ -131,9 +137,10 @@ impl Command {
     fn usage(self) -> &'static str {
         match self {
             Command::Demo => "demo [args] | demo queues [args]",
-            Command::Bench => "bench [peers | args of `rail bench`]",
+            Command::Bench => "bench [peers | sdks | args of `rail bench`]",
             Command::Dist => "dist [--rail PROGRAM]",
             Command::Soak => "soak [CAMPAIGN]...",
+            Command::Sdks => "sdks [TASK] [LANG]...",
             Command::CheckHistory => "check-history DIR",
             Command::Sim => "sim [--seeds N] [--seed S]",
             Command::Planted => "planted [--bug NAME] [--seeds N]",
@@ -159,11 +166,12 @@ impl Command {
             Command::Check => "before each commit: format, clippy, arrows, tests of what was touched",
             Command::Ci => "the whole gate: lints, arrows, house rules, docs, all tests",
             Command::Soak => "the long campaigns, of which the gate runs a short form",
+            Command::Sdks => "lints and tests the SDKs, and runs the conformance suite",
             Command::Lint => "linters and type checkers on what is not Rust",
             Command::Arrows => "which crate may depend on which, and where a library may be named",
             Command::Tidy => "house rules for the text of the tree",
             Command::Site => "the pages in docs/ as a site, with a search",
-            Command::Dist => "makes and tries what a release publishes: archive, image, chart, crates",
+            Command::Dist => "makes and tries what a release publishes: archive, image, chart, SDKs",
             Command::Bench => "builds an optimised `rail` and measures with it",
             Command::CheckHistory => "judges what clients of a test run asked and were told",
             Command::Sim => "nodes and clients in a simulation, with faults from a seed",
@@ -181,18 +189,22 @@ impl Command {
             Command::Demo => {
                 "Sets the machine up, builds `rail` and the order system QuickCart, and becomes `quickcart demo` with the\n\
                  arguments given, for example `cargo xtask demo --orders 20000`. `cargo xtask demo --help` shows them all.\n\
-                 `cargo xtask demo queues` becomes `rail demo`: a pipeline of queues without sagas.\n"
+                 `cargo xtask demo queues` becomes `rail demo`: a pipeline of queues without sagas.\n\
+                 `cargo xtask demo --polyglot` also builds the SDKs, and runs workers in Go, Java, Python and TypeScript.\n\
+                 Only that needs their toolchains; see `cargo xtask help sdks`.\n"
             }
             Command::Test => {
                 "Sets the machine up, builds `rail`, runs every test of every crate, doc tests included, and ends with\n\
                  the time of each step and test program, and the line `N passed, N failed`. Test programs run side by\n\
                  side. The tests find the program through TICKETRAIL_TEST_RAIL_BIN.\n\
+                 Then come the unit tests of the SDKs in sdks/, and the conformance suite; see `cargo xtask help sdks`.\n\
                  A test that needs root and has none prints `skipped: needs root`; with CI=true a skip is a failure.\n\
                  A build that fails and a test program that dies each count as one failure.\n"
             }
             Command::Check => {
                 "A few minutes: cargo fmt --check, clippy (warnings are errors) on the crates that differ from `main`,\n\
-                 arrows, lint, the tests of `core` and of those crates. Changes outside the crates count for all of them.\n"
+                 arrows, lint, the tests of `core` and of those crates. Changes outside the crates count for all of them.\n\
+                 An SDK in sdks/ gets its linters and its unit tests only if it differs from `main`, or proto/ does.\n"
             }
             Command::Ci => {
                 "cargo fmt --check, arrows, tidy, lint, site, baselines, clippy on everything, a build of the command line alone\n\
@@ -219,7 +231,8 @@ impl Command {
                  the arguments given. `cargo xtask bench --help` shows them all.\n\
                  `cargo xtask bench peers` measures three nodes beside three of NATS JetStream, which it installs from\n\
                  PyPI into the target folder, and of RabbitMQ: throughput, latencies and costs, and the median ratios.\n\
-                 `cargo xtask bench peers --help` shows what can be set.\n"
+                 `cargo xtask bench peers --help` shows what can be set.\n\
+                 `cargo xtask bench sdks [LANG]...` prints messages a second and the server's processor time for each SDK.\n"
             }
             Command::CheckHistory => {
                 "Builds the checker and judges the run in DIR: its history against a model of the queue and against rules\n\
@@ -246,11 +259,13 @@ impl Command {
             Command::Interop => crate::interop::USAGE,
             Command::Baselines => crate::baselines::USAGE,
             Command::Soak => crate::soak::USAGE,
+            Command::Sdks => crate::sdks::USAGE,
             Command::Dist => crate::dist::USAGE,
             Command::Lint => {
                 "Runs the usual linter of its language on each source file, and the usual type checker on those that are no\n\
                  tests: ruff and mypy, ESLint and tsc, ShellCheck. Installs them if there is such a file. Files from before\n\
-                 this check are listed in crates/xtask/src/lint/exempt.txt. A language without a linter is a failure.\n"
+                 this check are listed in crates/xtask/src/lint/exempt.txt. A language without a linter is a failure.\n\
+                 Each SDK in sdks/ checks the files in its own language, as `cargo xtask sdks lint` does.\n"
             }
         }
     }

@@ -36,6 +36,12 @@ impl Tally {
         self.failures.extend(other.failures);
     }
 
+    /// The same, with `name` before each failure.
+    pub(crate) fn of(mut self, name: &str) -> Tally {
+        self.failures.iter_mut().for_each(|failure| failure.insert_str(0, &format!("{name}: ")));
+        self
+    }
+
     /// How many tests passed, failed and were skipped.
     #[cfg(test)]
     pub(crate) fn counts(&self) -> (u64, u64, u64) {
@@ -48,6 +54,10 @@ impl Tally {
 pub(crate) struct Reader {
     /// Whether a skipped test counts as a failure.
     strict: bool,
+    /// Whether it is fine if all results say that there is no test.
+    may_be_empty: bool,
+    /// Whether any test program has reported its result.
+    reported: bool,
     passed: u64,
     failed: u64,
     skipped: u64,
@@ -80,6 +90,11 @@ impl Reader {
         Reader { strict, ..Reader::default() }
     }
 
+    /// The same reader, for a run that may have no test. It must still report that.
+    pub(crate) fn or_empty(self) -> Reader {
+        Reader { may_be_empty: true, ..self }
+    }
+
     /// Reads one line, without its line end. Returns the lines to show.
     pub(crate) fn line(&mut self, raw: &str) -> Vec<String> {
         let line = without_colours(raw);
@@ -88,6 +103,7 @@ impl Reader {
             self.passed += passed;
             self.failed += failed;
             self.running = false;
+            self.reported = true;
             self.section = Section::Progress;
             shown.push(raw.to_owned());
             return shown;
@@ -150,14 +166,15 @@ impl Reader {
     }
 
     /// Ends the reading. `fine` is whether cargo succeeded. If cargo failed and no test did, the build itself counts as
-    /// one failure. The same applies if there was nothing to count.
+    /// one failure. The same applies if there was nothing to count, but see [`Reader::or_empty`].
     pub(crate) fn finish(mut self, fine: bool) -> Tally {
         let _ = self.close_block();
         if self.running {
             self.lose_program();
         }
         let mut failed = self.failed + self.died;
-        if failed == 0 && (!fine || self.passed == 0) {
+        let counted = self.passed > 0 || (self.may_be_empty && self.reported);
+        if failed == 0 && !(fine && counted) {
             failed = 1;
         }
         if self.strict {

@@ -1,11 +1,14 @@
 //! `cargo xtask lint`: the usual linter and type checker of each language but Rust, which has clippy.
 //!
 //! Linters read all files, type checkers those that are no tests. A tool is installed only if there is a file for it.
+//! An SDK in `sdks/` has its own settings and dependencies, so its `tasks lint` checks the files in its language.
 
 use std::collections::BTreeMap;
 use std::process::{Command, ExitCode, Stdio};
 
 use crate::packages;
+use crate::report::Report;
+use crate::sdks::{Sdk, Sdks};
 use crate::tree::Tree;
 use crate::workspace::Workspace;
 
@@ -31,7 +34,7 @@ enum Language {
     /// TypeScript, too.
     JavaScript,
     Shell,
-    /// One whose tools are not set up here.
+    /// One whose tools are not set up for the place of the file.
     Other,
 }
 
@@ -78,7 +81,7 @@ impl Language {
             Language::Other => {
                 let files = files.all.join(", ");
                 return Err(format!(
-                    "expected a linter for {files}, but crates/xtask/src/lint.rs has none; add it there"
+                    "expected a linter for {files}, but crates/xtask/src/lint.rs knows none for that language in that folder"
                 ));
             }
         };
@@ -101,12 +104,15 @@ struct Files<'a> {
 
 /// Prints what the tools find. Exit code 1 if there is anything.
 pub(crate) fn run(workspace: &Workspace) -> Result<ExitCode, String> {
-    check(workspace)?;
+    let mut report = Report::default();
+    report.step("linters", || check(workspace));
+    Sdks::prepare(workspace, &Sdk::ALL, &mut report).lint(&mut report);
+    report.into_result()?;
     println!("lint: fine");
     Ok(ExitCode::SUCCESS)
 }
 
-/// Runs all tools. The error has the output of those that found something.
+/// Runs all tools but those of the SDKs. The error has the output of those that found something.
 pub(crate) fn check(workspace: &Workspace) -> Result<(), String> {
     let tree = Tree::read(workspace.root())?;
     let gone = exempt().filter(|path| tree.file(path).is_none());
@@ -138,11 +144,31 @@ fn exempt() -> impl Iterator<Item = &'static str> {
     EXEMPT.lines().filter(|line| !line.starts_with('#'))
 }
 
+/// The endings of the files that `tasks lint` of `sdk` checks.
+fn checked_by(sdk: Sdk) -> &'static [&'static str] {
+    match sdk {
+        Sdk::Java => &[".java"],
+        Sdk::TypeScript => &[".ts", ".mts", ".js", ".mjs"],
+        Sdk::Python => &[".py", ".pyi"],
+        Sdk::Go => &[".go"],
+    }
+}
+
+/// The language whose tools check a file here. `None`: it is no source file, or cargo or an SDK checks it.
+fn language_to_check(path: &str, text: &str) -> Option<Language> {
+    let language = Language::of(path, text)?;
+    match Sdk::of_path(path) {
+        Some(sdk) if checked_by(sdk).iter().any(|ending| path.ends_with(ending)) => None,
+        Some(_) if language != Language::Shell => Some(Language::Other),
+        Some(_) | None => Some(language),
+    }
+}
+
 /// The source files that are not exempt, by language.
 fn to_check(tree: &Tree) -> BTreeMap<Language, Files<'_>> {
     let mut languages: BTreeMap<Language, Files<'_>> = BTreeMap::new();
     for (path, file) in tree.files().filter(|(path, _)| !exempt().any(|old| old == *path)) {
-        if let Some(language) = Language::of(path, &file.text) {
+        if let Some(language) = language_to_check(path, &file.text) {
             let files = languages.entry(language).or_default();
             files.all.push(path);
             files.source.extend((!file.test).then_some(path));
@@ -159,10 +185,10 @@ mod tests {
     fn new_files_are_linted_and_those_that_are_no_tests_are_type_checked() {
         let files = [
             ("docs/examples/participant.py", ""),
-            ("sdks/python/worker.py", ""),
-            ("sdks/python/tests/test_worker.py", ""),
-            ("sdks/typescript/worker.ts", ""),
-            ("sdks/go/worker.go", ""),
+            ("tools/worker.py", ""),
+            ("tools/tests/test_worker.py", ""),
+            ("tools/worker.ts", ""),
+            ("tools/worker.go", ""),
             ("deploy/release", "#!/usr/bin/env bash\n"),
             ("crates/core/src/lib.rs", "#![deny(unsafe_code)]\n"),
             ("README.md", "# Ticketrail\n"),
@@ -177,6 +203,19 @@ mod tests {
             (Language::Shell, only(files[5].0)),
         ];
         assert_eq!(to_check(&tree), BTreeMap::from(expected));
+    }
+
+    #[test]
+    fn an_sdk_checks_its_own_language_and_no_other() {
+        for path in
+            ["sdks/go/a.go", "sdks/java/a/A.java", "sdks/python/a.pyi", "sdks/typescript/a.ts", "sdks/go/go.mod"]
+        {
+            assert_eq!(language_to_check(path, ""), None, "{path}");
+        }
+        assert_eq!(language_to_check("sdks/go/tasks", "#!/usr/bin/env bash\n"), Some(Language::Shell));
+        for path in ["sdks/go/a.py", "sdks/python/a.go", "sdks/java/a.rb", "sdks/ruby/a.rb", "sdks/a.java"] {
+            assert_eq!(language_to_check(path, ""), Some(Language::Other), "{path}");
+        }
     }
 
     #[test]

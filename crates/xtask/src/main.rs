@@ -6,6 +6,7 @@
 //! - [`demo`], [`suite`] (`test`), [`check`], [`ci`], [`soak`], [`mod@bench`], [`check_history`], [`sim`], [`planted`],
 //!   [`chaos`], [`upgrade`], [`kubernetes`], [`interop`]: one command each;
 //!   [`peers`] (`bench peers`);
+//! - [`sdks`]: the SDKs in other languages, and the conformance suite;
 //! - [`baselines`]: whether all that was released is still there;
 //! - [`dist`]: what a release publishes;
 //! - [`site`]: the pages in `docs/` as a site;
@@ -36,6 +37,7 @@ mod peers;
 mod planted;
 mod report;
 mod rust_text;
+mod sdks;
 mod setup;
 mod sim;
 mod site;
@@ -115,6 +117,7 @@ fn run(command: Command, args: &[String]) -> Result<ExitCode, String> {
         Command::Check => check::run(&workspace),
         Command::Ci => ci::run(&workspace),
         Command::Soak => soak::run(&workspace, args),
+        Command::Sdks => sdks::run(&workspace, args),
         Command::Lint => lint::run(&workspace),
         Command::Arrows => arrows::run(&workspace),
         Command::Tidy => tidy::run(&workspace),

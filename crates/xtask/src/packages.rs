@@ -6,18 +6,21 @@
 //!   which compares the protos with those of the releases;
 //! - [`debian`]: Debian's packages, unpacked, for `cargo xtask kubernetes`;
 //! - [`node`]: KubeMQ's SDK for Node, and Connect's client;
-//! - [`kubemq_rust`]: KubeMQ's SDK for Rust.
+//! - [`kubemq_rust`]: KubeMQ's SDK for Rust;
+//! - [`toolchains`]: Go, a JDK with Maven, and Node, for the SDKs in `sdks/`.
 
 mod conda;
 mod debian;
 mod kubemq_rust;
 mod node;
 mod python;
+mod toolchains;
 
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
+pub(crate) use self::toolchains::{Environment, Toolchain};
 use crate::setup::find_program;
 use crate::workspace::Workspace;
 

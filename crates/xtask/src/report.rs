@@ -95,6 +95,13 @@ impl Report {
         if failed == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }
     }
 
+    /// For a command that prints no summary: the reason of each failure.
+    pub(crate) fn into_result(self) -> Result<(), String> {
+        let steps = self.steps.into_iter().filter_map(|step| step.problem);
+        let problems: Vec<String> = steps.chain(self.tally.failures).collect();
+        if problems.is_empty() && self.tally.failed == 0 { Ok(()) } else { Err(problems.join("\n")) }
+    }
+
     fn summary(&self) -> (String, u64) {
         let mut text = String::from("\n");
         // CI may keep only the end of a long output.
@@ -146,6 +153,17 @@ mod tests {
         assert!(text.contains("1 skipped"), "{text}");
         assert!(text.contains("FAILED fmt: crooked\n"), "{text}");
         assert!(text.contains("FAILED acks\n    assertion failed\n"), "{text}");
+    }
+
+    #[test]
+    fn without_a_summary_failed_steps_and_failed_tests_are_the_error() {
+        let mut report = Report::default();
+        report.tests("toolchains", || Ok(Tally { skipped: 1, ..Tally::default() }));
+        assert_eq!(report.into_result(), Ok(()));
+        let mut report = Report::default();
+        report.step("fmt", || Err::<(), _>("crooked".to_owned()));
+        report.tests("lint", || Ok(Tally::failure("unused".to_owned())));
+        assert_eq!(report.into_result(), Err("crooked\nunused".to_owned()));
     }
 
     #[test]

@@ -4,25 +4,26 @@ use std::process::{Command, ExitCode};
 
 use crate::report::Report;
 use crate::workspace::{Workspace, at_low_priority};
-use crate::{chaos, interop, kubernetes, planted, sim, upgrade};
+use crate::{chaos, interop, kubernetes, planted, sdks, sim, upgrade};
 
 /// The help text.
 pub(crate) const USAGE: &str = "\
 Runs these campaigns, or those that are named, and ends with the time of each and `N passed, N failed`. A campaign
-counts as one, except for interop, whose tests are counted. The drills need root.
+counts as one, except for interop and sdks, whose tests are counted. The drills need root.
 
   seeds       the seeds that once found something, and 200 more  (cargo xtask sim --seeds 200)
   matrix      a power cut at each point of each ack of a saga    (cargo xtask sim matrix)
   planted     each planted bug must be caught by a seed          (cargo xtask planted)
   drills      every drill, with a few rounds of its fault        (cargo xtask chaos --short)
   interop     other projects' clients, also while leaders die    (cargo xtask interop --kill-leader 10s)
+  sdks        the suite as leaders die, tutorials, QuickCart     (cargo xtask sdks TASK)
   upgrade     from each release: forward, back, forward again    (cargo xtask upgrade)
   kubernetes  the chart on a real Kubernetes, under load         (cargo xtask kubernetes)
 
 The first three are simulated, and run at low priority beside the others. The commands in brackets can run longer.
 ";
 
-const CAMPAIGNS: [&str; 7] = ["seeds", "matrix", "planted", "drills", "interop", "upgrade", "kubernetes"];
+const CAMPAIGNS: [&str; 8] = ["seeds", "matrix", "planted", "drills", "interop", "sdks", "upgrade", "kubernetes"];
 
 /// Runs the campaigns that `args` name, or all, and prints the summary line.
 pub(crate) fn run(workspace: &Workspace, args: &[String]) -> Result<ExitCode, String> {
@@ -35,18 +36,20 @@ pub(crate) fn run(workspace: &Workspace, args: &[String]) -> Result<ExitCode, St
     let upgrades = if chosen.contains(&"upgrade") { upgrade::drills(workspace, &[])? } else { Vec::new() };
     let drills = chosen.contains(&"drills").then(|| chaos::drills(workspace)).transpose()?;
     let kubernetes = chosen.contains(&"kubernetes").then(|| kubernetes::prepare(workspace, &[])).transpose()?;
-    let hunt = planted::hunt(workspace)?;
     let sim = |args: &[&str]| -> Result<Command, String> {
         let mut command = Command::new(sim::build(workspace, &[])?);
         command.args(args);
         Ok(command)
     };
-    let simulated = [("seeds", sim(&["--seeds", "200"])?), ("matrix", sim(&["matrix"])?), ("planted", hunt)];
+    let hunt = chosen.contains(&"planted").then(|| planted::hunt(workspace)).transpose()?;
+    let seeds = chosen.contains(&"seeds").then(|| sim(&["--seeds", "200"])).transpose()?;
+    let matrix = chosen.contains(&"matrix").then(|| sim(&["matrix"])).transpose()?;
+    let simulated = [("seeds", seeds), ("matrix", matrix), ("planted", hunt)];
     let mut report = Report::default();
     std::thread::scope(|scope| {
         let beside = scope.spawn(|| {
             let mut report = Report::default();
-            for (name, command) in simulated.iter().filter(|(name, _)| chosen.contains(name)) {
+            for (name, command) in simulated.iter().filter_map(|(name, command)| Some((name, command.as_ref()?))) {
                 report.campaign(name, &mut at_low_priority(command));
             }
             report
@@ -59,6 +62,9 @@ pub(crate) fn run(workspace: &Workspace, args: &[String]) -> Result<ExitCode, St
         }
         if chosen.contains(&"interop") {
             interop::add_runs(workspace, &["--kill-leader", "10s"].map(str::to_owned), &mut report)?;
+        }
+        if chosen.contains(&"sdks") {
+            sdks::add_campaign(workspace, &mut report);
         }
         if let Some(kubernetes) = kubernetes {
             kubernetes.add_to(&mut report);

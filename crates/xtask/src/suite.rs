@@ -11,27 +11,36 @@ use std::ffi::OsString;
 use std::process::{Command, ExitCode};
 use std::time::{Duration, Instant};
 
+pub(crate) use self::counted::follow;
 use self::lanes::Lane;
 use self::programs::Program;
-use crate::libtest::Tally;
+use crate::libtest::{Reader, Tally};
 use crate::packages;
 use crate::report::Report;
+use crate::sdks::{self, Sdk, Sdks};
 use crate::workspace::{Profile, RAIL_BIN, Workspace};
 
 /// How long the output may stay open after a test program has ended. If it takes longer, a test has left a process behind.
-const STRAGGLERS: Duration = Duration::from_secs(5);
+pub(crate) const STRAGGLERS: Duration = Duration::from_secs(5);
+
+/// The argument that selects all packages for cargo.
+const WORKSPACE: &str = "--workspace";
 
 /// Builds and runs all tests, and prints the summary line.
 pub(crate) fn run(workspace: &Workspace) -> Result<ExitCode, String> {
     let mut report = Report::default();
-    add_all_tests(workspace, &mut report);
+    let sdks = Sdks::prepare(workspace, &Sdk::ALL, &mut report);
+    add_all_tests(workspace, sdks, &mut report);
     Ok(report.finish())
 }
 
-/// Adds the steps that build and run all tests of the workspace to `report`.
-pub(crate) fn add_all_tests(workspace: &Workspace, report: &mut Report) {
-    if let Some(suite) = Suite::build(workspace, &["--workspace".to_owned()], true, report) {
-        suite.run_all(report);
+/// Adds the steps that build and run all tests of the workspace and of `sdks` to `report`.
+pub(crate) fn add_all_tests(workspace: &Workspace, sdks: Sdks<'_>, report: &mut Report) {
+    let selection = [WORKSPACE.to_owned()];
+    let Some(suite) = Suite::build(workspace, &selection, true, report) else { return };
+    suite.run_all(report);
+    if let Some(rail) = sdks::build_rail(workspace, report) {
+        sdks::add_tests(sdks, &rail, true, report);
     }
 }
 
@@ -100,26 +109,28 @@ impl<'a> Suite<'a> {
         let program = self.programs.iter().find(|program| program.name == name);
         let mut command =
             program.ok_or_else(|| format!("expected the test program {name}, but it is not built"))?.command();
-        self.count(command.args(args).envs(sizes.iter().cloned()), &mut std::io::stdout())
+        self.count(name, command.args(args).envs(sizes.iter().cloned()), &mut std::io::stdout())
     }
 
     /// Runs a program, and shows its output at its end, so that it does not mix with that of others.
     fn run_quietly<'n>(&self, name: &'n str, command: Command) -> (&'n str, Duration, Tally) {
         let (begun, mut output) = (Instant::now(), Vec::new());
-        let tally = self.count(&mut Lane::of(name).prepare(command), &mut output);
-        let mut tally = tally.unwrap_or_else(Tally::failure);
-        tally.failures.iter_mut().for_each(|failure| failure.insert_str(0, &format!("{name}: ")));
+        let tally = self.count(name, &mut Lane::of(name).prepare(command), &mut output);
+        let tally = tally.unwrap_or_else(Tally::failure).of(name);
         println!("-- {name}{}", String::from_utf8_lossy(&output));
         (name, begun.elapsed(), tally)
     }
 
-    fn count(&self, command: &mut Command, out: &mut dyn std::io::Write) -> Result<Tally, String> {
+    fn count(&self, name: &str, command: &mut Command, out: &mut dyn std::io::Write) -> Result<Tally, String> {
         command.arg("--show-output").envs(self.variables.iter().cloned());
-        counted::counted(command, out, skips_are_failures(), STRAGGLERS)
+        let reader = Reader::new(skips_are_failures());
+        // Programs without a test are never run. Doc tests cannot be listed beforehand, and many crates have none.
+        let may_be_empty = name == lanes::DOC_TESTS && !self.selection.iter().any(|arg| arg == WORKSPACE);
+        counted::counted(command, out, if may_be_empty { reader.or_empty() } else { reader }, STRAGGLERS)
     }
 }
 
 /// Whether a skipped test counts as a failure, as it does in CI.
-fn skips_are_failures() -> bool {
+pub(crate) fn skips_are_failures() -> bool {
     std::env::var_os("CI").is_some_and(|value| value == "true")
 }

@@ -69,13 +69,7 @@ impl Workspace {
         }
         // If the flags differed from those in .cargo/config.toml, RocksDB would be compiled again.
         command.env_remove("RUSTFLAGS").env_remove("CARGO_ENCODED_RUSTFLAGS");
-        // Cargo describes xtask to xtask. `ring` is compiled again, with everything that needs it, if the next cargo gets
-        // another description than a cargo that is called by hand.
-        for (name, _) in std::env::vars_os() {
-            if name.to_str().is_some_and(|name| name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_")) {
-                command.env_remove(name);
-            }
-        }
+        without_our_manifest(&mut command);
         command
     }
 
@@ -125,6 +119,16 @@ impl Workspace {
         let mut command = self.cargo("build");
         command.args(["--bin", name, "--message-format", "json-render-diagnostics"]).args(args);
         built(&mut command, name)
+    }
+}
+
+/// Cargo describes xtask to xtask. `ring` is compiled again, with everything that needs it, if a cargo that `command` starts gets
+/// another description than a cargo that is called by hand.
+pub(crate) fn without_our_manifest(command: &mut Command) {
+    for (name, _) in std::env::vars_os() {
+        if name.to_str().is_some_and(|name| name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_")) {
+            command.env_remove(name);
+        }
     }
 }
 

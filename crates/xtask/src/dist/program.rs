@@ -58,9 +58,19 @@ impl Unpacked {
         output(Command::new("bash").args(["-c", script]).current_dir(&self.0)).map(drop)
     }
 
+    /// The folder with the program.
+    pub(super) fn folder(&self) -> &Path {
+        &self.0
+    }
+
+    /// Starts `rail dev` in `folder`.
+    pub(super) fn serve_in(&self, folder: &Path) -> Result<Node, String> {
+        Node::start(self.rail().current_dir(folder).arg("dev"), folder)
+    }
+
     /// Starts `rail dev`, and passes a message through it.
     pub(super) fn serve(&self) -> Result<Node, String> {
-        let node = Node::start(self.rail().arg("dev"), &self.0)?;
+        let node = self.serve_in(&self.0)?;
         node.send_and_receive(|| self.rail())?;
         Ok(node)
     }

@@ -78,6 +78,18 @@ fn a_run_without_tests_is_a_failure() {
 }
 
 #[test]
+fn a_run_that_may_have_no_test_must_still_say_so() {
+    let read = |output: &str, fine: bool| {
+        let mut reader = Reader::new(true).or_empty();
+        output.lines().for_each(|line| drop(reader.line(line)));
+        reader.finish(fine).counts()
+    };
+    let empty = "running 0 tests\n\ntest result: ok. 0 passed; 0 failed; 0 ignored; 0 measured; 0 filtered out";
+    assert_eq!(read(empty, true), (0, 0, 0));
+    assert_eq!([read(empty, false), read("", true), read("running 0 tests", true)], [(0, 1, 0); 3]);
+}
+
+#[test]
 fn a_program_that_dies_last_is_counted() {
     assert_eq!(read("running 2 tests", false, false).1, (0, 1, 0));
 }

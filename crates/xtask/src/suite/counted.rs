@@ -1,7 +1,7 @@
 //! Runs one test program, and counts its results.
 
-use std::io::{BufRead, BufReader, Write};
-use std::process::{ChildStdout, Command, Stdio};
+use std::io::{BufRead, BufReader, Read, Write};
+use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, sync_channel};
 use std::time::{Duration, Instant};
 
@@ -15,7 +15,7 @@ const LINES_WAITING: usize = 1024;
 pub(super) fn counted(
     command: &mut Command,
     out: &mut dyn Write,
-    strict: bool,
+    mut reader: Reader,
     stragglers: Duration,
 ) -> Result<Tally, String> {
     let mut child = command
@@ -23,34 +23,49 @@ pub(super) fn counted(
         .spawn()
         .map_err(|error| format!("expected to start {command:?}, but it failed: {error}"))?;
     let output = child.stdout.take().ok_or("expected the output of the tests, but it has none")?;
-    let lines = lines_of(output);
-    let mut reader = Reader::new(strict);
-    let mut ended: Option<Instant> = None;
-    let mut left_open = false;
-    loop {
-        match lines.recv_timeout(Duration::from_millis(100)) {
-            Ok(line) => show(out, &reader.line(&line))?,
-            Err(RecvTimeoutError::Disconnected) => break,
-            Err(RecvTimeoutError::Timeout) => {
-                let exited = child.try_wait().map_err(|error| format!("expected to ask for the tests, but {error}"))?;
-                if exited.is_some() && ended.get_or_insert_with(Instant::now).elapsed() > stragglers {
-                    left_open = true;
-                    break;
-                }
-            }
-        }
-    }
-    let status = child.wait().map_err(|error| format!("expected the tests to end, but waiting failed: {error}"))?;
-    let mut tally = reader.finish(status.success());
-    if left_open {
+    let ended = follow(&mut child, output, stragglers, |line| show(out, &reader.line(&line)))?;
+    let mut tally = reader.finish(ended.status.success());
+    if ended.left_open {
         eprintln!("expected all processes of the tests to have ended, but one still holds their output open");
         tally.failed += 1;
     }
     Ok(tally)
 }
 
+/// How a program ended.
+pub(crate) struct Ended {
+    pub(crate) status: ExitStatus,
+    /// Whether it left a process behind that holds its output open.
+    pub(crate) left_open: bool,
+}
+
+/// Gives each line of `output` to `each`, until `child` has ended. Then it waits at most `stragglers` until `output` is closed.
+pub(crate) fn follow(
+    child: &mut Child,
+    output: impl Read + Send + 'static,
+    stragglers: Duration,
+    mut each: impl FnMut(String) -> Result<(), String>,
+) -> Result<Ended, String> {
+    let lines = lines_of(output);
+    let mut ended: Option<Instant> = None;
+    let left_open = loop {
+        match lines.recv_timeout(Duration::from_millis(100)) {
+            Ok(line) => each(line)?,
+            Err(RecvTimeoutError::Disconnected) => break false,
+            Err(RecvTimeoutError::Timeout) => {
+                let exited = child.try_wait().map_err(|error| format!("expected to ask for the tests, but {error}"))?;
+                if exited.is_some() && ended.get_or_insert_with(Instant::now).elapsed() > stragglers {
+                    break true;
+                }
+            }
+        }
+    };
+    let status = child.wait().map_err(|error| format!("expected the tests to end, but waiting failed: {error}"))?;
+    Ok(Ended { status, left_open })
+}
+
 /// Reads lines in a separate thread, so that a process that was left behind cannot block this one for ever.
-fn lines_of(output: ChildStdout) -> Receiver<String> {
+fn lines_of(output: impl Read + Send + 'static) -> Receiver<String> {
     let (sender, receiver) = sync_channel(LINES_WAITING);
     std::thread::spawn(move || {
         let mut input = BufReader::new(output);
@@ -86,7 +101,7 @@ mod tests {
     fn shell(script: &str) -> (String, (u64, u64, u64)) {
         let mut shown = Vec::new();
         let mut command = Command::new("sh");
-        let tally = counted(command.args(["-c", script]), &mut shown, false, Duration::from_millis(200));
+        let tally = counted(command.args(["-c", script]), &mut shown, Reader::new(false), Duration::from_millis(200));
         (String::from_utf8(shown).expect("text"), tally.expect("a shell runs").counts())
     }
 

@@ -10,6 +10,9 @@ const REPOSITORY: &str = "https://github.com/ticketrail/ticketrail/blob/main/";
 /// The folders of the .proto files that users read, and generate code from.
 const PUBLIC_PROTOS: [&str; 3] = ["proto/ticketrail/v1/", "proto/keda/", "proto/kubemq/"];
 
+/// The folders beside the crates whose files users get without the manual.
+const SHIPPED: [&str; 3] = ["proto/", "deploy/", "sdks/"];
+
 /// The derives with which clap turns doc comments into help.
 const CLAP_DERIVES: [&str; 4] = ["Parser", "Args", "Subcommand", "ValueEnum"];
 
@@ -27,7 +30,7 @@ pub(super) fn breaches(tree: &Tree) -> Vec<String> {
                 ));
             }
         }
-        let is_shipped = (is_product(path) && !file.test) || path.starts_with("proto/") || path.starts_with("deploy/");
+        let is_shipped = (is_product(path) && !file.test) || SHIPPED.iter().any(|folder| path.starts_with(folder));
         if !is_shipped {
             continue;
         }
@@ -145,7 +148,7 @@ mod tests {
 
     #[test]
     fn an_address_names_a_file() {
-        for path in [SOURCE, "proto/ticketrail/v1/a.proto", "deploy/prometheus/rules.yaml"] {
+        for path in [SOURCE, "proto/ticketrail/v1/a.proto", "deploy/prometheus/rules.yaml", "sdks/go/README.md"] {
             let with = |target: &str| check(path, &format!("const A: &str = \"See {REPOSITORY}{target}.\";"));
             assert_eq!(with("docs/limits.md"), Vec::<String>::new());
             assert_eq!(with("docs/limits.md#sizes"), Vec::<String>::new());

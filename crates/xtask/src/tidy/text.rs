@@ -6,8 +6,9 @@ use crate::tree::Tree;
 const MACHINE_PATHS: [&str; 4] =
     [concat!("/ho", "me/"), concat!("/ro", "ot/"), concat!("/wo", "rk/"), concat!("/Us", "ers/")];
 
-/// The endings of files that people write.
-const BY_HAND: [&str; 8] = [".rs", ".md", ".toml", ".proto", ".sh", ".yml", ".yaml", "/run"];
+/// The endings of files that people write. The SDKs' formatters check their source files.
+const BY_HAND: [&str; 11] =
+    [".rs", ".md", ".toml", ".proto", ".sh", ".yml", ".yaml", ".sql", "/pom.xml", "/run", "/tasks"];
 
 /// The files that are allowed at the top, beside folders. Tools expect them there.
 const TOP_FILES: [&str; 11] = [
@@ -92,6 +93,7 @@ mod tests {
         assert_eq!(check("crates/a/src/lib.rs", "fn f() {} \n").len(), 1);
         assert_eq!(check("docs/a.md", "text\t\n").len(), 1);
         assert_eq!(check("docs/a.md", "text").len(), 1);
+        assert_eq!(check("sdks/go/tasks", "set -e \n").len(), 1);
         assert!(check("crates/core/tests/scripts/ack", "> ack \n").is_empty());
     }
 

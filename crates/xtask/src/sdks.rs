@@ -1,0 +1,149 @@
+//! `cargo xtask sdks`: the SDKs for Go, Java, Python and TypeScript, and the conformance suite, which Rust's passes too.
+//!
+//! - [`sdk`]: which SDKs there are; [`tasks`]: runs their scripts; [`results`]: counts what those report;
+//! - [`together`]: the conformance suite, the tutorials, QuickCart and the benchmark;
+//! - [`arguments`]: the command line.
+
+mod arguments;
+mod results;
+mod sdk;
+mod tasks;
+mod together;
+
+use std::path::{Path, PathBuf};
+use std::process::{Command, ExitCode};
+
+use self::arguments::{Arguments, Languages, RUST, Task};
+pub(crate) use self::sdk::{FOLDER, Sdk};
+pub(crate) use self::tasks::Sdks;
+use self::together::Conformance;
+pub(crate) use self::together::{POLYGLOT, demo};
+use crate::files::failed;
+use crate::report::Report;
+use crate::setup::{self, Purpose};
+use crate::workspace::{Profile, Workspace, become_program};
+
+/// The help text.
+pub(crate) const USAGE: &str = "\
+Runs a task for the languages that are named, or for all: rust, go, java, python, typescript. Without a task, it runs
+what the gate runs: lint, test, conformance, and three drivers that are broken on purpose, each of which must fail.
+It ends with the time of each step and `N passed, N failed`. Cargo checks the Rust SDK, so the first three omit it.
+
+  generate     makes each SDK's private code from proto/
+  lint         formatters, linters and type checkers; fails if generated code is stale
+  test         builds each SDK, and runs its unit tests
+  conformance  runs the conformance suite against real nodes. It takes these options:
+                 --list          names the cases
+                 --case NAME     runs only this case; may be repeated
+                 --kill-leaders  runs on three nodes, and kills their leader again and again
+  tutorials    runs the first-saga tutorial in each language, exactly as its page says
+  quickcart    runs QuickCart with workers in all languages, and its audit
+
+  --rail PROGRAM  tests against this program instead of building one
+
+A toolchain that is missing or too old is installed from conda-forge, in the target folder. If that fails, its SDK is
+skipped; with CI=true a skip is a failure. `cargo xtask bench sdks [LANG]...` measures each SDK's throughput.
+";
+
+/// The option of the suite that kills leaders.
+const KILL_LEADERS: &str = "--kill-leaders";
+
+/// A run of about a minute, slow enough for nodes and workers in five languages to share two cores.
+const QUICKCART_SIZE: [&str; 4] = ["--orders", "500", "--rate", "10"];
+
+/// Runs the task that `args` name, and prints the summary line.
+pub(crate) fn run(workspace: &Workspace, args: &[String]) -> Result<ExitCode, String> {
+    let Arguments { task, languages, options, rail } = match understand(args, Arguments::parse) {
+        Ok(arguments) => arguments,
+        Err(code) => return Ok(code),
+    };
+    if options.iter().any(|option| option == "--list") {
+        return become_program(Command::new(workspace.build_as_for_tests(together::RUNNER, &[])?).arg("--list"));
+    }
+    let rail = || match &rail {
+        Some(rail) => std::fs::canonicalize(rail).map_err(failed("find", rail)),
+        None => setup::ensure(workspace, Purpose::Test).and_then(|()| workspace.build_rail(Profile::Dev)),
+    };
+    let rail = if matches!(task, Task::Generate | Task::Lint) { PathBuf::new() } else { rail()? };
+    let mut report = Report::default();
+    let mut sdks = Sdks::prepare(workspace, &languages.sdks, &mut report);
+    match task {
+        Task::Gate => {
+            sdks.lint(&mut report);
+            add_tests(sdks, &rail, languages.rust, &mut report);
+        }
+        Task::Generate => sdks.generate(&mut report),
+        Task::Lint => sdks.lint(&mut report),
+        Task::Test => {
+            sdks.build(&mut report);
+            sdks.test(&rail, &mut report);
+        }
+        Task::Conformance => {
+            sdks.build(&mut report);
+            if let Some(suite) = Conformance::build(&sdks, &rail, languages.rust, &mut report) {
+                suite.cases(&options, &mut report);
+            }
+        }
+        Task::Tutorials => {
+            if let Some(suite) = Conformance::build(&sdks, &rail, languages.rust, &mut report) {
+                suite.tutorials(&mut report);
+            }
+        }
+        Task::Quickcart => {
+            sdks.build(&mut report);
+            add_quickcart(&sdks, &rail, &mut report);
+        }
+    }
+    Ok(report.finish())
+}
+
+/// `cargo xtask bench sdks`. Returns only if that fails, or `args` ask for help.
+pub(crate) fn bench(workspace: &Workspace, args: &[String]) -> Result<ExitCode, String> {
+    understand(args, Languages::parse).map_or_else(Ok, |languages| together::bench(workspace, &languages))
+}
+
+/// Reads `args`. If they ask for help or make no sense, this prints the answer, and the error is the exit code.
+fn understand<T>(args: &[String], parse: fn(&[String]) -> Result<T, String>) -> Result<T, ExitCode> {
+    if args.iter().any(|arg| arg == "--help" || arg == "-h") {
+        print!("{USAGE}");
+        return Err(ExitCode::SUCCESS);
+    }
+    parse(args).map_err(|problem| {
+        eprintln!("{problem}; see `cargo xtask help sdks`");
+        ExitCode::from(crate::EXIT_USAGE)
+    })
+}
+
+/// Builds `rail` for the tests of the SDKs, as a step of `report`.
+pub(crate) fn build_rail(workspace: &Workspace, report: &mut Report) -> Option<PathBuf> {
+    report.step("SDKs: build rail", || workspace.build_rail(Profile::Dev))
+}
+
+/// Adds the tests of the gate to `report`. Each step begins when the last has ended: the suite holds drivers to time limits, so no
+/// compiler and no other test may run beside it. With `rust`, the Rust SDK takes part.
+pub(crate) fn add_tests(mut sdks: Sdks<'_>, rail: &Path, rust: bool, report: &mut Report) {
+    sdks.build(report);
+    sdks.test(rail, report);
+    if let Some(suite) = Conformance::build(&sdks, rail, rust, report) {
+        suite.cases(&[], report);
+        suite.bites(report);
+    }
+}
+
+/// Adds the campaign of `soak` to `report`.
+pub(crate) fn add_campaign(workspace: &Workspace, report: &mut Report) {
+    let Some(rail) = build_rail(workspace, report) else { return };
+    let mut sdks = Sdks::prepare(workspace, &Sdk::ALL, report);
+    sdks.build(report);
+    if let Some(suite) = Conformance::build(&sdks, &rail, true, report) {
+        suite.cases(&[KILL_LEADERS.to_owned()], report);
+        suite.tutorials(report);
+    }
+    add_quickcart(&sdks, &rail, report);
+}
+
+fn add_quickcart(sdks: &Sdks<'_>, rail: &Path, report: &mut Report) {
+    if let Some(mut demo) = together::quickcart(sdks, rail, report) {
+        report.campaign("SDKs: QuickCart", demo.args(QUICKCART_SIZE));
+    }
+}
