@@ -1,0 +1,153 @@
+"""One call over all its attempts: request ids, retries and deadlines. The coroutines here run on the I/O thread."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import os
+import random
+import weakref
+from collections.abc import Callable, Iterable
+from time import monotonic
+from typing import Any
+
+from . import _io, _pb, _time, _trace
+from ._errors import RefusedError, TicketrailError, UnavailableError, UnknownOutcomeError
+from ._routes import Routes
+from ._settings import ClientSettings
+
+log = logging.getLogger("ticketrail_client")
+
+_REQUEST_BYTES = 16 << 20
+# The format of saga starts with headers or a priority.
+_ORDERS_FORMAT = 10
+_FULL = {"QUEUE_FULL", "TOPIC_FULL", "QUOTA"}
+_BUSY = {"RATE_LIMITED", "DISK_LOW", "TOO_MANY_REQUEST_IDS"}
+# These refusals are made without a look at the request id's outcome, so they say nothing about an earlier attempt.
+_BLIND = {"", "UNAUTHENTICATED", "PERMISSION_DENIED", "QUOTA", "REQUEST_ID_OLD", "REQUEST_ID_REUSED"}
+# Its own generator: a program may have seeded the global one, and forked children must not back off in step.
+_jitter = random.SystemRandom()
+
+
+def backoff(failed: int) -> float:
+    return _jitter.uniform(0, min(0.025 * 2 ** min(failed, 16), 1))
+
+
+def waiting_helps(error: TicketrailError) -> bool:
+    return error.reason in _BUSY or (error.reason in _FULL and error.retry_after is not None)
+
+
+def _discard(routes: dict[_io.Loop, Routes], pid: int) -> None:
+    if os.getpid() == pid:
+        for loop, route in routes.items():
+            loop.call_soon_threadsafe(route.close)
+
+
+class Core:
+    def __init__(self, settings: ClientSettings) -> None:
+        self.settings = settings
+        self.namespace = settings.namespace
+        self._format = 0
+        # By I/O loop, and so by process.
+        self._routes: dict[_io.Loop, Routes] = {}
+
+    def _route(self) -> Routes:
+        loop = _io.loop()
+        if loop not in self._routes:
+            self._routes[loop] = Routes(self.settings)
+            weakref.finalize(self, _discard, {loop: self._routes[loop]}, os.getpid()).atexit = False
+        return self._routes[loop]
+
+    async def close(self) -> None:
+        self._route().close()
+
+    async def call(self, request: Any, *, refusal: Callable[[Any], RefusedError | None] | None = None, wait: float = 0) -> Any:
+        """A user's call. `refusal` finds the refusal of the only item in a reply."""
+        reply, _ = await self.exchange(request, self.settings.timeout, refusal=refusal, wait=wait)
+        return reply
+
+    async def exchange(
+        self, request: Any, timeout: float, *, refusal: Callable[[Any], RefusedError | None] | None = None, wait: float = 0
+    ) -> tuple[Any, float]:
+        """Returns the reply, and when the attempt that got it was sent. A request that has an id keeps it."""
+        changes = hasattr(request, "request_id")
+        if changes and not request.request_id.token:
+            request.request_id.token = os.urandom(16)
+        if (size := request.ByteSize()) > _REQUEST_BYTES:
+            raise RefusedError(f"expected a request of at most {_REQUEST_BYTES} bytes, but this one has {size}", reason="INVALID")
+        routes, headers, started = self._route(), _trace.headers(), monotonic()
+        deadline = started + timeout + wait
+        in_doubt, failed, wait_left = False, 0, wait
+        told: TicketrailError | None = None
+        while True:
+            if wait:
+                request.wait.CopyFrom(_time.to_wire(wait_left))
+            try:
+                reply, sent = await routes.attempt(request, wait_left, deadline, headers)
+                refused = refusal(reply) if refusal else None
+                if refused is None:
+                    return reply, sent
+                # A refusal with a position is the outcome of this request id, whichever attempt it was made for.
+                in_doubt = in_doubt and not reply.HasField("position")
+                error: TicketrailError = refused
+            except TicketrailError as ended:
+                error = ended
+            failed += 1
+            pause = backoff(failed)
+            if isinstance(error, RefusedError):
+                if not waiting_helps(error):
+                    raise (_unknown(error) if in_doubt and error.reason in _BLIND else error)
+                pause += error.retry_after or 0
+                if changes and not in_doubt:
+                    # The server may have stored the refusal under the old id.
+                    request.request_id.CopyFrom(_pb.RequestId(token=os.urandom(16)))
+            elif isinstance(error, UnknownOutcomeError):
+                if changes:
+                    in_doubt = request.request_id.repeat = True
+            elif error.reason == "UPGRADING" and error.retry_after is None and not in_doubt:
+                raise error
+            elif error.reason:
+                told, pause = error, max(pause, error.retry_after or 0)
+            # An attempt without time for an answer could only put the call in doubt.
+            if monotonic() + pause + min(0.1, timeout / 10) >= deadline:
+                if in_doubt:
+                    raise _unknown(error)
+                if isinstance(error, RefusedError):
+                    raise error
+                last = told or error
+                text = f"no server accepted the call within {monotonic() - started:.1f} s, so nothing happened: {last}"
+                raise UnavailableError(text, reason=last.reason, metadata=last.metadata, retry_after=last.retry_after)
+            # A worker never gives up, so this is all that tells of a wrong address.
+            loud = isinstance(request, _pb.ReceiveRequest) and failed % 60 == 6
+            log.log(logging.WARNING if loud else logging.DEBUG, "retrying a %s: %s", type(request).__name__, error)
+            await asyncio.sleep(pause)
+            wait_left = max(0, started + wait - monotonic())
+
+    async def check_starts(self, starts: Iterable[_pb.StartSagaRequest]) -> None:
+        """An older node would drop a start's headers and priority, and carry out the rest."""
+        if self._format >= _ORDERS_FORMAT:
+            return
+        if not any(start.HasField("priority") or set(start.headers) - {"traceparent", "tracestate"} for start in starts):
+            return
+        # A node reports the format that it has applied, so it may be a moment behind.
+        for pause in (0, 0.25):
+            await asyncio.sleep(pause)
+            self._format = max(self._format, (await self.call(_pb.GetClusterRequest())).entry_format)
+            if self._format >= _ORDERS_FORMAT:
+                return
+        found = f"the cluster uses {self._format}" if self._format else "the server is too old to report a format"
+        raise RefusedError(
+            f"expected format {_ORDERS_FORMAT}, which a start with headers or a priority needs, but {found}; "
+            "upgrade all nodes, then run `rail cluster finalize-upgrade`",
+            reason="UPGRADING",
+            metadata={"needs_format": str(_ORDERS_FORMAT)},
+        )
+
+    async def check_commit(self, commit: _pb.CommitRequest) -> None:
+        await self.check_starts(part.start for part in commit.saga if part.HasField("start"))
+
+
+def _unknown(last: TicketrailError) -> UnknownOutcomeError:
+    return UnknownOutcomeError(
+        f"expected an outcome, but it is unknown: {last}; check whether it took effect before repeating it"
+    )

@@ -1,0 +1,90 @@
+"""What a participant remembers of each step, and how a call or an undo changes that.
+
+Each change takes the record, if there is one, and the inbox's time, and returns the new record. All SDKs share these rules.
+"""
+
+from __future__ import annotations
+
+import abc
+import threading
+from collections.abc import Callable
+from dataclasses import dataclass, replace
+from datetime import datetime, timezone
+from typing import Literal
+
+
+@dataclass(frozen=True)
+class Record:
+    state: Literal["begun", "failed", "done", "undoing", "undone"]
+    epoch: int
+    changed_at: datetime
+    # Of a call that began: whether an earlier one had begun too, and did not end.
+    repeated: bool = False
+    # What the worker told the saga. While undoing, None says that the call may have had no effect.
+    result: bytes | None = None
+    undoing_since: datetime | None = None
+
+
+Change = Callable[[Record | None, datetime], Record]
+
+
+def _next_epoch(record: Record | None, receive_count: int) -> int:
+    return max((record.epoch if record else 0) + 1, receive_count)
+
+
+def begin(receive_count: int, record: Record | None, now: datetime) -> Record:
+    if record and record.state in ("done", "undoing", "undone"):
+        return record
+    return Record("begun", _next_epoch(record, receive_count), now, repeated=record is not None and record.state == "begun")
+
+
+def succeed(result: bytes, record: Record | None, now: datetime) -> Record:
+    """Of several calls that took effect, the first that ended counts."""
+    if record is None or record.state in ("begun", "failed"):
+        return Record("done", record.epoch if record else 1, now, result=result)
+    if record.state == "undoing" and record.result is None:
+        return replace(record, result=result, changed_at=now)
+    return record
+
+
+def fail(epoch: int, record: Record | None, now: datetime) -> Record:
+    """The call with this epoch had no effect. An earlier one may have had one all the same."""
+    if record is None or (record.state == "begun" and not record.repeated and record.epoch == epoch):
+        return Record("failed", epoch, now)
+    return record
+
+
+def begin_undo(receive_count: int, record: Record | None, now: datetime) -> Record:
+    epoch = _next_epoch(record, receive_count)
+    if record is None or record.state in ("failed", "undone"):
+        return Record("undone", epoch, now)
+    return Record("undoing", epoch, now, result=record.result, undoing_since=record.undoing_since or now)
+
+
+def lock(record: Record | None, now: datetime) -> Record:
+    return record or Record("undone", 1, now)
+
+
+def end_undo(record: Record | None, now: datetime) -> Record:
+    return Record("undone", record.epoch if record else 1, now)
+
+
+class Inbox(abc.ABC):
+    """Where a participant records its calls: a `MemoryInbox`, or a `ticketrail_client.postgres.PostgresInbox`."""
+
+    @abc.abstractmethod
+    async def _change(self, key: str, change: Change, is_async: bool) -> Record:
+        """Replaces a record atomically and durably. Unless `is_async`, it blocks and never suspends."""
+
+
+class MemoryInbox(Inbox):
+    """An inbox for tests. It forgets everything when the process ends, and then skips the undo of an earlier step."""
+
+    def __init__(self) -> None:
+        self._records: dict[str, Record] = {}
+        self._lock = threading.Lock()
+
+    async def _change(self, key: str, change: Change, is_async: bool) -> Record:
+        with self._lock:
+            record = self._records[key] = change(self._records.get(key), datetime.now(timezone.utc))
+        return record

@@ -1,0 +1,203 @@
+"""The SDK's I/O thread: one for each process, started at first use. All calls, receives and lease extensions run on it.
+
+A forked child has the parent's sockets, but not this thread. It gives up the sockets without a word on them, and starts a thread
+of its own when it needs one.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import concurrent.futures
+import contextlib
+import os
+import selectors
+import socket
+import sys
+import threading
+import weakref
+from collections.abc import Callable, Collection, Coroutine
+from typing import Any, TypeVar
+
+T = TypeVar("T")
+
+# Unlike epoll and kqueue, these keep nothing in the kernel that a child would share with its parent.
+if sys.platform == "win32":
+    _StatelessSelector = selectors.SelectSelector
+else:
+    _StatelessSelector = selectors.PollSelector
+
+_SETTINGS_FRAME = b"\x04"
+
+
+class _Selector(_StatelessSelector):
+    """Holds `busy` except while it waits, so that a fork can wait until the thread has no lock of OpenSSL's, for example."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.busy = threading.Lock()
+
+    def select(self, timeout: float | None = None) -> list[tuple[selectors.SelectorKey, int]]:
+        self.busy.release()
+        try:
+            return super().select(timeout)
+        finally:
+            self.busy.acquire()
+
+
+class _Greeting(asyncio.Protocol):
+    """Passes everything on, and finds out whether the peer's first words are those of an HTTP/2 server."""
+
+    def __init__(self, inner: asyncio.Protocol) -> None:
+        self.inner = inner
+        self.first = b""
+        self.heard = asyncio.Event()
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        self.inner.connection_made(transport)
+
+    def data_received(self, data: bytes) -> None:
+        if len(self.first) < 4:
+            self.first += data[:4]
+            if len(self.first) >= 4:
+                self.heard.set()
+        self.inner.data_received(data)
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        self.first = b""
+        self.heard.set()
+        self.inner.connection_lost(exc)
+
+    def pause_writing(self) -> None:
+        self.inner.pause_writing()
+
+    def resume_writing(self) -> None:
+        self.inner.resume_writing()
+
+
+class Loop(asyncio.SelectorEventLoop):
+    def __init__(self) -> None:
+        self.selector = _Selector()
+        self.sockets: weakref.WeakSet[socket.socket] = weakref.WeakSet()
+        super().__init__(self.selector)
+        self.set_debug(False)
+
+    def serve(self) -> None:
+        self.selector.busy.acquire()
+        self.run_forever()
+
+    async def sock_connect(self, sock: socket.socket, address: Any) -> None:
+        self.sockets.add(sock)
+        await super().sock_connect(sock, address)
+
+    async def create_connection(self, protocol_factory: Any, *args: Any, **options: Any) -> Any:
+        """Waits for the server's greeting. So nothing is sent to a frozen node or a wrong port, and no call is in doubt there."""
+        transport, greeting = await super().create_connection(lambda: _Greeting(protocol_factory()), *args, **options)
+        try:
+            await greeting.heard.wait()
+            if greeting.first[3:4] != _SETTINGS_FRAME:
+                raise ConnectionError("it did not answer with HTTP/2; check the port, and the TLS settings of both sides")
+        except BaseException:
+            transport.abort()
+            raise
+        return transport, greeting.inner
+
+    async def getaddrinfo(self, host: Any, port: Any, **options: Any) -> Any:
+        """Does without the default executor, which refuses work once the main thread has ended, and delays the exit."""
+        found: concurrent.futures.Future[Any] = concurrent.futures.Future()
+
+        def resolve() -> None:
+            if found.set_running_or_notify_cancel():
+                try:
+                    found.set_result(socket.getaddrinfo(host, port, **options))
+                except Exception as error:
+                    found.set_exception(error)
+
+        threading.Thread(target=resolve, name="ticketrail-resolver", daemon=True).start()
+        return await asyncio.wrap_future(found)
+
+
+_loop: Loop | None = None
+_starting = threading.Lock()
+_forking = threading.local()
+# What a child has inherited must stay referenced: its finalizers would try to end the parent's calls.
+_inherited: list[object] = []
+
+
+def loop() -> Loop:
+    global _loop
+    if _loop is None:
+        with _starting:
+            if _loop is None:
+                started = Loop()
+                threading.Thread(target=started.serve, name="ticketrail-io", daemon=True).start()
+                _loop = started
+    return _loop
+
+
+def submit(work: Coroutine[Any, Any, T]) -> concurrent.futures.Future[T]:
+    return asyncio.run_coroutine_threadsafe(work, loop())
+
+
+def block(work: Coroutine[Any, Any, T]) -> T:
+    future = submit(work)
+    try:
+        return future.result()
+    finally:
+        future.cancel()
+
+
+async def wait(work: Coroutine[Any, Any, T]) -> T:
+    return await asyncio.wrap_future(submit(work))
+
+
+def post(to: asyncio.AbstractEventLoop, callback: Callable[..., object], *args: object) -> None:
+    """Calls back on a caller's loop, unless that has been closed."""
+    with contextlib.suppress(RuntimeError):
+        to.call_soon_threadsafe(callback, *args)
+
+
+async def cancel(tasks: Collection[asyncio.Task[Any]]) -> None:
+    """Cancels until it has worked: grpclib swallows a cancellation that coincides with the end of a connection."""
+    while pending := [task for task in tasks if not task.done()]:
+        for task in pending:
+            task.cancel()
+        await asyncio.wait(pending, timeout=0.05)
+
+
+def drive(work: Coroutine[Any, Any, T]) -> T:
+    """Runs a coroutine that blocks and never suspends. This lets `def` and `async def` handlers share one implementation."""
+    try:
+        work.send(None)
+    except StopIteration as end:
+        result: T = end.value
+        return result
+    raise RuntimeError("expected blocking code, but it suspended")
+
+
+def _before_fork() -> None:
+    _forking.parked = _loop if _loop is not None and _loop.selector.busy.acquire(timeout=2) else None
+
+
+def _in_parent() -> None:
+    if _forking.parked is not None:
+        _forking.parked.selector.busy.release()
+
+
+def _in_child() -> None:
+    global _loop, _starting
+    old, _loop, _starting = _loop, None, threading.Lock()
+    if old is None:
+        return
+    _inherited.extend((old, asyncio.all_tasks(old)))
+    old.set_exception_handler(lambda _loop, _context: None)
+    # A copy of a socket would keep the parent's long poll open after its death. The numbers stay taken, because the socket
+    # objects still own them.
+    nothing = os.open(os.devnull, os.O_RDWR)
+    for inherited in old.sockets:
+        if inherited.fileno() >= 0:
+            os.dup2(nothing, inherited.fileno(), inheritable=False)
+    os.close(nothing)
+
+
+if sys.platform != "win32":
+    os.register_at_fork(before=_before_fork, after_in_parent=_in_parent, after_in_child=_in_child)

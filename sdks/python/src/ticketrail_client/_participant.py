@@ -1,0 +1,127 @@
+"""Participants: workers that carry out the steps of sagas, and undo them."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from functools import partial
+from typing import Any, TypeVar
+
+from . import _contract, _inbox
+from ._core import Core
+from ._errors import PermanentError
+from ._handler import Function, Handler, Result, Route
+from ._inbox import Inbox
+from ._run import Plan
+from ._settings import WorkerOptions
+from ._task import Call, Job
+from ._worker import AsyncWorker, BaseWorker, Worker
+
+F = TypeVar("F", bound=Callable[..., object])
+# What one receive can name.
+_QUEUES = 16
+
+
+async def _misplaced(job: Job) -> Result:
+    queue = job.delivery.message.queue
+    if not job.delivery.HasField("saga"):
+        raise PermanentError(
+            "NO_SAGA", f"expected a message of a saga on {queue}, but it belongs to none; send it to another queue"
+        )
+    what = "an undo" if job.delivery.saga.undo else "a step"
+    raise PermanentError("NO_HANDLER", f"expected a handler for {what} on {queue}, but this worker has none")
+
+
+class BaseParticipant(BaseWorker):
+    def __init__(self, core: Core, inbox: Inbox, options: WorkerOptions) -> None:
+        super().__init__(core, options, self._make_plan)
+        if not isinstance(inbox, Inbox):
+            raise TypeError(f"expected a MemoryInbox or a PostgresInbox, but got {inbox!r}")
+        self._inbox = inbox
+        self._timeout = self._settings.timeout = self._settings.timeout or 60
+        self._routes: dict[tuple[str, bool], Route] = {}
+
+    def step(self, queue: str, *, transaction: bool = False) -> Callable[[F], F]:
+        """A decorator for the handler of the steps that come from this queue: `handler(input)` or `handler(input, call)`.
+
+        With `transaction`, it is `handler(input, call, db)`, and runs in the transaction of a `PostgresInbox`: its changes and
+        its record commit together. `db` is a psycopg `Connection`, or an `AsyncConnection` for `async def`. Do not commit it.
+        """
+        return partial(self._add, queue, False, transaction, None)
+
+    def undo(
+        self, queue: str, *, transaction: bool = False, ask: Callable[[Call], bool | Awaitable[bool]] | None = None
+    ) -> Callable[[F], F]:
+        """As `step`, for the undos that come from this queue. The handler must succeed if there is nothing left to undo.
+
+        `ask(call)` is asked about a call that did not end: it returns whether the other side has an effect under
+        `call.forward_key`. It is `async def` if the handler is.
+        """
+        return partial(self._add, queue, True, transaction, None if ask is None else Function(ask, ("call",)))
+
+    def _add(self, queue: str, undo: bool, transaction: bool, ask: Function | None, function: F) -> F:
+        handler = Handler(function, ("input", "call", "db"), 3) if transaction else Handler(function, ("input", "call"))
+        if not isinstance(self, AsyncWorker):
+            handler.require_blocking()
+        if ask is not None and ask.is_async != handler.is_async:
+            raise TypeError(f"expected {ask.name} and {handler.name} to be both `def` or both `async def`, but they differ")
+        if transaction and not hasattr(self._inbox, "_begin"):
+            raise TypeError(f"expected a PostgresInbox for transaction=True, but got a {type(self._inbox).__name__}")
+        if self._run is not None:
+            raise RuntimeError(f"expected all handlers before the participant runs, but {handler.name} came later")
+        if (queue, undo) in self._routes:
+            raise ValueError(f"expected one {'undo' if undo else 'step'} handler for {queue}, but {handler.name} is the second")
+        work = partial(self._in_transaction if transaction else self._plain, handler, ask)
+        self._routes[queue, undo] = Route(work, handler.is_async)
+        return function
+
+    def _make_plan(self) -> Plan:
+        queues = list(dict.fromkeys(queue for queue, _ in self._routes))
+        if not 1 <= len(queues) <= _QUEUES:
+            raise ValueError(f"expected a participant with 1 to {_QUEUES} queues of steps and undos, but it has {len(queues)}")
+        misplaced = Route(_misplaced, is_async=False)
+
+        def route(job: Job) -> Route:
+            place = (job.delivery.message.queue, job.delivery.saga.undo)
+            return self._routes.get(place, misplaced) if job.delivery.HasField("saga") else misplaced
+
+        return Plan(queues, route, is_participant=True)
+
+    async def _plain(self, handler: Handler, ask: Function | None, job: Job) -> Result:
+        call = Call(job)
+        store = partial(self._inbox._change, call.forward_key, is_async=handler.is_async)
+        handle = partial(handler.handle, job, self._core.namespace, call)
+        if not call.undo:
+            return await _contract.step(store, self._timeout, call, handle)
+        if not await _contract.begin_undo(store, self._timeout, call, ask):
+            return _contract.NOTHING
+        return await _contract.undo(store, self._timeout, call, handle)
+
+    async def _in_transaction(self, handler: Handler, ask: Function | None, job: Job) -> Result:
+        call = Call(job)
+        # That calls are refused must last, even if the undo's handler fails. So it is a transaction of its own.
+        apart = partial(self._inbox._change, call.forward_key, is_async=handler.is_async)
+        if call.undo and not await _contract.begin_undo(apart, self._timeout, call, ask):
+            return _contract.NOTHING
+        # Not imported, since psycopg is optional.
+        postgres: Any = self._inbox
+        async with postgres._begin(self._timeout, handler.is_async) as db:
+            store = partial(db.change, call.forward_key)
+            handle = partial(handler.handle, job, self._core.namespace, call, db.connection)
+            if not call.undo:
+                return await _contract.step(store, self._timeout, call, handle)
+            # Two workers may have come this far.
+            if (await store(_inbox.lock)).state != "undoing":
+                return _contract.NOTHING
+            return await _contract.undo(store, self._timeout, call, handle)
+
+
+class Participant(BaseParticipant, Worker):
+    """A worker for the steps of sagas and their undos. It comes from `Client.participant`.
+
+    Messages come at least once, and an undo can overtake its step. The participant keeps both from your handlers, by what its
+    inbox has recorded. A step must have no effect after the participant's `timeout`: pass `call.task.time_left` on.
+    """
+
+
+class AsyncParticipant(BaseParticipant, AsyncWorker):
+    """`Participant` for asyncio. It comes from `AsyncClient.participant`."""

@@ -1,0 +1,142 @@
+"""The options of clients and workers, checked when they are given."""
+
+from __future__ import annotations
+
+import os
+import re
+import socket
+import ssl
+from collections.abc import Mapping, Sequence
+from datetime import timedelta
+from pathlib import Path
+from typing import Any, TypedDict
+
+from ._time import seconds
+
+Address = tuple[str, int]
+_ADDRESS = re.compile(r"(?:(https?)://)?(?:\[([0-9A-Fa-f:.]+)\]|([A-Za-z0-9_.-]+))(?::([0-9]{1,5}))?/?")
+_PORTS = {None: 50_000, "http": 80, "https": 443}
+
+
+class ClientOptions(TypedDict, total=False):
+    """The keywords of a client. One that is absent or None comes from the environment; an empty one turns that off."""
+
+    namespace: str | None
+    """Default: `TICKETRAIL_NAMESPACE`, or `default`."""
+    token: str | None
+    """Default: `TICKETRAIL_TOKEN`."""
+    token_file: str | os.PathLike[str] | None
+    """A file with the token. Default: `TICKETRAIL_TOKEN_FILE`."""
+    ca_file: str | os.PathLike[str] | None
+    """The CAs to trust, as PEM. Default: `TICKETRAIL_TLS_CA`, or the system's."""
+    cert_file: str | os.PathLike[str] | None
+    """The client's certificate, as PEM. Default: `TICKETRAIL_TLS_CERT`."""
+    key_file: str | os.PathLike[str] | None
+    """The key of that certificate. Default: `TICKETRAIL_TLS_KEY`."""
+    timeout: float | timedelta | None
+    """The deadline of each call, over all its attempts; at most 5 minutes. Default: 30 s."""
+
+
+class WorkerOptions(TypedDict, total=False):
+    """The keywords of a worker or a participant. Times are seconds or a timedelta."""
+
+    concurrency: int
+    """How many handlers run at a time, 1 to 5,000. Default: 8."""
+    lease: float | timedelta | None
+    """The lease, 1 s to 12 h. It is extended as needed. Default: the queue's."""
+    timeout: float | timedelta | None
+    """The longest time for a handler. Default: none for a worker, 60 s for a participant."""
+    drain: float | timedelta
+    """How long running handlers may go on after a stop. Default: 20 s."""
+    name: str
+    """The worker's name in histories. Default: the host's name and the process id."""
+
+
+def check_keywords(given: Mapping[str, object], known: Any) -> None:
+    for name in given:
+        if name not in known.__annotations__:
+            raise TypeError(f"expected one of the keywords {', '.join(known.__annotations__)}, but got {name!r}")
+
+
+def parse_address(text: str) -> Address:
+    match = _ADDRESS.fullmatch(text.strip())
+    port = int(match[4] or _PORTS[match[1]]) if match else 0
+    if not match or not 0 < port < 65_536:
+        # What precedes an @ may be a password.
+        raise ValueError(f"expected an address such as HOST:PORT or https://HOST:PORT, but got {re.sub('.*@', '…@', text)!r}")
+    return match[2] or match[3].lower(), port
+
+
+def _setting(given: str | os.PathLike[str] | None, variable: str) -> str:
+    return os.environ.get(variable, "") if given is None else os.fspath(given)
+
+
+def _token(options: ClientOptions) -> str:
+    token, file = options.get("token"), options.get("token_file")
+    if token is None and file is None:
+        token, file = os.environ.get("TICKETRAIL_TOKEN"), os.environ.get("TICKETRAIL_TOKEN_FILE")
+    if file and not token:
+        try:
+            token = Path(file).read_text(encoding="utf-8-sig", errors="replace").strip()
+        except OSError as error:
+            raise ValueError(f"expected a token in {os.fspath(file)!r}, but it cannot be read: {error.strerror}") from None
+        if not token:
+            raise ValueError(f"expected a token in {os.fspath(file)!r}, but the file is empty")
+    if token and not re.fullmatch("[!-~]+", token):
+        raise ValueError("expected a token of visible ASCII characters, but it has a line end, a space or another character")
+    return token or ""
+
+
+def _tls(options: ClientOptions, wanted: bool) -> ssl.SSLContext | None:
+    ca = _setting(options.get("ca_file"), "TICKETRAIL_TLS_CA")
+    cert = _setting(options.get("cert_file"), "TICKETRAIL_TLS_CERT")
+    key = _setting(options.get("key_file"), "TICKETRAIL_TLS_KEY")
+    if bool(cert) != bool(key):
+        raise ValueError("expected a client certificate together with its key, but got only one of them")
+    if not (wanted or ca or cert):
+        return None
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.set_alpn_protocols(["h2"])
+    try:
+        context.load_verify_locations(ca) if ca else context.load_default_certs()
+    except OSError as error:
+        raise ValueError(f"expected CA certificates in {ca!r}, but they cannot be read: {error}") from None
+    if cert:
+        try:
+            # Without a password, OpenSSL would ask for one on the terminal.
+            context.load_cert_chain(cert, key, password="")
+        except OSError as error:
+            raise ValueError(f"expected a certificate in {cert!r} and its key in {key!r}, but {error}") from None
+    return context
+
+
+class ClientSettings:
+    def __init__(self, addresses: str | Sequence[str] | None, options: ClientOptions) -> None:
+        check_keywords(options, ClientOptions)
+        if addresses is None:
+            addresses = os.environ.get("TICKETRAIL_ADDR") or "127.0.0.1:50000"
+        texts = addresses.split(",") if isinstance(addresses, str) else addresses
+        if not texts:
+            raise ValueError("expected at least one address, but got none")
+        self.addresses = list(dict.fromkeys(parse_address(text) for text in texts))
+        self.namespace = _setting(options.get("namespace"), "TICKETRAIL_NAMESPACE") or "default"
+        self.token = _token(options)
+        self.tls = _tls(options, any(text.strip().startswith("https://") for text in texts))
+        timeout = options.get("timeout")
+        self.timeout = 30 if timeout is None else seconds("timeout", timeout, 0.001, 300)
+
+
+class WorkerSettings:
+    def __init__(self, options: WorkerOptions) -> None:
+        check_keywords(options, WorkerOptions)
+        self.concurrency = options.get("concurrency", 8)
+        if not isinstance(self.concurrency, int) or not 1 <= self.concurrency <= 5_000:
+            raise ValueError(f"expected a concurrency of 1 to 5000, but got {self.concurrency!r}")
+        lease, timeout = options.get("lease"), options.get("timeout")
+        self.lease = None if lease is None else seconds("lease", lease, 1, 12 * 3_600)
+        self.timeout = None if timeout is None else seconds("timeout", timeout, 0.001)
+        self.drain = seconds("drain", options.get("drain", 20))
+        self._name = options.get("name")
+
+    def name(self) -> str:
+        return self._name or f"{socket.gethostname()}:{os.getpid()}"

@@ -1,0 +1,130 @@
+"""Workers, as a program starts and stops them."""
+
+from __future__ import annotations
+
+import asyncio
+import concurrent.futures
+import contextlib
+from collections.abc import Awaitable, Callable
+from typing import TYPE_CHECKING
+
+from . import _signals
+from ._core import Core
+from ._handler import Handler, Result, Route
+from ._results import Worked
+from ._run import Plan, Run
+from ._settings import WorkerOptions, WorkerSettings
+from ._task import Job, Task
+
+if TYPE_CHECKING:
+    from typing_extensions import Self
+
+
+def plain(core: Core, queue: str, function: Callable[..., object], *, allow_async: bool) -> Callable[[], Plan]:
+    handler = Handler(function, ("body", "task"))
+    if not allow_async:
+        handler.require_blocking()
+
+    def work(job: Job) -> Awaitable[Result]:
+        return handler.handle(job, core.namespace, Task(job))
+
+    route = Route(work, handler.is_async)
+    return lambda: Plan([queue], lambda _: route)
+
+
+class BaseWorker:
+    def __init__(self, core: Core, options: WorkerOptions, plan: Callable[[], Plan]) -> None:
+        self._core = core
+        self._settings = WorkerSettings(options)
+        self._plan = plan
+        self._run: Run | None = None
+        self._stopped = False
+
+    def stop(self) -> None:
+        """Begins a graceful stop, and returns at once. Any thread may call it, and a signal handler too."""
+        self._stopped = True
+        if self._run is not None:
+            self._run.stop()
+
+    def _start(self, home: asyncio.AbstractEventLoop | None) -> Run:
+        if self._run is not None:
+            raise RuntimeError("expected a worker that has not run yet, but this one has; make a new one")
+        self._run = Run(self._core, self._settings, self._plan(), home)
+        if self._stopped:
+            self._run.stop()
+        return self._run
+
+    def _on_signal(self) -> None:
+        if self._stopped and self._run is not None:
+            self._run.stop(cut=True)
+        self.stop()
+
+    def _signals(self, wanted: bool) -> contextlib.AbstractContextManager[None]:
+        return _signals.listen(self._on_signal) if wanted else contextlib.nullcontext()
+
+
+class Worker(BaseWorker):
+    """Calls a handler for each message, on threads of its own. It comes from `Queue.worker`, and runs once.
+
+    `run` works in the foreground. As a context manager, it works in the background, and stops gracefully at the end.
+    """
+
+    def run(self, *, signals: bool = False) -> Worked:
+        """Works until `stop` is called. With `signals`, Ctrl-C and SIGTERM do that, and a second one ends the drain.
+
+        Raises `RefusedError` if the server refuses to deliver, as for a wrong token. It has then stopped gracefully, as it has
+        before any other exception, such as KeyboardInterrupt.
+        """
+        with self._signals(signals):
+            run = self._start(None)
+            try:
+                # In short waits: Python handles a signal that reaches another thread only when this one wakes up.
+                while not concurrent.futures.wait([run.ended], timeout=0.25).done:
+                    pass
+            finally:
+                run.stop()
+                concurrent.futures.wait([run.ended])
+            return run.ended.result()
+
+    def __enter__(self) -> Self:
+        self._start(None)
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        assert self._run is not None
+        self.stop()
+        self._run.ended.result()
+
+
+class AsyncWorker(BaseWorker):
+    """`Worker` for asyncio. It runs `async def` handlers on the loop that runs it, and `def` handlers on threads of its own."""
+
+    async def run(self, *, signals: bool = False) -> Worked:
+        """As `Worker.run`. If it is cancelled, it stops gracefully first."""
+        with self._signals(signals):
+            run = self._start(asyncio.get_running_loop())
+            ended = asyncio.wrap_future(run.ended)
+            try:
+                # In short waits, for the same reason as in `Worker.run`.
+                while not ended.done():
+                    await asyncio.wait([ended], timeout=0.25)
+            finally:
+                await _finish(run, ended)
+            return ended.result()
+
+    async def __aenter__(self) -> Self:
+        self._start(asyncio.get_running_loop())
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        assert self._run is not None
+        await _finish(self._run, asyncio.wrap_future(self._run.ended))
+
+
+async def _finish(run: Run, ended: asyncio.Future[Worked]) -> None:
+    run.stop()
+    try:
+        await asyncio.shield(ended)
+    except asyncio.CancelledError:
+        run.stop(cut=True)
+        raise
