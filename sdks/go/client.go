@@ -1,0 +1,223 @@
+package ticketrail
+
+import (
+	"bytes"
+	"cmp"
+	"crypto/tls"
+	"crypto/x509"
+	"log/slog"
+	"net"
+	"net/url"
+	"os"
+	"strconv"
+	"strings"
+	"sync/atomic"
+	"time"
+)
+
+const (
+	defaultCallTimeout = 30 * time.Second
+	// The server keeps the outcome of a request for this long. A later attempt would take effect again.
+	maxCallTimeout = 5 * time.Minute
+	byteOrderMark  = "\ufeff"
+)
+
+// A Client talks to one namespace of one cluster. It is safe for concurrent use; a program needs only one.
+type Client struct {
+	namespace string
+	timeout   time.Duration
+	logger    *slog.Logger
+	routes    *routes
+	format    atomic.Uint32 // of the cluster's log entries, as far as it is known; it never falls
+}
+
+// A ClientOption is a setting for [NewClient].
+type ClientOption func(*clientSettings)
+
+type clientSettings struct {
+	addresses                                              []string
+	namespace, token, tokenFile, caFile, certFile, keyFile string
+	tls                                                    *tls.Config
+	timeout                                                time.Duration
+	logger                                                 *slog.Logger
+	getenv                                                 func(string) string
+}
+
+// WithAddresses names the nodes, each as HOST:PORT, http://HOST:PORT or https://HOST:PORT. The default is the list in
+// TICKETRAIL_ADDR, or else 127.0.0.1:50000.
+func WithAddresses(addresses ...string) ClientOption {
+	return func(s *clientSettings) { s.addresses = append([]string{}, addresses...) }
+}
+
+// WithNamespace sets the namespace. The default is TICKETRAIL_NAMESPACE, or else "default".
+func WithNamespace(name string) ClientOption { return func(s *clientSettings) { s.namespace = name } }
+
+// WithToken sets the access token. The default is the file in TICKETRAIL_TOKEN_FILE, or else TICKETRAIL_TOKEN.
+func WithToken(token string) ClientOption { return func(s *clientSettings) { s.token = token } }
+
+// WithTokenFile reads the access token from a file, once.
+func WithTokenFile(path string) ClientOption { return func(s *clientSettings) { s.tokenFile = path } }
+
+// WithCAFile turns TLS on, and trusts the CAs in this PEM file instead of the system's. The default is TICKETRAIL_TLS_CA.
+func WithCAFile(path string) ClientOption { return func(s *clientSettings) { s.caFile = path } }
+
+// WithCertificate turns TLS on, and presents the client certificate in these PEM files. The defaults are TICKETRAIL_TLS_CERT
+// and TICKETRAIL_TLS_KEY.
+func WithCertificate(certFile, keyFile string) ClientOption {
+	return func(s *clientSettings) { s.certFile, s.keyFile = certFile, keyFile }
+}
+
+// WithTLSConfig turns TLS on with this configuration, which replaces the CA file and the client certificate.
+func WithTLSConfig(config *tls.Config) ClientOption {
+	return func(s *clientSettings) { s.tls = config }
+}
+
+// WithCallTimeout sets how long a call is retried: 30 s by default, and 5 minutes at most. A call's context can end it sooner.
+func WithCallTimeout(timeout time.Duration) ClientOption {
+	return func(s *clientSettings) { s.timeout = timeout }
+}
+
+// WithLogger sets the logger of the client and its workers. The default is [slog.Default].
+func WithLogger(logger *slog.Logger) ClientOption {
+	return func(s *clientSettings) { s.logger = logger }
+}
+
+// WithoutEnvironment ignores the TICKETRAIL_ variables, as a client for a second cluster should.
+func WithoutEnvironment() ClientOption {
+	return func(s *clientSettings) { s.getenv = func(string) string { return "" } }
+}
+
+// NewClient checks the settings and returns a client, which connects when it is first used.
+func NewClient(options ...ClientOption) (*Client, error) {
+	s := clientSettings{timeout: defaultCallTimeout, getenv: os.Getenv}
+	for _, option := range options {
+		option(&s)
+	}
+	if s.timeout <= 0 || s.timeout > maxCallTimeout {
+		return nil, invalid("expected a call timeout above 0 and of at most %v, but got %v", maxCallTimeout, s.timeout)
+	}
+	token, err := s.readToken()
+	if err != nil {
+		return nil, err
+	}
+	config, err := s.readTLS()
+	if err != nil {
+		return nil, err
+	}
+	if s.addresses == nil {
+		s.addresses = strings.Split(cmp.Or(s.getenv("TICKETRAIL_ADDR"), "127.0.0.1:50000"), ",")
+	}
+	if len(s.addresses) == 0 {
+		return nil, invalid("expected at least one address of a server, but got none")
+	}
+	var hosts []string
+	var plain string
+	for _, address := range s.addresses {
+		scheme, host, err := parseAddress(address)
+		if err != nil {
+			return nil, err
+		}
+		if scheme == "http" {
+			plain = address
+		} else if scheme == "https" && config == nil {
+			config = &tls.Config{}
+		}
+		hosts = append(hosts, host)
+	}
+	if plain != "" && config != nil {
+		return nil, invalid("expected an address with https://, since TLS is on, but got %q", plain)
+	}
+	routes, err := newRoutes(hosts, config, token)
+	if err != nil {
+		return nil, err
+	}
+	namespace := cmp.Or(s.namespace, s.getenv("TICKETRAIL_NAMESPACE"), "default")
+	return &Client{namespace: namespace, timeout: s.timeout, logger: s.logger, routes: routes}, nil
+}
+
+// Namespace returns the client's namespace.
+func (c *Client) Namespace() string { return c.namespace }
+
+// Close closes the connections, which ends all calls. Stop the client's workers first.
+func (c *Client) Close() error { return c.routes.close() }
+
+func (c *Client) log() *slog.Logger { return cmp.Or(c.logger, slog.Default()) }
+
+func (s *clientSettings) readToken() (string, error) {
+	token := s.token
+	if path := cmp.Or(s.tokenFile, s.getenv("TICKETRAIL_TOKEN_FILE")); token == "" && path != "" {
+		content, err := readFile("a token", path)
+		if err != nil {
+			return "", err
+		}
+		token = string(content)
+	} else if token == "" {
+		token = s.getenv("TICKETRAIL_TOKEN")
+	}
+	token = strings.TrimSpace(strings.TrimPrefix(token, byteOrderMark))
+	if strings.ContainsFunc(token, func(r rune) bool { return r < ' ' || r > '~' }) {
+		return "", invalid("expected a token of printable ASCII on one line, but it has other characters")
+	}
+	return token, nil
+}
+
+// readTLS returns nil if no setting asks for TLS.
+func (s *clientSettings) readTLS() (*tls.Config, error) {
+	caFile := cmp.Or(s.caFile, s.getenv("TICKETRAIL_TLS_CA"))
+	certFile, keyFile := cmp.Or(s.certFile, s.getenv("TICKETRAIL_TLS_CERT")), cmp.Or(s.keyFile, s.getenv("TICKETRAIL_TLS_KEY"))
+	if s.tls != nil || caFile+certFile+keyFile == "" {
+		return s.tls, nil
+	}
+	config := &tls.Config{}
+	if caFile != "" {
+		pem, err := readFile("a CA certificate", caFile)
+		if err != nil {
+			return nil, err
+		}
+		if config.RootCAs = x509.NewCertPool(); !config.RootCAs.AppendCertsFromPEM(pem) {
+			return nil, invalid("expected a CA certificate in PEM, but %q has none", caFile)
+		}
+	}
+	if certFile+keyFile != "" {
+		cert, certErr := readFile("a client certificate", certFile)
+		key, keyErr := readFile("the key of the client certificate", keyFile)
+		if err := cmp.Or(certErr, keyErr); err != nil {
+			return nil, err
+		}
+		pair, err := tls.X509KeyPair(cert, key)
+		if err != nil {
+			return nil, invalid("expected a client certificate and its key in PEM, but %w", err)
+		}
+		config.Certificates = []tls.Certificate{pair}
+	}
+	return config, nil
+}
+
+func readFile(what, path string) ([]byte, error) {
+	content, err := os.ReadFile(path)
+	if err != nil {
+		return nil, invalid("expected %s in the file %q, but %w", what, path, err)
+	}
+	content = bytes.TrimPrefix(content, []byte(byteOrderMark))
+	if len(bytes.TrimSpace(content)) == 0 {
+		return nil, invalid("expected %s in the file %q, but it is empty", what, path)
+	}
+	return content, nil
+}
+
+// parseAddress returns the scheme of an address, which may be empty, and its HOST:PORT.
+func parseAddress(address string) (scheme, host string, err error) {
+	rest := strings.TrimSuffix(strings.TrimSpace(address), "/")
+	if before, after, found := strings.Cut(rest, "://"); found {
+		scheme, rest = before, after
+	}
+	defaultPort, known := map[string]string{"": "50000", "http": "80", "https": "443"}[scheme]
+	if parsed, err := url.Parse("//" + rest); err == nil && known && parsed.Host == rest && parsed.Hostname() != "" {
+		port, err := strconv.ParseUint(cmp.Or(parsed.Port(), defaultPort), 10, 16)
+		// An IPv6 address needs brackets, or its last group would be taken for the port.
+		if err == nil && port != 0 && (rest[0] == '[' || !strings.Contains(parsed.Hostname(), ":")) {
+			return scheme, net.JoinHostPort(parsed.Hostname(), strconv.FormatUint(port, 10)), nil
+		}
+	}
+	return "", "", invalid("expected an address such as 127.0.0.1:50000 or https://rail.example:50000, but got %q", address)
+}

@@ -1,0 +1,14 @@
+// Package bridge lets ticketrailtest run a handler with the worker's own code, which is not public.
+package bridge
+
+import (
+	"context"
+
+	"github.com/ticketrail/ticketrail/sdks/go/internal/wire"
+)
+
+// Judge sends body through the encoding, and calls handler as a worker would. The handler first decodes its parameter with the
+// function that it is given. task is a *ticketrail.Task, and commit a ticketrail.Commit. The package ticketrail sets Judge.
+var Judge func(
+	ctx context.Context, body, task any, handler func(decode func(target any) error) (any, error),
+) (verdict *wire.Settlement, commit any, err error)

@@ -1,0 +1,160 @@
+package ticketrail
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"time"
+
+	"github.com/ticketrail/ticketrail/sdks/go/internal/wire"
+)
+
+// How long a slot rests after a dependency was unavailable, unless a breaker slows the worker down.
+const restTime = time.Second
+
+// A job is one delivery, from its arrival to its settlement.
+type job struct {
+	worker        *worker
+	id            string
+	task          *Task // belongs to the handler
+	body          []byte
+	token         []byte
+	limited       bool // the queue has limits that count leases
+	hasDependency bool
+
+	ctx  context.Context
+	tell context.CancelCauseFunc // tells the handler to stop
+
+	// The worker's lock guards the rest.
+	lease
+	verdict *wire.Settlement // set once
+	// A slot is freed when the handler has returned and, for a limited queue, the message is settled.
+	returned, settled bool
+}
+
+func (w *worker) newJob(delivery *wire.Delivery, leasedAt time.Time) *job {
+	j := &job{
+		worker: w, id: delivery.Message.GetId(), task: newTask(delivery), body: delivery.Message.GetBody(), token: delivery.LeaseToken,
+		limited: delivery.Limited, hasDependency: delivery.Limited && !delivery.OwnLimitsOnly,
+	}
+	j.ctx, j.tell = context.WithCancelCause(w.handling)
+	j.renew(leasedAt, delivery.LeaseRemaining.AsDuration())
+	return j
+}
+
+// run calls the handler, and passes its verdict on.
+func (j *job) run() {
+	w := j.worker
+	defer w.update(func() {
+		if j.returned = true; j.settled || !j.limited {
+			w.busy--
+		}
+	})
+	defer j.tell(nil)
+	if w.running.Err() != nil {
+		j.decide(release(), nil)
+		return
+	}
+	ctx, span := startSpan(j.ctx, w.tracer, j.task)
+	var done outcome
+	err := errExited
+	// This is deferred so that it also runs after runtime.Goexit.
+	defer func() {
+		endSpan(span, err)
+		switch {
+		case err == nil:
+			j.decide(ack(done.output), done.commit)
+		case j.ctx.Err() != nil:
+			j.decide(release(), nil)
+		default:
+			if j.fail(err) == kindUnavailable && !j.hasDependency {
+				sleep(w.running, restTime)
+			}
+		}
+	}()
+	defer recoverAsRetry(&err)
+	done, err = w.handle(ctx, j)
+}
+
+var errExited = errors.New("the handler's goroutine exited")
+
+// fail makes an error the verdict, and logs it.
+func (j *job) fail(err error) failureKind {
+	f := describe(err)
+	if j.decide(f.settlement(), nil) {
+		level, attributes := slog.LevelDebug, []any{"id", j.id, "code", f.code, "error", f.text}
+		if panicked := (*panicError)(nil); errors.As(f.cause, &panicked) {
+			level, attributes = slog.LevelError, append(attributes, "stack", string(panicked.stack))
+		} else if f.kind == kindUnavailable || f.kind == kindRetry || f.code == "DECODE" {
+			level = slog.LevelWarn
+		}
+		j.worker.client.log().Log(j.ctx, level, "ticketrail: a handler failed", attributes...)
+	}
+	return f.kind
+}
+
+// decide sends a verdict, unless the job has one already or is over, and reports whether it does.
+func (j *job) decide(verdict *wire.Settlement, commit *wire.CommitRequest) bool {
+	w := j.worker
+	verdict.LeaseToken = j.token
+	w.mu.Lock()
+	isFirst := j.verdict == nil && !j.settled
+	if isFirst {
+		j.verdict = verdict
+	}
+	w.mu.Unlock()
+	switch {
+	case !isFirst:
+	case commit != nil:
+		go w.settleWithCommit(j, commit)
+	case plainer(verdict) != nil:
+		// Its refusal would be that of a whole batch.
+		go w.settleAlone(j, verdict)
+	default:
+		select {
+		case w.verdicts <- j:
+		case <-w.alive.Done():
+		}
+	}
+	return isFirst
+}
+
+// end forgets a job whose message is settled or lost. The worker's lock must be held.
+func (j *job) end() {
+	if j.settled {
+		return
+	}
+	j.settled = true
+	delete(j.worker.jobs, j)
+	if j.returned && j.limited {
+		j.worker.busy--
+	}
+}
+
+func timedOut(timeout time.Duration) *TaskError {
+	return Retry("TIMEOUT", fmt.Errorf("expected the handler to end within %v, but it did not", timeout))
+}
+
+// within runs a handler under a deadline. At the deadline, overdue becomes the job's verdict, although the handler may go on.
+// If it then succeeds, its result is still returned. A handler that has been told to stop does not begin.
+func within[T any](
+	ctx context.Context, j *job, deadline time.Time, overdue error, handle func(context.Context) (T, error),
+) (result T, err error) {
+	ctx, cancel := context.WithDeadline(ctx, deadline)
+	defer cancel()
+	defer time.AfterFunc(time.Until(deadline), func() {
+		if j.ctx.Err() != nil {
+			j.decide(release(), nil)
+		} else {
+			j.fail(overdue)
+		}
+	}).Stop()
+	if err = ctx.Err(); err == nil {
+		result, err = handle(ctx)
+	}
+	if err != nil && !time.Now().Before(deadline) {
+		err = overdue
+	}
+	return result, err
+}

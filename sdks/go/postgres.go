@@ -1,0 +1,209 @@
+package ticketrail
+
+import (
+	"context"
+	"database/sql"
+	_ "embed"
+	"errors"
+	"fmt"
+	"math"
+	"strings"
+	"time"
+)
+
+const (
+	// How long the inbox may stand still between two statements of its own.
+	inboxIdle = time.Minute
+	// How long the database may take for a statement that waits for no lock.
+	inboxSilence = 15 * time.Second
+
+	lockSQL = `INSERT INTO ticketrail_inbox AS inbox (key, state) VALUES ($1, 'new')
+		ON CONFLICT (key) DO UPDATE SET epoch = inbox.epoch
+		RETURNING state, repeated, epoch, result, undoing_since, changed_at, clock_timestamp()`
+	writeSQL = `UPDATE ticketrail_inbox SET state = $2, repeated = $3, epoch = $4, result = $5, undoing_since = $6, changed_at = $7
+		WHERE key = $1`
+	forgetSQL = `DELETE FROM ticketrail_inbox WHERE changed_at < now() - make_interval(secs => $1) AND
+		(state IN ('failed', 'done', 'undone') OR changed_at < now() - interval '400 days')`
+	// A record that PostgreSQL forgets in a crash would have a step carried out twice, or not undone.
+	settingsSQL = `SET LOCAL idle_in_transaction_session_timeout = %d;
+		SELECT set_config('synchronous_commit', 'on', true) WHERE current_setting('synchronous_commit') = 'off'`
+)
+
+//go:embed postgres.sql
+var schemaSQL string
+
+// PostgresSchema returns the SQL that creates the table of a [PostgresInbox], for your own migrations.
+func PostgresSchema() string { return schemaSQL }
+
+// A PostgresInbox is an [Inbox] in the table ticketrail_inbox. Any number of workers can share it, in any language.
+//
+// It sets nothing outside its own transactions. These are READ COMMITTED, and are on disk when they end, whatever the
+// database's defaults say.
+type PostgresInbox struct {
+	db *sql.DB
+}
+
+// NewPostgresInbox returns an inbox in a PostgreSQL database, opened with a driver such as pgx's. Allow the pool as many
+// connections as there are handlers.
+func NewPostgresInbox(db *sql.DB) *PostgresInbox { return &PostgresInbox{db: db} }
+
+// CreateTable creates the table, unless it exists. Several workers may call it at once.
+func (p *PostgresInbox) CreateTable(ctx context.Context) error {
+	return p.transact(ctx, inboxIdle, func(t *transaction) error {
+		// Two sessions that create the same table at once get an error.
+		return t.exec(inboxIdle, "SELECT pg_advisory_xact_lock(hashtext('ticketrail_inbox'));"+schemaSQL)
+	})
+}
+
+// Forget deletes the records that changed last longer than keep ago, and returns their number. Call it once a day or so.
+// Make keep longer than the longest saga, such as 30 days. Records of calls that did not end are kept for at least 400 days.
+func (p *PostgresInbox) Forget(ctx context.Context, keep time.Duration) (forgotten int64, err error) {
+	if keep < 0 {
+		return 0, invalid("expected a time of 0 or more to keep records for, but got %v", keep)
+	}
+	err = p.transact(ctx, inboxIdle, func(t *transaction) error {
+		result, err := t.tx.ExecContext(t.ctx, forgetSQL, keep.Seconds())
+		if err == nil {
+			forgotten, err = result.RowsAffected()
+		}
+		return t.failed(err)
+	})
+	return forgotten, err
+}
+
+func (p *PostgresInbox) change(key string, apply func(*record, time.Time)) error {
+	return p.transact(context.Background(), inboxIdle, func(t *transaction) error { return t.change(key, apply) })
+}
+
+// transact commits if work succeeds, and otherwise rolls back. PostgreSQL ends the transaction if no statement comes for
+// longer than idle: a worker that stands still, or whose machine is gone, must not lock a record for ever.
+func (p *PostgresInbox) transact(ctx context.Context, idle time.Duration, work func(*transaction) error) error {
+	t := &transaction{lockWait: idle + inboxSilence}
+	t.ctx, t.abort = context.WithCancelCause(ctx)
+	defer t.abort(nil)
+	err := t.within(inboxSilence, func() (err error) {
+		t.tx, err = p.db.BeginTx(t.ctx, &sql.TxOptions{Isolation: sql.LevelReadCommitted})
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	// After a commit this does nothing. If it fails, the connection is closed, and PostgreSQL rolls back.
+	defer t.within(time.Second, t.tx.Rollback)
+	if err := t.exec(inboxSilence, fmt.Sprintf(settingsSQL, min(max(idle.Milliseconds(), 1), math.MaxInt32))); err != nil {
+		return err
+	}
+	if err := work(t); err != nil {
+		return err
+	}
+	return t.within(inboxSilence, t.tx.Commit)
+}
+
+// A transaction is an inbox whose changes commit together with those of a handler.
+type transaction struct {
+	tx       *sql.Tx
+	ctx      context.Context
+	abort    context.CancelCauseFunc // rolls back
+	lockWait time.Duration
+}
+
+// within waits for the database, but not for ever: a firewall can forget a connection.
+func (t *transaction) within(limit time.Duration, call func() error) error {
+	defer time.AfterFunc(limit, func() { t.abort(fmt.Errorf("PostgreSQL was silent for %v", limit)) }).Stop()
+	return t.failed(call())
+}
+
+func (t *transaction) exec(limit time.Duration, query string, args ...any) error {
+	return t.within(limit, func() error {
+		_, err := t.tx.ExecContext(t.ctx, query, args...)
+		return err
+	})
+}
+
+// failed counts no failure for an error of the inbox, unless the handler has caused it.
+func (t *transaction) failed(err error) error {
+	switch {
+	case err == nil:
+		return nil
+	case t.ctx.Err() != nil:
+		err = context.Cause(t.ctx)
+	case sqlState(err) == "25P02":
+		return Retry("ROLLED_BACK", errors.New("expected a handler that returns the error of its failed statement, but it went on, "+
+			"and its changes are rolled back; put a statement that may fail between SAVEPOINT and ROLLBACK TO"))
+	case errors.Is(err, sql.ErrTxDone):
+		return Retry("ROLLED_BACK", errors.New("expected a handler that leaves its transaction open, but it has ended it"))
+	}
+	return Unavailable(fmt.Errorf("expected the inbox's database to answer, but %w", err))
+}
+
+func (t *transaction) change(key string, apply func(*record, time.Time)) error {
+	key, err := t.storable(key)
+	if err != nil {
+		return err
+	}
+	var r record
+	var since sql.NullTime
+	var now time.Time
+	err = t.within(t.lockWait, func() error {
+		return t.tx.QueryRowContext(t.ctx, lockSQL, key).Scan(&r.state, &r.repeated, &r.epoch, &r.result, &since, &r.changedAt, &now)
+	})
+	if err != nil {
+		return err
+	}
+	switch r.state {
+	case stateNew, stateBegun, stateFailed, stateDone, stateUndoing, stateUndone:
+	default:
+		return t.failed(fmt.Errorf("it has a record with the unknown state %q", r.state))
+	}
+	r.since = since.Time
+	apply(&r, now)
+	// Some drivers write a nil slice as an empty one.
+	result := sql.Null[[]byte]{V: r.result, Valid: r.result != nil}
+	since = sql.NullTime{Time: r.since, Valid: r.state == stateUndoing}
+	return t.exec(inboxSilence, writeSQL, key, r.state, r.repeated, r.epoch, result, since, r.changedAt)
+}
+
+// storable returns the key as it is stored: with escapes, if the database's encoding lacks one of its characters.
+func (t *transaction) storable(key string) (string, error) {
+	if !strings.ContainsFunc(key, func(r rune) bool { return r == 0 || r > 0x7f }) {
+		return key, nil
+	}
+	if err := t.exec(inboxSilence, "SAVEPOINT ticketrail_key"); err != nil {
+		return "", err
+	}
+	// A driver may leave the connection in the database's encoding. The round trip returns the key in whichever it has.
+	var stored string
+	err := t.within(inboxSilence, func() error {
+		return t.tx.QueryRowContext(t.ctx, "SELECT convert_from($1, 'UTF8')", []byte(key)).Scan(&stored)
+	})
+	if state := sqlState(err); state == "22P05" || state == "22021" {
+		stored = escapeKey(key)
+	} else if err != nil {
+		return "", err
+	}
+	return stored, t.exec(inboxSilence, "ROLLBACK TO ticketrail_key; RELEASE ticketrail_key")
+}
+
+// escapeKey writes a key in ASCII, as all SDKs do. No namespace has a backslash, so the result is no other step's key.
+func escapeKey(key string) string {
+	escaped := []byte{'\\'}
+	for _, r := range key {
+		if i := strings.IndexRune("\t\r\n'\"\\", r); i >= 0 {
+			escaped = append(escaped, '\\', `trn'"\`[i])
+		} else if r < ' ' || r > '~' {
+			escaped = fmt.Appendf(escaped, `\u{%x}`, r)
+		} else {
+			escaped = append(escaped, byte(r))
+		}
+	}
+	return string(escaped)
+}
+
+// sqlState returns PostgreSQL's code for an error of pgx or lib/pq, and otherwise "".
+func sqlState(err error) string {
+	var coded interface{ SQLState() string }
+	if errors.As(err, &coded) {
+		return coded.SQLState()
+	}
+	return ""
+}

@@ -1,0 +1,200 @@
+package ticketrail
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"fmt"
+	random "math/rand/v2"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/peer"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/ticketrail/ticketrail/sdks/go/internal/wire"
+)
+
+const (
+	attemptTimeout = 5 * time.Second
+	backoffBase    = 25 * time.Millisecond
+	backoffCap     = time.Second
+	// No retry begins with less time than this. Cut short, it would turn "nothing happened" into "unknown".
+	leastAttempt = 250 * time.Millisecond
+)
+
+// A request is one call over all its attempts.
+type request struct {
+	method  string
+	in, out proto.Message
+	id      *wire.RequestId // part of in; nil for a read
+	timeout time.Duration   // zero: the client's
+	// A long poll may be held for wait, which is added to all timeouts. waitField, part of in, gets what is left of it.
+	wait      time.Duration
+	waitField **durationpb.Duration
+	// refusal returns the error of the only item in out, which counts as that of the call.
+	refusal func() (*wire.ItemError, *wire.Position)
+	// failed hears of each attempt that fails.
+	failed func(*Error)
+
+	inDoubt bool      // an attempt may have taken effect
+	sentAt  time.Time // of the last attempt
+}
+
+func newRequestID() *wire.RequestId {
+	id := &wire.RequestId{Token: make([]byte, 16)}
+	rand.Read(id.Token) // never fails
+	return id
+}
+
+// do makes attempts until the outcome is known or the time is over.
+func (c *Client) do(ctx context.Context, r *request) error {
+	if err := checkSendable(r.in); err != nil {
+		return err
+	}
+	began := time.Now()
+	deadline := began.Add(cmp.Or(r.timeout, c.timeout) + r.wait)
+	var overdue error
+	if callers, ok := ctx.Deadline(); ok && callers.Before(deadline) {
+		deadline, overdue = callers, context.DeadlineExceeded
+	}
+	lastStart := deadline.Add(-min(leastAttempt, deadline.Sub(began)/4))
+	ctx = c.routes.outgoing(ctx)
+	var last *Error
+	for failures := 1; ctx.Err() == nil; failures++ {
+		failed, err := c.attempt(ctx, r, max(r.wait-time.Since(began), 0), deadline)
+		if err != nil && !r.inDoubt {
+			return err
+		} else if err != nil {
+			return r.giveUp(&Error{Text: err.Error(), final: true}, nil)
+		}
+		answered := failed == nil
+		if answered {
+			if failed = r.refusedItem(); failed == nil {
+				return nil
+			}
+		}
+		c.log().DebugContext(ctx, "ticketrail: an attempt failed", "method", r.method, "error", failed)
+		if r.failed != nil {
+			r.failed(failed)
+		}
+		r.inDoubt = r.id != nil && (r.inDoubt || failed.Kind == ErrUnknown) && !failed.settlesDoubt()
+		if failed.final {
+			return r.giveUp(failed, nil)
+		}
+		// A reason that a server gave says more than a connection that failed afterwards.
+		if last == nil || last.Reason == "" || failed.Reason != "" || r.inDoubt {
+			last = failed
+		}
+		pause := failed.RetryAfter + random.N(min(backoffBase<<min(failures, 8), backoffCap))
+		if time.Until(lastStart) <= failed.RetryAfter {
+			return r.giveUp(last, cmp.Or(ctx.Err(), overdue))
+		}
+		sleep(ctx, min(pause, time.Until(lastStart)))
+		if answered && !r.inDoubt {
+			// The server may have stored the refusal as the outcome of this id.
+			r.id.Token = newRequestID().Token
+		}
+	}
+	return r.giveUp(cmp.Or(last, &Error{Kind: ErrUnavailable, Text: ctx.Err().Error()}), ctx.Err())
+}
+
+// checkSendable finds what would fail in the transport, where the outcome would look unknown.
+func checkSendable(in proto.Message) error {
+	encoded, err := proto.Marshal(in)
+	if err != nil {
+		return invalid("expected texts in UTF-8, but %w", err)
+	}
+	if len(encoded) > maxMessageBytes {
+		text := fmt.Sprintf("expected a request of at most %d bytes, but this one has %d", maxMessageBytes, len(encoded))
+		return &Error{Kind: ErrRefused, Reason: "INVALID", Text: text, final: true}
+	}
+	return nil
+}
+
+func (r *request) refusedItem() *Error {
+	if r.refusal == nil {
+		return nil
+	}
+	item, position := r.refusal()
+	if item == nil {
+		return nil
+	}
+	if position.GetReplayed() {
+		// This is the outcome of the attempt that was in doubt.
+		r.inDoubt = false
+	}
+	return fromItem(item)
+}
+
+// giveUp returns the error of the whole call.
+func (r *request) giveUp(last *Error, cause error) error {
+	if r.inDoubt {
+		return &Error{Kind: ErrUnknown, Text: last.Text, final: last.final, cause: cause}
+	}
+	if last.Kind == ErrUnknown {
+		// A read changes nothing.
+		last.Kind = ErrUnavailable
+	}
+	last.cause = cause
+	return last
+}
+
+// attempt sends the request once. Its second error means that the client is closed.
+func (c *Client) attempt(ctx context.Context, r *request, wait time.Duration, deadline time.Time) (*Error, error) {
+	if r.id != nil {
+		r.id.Repeat = r.inDoubt
+	}
+	if r.waitField != nil {
+		*r.waitField = durationpb.New(wait)
+	}
+	r.sentAt = time.Now()
+	timeout := min(attemptTimeout+wait, deadline.Sub(r.sentAt))
+	limited, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	a, err := c.routes.begin(wait, cancel)
+	if err != nil {
+		return nil, err
+	}
+	var header, trailer metadata.MD
+	var reached peer.Peer
+	err = a.node.conn.Invoke(limited, r.method, r.in, r.out, grpc.Header(&header), grpc.Trailer(&trailer), grpc.Peer(&reached))
+	if err == nil {
+		c.routes.end(a, nodeFine, header)
+		return nil, nil
+	}
+	answer := status.Convert(err)
+	failed := fromStatus(answer)
+	// gRPC reports the peer once it has opened a stream for the request. Without one, nothing was sent.
+	sent := reached.Addr != nil
+	if !sent {
+		failed = &Error{Kind: ErrUnavailable, Text: answer.Message()}
+	}
+	if failed.Reason == "" {
+		failed.Text = a.node.address + ": " + failed.Text
+	}
+	health, took := nodeDoubtful, time.Since(r.sentAt)
+	switch {
+	case failed.Kind == ErrRefused, limited.Err() == context.Canceled:
+		health = nodeFine
+	case !sent && answer.Code() == codes.Unavailable, failed.Reason == "" && took >= attemptTimeout+wait:
+		health = nodeDown
+	case sent && took >= timeout && timeout <= wait:
+		// The caller's deadline ended a long poll before its answer was due.
+		health = nodeFine
+	}
+	c.routes.end(a, health, metadata.Join(header, trailer))
+	return failed, nil
+}
+
+// sleep waits until the time is over or ctx ends.
+func sleep(ctx context.Context, duration time.Duration) {
+	select {
+	case <-time.After(duration):
+	case <-ctx.Done():
+	}
+}

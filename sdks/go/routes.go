@@ -1,0 +1,245 @@
+package ticketrail
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"net/url"
+	"slices"
+	"sync"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/backoff"
+	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/keepalive"
+	"google.golang.org/grpc/metadata"
+
+	"github.com/ticketrail/ticketrail/sdks/go/internal/wire"
+)
+
+const (
+	maxMessageBytes = 16 << 20
+	// How long a leader that failed is avoided. Meanwhile another node forwards the calls.
+	avoidFor = 10 * time.Second
+	// A frozen node keeps its connections open. So when an answer is this late, the other nodes are asked for the leader.
+	patience   = time.Second
+	askEvery   = 300 * time.Millisecond
+	askTimeout = 700 * time.Millisecond
+	// The most connections beside those to the configured addresses.
+	maxLearned = 8
+)
+
+var errClosed = invalid("expected an open client, but it is closed")
+
+// routes decides where calls go: to the leader, as replies name it, or else to the configured addresses in turn.
+type routes struct {
+	credentials credentials.TransportCredentials
+	token       string
+	configured  int // how many of the nodes, from the first on
+
+	mu      sync.Mutex
+	nodes   []*node
+	current *node // nil after close
+	next    int   // the configured node that is tried next
+	asked   int   // the node that was last asked for the leader
+	askAt   time.Time
+}
+
+type node struct {
+	address      string
+	conn         *grpc.ClientConn
+	avoidedUntil time.Time
+	attempts     map[*attempt]struct{}
+}
+
+// An attempt is a request that waits at a node.
+type attempt struct {
+	node   *node
+	cancel context.CancelFunc
+	late   *time.Timer
+}
+
+func newRoutes(addresses []string, config *tls.Config, token string) (*routes, error) {
+	r := &routes{credentials: insecure.NewCredentials(), token: token}
+	if config != nil {
+		r.credentials = credentials.NewTLS(config)
+	}
+	for _, address := range addresses {
+		if _, err := r.node(address, 3*time.Second); err != nil {
+			return nil, errors.Join(err, r.close())
+		}
+	}
+	r.configured, r.current = len(r.nodes), r.nodes[0]
+	return r, nil
+}
+
+// node returns the node at an address, and adds it if it is new.
+func (r *routes) node(address string, connectTimeout time.Duration) (*node, error) {
+	if i := slices.IndexFunc(r.nodes, func(n *node) bool { return n.address == address }); i >= 0 {
+		return r.nodes[i], nil
+	}
+	// With passthrough, each connection looks the name up again. gRPC's own resolver would keep a moved node's address for 30 s.
+	conn, err := grpc.NewClient("passthrough:///"+url.PathEscape(address),
+		grpc.WithTransportCredentials(r.credentials),
+		grpc.WithNoProxy(),
+		grpc.WithDisableRetry(),
+		grpc.WithUserAgent("ticketrail-go/"+Version),
+		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(maxMessageBytes)),
+		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 10 * time.Second, Timeout: 5 * time.Second, PermitWithoutStream: true}),
+		grpc.WithConnectParams(grpc.ConnectParams{
+			Backoff:           backoff.Config{BaseDelay: 50 * time.Millisecond, Multiplier: 1.6, Jitter: 0.2, MaxDelay: 800 * time.Millisecond},
+			MinConnectTimeout: connectTimeout,
+		}),
+	)
+	if err != nil {
+		return nil, invalid("expected the address of a server, but got %q: %w", address, err)
+	}
+	added := &node{address: address, conn: conn, attempts: map[*attempt]struct{}{}}
+	r.nodes = append(r.nodes, added)
+	return added, nil
+}
+
+func (r *routes) close() (err error) {
+	r.mu.Lock()
+	nodes := r.nodes
+	r.nodes, r.current = nil, nil
+	r.mu.Unlock()
+	for _, n := range nodes {
+		err = errors.Join(err, n.conn.Close())
+	}
+	return err
+}
+
+// outgoing returns a context with the token and the current span. It drops gRPC metadata that was meant for other servers.
+func (r *routes) outgoing(ctx context.Context) context.Context {
+	md := metadata.New(withSpan(ctx, nil))
+	if r.token != "" {
+		md.Set("authorization", "Bearer "+r.token)
+	}
+	return metadata.NewOutgoingContext(ctx, md)
+}
+
+// begin chooses the node for a request that the server may hold for wait. It calls cancel if the client leaves that node.
+func (r *routes) begin(wait time.Duration, cancel context.CancelFunc) (*attempt, error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.current == nil {
+		return nil, errClosed
+	}
+	a := &attempt{node: r.current, cancel: cancel}
+	a.node.attempts[a] = struct{}{}
+	a.late = time.AfterFunc(wait+patience, func() { r.askForLeader(a) })
+	return a, nil
+}
+
+// A nodeHealth is what an attempt has found out about its node.
+type nodeHealth int
+
+const (
+	nodeFine     nodeHealth = iota // or nothing was found out
+	nodeDoubtful                   // it cannot serve now, or its connection broke
+	nodeDown                       // it is unreachable or silent
+)
+
+// end chooses the node for the next request. reply is the metadata of the answer, if there was one.
+func (r *routes) end(a *attempt, health nodeHealth, reply metadata.MD) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	a.late.Stop()
+	delete(a.node.attempts, a)
+	// A late answer of a node that the client has left may name a former leader.
+	if r.current == a.node && !r.follow(leaderIn(reply)) && health != nodeFine {
+		for range r.configured {
+			r.next = (r.next + 1) % r.configured
+			if r.current = r.nodes[r.next]; r.current != a.node {
+				break
+			}
+		}
+	}
+	if health == nodeDown {
+		a.node.avoidedUntil = time.Now().Add(avoidFor)
+		r.leave(a.node)
+	}
+}
+
+// leave ends the attempts that wait at a node, if they have another one to go to.
+func (r *routes) leave(n *node) {
+	if r.current != n {
+		for a := range n.attempts {
+			a.cancel()
+		}
+	}
+}
+
+// follow sends the next requests to the leader, and reports whether that is a change.
+func (r *routes) follow(address string) bool {
+	if address == "" || r.current == nil || address == r.current.address {
+		return false
+	}
+	// The timeout is short, since any node forwards calls.
+	leader, err := r.node(address, time.Second)
+	if err != nil || time.Now().Before(leader.avoidedUntil) {
+		return false
+	}
+	r.current = leader
+	if len(r.nodes) > r.configured+maxLearned && r.nodes[r.configured] != leader {
+		go r.nodes[r.configured].conn.Close()
+		r.nodes = slices.Delete(r.nodes, r.configured, r.configured+1)
+	}
+	return true
+}
+
+func leaderIn(reply metadata.MD) string {
+	if named := reply.Get("ticketrail-leader"); len(named) > 0 {
+		if _, host, err := parseAddress(named[0]); err == nil {
+			return host
+		}
+	}
+	return ""
+}
+
+// askForLeader asks one other node, and leaves the node of a late attempt if that does not lead.
+func (r *routes) askForLeader(a *attempt) {
+	other := r.nodeToAsk(a)
+	if other == nil {
+		return
+	}
+	ctx, cancel := context.WithTimeout(r.outgoing(context.Background()), askTimeout)
+	defer cancel()
+	var cluster wire.GetClusterResponse
+	var header metadata.MD
+	if other.conn.Invoke(ctx, wire.MethodGetCluster, &wire.GetClusterRequest{}, &cluster, grpc.Header(&header)) != nil {
+		return
+	}
+	leader := leaderIn(header)
+	if cluster.LeaderId == cluster.AnsweredBy {
+		leader = other.address
+	}
+	if cluster.LeaderId == 0 || leader == "" || leader == a.node.address {
+		return
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.follow(leader)
+	r.leave(a.node)
+}
+
+// nodeToAsk takes the other nodes in turn. It returns nil if there is no need to ask, or if one was asked a moment ago.
+func (r *routes) nodeToAsk(a *attempt) *node {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if _, waits := a.node.attempts[a]; !waits || len(r.nodes) < 2 {
+		return nil
+	}
+	a.late.Reset(askEvery)
+	if time.Now().Before(r.askAt) {
+		return nil
+	}
+	r.askAt = time.Now().Add(askEvery * 9 / 10)
+	if r.asked = (r.asked + 1) % len(r.nodes); r.nodes[r.asked] == a.node {
+		r.asked = (r.asked + 1) % len(r.nodes)
+	}
+	return r.nodes[r.asked]
+}

@@ -1,0 +1,225 @@
+package ticketrail
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/ticketrail/ticketrail/sdks/go/internal/wire"
+)
+
+// A Phase says how far a saga has come.
+type Phase string
+
+// The phases of a saga.
+const (
+	// Running means that its steps are carried out.
+	Running Phase = "running"
+	// Compensating means that its steps are being undone.
+	Compensating Phase = "compensating"
+	// Completed means that all its steps are done.
+	Completed Phase = "completed"
+	// Compensated means that all steps that were done are undone.
+	Compensated Phase = "compensated"
+)
+
+// A Start starts a saga.
+type Start struct {
+	// Definition is the name of the saga's definition.
+	Definition string
+	// ID is your id for the saga, such as an order number.
+	ID string
+	// Input is the body of each step's message. It is encoded like the body of a [Message].
+	Input any
+	// Headers are those of each step's message.
+	Headers map[string]string
+	// Priority is that of each step's message, from 0 to 9. The default is 4. Set it with [Priority].
+	Priority *int
+	// SearchKeys are up to three more keys by which the saga can be found, such as a customer number.
+	SearchKeys []string
+}
+
+// Started is a saga that has started.
+type Started struct {
+	// AlreadyStarted reports that it had started before, so that nothing has changed.
+	AlreadyStarted bool
+	// Phase is [Compensated] if the saga was cancelled before it could start.
+	Phase Phase
+}
+
+// A Signal ends a step that waits for one. It may come before the saga has reached that step.
+type Signal struct {
+	// Definition and ID name the saga.
+	Definition, ID string
+	// Step is the name of the step.
+	Step string
+	// Output is the step's output, if it has one. It is encoded like the body of a [Message].
+	Output any
+	// Err, if it is set, makes the step fail instead. Give it a code with [Permanent].
+	Err error
+}
+
+// A Cancel cancels a saga, so that its steps are undone. It may come before the start, which then does nothing.
+type Cancel struct {
+	// Definition and ID name the saga.
+	Definition, ID string
+	// Reason is shown in the saga's timeline.
+	Reason string
+}
+
+// A Saga is the state of one saga.
+type Saga struct {
+	// Definition and ID name the saga.
+	Definition, ID string
+	// Phase says how far it has come.
+	Phase Phase
+	// Status says the same in the words of its definition, such as PAID.
+	Status string
+	// Outputs has the outputs of its steps, by name. Steps without one are left out.
+	Outputs map[string]Payload
+}
+
+// StartSaga starts a saga. A second start with the same id and input changes nothing; with another input it is refused with
+// SAGA_EXISTS.
+func (c *Client) StartSaga(ctx context.Context, start Start) (Started, error) {
+	in, err := start.toWire(ctx, c.namespace)
+	if err == nil {
+		err = c.checkFormat(ctx, in)
+	}
+	if err != nil {
+		return Started{}, err
+	}
+	in.RequestId = newRequestID()
+	out := &wire.StartSagaResponse{}
+	err = c.do(ctx, &request{method: wire.MethodStartSaga, in: in, out: out, id: in.RequestId})
+	return started(out), err
+}
+
+// SignalSaga ends a step that waits for a signal.
+func (c *Client) SignalSaga(ctx context.Context, signal Signal) error {
+	in, err := signal.toWire(c.namespace)
+	if err != nil {
+		return err
+	}
+	in.RequestId = newRequestID()
+	return c.do(ctx, &request{method: wire.MethodCompleteStep, in: in, out: &wire.CompleteStepResponse{}, id: in.RequestId})
+}
+
+// CancelSaga cancels a saga. Once its pivot has begun, that is refused with TOO_LATE.
+func (c *Client) CancelSaga(ctx context.Context, cancel Cancel) error {
+	in := cancel.toWire(c.namespace)
+	in.RequestId = newRequestID()
+	return c.do(ctx, &request{method: wire.MethodCancelSaga, in: in, out: &wire.CancelSagaResponse{}, id: in.RequestId})
+}
+
+// GetSaga returns the state of a saga.
+func (c *Client) GetSaga(ctx context.Context, definition, id string) (Saga, error) {
+	return c.getSaga(ctx, definition, id, 0)
+}
+
+// WaitSaga waits until a saga is [Completed] or [Compensated]. If ctx ends first, the error matches that of ctx, and the saga
+// goes on.
+func (c *Client) WaitSaga(ctx context.Context, definition, id string) (Saga, error) {
+	// An old server answers at once. The pauses keep those reads apart.
+	for pause := 50 * time.Millisecond; ; pause = min(pause*3/2, time.Second) {
+		asked := time.Now()
+		// Proxies cut calls that are silent for a minute.
+		saga, err := c.getSaga(ctx, definition, id, 30*time.Second)
+		if err == nil && (saga.Phase == Completed || saga.Phase == Compensated) {
+			return saga, nil
+		}
+		if err != nil && ctx.Err() == nil && !errors.Is(err, context.DeadlineExceeded) {
+			return Saga{}, err
+		}
+		if sleep(ctx, pause-time.Since(asked)); ctx.Err() != nil {
+			return Saga{}, invalid("expected the saga %s of %s to end, but the wait ended first: %w", id, definition, ctx.Err())
+		}
+	}
+}
+
+func (c *Client) getSaga(ctx context.Context, definition, id string, wait time.Duration) (Saga, error) {
+	in := &wire.GetSagaRequest{Saga: &wire.SagaKey{Namespace: c.namespace, Definition: definition, Id: id}, WithPayloads: true}
+	out := &wire.GetSagaResponse{}
+	if err := c.do(ctx, &request{method: wire.MethodGetSaga, in: in, out: out, wait: wait, waitField: &in.Wait}); err != nil {
+		return Saga{}, err
+	}
+	saga := Saga{Definition: definition, ID: id, Phase: phase(out.Saga.GetPhase()), Status: out.Saga.GetStatus()}
+	saga.Outputs = map[string]Payload{}
+	for _, step := range out.Saga.GetSteps() {
+		if len(step.Output) > 0 {
+			saga.Outputs[step.Name] = step.Output
+		}
+	}
+	return saga, nil
+}
+
+// checkFormat refuses a start whose headers or priority an older node would drop without an error.
+func (c *Client) checkFormat(ctx context.Context, start *wire.StartSagaRequest) error {
+	const needed = 10
+	needs := start != nil && start.Priority != nil
+	for name := range start.GetHeaders() {
+		needs = needs || name != traceParent && name != traceState
+	}
+	if !needs || c.format.Load() >= needed {
+		return nil
+	}
+	cluster := &wire.GetClusterResponse{}
+	ask := &request{method: wire.MethodGetCluster, in: &wire.GetClusterRequest{}, out: cluster}
+	err := c.do(ctx, ask)
+	if err == nil && cluster.EntryFormat < needed {
+		// A node reports the format that it has applied, so it may be behind. After a linearizable read, it is not.
+		if _, err = c.GetSaga(ctx, start.Saga.GetDefinition(), start.Saga.GetId()); err == nil || errors.Is(err, ErrRefused) {
+			err = c.do(ctx, ask)
+		}
+	}
+	if err != nil {
+		return err
+	}
+	if cluster.EntryFormat < needed {
+		return &Error{Kind: ErrRefused, Reason: "UPGRADING", final: true, Text: fmt.Sprintf(
+			"expected format %d, which a start with headers or a priority needs, but the cluster's is older; "+
+				"upgrade all nodes, then run `rail cluster finalize-upgrade`", needed)}
+	}
+	c.format.Store(cluster.EntryFormat)
+	return nil
+}
+
+func (s *Start) toWire(ctx context.Context, namespace string) (*wire.StartSagaRequest, error) {
+	input, contentType, inputErr := encode(s.Input)
+	priority, priorityErr := priorityToWire(s.Priority)
+	return &wire.StartSagaRequest{
+		Saga:  &wire.SagaKey{Namespace: namespace, Definition: s.Definition, Id: s.ID},
+		Input: input, ContentType: contentType, Headers: withSpan(ctx, s.Headers), Priority: priority, SearchKeys: s.SearchKeys,
+	}, cmp.Or(inputErr, priorityErr)
+}
+
+func (s *Signal) toWire(namespace string) (*wire.CompleteStepRequest, error) {
+	in := &wire.CompleteStepRequest{Saga: &wire.SagaKey{Namespace: namespace, Definition: s.Definition, Id: s.ID}, Step: s.Step}
+	if s.Err != nil {
+		failure := describe(s.Err)
+		in.Outcome = &wire.CompleteStepRequest_Failure{Failure: &wire.StepFailure{Code: failure.code, Text: failure.text}}
+		return in, nil
+	}
+	output, err := encodeOutput(s.Output)
+	in.Outcome = &wire.CompleteStepRequest_Output{Output: output}
+	return in, err
+}
+
+func (c *Cancel) toWire(namespace string) *wire.CancelSagaRequest {
+	return &wire.CancelSagaRequest{Saga: &wire.SagaKey{Namespace: namespace, Definition: c.Definition, Id: c.ID}, Reason: c.Reason}
+}
+
+func started(response *wire.StartSagaResponse) Started {
+	return Started{AlreadyStarted: response.AlreadyStarted, Phase: phase(response.Phase)}
+}
+
+// phase returns "" for a phase that this version does not know.
+func phase(value wire.SagaPhase) Phase {
+	if value == wire.SagaPhase_SAGA_PHASE_UNSPECIFIED {
+		return ""
+	}
+	return Phase(strings.ToLower(strings.TrimPrefix(wire.SagaPhase_name[int32(value)], "SAGA_PHASE_")))
+}

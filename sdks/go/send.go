@@ -1,0 +1,208 @@
+package ticketrail
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/ticketrail/ticketrail/sdks/go/internal/wire"
+)
+
+// A Message is sent to a queue. Only Body is required.
+type Message struct {
+	// Body is sent as it is if it is a []byte or a [Payload], and otherwise as JSON.
+	Body any
+	// ContentType is the body's media type. For JSON, the default is application/json.
+	ContentType string
+	// Type says what the message is, such as order.placed.
+	Type string
+	// Headers are passed on to the handler.
+	Headers map[string]string
+	// Tags are for finding the message in its queue.
+	Tags map[string]string
+	// Delay is how long the message waits before a worker can get it.
+	Delay time.Duration
+	// TTL is how long the message may wait for a worker after that. The default is the queue's.
+	TTL time.Duration
+	// Group makes messages with the same value go out one at a time, in order.
+	Group string
+	// DedupID is your key for the message. While the queue remembers it, another message with this key is not added.
+	DedupID string
+	// Priority is from 0 to 9, the highest. The default is 4. Set it with [Priority].
+	Priority *int
+}
+
+// Priority returns the value for the Priority field of a [Message] or a [Start].
+func Priority(level int) *int { return &level }
+
+// Sent is a message that is in its queue.
+type Sent struct {
+	// ID is the id of the message.
+	ID string
+	// Duplicate reports that the queue remembered the dedup id, and added nothing. ID is then that of the first message.
+	Duplicate bool
+}
+
+// A SendResult says what became of one message of [Client.SendMany].
+type SendResult struct {
+	Sent
+	// Err is an [*Error] if the message was refused.
+	Err error
+}
+
+// An Event is published to a topic. Only Body is required.
+type Event struct {
+	// Body is sent as it is if it is a []byte or a [Payload], and otherwise as JSON.
+	Body any
+	// ContentType is the body's media type. For JSON, the default is application/json.
+	ContentType string
+	// Type says what happened, such as order.placed. Subscriptions can filter by it.
+	Type string
+	// Headers are passed on to the handlers.
+	Headers map[string]string
+	// Tags are what subscriptions can filter by, too.
+	Tags map[string]string
+	// ID is your key for the event. While the topic remembers it, another event with this key is not published.
+	ID string
+	// AggregateID is what the event is about, such as an order. Each queue delivers the events of one aggregate in order.
+	AggregateID string
+	// Version is that of the aggregate after the event, as you count it.
+	Version uint64
+}
+
+// Published is an event that is in the queues of its subscribers.
+type Published struct {
+	// Copies is the number of those queues.
+	Copies int
+	// Duplicate reports that the topic remembered the event's id, and made no new copies.
+	Duplicate bool
+}
+
+// Send sends a message, and returns when it is stored. If the queue is full, it waits for room until its deadline.
+func (c *Client) Send(ctx context.Context, queue string, message Message) (Sent, error) {
+	r, out, err := c.enqueue(ctx, queue, []Message{message})
+	if err != nil {
+		return Sent{}, err
+	}
+	r.refusal = func() (*wire.ItemError, *wire.Position) { return first(out.Results).GetError(), out.Position }
+	if err := c.do(ctx, r); err != nil {
+		return Sent{}, err
+	}
+	result := sendResult(first(out.Results))
+	return result.Sent, result.Err
+}
+
+// SendMany sends up to 1,000 messages of 4 MiB together in one request. It returns a result for each, in order: the queue
+// may refuse some, for example because it is full. To send all or none, use [Client.Commit].
+func (c *Client) SendMany(ctx context.Context, queue string, messages []Message) ([]SendResult, error) {
+	r, out, err := c.enqueue(ctx, queue, messages)
+	if err != nil || len(messages) == 0 {
+		return nil, err
+	}
+	if err := c.do(ctx, r); err != nil {
+		return nil, err
+	}
+	if len(out.Results) != len(messages) {
+		return nil, unexpected("a result for each message")
+	}
+	results := make([]SendResult, len(messages))
+	for i, result := range out.Results {
+		results[i] = sendResult(result)
+	}
+	return results, nil
+}
+
+// Publish publishes an event, and returns when the queues of all matching subscriptions have it.
+func (c *Client) Publish(ctx context.Context, topic string, event Event) (Published, error) {
+	encoded, err := event.toWire(ctx)
+	if err != nil {
+		return Published{}, err
+	}
+	in := &wire.PublishRequest{RequestId: newRequestID(), Namespace: c.namespace, Topic: topic, Events: []*wire.NewEvent{encoded}}
+	out := &wire.PublishResponse{}
+	refusal := func() (*wire.ItemError, *wire.Position) { return first(out.Results).GetError(), out.Position }
+	if err := c.do(ctx, &request{method: wire.MethodPublish, in: in, out: out, id: in.RequestId, refusal: refusal}); err != nil {
+		return Published{}, err
+	}
+	if first(out.Results).GetPublished() == nil {
+		return Published{}, unexpected("a result for the event")
+	}
+	return published(out.Results[0]), nil
+}
+
+func (c *Client) enqueue(ctx context.Context, queue string, messages []Message) (*request, *wire.EnqueueResponse, error) {
+	in, out := &wire.EnqueueRequest{RequestId: newRequestID(), Namespace: c.namespace, Queue: queue}, &wire.EnqueueResponse{}
+	for _, message := range messages {
+		encoded, err := message.toWire(ctx)
+		if err != nil {
+			return nil, nil, err
+		}
+		in.Messages = append(in.Messages, encoded)
+	}
+	return &request{method: wire.MethodEnqueue, in: in, out: out, id: in.RequestId}, out, nil
+}
+
+func (m *Message) toWire(ctx context.Context) (*wire.NewMessage, error) {
+	body, contentType, bodyErr := encode(m.Body)
+	priority, priorityErr := priorityToWire(m.Priority)
+	message := &wire.NewMessage{
+		Body: body, ContentType: cmp.Or(m.ContentType, contentType), Type: m.Type, Headers: withSpan(ctx, m.Headers),
+		Tags: m.Tags, Ttl: optionalDuration(m.TTL), Group: m.Group, DedupId: m.DedupID, Priority: priority,
+	}
+	// A negative delay, as from time.Until, means now.
+	if m.Delay > 0 {
+		message.Available = &wire.NewMessage_Delay{Delay: durationpb.New(m.Delay)}
+	}
+	return message, cmp.Or(bodyErr, priorityErr)
+}
+
+func (e *Event) toWire(ctx context.Context) (*wire.NewEvent, error) {
+	body, contentType, err := encode(e.Body)
+	return &wire.NewEvent{
+		Body: body, ContentType: cmp.Or(e.ContentType, contentType), Type: e.Type, Headers: withSpan(ctx, e.Headers),
+		Tags: e.Tags, EventId: e.ID, AggregateId: e.AggregateID, Version: e.Version,
+	}, err
+}
+
+func sendResult(result *wire.EnqueueResult) SendResult {
+	if enqueued := result.GetEnqueued(); enqueued != nil {
+		return SendResult{Sent: Sent{ID: enqueued.MessageId, Duplicate: enqueued.Duplicate}}
+	}
+	if refusal := result.GetError(); refusal != nil {
+		return SendResult{Err: fromItem(refusal)}
+	}
+	return SendResult{Err: unexpected("a result for the message")}
+}
+
+func published(result *wire.PublishResult) Published {
+	return Published{Copies: int(result.GetPublished().GetCopies()), Duplicate: result.GetPublished().GetDuplicate()}
+}
+
+func priorityToWire(priority *int) (*uint32, error) {
+	if priority == nil {
+		return nil, nil
+	}
+	if *priority < 0 || *priority > 9 {
+		text := fmt.Sprintf("expected a priority from 0 to 9, but got %d", *priority)
+		return nil, &Error{Kind: ErrRefused, Reason: "INVALID", Text: text, final: true}
+	}
+	return proto.Uint32(uint32(*priority)), nil
+}
+
+func optionalDuration(duration time.Duration) *durationpb.Duration {
+	if duration == 0 {
+		return nil
+	}
+	return durationpb.New(duration)
+}
+
+func first[T any](items []*T) *T {
+	if len(items) == 0 {
+		return nil
+	}
+	return items[0]
+}

@@ -1,0 +1,98 @@
+// Package ticketrailtest helps to test handlers: without a server with [Run] and [RunStep], or with a real one from
+// [StartServer].
+package ticketrailtest
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"time"
+
+	ticketrail "github.com/ticketrail/ticketrail/sdks/go"
+	"github.com/ticketrail/ticketrail/sdks/go/internal/bridge"
+)
+
+// A Verdict is what a worker does with a message.
+type Verdict string
+
+// The verdicts.
+const (
+	// Ack means that the work is done.
+	Ack Verdict = "ack"
+	// Retry means that a failure is counted, and the message is tried again.
+	Retry Verdict = "retry"
+	// Permanent means that the message is dead-lettered, or its step fails.
+	Permanent Verdict = "permanent"
+	// NoEffect is like Permanent, and vouches for all attempts.
+	NoEffect Verdict = "no effect"
+	// Unavailable means that the message is held, and no failure is counted.
+	Unavailable Verdict = "unavailable"
+)
+
+// An Outcome is what a worker would tell the server.
+type Outcome struct {
+	// Verdict is what becomes of the message.
+	Verdict Verdict
+	// Output is the encoded output of an ack.
+	Output ticketrail.Payload
+	// Commit has the changes that go with an ack.
+	Commit ticketrail.Commit
+	// Code and Text describe a failure.
+	Code, Text string
+	// Delay is what the handler has set with [ticketrail.TaskError.After].
+	Delay time.Duration
+	// Err is the error behind a failure.
+	Err error
+}
+
+// Run calls a handler of [ticketrail.Work] once, as a worker would. The body is encoded, and decoded for the handler. The task
+// may be nil; an empty ID, Queue or ReceiveCount gets a default.
+func Run[T, O any](
+	ctx context.Context, handler func(context.Context, T, *ticketrail.Task) (O, error), body any, task *ticketrail.Task,
+) Outcome {
+	filled := *cmp.Or(task, &ticketrail.Task{Priority: 4})
+	filled.ID, filled.Queue = cmp.Or(filled.ID, "1.1.m1.1"), cmp.Or(filled.Queue, "test")
+	filled.ReceiveCount = cmp.Or(filled.ReceiveCount, 1)
+	verdict, commit, err := bridge.Judge(ctx, body, &filled, func(decode func(any) error) (any, error) {
+		var decoded T
+		if err := decode(&decoded); err != nil {
+			return nil, err
+		}
+		return handler(ctx, decoded, &filled)
+	})
+	outcome := Outcome{Verdict: Ack, Output: verdict.GetAck().GetOutput(), Commit: commit.(ticketrail.Commit), Err: err}
+	if retry := verdict.GetRetry(); retry != nil {
+		outcome.Verdict, outcome.Code, outcome.Text, outcome.Delay = Retry, retry.Code, retry.Text, retry.Delay.AsDuration()
+	} else if held := verdict.GetUnavailable(); held != nil {
+		outcome.Verdict, outcome.Text, outcome.Delay = Unavailable, held.Text, held.Delay.AsDuration()
+	} else if reject := verdict.GetReject(); reject != nil {
+		outcome.Verdict, outcome.Code, outcome.Text = Permanent, reject.Code, reject.Text
+		if reject.NoEffect {
+			outcome.Verdict = NoEffect
+		}
+	}
+	return outcome
+}
+
+// RunStep is like [Run], for a handler of [ticketrail.Step] or [ticketrail.Undo]. No inbox is involved. The call may be nil;
+// empty names and keys, and an epoch of 0, get defaults.
+func RunStep[T, O any](
+	ctx context.Context, handler func(context.Context, T, *ticketrail.Call) (O, error), input any, call *ticketrail.Call,
+) Outcome {
+	c := *cmp.Or(call, &ticketrail.Call{})
+	c.Definition, c.SagaID, c.Step = cmp.Or(c.Definition, "test"), cmp.Or(c.SagaID, "1"), cmp.Or(c.Step, "step")
+	key := func(direction string) string {
+		return fmt.Sprintf("default|%s|%s|%s|%s", c.Definition, c.Step, direction, c.SagaID)
+	}
+	c.ForwardKey, c.Epoch = cmp.Or(c.ForwardKey, key("do")), cmp.Or(c.Epoch, 1)
+	if c.Undo {
+		c.IdempotencyKey = cmp.Or(c.IdempotencyKey, key("undo"))
+	}
+	c.IdempotencyKey = cmp.Or(c.IdempotencyKey, c.ForwardKey)
+	task := *cmp.Or(c.Task, &ticketrail.Task{Priority: 4})
+	task.Saga = &c.SagaStep
+	return Run(ctx, func(ctx context.Context, input T, task *ticketrail.Task) (O, error) {
+		c.Task = task
+		return handler(ctx, input, &c)
+	}, input, &task)
+}

@@ -1,0 +1,234 @@
+package ticketrail
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"runtime/debug"
+	"strings"
+	"time"
+
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/ticketrail/ticketrail/sdks/go/internal/wire"
+)
+
+// The server's limits.
+const (
+	maxOutputBytes = 64 << 10
+	maxCodeBytes   = 256
+	maxTextBytes   = 512
+	maxDelay       = 366 * 24 * time.Hour
+)
+
+// A Result is what a handler returns to make further changes together with its ack. If one of them is refused, nothing
+// happens, and the message is retried with the reason as its code.
+type Result struct {
+	// Output is the handler's output, if it has one.
+	Output any
+	// Commit has the changes.
+	Commit Commit
+}
+
+// A TaskError tells a worker what to do with a message whose handler failed. It may be wrapped. Any other error asks for a
+// retry, with the code ERROR or, if it comes from PostgreSQL, with its SQLSTATE.
+type TaskError struct {
+	kind       failureKind
+	code       string
+	cause      error
+	delay      *time.Duration
+	dependency string
+}
+
+type failureKind int
+
+const (
+	kindRetry failureKind = iota
+	kindPermanent
+	kindNoEffect
+	kindUnavailable
+)
+
+// Retry says that another attempt may succeed. A failure is counted under the code, and the message waits for its backoff.
+func Retry(code string, cause error) *TaskError {
+	return &TaskError{kind: kindRetry, code: code, cause: cause}
+}
+
+// Permanent says that no attempt can succeed. The message is dead-lettered at once. In a saga, the step fails, and this
+// attempt counts as one that had no effect: so after an effect, or in doubt, use [Retry].
+func Permanent(code string, cause error) *TaskError {
+	return &TaskError{kind: kindPermanent, code: code, cause: cause}
+}
+
+// NoEffect is like [Permanent], and vouches that no attempt under the step's idempotency key had an effect or can have one, as
+// when a bank answers "declined" for that key. The step then counts as not done, even after a timeout or a lost lease.
+func NoEffect(code string, cause error) *TaskError {
+	return &TaskError{kind: kindNoEffect, code: code, cause: cause}
+}
+
+// Unavailable says that a dependency is down. No failure is counted, the message is held for up to a minute, and the
+// dependency's circuit breaker hears of it.
+func Unavailable(cause error) *TaskError {
+	return &TaskError{kind: kindUnavailable, code: "UNAVAILABLE", cause: cause}
+}
+
+// After returns a copy with a delay. For [Retry], it replaces the queue's backoff. For [Unavailable], the message is held
+// for at least that long.
+func (e *TaskError) After(delay time.Duration) *TaskError {
+	changed := *e
+	delay = min(max(delay, 0), maxDelay)
+	changed.delay = &delay
+	return &changed
+}
+
+// Dependency returns a copy of an [Unavailable] error that names one of the queue's dependencies. Without it, all are meant.
+func (e *TaskError) Dependency(name string) *TaskError {
+	changed := *e
+	changed.dependency = name
+	return &changed
+}
+
+// Code returns the code under which the failure is counted.
+func (e *TaskError) Code() string { return e.code }
+
+// Error returns the text of the cause, or the code if there is none.
+func (e *TaskError) Error() string {
+	if e.cause == nil {
+		return e.code
+	}
+	return e.cause.Error()
+}
+
+// Unwrap returns the cause.
+func (e *TaskError) Unwrap() error { return e.cause }
+
+// A failure is any error of a handler, cut to the server's limits.
+type failure struct {
+	TaskError
+	text string
+}
+
+func describe(err error) failure {
+	// Sprint survives an Error method that panics, as that of a nil pointer does.
+	f := failure{text: cut(fmt.Sprint(err), maxTextBytes)}
+	if known := (*TaskError)(nil); errors.As(err, &known) && known != nil {
+		f.TaskError = *known
+	}
+	f.code = cut(cmp.Or(f.code, sqlState(err), "ERROR"), maxCodeBytes)
+	return f
+}
+
+// cut returns valid UTF-8 of at most limit bytes.
+func cut(text string, limit int) string {
+	text = strings.ToValidUTF8(text, "\uFFFD")
+	if len(text) <= limit {
+		return text
+	}
+	return strings.ToValidUTF8(text[:limit], "")
+}
+
+// An outcome is the encoded result of a handler that succeeded.
+type outcome struct {
+	output []byte
+	commit *wire.CommitRequest // nil: a plain ack
+}
+
+// A panicError is a handler's panic.
+type panicError struct {
+	value any
+	stack []byte
+}
+
+func (e *panicError) Error() string { return fmt.Sprint("the handler panicked: ", e.value) }
+
+// recoverAsRetry, if deferred, turns a panic into an error.
+func recoverAsRetry(err *error) {
+	if value := recover(); value != nil {
+		*err = Retry("PANIC", &panicError{value: value, stack: debug.Stack()})
+	}
+}
+
+// invoke decodes the body, runs a handler and encodes its result.
+func invoke[T, O any](ctx context.Context, namespace string, body []byte, task *Task, handle func(T) (O, error)) (_ outcome, err error) {
+	defer recoverAsRetry(&err)
+	var decoded T
+	if err := decode(body, task.ContentType, &decoded); err != nil {
+		return outcome{}, Permanent("DECODE", err)
+	}
+	returned, err := handle(decoded)
+	if err != nil {
+		return outcome{}, err
+	}
+	result := asResult(returned)
+	var done outcome
+	// From here on the work is done. In a saga, a permanent failure would say that there is nothing to undo.
+	if done.output, err = encodeOutput(result.Output); err != nil {
+		return outcome{}, Retry("OUTPUT", err)
+	}
+	if len(done.output) > maxOutputBytes {
+		err := fmt.Errorf("expected an output of at most %d bytes, but the handler gave %d", maxOutputBytes, len(done.output))
+		if task.Saga != nil {
+			return outcome{}, Retry("OUTPUT", err)
+		}
+		return outcome{}, Permanent("OUTPUT", err)
+	}
+	if !result.Commit.isEmpty() {
+		if done.commit, err = result.Commit.toWire(ctx, namespace); err != nil {
+			return outcome{}, Retry("COMMIT", err)
+		}
+	}
+	return done, nil
+}
+
+func asResult(returned any) Result {
+	switch result := returned.(type) {
+	case Result:
+		return result
+	case *Result:
+		if result != nil {
+			return *result
+		}
+	}
+	return Result{Output: returned}
+}
+
+func ack(output []byte) *wire.Settlement {
+	return &wire.Settlement{Verdict: &wire.Settlement_Ack{Ack: &wire.Ack{Output: output}}}
+}
+
+func release() *wire.Settlement {
+	return &wire.Settlement{Verdict: &wire.Settlement_Release{Release: &wire.Release{}}}
+}
+
+// settlement returns the verdict on a failure, without a lease token.
+func (f failure) settlement() *wire.Settlement {
+	var delay *durationpb.Duration
+	if f.delay != nil {
+		delay = durationpb.New(*f.delay)
+	}
+	switch f.kind {
+	case kindPermanent, kindNoEffect:
+		reject := &wire.Reject{Code: f.code, Text: f.text, NoEffect: f.kind == kindNoEffect}
+		return &wire.Settlement{Verdict: &wire.Settlement_Reject{Reject: reject}}
+	case kindUnavailable:
+		unavailable := &wire.Unavailable{Dependency: cut(f.dependency, maxCodeBytes), Text: f.text, Delay: delay}
+		return &wire.Settlement{Verdict: &wire.Settlement_Unavailable{Unavailable: unavailable}}
+	default:
+		return &wire.Settlement{Verdict: &wire.Settlement_Retry{Retry: &wire.Retry{Code: f.code, Text: f.text, Delay: delay}}}
+	}
+}
+
+// plainer returns a verdict without the parts that a cluster may refuse, such as those that need a newer format. It returns
+// nil if there are none.
+func plainer(verdict *wire.Settlement) *wire.Settlement {
+	if reject := verdict.GetReject(); reject.GetNoEffect() {
+		return failure{TaskError{kind: kindPermanent, code: reject.Code}, reject.Text}.settlement()
+	}
+	if held := verdict.GetUnavailable(); held.GetDelay() != nil {
+		return failure{TaskError{kind: kindUnavailable, dependency: held.Dependency}, held.Text}.settlement()
+	} else if held.GetDependency() != "" {
+		return failure{TaskError{kind: kindUnavailable}, held.Text}.settlement()
+	}
+	return nil
+}

@@ -1,0 +1,314 @@
+package ticketrail
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"sync"
+	"time"
+
+	"go.opentelemetry.io/otel/trace"
+
+	"github.com/ticketrail/ticketrail/sdks/go/internal/wire"
+)
+
+const (
+	maxBatch    = 1000
+	receiveWait = 10 * time.Second
+	// For each slot, a worker holds at most this many messages that are not settled.
+	heldPerSlot = 4
+	// How long a request waits for more handlers to end, so that it carries more.
+	linger = time.Millisecond
+	// How long handlers have to return after the drain, and how long the last requests may take.
+	graceTime = time.Second
+	flushTime = 5 * time.Second
+)
+
+// Why a handler's context has ended, as [context.Cause] returns it. After a timeout, the cause is [context.DeadlineExceeded].
+var (
+	// ErrLeaseLost means that another worker may have the message.
+	ErrLeaseLost = errors.New("ticketrail: the lease is lost")
+	// ErrStopped means that the worker is stopping, and the drain time is over.
+	ErrStopped = errors.New("ticketrail: the worker has stopped")
+)
+
+// A WorkerOption is a setting for [Work] or [NewParticipant].
+type WorkerOption func(*workerSettings)
+
+type workerSettings struct {
+	concurrency           int
+	lease, timeout, drain time.Duration
+	name                  string
+}
+
+// WithConcurrency sets how many handlers run at a time, from 1 to 5,000. The default is 8.
+func WithConcurrency(handlers int) WorkerOption {
+	return func(s *workerSettings) { s.concurrency = handlers }
+}
+
+// WithLease sets the lease, from 1 s to 12 h: how long a message waits after its worker has died. The worker extends it while
+// the handler runs. The default is the queue's.
+func WithLease(lease time.Duration) WorkerOption { return func(s *workerSettings) { s.lease = lease } }
+
+// WithTimeout sets the deadline of each handler's context. When it passes, the message is retried with the code TIMEOUT, and
+// the handler keeps its slot until it returns.
+//
+// For [Work] the default is none; if the queue names a dependency, a timeout counts as [Unavailable]. For a [Participant] the
+// default is 60 s, and a step must have no effect after it.
+func WithTimeout(timeout time.Duration) WorkerOption {
+	return func(s *workerSettings) { s.timeout = timeout }
+}
+
+// WithDrain sets how long running handlers may go on after the worker is asked to stop. The default is 20 s.
+func WithDrain(drain time.Duration) WorkerOption { return func(s *workerSettings) { s.drain = drain } }
+
+// WithName sets the worker's name in the history of messages. The default is the host's name and the process id.
+func WithName(name string) WorkerOption { return func(s *workerSettings) { s.name = name } }
+
+func (s *workerSettings) apply(options []WorkerOption) error {
+	host, _ := os.Hostname()
+	s.concurrency, s.drain, s.name = 8, 20*time.Second, cut(fmt.Sprintf("%s/%d", host, os.Getpid()), maxCodeBytes)
+	for _, option := range options {
+		option(s)
+	}
+	switch {
+	case s.concurrency < 1 || s.concurrency > 5000:
+		return invalid("expected a concurrency from 1 to 5000, but got %d", s.concurrency)
+	case s.lease != 0 && (s.lease < time.Second || s.lease > 12*time.Hour):
+		return invalid("expected a lease from 1s to 12h, but got %v", s.lease)
+	case s.timeout < 0 || s.drain < 0:
+		return invalid("expected a timeout and a drain time of 0 or more, but got %v and %v", s.timeout, s.drain)
+	}
+	return nil
+}
+
+// Work calls handler for each message of a queue, each time in a goroutine of its own, until ctx ends.
+//
+// If the handler returns no error, the message is acked with its output: nil, any value, or a [Result]. An error or a panic
+// has the message retried; see [Permanent] and [Unavailable] for other verdicts. A body that cannot be decoded as a T is
+// dead-lettered with the code DECODE.
+//
+// A handler's context has the values of ctx, but ends only with its timeout, with [ErrLeaseLost] or with [ErrStopped]. If it
+// fails after one of the last two, its message is released, and no failure is counted.
+//
+// When ctx ends, as with [os/signal.NotifyContext], Work stops gracefully and returns nil. That takes at most 6 s more than
+// the drain time. It waits for a cluster that is unavailable, and returns an error only for a wrong setting or a refusal,
+// such as that of a wrong token.
+func Work[T, O any](
+	ctx context.Context, client *Client, queue string, handler func(context.Context, T, *Task) (O, error), options ...WorkerOption,
+) error {
+	var settings workerSettings
+	if err := settings.apply(options); err != nil {
+		return err
+	}
+	return runWorker(ctx, client, []string{queue}, settings, func(ctx context.Context, j *job) (outcome, error) {
+		handle := func(ctx context.Context) (outcome, error) {
+			return invoke(ctx, client.namespace, j.body, j.task, func(body T) (O, error) { return handler(ctx, body, j.task) })
+		}
+		if settings.timeout == 0 {
+			return handle(ctx)
+		}
+		// Without a breaker, nothing would ever end the holds of a message that always hangs.
+		overdue := timedOut(settings.timeout)
+		if j.hasDependency {
+			overdue = Unavailable(overdue)
+		}
+		return within(ctx, j, time.Now().Add(settings.timeout), overdue, handle)
+	})
+}
+
+// A worker receives messages, and runs a job for each.
+type worker struct {
+	workerSettings
+	client *Client
+	queues []string
+	handle func(context.Context, *job) (outcome, error)
+	tracer trace.Tracer
+
+	running  context.Context // ends when the worker is asked to stop
+	handling context.Context // ends with the drain
+	alive    context.Context // ends when the last requests are given up
+	verdicts chan *job
+	changed  chan struct{} // tells the one who waits that busy or jobs has shrunk
+
+	mu   sync.Mutex
+	busy int               // slots that are taken
+	jobs map[*job]struct{} // that are not settled
+}
+
+func runWorker(
+	ctx context.Context, client *Client, queues []string, settings workerSettings, handle func(context.Context, *job) (outcome, error),
+) error {
+	running, stop := context.WithCancel(ctx)
+	defer stop()
+	handling, endDrain := context.WithCancelCause(context.WithoutCancel(ctx))
+	defer endDrain(ErrStopped)
+	alive, abandon := context.WithCancel(context.Background())
+	w := &worker{
+		workerSettings: settings, client: client, queues: queues, handle: handle, tracer: newTracer(),
+		running: running, handling: handling, alive: alive,
+		verdicts: make(chan *job, heldPerSlot*settings.concurrency), changed: make(chan struct{}, 1), jobs: map[*job]struct{}{},
+	}
+	// With two senders, one request that hangs does not hold up all acks.
+	var background sync.WaitGroup
+	for _, loop := range []func(){w.keepLeases, w.sendVerdicts, w.sendVerdicts} {
+		background.Add(1)
+		go func() { defer background.Done(); loop() }()
+	}
+	defer background.Wait()
+	defer abandon()
+
+	open, err := w.receive()
+	stop()
+	recovered := make(chan struct{})
+	go func() { defer close(recovered); w.recoverReceive(open) }()
+	idle := func() bool { return w.busy == 0 }
+	if !w.await(alive, w.drain, idle) {
+		endDrain(ErrStopped)
+		w.await(alive, graceTime, idle)
+	}
+	flushed := time.Now().Add(flushTime)
+	<-recovered
+	for _, j := range w.held() {
+		j.decide(release(), nil)
+	}
+	if !w.await(alive, time.Until(flushed), func() bool { return len(w.jobs) == 0 }) {
+		client.log().Warn("ticketrail: the worker stops with messages that are not settled; they will be delivered again",
+			"messages", len(w.held()))
+	}
+	return err
+}
+
+// receive starts jobs until the worker is asked to stop. It returns a request that may have leased messages, if there is one.
+func (w *worker) receive() (open *request, _ error) {
+	warned := false
+	for w.running.Err() == nil {
+		// After a receive without an answer, only the same request id gets the messages that it has leased.
+		if open == nil {
+			free := w.awaitSlots()
+			if free == 0 {
+				break
+			}
+			open = w.newReceive(free)
+			open.failed = func(err *Error) {
+				if !warned && !err.final && w.running.Err() == nil {
+					warned = true
+					w.client.log().Warn("ticketrail: the worker cannot receive, and keeps trying", "queue", w.queues[0], "error", err.Text)
+				}
+			}
+		}
+		err := w.client.do(w.running, open)
+		if err == nil {
+			w.accept(open)
+			open, warned = nil, false
+			continue
+		}
+		if !isTransient(err) && !errors.Is(err, ErrUnknown) && !errors.Is(err, ErrUnavailable) {
+			return nil, err
+		}
+		if !open.inDoubt || !isTransient(err) {
+			open = nil
+		}
+		sleep(w.running, backoffCap)
+	}
+	return open, nil
+}
+
+func (w *worker) newReceive(messages int) *request {
+	in := &wire.ReceiveRequest{
+		RequestId: newRequestID(), Namespace: w.client.namespace, Queue: w.queues[0], MoreQueues: w.queues[1:],
+		MaxMessages: uint32(messages), Lease: optionalDuration(w.lease), Worker: w.name,
+	}
+	return &request{
+		method: wire.MethodReceive, in: in, out: &wire.ReceiveResponse{}, id: in.RequestId,
+		timeout: defaultCallTimeout, wait: receiveWait, waitField: &in.Wait,
+	}
+}
+
+// recoverReceive repeats a receive that was cancelled, to release its messages. Otherwise a reply that was on its way would
+// cost each of them a failure.
+func (w *worker) recoverReceive(open *request) {
+	if open == nil {
+		return
+	}
+	open.wait, open.timeout = 0, flushTime-graceTime
+	if w.client.do(w.alive, open) == nil {
+		w.accept(open)
+	}
+}
+
+// awaitSlots returns how many messages the worker can take, or 0 if it is asked to stop.
+func (w *worker) awaitSlots() (free int) {
+	atLeast := func(slots int) func() bool {
+		return func() bool {
+			free = min(w.concurrency-w.busy, heldPerSlot*w.concurrency-len(w.jobs), maxBatch)
+			return free >= slots
+		}
+	}
+	for !w.await(w.running, time.Hour, atLeast(1)) {
+		if w.running.Err() != nil {
+			return 0
+		}
+	}
+	w.await(w.running, linger, atLeast(min(w.concurrency, maxBatch)))
+	return free
+}
+
+// accept starts a job for each message of a reply. The leases are kept before any handler runs.
+func (w *worker) accept(received *request) {
+	reply := received.out.(*wire.ReceiveResponse)
+	jobs := make([]*job, len(reply.Deliveries))
+	for i, delivery := range reply.Deliveries {
+		jobs[i] = w.newJob(delivery, received.sentAt.Add(reply.Waited.AsDuration()))
+	}
+	w.update(func() {
+		w.busy += len(jobs)
+		for _, j := range jobs {
+			w.jobs[j] = struct{}{}
+		}
+	})
+	for _, j := range jobs {
+		go j.run()
+	}
+}
+
+// update changes the state under its lock, and wakes await.
+func (w *worker) update(change func()) {
+	w.mu.Lock()
+	change()
+	w.mu.Unlock()
+	select {
+	case w.changed <- struct{}{}:
+	default:
+	}
+}
+
+// await waits until a condition on the state holds, and reports whether it does. Only one goroutine may wait.
+func (w *worker) await(ctx context.Context, limit time.Duration, condition func() bool) bool {
+	timeout := time.After(limit)
+	for {
+		w.mu.Lock()
+		holds := condition()
+		w.mu.Unlock()
+		if holds {
+			return true
+		}
+		select {
+		case <-w.changed:
+		case <-timeout:
+			return false
+		case <-ctx.Done():
+			return false
+		}
+	}
+}
+
+func (w *worker) held() (jobs []*job) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for j := range w.jobs {
+		jobs = append(jobs, j)
+	}
+	return jobs
+}
