@@ -1,0 +1,21 @@
+version: v2
+clean: true
+inputs:
+  - directory: ../../proto
+    # Only what the SDK calls.
+    types:
+      - ticketrail.v1.AdminService.GetNamespace
+      - ticketrail.v1.ClusterService.GetCluster
+      - ticketrail.v1.CommitService.Commit
+      - ticketrail.v1.QueueService.Enqueue
+      - ticketrail.v1.QueueService.Receive
+      - ticketrail.v1.QueueService.Settle
+      - ticketrail.v1.SagaService.CancelSaga
+      - ticketrail.v1.SagaService.CompleteStep
+      - ticketrail.v1.SagaService.GetSaga
+      - ticketrail.v1.SagaService.StartSaga
+      - ticketrail.v1.TopicService.Publish
+plugins:
+  - local: protoc-gen-es
+    out: target/generated/proto
+    opt: [target=ts, import_extension=js]

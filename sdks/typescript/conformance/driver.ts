@@ -1,0 +1,132 @@
+// The driver for the conformance suite. Its protocol is in cluster-tests/conformance/DRIVER.md.
+
+import { spawnSync } from "node:child_process";
+import { createInterface } from "node:readline";
+
+import { context, ROOT_CONTEXT, trace } from "@opentelemetry/api";
+import { AsyncLocalStorageContextManager } from "@opentelemetry/context-async-hooks";
+import { Client, MemoryInbox, Participant, PostgresInbox, RefusedError, stopSignal, type Call } from "@ticketrail/client";
+import { Pool, type PoolClient } from "pg";
+
+import { commitOf, errorOf, eventOf, messageOf, print, type Command, type Input } from "./protocol.js";
+import { follow, participate } from "./script.js";
+
+let connected: { client: Client; command: Command } | undefined;
+
+async function obey(command: Command): Promise<object> {
+  if (command.do === "connect") {
+    const { addresses, namespace, token, ca_file: caFile, timeout_ms: timeoutMs } = command;
+    connected = { client: new Client({ addresses, namespace, token, caFile, timeoutMs }), command };
+    return {};
+  }
+  if (!connected) throw new Error(`expected connect first, but got ${command.do}`);
+  const { client } = connected;
+  switch (command.do) {
+    case "send":
+      return client.queue(command.queue).send(command.message.body, messageOf(command.message));
+    case "send_many": {
+      const [queue, messages] = [client.queue(command.queue), command.messages.map(messageOf)];
+      let results = await queue.sendMany(messages);
+      for (let time = 1; time < (command.times ?? 1); time++) results = await queue.sendMany(messages);
+      return { results: results.map((result) => (result instanceof RefusedError ? { reason: result.reason } : result)) };
+    }
+    case "publish":
+      await client.topic(command.topic).publish(command.event.body, eventOf(command.event));
+      return {};
+    case "commit":
+      await client.commit(commitOf(command));
+      return {};
+    case "start": {
+      const { definition, id, input, headers, priority } = command;
+      return { already_started: (await client.saga(definition).start(id, input, { headers, priority })).alreadyStarted };
+    }
+    case "signal":
+      await client.saga(command.definition).signal(command.id, command.step, { output: command.output });
+      return {};
+    case "cancel":
+      await client.saga(command.definition).cancel(command.id, { reason: command.reason });
+      return {};
+    case "wait": {
+      const saga = await client.saga(command.definition).wait(command.id, { timeoutMs: command.timeout_ms });
+      if (!saga) return {};
+      const outputs = Object.fromEntries([...saga.outputs.keys()].map((step) => [step, saga.output(step)]));
+      return { phase: saga.phase, status: saga.status, outputs };
+    }
+    case "work": {
+      const { concurrency, lease_ms: leaseMs, drain_ms: drainMs, timeout_ms: timeoutMs } = command;
+      const options = { concurrency, leaseMs, drainMs, timeoutMs, signal: stopSignal() };
+      const queue = client.queue<Input>(command.queue);
+      const working = command.empty
+        ? queue.work<Uint8Array>(() => undefined, { ...options, decode: "bytes" })
+        : queue.work((input, task) => follow(input, task), { ...options, decode: checked });
+      return inBackground(working);
+    }
+    case "participate":
+      return inBackground((await participantOf(client, command)).run({ leaseMs: command.lease_ms, signal: stopSignal() }));
+    case "send_from_child": {
+      const input = [connected.command, { ...command, do: "send" }].map((line) => `${JSON.stringify(line)}\n`).join("");
+      const { stdout } = spawnSync(process.execPath, process.argv.slice(1), { input, stdio: ["pipe", "pipe", "inherit"] });
+      const replies = stdout.toString().trim().split("\n");
+      if (replies.length !== 2 || !replies.every((reply) => reply.startsWith('{"ok"'))) throw new Error(replies.join(" "));
+      return {};
+    }
+  }
+}
+
+/** TypeScript's types are gone at run time, so a decoder checks the body. */
+function checked(body: Uint8Array): Input {
+  const input = JSON.parse(Buffer.from(body).toString()) as Partial<Input> | null;
+  if (typeof input?.key !== "string") throw new Error("it has no key");
+  return input as Input;
+}
+
+async function participantOf(client: Client, command: Extract<Command, { do: "participate" }>) {
+  const inbox = command.postgres ? new PostgresInbox(new Pool(command.postgres)) : new MemoryInbox();
+  if (inbox instanceof PostgresInbox) await inbox.createTable();
+  const participant = new Participant(client, inbox, { timeoutMs: command.timeout_ms });
+  const answer = command.ask;
+  const ask = (call: Call) => {
+    print({ event: "asked", forward_key: call.forwardKey });
+    return answer === true;
+  };
+  const options = { decode: checked, ask: answer === undefined ? undefined : ask };
+  const inTransaction = (input: Input, call: Call, db: PoolClient) =>
+    participate(input, call, () => db.query("INSERT INTO effects (key) VALUES ($1)", [call.idempotencyKey]));
+  for (const queue of command.steps) {
+    if (command.in_transaction) participant.stepInTransaction(queue, inTransaction, options);
+    else participant.step(queue, participate, options);
+  }
+  for (const queue of command.undos) {
+    if (command.in_transaction) participant.undoInTransaction(queue, inTransaction, options);
+    else participant.undo(queue, participate, options);
+  }
+  return participant;
+}
+
+function inBackground(working: Promise<void>): object {
+  working.then(
+    () => process.exit(0),
+    (error: unknown) => print({ event: "failed", error: errorOf(error) }),
+  );
+  return {};
+}
+
+function contextOf({ traceparent }: Command) {
+  if (traceparent === undefined) return ROOT_CONTEXT;
+  const [, traceId = "", spanId = "", flags = ""] = traceparent.split("-");
+  return trace.setSpanContext(ROOT_CONTEXT, { traceId, spanId, traceFlags: parseInt(flags, 16) });
+}
+
+async function main(): Promise<void> {
+  context.setGlobalContextManager(new AsyncLocalStorageContextManager().enable());
+  for await (const line of createInterface({ input: process.stdin })) {
+    const command = JSON.parse(line) as Command;
+    await context.with(contextOf(command), obey, undefined, command).then(
+      (ok) => print({ ok }),
+      (error: unknown) => print({ error: errorOf(error) }),
+    );
+  }
+  process.exit(0);
+}
+
+void main();

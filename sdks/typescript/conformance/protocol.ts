@@ -1,0 +1,116 @@
+// The JSON of the driver protocol, and its translation to the SDK's values.
+
+import { writeSync } from "node:fs";
+
+import { ClientError, type Commit, type EventOptions, type NewMessage } from "@ticketrail/client";
+
+type Headers = Record<string, string>;
+
+interface Message {
+  body: unknown;
+  delay_ms?: number;
+  group?: string;
+  dedup_id?: string;
+  priority?: number;
+  headers?: Headers;
+}
+
+interface Event {
+  body: unknown;
+  type: string;
+  id?: string;
+  aggregate_id?: string;
+}
+
+interface Changes {
+  enqueue?: { queue: string; message: Message }[];
+  publish?: { topic: string; event: Event }[];
+  start?: { definition: string; id: string; input: unknown }[];
+}
+
+export type Command = { traceparent?: string } & (
+  | { do: "connect"; addresses: string[]; namespace: string; token?: string; ca_file?: string; timeout_ms?: number }
+  | { do: "send" | "send_from_child"; queue: string; message: Message }
+  | { do: "send_many"; queue: string; messages: Message[]; times?: number }
+  | { do: "publish"; topic: string; event: Event }
+  | ({ do: "commit" } & Changes)
+  | { do: "start"; definition: string; id: string; input: unknown; headers?: Headers; priority?: number }
+  | { do: "signal"; definition: string; id: string; step: string; output?: unknown }
+  | { do: "cancel"; definition: string; id: string; reason: string }
+  | { do: "wait"; definition: string; id: string; timeout_ms: number }
+  | {
+      do: "work";
+      queue: string;
+      concurrency?: number;
+      lease_ms?: number;
+      drain_ms?: number;
+      timeout_ms?: number;
+      empty?: boolean;
+    }
+  | {
+      do: "participate";
+      steps: string[];
+      undos: string[];
+      postgres?: { host: string; port: number; user: string; database: string };
+      in_transaction?: boolean;
+      ask?: boolean;
+      lease_ms?: number;
+      timeout_ms?: number;
+    }
+);
+
+export interface Script {
+  gate?: string;
+  waits?: "politely" | "stubbornly" | "blocking";
+  then?: "return" | "throw" | "panic" | "retry" | "permanent" | "no_effect" | "unavailable";
+  output?: unknown;
+  commit?: Changes;
+  code?: string;
+  text?: string;
+  delay_ms?: number;
+}
+
+export interface Input {
+  key: string;
+  attempts?: Script[];
+  undo_attempts?: Script[];
+}
+
+export function messageOf({ body, delay_ms, group, dedup_id, priority, headers }: Message): NewMessage {
+  return { body, delayMs: delay_ms, group, dedupId: dedup_id, priority, headers };
+}
+
+export function eventOf({ type, id, aggregate_id }: Event): EventOptions {
+  return { type, id, aggregateId: aggregate_id };
+}
+
+export function commitOf({ enqueue, publish, start }: Changes): Commit {
+  return {
+    enqueue: enqueue?.map(({ queue, message }) => ({ queue, ...messageOf(message) })),
+    publish: publish?.map(({ topic, event }) => ({ topic, body: event.body, ...eventOf(event) })),
+    start,
+  };
+}
+
+export function errorOf(error: unknown): object {
+  const { kind, reason } = error instanceof ClientError ? error : { kind: "other", reason: "" };
+  return { kind, reason, text: String(error) };
+}
+
+/** Writes a line before it returns: a handler may block the event loop next. */
+export function print(line: object): void {
+  let bytes = Buffer.from(`${JSON.stringify(line)}\n`);
+  while (bytes.length > 0) {
+    try {
+      bytes = bytes.subarray(writeSync(1, bytes));
+    } catch (error) {
+      // Node.js makes a pipe non-blocking when it starts a thread.
+      if ((error as NodeJS.ErrnoException).code !== "EAGAIN") throw error;
+      block(1);
+    }
+  }
+}
+
+export function block(ms: number): void {
+  Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ms);
+}

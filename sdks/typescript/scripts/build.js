@@ -1,0 +1,47 @@
+// Bundles with esbuild. `tasks` calls it: node scripts/build.js keeper | library | programs OUT | tests
+
+import { chmodSync, existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import process from "node:process";
+
+import { buildSync } from "esbuild";
+
+// Without the `paths` of tsconfig.json, "@ticketrail/client" is the built library, as it is for users.
+const common = { bundle: true, platform: "node", target: "node20", tsconfigRaw: {}, logLevel: "warning" };
+
+/** The thread's program as a string, with the licence headers of the libraries in it. */
+function keeper() {
+  const options = { entryPoints: ["src/keeper/main.ts"], format: "cjs", minify: true, write: false, metafile: true };
+  const { outputFiles, metafile } = buildSync({ ...common, ...options });
+  const headers = Object.keys(metafile.inputs)
+    .filter((path) => path.includes("node_modules/"))
+    .map((path) => /^\/\/ Copyright.*\n(\/\/.*\n)*/.exec(readFileSync(path, "utf8"))?.[0] ?? "");
+  const source = [...new Set(headers), outputFiles[0].text].join("\n");
+  writeFileSync("target/generated/keeper-source.ts", `export const KEEPER_SOURCE: string = ${JSON.stringify(source)};\n`);
+}
+
+function library() {
+  const options = { format: "esm", packages: "external", splitting: true, chunkNames: "shared", outdir: "target/lib" };
+  buildSync({ ...common, ...options, entryPoints: ["src/index.ts", "src/testing.ts"] });
+}
+
+/** Each is one minified file, so the conformance suite runs on a bundle. They are CommonJS because `pg` is. */
+function programs(out) {
+  mkdirSync(out, { recursive: true });
+  // Node.js would take the module type from any package.json further up.
+  writeFileSync(join(out, "package.json"), '{ "type": "commonjs" }\n');
+  for (const [name, entry] of Object.entries({ driver: "conformance/driver.ts", quickcart: "examples/quickcart/main.ts" })) {
+    if (!existsSync(entry)) continue;
+    const { outputFiles } = buildSync({ ...common, entryPoints: [entry], format: "cjs", minify: true, write: false });
+    writeFileSync(join(out, name), `#!/usr/bin/env node\n${outputFiles[0].text.replace(/^#!.*\n/, "")}`);
+    chmodSync(join(out, name), 0o755);
+  }
+}
+
+function tests() {
+  const entryPoints = readdirSync("test").flatMap((name) => (name.endsWith(".test.ts") ? [join("test", name)] : []));
+  buildSync({ ...common, entryPoints, format: "esm", packages: "external", sourcemap: "inline", outdir: "target/test" });
+}
+
+const [what, out] = process.argv.slice(2);
+({ keeper, library, programs, tests })[what](out);

@@ -1,0 +1,60 @@
+import type { Commit, Committed } from "./commit.js";
+import { Queue } from "./queue.js";
+import { callOptions, commitRequest, orThrow, publishedOf, sentOf, startedOf } from "./requests.js";
+import { sendCommit } from "./rpc/format.js";
+import { Saga } from "./saga.js";
+import { resolveSettings, type CallOptions, type ClientOptions } from "./settings.js";
+import { Topic } from "./topic.js";
+import { Core } from "./worker/core.js";
+
+/** A client of one cluster and namespace. Make one and share it. It connects when it is first used. */
+export class Client {
+  /** The namespace of its queues, topics and sagas. */
+  readonly namespace: string;
+  readonly #core: Core;
+
+  /** @throws ConfigError if a setting is not valid. */
+  constructor(options: ClientOptions = {}) {
+    const settings = resolveSettings(options);
+    this.namespace = settings.namespace;
+    this.#core = new Core(settings, options.logger ?? console);
+  }
+
+  /** @internal It is no property, so that logging a client does not show its token. */
+  static coreOf(client: Client): Core {
+    return client.#core;
+  }
+
+  /** The queue with this name. */
+  queue<Body = unknown>(name: string): Queue<Body> {
+    return new Queue(this.#core, name);
+  }
+
+  /** The topic with this name. */
+  topic(name: string): Topic {
+    return new Topic(this.#core.rpc, name);
+  }
+
+  /** The sagas of the definition with this name. */
+  saga<Input = unknown>(definition: string): Saga<Input> {
+    return new Saga(this.#core.rpc, definition);
+  }
+
+  /** Makes several changes in one atomic step. If one is refused, nothing happens. */
+  async commit(commit: Commit, options: CallOptions = {}): Promise<Committed> {
+    const reply = await sendCommit(this.#core.rpc, commitRequest(this.namespace, commit), callOptions(options));
+    return {
+      enqueued: reply.enqueued.map((result) => orThrow(sentOf(result))),
+      published: reply.published.map((result) => orThrow(publishedOf(result))),
+      started: reply.saga.flatMap(({ outcome }) => (outcome.case === "started" ? [startedOf(outcome.value)] : [])),
+    };
+  }
+
+  /**
+   * Closes the connections once their calls have ended. A later call connects again, and workers go on. A program need not call
+   * this: an idle client does not keep it alive.
+   */
+  close(): void {
+    this.#core.rpc.close();
+  }
+}

@@ -1,0 +1,15 @@
+export type { Decode, DecodeOptions, Format, StandardSchema } from "./body.js";
+export { Client } from "./client.js";
+export { withCommit, type Commit, type Committed, type WithCommit } from "./commit.js";
+export { ClientError, ConfigError, RefusedError, UnavailableError, UnknownError } from "./errors.js";
+export type { MessageOptions, NewMessage, Queue, Sent, WorkOptions } from "./queue.js";
+export type { CancelOptions, Saga, SagaInfo, SagaPhase, SignalOptions, Started, StartOptions, WaitOptions } from "./saga.js";
+export type { Call } from "./saga/call.js";
+export { MemoryInbox } from "./saga/memory.js";
+export { Participant } from "./saga/participant.js";
+export type { ParticipantOptions, StepHandler, TransactionHandler, UndoOptions } from "./saga/participant.js";
+export { PostgresInbox, type PostgresConnection, type PostgresPool } from "./saga/postgres.js";
+export type { CallOptions, ClientOptions, Logger } from "./settings.js";
+export type { EventOptions, Published, Topic } from "./topic.js";
+export { stopSignal, TaskError } from "./worker/task.js";
+export type { EventHeader, Handler, SagaKey, SagaStep, Task, WorkerOptions } from "./worker/task.js";

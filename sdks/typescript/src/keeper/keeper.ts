@@ -1,0 +1,283 @@
+// The half of a worker that runs in the thread: it receives for the free slots, and sees each delivery through to its settlement.
+
+import { setMaxListeners } from "node:events";
+
+import { ClientError, ConfigError, RefusedError } from "../errors.js";
+import { Ticket, waitingHelps, type Options, type Rpc } from "../rpc/rpc.js";
+import { now, sleep, TIMER_MAX_MS, toDuration, toMs } from "../time.js";
+import { QueueService, type Delivery } from "../wire.js";
+import type { FromKeeper, Start, ToKeeper } from "../worker/protocol.js";
+import type { Verdict } from "../worker/verdict.js";
+import { deliveredOf } from "./delivered.js";
+import { BATCH_MAX, Leases, type Lease } from "./leases.js";
+import { Settler } from "./settler.js";
+
+const POLL_MS = 10_000;
+/** The least time between two receives that bring nothing. */
+const EMPTY_PAUSE_MS = 100;
+/** How long a slot rests after a dependency was unavailable. A breaker slows its workers down by itself. */
+const REST_MS = 1_000;
+/** How long handlers have to return once the drain time is over. */
+const GRACE_MS = 1_000;
+/** How long the last calls of a stop may take. */
+const FLUSH_MS = 5_000;
+/** An outage is reported once it has lasted this long, and then once in a while. */
+const QUIET_MS = 3_000;
+const REPORT_EVERY_MS = 30_000;
+const RELEASE: Verdict = { kind: "release" };
+
+/** A delivery whose handler has not returned, or whose lease is not settled. */
+interface Held extends Lease {
+  readonly serial: number;
+  readonly name: string;
+  /** The queue's limits count leases, so the slot stays taken until the settlement. */
+  readonly isLimited: boolean;
+  readonly hasDependency: boolean;
+  hasReturned: boolean;
+  hasSlot: boolean;
+  state: "open" | "settling" | "settled";
+  limit?: NodeJS.Timeout;
+}
+
+export class Keeper {
+  readonly #rpc: Rpc;
+  readonly #start: Start;
+  readonly #stopping = new AbortController();
+  readonly #ended = new AbortController();
+  readonly #leases: Leases<Held>;
+  readonly #settler: Settler;
+  readonly #held = new Map<number, Held>();
+  readonly #waiters = new Set<() => void>();
+  #serial = 0;
+  #free: number;
+  #running = 0;
+  #settling = 0;
+  #reportAt: number | undefined;
+
+  constructor(rpc: Rpc, start: Start) {
+    this.#rpc = rpc;
+    this.#start = start;
+    this.#free = start.concurrency;
+    const ended = this.#ended.signal;
+    setMaxListeners(0, ended);
+    this.#settler = new Settler(rpc, ended);
+    const events = { over: (held: Held) => this.#over(held), lost: (held: Held) => this.#lost(held) };
+    this.#leases = new Leases(rpc, start.leaseMs, events, ended);
+    start.port.on("message", (message: ToKeeper) => this.#hear(message));
+  }
+
+  async run(): Promise<void> {
+    const receiving = this.#receiveAll().finally(() => this.#stop());
+    const draining = this.#until(() => this.#stopping.signal.aborted).then(() => this.#drain());
+    const [refusal, drainEnds] = await Promise.all([receiving, draining]);
+    await this.#until(() => this.#settling === 0, Math.max(drainEnds - now(), 0) + FLUSH_MS);
+    if (this.#settling > 0) this.#warn(`stopped with ${this.#settling} messages unsettled; they will be delivered again`);
+    this.#ended.abort();
+    this.#post({ type: "ended", refusal });
+  }
+
+  /** Receives until the stop. Returns the refusal that makes it pointless to go on. */
+  async #receiveAll(): Promise<Extract<FromKeeper, { type: "ended" }>["refusal"]> {
+    const { signal } = this.#stopping;
+    const onRetry = (why: string) => this.#report(why);
+    for (;;) {
+      // While settlements pile up, more messages would only add to them.
+      await this.#until(() => signal.aborted || (this.#free > 0 && this.#settling < 2 * this.#start.concurrency));
+      if (signal.aborted) return undefined;
+      const [ticket, count, askedAt] = [new Ticket(), Math.min(this.#free, BATCH_MAX), now()];
+      try {
+        if (await this.#receive(ticket, count, { signal, waitMs: POLL_MS, timeoutMs: 60_000, onRetry })) continue;
+      } catch (error) {
+        if (error instanceof ConfigError) return { message: error.message, reason: "INVALID", metadata: {} };
+        if (error instanceof RefusedError && !waitingHelps(error)) {
+          return { message: error.message, reason: error.reason, metadata: error.metadata };
+        }
+        if (this.#stopping.signal.aborted) {
+          // A reply may have been on its way. Its leases would run out, and each would count as a failure.
+          if (ticket.inDoubt) await this.#receive(ticket, count, { timeoutMs: FLUSH_MS, attemptMs: FLUSH_MS / 2 }).catch(() => 0);
+          return undefined;
+        }
+        if (!(error instanceof ClientError)) throw error;
+        this.#report(error.message);
+      }
+      await sleep(askedAt + EMPTY_PAUSE_MS - now(), signal);
+    }
+  }
+
+  /** Returns the number of deliveries. */
+  #receive(ticket: Ticket, maxMessages: number, options: Options): Promise<number> {
+    const { queues, leaseMs, name } = this.#start;
+    const [queue, ...moreQueues] = queues;
+    const { namespace } = this.#rpc.settings;
+    const request = { namespace, queue, moreQueues, maxMessages, lease: toDuration(leaseMs), worker: name };
+    return this.#rpc.call(
+      {
+        method: QueueService.method.receive,
+        ticket,
+        request: (waitMs) => ({
+          ...request,
+          requestId: { token: ticket.token, repeat: ticket.repeat },
+          wait: toDuration(waitMs),
+        }),
+        read: ({ deliveries, waited }, sentAt) => {
+          this.#reportAt = undefined;
+          this.#take(deliveries, sentAt + (toMs(waited) ?? 0));
+          return deliveries.length;
+        },
+      },
+      options,
+    );
+  }
+
+  /** Keeps the leases, before any handler hears of them. */
+  #take(deliveries: Delivery[], leasedAt: number): void {
+    const isWanted = !this.#stopping.signal.aborted;
+    const batch = [];
+    for (const delivery of deliveries) {
+      const delivered = deliveredOf(delivery, ++this.#serial);
+      const { serial, hasDependency, task } = delivered;
+      const held: Held = {
+        serial,
+        name: `${task.id} on ${task.queue}`,
+        // A copy, so that the lease does not keep the whole reply in memory.
+        token: delivery.leaseToken.slice(),
+        isLimited: delivery.limited,
+        hasDependency,
+        hasReturned: false,
+        hasSlot: true,
+        state: "open",
+        endsAt: 0,
+        thirdMs: 0,
+        dueAt: 0,
+        isOver: false,
+      };
+      this.#held.set(serial, held);
+      this.#free--;
+      this.#running++;
+      this.#leases.keep(held, leasedAt, toMs(delivery.leaseRemaining) ?? 0);
+      if (isWanted) batch.push(delivered);
+      else this.#returned(serial, RELEASE);
+    }
+    if (batch.length > 0) this.#post({ type: "delivered", batch });
+  }
+
+  #hear(message: ToKeeper): void {
+    if (message.type === "stop") return this.#stop();
+    if (message.type === "returned") {
+      for (const [serial, verdict] of message.verdicts) this.#returned(serial, verdict);
+      return this.#wake();
+    }
+    const held = this.#held.get(message.serial);
+    if (held?.state !== "open") return;
+    clearTimeout(held.limit);
+    held.limit = setTimeout(() => this.#settle(held, message.failure), message.ms);
+  }
+
+  #returned(serial: number, verdict: Verdict): void {
+    const held = this.#held.get(serial);
+    if (!held) return;
+    held.hasReturned = true;
+    this.#running--;
+    if (verdict.kind === "unavailable" && !held.hasDependency) {
+      this.#free--;
+      setTimeout(() => {
+        this.#free++;
+        this.#wake();
+      }, REST_MS);
+    }
+    this.#settle(held, verdict);
+    this.#tidy(held);
+  }
+
+  /** Only the first verdict counts. The lease is kept until it is answered. */
+  #settle(held: Held, verdict: Verdict): void {
+    if (held.state !== "open") return;
+    clearTimeout(held.limit);
+    held.state = "settling";
+    this.#settling++;
+    const done = (refused?: string) => {
+      if (refused !== undefined && verdict.kind !== "release") this.#warn(`${held.name} was not settled: ${refused}`);
+      this.#settling--;
+      this.#settled(held);
+    };
+    this.#settler.settle({ token: held.token, verdict, done });
+  }
+
+  #settled(held: Held): void {
+    held.state = "settled";
+    this.#leases.drop(held);
+    this.#tidy(held);
+    this.#wake();
+  }
+
+  #tidy(held: Held): void {
+    if (!held.hasReturned) return;
+    if (held.hasSlot && (held.state === "settled" || !held.isLimited)) {
+      held.hasSlot = false;
+      this.#free++;
+    }
+    if (held.state === "settled") this.#held.delete(held.serial);
+  }
+
+  #over(held: Held): void {
+    if (held.state === "open") this.#post({ type: "interrupt", serials: [held.serial], why: "the lease has run out" });
+  }
+
+  #lost(held: Held): void {
+    // An extension that comes after its own settlement is refused too.
+    if (held.state !== "open") return;
+    this.#warn(`the lease of ${held.name} is lost: another worker may have the message`);
+    this.#post({ type: "interrupt", serials: [held.serial], why: "the lease is lost" });
+    clearTimeout(held.limit);
+    this.#settled(held);
+  }
+
+  #stop(): void {
+    this.#stopping.abort();
+    this.#wake();
+  }
+
+  /** Gives handlers the drain time, and releases the messages of those that go on. Returns when that time ends. */
+  async #drain(): Promise<number> {
+    const ends = now() + this.#start.drainMs;
+    await this.#until(() => this.#running === 0, this.#start.drainMs);
+    if (this.#running > 0) this.#post({ type: "interrupt", serials: [...this.#held.keys()], why: "the worker is stopping" });
+    await this.#until(() => this.#running === 0, GRACE_MS);
+    for (const held of this.#held.values()) this.#settle(held, RELEASE);
+    return ends;
+  }
+
+  /** Waits until the condition holds, for `ms` at most. */
+  #until(holds: () => boolean, ms?: number): Promise<void> {
+    return new Promise((resolve) => {
+      const end = () => {
+        clearTimeout(timer);
+        this.#waiters.delete(check);
+        resolve();
+      };
+      const check = () => (holds() ? end() : undefined);
+      const timer = ms === undefined ? undefined : setTimeout(end, Math.min(ms, TIMER_MAX_MS));
+      this.#waiters.add(check);
+      check();
+    });
+  }
+
+  #wake(): void {
+    for (const check of this.#waiters) check();
+  }
+
+  #report(why: string): void {
+    this.#reportAt ??= now() + QUIET_MS;
+    if (now() < this.#reportAt) return;
+    this.#reportAt = now() + REPORT_EVERY_MS;
+    this.#warn(`cannot receive from ${this.#start.queues.join(", ")}, and keeps trying: ${why}`);
+  }
+
+  #warn(text: string): void {
+    this.#post({ type: "warning", text });
+  }
+
+  #post(message: FromKeeper): void {
+    this.#start.port.postMessage(message);
+  }
+}

@@ -1,0 +1,114 @@
+import { ATTEMPT_MS, type Rpc } from "../rpc/rpc.js";
+import { now, toDuration, toMs } from "../time.js";
+import { QueueService, type SettleResult } from "../wire.js";
+
+/** The most items in one call. */
+export const BATCH_MAX = 1_000;
+/** The pause after a failed extension, and the shortest time between two. */
+const LEAST_MS = 100;
+/** The server cuts the lease of a step to this once its saga is being undone. */
+const LAST_MINUTE_MS = 60_000;
+/** The least time for the answer to an extension. */
+const LEAST_PATIENCE_MS = 1_000;
+
+/** The lease of one delivery. */
+export interface Lease {
+  readonly token: Uint8Array;
+  /** When it ends at the earliest. */
+  endsAt: number;
+  /** A third of its length. */
+  thirdMs: number;
+  /** When it is extended next; `Infinity` while an extension is under way, or if there will be none. */
+  dueAt: number;
+  /** Whether the local clock has passed its end. */
+  isOver: boolean;
+}
+
+export interface LeaseEvents<L> {
+  /** The local clock says that it has ended. The cluster's may not: it stands still while there is no leader. */
+  over(lease: L): void;
+  /** The server says that it has ended. */
+  lost(lease: L): void;
+}
+
+/** Extends each lease when a third of it is over. Extensions have calls of their own, so they wait for no settlement. */
+export class Leases<L extends Lease> {
+  readonly #kept = new Set<L>();
+  #timer: NodeJS.Timeout | undefined;
+  #timerAt = Infinity;
+
+  constructor(
+    private readonly rpc: Rpc,
+    private readonly leaseMs: number | undefined,
+    private readonly events: LeaseEvents<L>,
+    private readonly ended: AbortSignal,
+  ) {
+    ended.addEventListener("abort", () => clearTimeout(this.#timer));
+  }
+
+  /** Keeps a lease that had `remainingMs` left at the time `from`. */
+  keep(lease: L, from: number, remainingMs: number): void {
+    this.#kept.add(lease);
+    lease.endsAt = from + remainingMs;
+    lease.thirdMs = Math.max((this.leaseMs ?? remainingMs) / 3, LEAST_MS);
+    lease.dueAt = Math.max(lease.endsAt - 2 * lease.thirdMs, now() + LEAST_MS);
+    this.#wakeFor(lease);
+  }
+
+  drop(lease: L): void {
+    this.#kept.delete(lease);
+  }
+
+  #wakeFor(lease: L): void {
+    const at = Math.min(lease.dueAt, lease.isOver ? Infinity : lease.endsAt);
+    if (at >= this.#timerAt || this.ended.aborted) return;
+    clearTimeout(this.#timer);
+    this.#timerAt = at;
+    this.#timer = setTimeout(() => this.#check(), Math.max(at - now(), 1));
+  }
+
+  #check(): void {
+    this.#timerAt = Infinity;
+    const time = now();
+    const due = [];
+    for (const lease of this.#kept) {
+      if (!lease.isOver && lease.endsAt <= time) {
+        lease.isOver = true;
+        this.events.over(lease);
+      }
+      // Those that are nearly due share the call.
+      if (lease.dueAt <= time + lease.thirdMs / 8) {
+        lease.dueAt = Infinity;
+        due.push(lease);
+      }
+      this.#wakeFor(lease);
+    }
+    while (due.length > 0) void this.#extend(due.splice(0, BATCH_MAX));
+  }
+
+  async #extend(leases: L[]): Promise<void> {
+    const verdict = { case: "extend" as const, value: { lease: toDuration(this.leaseMs) } };
+    const settlements = leases.map(({ token }) => ({ leaseToken: token, verdict }));
+    // A silent node must be left while there is still time to ask another one.
+    const attemptMs = Math.max(Math.min(ATTEMPT_MS, ...leases.map((lease) => lease.thirdMs * 0.75)), LEAST_PATIENCE_MS);
+    const options = { signal: this.ended, attemptMs, timeoutMs: 2 * attemptMs };
+    const answer = await this.rpc
+      .write(QueueService.method.settle, { settlements }, ({ results }, sentAt) => ({ results, sentAt }), options)
+      .catch(() => undefined);
+    for (const [index, lease] of leases.entries()) {
+      if (this.#kept.has(lease)) this.#extended(lease, answer?.results[index]?.outcome, answer?.sentAt ?? 0);
+    }
+  }
+
+  #extended(lease: L, outcome: SettleResult["outcome"] | undefined, sentAt: number): void {
+    if (outcome?.case === "extended") return this.keep(lease, sentAt, toMs(outcome.value.leaseRemaining) ?? 0);
+    const reason = outcome?.case === "error" ? outcome.value.reason : "";
+    if (reason === "LEASE_LOST") {
+      this.drop(lease);
+      return this.events.lost(lease);
+    }
+    if (reason === "SAGA_CANCELLING" || reason === "STEP_OVERDUE") lease.endsAt = Math.min(lease.endsAt, now() + LAST_MINUTE_MS);
+    else lease.dueAt = now() + (lease.isOver ? LEAST_PATIENCE_MS : LEAST_MS);
+    this.#wakeFor(lease);
+  }
+}

@@ -1,0 +1,141 @@
+import { create, fromBinary, type MessageInitShape } from "@bufbuild/protobuf";
+
+import { ClientError, RefusedError, textOf } from "../errors.js";
+import { sendCommit } from "../rpc/format.js";
+import { waitingHelps, type Rpc } from "../rpc/rpc.js";
+import { itemRefusal } from "../rpc/status.js";
+import { sleep, toDuration } from "../time.js";
+import { CommitRequestSchema, QueueService, SettlementSchema } from "../wire.js";
+import { CODE_MAX, cut, TEXT_MAX, type Verdict } from "../worker/verdict.js";
+import { BATCH_MAX } from "./leases.js";
+
+const BATCH_BYTES = 1 << 20;
+/** With two, one batch fills while the other is committed. */
+const BATCHES_IN_FLIGHT = 2;
+const PAUSE_MS = 100;
+/** The deadline of one call. It is not the client's, which may be too short for a commit that waits for room. */
+const CALL_MS = 30_000;
+
+interface Item {
+  token: Uint8Array;
+  verdict: Verdict;
+  /** Called once, with the reason if the server did not take the verdict. */
+  done: (refused?: string) => void;
+}
+
+/**
+ * Sends verdicts in batches, until each is answered or the worker has ended. Only the server knows whether a lease still lasts.
+ * A verdict cannot take effect twice, even under a new request id: the first time ends the lease.
+ */
+export class Settler {
+  readonly #queue: Item[] = [];
+  #inFlight = 0;
+  #isScheduled = false;
+
+  constructor(
+    private readonly rpc: Rpc,
+    private readonly ended: AbortSignal,
+  ) {}
+
+  settle(item: Item): void {
+    const { verdict } = item;
+    if (verdict.kind === "ack" && verdict.commit) return void this.#commit(item, verdict.commit);
+    this.#queue.push(item);
+    if (this.#isScheduled) return;
+    this.#isScheduled = true;
+    setImmediate(() => {
+      this.#isScheduled = false;
+      this.#pump();
+    });
+  }
+
+  #pump(): void {
+    while (this.#inFlight < BATCHES_IN_FLIGHT && this.#queue.length > 0 && !this.ended.aborted) {
+      let [count, bytes] = [0, 0];
+      for (const { verdict } of this.#queue) {
+        bytes += verdict.kind === "ack" ? (verdict.output?.length ?? 0) : CODE_MAX + TEXT_MAX;
+        if (++count === BATCH_MAX || bytes >= BATCH_BYTES) break;
+      }
+      this.#inFlight++;
+      void this.#send(this.#queue.splice(0, count)).finally(() => {
+        this.#inFlight--;
+        this.#pump();
+      });
+    }
+  }
+
+  async #send(batch: Item[]): Promise<void> {
+    const options = { signal: this.ended, timeoutMs: CALL_MS, isImpatient: true };
+    let results;
+    try {
+      const request = { settlements: batch.map(settlementOf) };
+      results = await this.rpc.write(QueueService.method.settle, request, (reply) => reply.results, options);
+    } catch (error) {
+      if (isPassing(error) || (error instanceof RefusedError && error.reason === "RATE_LIMITED")) {
+        return void this.#again(batch, error);
+      }
+      if (batch.length === 1) return batch.forEach((item) => this.#refused(item, error));
+      // One settlement can have the whole request refused. Halving finds it.
+      const half = batch.length >> 1;
+      await Promise.all([this.#send(batch.slice(0, half)), this.#send(batch.slice(half))]);
+      return;
+    }
+    for (const [index, item] of batch.entries()) {
+      const outcome = results[index]?.outcome;
+      if (outcome?.case === "error") this.#refused(item, itemRefusal(outcome.value));
+      else item.done();
+    }
+  }
+
+  #refused(item: Item, error: unknown): void {
+    if (error instanceof RefusedError && waitingHelps(error)) return void this.#again([item], error);
+    const isLost = error instanceof RefusedError && error.reason === "LEASE_LOST";
+    const verdict = isLost ? undefined : plainer(item.verdict);
+    if (verdict) this.settle({ ...item, verdict });
+    else item.done(textOf(error));
+  }
+
+  async #again(items: Item[], error: unknown): Promise<void> {
+    await sleep((error instanceof RefusedError ? error.retryAfterMs : undefined) ?? PAUSE_MS, this.ended);
+    if (!this.ended.aborted) for (const item of items) this.settle(item);
+  }
+
+  async #commit(item: Item, encoded: Uint8Array): Promise<void> {
+    try {
+      const commit = fromBinary(CommitRequestSchema, encoded);
+      commit.settle.push(create(SettlementSchema, settlementOf(item)));
+      await sendCommit(this.rpc, commit, { signal: this.ended, timeoutMs: CALL_MS });
+      item.done();
+    } catch (error) {
+      if (isPassing(error)) return this.#again([item], error);
+      const reason = error instanceof ClientError ? error.reason : "";
+      if (reason === "LEASE_LOST") return item.done(textOf(error));
+      const code = cut(reason || "COMMIT", CODE_MAX);
+      this.settle({ ...item, verdict: { kind: "retry", code, text: cut(textOf(error), TEXT_MAX) } });
+    }
+  }
+}
+
+/** Whether the call got no answer, so that the same one may get one. */
+function isPassing(error: unknown): boolean {
+  if (error instanceof DOMException) return error.name === "AbortError";
+  return error instanceof ClientError && error.kind !== "refused" && error.reason !== "UPGRADING";
+}
+
+/** The verdict without the parts that an older cluster refuses, or that the handler may have got wrong. */
+function plainer(verdict: Verdict): Verdict | undefined {
+  if (verdict.kind === "noEffect") return { ...verdict, kind: "permanent" };
+  if (verdict.kind !== "unavailable") return undefined;
+  if (verdict.delayMs !== undefined) return { ...verdict, delayMs: undefined };
+  return verdict.dependency === undefined ? undefined : { ...verdict, dependency: undefined };
+}
+
+function settlementOf({ token: leaseToken, verdict }: Item): MessageInitShape<typeof SettlementSchema> {
+  if (verdict.kind === "ack") return { leaseToken, verdict: { case: "ack", value: { output: verdict.output } } };
+  if (verdict.kind === "release") return { leaseToken, verdict: { case: "release", value: {} } };
+  const { kind, code, text, dependency } = verdict;
+  const delay = toDuration(verdict.delayMs);
+  if (kind === "retry") return { leaseToken, verdict: { case: "retry", value: { code, text, delay } } };
+  if (kind === "unavailable") return { leaseToken, verdict: { case: "unavailable", value: { dependency, text, delay } } };
+  return { leaseToken, verdict: { case: "reject", value: { code, text, noEffect: kind === "noEffect" } } };
+}

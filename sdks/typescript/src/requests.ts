@@ -1,0 +1,133 @@
+// From the public API's values to the wire, and back.
+
+import { create } from "@bufbuild/protobuf";
+
+import { encode, encodeOutput } from "./body.js";
+import type { Commit } from "./commit.js";
+import { UnknownError, type RefusedError } from "./errors.js";
+import type { MessageOptions, Sent } from "./queue.js";
+import type { Options } from "./rpc/rpc.js";
+import { itemRefusal } from "./rpc/status.js";
+import type { CancelOptions, SagaPhase, SignalOptions, Started, StartOptions } from "./saga.js";
+import type { CallOptions } from "./settings.js";
+import { DELAY_MAX_MS, inRange, toDuration, wholeInRange } from "./time.js";
+import type { EventOptions, Published } from "./topic.js";
+import { withSpan } from "./trace.js";
+import * as wire from "./wire.js";
+import { cut, CODE_MAX, TEXT_MAX } from "./worker/verdict.js";
+
+interface Key {
+  namespace: string;
+  definition: string;
+  id: string;
+}
+
+export function callOptions({ signal, timeoutMs }: CallOptions): Options {
+  return { signal, timeoutMs, headers: withSpan() };
+}
+
+export function newMessage(body: unknown, options: MessageOptions): wire.NewMessage {
+  const delay = toDuration(inRange("delayMs", options.delayMs, 0, DELAY_MAX_MS));
+  return create(wire.NewMessageSchema, {
+    ...encode(body, options.contentType),
+    type: options.type,
+    tags: { ...options.tags },
+    headers: withSpan(options.headers),
+    available: delay && { case: "delay", value: delay },
+    group: options.group,
+    priority: wholeInRange("priority", options.priority, 0, 9),
+    dedupId: options.dedupId,
+    ttl: toDuration(inRange("ttlMs", options.ttlMs, 1, DELAY_MAX_MS)),
+  });
+}
+
+export function newEvent(body: unknown, options: EventOptions): wire.NewEvent {
+  return create(wire.NewEventSchema, {
+    ...encode(body, options.contentType),
+    type: options.type,
+    tags: { ...options.tags },
+    headers: withSpan(options.headers),
+    eventId: options.id,
+    aggregateId: options.aggregateId,
+    version: BigInt(wholeInRange("version", options.version, 0, Number.MAX_SAFE_INTEGER) ?? 0),
+  });
+}
+
+export function startRequest(saga: Key, input: unknown, options: StartOptions): wire.StartSagaRequest {
+  const { body, contentType } = encode(input, options.contentType);
+  return create(wire.StartSagaRequestSchema, {
+    saga,
+    input: body,
+    contentType,
+    searchKeys: [...(options.searchKeys ?? [])],
+    headers: withSpan(options.headers),
+    priority: wholeInRange("priority", options.priority, 0, 9),
+  });
+}
+
+export function signalRequest(saga: Key, step: string, { output, failure }: SignalOptions): wire.CompleteStepRequest {
+  return create(wire.CompleteStepRequestSchema, {
+    saga,
+    step,
+    outcome: failure
+      ? { case: "failure", value: { code: cut(failure.code, CODE_MAX), text: cut(failure.text ?? "", TEXT_MAX) } }
+      : { case: "output", value: encodeOutput(output) },
+  });
+}
+
+export function cancelRequest(saga: Key, { reason }: CancelOptions): wire.CancelSagaRequest {
+  return create(wire.CancelSagaRequestSchema, { saga, reason });
+}
+
+export function commitRequest(namespace: string, commit: Commit): wire.CommitRequest {
+  const { enqueue = [], publish = [], start = [], signal = [], cancel = [] } = commit;
+  const key = ({ definition, id }: Omit<Key, "namespace">) => ({ namespace, definition, id });
+  const changes: wire.SagaPart["change"][] = [
+    ...start.map((part) => ({ case: "start" as const, value: startRequest(key(part), part.input, part) })),
+    ...signal.map((part) => ({ case: "complete" as const, value: signalRequest(key(part), part.step, part) })),
+    ...cancel.map((part) => ({ case: "cancel" as const, value: cancelRequest(key(part), part) })),
+  ];
+  return create(wire.CommitRequestSchema, {
+    namespace,
+    enqueue: enqueue.map((part) => ({ queue: part.queue, message: newMessage(part.body, part) })),
+    publish: publish.map((part) => ({ topic: part.topic, event: newEvent(part.body, part) })),
+    saga: changes.map((change) => ({ change })),
+  });
+}
+
+/** The error for a reply that this version cannot read. The call may have taken effect. */
+export function unreadable(expected: string): UnknownError {
+  return new UnknownError(`expected ${expected} in the server's answer, but there is none; upgrade this client`);
+}
+
+export function sentOf(result: wire.EnqueueResult | undefined): Sent | RefusedError {
+  if (result?.outcome.case === "error") return itemRefusal(result.outcome.value);
+  if (result?.outcome.case !== "enqueued") throw unreadable("a result for each message");
+  return { id: result.outcome.value.messageId, duplicate: result.outcome.value.duplicate };
+}
+
+export function publishedOf(result: wire.PublishResult | undefined): Published | RefusedError {
+  if (result?.outcome.case === "error") return itemRefusal(result.outcome.value);
+  if (result?.outcome.case !== "published") throw unreadable("a result for each event");
+  return { copies: result.outcome.value.copies, duplicate: result.outcome.value.duplicate };
+}
+
+export function startedOf({ alreadyStarted, phase }: wire.StartSagaResponse): Started {
+  return { alreadyStarted, phase: phaseOf(phase) };
+}
+
+export function orThrow<T>(result: T | RefusedError): T {
+  if (result instanceof Error) throw result;
+  return result;
+}
+
+const PHASES: Partial<Record<wire.SagaPhase, SagaPhase>> = {
+  [wire.SagaPhase.RUNNING]: "running",
+  [wire.SagaPhase.COMPENSATING]: "compensating",
+  [wire.SagaPhase.COMPLETED]: "completed",
+  [wire.SagaPhase.COMPENSATED]: "compensated",
+};
+
+export function phaseOf(phase: wire.SagaPhase): SagaPhase {
+  return PHASES[phase] ?? "unknown";
+}

@@ -1,0 +1,198 @@
+// Calls over all their attempts: request ids, backoff, and whether a failed call may have had an effect.
+
+import { randomFillSync } from "node:crypto";
+
+import type { DescMessage, DescMethodUnary, MessageInitShape, MessageShape } from "@bufbuild/protobuf";
+import { Code, ConnectError } from "@connectrpc/connect";
+
+import { ConfigError, RefusedError, textOf, UnavailableError, UnknownError } from "../errors.js";
+import { TIMEOUT_MAX_MS, type CallOptions, type Settings } from "../settings.js";
+import { inRange, now, sleep, within } from "../time.js";
+import { MESSAGE_MAX } from "./connection.js";
+import { Routes } from "./routes.js";
+import { isReply, NoAnswer, NOT_SERVING, refusalOf } from "./status.js";
+
+export const ATTEMPT_MS = 5_000;
+const BACKOFF_BASE_MS = 25;
+const BACKOFF_CAP_MS = 1_000;
+/** A retry with less time than this could only turn "nothing happened" into "unknown". */
+const LEAST_ATTEMPT_MS = 50;
+
+/** Waiting helps after these, even if the server names no time. */
+const BUSY = new Set(["RATE_LIMITED", "DISK_LOW", "TOO_MANY_REQUEST_IDS"]);
+/** Waiting helps after these if the server names a time. */
+const FULL = new Set(["QUEUE_FULL", "TOPIC_FULL", "QUOTA"]);
+/** These are given without a look at the outcome of an earlier attempt. */
+const BLIND = new Set(["", "UNAUTHENTICATED", "PERMISSION_DENIED", "QUOTA", "REQUEST_ID_OLD", "REQUEST_ID_REUSED"]);
+
+/** Whether the same request may be accepted later. */
+export function waitingHelps({ reason, retryAfterMs }: RefusedError): boolean {
+  return BUSY.has(reason) || (FULL.has(reason) && retryAfterMs !== undefined);
+}
+
+/** The id of one write, and what is known of it. */
+export class Ticket {
+  token = randomFillSync(new Uint8Array(16));
+  repeat = false;
+  /** Whether an attempt may have taken effect. */
+  inDoubt = false;
+}
+
+export interface Options extends CallOptions {
+  /** The wait of a long poll. It is added to the timeouts. */
+  waitMs?: number;
+  /** The timeout of an attempt, if it is to be shorter than usual. */
+  attemptMs?: number;
+  /** Whether a refusal for lack of room ends the call at once. */
+  isImpatient?: boolean;
+  /** The call's metadata. */
+  headers?: Record<string, string>;
+  /** Hears of each failed attempt that is retried. */
+  onRetry?: (why: string) => void;
+}
+
+export interface Call<I extends DescMessage, O extends DescMessage, T> {
+  method: DescMethodUnary<I, O>;
+  /** Absent for a read, which is never in doubt. */
+  ticket?: Ticket;
+  /** The request of one attempt, given what is left of the wait. */
+  request: (waitMs: number) => MessageInitShape<I>;
+  /** Reads the reply. A `RefusedError` that it throws is handled like a refusal of the whole call. */
+  read: (reply: MessageShape<O>, sentAt: number) => T;
+}
+
+/** The calls of one client, or of its thread. */
+export class Rpc {
+  readonly settings: Settings;
+  /** The highest entry format that a node has reported. It never falls. */
+  format = 0;
+  readonly #routes: Routes;
+
+  constructor(settings: Settings) {
+    this.settings = settings;
+    this.#routes = new Routes(settings);
+  }
+
+  close(): void {
+    this.#routes.close();
+  }
+
+  /** Makes a write under one request id. */
+  write<I extends DescMessage, O extends DescMessage, T>(
+    method: DescMethodUnary<I, O>,
+    request: MessageInitShape<I>,
+    read: Call<I, O, T>["read"],
+    options: Options,
+  ): Promise<T> {
+    const ticket = new Ticket();
+    const identified = () => ({ ...request, requestId: { token: ticket.token, repeat: ticket.repeat } });
+    return this.call({ method, ticket, request: identified, read }, options);
+  }
+
+  async call<I extends DescMessage, O extends DescMessage, T>(call: Call<I, O, T>, options: Options): Promise<T> {
+    const { ticket } = call;
+    const { signal, waitMs = 0 } = options;
+    const timeoutMs = inRange("timeoutMs", options.timeoutMs, 1, TIMEOUT_MAX_MS) ?? this.settings.timeoutMs;
+    const waitEnds = now() + waitMs;
+    const deadline = waitEnds + timeoutMs;
+    // A reason that a server gave says more than a failed connection at the end.
+    let told: RefusedError | undefined;
+    for (let failed = 1; ; failed++) {
+      if (signal?.aborted) throw ticket?.inDoubt ? unknown("the call was cancelled", signal.reason) : signal.reason;
+      let failure;
+      try {
+        return await this.#attempt(call, options, Math.max(waitEnds - now(), 0), deadline);
+      } catch (error) {
+        if (!(error instanceof NoAnswer || error instanceof RefusedError)) throw error;
+        failure = error;
+      }
+      if (ticket) {
+        ticket.repeat = true;
+        ticket.inDoubt ||= failure instanceof NoAnswer && failure.wasSent;
+      }
+      const inDoubt = ticket?.inDoubt ?? false;
+      const refusal = failure instanceof RefusedError ? failure : undefined;
+      const isFinal = refusal && !NOT_SERVING.has(refusal.reason);
+      if (!isFinal) {
+        told = refusal ?? told;
+        // Nothing changes until an operator finalizes the upgrade.
+        if (refusal?.reason === "UPGRADING" && refusal.retryAfterMs === undefined && !inDoubt) throw unavailable(refusal);
+      } else if (!waitingHelps(refusal)) {
+        throw inDoubt && BLIND.has(refusal.reason) ? unknown(refusal.message, refusal) : refusal;
+      } else if (!inDoubt) {
+        if (options.isImpatient) throw refusal;
+        // The server may have stored this refusal as the outcome of the id.
+        if (ticket) Object.assign(ticket, new Ticket());
+      }
+      if (signal?.aborted) continue;
+      const pause = (refusal?.retryAfterMs ?? 0) + Math.random() * Math.min(BACKOFF_BASE_MS * 2 ** failed, BACKOFF_CAP_MS);
+      if (now() + pause + LEAST_ATTEMPT_MS >= deadline) {
+        throw inDoubt ? unknown(failure.message, failure) : isFinal ? refusal : unavailable(told ?? failure);
+      }
+      options.onRetry?.(failure.message);
+      await sleep(pause, signal);
+    }
+  }
+
+  async #attempt<I extends DescMessage, O extends DescMessage, T>(
+    { method, request, read }: Call<I, O, T>,
+    { signal, headers, attemptMs = ATTEMPT_MS }: Options,
+    waitMs: number,
+    deadline: number,
+  ): Promise<T> {
+    const routes = this.#routes;
+    const { origin, connection } = routes.route();
+    if (!connection.isReady) {
+      try {
+        await within(connection.ready, deadline - now(), () => new Error("no connection in time"), signal);
+      } catch (error) {
+        if (!signal?.aborted) routes.avoid(origin);
+        throw new NoAnswer(`${origin} was not reached: ${textOf(error)}`, false);
+      }
+    }
+    const sentAt = now();
+    if (connection.isClosed || sentAt >= deadline || signal?.aborted) throw new NoAnswer(`${origin} was not reached`, false);
+    const timeoutMs = Math.ceil(Math.min(attemptMs + waitMs, deadline - sentAt));
+    const { token } = this.settings;
+    const metadata = token === undefined ? headers : { ...headers, authorization: `Bearer ${token}` };
+    const message = request(waitMs);
+    let reply;
+    try {
+      reply = await connection.transport.unary(method, signal, timeoutMs, metadata, message);
+    } catch (thrown) {
+      const error = ConnectError.from(thrown);
+      const refusal = isReply(error) ? refusalOf(error) : unsendable(error);
+      if (refusal) {
+        if (NOT_SERVING.has(refusal.reason) && !routes.follow(origin, error.metadata)) routes.leave(origin);
+        throw refusal;
+      }
+      if (!signal?.aborted) {
+        const hadItsTime = error.code === Code.DeadlineExceeded && timeoutMs >= attemptMs + waitMs;
+        const isSilent = !isReply(error) && hadItsTime && now() - connection.heardAt > attemptMs / 2;
+        // The other calls that wait on this connection leave too.
+        if (isSilent) connection.destroy("the server is silent");
+        if (isSilent) routes.avoid(origin);
+        else routes.leave(origin);
+      }
+      throw new NoAnswer(`${origin}: ${error.rawMessage}`, true);
+    }
+    routes.follow(origin, reply.header);
+    return read(reply.message, sentAt);
+  }
+}
+
+/** The transport encodes a request inside the call, and only the text tells its failure from that of a connection. */
+function unsendable({ rawMessage }: ConnectError): RefusedError | undefined {
+  if (rawMessage.startsWith("serialize binary")) throw new ConfigError(`expected values of the right types, but ${rawMessage}`);
+  if (!rawMessage.includes("writeMaxBytes")) return undefined;
+  return new RefusedError(`expected a request of at most ${MESSAGE_MAX} bytes, but it is larger`, { reason: "INVALID" });
+}
+
+function unknown(why: string, cause: unknown): UnknownError {
+  return new UnknownError(`expected an outcome, but it is unknown: ${why}`, { cause });
+}
+
+function unavailable(cause: RefusedError | NoAnswer): UnavailableError {
+  const reason = cause instanceof RefusedError ? cause.reason : "";
+  return new UnavailableError(`no server accepted the call, so nothing happened: ${cause.message}`, { reason, cause });
+}

@@ -1,0 +1,134 @@
+import { decodeOutput, type Format } from "./body.js";
+import { callOptions, cancelRequest, phaseOf, signalRequest, startedOf, startRequest, unreadable } from "./requests.js";
+import { checkStart } from "./rpc/format.js";
+import type { Rpc } from "./rpc/rpc.js";
+import type { CallOptions } from "./settings.js";
+import { inRange, now, sleep, toDuration } from "./time.js";
+import { SagaService, type GetSagaResponse } from "./wire.js";
+
+/** Proxies cut calls that are silent for a minute. */
+const HOLD_MAX_MS = 30_000;
+
+/** The phase of a saga. `unknown` is one that only a newer SDK knows. */
+export type SagaPhase = "running" | "compensating" | "completed" | "compensated" | "unknown";
+
+/** What a start has beside its input. */
+export interface StartOptions {
+  /** Headers for every message of the saga. */
+  headers?: Readonly<Record<string, string>> | undefined;
+  /** The priority of its messages, 0 to 9; 9 is the highest. Default 4. */
+  priority?: number | undefined;
+  /** Up to three keys by which the saga can be found, such as a customer number. */
+  searchKeys?: readonly string[] | undefined;
+  /** Default: `application/json`, and none for bytes. With `text/…`, a string is sent as it is. */
+  contentType?: string | undefined;
+}
+
+/** How a signalled step ends. */
+export interface SignalOptions {
+  /** The step's output. */
+  output?: unknown;
+  /** Fails the step instead. */
+  failure?: { code: string; text?: string | undefined } | undefined;
+}
+
+/** What a cancel has beside the saga's id. */
+export interface CancelOptions {
+  /** Shown in the saga's timeline; at most 512 bytes. */
+  reason?: string | undefined;
+}
+
+/** The options of {@link Saga.wait}. */
+export interface WaitOptions {
+  /** How long to wait; it may be `Infinity`. Default 60 s. */
+  timeoutMs?: number | undefined;
+  /** Cancels the wait, but not the saga. */
+  signal?: AbortSignal | undefined;
+}
+
+/** A saga that has started. */
+export interface Started {
+  /** Whether it had started before. */
+  readonly alreadyStarted: boolean;
+  /** `compensated` if it was cancelled before it could start. */
+  readonly phase: SagaPhase;
+}
+
+/** Where a saga is. */
+export interface SagaInfo {
+  /** Its id. */
+  readonly id: string;
+  /** Its phase. */
+  readonly phase: SagaPhase;
+  /** Its status, in the words of its definition. */
+  readonly status: string;
+  /** The outputs of its steps, by step. Steps without one are left out. */
+  readonly outputs: ReadonlyMap<string, Uint8Array>;
+  /** The decoded output of a step; `undefined` if it has none. */
+  output<T = unknown>(step: string, format?: Format<T>): T | undefined;
+}
+
+/** The sagas of one definition, with inputs of the type `Input`. Get them from `client.saga(definition)`. */
+export class Saga<Input = unknown> {
+  /** The name of the definition. */
+  readonly definition: string;
+  readonly #rpc: Rpc;
+
+  /** @internal */
+  constructor(rpc: Rpc, definition: string) {
+    this.#rpc = rpc;
+    this.definition = definition;
+  }
+
+  /** Starts a saga. A second start with the same id and input changes nothing; one with another input is refused. */
+  async start(id: string, input: Input, options: StartOptions & CallOptions = {}): Promise<Started> {
+    const request = startRequest(this.#key(id), input, options);
+    await checkStart(this.#rpc, request, callOptions(options));
+    return this.#rpc.write(SagaService.method.startSaga, request, startedOf, callOptions(options));
+  }
+
+  /** Ends a step that waits for a signal: as done, or as failed with `options.failure`. */
+  async signal(id: string, step: string, options: SignalOptions & CallOptions = {}): Promise<void> {
+    const request = signalRequest(this.#key(id), step, options);
+    await this.#rpc.write(SagaService.method.completeStep, request, () => undefined, callOptions(options));
+  }
+
+  /** Cancels a saga, even one that has not started yet. Refused with `TOO_LATE` once its pivot has begun. */
+  async cancel(id: string, options: CancelOptions & CallOptions = {}): Promise<void> {
+    const request = cancelRequest(this.#key(id), options);
+    await this.#rpc.write(SagaService.method.cancelSaga, request, () => undefined, callOptions(options));
+  }
+
+  /** Shows where a saga is now. */
+  async get(id: string, options: CallOptions = {}): Promise<SagaInfo> {
+    return this.#look(id, 0, options);
+  }
+
+  /** Waits until a saga is completed or compensated. Resolves to `undefined` if the time is over first; the saga goes on. */
+  async wait(id: string, { timeoutMs = 60_000, signal }: WaitOptions = {}): Promise<SagaInfo | undefined> {
+    const ends = now() + inRange("timeoutMs", timeoutMs, 0, Infinity);
+    for (let pause = 50; ; pause = Math.min(pause * 1.5, 1_000)) {
+      const askedAt = now();
+      const saga = await this.#look(id, Math.min(Math.max(ends - askedAt, 0), HOLD_MAX_MS), { signal });
+      if (saga.phase === "completed" || saga.phase === "compensated") return saga;
+      if (now() >= ends) return undefined;
+      // An older server does not hold the call, so the reads are kept apart here.
+      await sleep(Math.min(askedAt + pause, ends) - now(), signal);
+    }
+  }
+
+  #look(id: string, waitMs: number, options: CallOptions): Promise<SagaInfo> {
+    const request = (left: number) => ({ saga: this.#key(id), withPayloads: true, wait: left ? toDuration(left) : undefined });
+    const read = ({ saga }: GetSagaResponse): SagaInfo => {
+      if (!saga) throw unreadable("a saga");
+      const outputs = new Map(saga.steps.filter((step) => step.output.length > 0).map((step) => [step.name, step.output]));
+      const output = <T>(step: string, format?: Format<T>) => decodeOutput(outputs.get(step), format) as T | undefined;
+      return { id, phase: phaseOf(saga.phase), status: saga.status, outputs, output };
+    };
+    return this.#rpc.call({ method: SagaService.method.getSaga, request, read }, { ...callOptions(options), waitMs });
+  }
+
+  #key(id: string) {
+    return { namespace: this.#rpc.settings.namespace, definition: this.definition, id };
+  }
+}

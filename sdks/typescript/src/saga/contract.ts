@@ -1,0 +1,129 @@
+// The contract of participants. It keeps a late worker from charging after its undo.
+
+import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
+
+import { textOf } from "../errors.js";
+import { now } from "../time.js";
+import { CommitRequestSchema, SettlementSchema } from "../wire.js";
+import type { Job, Result } from "../worker/job.js";
+import { TaskError, type SagaStep } from "../worker/task.js";
+import { OUTPUT_MAX } from "../worker/verdict.js";
+import { callOf, keyOf, type Call } from "./call.js";
+import * as record from "./record.js";
+import type { Store } from "./record.js";
+
+/** The most that an inbox keeps of an output and its commit. */
+const RESULT_MAX = 1 << 20;
+/** The shortest time until an undo in doubt is tried again. */
+const LEAST_MS = 100;
+
+export const NOTHING: Result = { output: new Uint8Array() };
+
+/** One delivery of a step or an undo, under the contract. */
+export class Contract {
+  readonly #key: string;
+
+  constructor(
+    private readonly job: Job,
+    private readonly saga: SagaStep,
+    private readonly timeoutMs: number,
+  ) {
+    this.#key = keyOf(saga, false);
+  }
+
+  /** Carries out the step: at most one call takes effect, and none after the undo. */
+  async step(store: Store, handle: (call: Call) => Promise<Result>, onLate?: () => void): Promise<Result> {
+    const { task, host } = this.job;
+    // The timeout counts from before the record: an undo takes the call for over when this time has passed since.
+    const deadline = now() + this.timeoutMs;
+    const begun = await store.change(this.#key, record.begin(task.receiveCount));
+    if (begun.is === "before") return decodeResult(begun.result);
+    if (begun.is === "undone") {
+      throw TaskError.permanent(
+        "STEP_UNDONE",
+        `expected a step to carry out, but ${this.saga.step} is undone, or is being undone`,
+      );
+    }
+    let result;
+    try {
+      result = await this.job.limited(deadline, late(), () => handle(callOf(task, this.saga, begun)), onLate);
+    } catch (error) {
+      if (error instanceof TaskError && (error.kind === "permanent" || error.kind === "noEffect")) {
+        // Without this record, an undo takes the call for one that did not end. That is safe.
+        await store.change(this.#key, record.fail(begun.epoch)).catch((cause: unknown) => {
+          host.warn(`the failure of ${this.#key} is not recorded: ${textOf(cause)}`);
+        });
+      }
+      throw error;
+    }
+    // This also records a handler that has outlived its timeout, so that its undo knows of the effect.
+    const first = await store.change(this.#key, record.succeed(encodeResult(result)));
+    if (first) return decodeResult(first);
+    host.warn(`${this.#key} took effect while its step was undone: is the participant's timeout too short?`);
+    throw TaskError.retry("STEP_UNDONE", "expected to end before the undo, but the step is undone");
+  }
+
+  /** Bars all further calls, and finds out whether there is something to undo. It throws if that cannot be known yet. */
+  async beginUndo(store: Store, ask: ((call: Call) => boolean | Promise<boolean>) | undefined): Promise<Call | undefined> {
+    const { task } = this.job;
+    const toUndo = await store.change(this.#key, record.beginUndo(task.receiveCount));
+    if (toUndo.is === "nothing") return undefined;
+    const { epoch } = toUndo;
+    if (toUndo.is === "call") return callOf(task, this.saga, { epoch, ownOutput: decodeResult(toUndo.result).output });
+    const call = callOf(task, this.saga, { epoch, inDoubt: true });
+    // No call has begun for as long as calls have been refused, and each call ends within the timeout.
+    const leftMs = Math.ceil(this.timeoutMs - toUndo.refusedForMs);
+    if (ask) {
+      const hadEffect: unknown = await this.job.limited(now() + this.timeoutMs, late(), () => ask(call));
+      if (now() > this.job.deadline) throw late();
+      // Taken for a no, a forgotten `return` would skip the undo.
+      if (typeof hadEffect !== "boolean") throw TaskError.retry("ASK", `expected true or false, but got ${typeof hadEffect}`);
+      if (hadEffect) return { ...call, inDoubt: false };
+    }
+    if (leftMs > 0) {
+      const text = `expected the call to have ended, but it may still take effect for ${leftMs} ms`;
+      throw TaskError.retry("CALL_OPEN", text, { delayMs: Math.max(leftMs, LEAST_MS) });
+    }
+    return ask ? store.change(this.#key, record.endUndo) : call;
+  }
+
+  /** Whether there is still something to undo. In a transaction, this locks the record. */
+  isUndoing(store: Store): Promise<boolean> {
+    return store.change(this.#key, record.isUndoing);
+  }
+
+  /** Runs the handler of the undo, and records that there is nothing more to undo. */
+  async undo(store: Store, handle: () => Promise<Result>, onLate?: () => void): Promise<Result> {
+    const result = await this.job.limited(now() + this.timeoutMs, late(), handle, onLate);
+    await store.change(this.#key, record.endUndo);
+    return result;
+  }
+}
+
+function late(): TaskError {
+  return TaskError.retry("TIMEOUT", "expected the handler to end within the participant's timeout, but it did not");
+}
+
+/** A result as the inbox keeps it: a commit whose first settlement is the ack. So a repeat tells the saga the same. */
+export function encodeResult({ output, commit }: Result): Uint8Array {
+  const request = commit ? fromBinary(CommitRequestSchema, commit) : create(CommitRequestSchema);
+  request.settle.unshift(create(SettlementSchema, { verdict: { case: "ack", value: { output } } }));
+  const result = toBinary(CommitRequestSchema, request);
+  if (output.length <= OUTPUT_MAX && result.length <= RESULT_MAX) return result;
+  // After an effect there is no permanent failure: the step must be undone.
+  const expected = `expected an output of at most ${OUTPUT_MAX} bytes, and ${RESULT_MAX} with its commit`;
+  throw TaskError.retry("OUTPUT", `${expected}, but they have ${output.length} and ${result.length}`);
+}
+
+export function decodeResult(result: Uint8Array): Result {
+  try {
+    const request = fromBinary(CommitRequestSchema, result);
+    const ack = request.settle.shift()?.verdict;
+    if (ack?.case !== "ack") throw new Error("it has no output");
+    // Every commit names its namespace.
+    const commit = request.namespace === "" ? undefined : toBinary(CommitRequestSchema, request);
+    return { output: new Uint8Array(ack.value.output), commit };
+  } catch (cause) {
+    throw TaskError.retry("INBOX", `expected a result that this version can read, but ${textOf(cause)}`, { cause });
+  }
+}

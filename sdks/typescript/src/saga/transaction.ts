@@ -1,0 +1,166 @@
+import { textOf } from "../errors.js";
+import { TIMER_MAX_MS, within } from "../time.js";
+import { TaskError } from "../worker/task.js";
+import { codeOf } from "../worker/verdict.js";
+import type { PostgresConnection, PostgresPool } from "./postgres.js";
+import type { State, StepRecord, Store, Transition } from "./record.js";
+
+/** How long the database may take for a statement that waits for no lock. A firewall can forget a connection. */
+const SILENCE_MS = 15_000;
+/** A rollback waits behind any statement that the handler has left running. */
+const ROLLBACK_MS = 1_000;
+const IN_FAILED_TRANSACTION = "25P02";
+/** The database's encoding lacks a character. */
+const LACKING = new Set(["22P05", "22021"]);
+
+// Numbers and times come back as text, so that the type parsers of the user's pool do not matter, and no microsecond is lost.
+const LOCK = `INSERT INTO ticketrail_inbox AS inbox (key, state) VALUES ($1, 'new')
+  ON CONFLICT (key) DO UPDATE SET epoch = inbox.epoch
+  RETURNING state, repeated, epoch::text, result, extract(epoch FROM undoing_since)::text AS since,
+    extract(epoch FROM changed_at)::text AS changed, extract(epoch FROM clock_timestamp())::text AS now`;
+const WRITE = `UPDATE ticketrail_inbox SET state = $2, repeated = $3, epoch = $4, result = $5, undoing_since = to_timestamp($6),
+  changed_at = to_timestamp($7) WHERE key = $1`;
+
+interface Row {
+  state: string;
+  repeated: boolean;
+  epoch: string;
+  result: Uint8Array | null;
+  since: string | null;
+  changed: string;
+  now: string;
+}
+
+/** A transaction of the inbox. */
+export class Transaction<Db> implements Store {
+  readonly db: Db & PostgresConnection;
+  readonly #idleMs: number;
+  #isReleased = false;
+  // PostgreSQL may end the connection between two statements. The next one then fails.
+  readonly #ignore = () => undefined;
+
+  private constructor(db: Db & PostgresConnection, idleMs: number) {
+    this.db = db;
+    this.#idleMs = idleMs;
+    db.on("error", this.#ignore);
+  }
+
+  /**
+   * Commits if `work` succeeds, and rolls back if not. PostgreSQL ends the transaction if no statement comes for `idleMs`: a worker
+   * that stands still must not lock a record for ever.
+   */
+  static async run<Db, T>(
+    pool: PostgresPool<Db>,
+    idleMs: number,
+    work: (transaction: Transaction<Db>) => Promise<T>,
+  ): Promise<T> {
+    const connecting = pool.connect();
+    const db = await within(connecting, SILENCE_MS, () => {
+      connecting.then((late) => late.release()).catch(() => undefined);
+      return new Error(`the pool gave no connection within ${SILENCE_MS} ms`);
+    });
+    const transaction = new Transaction<Db>(db, idleMs);
+    try {
+      // A record that PostgreSQL forgets in a crash would have a step carried out twice, or not undone.
+      await transaction.query(
+        "BEGIN ISOLATION LEVEL READ COMMITTED; " +
+          `SET LOCAL idle_in_transaction_session_timeout = ${Math.min(Math.ceil(idleMs), TIMER_MAX_MS)}; ` +
+          "SELECT set_config('synchronous_commit', 'on', true) WHERE current_setting('synchronous_commit') = 'off'",
+      );
+      const done = await work(transaction);
+      await transaction.query("COMMIT");
+      return done;
+    } catch (error) {
+      await transaction.query("ROLLBACK", undefined, ROLLBACK_MS).catch(() => transaction.abandon());
+      throw error;
+    } finally {
+      transaction.#release(false);
+    }
+  }
+
+  /** Closes the connection, so that PostgreSQL rolls back and no later statement has an effect. */
+  abandon(): void {
+    this.#release(true);
+  }
+
+  query(sql: string, values?: unknown[], limitMs = SILENCE_MS): ReturnType<PostgresConnection["query"]> {
+    if (this.#isReleased) return Promise.reject(new Error("the transaction was rolled back"));
+    return within(this.db.query(sql, values), limitMs, () => {
+      this.abandon();
+      return new Error(`PostgreSQL was silent for ${limitMs} ms`);
+    });
+  }
+
+  async change<T>(given: string, transition: Transition<T>): Promise<T> {
+    try {
+      const key = await this.#storable(given);
+      const row = (await this.query(LOCK, [key], this.#idleMs + SILENCE_MS)).rows[0] as Row;
+      const [{ state, epoch, changedAt }, told] = transition(recordOf(row), Number(row.now) * 1000);
+      const result = "result" in state && state.result ? Buffer.from(state.result) : null;
+      const since = state.name === "undoing" ? state.since / 1000 : null;
+      await this.query(WRITE, [
+        key,
+        state.name,
+        state.name === "begun" && state.repeated,
+        epoch,
+        result,
+        since,
+        changedAt / 1000,
+      ]);
+      return told;
+    } catch (error) {
+      throw asTaskError(error);
+    }
+  }
+
+  /** The key as it is stored: with escapes, if the encoding of the database lacks one of its characters. */
+  async #storable(key: string): Promise<string> {
+    if (/^[ -~]*$/.test(key)) return key;
+    await this.query("SAVEPOINT ticketrail_key");
+    let stored = key;
+    await this.query("SELECT $1::text", [key]).catch((error: unknown) => {
+      if (!LACKING.has(codeOf(error))) throw error;
+      stored = escapeKey(key);
+    });
+    await this.query("ROLLBACK TO ticketrail_key; RELEASE ticketrail_key");
+    return stored;
+  }
+
+  #release(destroy: boolean): void {
+    if (this.#isReleased) return;
+    this.#isReleased = true;
+    if (!destroy) this.db.off("error", this.#ignore);
+    this.db.release(destroy);
+  }
+}
+
+/** Escapes as Rust's `escape_default` does. No namespace has a backslash, so the first one sets it apart from all other keys. */
+export function escapeKey(key: string): string {
+  const short: Record<string, string> = { "\t": "t", "\r": "r", "\n": "n", "'": "'", '"': '"', "\\": "\\" };
+  const escape = (character: string) => `\\${short[character] ?? `u{${character.codePointAt(0)?.toString(16) ?? ""}}`}`;
+  return `\\${key.replace(/['"\\]|[^ -~]/gu, escape)}`;
+}
+
+/** An error of the inbox counts no failure, unless the handler has caused it: nothing is wrong with the message. */
+export function asTaskError(cause: unknown): TaskError {
+  if (codeOf(cause) !== IN_FAILED_TRANSACTION) {
+    return TaskError.unavailable(`expected the store of the inbox to answer, but ${textOf(cause)}`, { cause });
+  }
+  const text =
+    "expected a handler that throws the error of its failed statement, but it went on, and its changes are rolled back; " +
+    "put a statement that may fail between SAVEPOINT and ROLLBACK TO";
+  return TaskError.retry("ROLLED_BACK", text, { cause });
+}
+
+function recordOf(row: Row): StepRecord | undefined {
+  if (row.state === "new") return undefined;
+  return { state: stateOf(row), epoch: Number(row.epoch), changedAt: Number(row.changed) * 1000 };
+}
+
+function stateOf({ state: name, repeated, result, since }: Row): State {
+  if (name === "begun") return { name, repeated };
+  if (name === "done") return { name, result: result ?? new Uint8Array() };
+  if (name === "undoing") return { name, since: Number(since) * 1000, result: result ?? undefined };
+  if (name === "failed" || name === "undone") return { name };
+  throw new Error(`it has a record with the unknown state ${name}`);
+}

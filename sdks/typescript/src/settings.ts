@@ -1,0 +1,131 @@
+import { X509Certificate } from "node:crypto";
+import { readFileSync } from "node:fs";
+import { createSecureContext } from "node:tls";
+
+import { ConfigError, textOf } from "./errors.js";
+import { inRange } from "./time.js";
+
+/** Where workers report what they cannot throw, such as a lost lease. `console` and most loggers fit. */
+export interface Logger {
+  /** Logs one warning. */
+  warn(message: string): void;
+}
+
+/** The settings of a client. What is absent comes from the environment. */
+export interface ClientOptions {
+  /** `HOST:PORT` or a URL, for any nodes of the cluster. Default: `TICKETRAIL_ADDR`, or `127.0.0.1:50000`. */
+  addresses?: string | readonly string[] | undefined;
+  /** Default: `TICKETRAIL_NAMESPACE`, or `default`. */
+  namespace?: string | undefined;
+  /** Default: `TICKETRAIL_TOKEN`. */
+  token?: string | undefined;
+  /** A file with the token; it is read once. Default: `TICKETRAIL_TOKEN_FILE`. */
+  tokenFile?: string | undefined;
+  /** A PEM file with the CAs to trust. Default: `TICKETRAIL_TLS_CA`, or the CAs that Node.js trusts. */
+  caFile?: string | undefined;
+  /** A PEM file with the client's certificate. Default: `TICKETRAIL_TLS_CERT`. */
+  certFile?: string | undefined;
+  /** A PEM file with the key of that certificate. Default: `TICKETRAIL_TLS_KEY`. */
+  keyFile?: string | undefined;
+  /** The deadline of each call, over all its attempts. Default 30 s, at most 5 minutes. */
+  timeoutMs?: number | undefined;
+  /** Default: `console`. */
+  logger?: Logger | undefined;
+  /** The environment. Default: `process.env`; `{}` ignores it. */
+  env?: Readonly<Record<string, string | undefined>> | undefined;
+}
+
+/** The options that every call has. */
+export interface CallOptions {
+  /** Cancels the call. It then rejects with the signal's reason, or with an `UnknownError` if a write was already sent. */
+  signal?: AbortSignal | undefined;
+  /** The deadline of this call, instead of the client's. */
+  timeoutMs?: number | undefined;
+}
+
+/** @internal Checked settings, as plain data that can be passed to a thread. */
+export interface Settings {
+  origins: string[];
+  namespace: string;
+  token: string | undefined;
+  /** Present if TLS is on. */
+  tls: { ca?: string; cert?: string; key?: string } | undefined;
+  timeoutMs: number;
+}
+
+/** @internal The server remembers a request id for no longer. */
+export const TIMEOUT_MAX_MS = 300_000;
+
+/** @internal */
+export function resolveSettings(options: ClientOptions): Settings {
+  const env = options.env ?? process.env;
+  const variable = (name: string) => (env[`TICKETRAIL_${name}`] === "" ? undefined : env[`TICKETRAIL_${name}`]);
+  const given = options.addresses ?? variable("ADDR") ?? "127.0.0.1:50000";
+  const addresses = (typeof given === "string" ? given.split(",") : given).map((address) => address.trim()).filter(Boolean);
+  if (addresses.length === 0) throw new ConfigError("expected at least one address of a server, but got none");
+
+  const ca = readText("a CA file", options.caFile ?? variable("TLS_CA"));
+  const cert = readText("a certificate file", options.certFile ?? variable("TLS_CERT"));
+  const key = readText("a key file", options.keyFile ?? variable("TLS_KEY"));
+  const isEncrypted = (ca ?? cert ?? key) !== undefined || addresses.some((address) => /^https:/i.test(address));
+  const token =
+    options.token ??
+    readText("a token file", options.tokenFile) ??
+    variable("TOKEN") ??
+    readText("a token file", variable("TOKEN_FILE"));
+  const namespace = options.namespace ?? variable("NAMESPACE") ?? "";
+  return {
+    origins: [...new Set(addresses.map((address) => originOf(address, isEncrypted)))],
+    namespace: namespace === "" ? "default" : namespace,
+    token: token === undefined ? undefined : checkToken(token),
+    tls: isEncrypted ? checkTls(ca, cert, key) : undefined,
+    timeoutMs: inRange("timeoutMs", options.timeoutMs, 1, TIMEOUT_MAX_MS) ?? 30_000,
+  };
+}
+
+/** @internal An address as `scheme://host:port`. */
+export function originOf(address: string, isEncrypted: boolean): string {
+  const port = /[^\]]*$/.exec(address)?.[0].includes(":") ? "" : ":50000";
+  const text = address.includes("://") ? address : `${isEncrypted ? "https" : "http"}://${address}${port}`;
+  const url = URL.canParse(text) ? new URL(text) : undefined;
+  if (!url || !/^https?:$/.test(url.protocol) || url.href !== `${url.origin}/`) {
+    // What stands before an @ may be a password.
+    const shown = JSON.stringify(address.replace(/[^/]*@/, "…@"));
+    throw new ConfigError(`expected an address such as 127.0.0.1:50000 or https://rail.example:50000, but got ${shown}`);
+  }
+  if (isEncrypted && url.protocol === "http:") {
+    throw new ConfigError(`expected an address with https:// when TLS is on, but got ${url.origin}, which is unencrypted`);
+  }
+  return url.origin;
+}
+
+function readText(what: string, path: string | undefined): string | undefined {
+  if (path === undefined) return undefined;
+  try {
+    // The decoder drops a byte order mark.
+    return new TextDecoder().decode(readFileSync(path));
+  } catch (cause) {
+    throw new ConfigError(`expected ${what} at ${path}, but ${textOf(cause)}`, { cause });
+  }
+}
+
+function checkToken(given: string): string {
+  const token = given.trim();
+  if (/^[ -~]+$/.test(token)) return token;
+  const found = token === "" ? "it is empty" : "it has a line end or other characters";
+  throw new ConfigError(`expected a token of one line of printable ASCII, but ${found}`);
+}
+
+function checkTls(ca: string | undefined, cert: string | undefined, key: string | undefined): Settings["tls"] {
+  if ((cert === undefined) !== (key === undefined)) {
+    throw new ConfigError("expected a client certificate together with its key, but got only one of them");
+  }
+  try {
+    // Node.js ignores a CA file that has no certificate.
+    if (ca !== undefined) new X509Certificate(ca);
+    createSecureContext({ cert, key });
+  } catch (cause) {
+    throw new ConfigError(`expected certificates and a key in PEM, but ${textOf(cause)}`, { cause });
+  }
+  return { ca, cert, key };
+}

@@ -1,0 +1,83 @@
+import { decodeOutput, decoderOf, encode, encodeOutput, type DecodeOptions } from "../body.js";
+import { WithCommit, type Commit } from "../commit.js";
+import { callOf, keyOf } from "../saga/call.js";
+import type { StepHandler } from "../saga/participant.js";
+import { Job, plainWork } from "../worker/job.js";
+import type { Handler, SagaKey, Task, TaskError } from "../worker/task.js";
+
+/** What a worker would tell the server of a handler's run. */
+export interface Handled {
+  /** What would become of the message. */
+  readonly verdict: "ack" | TaskError["kind"];
+  /** After an ack: the output as a later step would decode it, or the bytes that the handler returned. */
+  readonly output?: unknown;
+  /** After an ack: the commit that the handler returned. */
+  readonly commit?: Commit;
+  /** After a failure: its code. */
+  readonly code?: string;
+  /** After a failure: its text. */
+  readonly text?: string;
+  /** After a failure: the delay that the handler asked for. */
+  readonly delayMs?: number;
+}
+
+/** The options of {@link runHandler}. */
+export interface RunHandlerOptions<T> extends DecodeOptions<T> {
+  /** Fields of the task, instead of those of a first delivery. */
+  task?: Partial<Omit<Task, "body">> | undefined;
+}
+
+/** The options of {@link runStep}. */
+export interface RunStepOptions<T> extends RunHandlerOptions<T> {
+  /** Default: the saga `test-1` of the definition `test`. */
+  saga?: Partial<SagaKey> | undefined;
+  /** The name of the step. Default: `step`. */
+  step?: string | undefined;
+  /** Whether this is an undo. */
+  undo?: boolean | undefined;
+  /** Whether the undo is in doubt. */
+  inDoubt?: boolean | undefined;
+  /** Default 1. */
+  epoch?: number | undefined;
+  /** The outputs of earlier steps, by step. */
+  outputs?: Readonly<Record<string, unknown>> | undefined;
+  /** In an undo: the output of the step. */
+  ownOutput?: unknown;
+}
+
+/** Runs a worker's handler without a server. The body is encoded and decoded as on its way through a queue. */
+export async function runHandler<T>(handler: Handler<T>, body: unknown, options: RunHandlerOptions<T> = {}): Promise<Handled> {
+  const task = {
+    ...{ id: "test", queue: "test", type: "", tags: {}, headers: {}, group: "", priority: 4, receiveCount: 1, failures: 0 },
+    ...{ event: undefined, saga: undefined, ...options.task, ...encode(body, options.task?.contentType) },
+  };
+  const ignore = () => undefined;
+  const host = { namespace: "default", warn: ignore, limit: ignore };
+  const job = new Job({ serial: 1, hasDependency: false, enqueuedAtMs: Date.now(), task }, host);
+  let returned: unknown;
+  const watched: Handler<T> = async (decoded, given) => (returned = await handler(decoded, { ...given, ...options.task }));
+  const verdict = await job.run(plainWork(watched, decoderOf(options.decode)));
+  if (verdict.kind === "release") throw new Error("expected a verdict of the handler, but it was interrupted");
+  if (verdict.kind !== "ack") {
+    const { kind, code, text, delayMs } = verdict;
+    return { verdict: kind, code, text, ...(delayMs !== undefined && { delayMs }) };
+  }
+  const { output, commit } = returned instanceof WithCommit ? returned : { output: returned, commit: undefined };
+  const format = ArrayBuffer.isView(output) || output instanceof ArrayBuffer ? "bytes" : "json";
+  return {
+    verdict: "ack",
+    ...(verdict.output?.length && { output: decodeOutput(verdict.output, format) }),
+    ...(commit && { commit }),
+  };
+}
+
+/** Runs a participant's handler without a server and without an inbox. */
+export function runStep<T>(handler: StepHandler<T>, input: unknown, options: RunStepOptions<T> = {}): Promise<Handled> {
+  const { step = "step", undo = false, epoch = 1, inDoubt } = options;
+  const outputs = new Map(Object.entries(options.outputs ?? {}).map(([name, output]) => [name, encodeOutput(output)]));
+  const place = { namespace: "default", definition: "test", id: "test-1", ...options.saga, step, undo, outputs };
+  const saga = { ...place, idempotencyKey: keyOf(place, undo) };
+  const attempt = { epoch, inDoubt, ownOutput: encodeOutput(options.ownOutput) };
+  const task = { remainingMs: () => 60_000, ...options.task, saga };
+  return runHandler((decoded: T, given) => handler(decoded, callOf(given, saga, attempt)), input, { ...options, task });
+}

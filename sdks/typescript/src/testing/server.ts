@@ -1,0 +1,108 @@
+import { execFile, spawn, type ChildProcess } from "node:child_process";
+import { closeSync, openSync, readFileSync } from "node:fs";
+import { mkdtemp, readFile, rm } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+
+import { Client } from "../client.js";
+import type { ClientOptions } from "../settings.js";
+import { now, sleep } from "../time.js";
+
+const START_MS = 30_000;
+
+/** The options of {@link TestServer.start}. */
+export interface TestServerOptions {
+  /** The program. Default: `TICKETRAIL_TEST_RAIL_BIN`, or else `rail` on the `PATH`. */
+  program?: string | undefined;
+}
+
+/** A real server for tests: a `rail` process with its own directory, on a free port. It ends with this process at the latest. */
+export class TestServer {
+  readonly #program: string;
+  readonly #directory: string;
+  readonly #child: ChildProcess;
+  readonly #exited: Promise<void>;
+  #address = "";
+  #ended: string | undefined;
+
+  private constructor(program: string, directory: string) {
+    this.#program = program;
+    this.#directory = directory;
+    const log = openSync(join(directory, "server.log"), "w");
+    const args = [
+      ...["serve", "--stop-with-stdin", "--listen", "127.0.0.1:0", "--http-listen", "none"],
+      ...["--disk-low-bytes", "64MiB", "--disk-critical-bytes", "0", "--ballast-bytes", "0"],
+      ...["--data-dir", join(directory, "data"), "--ready-file", join(directory, "ready")],
+    ];
+    this.#child = spawn(program, args, { env: environment(), stdio: ["pipe", log, log] });
+    closeSync(log);
+    // A test that forgets to stop it must still end.
+    this.#child.unref();
+    this.#exited = new Promise<string>((resolve) => {
+      const hint = "put `rail` on the PATH, or its path into TICKETRAIL_TEST_RAIL_BIN";
+      this.#child.on("error", (error) => resolve(`${error.message}; ${hint}`));
+      this.#child.on("exit", (code, signal) => resolve(`it ended with ${String(code ?? signal)}`));
+    }).then((why) => {
+      this.#ended = why;
+    });
+  }
+
+  /** Starts one node with an empty directory, and waits until it is ready. */
+  static async start(options: TestServerOptions = {}): Promise<TestServer> {
+    const directory = await mkdtemp(join(tmpdir(), "ticketrail-test-"));
+    const server = new TestServer(options.program ?? process.env.TICKETRAIL_TEST_RAIL_BIN ?? "rail", directory);
+    for (const deadline = now() + START_MS; server.#ended === undefined && now() < deadline; await sleep(5)) {
+      server.#address = (await readFile(join(directory, "ready"), "utf8").catch(() => "")).trim();
+      if (server.#address.includes(":")) return server;
+    }
+    const message = `expected a server, but ${server.#ended ?? "it was not ready in time"}\n${server.log()}`;
+    await server.stop();
+    throw new Error(message.trim());
+  }
+
+  /** Its address, `127.0.0.1:PORT`. */
+  get address(): string {
+    return this.#address;
+  }
+
+  /** A client for this server. It ignores the environment. */
+  client(options: ClientOptions = {}): Client {
+    return new Client({ env: {}, ...options, addresses: this.#address });
+  }
+
+  /** Runs `rail apply` on a text with queues, topics and saga definitions, in YAML or TOML. */
+  async apply(text: string): Promise<void> {
+    await this.rail(["apply", "-f", "-"], { input: text });
+  }
+
+  /** Runs a command of `rail` against this server, and returns what it printed. It rejects if the command fails. */
+  rail(args: readonly string[], options: { input?: string | undefined } = {}): Promise<string> {
+    return new Promise((resolve, reject) => {
+      const env = { ...environment(), TICKETRAIL_ADDR: this.#address };
+      const child = execFile(this.#program, args, { env, maxBuffer: Infinity }, (error: Error | null, stdout) =>
+        error ? reject(error) : resolve(stdout),
+      );
+      // A command that does not read its input closes the pipe; its exit code says the rest.
+      child.stdin?.on("error", () => undefined).end(options.input);
+    });
+  }
+
+  /** The server's log so far. */
+  log(): string {
+    return readFileSync(join(this.#directory, "server.log"), "utf8");
+  }
+
+  /** Ends the server, and removes its directory. */
+  async stop(): Promise<void> {
+    this.#child.ref();
+    // A child that never started has no id to signal.
+    if (this.#child.pid !== undefined) this.#child.kill("SIGKILL");
+    await this.#exited;
+    await rm(this.#directory, { recursive: true, force: true });
+  }
+}
+
+/** The environment without the settings of the user's own cluster. */
+function environment(): NodeJS.ProcessEnv {
+  return Object.fromEntries(Object.entries(process.env).filter(([name]) => !name.startsWith("TICKETRAIL_")));
+}

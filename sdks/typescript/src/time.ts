@@ -1,0 +1,63 @@
+import { setTimeout as delay } from "node:timers/promises";
+
+import { ConfigError } from "./errors.js";
+
+interface Duration {
+  seconds: bigint;
+  nanos: number;
+}
+
+/** `setTimeout` fires at once for anything longer. */
+export const TIMER_MAX_MS = 2 ** 31 - 1;
+/** The server takes no longer delay. */
+export const DELAY_MAX_MS = 366 * 24 * 3_600_000;
+
+/** The monotonic clock, in milliseconds. */
+export function now(): number {
+  return performance.now();
+}
+
+/** Waits for `ms`, or until the signal is aborted. It never rejects. */
+export async function sleep(ms: number, signal?: AbortSignal): Promise<void> {
+  await delay(Math.max(ms, 0), undefined, { signal }).catch(() => undefined);
+}
+
+/** Waits for the promise, or rejects with `late()` after `ms` or when the signal is aborted. */
+export async function within<T>(promise: Promise<T>, ms: number, late: () => Error, signal?: AbortSignal): Promise<T> {
+  let giveUp = (): void => undefined;
+  const over = new Promise<never>((_, reject) => {
+    giveUp = () => reject(late());
+  });
+  const timer = setTimeout(giveUp, Math.min(ms, TIMER_MAX_MS));
+  signal?.addEventListener("abort", giveUp);
+  try {
+    return await Promise.race([promise, over]);
+  } finally {
+    clearTimeout(timer);
+    signal?.removeEventListener("abort", giveUp);
+  }
+}
+
+/** Milliseconds as a protobuf duration, rounded up. */
+export function toDuration(ms: number | undefined): Duration | undefined {
+  if (ms === undefined) return undefined;
+  const whole = Math.ceil(ms);
+  return { seconds: BigInt(Math.trunc(whole / 1000)), nanos: (whole % 1000) * 1e6 };
+}
+
+/** A protobuf duration or timestamp in milliseconds. */
+export function toMs(duration: Duration | undefined): number | undefined {
+  return duration && Number(duration.seconds) * 1000 + duration.nanos / 1e6;
+}
+
+/** Returns the value of an option, or throws if it is out of range. */
+export function inRange<T extends number | undefined>(name: string, value: T, min: number, max: number): T {
+  if (value === undefined || (typeof value === "number" && value >= min && value <= max)) return value;
+  throw new ConfigError(`expected ${name} from ${min} to ${max}, but got ${String(value)}`);
+}
+
+/** As `inRange`, for whole numbers. */
+export function wholeInRange<T extends number | undefined>(name: string, value: T, min: number, max: number): T {
+  if (value === undefined || Number.isInteger(value)) return inRange(name, value, min, max);
+  throw new ConfigError(`expected a whole number as ${name}, but got ${String(value)}`);
+}

@@ -1,0 +1,57 @@
+import { Worker } from "node:worker_threads";
+
+import { KEEPER_SOURCE } from "../../target/generated/keeper-source.js";
+import { Rpc } from "../rpc/rpc.js";
+import type { Logger, Settings } from "../settings.js";
+import type { Start } from "./protocol.js";
+
+interface Thread {
+  worker: Worker;
+  /** One for each keeper, called if the thread dies. */
+  users: Set<(error: Error) => void>;
+}
+
+/** What the queues and participants of one client share: its calls, and one thread for as long as any of its workers runs. */
+export class Core {
+  readonly rpc: Rpc;
+  readonly #logger: Logger;
+  #thread: Thread | undefined;
+
+  constructor(settings: Settings, logger: Logger) {
+    this.rpc = new Rpc(settings);
+    this.#logger = logger;
+  }
+
+  warn(text: string): void {
+    try {
+      this.#logger.warn(`ticketrail: ${text}`);
+    } catch {
+      // A logger that fails must not keep a message from being settled.
+    }
+  }
+
+  /** Starts a keeper. Call the returned function once it has ended. */
+  startKeeper(start: Start, onDeath: (error: Error) => void): () => Promise<void> {
+    const thread = (this.#thread ??= this.#spawn());
+    thread.users.add(onDeath);
+    thread.worker.postMessage(start, [start.port]);
+    return async () => {
+      thread.users.delete(onDeath);
+      if (thread.users.size > 0) return;
+      if (this.#thread === thread) this.#thread = undefined;
+      await thread.worker.terminate();
+    };
+  }
+
+  #spawn(): Thread {
+    // The source is a string, so bundlers have no file to lose. The program's loaders and its --input-type are not for it.
+    const worker = new Worker(KEEPER_SOURCE, { eval: true, workerData: this.rpc.settings, execArgv: [] });
+    const thread: Thread = { worker, users: new Set() };
+    const die = (cause: unknown) => {
+      if (this.#thread === thread) this.#thread = undefined;
+      for (const user of thread.users) user(new Error("expected the thread that keeps leases to run, but it ended", { cause }));
+    };
+    worker.on("error", die).on("exit", die);
+    return thread;
+  }
+}

@@ -1,0 +1,132 @@
+// The half of a worker that runs on the program's event loop.
+
+import { hostname } from "node:os";
+import { MessageChannel, type MessagePort } from "node:worker_threads";
+
+import { RefusedError } from "../errors.js";
+import { inRange, now, TIMER_MAX_MS, wholeInRange } from "../time.js";
+import type { Core } from "./core.js";
+import { Job, type Host, type Work } from "./job.js";
+import type { FromKeeper, ToKeeper } from "./protocol.js";
+import type { WorkerOptions } from "./task.js";
+import type { Verdict } from "./verdict.js";
+
+/** Handlers are started for this long at a time. Then the event loop gets a turn, for verdicts, signals and timers. */
+const SLICE_MS = 5;
+const RELEASE: Verdict = { kind: "release" };
+
+/** Works on these queues until the signal is aborted, or the server refuses. */
+export async function runWorker(core: Core, queues: string[], options: WorkerOptions, work: Work): Promise<void> {
+  const { signal, name = `${hostname()}:${process.pid}` } = options;
+  const concurrency = wholeInRange("concurrency", options.concurrency, 1, 5_000) ?? 8;
+  const leaseMs = inRange("leaseMs", options.leaseMs, 1_000, 12 * 3_600_000);
+  const drainMs = inRange("drainMs", options.drainMs, 0, TIMER_MAX_MS) ?? 20_000;
+  if (signal?.aborted) return;
+
+  const { port1, port2 } = new MessageChannel();
+  const handlers = new Handlers(core, port1, work);
+  const stop = () => handlers.stop();
+  let leaveThread: (() => Promise<void>) | undefined;
+  signal?.addEventListener("abort", stop);
+  try {
+    await new Promise<void>((resolve, reject) => {
+      port1.on("message", (message: FromKeeper) => {
+        if (message.type !== "ended") handlers.hear(message);
+        else if (message.refusal) reject(new RefusedError(message.refusal.message, message.refusal));
+        else resolve();
+      });
+      leaveThread = core.startKeeper({ port: port2, queues, concurrency, leaseMs, drainMs, name }, reject);
+    });
+  } finally {
+    signal?.removeEventListener("abort", stop);
+    handlers.interruptAll("the worker has ended");
+    port1.close();
+    await leaveThread?.();
+  }
+}
+
+class Handlers {
+  readonly #port: MessagePort;
+  readonly #work: Work;
+  readonly #host: Host;
+  /** All whose handler has not returned. */
+  readonly #jobs = new Map<number, Job>();
+  /** Those that have not begun, in the order of their delivery. */
+  readonly #waiting = new Set<Job>();
+  #verdicts: [number, Verdict][] = [];
+  #isStopping = false;
+  #hasTurn = false;
+
+  constructor(core: Core, port: MessagePort, work: Work) {
+    this.#port = port;
+    this.#work = work;
+    this.#host = {
+      namespace: core.rpc.settings.namespace,
+      warn: (text) => core.warn(text),
+      limit: (serial, ms, failure) => this.#post({ type: "limit", serial, ms, failure }),
+    };
+  }
+
+  hear(message: Exclude<FromKeeper, { type: "ended" }>): void {
+    switch (message.type) {
+      case "delivered":
+        for (const delivered of message.batch) {
+          const job = new Job(delivered, this.#host);
+          this.#jobs.set(job.serial, job);
+          this.#waiting.add(job);
+        }
+        // Not at once: after a blocked loop, news of these very leases may be next on the port.
+        return this.#askForTurn();
+      case "interrupt":
+        return this.#interrupt(message.serials, message.why);
+      case "warning":
+        return this.#host.warn(message.text);
+    }
+  }
+
+  stop(): void {
+    this.#isStopping = true;
+    this.#post({ type: "stop" });
+  }
+
+  interruptAll(why: string): void {
+    this.#interrupt([...this.#jobs.keys()], why);
+  }
+
+  #interrupt(serials: number[], why: string): void {
+    for (const serial of serials) this.#jobs.get(serial)?.interrupt(new DOMException(why, "AbortError"), RELEASE);
+  }
+
+  #askForTurn(): void {
+    if (this.#hasTurn) return;
+    this.#hasTurn = true;
+    setImmediate(() => {
+      this.#hasTurn = false;
+      this.#flush();
+      const ends = now() + SLICE_MS;
+      for (const job of this.#waiting) {
+        if (now() > ends) return this.#askForTurn();
+        this.#waiting.delete(job);
+        if (this.#isStopping || job.interruption) this.#returned(job, RELEASE);
+        else void job.run(this.#work).then((verdict) => this.#returned(job, verdict));
+      }
+    });
+  }
+
+  #returned(job: Job, verdict: Verdict): void {
+    this.#jobs.delete(job.serial);
+    this.#verdicts.push([job.serial, verdict]);
+    // If another handler blocked the loop before the next turn, the keeper would take this one for late.
+    if (job.deadline < Infinity) this.#flush();
+    else this.#askForTurn();
+  }
+
+  #flush(): void {
+    if (this.#verdicts.length > 0) this.#post({ type: "returned", verdicts: this.#verdicts });
+    this.#verdicts = [];
+  }
+
+  #post(message: ToKeeper): void {
+    this.#port.postMessage(message);
+  }
+}

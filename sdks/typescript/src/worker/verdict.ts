@@ -1,0 +1,37 @@
+import { textOf } from "../errors.js";
+import { DELAY_MAX_MS } from "../time.js";
+import { TaskError } from "./task.js";
+
+export const CODE_MAX = 256;
+export const TEXT_MAX = 512;
+export const OUTPUT_MAX = 64 << 10;
+
+/** What a handler has failed with, within the server's limits. */
+export interface Failure {
+  kind: TaskError["kind"];
+  code: string;
+  text: string;
+  delayMs?: number | undefined;
+  dependency?: string | undefined;
+}
+
+/** What becomes of a message, as plain data that can be passed to a thread. `commit` is an encoded `CommitRequest`. */
+export type Verdict = { kind: "ack"; output?: Uint8Array; commit?: Uint8Array } | { kind: "release" } | Failure;
+
+/** Cuts a text to at most `max` bytes of UTF-8, between characters. */
+export function cut(text: string, max: number): string {
+  return text.length * 3 <= max ? text : text.slice(0, new TextEncoder().encodeInto(text, new Uint8Array(max)).read);
+}
+
+/** The `code` of an error, as Node.js and most drivers set it, or else its name. */
+export function codeOf(error: unknown): string {
+  const { code, name } = (error ?? {}) as { code?: unknown; name?: unknown };
+  return typeof code === "string" ? code : typeof name === "string" ? name : "Error";
+}
+
+export function failureOf(error: unknown): Failure {
+  const failure = { code: cut(codeOf(error), CODE_MAX), text: cut(textOf(error), TEXT_MAX) };
+  if (!(error instanceof TaskError)) return { kind: "retry", ...failure };
+  const { kind, dependency, delayMs = NaN } = error;
+  return { kind, ...failure, dependency, delayMs: delayMs >= 0 ? Math.min(delayMs, DELAY_MAX_MS) : undefined };
+}
