@@ -275,6 +275,19 @@ pub(super) const CRATES: &[Row] = &[
         never_reaches: &[],
     },
     Row {
+        package: "ticketrail-conformance",
+        uses: &[
+            "ticketrail-certificates",
+            "ticketrail-cluster-tests",
+            "ticketrail-poll",
+            "ticketrail-postgres",
+            "ticketrail-proto",
+        ],
+        outside: None,
+        outside_in_tests: &[],
+        never_reaches: &[],
+    },
+    Row {
         package: "ticketrail-kubernetes",
         uses: &["ticketrail-client", "ticketrail-poll"],
         outside: None,
@@ -348,7 +361,10 @@ pub(super) const ONLY: &[(&str, &[&str])] = &[
     ("opentelemetry_sdk", &["ticketrail-server"]),
     ("opentelemetry-otlp", &["ticketrail-server"]),
     ("opentelemetry-proto", &["ticketrail-server"]),
-    ("clap", &["ticketrail", "ticketrail-quickcart", "ticketrail-disk", "ticketrail-history"]),
+    (
+        "clap",
+        &["ticketrail", "ticketrail-quickcart", "ticketrail-disk", "ticketrail-history", "ticketrail-conformance"],
+    ),
     ("clap_complete", &["ticketrail"]),
     ("cargo_metadata", &["ticketrail-xtask"]),
     ("protox", &["ticketrail-proto"]),
@@ -370,6 +386,7 @@ pub(super) const ONLY: &[(&str, &[&str])] = &[
             "ticketrail-load",
             "ticketrail-sim",
             "ticketrail-chaos",
+            "ticketrail-conformance",
             // They send random requests as raw bytes, which no generated client can do.
             "ticketrail-cluster-tests",
         ],

@@ -1,0 +1,100 @@
+//! Messages a second for each SDK, on one node without TLS or a proxy, and what they cost the server and the SDK.
+
+use std::fs;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use anyhow::Context as _;
+use serde_json::json;
+use ticketrail_cluster_tests::server::Server;
+use ticketrail_poll::pass;
+use tokio::runtime::Runtime;
+
+use crate::driver::{Driver, Sdk};
+use crate::judge::{Judge, Nodes};
+
+/// The messages in one call, and the calls of one command.
+const BATCH: u64 = 100;
+const CALLS: u64 = 500;
+/// The commands that are measured. One more comes first, for compilers that warm up.
+const COMMANDS: u64 = 4;
+const BODY_BYTES: usize = 1_024;
+const CONCURRENCY: u32 = 256;
+/// A worker is measured until the queue is empty, or for this long.
+const LONGEST: Duration = Duration::from_secs(20);
+const LOOK_EVERY: Duration = Duration::from_millis(50);
+/// The unit of processor time in `/proc`, which Linux keeps fixed.
+const TICK: Duration = Duration::from_millis(10);
+
+/// A moment of a run.
+struct Reading {
+    at: Instant,
+    messages: u64,
+    /// The processor time of the server, and of the driver.
+    used: [Duration; 2],
+}
+
+impl Reading {
+    fn take(messages: u64, processes: [u32; 2]) -> anyhow::Result<Self> {
+        Ok(Self { at: Instant::now(), messages, used: [used(processes[0])?, used(processes[1])?] })
+    }
+
+    /// The cells of a row: messages a second, and microseconds for each in the server and in the driver.
+    fn since(&self, first: &Reading) -> String {
+        let messages = (self.messages - first.messages) as f64;
+        let [server, sdk] = [0, 1].map(|n| (self.used[n] - first.used[n]).as_secs_f64() * 1e6 / messages);
+        format!("{:.0} | {server:.0} | {sdk:.0}", messages / (self.at - first.at).as_secs_f64())
+    }
+}
+
+pub(crate) fn run(sdks: &[Sdk]) -> anyhow::Result<()> {
+    println!(
+        "One node, bodies of {BODY_BYTES} bytes. Sends: one call of {BATCH} at a time. Worker: {CONCURRENCY} empty handlers."
+    );
+    println!("Processor time is in µs for each message.\n");
+    println!("| SDK | Sent /s | Server | SDK | Handled /s | Server | SDK |\n|---|--:|--:|--:|--:|--:|--:|");
+    for sdk in sdks {
+        println!("| {} | {} |", sdk.name, measure(sdk).with_context(|| sdk.name.clone())?);
+    }
+    Ok(())
+}
+
+/// Each SDK gets a new node, so that none pays for the compactions of another.
+fn measure(sdk: &Sdk) -> anyhow::Result<String> {
+    let dir = tempfile::tempdir()?;
+    let mut server = Server::start(dir.path(), &["--ballast-bytes", "0B"])?;
+    let nodes = Nodes::plain(&Arc::new(Runtime::new()?), server.url())?;
+    let judge = Judge { nodes: &nodes, namespace: "default".to_owned() };
+    let driver = Driver::start(sdk, &dir.path().join("stderr"))?;
+    let processes = [server.child()?.id(), u32::try_from(driver.pid().as_raw())?];
+    driver.ask(json!({"do": "connect", "addresses": [server.url()], "namespace": judge.namespace}))?;
+
+    let message = json!({"body": {"key": "x".repeat(BODY_BYTES - r#"{"key":""}"#.len())}});
+    let send = json!({"do": "send_many", "queue": "bench", "messages": vec![message; BATCH as usize], "times": CALLS});
+    driver.ask(send.clone())?;
+    let warm = Reading::take(judge.stats("bench")?.enqueued, processes)?;
+    for _ in 0..COMMANDS {
+        driver.ask(send.clone())?;
+    }
+    let sent = Reading::take(judge.stats("bench")?.enqueued, processes)?;
+
+    driver.ask(json!({"do": "work", "queue": "bench", "concurrency": CONCURRENCY, "empty": true}))?;
+    let first = judge.until_stats("bench", "a warm worker", |stats| stats.acked >= warm.messages)?;
+    let first = Reading::take(first.acked, processes)?;
+    let last = loop {
+        pass(LOOK_EVERY);
+        let last = Reading::take(judge.stats("bench")?.acked, processes)?;
+        if last.messages == sent.messages || last.at - first.at > LONGEST {
+            break last;
+        }
+    };
+    Ok(format!("{} | {}", sent.since(&warm), last.since(&first)))
+}
+
+/// The processor time of a process, in user and kernel mode.
+fn used(process: u32) -> anyhow::Result<Duration> {
+    let stat = fs::read_to_string(format!("/proc/{process}/stat"))?;
+    // The fields after the name, which may have spaces.
+    let fields = stat.rsplit(") ").next().unwrap_or_default().split(' ');
+    Ok(TICK * fields.skip(11).take(2).map(str::parse::<u32>).sum::<Result<u32, _>>()?)
+}

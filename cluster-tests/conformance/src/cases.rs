@@ -1,0 +1,101 @@
+//! The cases. `README.md` says in a line what each one shows.
+
+mod calls;
+mod errors;
+mod leases;
+mod losses;
+mod participants;
+mod stopping;
+mod transitions;
+mod verdicts;
+
+use anyhow::Context as _;
+use serde_json::{Value, json};
+
+use crate::stage::Stage;
+
+pub(crate) struct Case {
+    pub(crate) name: &'static str,
+    pub(crate) play: fn(&Stage<'_>) -> anyhow::Result<()>,
+    /// Whether it takes the leader away. Then it runs after the others.
+    pub(crate) disturbs: bool,
+}
+
+const fn case(name: &'static str, play: fn(&Stage<'_>) -> anyhow::Result<()>) -> Case {
+    Case { name, play, disturbs: false }
+}
+
+/// Those that wait longest come first.
+pub(crate) const ALL: &[Case] = &[
+    case("blocked-handler", leases::blocked_handler),
+    case("unavailable-or-unknown", errors::unavailable_or_unknown),
+    case("lost-writes", losses::writes),
+    case("stopped-process", leases::stopped_process),
+    case("stop-with-work", stopping::with_work),
+    case("full-queue", errors::full_queue),
+    case("undo-during-step", participants::undo_during_step),
+    case("undo-in-doubt", participants::undo_in_doubt),
+    case("death-before-ack", participants::death_before_ack),
+    case("undo-before-step", participants::undo_before_step),
+    case("undo-after-step", participants::undo_after_step),
+    case("inbox-transitions", transitions::all),
+    case("inbox-down", participants::inbox_down),
+    case("two-languages", participants::two_languages),
+    case("lost-work", losses::work),
+    case("stop-in-long-poll", stopping::in_long_poll),
+    case("stop-after-drain", stopping::after_drain),
+    case("max-leased", leases::max_leased),
+    case("child-process", leases::child_process),
+    case("verdicts", verdicts::all),
+    case("handler-timeout", verdicts::timeout),
+    case("wrong-token", errors::wrong_token),
+    case("untrusted-certificate", errors::untrusted_certificate),
+    case("sends", calls::sends),
+    case("sagas", calls::sagas),
+    case("traces", calls::traces),
+    Case { name: "leader-lost", play: losses::leader, disturbs: true },
+];
+
+pub(crate) fn find(name: &str) -> anyhow::Result<&'static Case> {
+    ALL.iter().find(|case| case.name == name).with_context(|| format!("expected a case of --list, but got `{name}`"))
+}
+
+/// The cases of these names; all, if there are none.
+pub(crate) fn named(names: &[String]) -> anyhow::Result<Vec<&'static Case>> {
+    if names.is_empty() { Ok(ALL.iter().collect()) } else { names.iter().map(|name| find(name)).collect() }
+}
+
+/// A body whose handler follows these scripts, one for each delivery.
+fn body(key: &str, attempts: impl IntoIterator<Item = Value>) -> Value {
+    json!({"key": key, "attempts": Vec::from_iter(attempts)})
+}
+
+/// A message whose handler returns at once.
+fn message(key: &str) -> Value {
+    json!({"body": {"key": key}})
+}
+
+/// The command that sends such a message.
+fn send(queue: &str, key: &str) -> Value {
+    json!({"do": "send", "queue": queue, "message": message(key)})
+}
+
+/// A commit that sends such a message.
+fn enqueue(queue: &str) -> Value {
+    json!({"enqueue": [{"queue": queue, "message": message("committed")}]})
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_readme_has_each_case() {
+        let readme = include_str!("../README.md");
+        let listed = readme.lines().filter_map(|line| line.strip_prefix("| `")?.split('`').next());
+        let (mut listed, mut names): (Vec<_>, Vec<_>) = (listed.collect(), ALL.iter().map(|case| case.name).collect());
+        listed.sort_unstable();
+        names.sort_unstable();
+        assert_eq!(listed, names);
+    }
+}

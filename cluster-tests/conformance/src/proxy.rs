@@ -1,0 +1,273 @@
+//! A gRPC proxy in front of each node, which loses the answers that a case names. The node has carried the request out by then.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use anyhow::{Context as _, ensure};
+use bytes::{Bytes, BytesMut};
+use http_body_util::combinators::UnsyncBoxBody;
+use http_body_util::{BodyExt as _, Empty, StreamBody};
+use hyper::body::{Body as _, Frame, Incoming};
+use hyper::client::conn::http2::SendRequest;
+use hyper::{HeaderMap, Request, Response};
+use hyper_util::rt::{TokioExecutor, TokioIo};
+use parking_lot::Mutex;
+use prost::Message as _;
+use ticketrail_proto::v1::consume_response::Part;
+use ticketrail_proto::v1::settle_result::Outcome;
+use ticketrail_proto::{metadata, v1};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::{Notify, watch};
+use tokio::task::JoinSet;
+use tokio_rustls::rustls::pki_types::ServerName;
+use tokio_rustls::{TlsAcceptor, TlsConnector};
+
+use crate::wait::until;
+use crate::world::World;
+
+/// The bytes before each gRPC message: a flag, and its length.
+const PREFIX: usize = 5;
+
+/// What an answer is about.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Answer {
+    /// A send, a publish, a commit, or a change of a saga.
+    Write,
+    /// A receive that has leased messages.
+    Deliveries,
+    /// Verdicts. Extensions are none.
+    Settlement,
+}
+
+/// How answers are lost.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Loss {
+    /// The connection breaks, once.
+    Cut,
+    /// The call stays silent, once.
+    Silence,
+    /// The connection breaks each time.
+    CutAll,
+}
+
+/// What has passed the proxy.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Seen {
+    pub(crate) calls: u32,
+    /// Answers to writes.
+    pub(crate) writes: u32,
+    /// Answers that refuse the token.
+    pub(crate) unauthenticated: u32,
+    pub(crate) lost: u32,
+}
+
+struct Shared {
+    acceptor: TlsAcceptor,
+    connector: TlsConnector,
+    /// The proxy's address for the address of each node.
+    fronts: BTreeMap<String, String>,
+    to_lose: Mutex<Option<(Answer, Loss)>>,
+    seen: Mutex<Seen>,
+    is_open: watch::Sender<bool>,
+}
+
+/// The proxy of one case. Dropping this closes its ports and connections.
+pub(crate) struct Proxy {
+    shared: Arc<Shared>,
+    _listeners: JoinSet<()>,
+}
+
+impl Proxy {
+    pub(crate) fn start(world: &World) -> anyhow::Result<Self> {
+        let (mut fronts, mut ports) = (BTreeMap::new(), Vec::new());
+        for node in &world.nodes {
+            let listener = world.runtime.block_on(TcpListener::bind("127.0.0.1:0"))?;
+            fronts.insert(node.clone(), listener.local_addr()?.to_string());
+            ports.push((listener, node.clone()));
+        }
+        let shared = Arc::new(Shared {
+            acceptor: world.acceptor.clone(),
+            connector: world.connector.clone(),
+            fronts,
+            to_lose: Mutex::default(),
+            seen: Mutex::default(),
+            is_open: watch::Sender::new(true),
+        });
+        let mut listeners = JoinSet::new();
+        for (listener, node) in ports {
+            listeners.spawn_on(listen(listener, node, Arc::clone(&shared)), world.runtime.handle());
+        }
+        Ok(Self { shared, _listeners: listeners })
+    }
+
+    /// Its addresses, as an SDK wants them.
+    pub(crate) fn addresses(&self) -> Vec<String> {
+        self.shared.fronts.values().map(|front| format!("https://{front}")).collect()
+    }
+
+    /// Loses the next such answer.
+    pub(crate) fn lose(&self, answer: Answer, loss: Loss) {
+        *self.shared.to_lose.lock() = Some((answer, loss));
+    }
+
+    /// Waits until that has happened.
+    pub(crate) fn has_lost(&self) -> anyhow::Result<()> {
+        until("an answer to lose", || {
+            let to_lose = *self.shared.to_lose.lock();
+            ensure!(to_lose.is_none(), "none came for {to_lose:?}");
+            Ok(())
+        })
+    }
+
+    /// While it is not open, it closes all connections, and new ones before their handshake.
+    pub(crate) fn set_open(&self, is_open: bool) {
+        self.shared.is_open.send_replace(is_open);
+    }
+
+    pub(crate) fn seen(&self) -> Seen {
+        *self.shared.seen.lock()
+    }
+}
+
+async fn listen(listener: TcpListener, node: String, shared: Arc<Shared>) {
+    let mut connections = JoinSet::new();
+    while let Ok((client, _)) = listener.accept().await {
+        let (node, shared) = (node.clone(), Arc::clone(&shared));
+        connections.spawn(async move {
+            let mut is_open = shared.is_open.subscribe();
+            // However it ends, the client sees a closed connection.
+            tokio::select! {
+                biased;
+                _ = is_open.wait_for(|is_open| !is_open) => {}
+                _ = relay(client, &node, Arc::clone(&shared)) => {}
+            }
+        });
+        while connections.try_join_next().is_some() {}
+    }
+}
+
+/// Passes the calls of one connection on, until either side ends it, or it is cut.
+async fn relay(client: TcpStream, node: &str, shared: Arc<Shared>) -> anyhow::Result<()> {
+    // The node comes first, so that a dead one looks like one: no handshake, and nothing sent.
+    let upstream = TcpStream::connect(node).await?;
+    upstream.set_nodelay(true)?;
+    client.set_nodelay(true)?;
+    let upstream = shared.connector.connect(ServerName::try_from("localhost")?, upstream).await?;
+    let (sender, upstream) =
+        hyper::client::conn::http2::handshake(TokioExecutor::new(), TokioIo::new(upstream)).await?;
+    let client = shared.acceptor.accept(client).await?;
+    let cut = Arc::new(Notify::new());
+    let service =
+        hyper::service::service_fn(|request| forward(request, sender.clone(), Arc::clone(&shared), Arc::clone(&cut)));
+    let serving = hyper::server::conn::http2::Builder::new(TokioExecutor::new());
+    tokio::select! {
+        _ = upstream => {}
+        _ = serving.serve_connection(TokioIo::new(client), service) => {}
+        () = cut.notified() => {}
+    }
+    Ok(())
+}
+
+async fn forward(
+    request: Request<Incoming>,
+    mut node: SendRequest<Incoming>,
+    shared: Arc<Shared>,
+    cut: Arc<Notify>,
+) -> anyhow::Result<Response<UnsyncBoxBody<Bytes, anyhow::Error>>> {
+    let method = request.uri().path().rsplit('/').next().unwrap_or_default().to_owned();
+    shared.seen.lock().calls += 1;
+    let (mut head, body) = node.send_request(request).await?.into_parts();
+    shared.pass_metadata(&mut head.headers)?;
+    // An error has only headers, and they must end the stream.
+    if body.is_end_stream() {
+        return Ok(Response::from_parts(head, Empty::new().map_err(anyhow::Error::from).boxed_unsync()));
+    }
+    let reply = Reply { method, body, unread: BytesMut::new(), shared, cut };
+    let frames =
+        futures::stream::try_unfold(
+            reply,
+            |mut reply| async move { Ok(reply.next().await?.map(|frame| (frame, reply))) },
+        );
+    Ok(Response::from_parts(head, StreamBody::new(frames).boxed_unsync()))
+}
+
+impl Shared {
+    /// Names the leader by its front, so that no client goes around the proxy.
+    fn pass_metadata(&self, headers: &mut HeaderMap) -> anyhow::Result<()> {
+        if headers.get("grpc-status").is_some_and(|code| code == "16") {
+            self.seen.lock().unauthenticated += 1;
+        }
+        if let Some(leader) = headers.get_mut(metadata::LEADER) {
+            *leader = self.fronts.get(leader.to_str()?).context("expected one of the nodes as leader")?.parse()?;
+        }
+        Ok(())
+    }
+
+    /// How this answer is lost. `None`: it passes.
+    fn loss_of(&self, answer: Answer) -> Option<Loss> {
+        let (mut to_lose, mut seen) = (self.to_lose.lock(), self.seen.lock());
+        seen.writes += u32::from(answer == Answer::Write);
+        let (_, loss) = to_lose.filter(|(wanted, _)| *wanted == answer)?;
+        seen.lost += 1;
+        to_lose.take_if(|_| loss != Loss::CutAll);
+        Some(loss)
+    }
+}
+
+/// A reply on its way to the client.
+struct Reply {
+    method: String,
+    body: Incoming,
+    unread: BytesMut,
+    shared: Arc<Shared>,
+    cut: Arc<Notify>,
+}
+
+impl Reply {
+    /// The next whole message, or the trailers. It never returns one that is lost.
+    async fn next(&mut self) -> anyhow::Result<Option<Frame<Bytes>>> {
+        loop {
+            if let Some(message) = take_message(&mut self.unread) {
+                match about(&self.method, &message[PREFIX..]).and_then(|answer| self.shared.loss_of(answer)) {
+                    None => return Ok(Some(Frame::data(message))),
+                    Some(Loss::Cut | Loss::CutAll) => self.cut.notify_one(),
+                    Some(Loss::Silence) => {}
+                }
+                return std::future::pending().await;
+            }
+            let Some(frame) = self.body.frame().await else { return Ok(None) };
+            match frame?.into_data() {
+                Ok(data) => self.unread.extend_from_slice(&data),
+                Err(mut trailers) => {
+                    trailers.trailers_mut().map(|headers| self.shared.pass_metadata(headers)).transpose()?;
+                    return Ok(Some(trailers));
+                }
+            }
+        }
+    }
+}
+
+/// Takes the first message, with its prefix, if all of it is there.
+fn take_message(unread: &mut BytesMut) -> Option<Bytes> {
+    let len = PREFIX + u32::from_be_bytes(unread.get(1..PREFIX)?.try_into().ok()?) as usize;
+    (unread.len() >= len).then(|| unread.split_to(len).freeze())
+}
+
+/// What a reply of `method` is about.
+fn about(method: &str, reply: &[u8]) -> Option<Answer> {
+    let is_verdict = |result: &v1::SettleResult| !matches!(result.outcome, Some(Outcome::Extended(_)));
+    match method {
+        "Enqueue" | "Produce" | "Publish" | "Commit" | "StartSaga" | "CompleteStep" | "CancelSaga" => {
+            Some(Answer::Write)
+        }
+        "Receive" => v1::ReceiveResponse::decode(reply).ok()?.deliveries.first().map(|_| Answer::Deliveries),
+        "Settle" => {
+            v1::SettleResponse::decode(reply).ok()?.results.iter().any(is_verdict).then_some(Answer::Settlement)
+        }
+        "Consume" => match v1::ConsumeResponse::decode(reply).ok()?.part? {
+            Part::Deliveries(_) => Some(Answer::Deliveries),
+            part => matches!(part, Part::Settled(_)).then_some(Answer::Settlement),
+        },
+        _ => None,
+    }
+}

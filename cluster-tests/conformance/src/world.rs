@@ -1,0 +1,101 @@
+//! What all cases of a run share: three nodes with TLS and tokens, and a PostgreSQL server.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use sha2::{Digest as _, Sha256};
+use tempfile::TempDir;
+use ticketrail_cluster_tests::cluster::Cluster;
+use ticketrail_postgres::Database;
+use tokio::runtime::Runtime;
+use tokio_rustls::rustls::crypto::ring;
+use tokio_rustls::rustls::pki_types::pem::PemObject as _;
+use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use tokio_rustls::rustls::{ClientConfig, RootCertStore, ServerConfig};
+use tokio_rustls::{TlsAcceptor, TlsConnector};
+
+use crate::judge::Nodes;
+use crate::nemesis::Nemesis;
+
+/// The token of the SDKs. It may not configure or operate anything.
+pub(crate) const SDK_TOKEN: &str = "the-token-of-the-sdks-in-this-test";
+const JUDGE_TOKEN: &str = "the-token-of-the-judge-in-this-test";
+
+/// The lease where a case waits for one to end. A worker has two thirds of it to extend it.
+const LEASE: Duration = Duration::from_secs(3);
+/// The same while leaders are killed: two thirds of it must outlast an election.
+const LEASE_WITH_KILLS: Duration = Duration::from_secs(8);
+
+pub(crate) struct World {
+    /// The nodes' own addresses, `host:port`.
+    pub(crate) nodes: Vec<String>,
+    /// The judges' connections to them.
+    pub(crate) direct: Nodes,
+    pub(crate) nemesis: Nemesis,
+    pub(crate) lease: Duration,
+    pub(crate) acceptor: TlsAcceptor,
+    pub(crate) connector: TlsConnector,
+    pub(crate) postgres: Database,
+    pub(crate) postgres_port: u16,
+    pub(crate) runtime: Arc<Runtime>,
+    pub(crate) dir: TempDir,
+}
+
+impl World {
+    /// Starts everything, for `sdks` SDKs.
+    pub(crate) fn start(sdks: usize, kill_leaders: bool) -> anyhow::Result<Self> {
+        let (dir, runtime) = (tempfile::tempdir()?, Arc::new(Runtime::new()?));
+        ticketrail_certificates::authority(dir.path(), "ca");
+        ticketrail_certificates::certificate(dir.path(), "ca", "node", "DNS:localhost,IP:127.0.0.1");
+        fs::write(dir.path().join("access.toml"), access())?;
+        let [cert, key, access] =
+            ["node.pem", "node.key", "access.toml"].map(|file| dir.path().join(file).display().to_string());
+        let cluster = Cluster::start(&["--tls-cert-file", &cert, "--tls-key-file", &key, "--access-file", &access])?;
+        let nodes: Vec<_> = cluster.addresses().iter().map(|url| url.replace("http://", "")).collect();
+        let ca = fs::read(dir.path().join("ca.pem"))?;
+        let direct = Nodes::encrypted(&runtime, &nodes, &ca, JUDGE_TOKEN)?;
+        let (acceptor, connector) = tls(dir.path())?;
+        let (postgres, postgres_port) = runtime.block_on(async {
+            let mut postgres = Database::start().await;
+            let admitted = "local all all trust\nhost all all 127.0.0.1/32 trust\n";
+            let port = postgres.listen(admitted, &["max_connections=400", "fsync=off"]).await;
+            postgres.connect().await.batch_execute("CREATE TABLE effects (key text)").await.map(|()| (postgres, port))
+        })?;
+        let nemesis = Nemesis::start(cluster, sdks, kill_leaders);
+        let lease = if kill_leaders { LEASE_WITH_KILLS } else { LEASE };
+        Ok(Self { nodes, direct, nemesis, lease, acceptor, connector, postgres, postgres_port, runtime, dir })
+    }
+
+    pub(crate) fn ca_file(&self) -> PathBuf {
+        self.dir.path().join("ca.pem")
+    }
+}
+
+fn access() -> String {
+    let identity = |name: &str, token: &str, verbs: &[&str]| {
+        let hash = Sha256::digest(token).iter().map(|byte| format!("{byte:02x}")).collect::<Vec<_>>().concat();
+        format!(
+            "[identities.{name}]\ntokens = [\"sha256:{hash}\"]\nallow = [{{ verbs = {verbs:?}, namespace = \"*\" }}]\n"
+        )
+    };
+    let verbs = ["view", "read", "send", "receive", "operate", "configure"];
+    identity("sdk", SDK_TOKEN, &verbs[..4]) + &identity("judge", JUDGE_TOKEN, &verbs)
+}
+
+/// The two sides of a proxy. It shows the nodes' certificate.
+fn tls(dir: &Path) -> anyhow::Result<(TlsAcceptor, TlsConnector)> {
+    let provider = Arc::new(ring::default_provider());
+    let chain = vec![CertificateDer::from_pem_file(dir.join("node.pem"))?];
+    let server = ServerConfig::builder_with_provider(Arc::clone(&provider)).with_safe_default_protocol_versions()?;
+    let mut server =
+        server.with_no_client_auth().with_single_cert(chain, PrivateKeyDer::from_pem_file(dir.join("node.key"))?)?;
+    let mut roots = RootCertStore::empty();
+    roots.add(CertificateDer::from_pem_file(dir.join("ca.pem"))?)?;
+    let client = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions()?;
+    let mut client = client.with_root_certificates(roots).with_no_client_auth();
+    server.alpn_protocols = vec![b"h2".to_vec()];
+    client.alpn_protocols = vec![b"h2".to_vec()];
+    Ok((Arc::new(server).into(), Arc::new(client).into()))
+}
