@@ -109,6 +109,9 @@ fn touched(paths: &[String]) -> Touched {
             (Some("cluster-tests"), None | Some("src" | "tests" | "interop" | "fixtures" | "Cargo.toml")) => {
                 packages.insert(CLUSTER_TESTS.to_owned())
             }
+            (Some("cluster-tests"), Some("conformance")) if parts.next() == Some("rust") => {
+                packages.insert(sdks::RUST_DRIVER_PACKAGE.to_owned())
+            }
             (Some("cluster-tests"), Some(folder)) => packages.insert(format!("ticketrail-{folder}")),
             (Some("proto"), _) => packages.insert("ticketrail-proto".to_owned()),
             // The tests of this crate check the files in that folder.
@@ -171,6 +174,8 @@ mod tests {
         let paths =
             ["cluster-tests/history/src/lib.rs", "cluster-tests/sim/seeds/regressions.txt", "cluster-tests/src/lib.rs"];
         assert_eq!(touched_by(&paths), packages(&["ticketrail-history", "ticketrail-sim", "ticketrail-cluster-tests"]));
+        let paths = ["cluster-tests/conformance/src/main.rs", "cluster-tests/conformance/rust/src/main.rs"];
+        assert_eq!(touched_by(&paths), packages(&["ticketrail-conformance", "ticketrail-rust-driver"]));
     }
 
     #[test]

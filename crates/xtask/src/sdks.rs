@@ -17,7 +17,7 @@ use self::arguments::{Arguments, Languages, RUST, Task};
 pub(crate) use self::sdk::{FOLDER, Sdk};
 pub(crate) use self::tasks::Sdks;
 use self::together::Conformance;
-pub(crate) use self::together::{POLYGLOT, demo};
+pub(crate) use self::together::{POLYGLOT, RUST_DRIVER_PACKAGE, demo};
 use crate::files::failed;
 use crate::report::Report;
 use crate::setup::{self, Purpose};

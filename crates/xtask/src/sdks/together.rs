@@ -12,14 +12,14 @@ use crate::report::Report;
 use crate::suite::skips_are_failures;
 use crate::workspace::{Profile, RAIL_BIN, Workspace, become_program};
 
-/// The package of the conformance suite.
-const PACKAGE: &str = "ticketrail-conformance";
-
 /// The program that runs the suite.
 pub(super) const RUNNER: &str = "conformance";
 
 /// The driver of the Rust SDK.
 const RUST_DRIVER: &str = "rust-driver";
+
+/// Its package.
+pub(crate) const RUST_DRIVER_PACKAGE: &str = "ticketrail-rust-driver";
 
 /// The option of `quickcart demo` that names the folder with the workers in other languages.
 pub(crate) const POLYGLOT: &str = "--polyglot";
@@ -127,7 +127,7 @@ pub(super) fn bench(workspace: &Workspace, languages: &Languages) -> Result<Exit
     sdks.build(&mut report);
     report.into_result()?;
     let rail = workspace.build_rail(Profile::Release)?;
-    let optimised = || workspace.build(RUST_DRIVER, &["--package", PACKAGE, "--release"]);
+    let optimised = || workspace.build(RUST_DRIVER, &["--package", RUST_DRIVER_PACKAGE, "--release"]);
     let rust_driver = languages.rust.then(optimised).transpose()?;
     let suite =
         Conformance { sdks: &sdks, rail: &rail, runner: workspace.build_as_for_tests(RUNNER, &[])?, rust_driver };
