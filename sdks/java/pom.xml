@@ -20,6 +20,7 @@
 
   <modules>
     <module>client</module>
+    <module>conformance</module>
   </modules>
 
   <properties>
@@ -70,10 +71,6 @@
         <plugin>
           <artifactId>maven-jar-plugin</artifactId>
           <version>3.5.1</version>
-        </plugin>
-        <plugin>
-          <artifactId>maven-source-plugin</artifactId>
-          <version>3.4.0</version>
         </plugin>
         <plugin>
           <artifactId>maven-shade-plugin</artifactId>

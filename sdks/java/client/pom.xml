@@ -75,6 +75,18 @@
   </dependencies>
 
   <build>
+    <resources>
+      <resource>
+        <directory>src/main/resources</directory>
+      </resource>
+      <resource>
+        <directory>${project.basedir}/../../..</directory>
+        <includes>
+          <include>LICENSE</include>
+        </includes>
+        <targetPath>META-INF</targetPath>
+      </resource>
+    </resources>
     <plugins>
       <plugin>
         <groupId>io.github.ascopes</groupId>
@@ -148,6 +160,7 @@
                   <include>io.grpc:*</include>
                   <include>io.netty:*</include>
                   <include>io.perfmark:*</include>
+                  <include>com.google.code.gson:gson</include>
                   <include>com.google.guava:guava</include>
                   <include>com.google.guava:failureaccess</include>
                   <include>com.google.protobuf:*</include>
@@ -174,18 +187,35 @@
                   <pattern>com.google</pattern>
                   <shadedPattern>${shaded}.com.google</shadedPattern>
                 </relocation>
+                <!-- The header of this file is the only copy of protobuf's licence in its jar. -->
+                <relocation>
+                  <pattern>google/protobuf/empty</pattern>
+                  <shadedPattern>META-INF/licenses/protobuf</shadedPattern>
+                </relocation>
               </relocations>
               <filters>
                 <filter>
                   <artifact>*:*</artifact>
                   <excludes>
-                    <exclude>**/*.proto</exclude>
                     <exclude>**/module-info.class</exclude>
                     <exclude>META-INF/INDEX.LIST</exclude>
                     <exclude>META-INF/io.netty.versions.properties</exclude>
                     <exclude>META-INF/native-image/**</exclude>
                     <exclude>META-INF/proguard/**</exclude>
                     <exclude>META-INF/services/reactor.*</exclude>
+                  </excludes>
+                </filter>
+                <filter>
+                  <artifact>com.google.protobuf:*</artifact>
+                  <includes>
+                    <include>com/google/**</include>
+                    <include>google/protobuf/empty.proto</include>
+                  </includes>
+                </filter>
+                <filter>
+                  <artifact>com.google.guava:*</artifact>
+                  <excludes>
+                    <exclude>META-INF/LICENSE</exclude>
                   </excludes>
                 </filter>
               </filters>

@@ -10,10 +10,11 @@ import org.jspecify.annotations.Nullable;
 @FunctionalInterface
 public interface Handler<T> {
     /**
-     * Does the work. To return acks the message, and to throw retries it. The thread is interrupted if the handler is told to stop.
+     * Does the work. To return acks the message, and to throw retries it. The thread is interrupted if the handler is told to
+     * stop.
      *
-     * @return {@code null} (or Kotlin's {@code Unit}), an output, a {@link Commit} to make with the ack, or an {@link Output} with
-     *     both
+     * @return {@code null} (or Kotlin's {@code Unit}), an output, a {@link Commit} to make with the ack, or an {@link Output}
+     *     with both
      * @throws Exception for a retry; a {@link TaskException} for other verdicts
      */
     @Nullable Object handle(T body, Task task) throws Exception;

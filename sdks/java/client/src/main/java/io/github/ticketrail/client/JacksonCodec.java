@@ -21,8 +21,8 @@ public final class JacksonCodec implements JsonCodec {
     }
 
     /**
-     * Returns the default codec. It knows records, {@code Optional} and {@code java.time} (as ISO 8601), and Kotlin's data classes
-     * if {@code jackson-module-kotlin} is on the class path. It ignores unknown fields, so that producers can add some.
+     * Returns the default codec. It knows records, {@code Optional} and {@code java.time} (as ISO 8601), and Kotlin's data
+     * classes if {@code jackson-module-kotlin} is on the class path. It ignores unknown fields, so that producers can add some.
      */
     public static JacksonCodec create() {
         JsonMapper.Builder mapper = JsonMapper.builder()
@@ -33,7 +33,8 @@ public final class JacksonCodec implements JsonCodec {
                 .disable(SerializationFeature.WRITE_DATES_AS_TIMESTAMPS, SerializationFeature.WRITE_DURATIONS_AS_TIMESTAMPS)
                 // Map.of has another order in each JVM, and a repeated start must have the same bytes.
                 .enable(SerializationFeature.ORDER_MAP_ENTRIES_BY_KEYS);
-        ObjectMapper.findModules().stream().filter(module -> module.getClass().getName().equals(KOTLIN)).forEach(mapper::addModule);
+        ObjectMapper.findModules().stream().filter(module -> module.getClass().getName().equals(KOTLIN))
+                .forEach(mapper::addModule);
         return of(mapper.build());
     }
 

@@ -6,9 +6,9 @@ import java.util.Map;
 import java.util.function.Function;
 
 /**
- * Builds a worker that carries out steps of sagas, and undoes them. Messages come at least once, and an undo can overtake its step.
- * The participant keeps both from your handlers with an {@link Inbox}: a step that is done does not run again, a step that is
- * undone never runs, and an undo runs only if there may be something to undo.
+ * Builds a worker that carries out steps of sagas, and undoes them. Messages come at least once, and an undo can overtake its
+ * step. The participant keeps both from your handlers with an {@link Inbox}: a step that is done does not run again, a step that
+ * is undone never runs, and an undo runs only if there may be something to undo.
  *
  * <pre>{@code
  * client.participant(inbox)
@@ -54,8 +54,8 @@ public final class Participant extends WorkerBuilder<Participant> {
     }
 
     /**
-     * As {@link #step(String, Class, StepHandler)}, but the handler's changes and the record of the call are one transaction. So no
-     * call is ever in doubt, as long as the handler changes nothing but this database. It needs a {@link PostgresInbox}.
+     * As {@link #step(String, Class, StepHandler)}, but the handler's changes and the record of the call are one transaction. So
+     * no call is ever in doubt, as long as the handler changes nothing but this database. It needs a {@link PostgresInbox}.
      */
     public <T> Participant stepInTransaction(String queue, Class<T> type, TransactionHandler<T> handler) {
         return stepInTransaction(queue, TypeRef.of(type), handler);
@@ -77,8 +77,8 @@ public final class Participant extends WorkerBuilder<Participant> {
     }
 
     /**
-     * Finds out whether a call that did not end took effect, for the undos of this queue. If it did, the undo runs at once. If not,
-     * the handler is asked again when the timeout is over, and a second no ends the undo.
+     * Finds out whether a call that did not end took effect, for the undos of this queue. If it did, the undo runs at once. If
+     * not, the handler is asked again when the timeout is over, and a second no ends the undo.
      */
     public Participant ask(String undoQueue, AskHandler handler) {
         asks.put(undoQueue, handler);

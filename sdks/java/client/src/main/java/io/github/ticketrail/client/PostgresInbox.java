@@ -55,8 +55,8 @@ public final class PostgresInbox extends Inbox {
     }
 
     /**
-     * Forgets the records that last changed longer than {@code keep} ago, and returns how many. Call it about once a day, with more
-     * than the longest saga takes, such as 30 days. Records of calls that did not end are kept for at least 400 days.
+     * Forgets the records that last changed longer than {@code keep} ago, and returns how many. Call it about once a day, with
+     * more than the longest saga takes, such as 30 days. Records of calls that did not end are kept for at least 400 days.
      *
      * @throws IllegalStateException if the database refuses it, or does not answer
      */
@@ -73,7 +73,8 @@ public final class PostgresInbox extends Inbox {
         try {
             return transactions.run(db -> work.run(InboxTable.begin(db, IDLE)));
         } catch (Exception error) {
-            throw new IllegalStateException("expected to " + what + " the table ticketrail_inbox, but " + error.getMessage(), error);
+            throw new IllegalStateException(
+                    "expected to " + what + " the table ticketrail_inbox, but " + error.getMessage(), error);
         }
     }
 

@@ -22,8 +22,8 @@ public final class Queue {
     }
 
     /**
-     * Sends a body, or a {@link Message} with options. A {@code byte[]} is sent as it is, and any other body as JSON. If the queue
-     * is full, this waits for room until the client's deadline.
+     * Sends a body, or a {@link Message} with options. A {@code byte[]} is sent as it is, and any other body as JSON. If the
+     * queue is full, this waits for room until the client's deadline.
      */
     public Sent send(Object message) {
         return sent(client.calls.enqueueOne(request(List.of(message))).getEnqueued());

@@ -81,7 +81,8 @@ public final class Task {
             return Optional.empty();
         }
         EventHeader event = delivery.getMessage().getEvent();
-        return Optional.of(new Header(event.getTopic(), event.getEventId(), event.getVersion(), event.getSequence(), event.getReplayed()));
+        return Optional.of(
+                new Header(event.getTopic(), event.getEventId(), event.getVersion(), event.getSequence(), event.getReplayed()));
     }
 
     /** Returns the step that the message is for, if it belongs to a saga. */

@@ -49,14 +49,16 @@ public final class TaskException extends RuntimeException {
     }
 
     /**
-     * As {@link #permanent}, and vouches that no attempt under the step's idempotency key had an effect or can have one, as when a
-     * gateway answers "declined" for that key. The step counts as not done even after a timeout or a lost lease.
+     * As {@link #permanent}, and vouches that no attempt under the step's idempotency key had an effect or can have one, as when
+     * a gateway answers "declined" for that key. The step counts as not done even after a timeout or a lost lease.
      */
     public static TaskException noEffect(String code, String text) {
         return new TaskException(Kind.NO_EFFECT, code, text, "", null);
     }
 
-    /** A dependency is down. No failure is counted, the message is held for up to a minute, and the queue's breakers hear of it. */
+    /**
+     * A dependency is down. No failure is counted, the message is held for up to a minute, and the queue's breakers hear of it.
+     */
     public static TaskException unavailable(String text) {
         return unavailable("", text);
     }

@@ -30,7 +30,7 @@ public final class TicketrailClient implements AutoCloseable {
         Settings settings = builder.settings;
         routes = settings.routes();
         wire = new Wire(settings.namespace(), new Bodies(builder.codec), builder.tracing);
-        calls = new Calls(routes, builder.timeout, wire.namespace);
+        calls = new Calls(routes, builder.timeout);
     }
 
     /** Returns a client with the settings of the environment: {@code TICKETRAIL_ADDR} and the others, as for {@code rail}. */

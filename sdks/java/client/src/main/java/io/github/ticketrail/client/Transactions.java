@@ -8,12 +8,12 @@ import java.sql.Connection;
  */
 public interface Transactions {
     /**
-     * Begins a new transaction, and calls {@code work} on this thread before any query. Commits if it returns. If it throws, rolls
-     * back and throws the same exception.
+     * Begins a new transaction, and calls {@code work} on this thread before any query. Commits if it returns. If it throws,
+     * rolls back and throws the same exception.
      *
      * <p>The inbox does not commit, roll back or close the connection. A {@link TaskException} from here decides what becomes of
-     * the message. A commit that fails for a constraint counts as a failure of the handler; any other error means that the inbox is
-     * down.
+     * the message. A commit that fails for a constraint counts as a failure of the handler; any other error means that the inbox
+     * is down.
      */
     <T> T run(Work<T> work) throws Exception;
 

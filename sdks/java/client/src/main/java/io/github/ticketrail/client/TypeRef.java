@@ -14,7 +14,8 @@ public class TypeRef<T> {
     /** Captures the type argument of an anonymous subclass. */
     protected TypeRef() {
         if (!(getClass().getGenericSuperclass() instanceof ParameterizedType parent)) {
-            throw new IllegalArgumentException("expected a type argument, as in new TypeRef<List<Order>>() {}, but there is none");
+            throw new IllegalArgumentException(
+                    "expected a type argument, as in new TypeRef<List<Order>>() {}, but there is none");
         }
         type = parent.getActualTypeArguments()[0];
     }

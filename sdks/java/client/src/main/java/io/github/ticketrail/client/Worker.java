@@ -73,8 +73,8 @@ public final class Worker implements AutoCloseable {
     }
 
     /**
-     * Begins a graceful stop, and returns at once. The worker receives no more, and gives running handlers the drain time. It then
-     * tells them to stop, and releases their messages. No failure is counted.
+     * Begins a graceful stop, and returns at once. The worker receives no more, and gives running handlers the drain time. It
+     * then tells them to stop, and releases their messages. No failure is counted.
      */
     public void stop() {
         loop.stop();

@@ -16,7 +16,7 @@ import org.jspecify.annotations.Nullable;
  */
 public abstract sealed class WorkerBuilder<B extends WorkerBuilder<B>> permits Worker.Builder, Participant {
     static {
-        Rehearsal.install((builder, delivery) -> Verdict.rehearse(builder.client.wire, builder.work(), delivery));
+        Rehearsal.install(BuilderRehearsal::new);
     }
 
     final TicketrailClient client;

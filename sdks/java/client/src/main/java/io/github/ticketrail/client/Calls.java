@@ -1,0 +1,212 @@
+package io.github.ticketrail.client;
+
+import com.google.protobuf.InvalidProtocolBufferException;
+import com.google.protobuf.MessageLite;
+import com.google.protobuf.Parser;
+import io.github.ticketrail.v1.CancelSagaRequest;
+import io.github.ticketrail.v1.CancelSagaResponse;
+import io.github.ticketrail.v1.CommitRequest;
+import io.github.ticketrail.v1.CommitResponse;
+import io.github.ticketrail.v1.CompleteStepRequest;
+import io.github.ticketrail.v1.CompleteStepResponse;
+import io.github.ticketrail.v1.EnqueueRequest;
+import io.github.ticketrail.v1.EnqueueResponse;
+import io.github.ticketrail.v1.EnqueueResult;
+import io.github.ticketrail.v1.GetClusterRequest;
+import io.github.ticketrail.v1.GetClusterResponse;
+import io.github.ticketrail.v1.GetSagaRequest;
+import io.github.ticketrail.v1.GetSagaResponse;
+import io.github.ticketrail.v1.ItemError;
+import io.github.ticketrail.v1.PublishRequest;
+import io.github.ticketrail.v1.PublishResponse;
+import io.github.ticketrail.v1.PublishResult;
+import io.github.ticketrail.v1.ReceiveRequest;
+import io.github.ticketrail.v1.ReceiveResponse;
+import io.github.ticketrail.v1.SagaKey;
+import io.github.ticketrail.v1.SagaPart;
+import io.github.ticketrail.v1.SettleRequest;
+import io.github.ticketrail.v1.SettleResponse;
+import io.github.ticketrail.v1.Settlement;
+import io.github.ticketrail.v1.StartSagaRequest;
+import io.github.ticketrail.v1.StartSagaResponse;
+import io.grpc.MethodDescriptor;
+import io.grpc.Status;
+import java.io.ByteArrayInputStream;
+import java.io.InputStream;
+import java.time.Duration;
+import java.util.List;
+import java.util.Map;
+import java.util.Set;
+import java.util.concurrent.atomic.AtomicInteger;
+import java.util.function.Supplier;
+import org.jspecify.annotations.Nullable;
+
+/** The calls of the API that the SDK makes, each with its retries. */
+final class Calls {
+    static final MethodDescriptor<GetClusterRequest, GetClusterResponse> GET_CLUSTER =
+            method("ClusterService/GetCluster", GetClusterRequest::parser, GetClusterResponse::parser);
+    private static final MethodDescriptor<EnqueueRequest, EnqueueResponse> ENQUEUE =
+            method("QueueService/Enqueue", EnqueueRequest::parser, EnqueueResponse::parser);
+    private static final MethodDescriptor<ReceiveRequest, ReceiveResponse> RECEIVE =
+            method("QueueService/Receive", ReceiveRequest::parser, ReceiveResponse::parser);
+    private static final MethodDescriptor<SettleRequest, SettleResponse> SETTLE =
+            method("QueueService/Settle", SettleRequest::parser, SettleResponse::parser);
+    private static final MethodDescriptor<CommitRequest, CommitResponse> COMMIT =
+            method("CommitService/Commit", CommitRequest::parser, CommitResponse::parser);
+    private static final MethodDescriptor<PublishRequest, PublishResponse> PUBLISH =
+            method("TopicService/Publish", PublishRequest::parser, PublishResponse::parser);
+    private static final MethodDescriptor<StartSagaRequest, StartSagaResponse> START =
+            method("SagaService/StartSaga", StartSagaRequest::parser, StartSagaResponse::parser);
+    private static final MethodDescriptor<CompleteStepRequest, CompleteStepResponse> COMPLETE =
+            method("SagaService/CompleteStep", CompleteStepRequest::parser, CompleteStepResponse::parser);
+    private static final MethodDescriptor<CancelSagaRequest, CancelSagaResponse> CANCEL =
+            method("SagaService/CancelSaga", CancelSagaRequest::parser, CancelSagaResponse::parser);
+    private static final MethodDescriptor<GetSagaRequest, GetSagaResponse> GET_SAGA =
+            method("SagaService/GetSaga", GetSagaRequest::parser, GetSagaResponse::parser);
+
+    /** The format of sagas with headers and a priority. */
+    private static final int ORDERS_FORMAT = 10;
+
+    private final Routes routes;
+    final long timeout;
+    private final AtomicInteger format = new AtomicInteger();
+
+    Calls(Routes routes, Duration timeout) {
+        this.routes = routes;
+        this.timeout = timeout.toNanos();
+    }
+
+    List<EnqueueResult> enqueue(EnqueueRequest request) {
+        return enqueuing(request).run(timeout, 0).getResultsList();
+    }
+
+    EnqueueResult enqueueOne(EnqueueRequest request) {
+        return enqueuing(request)
+                .withOneItem(
+                        reply -> refused(reply.getResults(0).hasError(), reply.getResults(0).getError(), reply.hasPosition()))
+                .run(timeout, 0)
+                .getResults(0);
+    }
+
+    private Exchange<EnqueueRequest, EnqueueResponse> enqueuing(EnqueueRequest request) {
+        return new Exchange<>(routes, ENQUEUE, (id, wait) -> request.toBuilder().setRequestId(id).build());
+    }
+
+    PublishResult publishOne(PublishRequest request) {
+        return new Exchange<>(routes, PUBLISH, (id, wait) -> request.toBuilder().setRequestId(id).build())
+                .withOneItem(
+                        reply -> refused(reply.getResults(0).hasError(), reply.getResults(0).getError(), reply.hasPosition()))
+                .run(timeout, 0)
+                .getResults(0);
+    }
+
+    private static Exchange.@Nullable RefusedItem refused(boolean isRefused, ItemError error, boolean logged) {
+        return isRefused ? new Exchange.RefusedItem(Refusal.of(error), logged) : null;
+    }
+
+    Exchange<ReceiveRequest, ReceiveResponse> receiving(ReceiveRequest request) {
+        return new Exchange<>(routes, RECEIVE,
+                (id, wait) -> request.toBuilder().setRequestId(id).setWait(Wire.duration(Duration.ofNanos(wait))).build());
+    }
+
+    Exchange<SettleRequest, SettleResponse> settling(List<Settlement> settlements) {
+        return new Exchange<>(routes, SETTLE,
+                (id, wait) -> SettleRequest.newBuilder().setRequestId(id).addAllSettlements(settlements).build());
+    }
+
+    void commit(CommitRequest request) {
+        checkFormat(request);
+        committing(request).run(timeout, 0);
+    }
+
+    Exchange<CommitRequest, CommitResponse> committing(CommitRequest request) {
+        return new Exchange<>(routes, COMMIT, (id, wait) -> request.toBuilder().setRequestId(id).build());
+    }
+
+    StartSagaResponse start(StartSagaRequest request) {
+        checkFormat(request);
+        return new Exchange<>(routes, START, (id, wait) -> request.toBuilder().setRequestId(id).build()).run(timeout, 0);
+    }
+
+    void complete(CompleteStepRequest request) {
+        new Exchange<>(routes, COMPLETE, (id, wait) -> request.toBuilder().setRequestId(id).build()).run(timeout, 0);
+    }
+
+    void cancel(CancelSagaRequest request) {
+        new Exchange<>(routes, CANCEL, (id, wait) -> request.toBuilder().setRequestId(id).build()).run(timeout, 0);
+    }
+
+    GetSagaResponse getSaga(SagaKey key, long hold) {
+        return new Exchange<>(routes, GET_SAGA, (id, wait) -> {
+            GetSagaRequest.Builder request = GetSagaRequest.newBuilder().setSaga(key).setWithPayloads(true);
+            return (wait < Time.MILLISECOND ? request : request.setWait(Wire.duration(Duration.ofNanos(wait)))).build();
+        }).run(timeout, hold);
+    }
+
+    void ping(Duration within) {
+        if (cluster(Time.nanos(within)).getLeaderId() == 0) {
+            routes.leave(routes.current());
+            throw new UnavailableException(
+                    "expected a cluster with a leader, but the node that answered knows none", "NO_QUORUM");
+        }
+    }
+
+    private GetClusterResponse cluster(long within) {
+        return new Exchange<>(routes, GET_CLUSTER, (id, wait) -> GetClusterRequest.getDefaultInstance()).run(within, 0);
+    }
+
+    void checkFormat(CommitRequest commit) {
+        commit.getSagaList().stream().filter(SagaPart::hasStart).forEach(part -> checkFormat(part.getStart()));
+    }
+
+    /** Refuses a start of which an older node would drop a part. The trace may be dropped: no order must fail for that. */
+    private void checkFormat(StartSagaRequest start) {
+        boolean needsIt = start.hasPriority() || !Set.of("traceparent", "tracestate").containsAll(start.getHeadersMap().keySet());
+        if (!needsIt || format.get() >= ORDERS_FORMAT || askFormat() >= ORDERS_FORMAT) {
+            return;
+        }
+        try {
+            // A node reports the format that it has applied, so it may be behind. After a linearizable read, it is not.
+            getSaga(start.getSaga(), 0);
+        } catch (RefusedException expected) {
+            // The saga need not exist.
+        }
+        int uses = askFormat();
+        if (uses < ORDERS_FORMAT) {
+            String found = uses == 0 ? "the server is too old to report a format" : "the cluster uses " + uses;
+            String text = "expected format " + ORDERS_FORMAT + ", which a start with headers or a priority needs, but " + found
+                    + "; upgrade all nodes, then run `rail cluster finalize-upgrade`";
+            throw new RefusedException(text, "UPGRADING", Map.of("needs_format", String.valueOf(ORDERS_FORMAT)), null);
+        }
+    }
+
+    private int askFormat() {
+        return format.accumulateAndGet(cluster(timeout).getEntryFormat(), Math::max);
+    }
+
+    private static <Q extends MessageLite, R extends MessageLite> MethodDescriptor<Q, R> method(
+            String name, Supplier<Parser<Q>> requests, Supplier<Parser<R>> replies) {
+        return MethodDescriptor.newBuilder(new Marshaller<>(requests), new Marshaller<>(replies))
+                .setType(MethodDescriptor.MethodType.UNARY)
+                .setFullMethodName("ticketrail.v1." + name)
+                .setSafe(name.contains("/Get"))
+                .build();
+    }
+
+    /** The parser is fetched late, so that a program loads only the classes of the calls that it makes. */
+    private record Marshaller<T extends MessageLite>(Supplier<Parser<T>> parser) implements MethodDescriptor.Marshaller<T> {
+        @Override
+        public InputStream stream(T message) {
+            return new ByteArrayInputStream(message.toByteArray());
+        }
+
+        @Override
+        public T parse(InputStream bytes) {
+            try {
+                return parser.get().parseFrom(bytes);
+            } catch (InvalidProtocolBufferException error) {
+                throw Status.INTERNAL.withDescription("the reply cannot be decoded").withCause(error).asRuntimeException();
+            }
+        }
+    }
+}

@@ -1,0 +1,164 @@
+package io.github.ticketrail.client;
+
+import com.google.protobuf.ByteString;
+import com.google.protobuf.MessageLite;
+import io.github.ticketrail.v1.RequestId;
+import io.grpc.MethodDescriptor;
+import io.grpc.Status;
+import java.security.SecureRandom;
+import java.util.Map;
+import java.util.concurrent.ThreadLocalRandom;
+import java.util.function.Function;
+import org.jspecify.annotations.Nullable;
+
+/** One request over all its attempts. It can be run again after it gave up, and then keeps its request id. */
+final class Exchange<Q extends MessageLite, R> {
+    private static final long ATTEMPT = 5 * Time.SECOND;
+    private static final long BACKOFF = 25 * Time.MILLISECOND;
+    /** An attempt with less time than this is not begun: it could only put the call in doubt. */
+    private static final long LAST_CHANCE = 100 * Time.MILLISECOND;
+    private static final SecureRandom RANDOM = new SecureRandom();
+
+    /** Makes the request of an attempt. All but the id and the wait must be the same each time: the server hashes it. */
+    interface Maker<Q> {
+        Q make(RequestId id, long wait);
+    }
+
+    /** The only item of a reply is refused. {@code logged}: by the state machine, which has looked up the request id. */
+    record RefusedItem(Refusal refusal, boolean logged) {}
+
+    private final Routes routes;
+    private final MethodDescriptor<Q, R> method;
+    private final Maker<Q> maker;
+    private Function<R, @Nullable RefusedItem> item = reply -> null;
+    private ByteString token = newToken();
+    private boolean repeat;
+    private long sentAt;
+
+    Exchange(Routes routes, MethodDescriptor<Q, R> method, Maker<Q> maker) {
+        this.routes = routes;
+        this.method = method;
+        this.maker = maker;
+    }
+
+    /** Treats the refusal of the request's only item as that of the call. */
+    Exchange<Q, R> withOneItem(Function<R, @Nullable RefusedItem> item) {
+        this.item = item;
+        return this;
+    }
+
+    /** Whether an attempt may have taken effect, and its answer did not arrive. */
+    boolean isInDoubt() {
+        return repeat;
+    }
+
+    /** When the attempt that was answered began. */
+    long sentAt() {
+        return sentAt;
+    }
+
+    /** Tries for {@code timeout}, plus the time for which the server may hold the call. */
+    R run(long timeout, long wait) {
+        long began = System.nanoTime();
+        long deadline = began + timeout + wait;
+        boolean inDoubt = false;
+        Refusal refusal = null;
+        String last = "nothing was sent";
+        for (int failed = 1; !Thread.currentThread().isInterrupted(); failed++) {
+            long hold = failed == 1 ? wait : Time.left(began + wait);
+            long limit = Math.min(Time.left(deadline), ATTEMPT + hold);
+            Q request = maker.make(RequestId.newBuilder().setToken(token).setRepeat(repeat).build(), hold);
+            if (!repeat) {
+                checkSize(request);
+            }
+            Routes.Node node = routes.current();
+            Attempt<R> attempt = new Attempt<>(routes, node, method, request, limit);
+            Status status = attempt.await(hold);
+            R reply = attempt.reply();
+            Refusal said;
+            if (reply != null) {
+                routes.follow(attempt.metadata);
+                RefusedItem refused = item.apply(reply);
+                if (refused == null) {
+                    sentAt = attempt.began;
+                    return reply;
+                }
+                said = refused.refusal;
+                inDoubt &= !refused.logged;
+                repeat &= !refused.logged;
+            } else {
+                said = attempt.wasSent() ? Refusal.of(status, attempt.metadata) : null;
+                reroute(node, attempt, said, limit - hold);
+            }
+            long pause = ThreadLocalRandom.current().nextLong(Math.min(BACKOFF << Math.min(failed - 1, 16), Time.SECOND));
+            if (said == null) {
+                last = attempt.failure();
+                inDoubt |= attempt.wasSent() && !method.isSafe();
+                repeat |= inDoubt;
+            } else {
+                refusal = said;
+                last = said.text();
+                if (!said.passes()) {
+                    throw failure(said, inDoubt && said.leavesDoubt(), last, began);
+                }
+                pause += said.retryAfter() == null ? 0 : Time.nanos(said.retryAfter());
+                // The server may have stored the refusal as the outcome of this id.
+                token = repeat ? token : newToken();
+            }
+            if (pause + Math.min(LAST_CHANCE, timeout / 10) >= Time.left(deadline)) {
+                throw failure(refusal, inDoubt, last, began);
+            }
+            if (failed > 5 && (said == null || said.isNotServing())) {
+                routes.warn(last);
+            }
+            Time.sleep(pause);
+        }
+        throw failure(null, inDoubt, "the thread was interrupted; " + last, began);
+    }
+
+    private void reroute(Routes.Node node, Attempt<R> attempt, @Nullable Refusal said, long allowed) {
+        if (Thread.currentThread().isInterrupted()) {
+            return;
+        }
+        boolean timedOut = attempt.ended.join().getCode() == Status.Code.DEADLINE_EXCEEDED && attempt.metadata.keys().isEmpty();
+        if (timedOut && allowed < ATTEMPT - Time.SECOND) {
+            // The caller was in a hurry, which proves nothing. A connection that is being made may go on.
+            routes.leave(node);
+        } else if (!attempt.wasSent()) {
+            routes.unreachable(node);
+        } else if (timedOut) {
+            routes.silent(node);
+        } else if (
+                said == null || (said.isNotServing() && !said.reason().equals("UPGRADING") && !routes.follow(attempt.metadata))) {
+            routes.leave(node);
+        }
+    }
+
+    private static TicketrailException failure(@Nullable Refusal refusal, boolean inDoubt, String last, long began) {
+        String waited = " within " + (System.nanoTime() - began) / Time.MILLISECOND + " ms, but ";
+        if (inDoubt) {
+            return new UnknownOutcomeException("expected an answer" + waited + "the outcome is unknown: " + last);
+        }
+        if (refusal != null && !refusal.isNotServing()) {
+            return refusal.exception();
+        }
+        // A reason that a server gave earlier says more than a failed connection at the end.
+        String text = "expected a node that accepts the call" + waited + "none did: " + (refusal == null ? last : refusal.text());
+        return new UnavailableException(text, refusal == null ? "" : refusal.reason());
+    }
+
+    /** Sent, such a request would only break the stream, and its outcome would look unknown. */
+    private static void checkSize(MessageLite request) {
+        int bytes = request.getSerializedSize();
+        if (bytes > Routes.MESSAGE_BYTES) {
+            String text = "expected a request of at most " + Routes.MESSAGE_BYTES + " bytes, but this one has " + bytes;
+            throw new RefusedException(text, "INVALID", Map.of(), null);
+        }
+    }
+
+    private static ByteString newToken() {
+        byte[] token = new byte[16];
+        RANDOM.nextBytes(token);
+        return ByteString.copyFrom(token);
+    }
+}

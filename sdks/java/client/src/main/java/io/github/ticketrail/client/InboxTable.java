@@ -1,0 +1,190 @@
+package io.github.ticketrail.client;
+
+import com.google.protobuf.ByteString;
+import io.github.ticketrail.client.StepRecord.State;
+import java.sql.Connection;
+import java.sql.PreparedStatement;
+import java.sql.ResultSet;
+import java.sql.SQLException;
+import java.sql.Statement;
+import java.sql.Types;
+import java.time.Duration;
+import java.time.Instant;
+import java.time.OffsetDateTime;
+import java.time.ZoneOffset;
+import java.util.Locale;
+import java.util.Set;
+import java.util.stream.Collectors;
+import org.jspecify.annotations.Nullable;
+
+/** The inbox's statements, in one transaction that someone else ends. They are those of the other SDKs. */
+record InboxTable(Connection connection, Duration lockWait) {
+    /** How long the database may take for a statement that waits for no lock. A firewall can forget a connection. */
+    static final Duration SILENCE = Duration.ofSeconds(15);
+
+    /** Locks the record, and returns it. A new one has the state {@code new}. */
+    private static final String LOCK = """
+            INSERT INTO ticketrail_inbox AS inbox (key, state) VALUES (?, 'new')
+            ON CONFLICT (key) DO UPDATE SET epoch = inbox.epoch
+            RETURNING state, repeated, epoch, result, undoing_since, changed_at, clock_timestamp()""";
+    private static final String WRITE = """
+            UPDATE ticketrail_inbox SET state = ?, repeated = ?, epoch = ?, result = ?, undoing_since = ?, changed_at = ?
+            WHERE key = ?""";
+    private static final String FORGET = """
+            DELETE FROM ticketrail_inbox WHERE changed_at < now() - make_interval(secs => ?)
+            AND (state IN ('failed', 'done', 'undone') OR changed_at < now() - interval '400 days')""";
+    /** The database's encoding lacks a character, or the text has a NUL. */
+    private static final Set<String> NOT_STORABLE = Set.of("22P05", "22021");
+
+    interface Sql<T extends @Nullable Object> {
+        T run() throws SQLException;
+    }
+
+    /** Sets up a new transaction. PostgreSQL ends it after {@code idle} without a statement, which frees its records. */
+    static InboxTable begin(Connection connection, Duration idle) throws SQLException {
+        InboxTable db = new InboxTable(connection, idle.plus(SILENCE));
+        // A record that PostgreSQL forgets in a crash would have a step carried out twice, or not undone.
+        db.execute(SILENCE, "SET TRANSACTION ISOLATION LEVEL READ COMMITTED; "
+                + "SET LOCAL idle_in_transaction_session_timeout = " + millis(idle) + "; "
+                + "SELECT set_config('synchronous_commit', 'on', true) WHERE current_setting('synchronous_commit') = 'off'");
+        return db;
+    }
+
+    boolean createTable(String schema) throws SQLException {
+        // Two sessions that create the same table at once get an error. So they do it one after the other.
+        return execute(lockWait, "SELECT pg_advisory_xact_lock(hashtext('ticketrail_inbox'));" + schema);
+    }
+
+    long forget(Duration keep) throws SQLException {
+        try (PreparedStatement delete = connection.prepareStatement(FORGET)) {
+            delete.setDouble(1, keep.toMillis() / 1e3);
+            return delete.executeLargeUpdate();
+        }
+    }
+
+    StepRecord.Changed change(String key, StepRecord.Change change) {
+        try {
+            String stored = storable(key);
+            StepRecord.Changed locked = within(connection, lockWait, () -> lock(stored));
+            StepRecord record = change.apply(locked.record(), locked.now());
+            within(connection, SILENCE, () -> write(stored, record));
+            return new StepRecord.Changed(record, locked.now());
+        } catch (SQLException error) {
+            throw failed(error);
+        }
+    }
+
+    private StepRecord.Changed lock(String key) throws SQLException {
+        try (PreparedStatement lock = connection.prepareStatement(LOCK)) {
+            lock.setString(1, key);
+            try (ResultSet row = lock.executeQuery()) {
+                row.next();
+                State state = state(row.getString(1));
+                byte[] bytes = row.getBytes(4);
+                ByteString result = bytes != null ? ByteString.copyFrom(bytes) : state == State.DONE ? ByteString.EMPTY : null;
+                Instant since = state == State.UNDOING ? instant(row, 5) : null;
+                StepRecord record = new StepRecord(state, row.getBoolean(2), row.getLong(3), result, since, instant(row, 6));
+                return new StepRecord.Changed(record, instant(row, 7));
+            }
+        }
+    }
+
+    private static State state(String name) throws SQLException {
+        try {
+            return State.valueOf(name.toUpperCase(Locale.ROOT));
+        } catch (IllegalArgumentException newer) {
+            throw new SQLException("it has a record with the unknown state " + name, newer);
+        }
+    }
+
+    private static Instant instant(ResultSet row, int column) throws SQLException {
+        OffsetDateTime time = row.getObject(column, OffsetDateTime.class);
+        return time == null ? Instant.EPOCH : time.toInstant();
+    }
+
+    private int write(String key, StepRecord record) throws SQLException {
+        try (PreparedStatement write = connection.prepareStatement(WRITE)) {
+            Instant since = record.undoingSince();
+            write.setString(1, record.state().name().toLowerCase(Locale.ROOT));
+            write.setBoolean(2, record.repeated());
+            write.setLong(3, record.epoch());
+            write.setBytes(4, record.result() == null ? null : record.result().toByteArray());
+            write.setObject(5, since == null ? null : since.atOffset(ZoneOffset.UTC), Types.TIMESTAMP_WITH_TIMEZONE);
+            write.setObject(6, record.changedAt().atOffset(ZoneOffset.UTC));
+            write.setString(7, key);
+            return write.executeUpdate();
+        }
+    }
+
+    /** The key as it is stored: with escapes, if the encoding of the database lacks one of its characters. */
+    private String storable(String key) throws SQLException {
+        if (key.chars().allMatch(unit -> unit > 0 && unit < 0x80)) {
+            return key;
+        }
+        String stored = key;
+        execute(SILENCE, "SAVEPOINT ticketrail_key");
+        try (PreparedStatement select = connection.prepareStatement("SELECT ?::text")) {
+            select.setString(1, key);
+            within(connection, SILENCE, select::execute);
+        } catch (SQLException error) {
+            if (!NOT_STORABLE.contains(String.valueOf(error.getSQLState()))) {
+                throw error;
+            }
+            stored = escape(key);
+        }
+        execute(SILENCE, "ROLLBACK TO ticketrail_key; RELEASE ticketrail_key");
+        return stored;
+    }
+
+    /** A backslash, which no namespace has, and then the key as Rust's {@code str::escape_default} writes it. */
+    static String escape(String key) {
+        return key.codePoints().mapToObj(point -> switch (point) {
+            case '\t' -> "\\t";
+            case '\r' -> "\\r";
+            case '\n' -> "\\n";
+            case '\\', '\'', '"' -> "\\" + (char) point;
+            default -> point >= ' ' && point <= '~' ? Character.toString(point) : "\\u{" + Integer.toHexString(point) + "}";
+        }).collect(Collectors.joining("", "\\", ""));
+    }
+
+    private boolean execute(Duration limit, String sql) throws SQLException {
+        try (Statement statement = connection.createStatement()) {
+            return within(connection, limit, () -> statement.execute(sql));
+        }
+    }
+
+    /** Waits for the database, but not for ever. The handler's statements keep the connection's own timeout. */
+    static <T extends @Nullable Object> T within(Connection connection, Duration limit, Sql<T> sql) throws SQLException {
+        int own = connection.getNetworkTimeout();
+        connection.setNetworkTimeout(Runnable::run, millis(limit));
+        try {
+            return sql.run();
+        } finally {
+            if (!connection.isClosed()) {
+                connection.setNetworkTimeout(Runnable::run, own);
+            }
+        }
+    }
+
+    /** 0 would mean "never". */
+    private static int millis(Duration duration) {
+        return (int) Math.max(1, Math.min(Time.nanos(duration) / Time.MILLISECOND, Integer.MAX_VALUE));
+    }
+
+    /** An error of the inbox counts no failure, unless the handler has caused it: nothing is wrong with the message. */
+    static TaskException failed(Exception error) {
+        for (Throwable cause = error; cause != null; cause = cause.getCause()) {
+            String state = cause instanceof SQLException sql ? String.valueOf(sql.getSQLState()) : "";
+            if (state.equals("25P02")) {
+                return TaskException.retry(
+                        "ROLLED_BACK", "expected a handler that throws the error of its failed statement, but it "
+                        + "went on, and its changes are rolled back; give a statement that may fail a savepoint").because(error);
+            }
+            // A constraint that is deferred, or a change that a framework sends with the commit.
+            if (state.startsWith("23")) {
+                return TaskException.retry(state, cause.getMessage()).because(error);
+            }
+        }
+        return TaskException.unavailable("expected the store of the inbox to answer, but " + error.getMessage()).because(error);
+    }
+}

@@ -1,0 +1,86 @@
+package io.github.ticketrail.client;
+
+import io.github.ticketrail.v1.Delivery;
+import io.github.ticketrail.v1.Settlement;
+import java.util.Objects;
+import org.jspecify.annotations.Nullable;
+
+/** One delivery, from its arrival until it is settled and its handler has returned. */
+final class Job {
+    /** The shortest time between two extensions. */
+    private static final long LEAST = 100 * Time.MILLISECOND;
+    /** How long the lease of a step lasts at most once its saga is being undone, or its window is over. */
+    private static final long LAST_MINUTE = 60 * Time.SECOND;
+
+    final Task task;
+    /** Guarded by the {@link Slots}. */
+    boolean hasReturned;
+    private volatile @Nullable Verdict verdict;
+    private boolean concluded;
+    private long leaseEnds;
+    private long third;
+    private long extendAt;
+    private boolean extendable = true;
+
+    /** The lease is counted from {@code since}. */
+    Job(Delivery delivery, Wire wire, long since) {
+        task = new Task(delivery, new Attention(), wire);
+        leaseEnds = since;
+        leased(since, Wire.nanos(delivery.getLeaseRemaining()));
+    }
+
+    static boolean hasDependency(Delivery delivery) {
+        return delivery.getLimited() && !delivery.getOwnLimitsOnly();
+    }
+
+    /** Returns true for the first caller only: a message has one verdict. Null: there is nothing to send. */
+    synchronized boolean conclude(@Nullable Verdict first) {
+        if (concluded) {
+            return false;
+        }
+        concluded = true;
+        verdict = first;
+        return true;
+    }
+
+    Verdict verdict() {
+        return Objects.requireNonNull(verdict);
+    }
+
+    /** Replaces a verdict that the server refused. */
+    void revise(Verdict instead) {
+        verdict = instead;
+    }
+
+    Settlement settlement() {
+        return verdict().settlement().toBuilder().setLeaseToken(task.delivery.getLeaseToken()).build();
+    }
+
+    synchronized void leased(long since, long remaining) {
+        // Answers may overtake each other.
+        if (extendable && since + remaining - leaseEnds >= 0) {
+            leaseEnds = since + remaining;
+            third = Math.max(remaining / 3, LEAST);
+            extendAt = since + third;
+        }
+    }
+
+    /** Whether to send an extension now. One that gets no answer is followed by another, before the lease is over. */
+    synchronized boolean takeExtension() {
+        if (!extendable || !Time.isOver(extendAt)) {
+            return false;
+        }
+        extendAt = System.nanoTime() + Math.max(third / 2, 2 * LEAST);
+        return true;
+    }
+
+    synchronized void stopExtending() {
+        extendable = false;
+        leaseEnds = System.nanoTime() + Math.min(Time.left(leaseEnds), LAST_MINUTE);
+    }
+
+    /** By the local clock. That of the cluster stands still while it has no leader. */
+    synchronized boolean isLeaseOver() {
+        return Time.isOver(leaseEnds);
+    }
+}

@@ -1,0 +1,92 @@
+package io.github.ticketrail.client;
+
+import io.github.ticketrail.v1.Extend;
+import io.github.ticketrail.v1.SettleResponse;
+import io.github.ticketrail.v1.SettleResult;
+import io.github.ticketrail.v1.Settlement;
+import java.lang.System.Logger.Level;
+import java.time.Duration;
+import java.util.ArrayList;
+import java.util.List;
+import java.util.concurrent.Executor;
+import java.util.function.Function;
+import org.jspecify.annotations.Nullable;
+
+/** Extends a worker's leases, and watches its handlers' time. It has a thread of its own, which never waits for a call. */
+final class Keeper implements Runnable {
+    private static final long TICK = 50 * Time.MILLISECOND;
+    private static final long TIMEOUT = 5 * Time.SECOND;
+
+    private final Calls calls;
+    private final Slots slots;
+    private final Settler settler;
+    private final Executor background;
+    private final Extend extend;
+
+    Keeper(Calls calls, Slots slots, Settler settler, Executor background, @Nullable Duration lease) {
+        this.calls = calls;
+        this.slots = slots;
+        this.settler = settler;
+        this.background = background;
+        extend = lease == null ? Extend.getDefaultInstance() : Extend.newBuilder().setLease(Wire.duration(lease)).build();
+    }
+
+    @Override
+    public void run() {
+        while (Time.sleep(TICK)) {
+            List<Job> due = new ArrayList<>();
+            for (Job job : slots.unsettled()) {
+                TaskException overdue = job.task.attention.overdue();
+                if (overdue != null) {
+                    settler.conclude(job, Verdict.failed(overdue));
+                }
+                if (overdue != null || job.isLeaseOver()) {
+                    job.task.attention.tell();
+                }
+                if (job.takeExtension()) {
+                    due.add(job);
+                }
+            }
+            for (int from = 0; from < due.size(); from += Settler.BATCH) {
+                List<Job> batch = due.subList(from, Math.min(from + Settler.BATCH, due.size()));
+                background.execute(() -> extend(batch));
+            }
+        }
+    }
+
+    private void extend(List<Job> jobs) {
+        Function<Job, Settlement> extension =
+                job -> Settlement.newBuilder().setLeaseToken(job.task.delivery.getLeaseToken()).setExtend(extend).build();
+        // A repeat may get the answer of the first attempt, so the lease counts from that.
+        long since = System.nanoTime();
+        SettleResponse reply;
+        try {
+            reply = calls.settling(jobs.stream().map(extension).toList()).run(TIMEOUT, 0);
+        } catch (TicketrailException error) {
+            Log.LOG.log(error instanceof RefusedException ? Level.WARNING : Level.DEBUG, "leases are not extended yet", error);
+            return;
+        }
+        for (int index = 0; index < jobs.size(); index++) {
+            Job job = jobs.get(index);
+            SettleResult result = reply.getResults(index);
+            String reason = result.getError().getReason();
+            if (result.hasExtended()) {
+                job.leased(since, Wire.nanos(result.getExtended().getLeaseRemaining()));
+            } else if (reason.equals("SAGA_CANCELLING") || reason.equals("STEP_OVERDUE")) {
+                job.stopExtending();
+            } else if (reason.equals("LEASE_LOST")) {
+                lost(job);
+            }
+        }
+    }
+
+    private void lost(Job job) {
+        job.stopExtending();
+        // Otherwise its own settlement may have ended the lease.
+        if (job.conclude(null)) {
+            job.task.attention.tell();
+            slots.settled(List.of(job));
+            Log.LOG.log(Level.WARNING, "the lease of " + job.task.id() + " is lost: another worker may have the message");
+        }
+    }
+}

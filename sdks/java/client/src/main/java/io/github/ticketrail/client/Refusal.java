@@ -1,0 +1,117 @@
+package io.github.ticketrail.client;
+
+import com.google.protobuf.ByteString;
+import com.google.protobuf.CodedInputStream;
+import com.google.protobuf.WireFormat;
+import io.github.ticketrail.v1.ItemError;
+import io.grpc.Metadata;
+import io.grpc.Status;
+import java.io.IOException;
+import java.lang.System.Logger.Level;
+import java.time.Duration;
+import java.util.ArrayList;
+import java.util.HashMap;
+import java.util.List;
+import java.util.Map;
+import java.util.Objects;
+import java.util.Set;
+import org.jspecify.annotations.Nullable;
+
+/** What a server says when it does not carry out a request or one of its items. */
+record Refusal(Status.Code code, String reason, String text, Map<String, String> metadata, @Nullable Duration retryAfter) {
+    private static final Metadata.Key<byte[]> DETAILS =
+            Metadata.Key.of("grpc-status-details-bin", Metadata.BINARY_BYTE_MARSHALLER);
+    private static final Set<String> NOT_SERVING = Set.of("NOT_LEADER", "NO_QUORUM", "DRAINING", "NOT_INITIALIZED", "UPGRADING");
+    /** These say nothing of an earlier attempt: they come before the request id is looked up, or it is forgotten. */
+    private static final Set<String> BLIND =
+            Set.of("", "UNAUTHENTICATED", "PERMISSION_DENIED", "QUOTA", "REQUEST_ID_OLD", "REQUEST_ID_REUSED");
+
+    static Refusal of(ItemError error) {
+        Duration retryAfter = error.hasRetryAfter() ? Duration.ofNanos(Wire.nanos(error.getRetryAfter())) : null;
+        Status.Code code = Status.fromCodeValue(error.getCode()).getCode();
+        return new Refusal(code, error.getReason(), error.getMessage(), error.getMetadataMap(), retryAfter);
+    }
+
+    /** Reads a failed call. Null: it is not certain that nothing happened. */
+    static @Nullable Refusal of(Status status, Metadata trailers) {
+        Refusal said = read(status, trailers);
+        boolean certain = switch (said.code) {
+            case UNAVAILABLE -> said.isNotServing();
+            // The transport has this code too, for a reply that is too large.
+            case RESOURCE_EXHAUSTED -> !said.reason.isEmpty();
+            case INVALID_ARGUMENT, NOT_FOUND, ALREADY_EXISTS, FAILED_PRECONDITION -> true;
+            case PERMISSION_DENIED, UNAUTHENTICATED, UNIMPLEMENTED -> true;
+            default -> false;
+        };
+        return certain && status.getCause() == null ? said : null;
+    }
+
+    /** Reads google.rpc.Status with its ErrorInfo and RetryInfo. Their generated classes exist only for the full runtime. */
+    private static Refusal read(Status status, Metadata trailers) {
+        String reason = "";
+        Map<String, String> metadata = new HashMap<>();
+        Duration retryAfter = null;
+        try {
+            byte[] details = trailers.get(DETAILS);
+            for (ByteString any : fields(details == null ? ByteString.EMPTY : ByteString.copyFrom(details), 3)) {
+                String type = field(any, 1).toStringUtf8();
+                ByteString value = field(any, 2);
+                if (type.endsWith("/google.rpc.ErrorInfo") && field(value, 2).toStringUtf8().equals("ticketrail")) {
+                    reason = field(value, 1).toStringUtf8();
+                    for (ByteString entry : fields(value, 3)) {
+                        metadata.put(field(entry, 1).toStringUtf8(), field(entry, 2).toStringUtf8());
+                    }
+                } else if (type.endsWith("/google.rpc.RetryInfo")) {
+                    retryAfter = Duration.ofNanos(Wire.nanos(com.google.protobuf.Duration.parseFrom(field(value, 1))));
+                }
+            }
+        } catch (IOException damaged) {
+            Log.LOG.log(Level.DEBUG, "the details of an error cannot be read", damaged);
+        }
+        String text = Objects.toString(status.getDescription(), "the call ended with " + status.getCode());
+        return new Refusal(status.getCode(), reason, text, metadata, retryAfter);
+    }
+
+    private static ByteString field(ByteString message, int number) throws IOException {
+        List<ByteString> all = fields(message, number);
+        return all.isEmpty() ? ByteString.EMPTY : all.get(all.size() - 1);
+    }
+
+    private static List<ByteString> fields(ByteString message, int number) throws IOException {
+        List<ByteString> found = new ArrayList<>();
+        CodedInputStream input = message.newCodedInput();
+        for (int tag = input.readTag(); tag != 0; tag = input.readTag()) {
+            if (tag == (number << 3 | WireFormat.WIRETYPE_LENGTH_DELIMITED)) {
+                found.add(input.readBytes());
+            } else {
+                input.skipField(tag);
+            }
+        }
+        return found;
+    }
+
+    boolean isNotServing() {
+        return NOT_SERVING.contains(reason);
+    }
+
+    /** Whether the same request may be accepted later. UPGRADING without a time waits for an operator. */
+    boolean passes() {
+        if (isNotServing()) {
+            return retryAfter != null || !reason.equals("UPGRADING");
+        }
+        return switch (reason) {
+            case "RATE_LIMITED", "DISK_LOW", "TOO_MANY_REQUEST_IDS" -> true;
+            case "QUEUE_FULL", "TOPIC_FULL", "QUOTA" -> retryAfter != null;
+            default -> false;
+        };
+    }
+
+    /** Whether an earlier attempt that is in doubt stays so. */
+    boolean leavesDoubt() {
+        return passes() || isNotServing() || BLIND.contains(reason);
+    }
+
+    RefusedException exception() {
+        return new RefusedException(text, reason, metadata, retryAfter);
+    }
+}

@@ -1,0 +1,143 @@
+package io.github.ticketrail.client;
+
+import io.grpc.netty.GrpcSslContexts;
+import io.netty.handler.ssl.SslContext;
+import io.netty.handler.ssl.SslContextBuilder;
+import java.io.ByteArrayInputStream;
+import java.io.IOException;
+import java.io.InputStream;
+import java.nio.charset.StandardCharsets;
+import java.nio.file.Files;
+import java.nio.file.Path;
+import java.time.Duration;
+import java.util.List;
+import java.util.Map;
+import java.util.Objects;
+import java.util.stream.Stream;
+import javax.net.ssl.SSLException;
+import org.jspecify.annotations.Nullable;
+
+/** The settings of a connection, from the code or else from the environment, and the checks of all settings. */
+final class Settings {
+    Map<String, String> environment = System.getenv();
+    @Nullable String addresses;
+    @Nullable String namespace;
+    @Nullable String token;
+    @Nullable Path tokenFile;
+    @Nullable Path caFile;
+    @Nullable Path certificate;
+    @Nullable Path key;
+
+    String namespace() {
+        String name = text(namespace, "TICKETRAIL_NAMESPACE");
+        return name == null || name.isEmpty() ? "default" : name;
+    }
+
+    Routes routes() {
+        String all = Objects.requireNonNullElse(text(addresses, "TICKETRAIL_ADDR"), "127.0.0.1:" + Address.PORT);
+        List<String> given = Stream.of(all.split(",")).map(String::strip).filter(address -> !address.isEmpty()).toList();
+        if (given.isEmpty()) {
+            throw new IllegalArgumentException("expected at least one address of a server, but there is none");
+        }
+        List<Address> parsed = given.stream().map(Address::parse).distinct().toList();
+        SslContext tls = tls(given.stream().anyMatch(address -> address.startsWith("https://")));
+        for (String address : given) {
+            if (tls != null && address.startsWith("http://")) {
+                throw new IllegalArgumentException("expected an address with https:// since TLS is on, but it is " + address);
+            }
+        }
+        return new Routes(parsed, tls, bearer());
+    }
+
+    @Nullable String bearer() {
+        String value = tokenFile == null ? text(token, "TICKETRAIL_TOKEN") : null;
+        Path file = value == null ? file(tokenFile, "TICKETRAIL_TOKEN_FILE") : null;
+        if (file != null) {
+            value = new String(read("a token file", file), StandardCharsets.UTF_8).replaceFirst("^\uFEFF", "").strip();
+        }
+        if (value != null && !value.matches("[!-~]+")) {
+            String found = value.isEmpty() ? "it is empty" : "it has a space, a line end or another character";
+            throw new IllegalArgumentException("expected a token of visible ASCII characters, but " + found);
+        }
+        return value;
+    }
+
+    private @Nullable SslContext tls(boolean https) {
+        Path authorities = file(caFile, "TICKETRAIL_TLS_CA");
+        Path chain = file(certificate, "TICKETRAIL_TLS_CERT");
+        Path secret = file(key, "TICKETRAIL_TLS_KEY");
+        if ((chain == null) != (secret == null)) {
+            throw new IllegalArgumentException("expected both TICKETRAIL_TLS_CERT and TICKETRAIL_TLS_KEY, but only one is set");
+        }
+        if (!https && authorities == null && chain == null) {
+            return null;
+        }
+        SslContextBuilder context = GrpcSslContexts.forClient();
+        if (authorities != null) {
+            InputStream pem = new ByteArrayInputStream(read("a CA file", authorities));
+            parse("certificates in PEM in " + authorities, () -> context.trustManager(pem));
+        }
+        if (chain != null) {
+            InputStream chainPem = new ByteArrayInputStream(read("a client certificate", chain));
+            InputStream keyPem = new ByteArrayInputStream(read("a client key", secret));
+            parse("a certificate in PEM in " + chain + ", and its key in " + secret
+                    + " as `openssl pkcs8 -topk8 -nocrypt` writes it",
+                    () -> context.keyManager(chainPem, keyPem));
+        }
+        try {
+            return context.build();
+        } catch (SSLException error) {
+            throw new IllegalArgumentException("expected usable TLS settings, but " + error.getMessage(), error);
+        }
+    }
+
+    private static void parse(String expected, Runnable parser) {
+        try {
+            parser.run();
+        } catch (IllegalArgumentException error) {
+            throw new IllegalArgumentException("expected " + expected + ", but: " + error.getMessage(), error);
+        }
+    }
+
+    private static byte[] read(String what, Path file) {
+        try {
+            return Files.readAllBytes(file);
+        } catch (IOException error) {
+            String why = Files.exists(file) ? "it cannot be read: " + error : "there is no such file";
+            throw new IllegalArgumentException("expected " + what + " at " + file + ", but " + why, error);
+        }
+    }
+
+    private @Nullable String text(@Nullable String own, String variable) {
+        String inherited = environment.getOrDefault(variable, "");
+        return own != null || inherited.isEmpty() ? own : inherited;
+    }
+
+    private @Nullable Path file(@Nullable Path own, String variable) {
+        String inherited = text(null, variable);
+        return own != null || inherited == null ? own : Path.of(inherited);
+    }
+
+    static int within(String what, int value, int least, int most) {
+        if (value < least || value > most) {
+            throw new IllegalArgumentException("expected " + what + " of " + least + " to " + most + ", but it is " + value);
+        }
+        return value;
+    }
+
+    static Duration within(String what, Duration value, Duration least, Duration most) {
+        if (value.compareTo(least) < 0 || value.compareTo(most) > 0) {
+            throw new IllegalArgumentException(
+                    "expected " + what + " of " + Time.text(least) + " to " + Time.text(most) + ", but it is "
+                            + Time.text(value));
+        }
+        return value;
+    }
+
+    static Duration positive(String what, Duration value) {
+        if (value.isNegative() || value.isZero()) {
+            throw new IllegalArgumentException("expected " + what + " above 0, but it is " + Time.text(value));
+        }
+        return value;
+    }
+}

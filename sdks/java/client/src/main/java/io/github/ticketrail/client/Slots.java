@@ -1,0 +1,95 @@
+package io.github.ticketrail.client;
+
+import java.util.LinkedHashSet;
+import java.util.List;
+import java.util.Set;
+import java.util.concurrent.TimeUnit;
+import java.util.function.BooleanSupplier;
+
+/** Counts a worker's free handlers and unsettled messages, and lets its receiver wait for them. */
+final class Slots {
+    private static final int RECEIVE_MAX = 1_000;
+    /** For each handler: its message, one whose ack is on its way, and one whose ack waits for that. */
+    private static final int UNSETTLED_PER_HANDLER = 3;
+
+    private final int concurrency;
+    private final Set<Job> unsettled = new LinkedHashSet<>();
+    private int taken;
+    private int running;
+    /** What the receiver waits for. It is woken only when that is so, not for each message. */
+    private BooleanSupplier awaited = () -> false;
+
+    Slots(int concurrency) {
+        this.concurrency = concurrency;
+    }
+
+    /** Returns how many messages to ask for; 0 after an interrupt. */
+    synchronized int awaitRoom() {
+        // Quick handlers free all slots within a moment, and one large receive is cheaper than two small ones.
+        await(() -> room() == Math.min(concurrency, RECEIVE_MAX), Time.MILLISECOND);
+        return await(() -> room() > 0, Long.MAX_VALUE / 2) ? room() : 0;
+    }
+
+    private int room() {
+        return Math.min(RECEIVE_MAX, Math.min(concurrency - taken, UNSETTLED_PER_HANDLER * concurrency - unsettled.size()));
+    }
+
+    synchronized boolean awaitReturned(long nanos) {
+        return await(() -> running == 0, nanos);
+    }
+
+    synchronized boolean awaitSettled(long nanos) {
+        return await(unsettled::isEmpty, nanos);
+    }
+
+    private boolean await(BooleanSupplier condition, long nanos) {
+        long until = System.nanoTime() + nanos;
+        awaited = condition;
+        try {
+            while (!condition.getAsBoolean() && !Time.isOver(until)) {
+                TimeUnit.NANOSECONDS.timedWait(this, Time.left(until));
+            }
+            return condition.getAsBoolean();
+        } catch (InterruptedException interrupted) {
+            Thread.currentThread().interrupt();
+            return false;
+        } finally {
+            awaited = () -> false;
+        }
+    }
+
+    synchronized void admit(List<Job> jobs) {
+        unsettled.addAll(jobs);
+        taken += jobs.size();
+        running += jobs.size();
+    }
+
+    /** The handler has returned, or will not run. The limits of a queue count leases, so there the slot waits for the ack. */
+    synchronized void returned(Job job) {
+        job.hasReturned = true;
+        running--;
+        if (!job.task.delivery.getLimited() || !unsettled.contains(job)) {
+            taken--;
+        }
+        wake();
+    }
+
+    synchronized void settled(List<Job> jobs) {
+        for (Job job : jobs) {
+            if (unsettled.remove(job) && job.task.delivery.getLimited() && job.hasReturned) {
+                taken--;
+            }
+        }
+        wake();
+    }
+
+    synchronized List<Job> unsettled() {
+        return List.copyOf(unsettled);
+    }
+
+    private void wake() {
+        if (awaited.getAsBoolean()) {
+            notifyAll();
+        }
+    }
+}

@@ -1,0 +1,83 @@
+package io.github.ticketrail.client;
+
+import com.google.protobuf.ByteString;
+import java.time.Instant;
+import org.jspecify.annotations.Nullable;
+
+/**
+ * What an inbox knows of one step, and how that changes. Workers of all languages share these records, so the transitions are
+ * those of the Rust SDK's {@code saga/inbox/record.rs}.
+ *
+ * @param repeated of a call that began: whether an earlier one had begun too, and did not end
+ * @param epoch how many attempts have begun, calls and undos together
+ * @param result what the worker told the saga; while undoing, null if the call may have had no effect
+ */
+record StepRecord(
+        State state, boolean repeated, long epoch, @Nullable ByteString result, @Nullable Instant undoingSince,
+                Instant changedAt) {
+
+    enum State { NEW, BEGUN, FAILED, DONE, UNDOING, UNDONE }
+
+    /** Makes the next record. All workers take {@code now} from the inbox's clock. */
+    interface Change {
+        StepRecord apply(StepRecord before, Instant now);
+    }
+
+    /** A record after a change, and the inbox's time of that. */
+    record Changed(StepRecord record, Instant now) {}
+
+    static final StepRecord NONE = new StepRecord(State.NEW, false, 0, null, null, Instant.EPOCH);
+
+    private static StepRecord plain(State state, long epoch, Instant now) {
+        return new StepRecord(state, false, epoch, null, null, now);
+    }
+
+    private long nextEpoch(int receiveCount) {
+        return Math.max(epoch + 1, receiveCount);
+    }
+
+    /** A worker wants to make the call. It may if the state is then BEGUN. */
+    StepRecord begin(int receiveCount, Instant now) {
+        return switch (state) {
+            case NEW, FAILED,
+                    BEGUN -> new StepRecord(State.BEGUN, state == State.BEGUN, nextEpoch(receiveCount), null, null, now);
+            case DONE, UNDOING, UNDONE -> this;
+        };
+    }
+
+    /** A call took effect. The first result stays. */
+    StepRecord succeed(ByteString ended, Instant now) {
+        return switch (state) {
+            case NEW, BEGUN, FAILED -> new StepRecord(State.DONE, false, state == State.NEW ? 1 : epoch, ended, null, now);
+            // Now it is known that there is something to undo.
+            case UNDOING -> result == null ? new StepRecord(state, false, epoch, ended, undoingSince, now) : this;
+            case DONE, UNDONE -> this;
+        };
+    }
+
+    /** The call with this epoch certainly had no effect. An earlier one may have had one all the same. */
+    StepRecord fail(long call, Instant now) {
+        return state == State.NEW || (state == State.BEGUN && !repeated && epoch == call) ? plain(State.FAILED, call, now) : this;
+    }
+
+    /** A worker wants to undo the step. From now on, calls are refused, even if none was made. */
+    StepRecord beginUndo(int receiveCount, Instant now) {
+        long next = nextEpoch(receiveCount);
+        return switch (state) {
+            case NEW, FAILED, UNDONE -> plain(State.UNDONE, next, now);
+            case BEGUN -> new StepRecord(State.UNDOING, false, next, null, now, now);
+            case DONE -> new StepRecord(State.UNDOING, false, next, result, now, now);
+            case UNDOING -> new StepRecord(State.UNDOING, false, next, result, undoingSince, now);
+        };
+    }
+
+    /** Only locks the record of an undo. */
+    StepRecord touch(Instant now) {
+        return state == State.NEW ? endUndo(now) : this;
+    }
+
+    /** There is nothing more to undo. */
+    StepRecord endUndo(Instant now) {
+        return plain(State.UNDONE, state == State.NEW ? 1 : epoch, now);
+    }
+}

@@ -1,0 +1,103 @@
+package io.github.ticketrail.client;
+
+import com.google.protobuf.ByteString;
+import com.google.protobuf.InvalidProtocolBufferException;
+import io.github.ticketrail.v1.Ack;
+import io.github.ticketrail.v1.CommitRequest;
+import io.github.ticketrail.v1.Reject;
+import io.github.ticketrail.v1.Release;
+import io.github.ticketrail.v1.Retry;
+import io.github.ticketrail.v1.Settlement;
+import io.github.ticketrail.v1.Unavailable;
+import java.time.Duration;
+import java.util.function.Supplier;
+import org.jspecify.annotations.Nullable;
+
+/** What becomes of a message: a settlement without its lease token, and the changes that go with an ack. */
+record Verdict(Settlement settlement, @Nullable CommitRequest commit) {
+    static final Verdict DONE = ack(ByteString.EMPTY, null);
+    static final Verdict RELEASE = new Verdict(Settlement.newBuilder().setRelease(Release.getDefaultInstance()).build(), null);
+
+    private static final int OUTPUT_BYTES = 64 << 10;
+    /** The most that an inbox keeps of an output with its commit. */
+    private static final int RESULT_BYTES = 1 << 20;
+    private static final Duration LONGEST_DELAY = Duration.ofDays(366);
+
+    private static Verdict ack(ByteString output, @Nullable CommitRequest commit) {
+        return new Verdict(Settlement.newBuilder().setAck(Ack.newBuilder().setOutput(output)).build(), commit);
+    }
+
+    /** The ack for what a handler returned. */
+    static Verdict returned(@Nullable Object value, Task task) {
+        if (value == null) {
+            return DONE;
+        }
+        Output output = value instanceof Output both ? both
+                : value instanceof Commit commit ? Output.of(null).with(commit)
+                : Output.of(value);
+        ByteString bytes = encoded("OUTPUT", () -> task.wire.bodies.encode(output.value));
+        if (bytes.size() > OUTPUT_BYTES) {
+            String text = "expected an output of at most " + OUTPUT_BYTES + " bytes, but the handler gave " + bytes.size();
+            // The work is done. A step that is rejected would count as one without an effect, and not be undone.
+            throw task.delivery.hasSaga() ? TaskException.retry("OUTPUT", text) : TaskException.permanent("OUTPUT", text);
+        }
+        return ack(bytes, output.commit == null ? null : encoded("COMMIT", () -> output.commit.toWire(task.wire)));
+    }
+
+    private static <T> T encoded(String code, Supplier<T> encoder) {
+        try {
+            return encoder.get();
+        } catch (IllegalArgumentException error) {
+            throw TaskException.retry(code, error.getMessage()).because(error);
+        }
+    }
+
+    static Verdict failed(TaskException error) {
+        String code = Wire.code(error.code);
+        String text = Wire.text(error.getMessage());
+        Settlement.Builder settlement = Settlement.newBuilder();
+        switch (error.kind) {
+            case RETRY -> {
+                Retry.Builder retry = Retry.newBuilder().setCode(code).setText(text);
+                if (error.delay != null) {
+                    retry.setDelay(Wire.duration(error.delay.compareTo(LONGEST_DELAY) > 0 ? LONGEST_DELAY : error.delay));
+                }
+                settlement.setRetry(retry);
+            }
+            case PERMANENT -> settlement.setReject(Reject.newBuilder().setCode(code).setText(text));
+            case NO_EFFECT -> settlement.setReject(Reject.newBuilder().setCode(code).setText(text).setNoEffect(true));
+            case UNAVAILABLE -> settlement.setUnavailable(Unavailable.newBuilder().setDependency(error.dependency).setText(text));
+        }
+        return new Verdict(settlement.build(), null);
+    }
+
+    /** The commit with the settlement in its first place. It has a namespace only if the handler returned a commit. */
+    CommitRequest asCommit() {
+        return (commit == null ? CommitRequest.newBuilder() : commit.toBuilder()).addSettle(0, settlement).build();
+    }
+
+    /** This ack as the inboxes of all languages keep it, so that a repeat tells the saga the same as the first call. */
+    ByteString toResult() {
+        ByteString result = asCommit().toByteString();
+        if (result.size() > RESULT_BYTES) {
+            throw TaskException.retry(
+                    "OUTPUT", "expected at most " + RESULT_BYTES + " bytes of output and commit, but they have " + result.size());
+        }
+        return result;
+    }
+
+    static Verdict fromResult(ByteString result) {
+        String wrong;
+        try {
+            CommitRequest commit = CommitRequest.parseFrom(result);
+            if (commit.getSettleCount() > 0 && commit.getSettle(0).hasAck()) {
+                CommitRequest rest = commit.getNamespace().isEmpty() ? null : commit.toBuilder().removeSettle(0).build();
+                return ack(commit.getSettle(0).getAck().getOutput(), rest);
+            }
+            wrong = "it has no output";
+        } catch (InvalidProtocolBufferException error) {
+            wrong = error.getMessage();
+        }
+        throw TaskException.retry("INBOX", "expected a result that an SDK wrote, but " + wrong);
+    }
+}

@@ -1,0 +1,71 @@
+package io.github.ticketrail.client;
+
+import io.github.ticketrail.v1.CancelSagaRequest;
+import io.github.ticketrail.v1.CompleteStepRequest;
+import io.github.ticketrail.v1.SagaKey;
+import io.github.ticketrail.v1.StepFailure;
+import java.nio.charset.StandardCharsets;
+import java.time.Duration;
+import org.jspecify.annotations.Nullable;
+
+/** What it takes to turn the values of the public API into those of the protocol. */
+final class Wire {
+    private static final int CODE_BYTES = 256;
+    private static final int TEXT_BYTES = 512;
+
+    final String namespace;
+    final Bodies bodies;
+    final Tracing tracing;
+
+    Wire(String namespace, Bodies bodies, Tracing tracing) {
+        this.namespace = namespace;
+        this.bodies = bodies;
+        this.tracing = tracing;
+    }
+
+    SagaKey key(String definition, String id) {
+        return SagaKey.newBuilder().setNamespace(namespace).setDefinition(definition).setId(id).build();
+    }
+
+    CompleteStepRequest signal(String definition, String id, String step, @Nullable Object output) {
+        return CompleteStepRequest.newBuilder().setSaga(key(definition, id)).setStep(step).setOutput(bodies.encode(output))
+                .build();
+    }
+
+    CompleteStepRequest fail(String definition, String id, String step, String code, String text) {
+        StepFailure.Builder failure = StepFailure.newBuilder().setCode(code(code)).setText(text(text));
+        return CompleteStepRequest.newBuilder().setSaga(key(definition, id)).setStep(step).setFailure(failure).build();
+    }
+
+    CancelSagaRequest cancel(String definition, String id, String reason) {
+        return CancelSagaRequest.newBuilder().setSaga(key(definition, id)).setReason(text(reason)).build();
+    }
+
+    static com.google.protobuf.Duration duration(Duration duration) {
+        long nanos = Time.nanos(duration);
+        return com.google.protobuf.Duration.newBuilder().setSeconds(nanos / Time.SECOND).setNanos((int) (nanos % Time.SECOND))
+                .build();
+    }
+
+    static long nanos(com.google.protobuf.Duration duration) {
+        return Time.nanos(Duration.ofSeconds(duration.getSeconds(), duration.getNanos()));
+    }
+
+    static String code(String code) {
+        return cut(code, CODE_BYTES);
+    }
+
+    static String text(@Nullable String text) {
+        return text == null ? "" : cut(text, TEXT_BYTES);
+    }
+
+    /** Cuts between characters. */
+    private static String cut(String text, int most) {
+        byte[] bytes = text.getBytes(StandardCharsets.UTF_8);
+        int end = Math.min(bytes.length, most);
+        while (end < bytes.length && (bytes[end] & 0xC0) == 0x80) {
+            end--;
+        }
+        return new String(bytes, 0, end, StandardCharsets.UTF_8);
+    }
+}

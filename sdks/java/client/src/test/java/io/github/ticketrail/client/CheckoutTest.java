@@ -1,0 +1,82 @@
+package io.github.ticketrail.client;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
+
+import java.io.ByteArrayOutputStream;
+import java.io.IOException;
+import java.nio.file.Files;
+import java.nio.file.Path;
+import java.util.ArrayList;
+import java.util.List;
+import java.util.regex.Pattern;
+import javax.tools.ToolProvider;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.io.TempDir;
+
+/** The SDK agrees with the rest of the repository. */
+class CheckoutTest {
+    private static final Path CHECKOUT = Path.of("../../..");
+
+    private static String read(String file) throws IOException {
+        return Files.readString(CHECKOUT.resolve(file));
+    }
+
+    private static List<String> found(String pattern, String file) throws IOException {
+        List<String> all = Pattern.compile(pattern).matcher(read(file)).results().map(match -> match.group(1)).toList();
+        assertFalse(all.isEmpty(), "expected " + pattern + " in " + file);
+        return all;
+    }
+
+    @Test
+    void theTableIsThatOfTheOtherSdks() throws IOException {
+        assertEquals(read("crates/client/src/saga/inbox/postgres.sql"), PostgresInbox.schema());
+    }
+
+    @Test
+    void theVersionIsThatOfTheWorkspace() throws IOException {
+        String version = found("(?m)^version = \"(.*)\"", "Cargo.toml").get(0);
+        for (String file : List.of("sdks/java/pom.xml", "sdks/java/README.md", "docs/tutorial/first-saga-java.md")) {
+            assertEquals(List.of(version), found("ticketrail-\\w+</artifactId>\\s*<version>(.*)</version>", file), file);
+        }
+    }
+
+    @Test
+    void theExamplesCompile(@TempDir Path directory) throws IOException {
+        String blocks = "(?s)```java\n(.*?)```";
+        List<String> sources = new ArrayList<>(found(blocks, "sdks/java/README.md"));
+        sources.addAll(found(blocks, "docs/tutorial/first-saga-java.md"));
+        sources.add("""
+                import static org.junit.jupiter.api.Assertions.assertEquals;
+                import com.fasterxml.jackson.databind.ObjectMapper;
+                import io.github.ticketrail.client.*;
+                import io.github.ticketrail.client.testing.*;
+                import java.nio.file.Path;
+                import java.time.Duration;
+                import java.util.List;
+                import java.util.Map;
+                import java.util.Optional;
+
+                public class Manual {
+                    record Order(String item, int cents) {}
+
+                    interface Gateway {
+                        String charge(String key, int cents, Duration timeout) throws java.io.IOException;
+                        String refund(String key, Duration timeout) throws java.io.IOException;
+                        boolean knows(String key) throws java.io.IOException;
+                    }
+
+                    void examples(TicketrailClient client, Order order, javax.sql.DataSource database, Gateway gateway) {
+                        {%s}
+                    }
+                }""".formatted(String.join("}{", found(blocks, "docs/how-to/use-from-java.md"))));
+        List<String> arguments = new ArrayList<>(List.of("-Xlint:all", "-Werror", "-proc:none", "-d", directory.toString()));
+        for (String source : sources) {
+            String name = source.replaceFirst("(?s).*public class (\\w+).*", "$1.java");
+            arguments.add(Files.writeString(directory.resolve(name), source).toString());
+        }
+        ByteArrayOutputStream printed = new ByteArrayOutputStream();
+        assertEquals(0, ToolProvider.getSystemJavaCompiler().run(null, printed, printed, arguments.toArray(String[]::new)),
+                printed::toString);
+    }
+}

@@ -1,0 +1,117 @@
+package io.github.ticketrail.client;
+
+import com.google.protobuf.ByteString;
+import com.google.protobuf.CodedOutputStream;
+import com.google.protobuf.MessageLite;
+import io.grpc.HandlerRegistry;
+import io.grpc.Metadata;
+import io.grpc.MethodDescriptor;
+import io.grpc.Server;
+import io.grpc.ServerCall;
+import io.grpc.ServerMethodDefinition;
+import io.grpc.Status;
+import io.grpc.StatusRuntimeException;
+import io.grpc.netty.NettyServerBuilder;
+import java.io.ByteArrayInputStream;
+import java.io.ByteArrayOutputStream;
+import java.io.IOException;
+import java.io.InputStream;
+import java.io.UncheckedIOException;
+import java.net.InetSocketAddress;
+import java.util.Map;
+import java.util.Objects;
+import java.util.concurrent.ConcurrentHashMap;
+
+/** A node that answers as a test says, for what a healthy server of this version never does. */
+final class FakeNode implements AutoCloseable {
+    /** Returns the reply, or null to stay silent. */
+    interface Answer {
+        MessageLite to(byte[] request) throws IOException;
+    }
+
+    private static final MethodDescriptor.Marshaller<byte[]> BYTES = new MethodDescriptor.Marshaller<>() {
+        @Override
+        public InputStream stream(byte[] bytes) {
+            return new ByteArrayInputStream(bytes);
+        }
+
+        @Override
+        public byte[] parse(InputStream bytes) {
+            try {
+                return bytes.readAllBytes();
+            } catch (IOException error) {
+                throw new UncheckedIOException(error);
+            }
+        }
+    };
+
+    private final Map<String, Answer> answers = new ConcurrentHashMap<>();
+    private final Server server;
+    final TicketrailClient client;
+
+    FakeNode() {
+        HandlerRegistry registry = new HandlerRegistry() {
+            @Override
+            public ServerMethodDefinition<?, ?> lookupMethod(String name, String authority) {
+                var method = MethodDescriptor.newBuilder(BYTES, BYTES).setType(MethodDescriptor.MethodType.UNARY)
+                        .setFullMethodName(name);
+                return ServerMethodDefinition.create(method.build(), (call, headers) -> listen(call));
+            }
+        };
+        try {
+            server = NettyServerBuilder.forAddress(new InetSocketAddress("127.0.0.1", 0)).fallbackHandlerRegistry(registry)
+                    .build().start();
+        } catch (IOException error) {
+            throw new UncheckedIOException(error);
+        }
+        client = TicketrailClient.builder().environment(Map.of()).addresses("127.0.0.1:" + server.getPort()).build();
+    }
+
+    void on(String method, Answer answer) {
+        answers.put(method, answer);
+    }
+
+    private ServerCall.Listener<byte[]> listen(ServerCall<byte[], byte[]> call) {
+        call.request(1);
+        return new ServerCall.Listener<>() {
+            @Override
+            public void onMessage(byte[] request) {
+                try {
+                    MessageLite reply = answers.get(call.getMethodDescriptor().getBareMethodName()).to(request);
+                    if (reply != null) {
+                        call.sendHeaders(new Metadata());
+                        call.sendMessage(reply.toByteArray());
+                        call.close(Status.OK, new Metadata());
+                    }
+                } catch (StatusRuntimeException error) {
+                    call.close(error.getStatus(), Objects.requireNonNullElseGet(error.getTrailers(), Metadata::new));
+                } catch (IOException error) {
+                    throw new UncheckedIOException(error);
+                }
+            }
+        };
+    }
+
+    /** An error with google.rpc.ErrorInfo. */
+    static StatusRuntimeException refusal(Status status, String reason) throws IOException {
+        ByteString info = field(1, ByteString.copyFromUtf8(reason)).concat(field(2, ByteString.copyFromUtf8("ticketrail")));
+        ByteString any = field(1, ByteString.copyFromUtf8("type.googleapis.com/google.rpc.ErrorInfo")).concat(field(2, info));
+        Metadata trailers = new Metadata();
+        trailers.put(Metadata.Key.of("grpc-status-details-bin", Metadata.BINARY_BYTE_MARSHALLER), field(3, any).toByteArray());
+        return status.asRuntimeException(trailers);
+    }
+
+    private static ByteString field(int number, ByteString value) throws IOException {
+        ByteArrayOutputStream bytes = new ByteArrayOutputStream();
+        CodedOutputStream output = CodedOutputStream.newInstance(bytes);
+        output.writeBytes(number, value);
+        output.flush();
+        return ByteString.copyFrom(bytes.toByteArray());
+    }
+
+    @Override
+    public void close() {
+        client.close();
+        server.shutdownNow();
+    }
+}

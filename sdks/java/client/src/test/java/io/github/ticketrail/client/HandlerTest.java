@@ -1,0 +1,143 @@
+package io.github.ticketrail.client;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
+
+import com.google.protobuf.ByteString;
+import io.github.ticketrail.client.testing.Outcome;
+import io.github.ticketrail.client.testing.TestTask;
+import io.github.ticketrail.v1.Delivery;
+import io.github.ticketrail.v1.NewMessage;
+import io.opentelemetry.api.trace.Span;
+import java.io.IOException;
+import java.nio.charset.StandardCharsets;
+import java.time.Duration;
+import java.time.Instant;
+import java.time.LocalDate;
+import java.util.LinkedHashMap;
+import java.util.List;
+import java.util.Map;
+import java.util.Optional;
+import java.util.concurrent.CompletionException;
+import java.util.function.BiFunction;
+import org.junit.jupiter.api.Test;
+
+class HandlerTest {
+    record Order(String item, Optional<LocalDate> due, Instant placed) {}
+
+    private static final Order ORDER = new Order("kettle", Optional.of(LocalDate.of(2027, 1, 2)), Instant.EPOCH);
+
+    private static Outcome throwing(Throwable error) {
+        return TestTask.of("a").run(String.class, (body, task) -> {
+            if (error instanceof Error fatal) {
+                throw fatal;
+            }
+            throw (Exception) error;
+        });
+    }
+
+    private static TestTask raw(String body) {
+        return TestTask.of(body.getBytes(StandardCharsets.UTF_8));
+    }
+
+    @Test
+    void recordsAndTimesAreReadableJson() {
+        Outcome outcome = TestTask.of(ORDER).run(Order.class, (order, task) -> order);
+        assertEquals(Optional.of(ORDER), outcome.output(Order.class));
+        assertEquals(
+                Optional.of("{\"item\":\"kettle\",\"due\":\"2027-01-02\",\"placed\":\"1970-01-01T00:00:00Z\"}"),
+                outcome.output(String.class));
+    }
+
+    @Test
+    void equalMapsHaveEqualBytes() {
+        Map<String, Integer> backwards = new LinkedHashMap<>();
+        backwards.put("b", 2);
+        backwards.put("a", 1);
+        assertEquals("{\"a\":1,\"b\":2}", new Bodies(null).encode(backwards).toStringUtf8());
+    }
+
+    @Test
+    void aGenericBodyKeepsItsTypeArguments() {
+        ByteString json = new Bodies(null).encode(List.of(ORDER));
+        assertEquals(List.of(ORDER), new Bodies(null).decode(json, "", new TypeRef<List<Order>>() {}));
+    }
+
+    @Test
+    void aStringIsAJsonStringOrTheTextItself() {
+        BiFunction<String, String, String> read =
+                (body, type) -> new Bodies(null).decode(ByteString.copyFromUtf8(body), type, TypeRef.of(String.class));
+        assertEquals("tea\n", read.apply("\"tea\\n\"", "application/json"));
+        assertEquals("espresso", read.apply("espresso", ""));
+        assertEquals("17", read.apply("17", "application/json"));
+        assertEquals("\"a\" or \"b\"", read.apply("\"a\" or \"b\"", ""));
+        assertEquals("\"tea\"", read.apply("\"tea\"", "text/plain"));
+    }
+
+    @Test
+    void aBodyThatCannotBeDecodedIsPermanent() {
+        for (String body : List.of("", "null", "{", "[1]", "{} {}")) {
+            Outcome outcome = raw(body).run(Order.class, (order, task) -> null);
+            assertEquals(List.of(Outcome.Verdict.PERMANENT, "DECODE"), List.of(outcome.verdict(), outcome.code()), body);
+        }
+        assertEquals("DECODE", TestTask.of(new byte[] {(byte) 0xFF}).run(String.class, (text, task) -> null).code());
+        assertEquals(
+                Outcome.Verdict.ACK, raw("{\"item\": \"a\", \"newer\": 1}").run(Order.class, (order, task) -> null).verdict());
+    }
+
+    @Test
+    void whatAHandlerThrowsIsItsVerdict() {
+        assertEquals("RETRY IOException disk", throwing(new IOException("disk")).toString());
+        assertEquals("RETRY StackOverflowError java.lang.StackOverflowError", throwing(new StackOverflowError()).toString());
+        assertEquals("PERMANENT NO no", throwing(new CompletionException(TaskException.permanent("NO", "no"))).toString());
+        assertEquals(Outcome.Verdict.NO_EFFECT, throwing(TaskException.noEffect("NO", "no")).verdict());
+        assertEquals(Outcome.Verdict.UNAVAILABLE, throwing(TaskException.unavailable("down")).verdict());
+        assertEquals(Optional.of(Duration.ofDays(366)), throwing(TaskException.retry("A", "b", Duration.ofDays(999))).delay());
+    }
+
+    @Test
+    void aTextIsCutBetweenCharacters() {
+        Outcome outcome = throwing(TaskException.retry("ä".repeat(200), "a" + "🧀".repeat(200)));
+        assertEquals("ä".repeat(128), outcome.code());
+        assertEquals("a" + "🧀".repeat(127), outcome.text());
+    }
+
+    @Test
+    void aLargeOutputIsPermanentExceptInASaga() {
+        Handler<String> large = (body, task) -> new byte[(64 << 10) + 1];
+        assertEquals(Outcome.Verdict.PERMANENT, TestTask.of("a").run(String.class, large).verdict());
+        Outcome step = TestTask.of("a").step("order", "o-1", "pay").run(String.class, large);
+        assertEquals(List.of(Outcome.Verdict.RETRY, "OUTPUT"), List.of(step.verdict(), step.code()));
+        assertEquals(Outcome.Verdict.ACK, TestTask.of("a").run(String.class, (body, task) -> new byte[64 << 10]).verdict());
+    }
+
+    @Test
+    void aCommitGoesWithTheAck() {
+        Commit commit = Commit.create()
+                .enqueue("mail", Message.of(ORDER).priority(1))
+                .publish("events", Event.of("placed", "e"))
+                .start("order", "o-1", 7)
+                .signal("order", "o-0", "paid", null);
+        Outcome outcome = TestTask.of("a").run(String.class, (body, task) -> Output.of(3).with(commit));
+        assertEquals(Optional.of(3), outcome.output(Integer.class));
+        assertEquals(List.of(ORDER), outcome.enqueued("mail", Order.class));
+        assertEquals(List.of("e"), outcome.published("events", String.class));
+        assertEquals(Map.of("o-1", 7), outcome.started("order", Integer.class));
+        assertEquals(List.of("paid"), outcome.signalled("order", "o-0"));
+        assertEquals(
+                "COMMIT", TestTask.of("a").run(String.class, (body, task) -> Commit.create().enqueue("q", new Object())).code());
+    }
+
+    @Test
+    void aHandlerContinuesTheTraceOfItsMessage() {
+        String parent = "00-" + "a1".repeat(16) + "-00f067aa0ba902b7-01";
+        var message = io.github.ticketrail.v1.Message.newBuilder().putHeaders("traceparent", parent);
+        Wire wire = new Wire("default", new Bodies(null), Tracing.global());
+        Task task = new Task(Delivery.newBuilder().setMessage(message).build(), new Attention(), wire);
+        NewMessage next = wire.tracing.process(task, () -> Message.of("b").toWire(wire));
+        assertEquals(Map.of("traceparent", parent), next.getHeadersMap());
+        NewMessage own = wire.tracing.process(task, () -> Message.of("b").header("traceparent", "own").toWire(wire));
+        assertEquals(Map.of("traceparent", "own"), own.getHeadersMap());
+        assertFalse(Span.current().getSpanContext().isValid());
+    }
+}

@@ -1,0 +1,204 @@
+package io.github.ticketrail.conformance;
+
+import com.fasterxml.jackson.databind.JsonNode;
+import com.fasterxml.jackson.databind.node.ArrayNode;
+import com.fasterxml.jackson.databind.node.ObjectNode;
+import io.github.ticketrail.client.Inbox;
+import io.github.ticketrail.client.Message;
+import io.github.ticketrail.client.Participant;
+import io.github.ticketrail.client.PostgresInbox;
+import io.github.ticketrail.client.Saga;
+import io.github.ticketrail.client.SagaInfo;
+import io.github.ticketrail.client.SendResult;
+import io.github.ticketrail.client.Sent;
+import io.github.ticketrail.client.StartOptions;
+import io.github.ticketrail.client.TicketrailClient;
+import io.github.ticketrail.client.Worker;
+import io.github.ticketrail.client.WorkerBuilder;
+import io.opentelemetry.api.trace.Span;
+import io.opentelemetry.api.trace.SpanContext;
+import io.opentelemetry.api.trace.TraceFlags;
+import io.opentelemetry.api.trace.TraceState;
+import io.opentelemetry.context.Scope;
+import java.io.BufferedReader;
+import java.io.IOException;
+import java.io.InputStreamReader;
+import java.io.OutputStream;
+import java.nio.charset.StandardCharsets;
+import java.nio.file.Path;
+import java.util.List;
+import java.util.Locale;
+import java.util.Map;
+import java.util.stream.Stream;
+import org.postgresql.ds.PGSimpleDataSource;
+
+/** The driver of the conformance suite: see cluster-tests/conformance/DRIVER.md. */
+public final class Driver {
+    private JsonNode connect;
+    private TicketrailClient client;
+
+    private Driver() {}
+
+    public static void main(String[] arguments) throws IOException {
+        Driver driver = new Driver();
+        BufferedReader commands = new BufferedReader(new InputStreamReader(System.in, StandardCharsets.UTF_8));
+        for (String line = commands.readLine(); line != null; line = commands.readLine()) {
+            try {
+                Json.print(Json.object().set("ok", driver.traced(Json.MAPPER.readTree(line))));
+            } catch (Exception error) {
+                Json.print(Json.object().set("error", Json.error(error)));
+            }
+        }
+        // An exit would stop the worker gracefully.
+        Runtime.getRuntime().halt(0);
+    }
+
+    private ObjectNode traced(JsonNode command) throws Exception {
+        if (!command.hasNonNull("traceparent")) {
+            return obey(command);
+        }
+        String[] parts = command.get("traceparent").asText().split("-");
+        SpanContext span = SpanContext.create(parts[1], parts[2], TraceFlags.fromHex(parts[3], 0), TraceState.getDefault());
+        Scope scope = Span.wrap(span).makeCurrent();
+        try {
+            return obey(command);
+        } finally {
+            scope.close();
+        }
+    }
+
+    private ObjectNode obey(JsonNode command) throws Exception {
+        ObjectNode reply = Json.object();
+        String id = command.path("id").asText();
+        switch (command.path("do").asText()) {
+            case "connect" -> connect(command);
+            case "send" -> sent(reply, client.queue(command.get("queue").asText()).send(Json.message(command.get("message"))));
+            case "send_many" -> sendMany(command, reply.putArray("results"));
+            case "publish" -> client.topic(command.get("topic").asText()).publish(Json.event(command.get("event")));
+            case "commit" -> client.commit(Json.commit(command));
+            case "start" -> {
+                StartOptions options = StartOptions.create();
+                command.path("headers").properties()
+                        .forEach(header -> options.header(header.getKey(), header.getValue().asText()));
+                Json.with(command, "priority", value -> options.priority(value.asInt()));
+                reply.put("already_started", saga(command).start(id, command.get("input"), options).isAlreadyStarted());
+            }
+            case "signal" -> saga(command).signal(id, command.get("step").asText(), Json.value(command, "output"));
+            case "cancel" -> saga(command).cancel(id, command.get("reason").asText());
+            case "wait" -> saga(command).await(id, Json.millis(command.get("timeout_ms"))).ifPresent(saga -> ended(reply, saga));
+            case "work" -> work(command);
+            case "participate" -> participate(command);
+            case "send_from_child" -> sendFromChild(command);
+            default -> throw new IllegalArgumentException("expected a known command, but it is " + command);
+        }
+        return reply;
+    }
+
+    private void connect(JsonNode command) {
+        List<String> addresses = command.get("addresses").valueStream().map(JsonNode::asText).toList();
+        TicketrailClient.Builder builder = TicketrailClient.builder().environment(Map.of()).addresses(addresses);
+        Json.with(command, "namespace", value -> builder.namespace(value.asText()));
+        Json.with(command, "token", value -> builder.token(value.asText()));
+        Json.with(command, "ca_file", value -> builder.caFile(Path.of(value.asText())));
+        Json.with(command, "timeout_ms", value -> builder.timeout(Json.millis(value)));
+        client = builder.build();
+        connect = command;
+    }
+
+    private Saga saga(JsonNode command) {
+        return client.saga(command.get("definition").asText());
+    }
+
+    private static void sent(ObjectNode reply, Sent sent) {
+        reply.put("id", sent.id()).put("duplicate", sent.isDuplicate());
+    }
+
+    private static void ended(ObjectNode reply, SagaInfo saga) {
+        ObjectNode outputs = reply.put("phase", saga.phase().name().toLowerCase(Locale.ROOT)).put("status", saga.status())
+                .putObject("outputs");
+        saga.steps().forEach(step -> saga.output(step, JsonNode.class).ifPresent(output -> outputs.set(step, output)));
+    }
+
+    private void sendMany(JsonNode command, ArrayNode reply) {
+        List<Message> messages = command.get("messages").valueStream().map(Json::message).toList();
+        List<SendResult> results = List.of();
+        for (int left = command.path("times").asInt(1); left > 0; left--) {
+            results = client.queue(command.get("queue").asText()).sendMany(messages);
+        }
+        for (SendResult result : results) {
+            ObjectNode item = reply.addObject();
+            result.sent().ifPresent(sent -> sent(item, sent));
+            result.refusal().ifPresent(refusal -> item.put("reason", refusal.reason()));
+        }
+    }
+
+    private void work(JsonNode command) {
+        var queue = client.queue(command.get("queue").asText());
+        Worker.Builder worker = command.path("empty").asBoolean()
+                ? queue.worker(byte[].class, (body, task) -> null)
+                : queue.worker(Script.Body.class, Script::handle);
+        Json.with(command, "timeout_ms", value -> worker.timeout(Json.millis(value)));
+        start(command, worker);
+    }
+
+    private void participate(JsonNode command) {
+        Participant participant =
+                client.participant(command.hasNonNull("postgres") ? postgres(command.get("postgres")) : Inbox.memory());
+        boolean inTransaction = command.path("in_transaction").asBoolean();
+        for (JsonNode queue : command.path("steps")) {
+            if (inTransaction) {
+                participant.stepInTransaction(queue.asText(), Script.Body.class, Script::participate);
+            } else {
+                participant.step(queue.asText(), Script.Body.class, (body, call) -> Script.participate(body, call, null));
+            }
+        }
+        for (JsonNode queue : command.path("undos")) {
+            if (inTransaction) {
+                participant.undoInTransaction(queue.asText(), Script.Body.class, Script::participate);
+            } else {
+                participant.undo(queue.asText(), Script.Body.class, (body, call) -> Script.participate(body, call, null));
+            }
+            Json.with(command, "ask", answer -> participant.ask(queue.asText(), call -> {
+                Json.print(Json.object().put("event", "asked").put("forward_key", call.forwardKey()));
+                return answer.asBoolean();
+            }));
+        }
+        Json.with(command, "timeout_ms", value -> participant.timeout(Json.millis(value)));
+        start(command, participant);
+    }
+
+    private static Inbox postgres(JsonNode settings) {
+        PGSimpleDataSource database = new PGSimpleDataSource();
+        database.setServerNames(new String[] {settings.get("host").asText()});
+        database.setPortNumbers(new int[] {settings.get("port").asInt()});
+        database.setUser(settings.get("user").asText());
+        database.setDatabaseName(settings.get("database").asText());
+        database.setSslMode("disable");
+        PostgresInbox inbox = PostgresInbox.of(database);
+        inbox.createTable();
+        return inbox;
+    }
+
+    private static void start(JsonNode command, WorkerBuilder<?> worker) {
+        Json.with(command, "concurrency", value -> worker.concurrency(value.asInt()));
+        Json.with(command, "lease_ms", value -> worker.lease(Json.millis(value)));
+        Json.with(command, "drain_ms", value -> worker.drain(Json.millis(value)));
+        Worker running = worker.stopOnShutdown().start();
+        running.ended().whenComplete((nothing, wrapped) -> running.failure()
+                .ifPresent(error -> Json.print(Json.object().put("event", "failed").set("error", Json.error(error)))));
+    }
+
+    private void sendFromChild(JsonNode command) throws IOException, InterruptedException {
+        ProcessHandle.Info self = ProcessHandle.current().info();
+        List<String> line = Stream.concat(self.command().stream(), Stream.of(self.arguments().orElseThrow())).toList();
+        Process child = new ProcessBuilder(line).redirectError(ProcessBuilder.Redirect.INHERIT).start();
+        try (OutputStream input = child.getOutputStream()) {
+            ObjectNode send = command.<ObjectNode>deepCopy().put("do", "send");
+            input.write((connect + "\n" + send + "\n").getBytes(StandardCharsets.UTF_8));
+        }
+        List<String> replies = child.inputReader(StandardCharsets.UTF_8).lines().toList();
+        if (child.waitFor() != 0 || replies.size() != 2 || !Json.MAPPER.readTree(replies.get(1)).has("ok")) {
+            throw new IllegalStateException("expected the child to send, but it replied " + replies);
+        }
+    }
+}
