@@ -35,8 +35,8 @@ type job struct {
 
 func (w *worker) newJob(delivery *wire.Delivery, leasedAt time.Time) *job {
 	j := &job{
-		worker: w, id: delivery.Message.GetId(), task: newTask(delivery), body: delivery.Message.GetBody(), token: delivery.LeaseToken,
-		limited: delivery.Limited, hasDependency: delivery.Limited && !delivery.OwnLimitsOnly,
+		worker: w, id: delivery.Message.GetId(), task: newTask(delivery), body: delivery.Message.GetBody(),
+		token: delivery.LeaseToken, limited: delivery.Limited, hasDependency: delivery.Limited && !delivery.OwnLimitsOnly,
 	}
 	j.ctx, j.tell = context.WithCancelCause(w.handling)
 	j.renew(leasedAt, delivery.LeaseRemaining.AsDuration())

@@ -144,7 +144,8 @@ func (p *Participant) handle(ctx context.Context, j *job) (outcome, error) {
 	handler := p.handlers[place{queue, step.Undo}]
 	if handler == nil {
 		what := map[bool]string{false: "a step", true: "an undo"}[step.Undo]
-		return outcome{}, Permanent("NO_HANDLER", fmt.Errorf("expected a handler for %s on %s, but this worker has none", what, queue))
+		return outcome{}, Permanent("NO_HANDLER",
+			fmt.Errorf("expected a handler for %s on %s, but this worker has none", what, queue))
 	}
 	return handler(ctx, &contract{participant: p, job: j, key: step.ForwardKey, call: &Call{SagaStep: *step, Task: j.task}})
 }

@@ -20,8 +20,8 @@ const (
 	lockSQL = `INSERT INTO ticketrail_inbox AS inbox (key, state) VALUES ($1, 'new')
 		ON CONFLICT (key) DO UPDATE SET epoch = inbox.epoch
 		RETURNING state, repeated, epoch, result, undoing_since, changed_at, clock_timestamp()`
-	writeSQL = `UPDATE ticketrail_inbox SET state = $2, repeated = $3, epoch = $4, result = $5, undoing_since = $6, changed_at = $7
-		WHERE key = $1`
+	writeSQL = `UPDATE ticketrail_inbox SET state = $2, repeated = $3, epoch = $4, result = $5, undoing_since = $6,
+		changed_at = $7 WHERE key = $1`
 	forgetSQL = `DELETE FROM ticketrail_inbox WHERE changed_at < now() - make_interval(secs => $1) AND
 		(state IN ('failed', 'done', 'undone') OR changed_at < now() - interval '400 days')`
 	// A record that PostgreSQL forgets in a crash would have a step carried out twice, or not undone.
@@ -128,8 +128,8 @@ func (t *transaction) failed(err error) error {
 	case t.ctx.Err() != nil:
 		err = context.Cause(t.ctx)
 	case sqlState(err) == "25P02":
-		return Retry("ROLLED_BACK", errors.New("expected a handler that returns the error of its failed statement, but it went on, "+
-			"and its changes are rolled back; put a statement that may fail between SAVEPOINT and ROLLBACK TO"))
+		return Retry("ROLLED_BACK", errors.New("expected a handler that returns the error of its failed statement, but it "+
+			"went on, and its changes are rolled back; put a statement that may fail between SAVEPOINT and ROLLBACK TO"))
 	case errors.Is(err, sql.ErrTxDone):
 		return Retry("ROLLED_BACK", errors.New("expected a handler that leaves its transaction open, but it has ended it"))
 	}
@@ -145,7 +145,8 @@ func (t *transaction) change(key string, apply func(*record, time.Time)) error {
 	var since sql.NullTime
 	var now time.Time
 	err = t.within(t.lockWait, func() error {
-		return t.tx.QueryRowContext(t.ctx, lockSQL, key).Scan(&r.state, &r.repeated, &r.epoch, &r.result, &since, &r.changedAt, &now)
+		row := t.tx.QueryRowContext(t.ctx, lockSQL, key)
+		return row.Scan(&r.state, &r.repeated, &r.epoch, &r.result, &since, &r.changedAt, &now)
 	})
 	if err != nil {
 		return err

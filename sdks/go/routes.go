@@ -87,9 +87,13 @@ func (r *routes) node(address string, connectTimeout time.Duration) (*node, erro
 		grpc.WithDisableRetry(),
 		grpc.WithUserAgent("ticketrail-go/"+Version),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(maxMessageBytes)),
-		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 10 * time.Second, Timeout: 5 * time.Second, PermitWithoutStream: true}),
+		grpc.WithKeepaliveParams(keepalive.ClientParameters{
+			Time: 10 * time.Second, Timeout: 5 * time.Second, PermitWithoutStream: true,
+		}),
 		grpc.WithConnectParams(grpc.ConnectParams{
-			Backoff:           backoff.Config{BaseDelay: 50 * time.Millisecond, Multiplier: 1.6, Jitter: 0.2, MaxDelay: 800 * time.Millisecond},
+			Backoff: backoff.Config{
+				BaseDelay: 50 * time.Millisecond, Multiplier: 1.6, Jitter: 0.2, MaxDelay: 800 * time.Millisecond,
+			},
 			MinConnectTimeout: connectTimeout,
 		}),
 	)
@@ -151,9 +155,11 @@ func (r *routes) end(a *attempt, health nodeHealth, reply metadata.MD) {
 	delete(a.node.attempts, a)
 	// A late answer of a node that the client has left may name a former leader.
 	if r.current == a.node && !r.follow(leaderIn(reply)) && health != nodeFine {
-		for range r.configured {
+		// The second round takes an avoided node too.
+		for i := range 2 * r.configured {
 			r.next = (r.next + 1) % r.configured
-			if r.current = r.nodes[r.next]; r.current != a.node {
+			r.current = r.nodes[r.next]
+			if r.current != a.node && (i >= r.configured || time.Now().After(r.current.avoidedUntil)) {
 				break
 			}
 		}

@@ -209,7 +209,8 @@ func (s *Signal) toWire(namespace string) (*wire.CompleteStepRequest, error) {
 }
 
 func (c *Cancel) toWire(namespace string) *wire.CancelSagaRequest {
-	return &wire.CancelSagaRequest{Saga: &wire.SagaKey{Namespace: namespace, Definition: c.Definition, Id: c.ID}, Reason: c.Reason}
+	key := &wire.SagaKey{Namespace: namespace, Definition: c.Definition, Id: c.ID}
+	return &wire.CancelSagaRequest{Saga: key, Reason: c.Reason}
 }
 
 func started(response *wire.StartSagaResponse) Started {

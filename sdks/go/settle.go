@@ -102,9 +102,11 @@ func (w *worker) settleAlone(j *job, verdict *wire.Settlement) {
 func (w *worker) settleWithCommit(j *job, commit *wire.CommitRequest) {
 	commit.Settle = slices.Concat([]*wire.Settlement{j.verdict}, commit.Settle)
 	for {
-		_, err := w.client.commit(w.alive, commit)
+		_, err := w.client.commit(w.committing, commit)
 		var refusal *Error
 		switch {
+		case err != nil && w.committing.Err() != nil:
+			w.settleAlone(j, release())
 		case !errors.Is(err, ErrRefused) && w.worthRetrying(j, err):
 			sleep(w.alive, keepEvery)
 			continue
@@ -122,7 +124,8 @@ func (w *worker) settleWithCommit(j *job, commit *wire.CommitRequest) {
 
 func (w *worker) settleCall(settlements []*wire.Settlement, timeout time.Duration) ([]*wire.SettleResult, error) {
 	in, out := &wire.SettleRequest{RequestId: newRequestID(), Settlements: settlements}, &wire.SettleResponse{}
-	if err := w.client.do(w.alive, &request{method: wire.MethodSettle, in: in, out: out, id: in.RequestId, timeout: timeout}); err != nil {
+	r := &request{method: wire.MethodSettle, in: in, out: out, id: in.RequestId, timeout: timeout}
+	if err := w.client.do(w.alive, r); err != nil {
 		return nil, err
 	}
 	if len(out.Results) != len(settlements) {

@@ -47,7 +47,8 @@ func startSpan(ctx context.Context, tracer trace.Tracer, task *Task) (context.Co
 			attribute.String("ticketrail.saga.step", step.Step))
 	}
 	ctx = propagation.TraceContext{}.Extract(ctx, propagation.MapCarrier(task.Headers))
-	return tracer.Start(ctx, "process "+task.Queue, trace.WithSpanKind(trace.SpanKindConsumer), trace.WithAttributes(attributes...))
+	return tracer.Start(ctx, "process "+task.Queue,
+		trace.WithSpanKind(trace.SpanKindConsumer), trace.WithAttributes(attributes...))
 }
 
 func endSpan(span trace.Span, err error) {

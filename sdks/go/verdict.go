@@ -150,7 +150,9 @@ func recoverAsRetry(err *error) {
 }
 
 // invoke decodes the body, runs a handler and encodes its result.
-func invoke[T, O any](ctx context.Context, namespace string, body []byte, task *Task, handle func(T) (O, error)) (_ outcome, err error) {
+func invoke[T, O any](
+	ctx context.Context, namespace string, body []byte, task *Task, handle func(T) (O, error),
+) (_ outcome, err error) {
 	defer recoverAsRetry(&err)
 	var decoded T
 	if err := decode(body, task.ContentType, &decoded); err != nil {

@@ -96,7 +96,8 @@ func (s *workerSettings) apply(options []WorkerOption) error {
 // the drain time. It waits for a cluster that is unavailable, and returns an error only for a wrong setting or a refusal,
 // such as that of a wrong token.
 func Work[T, O any](
-	ctx context.Context, client *Client, queue string, handler func(context.Context, T, *Task) (O, error), options ...WorkerOption,
+	ctx context.Context, client *Client, queue string, handler func(context.Context, T, *Task) (O, error),
+	options ...WorkerOption,
 ) error {
 	var settings workerSettings
 	if err := settings.apply(options); err != nil {
@@ -126,11 +127,12 @@ type worker struct {
 	handle func(context.Context, *job) (outcome, error)
 	tracer trace.Tracer
 
-	running  context.Context // ends when the worker is asked to stop
-	handling context.Context // ends with the drain
-	alive    context.Context // ends when the last requests are given up
-	verdicts chan *job
-	changed  chan struct{} // tells the one who waits that busy or jobs has shrunk
+	running    context.Context // ends when the worker is asked to stop
+	handling   context.Context // ends with the drain
+	committing context.Context // ends when commits that still wait are given up, and their messages released
+	alive      context.Context // ends when the last requests are given up
+	verdicts   chan *job
+	changed    chan struct{} // tells the one who waits that busy or jobs has shrunk
 
 	mu   sync.Mutex
 	busy int               // slots that are taken
@@ -138,16 +140,19 @@ type worker struct {
 }
 
 func runWorker(
-	ctx context.Context, client *Client, queues []string, settings workerSettings, handle func(context.Context, *job) (outcome, error),
+	ctx context.Context, client *Client, queues []string, settings workerSettings,
+	handle func(context.Context, *job) (outcome, error),
 ) error {
 	running, stop := context.WithCancel(ctx)
 	defer stop()
 	handling, endDrain := context.WithCancelCause(context.WithoutCancel(ctx))
 	defer endDrain(ErrStopped)
 	alive, abandon := context.WithCancel(context.Background())
+	committing, endCommits := context.WithCancel(alive)
+	defer endCommits()
 	w := &worker{
 		workerSettings: settings, client: client, queues: queues, handle: handle, tracer: newTracer(),
-		running: running, handling: handling, alive: alive,
+		running: running, handling: handling, committing: committing, alive: alive,
 		verdicts: make(chan *job, heldPerSlot*settings.concurrency), changed: make(chan struct{}, 1), jobs: map[*job]struct{}{},
 	}
 	// With two senders, one request that hangs does not hold up all acks.
@@ -163,16 +168,16 @@ func runWorker(
 	stop()
 	recovered := make(chan struct{})
 	go func() { defer close(recovered); w.recoverReceive(open) }()
-	idle := func() bool { return w.busy == 0 }
-	if !w.await(alive, w.drain, idle) {
+	if !w.await(alive, w.drain, func() bool { return w.busy == 0 && len(w.jobs) == 0 }) {
 		endDrain(ErrStopped)
-		w.await(alive, graceTime, idle)
+		w.await(alive, graceTime, func() bool { return w.busy == 0 })
 	}
 	flushed := time.Now().Add(flushTime)
-	<-recovered
+	defer time.AfterFunc(flushTime-2*graceTime, endCommits).Stop()
 	for _, j := range w.held() {
 		j.decide(release(), nil)
 	}
+	<-recovered
 	if !w.await(alive, time.Until(flushed), func() bool { return len(w.jobs) == 0 }) {
 		client.log().Warn("ticketrail: the worker stops with messages that are not settled; they will be delivered again",
 			"messages", len(w.held()))
@@ -194,7 +199,8 @@ func (w *worker) receive() (open *request, _ error) {
 			open.failed = func(err *Error) {
 				if !warned && !err.final && w.running.Err() == nil {
 					warned = true
-					w.client.log().Warn("ticketrail: the worker cannot receive, and keeps trying", "queue", w.queues[0], "error", err.Text)
+					w.client.log().Warn("ticketrail: the worker cannot receive, and keeps trying",
+						"queue", w.queues[0], "error", err.Text)
 				}
 			}
 		}

@@ -1,0 +1,282 @@
+// Conformance is the Go SDK's driver for the conformance suite. cluster-tests/conformance/DRIVER.md has its protocol.
+package main
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"log"
+	"os"
+	"os/exec"
+	"sync"
+	"time"
+
+	"go.opentelemetry.io/otel/propagation"
+
+	ticketrail "github.com/ticketrail/ticketrail/sdks/go"
+)
+
+type object = map[string]any
+
+// A command has the fields of all commands.
+type command struct {
+	commit
+	start
+	Do          string
+	Addresses   []string
+	Namespace   string
+	Token       string
+	CAFile      string `json:"ca_file"`
+	TimeoutMS   *int   `json:"timeout_ms"`
+	Traceparent string
+	Queue       string
+	Message     message
+	Messages    []message
+	Times       int
+	Topic       string
+	Event       event
+	Step        string
+	Output      any
+	Reason      string
+
+	Concurrency   *int
+	LeaseMS       *int `json:"lease_ms"`
+	DrainMS       *int `json:"drain_ms"`
+	Empty         bool
+	Steps, Undos  []string
+	Postgres      *postgres
+	InTransaction bool `json:"in_transaction"`
+	Ask           *bool
+}
+
+type message struct {
+	Body     json.RawMessage
+	DelayMS  int `json:"delay_ms"`
+	Group    string
+	DedupID  string `json:"dedup_id"`
+	Priority *int
+	Headers  map[string]string
+}
+
+func (m message) convert() ticketrail.Message {
+	return ticketrail.Message{
+		Body: m.Body, Delay: millis(m.DelayMS), Group: m.Group, DedupID: m.DedupID, Priority: m.Priority, Headers: m.Headers,
+	}
+}
+
+type event struct {
+	Body        json.RawMessage
+	Type, ID    string
+	AggregateID string `json:"aggregate_id"`
+}
+
+func (e event) convert() ticketrail.Event {
+	return ticketrail.Event{Body: e.Body, Type: e.Type, ID: e.ID, AggregateID: e.AggregateID}
+}
+
+type start struct {
+	Definition, ID string
+	Input          json.RawMessage
+	Headers        map[string]string
+	Priority       *int
+}
+
+func (s start) convert() ticketrail.Start {
+	return ticketrail.Start{Definition: s.Definition, ID: s.ID, Input: s.Input, Headers: s.Headers, Priority: s.Priority}
+}
+
+type commit struct {
+	Enqueue []struct {
+		Queue   string
+		Message message
+	}
+	Publish []struct {
+		Topic string
+		Event event
+	}
+	Start []start
+}
+
+func (c commit) convert() (converted ticketrail.Commit) {
+	for _, part := range c.Enqueue {
+		converted.Enqueue = append(converted.Enqueue, ticketrail.Enqueue{Queue: part.Queue, Message: part.Message.convert()})
+	}
+	for _, part := range c.Publish {
+		converted.Publish = append(converted.Publish, ticketrail.Publish{Topic: part.Topic, Event: part.Event.convert()})
+	}
+	for _, part := range c.Start {
+		converted.Start = append(converted.Start, part.convert())
+	}
+	return converted
+}
+
+func millis(count int) time.Duration { return time.Duration(count) * time.Millisecond }
+
+var stdout sync.Mutex
+
+func emit(line object) {
+	stdout.Lock()
+	defer stdout.Unlock()
+	if err := json.NewEncoder(os.Stdout).Encode(line); err != nil {
+		log.Fatal(err)
+	}
+}
+
+func describe(err error) object {
+	kind := "other"
+	switch {
+	case errors.Is(err, ticketrail.ErrRefused):
+		kind = "refused"
+	case errors.Is(err, ticketrail.ErrUnavailable):
+		kind = "unavailable"
+	case errors.Is(err, ticketrail.ErrUnknown):
+		kind = "unknown"
+	}
+	return object{"kind": kind, "reason": ticketrail.Reason(err), "text": err.Error()}
+}
+
+func main() {
+	// The reader runs beside the commands, so that the driver exits as soon as its stdin closes.
+	lines := make(chan json.RawMessage, 64)
+	go func() {
+		for decoder := json.NewDecoder(os.Stdin); ; {
+			var line json.RawMessage
+			if err := decoder.Decode(&line); err == io.EOF {
+				os.Exit(0)
+			} else if err != nil {
+				log.Fatal(err)
+			}
+			lines <- line
+		}
+	}()
+	var d driver
+	for line := range lines {
+		if reply, err := d.run(line); err != nil {
+			emit(object{"error": describe(err)})
+		} else {
+			emit(object{"ok": reply})
+		}
+	}
+}
+
+type driver struct {
+	client  *ticketrail.Client
+	connect json.RawMessage
+}
+
+func (d *driver) run(line json.RawMessage) (object, error) {
+	var c command
+	if err := json.Unmarshal(line, &c); err != nil {
+		return nil, err
+	}
+	ctx := propagation.TraceContext{}.Extract(context.Background(), propagation.MapCarrier{"traceparent": c.Traceparent})
+	var err error
+	switch c.Do {
+	case "connect":
+		options := []ticketrail.ClientOption{
+			ticketrail.WithAddresses(c.Addresses...), ticketrail.WithNamespace(c.Namespace),
+			ticketrail.WithToken(c.Token), ticketrail.WithCAFile(c.CAFile),
+		}
+		if c.TimeoutMS != nil {
+			options = append(options, ticketrail.WithCallTimeout(millis(*c.TimeoutMS)))
+		}
+		d.connect = line
+		d.client, err = ticketrail.NewClient(options...)
+	case "send":
+		sent, err := d.client.Send(ctx, c.Queue, c.Message.convert())
+		return object{"id": sent.ID, "duplicate": sent.Duplicate}, err
+	case "send_many":
+		return d.sendMany(ctx, c)
+	case "publish":
+		_, err = d.client.Publish(ctx, c.Topic, c.Event.convert())
+	case "commit":
+		_, err = d.client.Commit(ctx, c.commit.convert())
+	case "start":
+		started, err := d.client.StartSaga(ctx, c.start.convert())
+		return object{"already_started": started.AlreadyStarted}, err
+	case "signal":
+		err = d.client.SignalSaga(ctx, ticketrail.Signal{Definition: c.Definition, ID: c.ID, Step: c.Step, Output: c.Output})
+	case "cancel":
+		err = d.client.CancelSaga(ctx, ticketrail.Cancel{Definition: c.Definition, ID: c.ID, Reason: c.Reason})
+	case "wait":
+		return d.wait(ctx, c)
+	case "work":
+		d.work(c)
+	case "participate":
+		err = d.participate(ctx, c)
+	case "send_from_child":
+		err = d.sendFromChild(line)
+	default:
+		err = fmt.Errorf("expected a command, but got %q", c.Do)
+	}
+	return object{}, err
+}
+
+func (d *driver) sendMany(ctx context.Context, c command) (_ object, err error) {
+	messages := make([]ticketrail.Message, len(c.Messages))
+	for i, m := range c.Messages {
+		messages[i] = m.convert()
+	}
+	var sent []ticketrail.SendResult
+	for range cmp.Or(c.Times, 1) {
+		if sent, err = d.client.SendMany(ctx, c.Queue, messages); err != nil {
+			return nil, err
+		}
+	}
+	results := make([]object, len(sent))
+	for i, result := range sent {
+		if results[i] = (object{"id": result.ID, "duplicate": result.Duplicate}); result.Err != nil {
+			results[i] = object{"reason": ticketrail.Reason(result.Err)}
+		}
+	}
+	return object{"results": results}, nil
+}
+
+func (d *driver) wait(ctx context.Context, c command) (object, error) {
+	ctx, cancel := context.WithTimeout(ctx, millis(*c.TimeoutMS))
+	defer cancel()
+	saga, err := d.client.WaitSaga(ctx, c.Definition, c.ID)
+	if errors.Is(err, context.DeadlineExceeded) {
+		return object{}, nil
+	}
+	outputs := object{}
+	for step, output := range saga.Outputs {
+		outputs[step] = asJSON(output)
+	}
+	return object{"phase": saga.Phase, "status": saga.Status, "outputs": outputs}, err
+}
+
+// asJSON returns nil for an empty payload, and the text of one that is not JSON.
+func asJSON(payload ticketrail.Payload) (value any) {
+	if payload.Decode(&value) != nil {
+		return string(payload)
+	}
+	return value
+}
+
+func (d *driver) sendFromChild(line json.RawMessage) error {
+	program, err := os.Executable()
+	if err != nil {
+		return err
+	}
+	child := exec.Command(program)
+	child.Stderr = os.Stderr
+	stdin, inErr := child.StdinPipe()
+	replies, outErr := child.StdoutPipe()
+	if err := errors.Join(inErr, outErr, child.Start()); err != nil {
+		return err
+	}
+	_, err = fmt.Fprintf(stdin, "%s\n%s\n", d.connect, bytes.Replace(line, []byte(`"send_from_child"`), []byte(`"send"`), 1))
+	decoder := json.NewDecoder(replies)
+	for range 2 {
+		var reply struct{ Error object }
+		if err = errors.Join(err, decoder.Decode(&reply)); reply.Error != nil {
+			err = fmt.Errorf("the child failed: %v", reply.Error)
+		}
+	}
+	return errors.Join(err, stdin.Close(), child.Wait())
+}

@@ -1,0 +1,133 @@
+//go:build unix
+
+package main
+
+import (
+	"context"
+	"database/sql"
+	"fmt"
+	"log/slog"
+	"os"
+	"os/exec"
+	"os/user"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	ticketrail "github.com/ticketrail/ticketrail/sdks/go"
+	"github.com/ticketrail/ticketrail/sdks/go/ticketrailtest"
+)
+
+// startPostgres starts a server that listens only on a socket in its own folder. Its databases are in LATIN1.
+func startPostgres(t *testing.T) *sql.DB {
+	initdb, err := exec.LookPath("initdb")
+	if installed, _ := filepath.Glob("/usr/lib/postgresql/*/bin/initdb"); len(installed) > 0 {
+		initdb = installed[len(installed)-1]
+	} else if err != nil {
+		t.Skip("PostgreSQL is not installed")
+	}
+	dir, err := os.MkdirTemp("", "ticketrail-pg-")
+	check(t, err)
+	t.Cleanup(func() { check(t, os.RemoveAll(dir)) })
+	attributes := &syscall.SysProcAttr{}
+	// PostgreSQL refuses to run as root.
+	if os.Geteuid() == 0 {
+		nobody, err := user.Lookup("nobody")
+		check(t, err)
+		uid, _ := strconv.Atoi(nobody.Uid)
+		gid, _ := strconv.Atoi(nobody.Gid)
+		check(t, os.Chown(dir, uid, gid))
+		attributes.Credential = &syscall.Credential{Uid: uint32(uid), Gid: uint32(gid)}
+	}
+	command := func(name string, args ...string) *exec.Cmd {
+		command := exec.Command(filepath.Join(filepath.Dir(initdb), name), append(args, "-D", filepath.Join(dir, "data"))...)
+		command.Dir, command.SysProcAttr = dir, attributes
+		return command
+	}
+	run(t, command("initdb", "--no-sync", "--auth=trust", "--username=test", "--encoding=LATIN1", "--locale=C"))
+	options := fmt.Sprintf("-c listen_addresses='' -c fsync=off -c synchronous_commit=off -p 5432 -k '%s'", dir)
+	run(t, command("pg_ctl", "start", "--wait", "--log", filepath.Join(dir, "log"), "-o", options))
+	t.Cleanup(func() { run(t, command("pg_ctl", "stop", "--mode=immediate")) })
+	db, err := (&postgres{Host: dir, Port: 5432, User: "test", Database: "postgres"}).open()
+	check(t, err)
+	t.Cleanup(func() { db.Close() })
+	return db
+}
+
+func TestThePostgresInbox(t *testing.T) {
+	t.Parallel()
+	db, server := startPostgres(t), ticketrailtest.StartServer(t)
+	ctx, stop := context.WithTimeout(t.Context(), time.Minute)
+	defer stop()
+	expect := func(query, want string) {
+		t.Helper()
+		var got string
+		if check(t, db.QueryRowContext(ctx, query).Scan(&got)); got != want {
+			t.Errorf("expected %q from %s, but got %q", want, query, got)
+		}
+	}
+	inbox := ticketrail.NewPostgresInbox(db)
+	created := make(chan error)
+	for range 5 {
+		go func() { created <- inbox.CreateTable(ctx) }()
+	}
+	for range 5 {
+		check(t, <-created)
+	}
+	_, err := db.ExecContext(ctx, "CREATE TABLE effects (what text, durable text)")
+	check(t, err)
+
+	server.Apply("sagas: { order: { deadline: 5m, steps: [{ name: s, queue: s, retry: { max_attempts: 1 } }] } }")
+	client := server.Client(ticketrail.WithLogger(slog.New(slog.DiscardHandler)))
+	p := ticketrail.NewParticipant(client, inbox, ticketrail.WithTimeout(3*time.Second))
+	ticketrail.StepTx(p, "s", func(ctx context.Context, what string, _ *ticketrail.Call, tx *sql.Tx) (any, error) {
+		_, err := tx.ExecContext(ctx, "INSERT INTO effects VALUES ($1, current_setting('synchronous_commit'))", what)
+		switch what {
+		case "fails":
+			_, err = tx.ExecContext(ctx, "SELECT 1/0")
+		case "swallows":
+			_, _ = tx.ExecContext(ctx, "SELECT 1/0")
+		case "panics":
+			panic("a bug")
+		case "hangs":
+			// Its statements keep the transaction from being idle.
+			for err == nil {
+				_, err = tx.Exec("SELECT pg_sleep(0.1)")
+			}
+			return nil, nil
+		}
+		return nil, err
+	})
+	ended := make(chan error, 1)
+	go func() { ended <- p.Run(ctx) }()
+	orders := [][3]string{
+		{"é", "succeeds", "completed"}, {"€", "succeeds", "completed"}, {"1", "fails", "22012"},
+		{"2", "swallows", "ROLLED_BACK"}, {"3", "panics", "PANIC"}, {"4", "hangs", "TIMEOUT"},
+	}
+	for _, order := range orders {
+		_, err := client.StartSaga(ctx, ticketrail.Start{Definition: "order", ID: order[0], Input: order[1]})
+		check(t, err)
+		_, err = client.WaitSaga(ctx, "order", order[0])
+		check(t, err)
+		if shown := server.Rail("saga", "show", "order", order[0]); !strings.Contains(shown, order[2]) {
+			t.Errorf("expected %s for a handler that %s, but got:\n%s", order[2], order[1], shown)
+		}
+	}
+	expect("SELECT string_agg(what || ' ' || durable, ', ') FROM effects", "succeeds on, succeeds on")
+	expect(`SELECT string_agg(state, ' ') FROM ticketrail_inbox
+		WHERE key IN ('default|order|s|do|' || chr(233), '\default|order|s|do|\u{20ac}')`, "done done")
+
+	_, err = db.ExecContext(ctx, `INSERT INTO ticketrail_inbox (key, state, changed_at) VALUES
+		('a', 'done', now() - interval '31 days'), ('b', 'begun', now() - interval '31 days'),
+		('c', 'begun', now() - interval '401 days')`)
+	check(t, err)
+	if forgotten, err := inbox.Forget(ctx, 30*24*time.Hour); forgotten != 2 || err != nil {
+		t.Errorf("expected to forget 2 records, but got %d and %v", forgotten, err)
+	}
+	expect("SELECT string_agg(state, ' ' ORDER BY state) FROM ticketrail_inbox", "begun done done")
+	stop()
+	check(t, <-ended)
+}
