@@ -81,7 +81,10 @@ fn access() -> String {
         )
     };
     let verbs = ["view", "read", "send", "receive", "operate", "configure"];
-    identity("sdk", SDK_TOKEN, &verbs[..4]) + &identity("judge", JUDGE_TOKEN, &verbs)
+    // The nemesis finds the leader by its metrics.
+    "open_metrics = true\n".to_owned()
+        + &identity("sdk", SDK_TOKEN, &verbs[..4])
+        + &identity("judge", JUDGE_TOKEN, &verbs)
 }
 
 /// The two sides of a proxy. It shows the nodes' certificate.
