@@ -105,9 +105,8 @@ record Contract(Inbox inbox, Duration timeout, Map<String, AskHandler> asks) {
             inbox.change(key, StepRecord::endUndo);
             return Verdict.DONE;
         }
-        ByteString output =
-                record.result() == null
-                        ? ByteString.EMPTY : Verdict.fromResult(record.result()).settlement().getAck().getOutput();
+        Verdict forward = record.result() == null ? Verdict.DONE : Verdict.fromResult(record.result());
+        ByteString output = forward.settlement().getAck().getOutput();
         BiFunction<Records, Plain<?>, Verdict> undo = (records, handler) -> {
             Verdict verdict = handler.run(new Call(saga.task, record.epoch(), effect == Effect.IN_DOUBT, output, deadline()));
             records.change(key, StepRecord::endUndo);
@@ -115,9 +114,10 @@ record Contract(Inbox inbox, Duration timeout, Map<String, AskHandler> asks) {
         };
         if (step instanceof InTransaction<?> own) {
             // Two workers may have come this far. The second one waits for the lock, and finds the step undone.
-            return own.inbox.inTransaction(timeout, db ->
-                    db.change(key, StepRecord::touch).record().state() == State.UNDOING
-                            ? undo.apply(db::change, own.on(db)) : Verdict.DONE);
+            return own.inbox.inTransaction(timeout, db -> {
+                boolean isOpen = db.change(key, StepRecord::touch).record().state() == State.UNDOING;
+                return isOpen ? undo.apply(db::change, own.on(db)) : Verdict.DONE;
+            });
         }
         return undo.apply(inbox::change, (Plain<?>) step);
     }
@@ -148,9 +148,8 @@ record Contract(Inbox inbox, Duration timeout, Map<String, AskHandler> asks) {
     }
 
     private static <T extends @Nullable Object> T limited(Call call, Callable<T> handler) {
-        Supplier<TaskException> late =
-                () -> TaskException.retry(
-                        "TIMEOUT", "expected the handler to end within the participant's timeout, but it did not");
+        Supplier<TaskException> late = () -> TaskException.retry(
+                "TIMEOUT", "expected the handler to end within the participant's timeout, but it did not");
         return call.task.attention.run(new Attention.Limit(call.until, late), handler);
     }
 }

@@ -128,8 +128,7 @@ final class Exchange<Q extends MessageLite, R> {
             routes.unreachable(node);
         } else if (timedOut) {
             routes.silent(node);
-        } else if (
-                said == null || (said.isNotServing() && !said.reason().equals("UPGRADING") && !routes.follow(attempt.metadata))) {
+        } else if (said == null || (said.isLocal() && !routes.follow(attempt.metadata))) {
             routes.leave(node);
         }
     }

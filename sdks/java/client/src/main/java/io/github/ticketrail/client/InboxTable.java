@@ -33,6 +33,8 @@ record InboxTable(Connection connection, Duration lockWait) {
     private static final String FORGET = """
             DELETE FROM ticketrail_inbox WHERE changed_at < now() - make_interval(secs => ?)
             AND (state IN ('failed', 'done', 'undone') OR changed_at < now() - interval '400 days')""";
+    private static final String ROLLED_BACK = "expected a handler that throws the error of its failed statement, "
+            + "but it went on, and its changes are rolled back; give a statement that may fail a savepoint";
     /** The database's encoding lacks a character, or the text has a NUL. */
     private static final Set<String> NOT_STORABLE = Set.of("22P05", "22021");
 
@@ -176,9 +178,7 @@ record InboxTable(Connection connection, Duration lockWait) {
         for (Throwable cause = error; cause != null; cause = cause.getCause()) {
             String state = cause instanceof SQLException sql ? String.valueOf(sql.getSQLState()) : "";
             if (state.equals("25P02")) {
-                return TaskException.retry(
-                        "ROLLED_BACK", "expected a handler that throws the error of its failed statement, but it "
-                        + "went on, and its changes are rolled back; give a statement that may fail a savepoint").because(error);
+                return TaskException.retry("ROLLED_BACK", ROLLED_BACK).because(error);
             }
             // A constraint that is deferred, or a change that a framework sends with the commit.
             if (state.startsWith("23")) {

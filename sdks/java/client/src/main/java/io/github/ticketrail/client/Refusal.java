@@ -94,6 +94,11 @@ record Refusal(Status.Code code, String reason, String text, Map<String, String>
         return NOT_SERVING.contains(reason);
     }
 
+    /** Whether another node may serve. */
+    boolean isLocal() {
+        return isNotServing() && !reason.equals("UPGRADING");
+    }
+
     /** Whether the same request may be accepted later. UPGRADING without a time waits for an operator. */
     boolean passes() {
         if (isNotServing()) {

@@ -13,8 +13,8 @@ import org.jspecify.annotations.Nullable;
  * @param result what the worker told the saga; while undoing, null if the call may have had no effect
  */
 record StepRecord(
-        State state, boolean repeated, long epoch, @Nullable ByteString result, @Nullable Instant undoingSince,
-                Instant changedAt) {
+        State state, boolean repeated, long epoch, @Nullable ByteString result,
+        @Nullable Instant undoingSince, Instant changedAt) {
 
     enum State { NEW, BEGUN, FAILED, DONE, UNDOING, UNDONE }
 
@@ -39,8 +39,8 @@ record StepRecord(
     /** A worker wants to make the call. It may if the state is then BEGUN. */
     StepRecord begin(int receiveCount, Instant now) {
         return switch (state) {
-            case NEW, FAILED,
-                    BEGUN -> new StepRecord(State.BEGUN, state == State.BEGUN, nextEpoch(receiveCount), null, null, now);
+            case NEW, FAILED, BEGUN ->
+                    new StepRecord(State.BEGUN, state == State.BEGUN, nextEpoch(receiveCount), null, null, now);
             case DONE, UNDOING, UNDONE -> this;
         };
     }

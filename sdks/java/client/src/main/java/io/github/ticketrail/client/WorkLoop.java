@@ -214,9 +214,8 @@ final class WorkLoop {
 
     /** The slots bound the threads. What comes after the end is dropped. */
     private static ExecutorService pool(ThreadFactory threads) {
-        return new ThreadPoolExecutor(
-                0, Integer.MAX_VALUE, 1, TimeUnit.MINUTES, new SynchronousQueue<>(), threads,
-                        new ThreadPoolExecutor.DiscardPolicy());
+        return new ThreadPoolExecutor(0, Integer.MAX_VALUE, 1, TimeUnit.MINUTES, new SynchronousQueue<>(), threads,
+                new ThreadPoolExecutor.DiscardPolicy());
     }
 
     private static ThreadFactory daemons(String prefix) {

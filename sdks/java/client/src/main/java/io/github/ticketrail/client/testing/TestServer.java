@@ -76,7 +76,7 @@ public final class TestServer implements AutoCloseable {
 
     /** Applies the queues, topics and saga definitions of a YAML file, as {@code rail apply} does. */
     public void apply(Path file) {
-        rail("apply", "--file", file.toString());
+        rail("apply", "--yes", "--file", file.toString());
     }
 
     /** As {@link #apply(Path)}, with the text of the file. */
