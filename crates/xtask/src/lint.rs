@@ -147,8 +147,8 @@ fn exempt() -> impl Iterator<Item = &'static str> {
 /// The endings of the files that `tasks lint` of `sdk` checks.
 fn checked_by(sdk: Sdk) -> &'static [&'static str] {
     match sdk {
-        Sdk::Java => &[".java"],
-        Sdk::TypeScript => &[".ts", ".mts", ".js", ".mjs"],
+        Sdk::Java => &[".java", ".kt"],
+        Sdk::TypeScript => &[".ts", ".js", ".mjs"],
         Sdk::Python => &[".py", ".pyi"],
         Sdk::Go => &[".go"],
     }

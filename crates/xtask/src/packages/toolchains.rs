@@ -127,7 +127,7 @@ impl Toolchain {
             ],
             Toolchain::Python => {
                 let args = &["-c", "import ensurepip, sys, venv; print(sys.version)"];
-                vec![need("Python with venv,", "python3", args, "", [3, 10, 0])]
+                vec![need("Python", "python3", args, "", [3, 10, 0])]
             }
         })
     }
@@ -149,7 +149,7 @@ impl Toolchain {
         let mut environment = Environment::default();
         let Err(missing) = check(&environment) else { return Ok(environment) };
         let Some((name, packages)) = self.packages() else {
-            return Err(format!("{missing}\n  Debian, Ubuntu: sudo apt-get install python3 python3-venv"));
+            return Err(format!("{missing}\n  It must have `venv`. Debian, Ubuntu: sudo apt-get install python3-venv"));
         };
         let folder = workspace.target().join("toolchains").join(name);
         let installed =
