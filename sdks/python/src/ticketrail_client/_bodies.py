@@ -7,6 +7,7 @@ import dataclasses
 import enum
 import functools
 import json
+import re
 import types
 import typing
 from collections.abc import Callable
@@ -20,9 +21,14 @@ Decoder = Callable[[bytes, str], Any]
 # Takes a parsed value and its path, for errors.
 _Check = Callable[[Any, str], Any]
 
+
+def _datetime(text: str) -> datetime:
+    # Python 3.10 reads neither the Z nor the fractions of other lengths that other languages write.
+    return datetime.fromisoformat(re.sub(r"\.(\d+)", lambda digits: f".{digits[1]:0<6.6}", text.replace("Z", "+00:00")))
+
+
 _FROM_TEXT: dict[Any, Callable[[str], Any]] = {
-    # Python 3.10 does not read the Z.
-    datetime: lambda text: datetime.fromisoformat(text.replace("Z", "+00:00")),
+    datetime: _datetime,
     date: date.fromisoformat,
     UUID: UUID,
     Decimal: Decimal,

@@ -200,12 +200,12 @@ class Server:
         return AsyncClient(self.address, **_isolated(options))
 
     def apply(self, definitions: str | os.PathLike[str]) -> None:
-        """Runs `rail apply`. A `Path` is a file or a folder of definitions, and a `str` is their YAML."""
+        """Runs `rail apply`. A `Path` is a file of definitions, and a `str` is their YAML."""
         if isinstance(definitions, str):
             file = self._folder / "definitions.yaml"
             file.write_text(definitions, encoding="utf-8")
             definitions = file
-        self.rail("apply", os.fspath(definitions))
+        self.rail("apply", "-f", os.fspath(definitions), "--yes")
 
     def rail(self, *arguments: str) -> str:
         """Runs a command of `rail` against this node, and returns what it printed. Raises RuntimeError if it fails."""

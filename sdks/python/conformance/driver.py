@@ -1,0 +1,313 @@
+"""The conformance driver: see cluster-tests/conformance/DRIVER.md.
+
+It uses `Client` with `def` handlers or, given the argument `asyncio`, `AsyncClient` with `async def` handlers.
+"""
+
+import asyncio
+import contextlib
+import inspect
+import json
+import os
+import signal
+import sys
+import threading
+import time
+import traceback
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+from typing import Any
+
+from opentelemetry import context, propagate, trace
+from opentelemetry.sdk.trace import TracerProvider
+
+import ticketrail_client as rail
+
+Json = dict[str, Any]
+ASYNC = sys.argv[1:] == ["asyncio"]
+INSERT = "INSERT INTO effects (key) VALUES (%s)"
+KINDS: dict[type, str] = {rail.RefusedError: "refused", rail.UnavailableError: "unavailable", rail.UnknownOutcomeError: "unknown"}
+printing = threading.Lock()
+ended = threading.Event()
+
+
+@dataclass
+class Body:
+    key: str
+    attempts: list[Json] = field(default_factory=list)
+    undo_attempts: list[Json] = field(default_factory=list)
+
+
+def say(**line: object) -> None:
+    with printing:
+        print(json.dumps(line), flush=True)
+
+
+def describe(error: Exception) -> Json:
+    return {"kind": KINDS.get(type(error), "other"), "reason": getattr(error, "reason", ""), "text": str(error)}
+
+
+def pick(given: Json, *names: str) -> Json:
+    """The keywords that are given. `NAME_ms` becomes `NAME`, in seconds."""
+    found = {name: given[name] for name in names if given.get(name) is not None}
+    return {name.removesuffix("_ms"): value / 1_000 if name.endswith("_ms") else value for name, value in found.items()}
+
+
+def message_options(message: Json) -> Json:
+    return pick(message, "delay_ms", "group", "dedup_id", "priority", "headers")
+
+
+def event_options(event: Json) -> Json:
+    return pick(event, "type", "id", "aggregate_id")
+
+
+def commit_of(parts: Json) -> rail.Commit:
+    commit = rail.Commit()
+    for part in parts.get("enqueue", []):
+        commit.enqueue(part["queue"], part["message"]["body"], **message_options(part["message"]))
+    for part in parts.get("publish", []):
+        commit.publish(part["topic"], part["event"]["body"], **event_options(part["event"]))
+    for part in parts.get("start", []):
+        commit.start(part["definition"], part["id"], part["input"])
+    return commit
+
+
+class Attempt:
+    """What the `def` and the `async def` handlers share."""
+
+    def __init__(self, body: Body, given: rail.Task | rail.Call) -> None:
+        self.task = given.task if isinstance(given, rail.Call) else given
+        self.names: Json = {"key": body.key}
+        self.was_told = False
+        more = {}
+        if isinstance(given, rail.Call):
+            self.names["undo"] = given.undo
+            more = {name: getattr(given, name) for name in ("step", "idempotency_key", "forward_key", "in_doubt", "epoch")}
+            more.update(own_output=given.own_output(), earlier=given.output("first"))
+        scripts = (body.undo_attempts if self.names.get("undo") else body.attempts) or [{}]
+        self.script = scripts[min(self.task.receive_count, len(scripts)) - 1]
+        self.waits = self.script.get("waits", "politely")
+        span = trace.get_current_span().get_span_context()
+        more.update(trace_id=f"{span.trace_id:032x}" if span.is_valid else "", headers=self.task.headers)
+        say(event="began", receive_count=self.task.receive_count, **self.names, **more)
+
+    def is_shut(self) -> bool:
+        return "gate" in self.script and not os.path.exists(self.script["gate"])
+
+    def told(self) -> None:
+        if not self.was_told:
+            self.was_told = True
+            say(event="told", **self.names)
+
+    def block(self) -> None:
+        while self.is_shut():
+            time.sleep(0.01)
+            if self.task.stop_requested and self.waits != "blocking":
+                self.told()
+                if self.waits == "politely":
+                    raise InterruptedError("told to stop")
+
+    async def wait(self) -> None:
+        if self.waits == "blocking":
+            self.block()
+        while self.is_shut():
+            try:
+                await asyncio.sleep(0.01)
+            except asyncio.CancelledError:
+                self.told()
+                if self.waits == "politely":
+                    raise
+
+    def end(self) -> object:
+        say(event="ended", **self.names)
+        script = self.script
+        code, text = script.get("code", ""), script.get("text", "")
+        match script.get("then", "return"):
+            case "return":
+                return rail.Output(script.get("output"), commit_of(script["commit"]) if "commit" in script else None)
+            case "retry":
+                raise rail.RetryError(code, text, **pick(script, "delay_ms"))
+            case "permanent":
+                raise rail.PermanentError(code, text)
+            case "no_effect":
+                raise rail.NoEffectError(code, text)
+            case "unavailable":
+                raise rail.DependencyUnavailableError(text)
+            case _:
+                raise RuntimeError(text)
+
+
+def handle(body: Body, given: Any, db: Any = None) -> object:
+    attempt = Attempt(body, given)
+    if db is not None:
+        db.execute(INSERT, [given.idempotency_key])
+    attempt.block()
+    return attempt.end()
+
+
+async def handle_async(body: Body, given: Any, db: Any = None) -> object:
+    attempt = Attempt(body, given)
+    if db is not None:
+        await db.execute(INSERT, [given.idempotency_key])
+    await attempt.wait()
+    return attempt.end()
+
+
+def nothing(body: bytes) -> None:
+    pass
+
+
+async def nothing_async(body: bytes) -> None:
+    pass
+
+
+@contextlib.contextmanager
+def span_of(command: Json) -> Iterator[None]:
+    attached = context.attach(propagate.extract(pick(command, "traceparent")))
+    try:
+        yield
+    finally:
+        context.detach(attached)
+
+
+async def result(returned: Any) -> Any:
+    return await returned if inspect.isawaitable(returned) else returned
+
+
+def sent(outcome: rail.Sent | rail.RefusedError) -> Json:
+    return {"id": outcome.id, "duplicate": outcome.duplicate} if isinstance(outcome, rail.Sent) else {"reason": outcome.reason}
+
+
+class Driver:
+    """Each method named like a command carries it out."""
+
+    client: Any
+    worker: Any = None
+
+    async def connect(self, c: Json) -> None:
+        kind = rail.AsyncClient if ASYNC else rail.Client
+        self.client = kind(c["addresses"], **pick(c, "namespace", "token", "ca_file", "timeout_ms"))
+
+    async def send(self, c: Json) -> Json:
+        return sent(await result(self.client.queue(c["queue"]).send(c["message"]["body"], **message_options(c["message"]))))
+
+    async def send_many(self, c: Json) -> Json:
+        messages = [rail.Message(message["body"], **message_options(message)) for message in c["messages"]]
+        for _ in range(c.get("times", 1)):
+            results = await result(self.client.queue(c["queue"]).send_many(messages))
+        return {"results": [sent(outcome) for outcome in results]}
+
+    async def publish(self, c: Json) -> None:
+        await result(self.client.topic(c["topic"]).publish(c["event"]["body"], **event_options(c["event"])))
+
+    async def commit(self, c: Json) -> None:
+        await result(self.client.commit(commit_of(c)))
+
+    async def start(self, c: Json) -> Json:
+        started = await result(self.client.saga(c["definition"]).start(c["id"], c["input"], **pick(c, "headers", "priority")))
+        return {"already_started": started.already_started}
+
+    async def signal(self, c: Json) -> None:
+        await result(self.client.saga(c["definition"]).signal(c["id"], c["step"], c.get("output")))
+
+    async def cancel(self, c: Json) -> None:
+        await result(self.client.saga(c["definition"]).cancel(c["id"], c["reason"]))
+
+    async def wait(self, c: Json) -> Json:
+        saga = await result(self.client.saga(c["definition"]).wait(c["id"], **pick(c, "timeout_ms")))
+        if saga is None:
+            return {}
+        return {"phase": saga.phase, "status": saga.status, "outputs": {step: saga.output(step) for step in saga.outputs}}
+
+    async def work(self, c: Json) -> None:
+        handler: object = nothing_async if ASYNC else nothing
+        if not c.get("empty"):
+            trace.set_tracer_provider(TracerProvider())
+            handler = handle_async if ASYNC else handle
+        self.worker = self.client.queue(c["queue"]).worker(
+            handler, **pick(c, "concurrency", "lease_ms", "drain_ms", "timeout_ms")
+        )
+
+    async def participate(self, c: Json) -> None:
+        trace.set_tracer_provider(TracerProvider())
+        inbox: rail.Inbox = rail.MemoryInbox()
+        if c.get("postgres"):
+            from ticketrail_client.postgres import PostgresInbox
+
+            inbox = PostgresInbox("host='{host}' port={port} user='{user}' dbname='{database}'".format(**c["postgres"]))
+            inbox.create_table()
+
+        def ask(call: rail.Call) -> bool:
+            say(event="asked", forward_key=call.forward_key)
+            return bool(c["ask"])
+
+        async def ask_async(call: rail.Call) -> bool:
+            return ask(call)
+
+        participant = self.client.participant(inbox, **pick(c, "lease_ms", "timeout_ms"))
+        handler, transaction = handle_async if ASYNC else handle, bool(c.get("in_transaction"))
+        asker = None if c.get("ask") is None else ask_async if ASYNC else ask
+        for queue in c["steps"]:
+            participant.step(queue, transaction=transaction)(handler)
+        for queue in c["undos"]:
+            participant.undo(queue, transaction=transaction, ask=asker)(handler)
+        self.worker = participant
+
+    async def send_from_child(self, c: Json) -> None:
+        child = os.fork()
+        if child == 0:
+            status = 1
+            try:
+                asyncio.run(self.send(c))
+                status = 0
+            except BaseException:
+                traceback.print_exc()
+            finally:
+                os._exit(status)
+        _, status = await asyncio.to_thread(os.waitpid, child, 0)
+        if status != 0:
+            raise RuntimeError(f"expected the child to send, but it ended with {os.waitstatus_to_exitcode(status)}")
+
+    async def carry_out(self, command: Json) -> Json:
+        try:
+            with span_of(command):
+                return {"ok": await getattr(self, command["do"])(command) or {}}
+        except Exception as error:
+            return {"error": describe(error)}
+
+
+def read_commands(driver: Driver, has_worker: threading.Event) -> None:
+    """On a thread of its own, because only the main thread can have the worker's signal handlers."""
+    loop = asyncio.new_event_loop()
+    for line in sys.stdin.buffer:
+        reply = loop.run_until_complete(driver.carry_out(json.loads(line)))
+        if driver.worker is not None and not has_worker.is_set():
+            has_worker.set()
+            # SIGTERM may follow the reply at once.
+            while not listens():
+                time.sleep(0.001)
+        say(**reply)
+    os._exit(0)
+
+
+def listens() -> bool:
+    return ended.is_set() or signal.getsignal(signal.SIGTERM) is not signal.SIG_DFL
+
+
+def main() -> None:
+    driver, has_worker = Driver(), threading.Event()
+    reader = threading.Thread(target=read_commands, args=(driver, has_worker))
+    reader.start()
+    has_worker.wait()
+    try:
+        running = driver.worker.run(signals=True)
+        if ASYNC:
+            asyncio.run(running)
+    except Exception as error:
+        ended.set()
+        say(event="failed", error=describe(error))
+        reader.join()
+    os._exit(0)
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,24 @@
+import json
+import os
+import time
+from pathlib import Path
+
+ROOT = Path(__file__).resolve().parents[3]
+
+
+def until(condition, timeout=30):
+    deadline = time.monotonic() + timeout
+    while not (found := condition()):
+        assert time.monotonic() < deadline, "the condition did not come true in time"
+        time.sleep(0.01)
+    return found
+
+
+def stats(server, queue):
+    return json.loads(server.rail("queue", "show", queue, "-o", "json"))["stats"]
+
+
+def environment(server, **more):
+    """For a program that finds its node through TICKETRAIL_ADDR."""
+    kept = {name: value for name, value in os.environ.items() if not name.startswith(("TICKETRAIL_", "PG")) or "_TEST_" in name}
+    return {**kept, "TICKETRAIL_ADDR": server.address, **more}

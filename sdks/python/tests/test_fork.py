@@ -1,0 +1,44 @@
+import signal
+import subprocess
+import sys
+from pathlib import Path
+
+from support import environment, stats
+
+
+def run(server, *arguments):
+    command = [sys.executable, "-W", "ignore::DeprecationWarning", *arguments]
+    done = subprocess.run(command, env=environment(server), capture_output=True, text=True, timeout=60)
+    assert (done.returncode, done.stderr) == (0, "")
+    return done.stdout
+
+
+def test_children_use_the_client_and_leave_the_parent_alone(server, name):
+    children, sent = map(int, run(server, Path(__file__).with_name("forking.py"), name).split())
+    assert stats(server, f"{name}.child")["enqueued"] == children
+    assert stats(server, f"{name}.parent")["enqueued"] == sent
+    assert [stats(server, name)[count] for count in ("acked", "failed")] == [2, 0]
+
+
+def test_a_handlers_child_dies_of_sigterm_and_the_worker_goes_on(server, name):
+    program = """
+import multiprocessing, os, signal, sys, time
+from ticketrail_client import Client
+
+def handle(body):
+    context = multiprocessing.get_context("fork")
+    ready = context.Event()
+    child = context.Process(target=lambda: (ready.set(), time.sleep(20)))
+    child.start()
+    ready.wait()
+    child.terminate()
+    child.join()
+    print(child.exitcode)
+    if body == "last":
+        os.kill(os.getpid(), signal.SIGTERM)
+
+queue = Client().queue(sys.argv[1])
+queue.send_many(["first", "last"])
+print(queue.worker(handle, concurrency=1).run(signals=True).acked, signal.getsignal(signal.SIGTERM) is signal.SIG_DFL)
+"""
+    assert run(server, "-c", program, name).split() == [str(-signal.SIGTERM), str(-signal.SIGTERM), "2", "True"]

@@ -1,0 +1,73 @@
+import asyncio
+import pickle
+
+import pytest
+
+from ticketrail_client import (
+    Call,
+    Commit,
+    DependencyUnavailableError,
+    NoEffectError,
+    PermanentError,
+    RefusedError,
+    RetryError,
+)
+from ticketrail_client.testing import Change, Handled, run_handler, run_handler_async
+
+
+@pytest.mark.parametrize(
+    ("error", "expected"),
+    [
+        (KeyError("x"), Handled(verdict="retry", code="KeyError", text="'x'")),
+        (SystemExit(3), Handled(verdict="retry", code="SystemExit", text="3")),
+        (OSError("bad \udcff name"), Handled(verdict="retry", code="OSError", text="bad ? name")),
+        (RetryError("€" * 99, "€" * 999), Handled(verdict="retry", code="€" * 85, text="€" * 170)),
+        (PermanentError("A", "b"), Handled(verdict="permanent", code="A", text="b")),
+        (NoEffectError("A", "b"), Handled(verdict="no_effect", code="A", text="b")),
+        (DependencyUnavailableError("down", code="503"), Handled(verdict="unavailable", code="503", text="down")),
+    ],
+)
+def test_errors_become_verdicts(error, expected):
+    def handler(body):
+        raise error
+
+    assert run_handler(handler, 1) == expected
+
+
+def test_a_large_output_is_final_except_in_a_saga():
+    assert run_handler(lambda _: b"x" * 65_536, 1).verdict == "ack"
+    assert run_handler(lambda _: b"x" * 65_537, 1).verdict == "permanent"
+    assert run_handler(lambda _: b"x" * 65_537, 1, step="pay").verdict == "retry"
+
+
+def test_an_output_that_is_not_json_is_retried():
+    handled = run_handler(lambda _: object(), 1)
+    assert (handled.verdict, handled.code) == ("retry", "OUTPUT")
+
+
+def test_a_call_has_its_keys_and_outputs():
+    async def undo(item: str, call: Call):
+        assert (call.forward_key, call.idempotency_key) == ("default|order|take[3]|do|o-1", "default|order|take[3]|undo|o-1")
+        assert (call.item_index, call.own_output(int), call.output("first"), call.output("other")) == (3, 7, [1], None)
+        return Commit().cancel("order", "o-2").signal("order", "o-3", "paid", 5)
+
+    options = {
+        "definition": "order",
+        "saga_id": "o-1",
+        "step": "take[3]",
+        "undo": True,
+        "own_output": 7,
+        "outputs": {"first": [1]},
+    }
+    changes = (Change(kind="cancel", target="order/o-2"), Change(kind="signal", target="order/o-3", body=5))
+    assert run_handler(undo, "tea", **options) == Handled(verdict="ack", commit=changes)
+    assert asyncio.run(run_handler_async(undo, "tea", **options)) == Handled(verdict="ack", commit=changes)
+
+
+@pytest.mark.parametrize(
+    "error",
+    [RefusedError("full", reason="QUEUE_FULL"), RetryError("A", "b", delay=2), DependencyUnavailableError("x", code="503")],
+)
+def test_errors_cross_process_borders(error):
+    copy = pickle.loads(pickle.dumps(error))
+    assert (type(copy), str(copy), vars(copy)) == (type(error), str(error), vars(error))
