@@ -38,8 +38,14 @@ export interface CancelOptions {
   reason?: string | undefined;
 }
 
+/** What a look at a saga returns. */
+export interface LookOptions {
+  /** Whether it has the outputs of the steps. They need the permission `read`; without them, `view` is enough. Default true. */
+  withOutputs?: boolean | undefined;
+}
+
 /** The options of {@link Saga.wait}. */
-export interface WaitOptions {
+export interface WaitOptions extends LookOptions {
   /** How long to wait; it may be `Infinity`. Default 60 s. */
   timeoutMs?: number | undefined;
   /** Cancels the wait, but not the saga. */
@@ -100,16 +106,16 @@ export class Saga<Input = unknown> {
   }
 
   /** Shows where a saga is now. */
-  async get(id: string, options: CallOptions = {}): Promise<SagaInfo> {
+  async get(id: string, options: LookOptions & CallOptions = {}): Promise<SagaInfo> {
     return this.#look(id, 0, options);
   }
 
   /** Waits until a saga is completed or compensated. Resolves to `undefined` if the time is over first; the saga goes on. */
-  async wait(id: string, { timeoutMs = 60_000, signal }: WaitOptions = {}): Promise<SagaInfo | undefined> {
+  async wait(id: string, { timeoutMs = 60_000, signal, withOutputs }: WaitOptions = {}): Promise<SagaInfo | undefined> {
     const ends = now() + inRange("timeoutMs", timeoutMs, 0, Infinity);
     for (let pause = 50; ; pause = Math.min(pause * 1.5, 1_000)) {
       const askedAt = now();
-      const saga = await this.#look(id, Math.min(Math.max(ends - askedAt, 0), HOLD_MAX_MS), { signal });
+      const saga = await this.#look(id, Math.min(Math.max(ends - askedAt, 0), HOLD_MAX_MS), { signal, withOutputs });
       if (saga.phase === "completed" || saga.phase === "compensated") return saga;
       if (now() >= ends) return undefined;
       // An older server does not hold the call, so the reads are kept apart here.
@@ -117,8 +123,9 @@ export class Saga<Input = unknown> {
     }
   }
 
-  #look(id: string, waitMs: number, options: CallOptions): Promise<SagaInfo> {
-    const request = (left: number) => ({ saga: this.#key(id), withPayloads: true, wait: left ? toDuration(left) : undefined });
+  #look(id: string, waitMs: number, options: LookOptions & CallOptions): Promise<SagaInfo> {
+    const withPayloads = options.withOutputs ?? true;
+    const request = (left: number) => ({ saga: this.#key(id), withPayloads, wait: left ? toDuration(left) : undefined });
     const read = ({ saga }: GetSagaResponse): SagaInfo => {
       if (!saga) throw unreadable("a saga");
       const outputs = new Map(saga.steps.filter((step) => step.output.length > 0).map((step) => [step.name, step.output]));

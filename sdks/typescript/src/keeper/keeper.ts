@@ -114,11 +114,7 @@ export class Keeper {
       {
         method: QueueService.method.receive,
         ticket,
-        request: (waitMs) => ({
-          ...request,
-          requestId: { token: ticket.token, repeat: ticket.repeat },
-          wait: toDuration(waitMs),
-        }),
+        request: (waitMs) => ({ ...request, requestId: ticket.id, wait: toDuration(waitMs) }),
         read: ({ deliveries, waited }, sentAt) => {
           this.#reportAt = undefined;
           this.#take(deliveries, sentAt + (toMs(waited) ?? 0));

@@ -2,12 +2,13 @@
 
 import { randomFillSync } from "node:crypto";
 
-import type { DescMessage, DescMethodUnary, MessageInitShape, MessageShape } from "@bufbuild/protobuf";
+import { create, type DescMessage, type DescMethodUnary, type MessageInitShape, type MessageShape } from "@bufbuild/protobuf";
 import { Code, ConnectError } from "@connectrpc/connect";
 
 import { ConfigError, RefusedError, textOf, UnavailableError, UnknownError } from "../errors.js";
 import { TIMEOUT_MAX_MS, type CallOptions, type Settings } from "../settings.js";
 import { inRange, now, sleep, within } from "../time.js";
+import { RequestIdSchema, type RequestId } from "../wire.js";
 import { MESSAGE_MAX } from "./connection.js";
 import { Routes } from "./routes.js";
 import { isReply, NoAnswer, NOT_SERVING, refusalOf } from "./status.js";
@@ -36,6 +37,10 @@ export class Ticket {
   repeat = false;
   /** Whether an attempt may have taken effect. */
   inDoubt = false;
+
+  get id(): RequestId {
+    return create(RequestIdSchema, { token: this.token, repeat: this.repeat });
+  }
 }
 
 export interface Options extends CallOptions {
@@ -85,7 +90,7 @@ export class Rpc {
     options: Options,
   ): Promise<T> {
     const ticket = new Ticket();
-    const identified = () => ({ ...request, requestId: { token: ticket.token, repeat: ticket.repeat } });
+    const identified = () => ({ ...request, requestId: ticket.id });
     return this.call({ method, ticket, request: identified, read }, options);
   }
 

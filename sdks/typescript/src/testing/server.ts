@@ -72,7 +72,7 @@ export class TestServer {
 
   /** Runs `rail apply` on a text with queues, topics and saga definitions, in YAML or TOML. */
   async apply(text: string): Promise<void> {
-    await this.rail(["apply", "-f", "-"], { input: text });
+    await this.rail(["apply", "--yes", "-f", "-"], { input: text });
   }
 
   /** Runs a command of `rail` against this server, and returns what it printed. It rejects if the command fails. */

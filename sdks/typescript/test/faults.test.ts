@@ -1,0 +1,173 @@
+// Against stand-ins for nodes, for the answers that a real cluster gives only when it is old or in trouble.
+
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import { createServer, type Http2Session } from "node:http2";
+import type { AddressInfo } from "node:net";
+import { test, type TestContext } from "node:test";
+
+import { create } from "@bufbuild/protobuf";
+import { BinaryWriter, WireType } from "@bufbuild/protobuf/wire";
+import { Code, ConnectError, type ConnectRouter, type HandlerContext } from "@connectrpc/connect";
+import { connectNodeAdapter } from "@connectrpc/connect-node";
+import { Client, TaskError } from "@ticketrail/client";
+
+import * as wire from "../src/wire.js";
+import { during, QUIET, until } from "./support.js";
+
+const { enqueue, receive, settle } = wire.QueueService.method;
+const SENT = create(wire.EnqueueResponseSchema, { results: [{ outcome: { case: "enqueued", value: { messageId: "m" } } }] });
+
+async function standIn(t: TestContext, routes: (router: ConnectRouter) => void) {
+  const server = createServer(connectNodeAdapter({ routes })).listen(0, "127.0.0.1");
+  const sessions = new Set<Http2Session>();
+  server.on("session", (session) => sessions.add(session));
+  await once(server, "listening");
+  const address = `127.0.0.1:${(server.address() as AddressInfo).port}`;
+  const close = () => {
+    server.close();
+    for (const session of sessions) session.destroy();
+  };
+  t.after(close);
+  return { address, close, client: new Client({ ...QUIET, env: {}, addresses: address }) };
+}
+
+function refusal(code: Code, reason: string): ConnectError {
+  const info = new BinaryWriter().tag(1, WireType.LengthDelimited).string(reason);
+  const error = new ConnectError(reason, code);
+  error.details = [{ type: "google.rpc.ErrorInfo", value: info.tag(2, WireType.LengthDelimited).string("ticketrail").finish() }];
+  return error;
+}
+
+async function hang({ signal }: HandlerContext): Promise<never> {
+  if (!signal.aborted) await once(signal, "abort");
+  throw new ConnectError("given up", Code.Canceled);
+}
+
+/** Delivers each body once, with itself as the lease token. */
+function deliver(router: ConnectRouter, bodies: string[], leaseSeconds = 600n) {
+  router.rpc(receive, ({ wait }, context) => {
+    if (bodies.length === 0 && wait?.seconds) return hang(context);
+    const deliveries = bodies.splice(0).map((body) => Buffer.from(body));
+    return {
+      deliveries: deliveries.map((body) => ({ message: { body }, leaseToken: body, leaseRemaining: { seconds: leaseSeconds } })),
+    };
+  });
+}
+
+test("after an attempt in doubt, only the state machine's refusal is certain", async (t) => {
+  const errors: ConnectError[] = [];
+  const { client } = await standIn(t, (router) => router.rpc(enqueue, () => Promise.reject(errors.shift() ?? new Error("none"))));
+  const doubt = new ConnectError("lost", Code.Unavailable);
+  const denied = refusal(Code.PermissionDenied, "PERMISSION_DENIED");
+  const cases: [ConnectError[], string][] = [
+    [[doubt, denied], "unknown"],
+    [[doubt, refusal(Code.FailedPrecondition, "QUEUE_CLOSED")], "refused"],
+    [[refusal(Code.Unavailable, "NO_QUORUM"), denied], "refused"],
+    [[refusal(Code.Unavailable, "UPGRADING")], "unavailable"],
+  ];
+  for (const [answers, kind] of cases) {
+    errors.push(...answers);
+    await assert.rejects(client.queue("q").send(1), { kind });
+    assert.equal(errors.length, 0);
+  }
+});
+
+test("a cancelled write is unknown only once it was sent", async (t) => {
+  const stop = new AbortController();
+  const { client } = await standIn(t, (router) =>
+    router.rpc(enqueue, (_, context) => {
+      stop.abort();
+      return hang(context);
+    }),
+  );
+  await assert.rejects(client.queue("q").send(1, { signal: stop.signal }), { kind: "unknown" });
+  await assert.rejects(client.queue("q").send(1, { signal: stop.signal }), { name: "AbortError" });
+});
+
+test("calls follow the leader, and avoid it once it is gone", async (t) => {
+  const calls: string[] = [];
+  const answer = (name: string, context: HandlerContext) => {
+    calls.push(name);
+    context.responseHeader.set("ticketrail-leader", leader.address);
+    return SENT;
+  };
+  const leader: { address: string; close(): void } = await standIn(t, (router) =>
+    router.rpc(enqueue, (_, c) => answer("leader", c)),
+  );
+  const { client } = await standIn(t, (router) => router.rpc(enqueue, (_, c) => answer("follower", c)));
+  const send = () => client.queue("q").send(1);
+  await send().then(send);
+  leader.close();
+  await send().then(send).then(send);
+  assert.deepEqual(calls, ["follower", "leader", "follower", "follower", "follower"]);
+});
+
+test("an older cluster gets no start that it would cut, and no busy wait", async (t) => {
+  let [starts, looks] = [0, 0];
+  const { client } = await standIn(t, (router) => {
+    router.rpc(wire.ClusterService.method.getCluster, () => ({ entryFormat: 9 }));
+    router.rpc(wire.SagaService.method.startSaga, () => ({ version: ++starts }));
+    router.rpc(wire.SagaService.method.getSaga, () => ({ saga: { phase: wire.SagaPhase.RUNNING, version: ++looks } }));
+  });
+  const saga = client.saga("order");
+  await assert.rejects(saga.start("a", {}, { priority: 0 }), { reason: "UPGRADING" });
+  const start = [{ definition: "order", id: "a", input: {}, headers: { tenant: "t" } }];
+  await assert.rejects(client.commit({ start }), { reason: "UPGRADING" });
+  await saga.start("a", {}, { headers: { traceparent: "00" } });
+  assert.equal(starts, 1);
+  assert.equal(await saga.wait("a", { timeoutMs: 500 }), undefined);
+  assert.ok(looks >= 1 && looks <= 8, `${looks} looks`);
+});
+
+test("a refused settlement does not sink its batch, and a rate-limited one is sent again", async (t) => {
+  const settled: string[] = [];
+  let isLimited = true;
+  const { client } = await standIn(t, (router) => {
+    deliver(router, ["limited", "vouches", "plain"]);
+    router.rpc(settle, ({ settlements }) => {
+      if (settlements.some(({ verdict }) => verdict.case === "reject" && verdict.value.noEffect)) {
+        throw refusal(Code.Unavailable, "UPGRADING");
+      }
+      const results = settlements.map(({ leaseToken, verdict }) => {
+        const name = Buffer.from(leaseToken).toString();
+        if (name === "limited" && isLimited) {
+          isLimited = false;
+          return { outcome: { case: "error" as const, value: { reason: "RATE_LIMITED" } } };
+        }
+        settled.push(`${name} ${verdict.case}`);
+        return { outcome: { case: "acked" as const, value: create(wire.AckedSchema) } };
+      });
+      return { results };
+    });
+  });
+  const handler = (body: string) => (body === "vouches" ? Promise.reject(TaskError.noEffect("NO", "no")) : undefined);
+  await during(
+    (signal) => client.queue("q").work(handler, { decode: "text", signal }),
+    () => until("three settlements", () => settled.length === 3),
+  );
+  assert.deepEqual(settled.sort(), ["limited ack", "plain ack", "vouches reject"]);
+});
+
+test("a lease that is over only by the local clock stops the handler, whose success still counts", async (t) => {
+  const settled: string[] = [];
+  const begun = new Set<string>();
+  const { client } = await standIn(t, (router) => {
+    deliver(router, ["succeeds", "fails"], 2n);
+    router.rpc(settle, ({ settlements }) => {
+      if (settlements[0]?.verdict.case === "extend") throw refusal(Code.Unavailable, "NO_QUORUM");
+      settled.push(...settlements.map(({ leaseToken, verdict }) => `${Buffer.from(leaseToken).toString()} ${verdict.case}`));
+      return { results: [] };
+    });
+  });
+  const handler = async (body: string, { signal }: { signal: AbortSignal }) => {
+    begun.add(body);
+    await once(signal, "abort");
+    if (body === "fails") throw new Error("interrupted");
+  };
+  await during(
+    (signal) => client.queue("q").work(handler, { decode: "text", signal }),
+    () => until("two settlements", () => settled.length === 2),
+  );
+  assert.deepEqual([begun.size, settled.sort()], [2, ["fails release", "succeeds ack"]]);
+});

@@ -1,0 +1,101 @@
+import assert from "node:assert/strict";
+import { execFileSync, spawn } from "node:child_process";
+import { once } from "node:events";
+import { chownSync, existsSync, mkdtempSync, readdirSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { after, describe, it } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
+
+import { Participant, PostgresInbox, type TransactionHandler } from "@ticketrail/client";
+import { TestServer } from "@ticketrail/client/testing";
+import pg from "pg";
+
+import { during, QUIET, until } from "./support.js";
+
+/** A database in LATIN1, with only a socket in its own folder. */
+async function startPostgres(): Promise<pg.Pool> {
+  const debian = "/usr/lib/postgresql";
+  const programs = existsSync(debian) ? join(debian, readdirSync(debian).sort().at(-1) ?? "", "bin") : "";
+  const folder = mkdtempSync(join(tmpdir(), "ticketrail-pg-"));
+  // PostgreSQL refuses to run as root.
+  const user = process.getuid?.() === 0 ? { uid: 65534, gid: 65534 } : undefined;
+  if (user) chownSync(folder, user.uid, user.gid);
+  const options = { ...user, cwd: folder, stdio: "ignore" } as const;
+  execFileSync(
+    join(programs, "initdb"),
+    ["-D", "data", "-U", "test", "-A", "trust", "-E", "LATIN1", "--no-locale", "-N"],
+    options,
+  );
+  const child = spawn(join(programs, "postgres"), ["-D", "data", "-k", folder, "-h", "", "-p", "5432", "-F"], options);
+  const exited = once(child, "exit");
+  const pool = new pg.Pool({ host: folder, port: 5432, user: "test", database: "postgres" });
+  process.once("exit", () => child.kill("SIGQUIT"));
+  after(async () => {
+    await pool.end();
+    child.kill("SIGQUIT");
+    await exited;
+    rmSync(folder, { recursive: true });
+  });
+  await until("PostgreSQL", () => pool.query("CREATE TABLE effects (id text)").catch(() => undefined));
+  return pool;
+}
+
+const [pool, server] = await Promise.all([startPostgres(), TestServer.start()]);
+after(() => server.stop());
+const client = server.client(QUIET);
+const inbox = new PostgresInbox(pool);
+await Promise.all([inbox.createTable(), inbox.createTable(), inbox.createTable()]);
+
+/** Runs a saga of one step with one attempt. Returns its phase, and its timeline. */
+async function runSaga(name: string, id: string, timeoutMs: number, handler: TransactionHandler<unknown, pg.PoolClient>) {
+  await server.apply(`sagas: { ${name}: { deadline: 10m, steps: [{ name: s, queue: ${name}, retry: { max_attempts: 1 } }] } }`);
+  await client.saga(name).start(id, {});
+  const saga = await during(
+    (signal) => new Participant(client, inbox, { timeoutMs }).stepInTransaction(name, handler).run({ signal }),
+    () => client.saga(name).wait(id),
+  );
+  return { phase: saga?.phase, timeline: await server.rail(["saga", "show", name, id]) };
+}
+
+async function column(sql: string): Promise<unknown[]> {
+  return (await pool.query({ text: sql, rowMode: "array" })).rows.flat() as unknown[];
+}
+
+describe("an inbox in PostgreSQL", { concurrency: true }, () => {
+  it("escapes a key only if the database's encoding lacks one of its characters", async () => {
+    for (const id of ["é", "é🧀"]) assert.equal((await runSaga("keys", id, 60_000, () => undefined)).phase, "completed");
+    const keys = await column("SELECT key FROM ticketrail_inbox WHERE key LIKE '%|keys|%' ORDER BY length(key)");
+    assert.deepEqual(keys, ["default|keys|s|do|é", String.raw`\default|keys|s|do|\u{e9}\u{1f9c0}`]);
+  });
+
+  it("counts a swallowed error of a statement as the handler's failure", async () => {
+    const { timeline } = await runSaga("swallows", "1", 60_000, async (_, __, db) => {
+      await db.query("INSERT INTO effects VALUES ('swallows')");
+      await db.query("SELECT 1 / 0").catch(() => undefined);
+    });
+    assert.match(timeline, /ROLLED_BACK/);
+    assert.deepEqual(await column("SELECT id FROM effects WHERE id = 'swallows'"), []);
+  });
+
+  it("rolls back a busy handler at its timeout", async () => {
+    let wasCut = false;
+    const { timeline } = await runSaga("late", "1", 2_000, async (_, __, db) => {
+      while (!wasCut)
+        await db.query("INSERT INTO effects VALUES ('late')").then(
+          () => sleep(20),
+          () => (wasCut = true),
+        );
+    });
+    assert.match(timeline, /TIMEOUT/);
+    assert.deepEqual([wasCut, await column("SELECT id FROM effects WHERE id = 'late'")], [true, []]);
+  });
+
+  it("forgets old records, and those that did not end much later", async () => {
+    await pool.query(`INSERT INTO ticketrail_inbox (key, state, changed_at) VALUES
+      ('old a', 'done', now() - interval '31 days'), ('old b', 'done', now() - interval '29 days'),
+      ('old c', 'begun', now() - interval '31 days'), ('old d', 'begun', now() - interval '401 days')`);
+    assert.equal(await inbox.forget(30 * 86_400_000), 2);
+    assert.deepEqual(await column("SELECT key FROM ticketrail_inbox WHERE key LIKE 'old %' ORDER BY key"), ["old b", "old c"]);
+  });
+});
