@@ -101,6 +101,7 @@ class _Node:
         host, port = self.address = address
         self.name = f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
         self.avoided_until = 0.0
+        self.left_at = 0.0
         self.channel = _Channel(
             host, port, ssl=settings.tls, codec=_Codec(), status_details_codec=_RawDetails(), config=_KEEPALIVE
         )
@@ -117,14 +118,15 @@ class _Node:
         connecting = self._connecting
         await asyncio.wait([connecting], timeout=timeout)
         if problem := connecting.result() if connecting.done() else "it did not answer in time":
-            self.avoided_until = monotonic() + _AVOID
             raise UnavailableError(f"{self.name} was not reached: {problem}")
 
     async def _connect(self) -> str:
         try:
             self._protocol = await asyncio.wait_for(self.channel.__connect__(), self._patience)
         except Exception as error:
+            self.avoided_until = monotonic() + _AVOID
             return str(error) or "it did not answer in time"
+        self.avoided_until = 0
         return ""
 
     def close(self) -> None:
@@ -138,7 +140,6 @@ class Routes:
         self._settings = settings
         self._nodes = {address: _Node(address, settings) for address in settings.addresses}
         self._current = self._nodes[settings.addresses[0]]
-        self._turn = 0
         self._asked = 0
         self._asking: asyncio.Task[None] | None = None
 
@@ -208,12 +209,11 @@ class Routes:
 
     def _leave(self, node: _Node) -> None:
         if self._current is node:
-            addresses = self._settings.addresses
-            for _ in addresses:
-                self._turn += 1
-                self._current = self._nodes[addresses[self._turn % len(addresses)]]
-                if self._current is not node:
-                    break
+            others = [self._nodes[address] for address in self._settings.addresses if address != node.address] or [node]
+            # A frozen node costs seconds each time, so it is tried again only when no other one is reachable.
+            others = [other for other in others if other.avoided_until <= monotonic()] or others
+            self._current = min(others, key=lambda other: other.left_at)
+        node.left_at = monotonic()
 
     def _follow(self, leader: str) -> _Node | None:
         """Goes to the leader, unless it was unreachable lately: any node forwards."""
