@@ -2,7 +2,8 @@
 //! order.
 //!
 //! - [`mod@run`]: the course of the run; [`faults`]: what is broken, and when; [`programs`]: the processes of QuickCart;
-//! - [`database`]: PostgreSQL with the outbox; [`events`]: the queue that feeds the saga;
+//! - [`polyglot`]: workers in other languages;
+//! - [`database`]: PostgreSQL with the outbox and their inbox; [`events`]: the queue that feeds the saga;
 //! - [`watch`]: how many orders are in which state;
 //! - [`audit`], [`report`] and [`timeline`]: the result.
 
@@ -10,6 +11,7 @@ mod audit;
 mod database;
 mod events;
 mod faults;
+mod polyglot;
 mod programs;
 mod report;
 mod run;
@@ -25,13 +27,17 @@ use clap::Args;
 use ticketrail_client::stop_signal;
 use ticketrail_demo::orders::ORDERS;
 
+use self::polyglot::Twins;
 use self::run::Run;
+use crate::Worker;
 use crate::outside::{LATEST, LONGEST_PAUSE};
 
 /// Accepting the orders takes about this many seconds, so that the faults hit orders on their way.
 const FEED_SECONDS: usize = 75;
 /// The exit code if the demo was interrupted.
 const INTERRUPTED: u8 = 130;
+/// Why a polyglot demo cannot do without PostgreSQL.
+const NO_INBOX: &str = "expected a database for the inbox of the workers in other languages, but there is none";
 
 /// The flags of the demo.
 #[derive(Debug, Clone, Args)]
@@ -54,6 +60,12 @@ pub(crate) struct DemoArgs {
     /// Let checkout publish straight to the topic, even if PostgreSQL is installed
     #[arg(long)]
     no_outbox: bool,
+    /// Run the workers in Go, Java, Python and TypeScript: the programs DIR/LANGUAGE/quickcart
+    #[arg(long, value_name = "DIR")]
+    polyglot: Option<PathBuf>,
+    /// With --polyglot: run only these workers in another language, and the rest in Rust
+    #[arg(long, value_enum, value_delimiter = ',', requires = "polyglot", value_name = "WORKERS")]
+    only: Vec<Worker>,
     /// The program `rail` [default: beside this program]
     #[arg(long, value_name = "PATH")]
     rail: Option<PathBuf>,
@@ -86,6 +98,16 @@ impl DemoArgs {
         );
         Ok(rail)
     }
+
+    /// The workers in other languages. It fails before anything is started if they lack a program or PostgreSQL.
+    fn twins(&self) -> anyhow::Result<Twins> {
+        let Some(dir) = &self.polyglot else { return Ok(Twins::default()) };
+        let twins = Twins::find(dir, &self.only)?;
+        if twins.need_inbox() {
+            database::programs().context(NO_INBOX)?;
+        }
+        Ok(twins)
+    }
 }
 
 /// Reads how long a company is to stand still.
@@ -100,7 +122,7 @@ fn pause(text: &str) -> Result<Duration, String> {
 /// Runs the demo. Exit code 1 if a rule is broken, 2 if a fault had no effect.
 pub(crate) async fn run(args: DemoArgs) -> anyhow::Result<ExitCode> {
     let dir = tempfile::Builder::new().prefix("quickcart-").tempdir()?;
-    let mut run = Run::new(dir.path(), &args.rail()?, &args)?;
+    let mut run = Run::new(dir.path(), &args.rail()?, args.twins()?, &args)?;
     let result = tokio::select! {
         result = run.play() => Some(result),
         () = stop_signal() => None,

@@ -27,6 +27,7 @@ mod shop;
 mod stock;
 mod store;
 
+use std::fmt;
 use std::process::ExitCode;
 
 use clap::{Parser, Subcommand, ValueEnum};
@@ -102,6 +103,13 @@ impl Worker {
     }
 }
 
+impl fmt::Display for Worker {
+    /// Its name on the command line.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.to_possible_value().map_or(Ok(()), |value| f.write_str(value.get_name()))
+    }
+}
+
 #[tokio::main]
 async fn main() -> anyhow::Result<ExitCode> {
     let Cli { shop, program } = Cli::parse();
@@ -124,11 +132,20 @@ async fn main() -> anyhow::Result<ExitCode> {
 #[cfg(test)]
 mod tests {
     use clap::CommandFactory as _;
+    use clap::error::ErrorKind;
 
     use super::*;
 
     #[test]
     fn the_command_line_is_consistent() {
         Cli::command().debug_assert();
+    }
+
+    #[test]
+    fn workers_can_be_chosen_only_for_a_polyglot_demo() {
+        let parse = |line: &str| Cli::try_parse_from(line.split(' ')).map(drop).map_err(|error| error.kind());
+        assert_eq!(parse("quickcart demo --polyglot sdks --only payment,stock"), Ok(()));
+        assert_eq!(parse("quickcart demo --only payment"), Err(ErrorKind::MissingRequiredArgument));
+        assert_eq!(parse("quickcart demo --polyglot sdks --only baker"), Err(ErrorKind::InvalidValue));
     }
 }

@@ -1,4 +1,7 @@
-//! The demo's own PostgreSQL server, with checkout's outbox and the relay. It listens only on a socket in the demo's directory.
+//! The demo's own PostgreSQL server, with checkout's outbox and the relay. It listens on a socket in the demo's directory.
+//!
+//! It also has the inbox of the workers in other languages. JDBC cannot use that socket, so for them it listens on loopback too.
+//! There it admits only a role without privileges, and only to the inbox's database.
 
 use std::ffi::{OsStr, OsString};
 use std::os::unix::fs::MetadataExt as _;
@@ -8,6 +11,7 @@ use std::time::Duration;
 use anyhow::{Context as _, bail, ensure};
 use ticketrail_demo::child::{self, Process};
 use ticketrail_demo::clock::monotonic_ns;
+use ticketrail_demo::ports;
 use tokio::process::Command;
 use tokio::time::{sleep, timeout};
 use tokio_postgres::Client;
@@ -21,20 +25,32 @@ const USER: &str = "postgres";
 /// How long the server may take to start.
 const READY_WITHIN: Duration = Duration::from_secs(30);
 
+/// Who may connect if the server listens on loopback.
+const ACCESS: &str = "local all all trust\nhost inbox quickcart 127.0.0.1/32 trust\n";
+
+/// What the server is for.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Uses {
+    pub(super) outbox: bool,
+    pub(super) inbox: bool,
+}
+
 /// The running server and its relay.
 #[derive(Debug)]
 pub(super) struct Database {
     /// How to connect.
     pub(super) url: String,
+    /// How to connect to the inbox's database, in a form that the drivers of all languages understand.
+    pub(super) inbox_url: Option<String>,
     client: Client,
     server: Process,
-    relay: Process,
+    relay: Option<Process>,
 }
 
 impl Database {
-    /// Starts a server in `dir`, installs the outbox, and starts a relay to the cluster at `addresses`.
-    pub(super) async fn start(dir: &Path, rail: &Path, addresses: &[String]) -> anyhow::Result<Self> {
-        let programs = programs().with_context(|| format!("PostgreSQL is not installed in {VERSIONS}"))?;
+    /// Starts a server in `dir`. An outbox gets a relay to the cluster at `addresses`.
+    pub(super) async fn start(dir: &Path, rail: &Path, addresses: &[String], uses: Uses) -> anyhow::Result<Self> {
+        let programs = programs()?;
         let (home, data) = (dir.join("postgres"), dir.join("postgres/data"));
         std::fs::create_dir(&home)?;
         let is_root = std::fs::metadata(&home)?.uid() == 0;
@@ -45,28 +61,32 @@ impl Database {
         let flags = ["--auth=trust", "--username=postgres", "--no-sync", "--encoding=UTF8", "--locale=C", "--pgdata"];
         run(Command::new("setpriv").args(initdb).args(flags).arg(&data).current_dir(&home)).await?;
 
+        let (host, port) = if uses.inbox { ("127.0.0.1", ports::free()?) } else { ("", 5432) };
+        if uses.inbox {
+            std::fs::write(data.join("pg_hba.conf"), ACCESS)?;
+        }
         let mut serve = guarded(&programs.join("postgres"), is_root);
-        serve.extend(
-            ["-c", "listen_addresses=", "-c", "port=5432", "-c", "unix_socket_permissions=0700"].map(OsString::from),
-        );
+        for setting in [&format!("listen_addresses={host}"), &format!("port={port}"), "unix_socket_permissions=0700"] {
+            serve.extend(["-c", setting].map(OsString::from));
+        }
         serve.extend(["-k".into(), home.clone().into(), "-D".into(), data.into()]);
         let mut server = child::start(Path::new("setpriv"), serve, child::log(&dir.join("postgres.log"))?)?;
-        let url = format!("host='{}' port=5432 user=postgres dbname=postgres", home.display());
+        let url = format!("host='{}' port={port} user=postgres dbname=postgres", home.display());
         let client = timeout(READY_WITHIN, answers(&mut server, &url)).await.context("waiting for PostgreSQL")??;
 
-        run(Command::new(rail).args(["outbox", "install", "--database-url", &url])).await?;
-        let mut relay = guarded(rail, false);
-        let addresses = addresses.join(",");
-        relay.extend(
-            ["outbox", "run", "--poll", "20ms", "--database-url", &url, "--address", &addresses].map(OsString::from),
-        );
-        let relay = child::start(Path::new("setpriv"), relay, child::log(&dir.join("relay.log"))?)?;
-        Ok(Self { url, client, server, relay })
+        if uses.inbox {
+            client.batch_execute("CREATE ROLE quickcart LOGIN").await?;
+            client.batch_execute("CREATE DATABASE inbox OWNER quickcart").await?;
+        }
+        let inbox_url = uses.inbox.then(|| format!("postgresql://{host}:{port}/inbox?user=quickcart"));
+        let relay = if uses.outbox { Some(start_relay(dir, rail, addresses, &url).await?) } else { None };
+        Ok(Self { url, inbox_url, client, server, relay })
     }
 
     /// Returns an error if the server or the relay has ended.
     pub(super) fn check(&mut self) -> anyhow::Result<()> {
-        for (name, process) in [("postgres", &mut self.server), ("relay", &mut self.relay)] {
+        let relay = self.relay.as_mut().map(|relay| ("relay", relay));
+        for (name, process) in [("postgres", &mut self.server)].into_iter().chain(relay) {
             if let Some(status) = process.ended()? {
                 bail!("expected the {name} to run, but it ended with {status}; see {name}.log");
             }
@@ -92,19 +112,33 @@ impl Database {
 
     /// Ends the relay and the server. The server stops in order, so that none of its own processes is left.
     pub(super) async fn end(self) {
-        let Self { client, mut server, mut relay, .. } = self;
+        let Self { client, mut server, relay, .. } = self;
         drop(client);
         // These fail only if the process has ended, or had to be killed.
-        let _ = relay.kill_9().await;
+        if let Some(mut relay) = relay {
+            let _ = relay.kill_9().await;
+        }
         let _ = server.stop().await;
     }
 }
 
+/// Installs the outbox in the database at `url`, and starts its relay.
+async fn start_relay(dir: &Path, rail: &Path, addresses: &[String], url: &str) -> anyhow::Result<Process> {
+    run(Command::new(rail).args(["outbox", "install", "--database-url", url])).await?;
+    let mut relay = guarded(rail, false);
+    let addresses = addresses.join(",");
+    relay.extend(
+        ["outbox", "run", "--poll", "20ms", "--database-url", url, "--address", &addresses].map(OsString::from),
+    );
+    child::start(Path::new("setpriv"), relay, child::log(&dir.join("relay.log"))?)
+}
+
 /// The folder with the programs of the newest version.
-fn programs() -> Option<PathBuf> {
-    let versions = std::fs::read_dir(VERSIONS).ok()?.flatten().map(|entry| entry.path());
+pub(super) fn programs() -> anyhow::Result<PathBuf> {
+    let versions = std::fs::read_dir(VERSIONS).into_iter().flatten().flatten().map(|entry| entry.path());
     let number = |path: &PathBuf| path.file_name().and_then(OsStr::to_str).and_then(|name| name.parse::<u32>().ok());
-    Some(versions.filter(|path| path.join("bin/initdb").is_file()).max_by_key(number)?.join("bin"))
+    let newest = versions.filter(|path| path.join("bin/initdb").is_file()).max_by_key(number);
+    Ok(newest.with_context(|| format!("PostgreSQL is not installed in {VERSIONS}"))?.join("bin"))
 }
 
 /// The arguments of `setpriv` for a program that is to end with the demo, even if the demo is killed.

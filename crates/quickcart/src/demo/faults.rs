@@ -6,6 +6,7 @@ use ticketrail_demo::child;
 use ticketrail_demo::clock::monotonic_ns;
 use ticketrail_demo::course::{Course as _, FAULT_WITHIN, LeaderKill};
 
+use super::polyglot::Twins;
 use super::run::Run;
 use crate::Worker;
 use crate::desk::Attempt;
@@ -13,7 +14,7 @@ use crate::outside::Name;
 use crate::outside::company::Flaws;
 
 /// The faults in order. Each is due when this percentage of the orders is accepted, but not before the one above is over.
-pub(super) const SCRIPT: [(usize, Fault); 10] = [
+const SCRIPT: [(usize, Fault); 10] = [
     (6, Fault::KillLeader),
     (14, Fault::KillWorker(Worker::Payment)),
     (22, Fault::PauseGateway),
@@ -26,6 +27,14 @@ pub(super) const SCRIPT: [(usize, Fault); 10] = [
     (72, Fault::KillLeader),
     (80, Fault::KillWorker(Worker::Payment)),
 ];
+
+/// The faults of a run. If the store's worker is in another language, it is killed too, so that each language loses a worker.
+pub(super) fn script(twins: &Twins) -> Vec<(usize, Fault)> {
+    let mut script = SCRIPT.to_vec();
+    script.extend(twins.program(Worker::Store).map(|_| (56, Fault::KillWorker(Worker::Store))));
+    script.sort_by_key(|(percent, _)| *percent);
+    script
+}
 
 /// One fault.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, bail};
-use clap::ValueEnum as _;
 use ticketrail_demo::child::{self, Process};
 
+use super::polyglot::{self, Twins};
 use crate::Worker;
 use crate::desk::Attempt;
 use crate::outside::Name;
@@ -26,7 +26,7 @@ impl Program {
     pub(crate) fn title(self) -> String {
         match self {
             Program::Checkout => "checkout".to_owned(),
-            Program::Worker(worker) => format!("{}-worker", value(worker)),
+            Program::Worker(worker) => format!("{worker}-worker"),
             Program::Company(name) => name.to_string(),
         }
     }
@@ -34,15 +34,10 @@ impl Program {
     fn args(self) -> Vec<String> {
         match self {
             Program::Checkout => vec!["checkout".to_owned()],
-            Program::Worker(worker) => vec!["worker".to_owned(), value(worker)],
+            Program::Worker(worker) => vec!["worker".to_owned(), worker.to_string()],
             Program::Company(name) => vec!["company".to_owned(), name.to_string()],
         }
     }
-}
-
-/// How a worker is called on the command line.
-fn value(worker: Worker) -> String {
-    worker.to_possible_value().map(|value| value.get_name().to_owned()).unwrap_or_default()
 }
 
 /// The running processes.
@@ -50,23 +45,41 @@ fn value(worker: Worker) -> String {
 pub(crate) struct Programs {
     dir: PathBuf,
     addresses: Vec<String>,
+    /// The workers that run in another language.
+    pub(super) twins: Twins,
+    /// The database with their inbox; empty: they need none.
+    pub(super) inbox_url: String,
     running: BTreeMap<Program, Process>,
 }
 
 impl Programs {
     /// No process yet. All of them will work in `dir` and use the cluster at `addresses`.
-    pub(crate) fn new(dir: &Path, addresses: Vec<String>) -> Self {
-        Self { dir: dir.to_owned(), addresses, running: BTreeMap::new() }
+    pub(super) fn new(dir: &Path, addresses: Vec<String>, twins: Twins) -> Self {
+        Self { dir: dir.to_owned(), addresses, twins, inbox_url: String::new(), running: BTreeMap::new() }
     }
 
     /// Starts a program.
     pub(crate) fn start(&mut self, program: Program, flags: &[String]) -> anyhow::Result<()> {
-        let this = std::env::current_exe().context("finding this program's file")?;
         let dir = self.dir.to_str().context("expected a path in UTF-8")?;
-        let shared = ["--steered", "--dir", dir, "--addresses", &self.addresses.join(",")].map(str::to_owned);
-        let args = program.args().into_iter().chain(flags.iter().cloned()).chain(shared);
+        let addresses = self.addresses.join(",");
         let log = child::log(&self.dir.join(format!("{}.log", program.title())))?;
-        self.running.insert(program, child::start(&this, args, log)?);
+        let process = if let Program::Worker(worker) = program
+            && let Some(twin) = self.twins.program(worker)
+        {
+            let variables = [
+                ("TICKETRAIL_ADDR", addresses.as_str()),
+                ("QUICKCART_DIR", dir),
+                ("QUICKCART_DATABASE_URL", &self.inbox_url),
+                ("QUICKCART_STEERED", "1"),
+            ];
+            let inherited = std::env::vars_os().map(|(name, _)| name);
+            child::start(Path::new("env"), polyglot::env_args(twin, worker, &variables, inherited), log)?
+        } else {
+            let this = std::env::current_exe().context("finding this program's file")?;
+            let shared = ["--steered", "--dir", dir, "--addresses", &addresses].map(str::to_owned);
+            child::start(&this, program.args().into_iter().chain(flags.iter().cloned()).chain(shared), log)?
+        };
+        self.running.insert(program, process);
         Ok(())
     }
 

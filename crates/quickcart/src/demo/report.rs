@@ -11,7 +11,8 @@ use ticketrail_demo::orders::Order;
 use ticketrail_demo::outage;
 
 use super::audit::{Breaches, End, Evidence, Rule, audit};
-use super::faults::{Fault, Faults, SCRIPT};
+use super::faults::{Fault, Faults, script};
+use super::polyglot::{Languages, Twins};
 use super::timeline::{Event, Story, picture, seconds};
 use crate::Worker;
 use crate::basket::Basket;
@@ -30,7 +31,7 @@ pub(super) struct Material {
     pub(super) orders: Vec<Order>,
     /// The ledger of checkout.
     pub(super) accepted: Vec<Accepted>,
-    /// When the cluster took each order from the outbox. `None`: checkout had no database.
+    /// When the cluster took each order from the outbox. `None`: checkout had none.
     pub(super) relayed_ns: Option<Vec<u64>>,
     /// The orders whose event `OrderPlaced` is a dead letter.
     pub(super) refused: BTreeSet<String>,
@@ -38,6 +39,8 @@ pub(super) struct Material {
     /// The attempts of the payment workers, and of the expiry worker.
     pub(super) payments: Vec<Attempt>,
     pub(super) expiries: Vec<Attempt>,
+    /// The workers that ran in another language.
+    pub(super) twins: Twins,
     pub(super) faults: Faults,
     pub(super) invalid: Vec<String>,
     /// What went wrong, apart from the orders.
@@ -105,6 +108,9 @@ pub(crate) struct Report {
     accepted: usize,
     /// Whether they came through the outbox in PostgreSQL, and not straight to the topic.
     outbox: bool,
+    /// Which language ran which workers, unless Rust ran all.
+    #[serde(skip_serializing_if = "Languages::is_empty")]
+    languages: Languages,
     confirmed: usize,
     /// Of these, the orders with several lines, and those that skipped the courier.
     with_lines: usize,
@@ -153,6 +159,7 @@ impl Report {
             orders: material.orders.len(),
             accepted: material.accepted.len(),
             outbox: material.relayed_ns.is_some(),
+            languages: material.twins.languages(),
             confirmed: material.ended(|end| end == End::Confirmed),
             with_lines: confirmed.iter().filter(|basket| basket.lines.len() > 1).count(),
             picked_up: confirmed.iter().filter(|basket| basket.pick_up).count(),
@@ -192,8 +199,8 @@ impl Report {
 
 /// What came of each fault, according to the ledgers.
 fn effects(material: &Material) -> Vec<FaultEffect> {
-    let Material { orders, refused, evidence, payments, expiries, faults, .. } = material;
-    let planned = |is: fn(Fault) -> bool| SCRIPT.into_iter().filter(|(_, fault)| is(*fault)).count();
+    let Material { orders, refused, evidence, payments, expiries, twins, faults, .. } = material;
+    let planned = |is: fn(Fault) -> bool| script(twins).into_iter().filter(|(_, fault)| is(*fault)).count();
     let unanswered = faults.gateway_paused_ns.map_or(0, |(since, until)| {
         let failed = payments.iter().filter(|attempt| attempt.code == "NO_ANSWER");
         failed.filter(|attempt| (since..=until).contains(&attempt.at_ns)).count()
@@ -264,6 +271,9 @@ fn named(names: Option<&BTreeSet<String>>) -> String {
 impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut line = |name: &str, value: String| writeln!(f, "{name:24}{value}");
+        for (language, workers) in &self.languages {
+            line(&format!("workers in {language}"), workers.join(", "))?;
+        }
         let way = if self.outbox { "through the outbox" } else { "straight to the topic" };
         line("orders accepted", format!("{} of {}, {way}", self.accepted, self.orders))?;
         let Self { confirmed, with_lines, picked_up, .. } = self;
@@ -293,6 +303,7 @@ impl fmt::Display for Report {
 
 #[cfg(test)]
 mod tests {
+    use super::super::polyglot::Language;
     use super::*;
 
     fn report(breaches: Breaches, invalid: &[&str]) -> Report {
@@ -300,6 +311,7 @@ mod tests {
             orders: 3,
             accepted: 3,
             outbox: false,
+            languages: Languages::new(),
             confirmed: 2,
             with_lines: 1,
             picked_up: 0,
@@ -326,6 +338,16 @@ mod tests {
         {
             assert!(text.contains(line), "{line}: {text}");
         }
+    }
+
+    #[test]
+    fn only_a_polyglot_run_names_languages() {
+        let mut report = report(Breaches::new(), &[]);
+        assert!(report.to_string().starts_with("orders accepted"));
+        assert_eq!(serde_json::to_value(&report).expect("json").get("languages"), None);
+        report.languages.insert(Language::TypeScript, vec!["store".to_owned(), "notification".to_owned()]);
+        assert!(report.to_string().starts_with("workers in TypeScript   store, notification\n"));
+        assert_eq!(serde_json::to_value(&report).expect("json")["languages"]["typescript"][0], "store");
     }
 
     #[test]

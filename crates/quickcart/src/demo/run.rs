@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, ensure};
 use clap::ValueEnum as _;
 use ticketrail_client::saga::{Phase, Saga, SagaInfo};
-use ticketrail_client::{Client, QueueSettings};
+use ticketrail_client::{Client, Error, QueueSettings, Reason};
 use ticketrail_demo::board::Board;
 use ticketrail_demo::course::{Course, Stuck};
 use ticketrail_demo::ledger::{self, Tail};
@@ -16,14 +16,15 @@ use ticketrail_demo::nodes::Nodes;
 use ticketrail_demo::orders::{Order, orders};
 use tokio::sync::watch;
 
-use super::DemoArgs;
 use super::audit::{self, End, Evidence};
-use super::database::Database;
+use super::database::{Database, Uses};
 use super::events;
-use super::faults::{Faults, SCRIPT};
+use super::faults::{Faults, script};
+use super::polyglot::Twins;
 use super::programs::{Program, Programs};
 use super::report::{Material, Report};
 use super::watch::{self as sagas, STATES, Seen, State};
+use super::{DemoArgs, NO_INBOX};
 use crate::Worker;
 use crate::basket::Basket;
 use crate::checkout::{self, Accepted};
@@ -46,6 +47,8 @@ const EXPIRE_AFTER: Duration = Duration::from_secs(20);
 const READ_EVERY: Duration = Duration::from_millis(20);
 /// If nothing has happened for this time, the run ends.
 const STUCK_AFTER: Duration = Duration::from_secs(60);
+/// How long a worker in another language may take to start.
+const TWIN_WITHIN: Duration = Duration::from_secs(120);
 /// The queue with a message for each step that needs a person.
 const REVIEW: &str = "orders.review";
 
@@ -59,7 +62,7 @@ pub(super) struct Run {
     pub(super) board: Board,
     nodes: Nodes,
     pub(super) programs: Programs,
-    /// `None`: checkout publishes to the topic.
+    /// `None`: there is neither an outbox nor an inbox in PostgreSQL.
     database: Option<Database>,
     checkout: Tail,
     accepted: Vec<Accepted>,
@@ -91,7 +94,7 @@ impl Course for Run {
 
 impl Run {
     /// Starts the nodes of a run in `dir`, with the program `rail`.
-    pub(super) fn new(dir: &Path, rail: &Path, args: &DemoArgs) -> anyhow::Result<Self> {
+    pub(super) fn new(dir: &Path, rail: &Path, twins: Twins, args: &DemoArgs) -> anyhow::Result<Self> {
         let orders = orders(args.orders())?;
         let nodes = Nodes::launch(rail, dir, &[])?;
         Ok(Self {
@@ -100,7 +103,7 @@ impl Run {
             args: args.clone(),
             board: Board::new(orders.len(), &STATES.map(|(_, title, colour)| (title, colour))),
             orders,
-            programs: Programs::new(dir, nodes.addresses()),
+            programs: Programs::new(dir, nodes.addresses(), twins),
             nodes,
             database: None,
             checkout: Tail::new(&dir.join(checkout::LEDGER)),
@@ -115,7 +118,7 @@ impl Run {
     pub(super) async fn play(&mut self) -> anyhow::Result<Report> {
         let started = Instant::now();
         self.start().await?;
-        for (percent, fault) in SCRIPT {
+        for (percent, fault) in script(&self.programs.twins) {
             self.wait_for_percent(percent).await?;
             self.strike(fault).await?;
         }
@@ -142,6 +145,11 @@ impl Run {
         Ok(Client::builder().addresses(self.nodes.addresses()).connect()?)
     }
 
+    /// The database, if it has the outbox. `None`: checkout publishes to the topic.
+    fn outbox(&self) -> Option<&Database> {
+        self.database.as_ref().filter(|_| !self.args.no_outbox)
+    }
+
     async fn start(&mut self) -> anyhow::Result<()> {
         self.nodes.serve(&self.board).await?;
         let addresses = self.nodes.addresses();
@@ -150,14 +158,7 @@ impl Run {
         client.admin().set_namespace("default", settings, true).await.context("setting the defaults of queues")?;
         self.define(&addresses).await?;
         events::subscribe(&client).await?;
-        if !self.args.no_outbox {
-            match Database::start(&self.dir, &self.rail, &addresses).await {
-                Ok(database) => self.database = Some(database),
-                Err(why) => {
-                    self.board.event(format_args!("checkout has no outbox, and publishes to the topic: {why:#}"))
-                }
-            }
-        }
+        self.start_database(&addresses).await?;
 
         let mute = self.args.gateway_mute;
         for name in Name::ALL {
@@ -167,13 +168,13 @@ impl Run {
         for worker in Worker::value_variants() {
             self.programs.start(Program::Worker(*worker), &[])?;
         }
+        self.wait_for_twins(&client).await?;
         let told = [
             ("--orders", self.orders.len().to_string()),
             ("--rate", self.args.rate().to_string()),
             ("--expire-after", format!("{}s", EXPIRE_AFTER.as_secs())),
         ];
-        let told =
-            told.into_iter().chain(self.database.as_ref().map(|database| ("--database-url", database.url.clone())));
+        let told = told.into_iter().chain(self.outbox().map(|database| ("--database-url", database.url.clone())));
         let flags: Vec<String> = told.flat_map(|(flag, value)| [flag.to_owned(), value]).collect();
         self.programs.start(Program::Checkout, &flags)?;
         self.board.event(format_args!("checkout accepts {} orders, {} a second", self.orders.len(), self.args.rate()));
@@ -181,6 +182,44 @@ impl Run {
         let (sender, seen) = watch::channel(Seen::default());
         self.seen = seen;
         tokio::spawn(sagas::follow(client.saga(SAGA), sender));
+        Ok(())
+    }
+
+    /// Starts PostgreSQL if it is of use. Checkout can do without it, but a participant in another language cannot.
+    async fn start_database(&mut self, addresses: &[String]) -> anyhow::Result<()> {
+        let uses = Uses { outbox: !self.args.no_outbox, inbox: self.programs.twins.need_inbox() };
+        if !uses.outbox && !uses.inbox {
+            return Ok(());
+        }
+        match Database::start(&self.dir, &self.rail, addresses, uses).await {
+            Ok(database) => {
+                self.programs.inbox_url = database.inbox_url.clone().unwrap_or_default();
+                self.database = Some(database);
+            }
+            Err(why) if uses.inbox => return Err(why.context(NO_INBOX)),
+            Err(why) => self.board.event(format_args!("checkout has no outbox, and publishes to the topic: {why:#}")),
+        }
+        Ok(())
+    }
+
+    /// Waits until the workers in other languages ask for messages. Otherwise, orders would expire while a runtime starts.
+    async fn wait_for_twins(&mut self, client: &Client) -> anyhow::Result<()> {
+        let (admin, started) = (client.admin(), Instant::now());
+        for (worker, queue) in self.programs.twins.queues() {
+            // Only a queue that exists shows its workers.
+            match admin.create_queue(queue, QueueSettings::default()).await {
+                Ok(_) => {}
+                Err(Error::Refused(refusal)) if refusal.reason == Reason::QueueExists => {}
+                Err(error) => return Err(error).with_context(|| format!("creating the queue {queue}")),
+            }
+            while admin.queue_details(queue).await?.workers.is_none_or(|known| known.workers.is_empty()) {
+                ensure!(
+                    started.elapsed() < TWIN_WITHIN,
+                    "expected the {worker} worker to ask for messages within {TWIN_WITHIN:?}, but it did not; see its log"
+                );
+                self.tick().await?;
+            }
+        }
         Ok(())
     }
 
@@ -241,7 +280,7 @@ impl Run {
         let (client, mut stuck) = (self.client()?, Stuck::after(STUCK_AFTER));
         loop {
             // In this order: an event leaves the outbox only when it is in the queue.
-            let in_outbox = match &self.database {
+            let in_outbox = match self.outbox() {
                 Some(database) => database.waiting().await?,
                 None => 0,
             };
@@ -288,7 +327,7 @@ impl Run {
         }
         let attempts = |worker: &str| ledger::read_all::<Attempt>(&ledger_of(&self.dir, worker));
         let (payments, expiries) = (attempts("payment")?, attempts("expiry")?);
-        let relayed_ns = match &self.database {
+        let relayed_ns = match self.outbox() {
             Some(database) => Some(database.relayed_ns().await?),
             None => None,
         };
@@ -300,6 +339,7 @@ impl Run {
             evidence,
             payments,
             expiries,
+            twins: self.programs.twins.clone(),
             faults: std::mem::take(&mut self.faults),
             invalid: std::mem::take(&mut self.invalid),
             findings,
