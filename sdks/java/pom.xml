@@ -20,7 +20,9 @@
 
   <modules>
     <module>client</module>
+    <module>spring-boot-starter</module>
     <module>conformance</module>
+    <module>examples/quickcart</module>
   </modules>
 
   <properties>

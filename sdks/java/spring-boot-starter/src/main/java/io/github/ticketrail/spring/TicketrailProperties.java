@@ -1,0 +1,61 @@
+package io.github.ticketrail.spring;
+
+import java.time.Duration;
+import java.util.List;
+import org.jspecify.annotations.Nullable;
+import org.springframework.boot.context.properties.ConfigurationProperties;
+import org.springframework.boot.context.properties.bind.DefaultValue;
+
+/**
+ * The settings. Their names are such that Spring binds the variables of `rail` to them.
+ *
+ * @param addr Addresses of the nodes, each as HOST:PORT or https://HOST:PORT.
+ * @param namespace Namespace of all queues, topics and sagas.
+ * @param token Token that the client presents.
+ * @param tokenFile File with the token. It is read at the start, unless a token is set.
+ * @param timeout Deadline of a call, over all its attempts; at most 5 minutes.
+ */
+@ConfigurationProperties("ticketrail")
+record TicketrailProperties(
+        @DefaultValue("127.0.0.1:50000") List<String> addr,
+        @DefaultValue("default") String namespace,
+        @Nullable String token,
+        @Nullable String tokenFile,
+        @DefaultValue("30s") Duration timeout,
+        @DefaultValue Tls tls,
+        @DefaultValue Workers workers,
+        @DefaultValue Sagas sagas) {
+
+    /**
+     * Any of these files turns TLS on.
+     *
+     * @param ca PEM file with the CAs to trust, instead of those of the JVM.
+     * @param cert PEM file with the certificate of the client.
+     * @param key PEM file with the key of that certificate, in PKCS #8.
+     */
+    record Tls(@Nullable String ca, @Nullable String cert, @Nullable String key) {}
+
+    /**
+     * For all annotated methods.
+     *
+     * @param autoStartup Whether the workers start with the application.
+     * @param concurrency Number of calls that a worker runs at a time, unless its annotation says otherwise.
+     * @param drain Time for which running calls may go on when the application stops.
+     */
+    record Workers(
+            @DefaultValue("true") boolean autoStartup, @DefaultValue("8") int concurrency, @DefaultValue("20s") Duration drain) {}
+
+    /**
+     * For steps and undos. They share one timeout, because an undo in doubt waits for that of its step.
+     *
+     * @param timeout Time after which a step has no more effect.
+     * @param createTable Whether to create the table ticketrail_inbox if it is missing. If not, a missing table fails the start.
+     */
+    record Sagas(@DefaultValue("60s") Duration timeout, @DefaultValue("true") boolean createTable) {}
+
+    /** Leaves out the token. */
+    @Override
+    public String toString() {
+        return "TicketrailProperties[addr=" + addr + ", namespace=" + namespace + "]";
+    }
+}

@@ -1,0 +1,124 @@
+package io.github.ticketrail.spring;
+
+import static io.github.ticketrail.spring.Servers.RAIL;
+import static io.github.ticketrail.spring.Servers.application;
+import static io.github.ticketrail.spring.Servers.eventually;
+import static org.assertj.core.api.Assertions.assertThat;
+
+import io.github.ticketrail.client.Call;
+import io.github.ticketrail.client.PostgresInbox;
+import io.github.ticketrail.client.Transactions;
+import java.util.concurrent.CountDownLatch;
+import javax.sql.DataSource;
+import org.junit.jupiter.api.Test;
+import org.springframework.boot.test.context.FilteredClassLoader;
+import org.springframework.boot.test.context.runner.ApplicationContextRunner;
+import org.springframework.jdbc.core.JdbcTemplate;
+import org.springframework.jdbc.datasource.DriverManagerDataSource;
+import org.springframework.jdbc.support.JdbcTransactionManager;
+import org.springframework.transaction.PlatformTransactionManager;
+
+/** Which database the inbox is in. It is never in memory unless the application says so. */
+class InboxTest {
+    static class Step {
+        @SagaStep("inbox.step")
+        void step() {}
+    }
+
+    private static ApplicationContextRunner with(DataSource database, DataSource managed) {
+        return application().withBean("shop", DataSource.class, () -> database)
+                .withBean(PlatformTransactionManager.class, () -> new JdbcTransactionManager(managed));
+    }
+
+    private static DataSource database(String name) throws Exception {
+        return new DriverManagerDataSource(Servers.database(name));
+    }
+
+    private static boolean hasTable(DataSource database) {
+        return new JdbcTemplate(database).queryForObject("SELECT to_regclass('ticketrail_inbox') IS NOT NULL", Boolean.class);
+    }
+
+    @Test
+    void aStepWithoutADatabaseFailsTheStart() {
+        application().withBean(Step.class).run(context ->
+                assertThat(context).getFailure().hasMessageContainingAll("expected one DataSource", "spring.datasource.url"));
+        application().withClassLoader(new FilteredClassLoader("org.springframework.jdbc")).withBean(Step.class).run(context ->
+                assertThat(context).getFailure().hasMessageContainingAll("expected an inbox", "spring-boot-starter-jdbc"));
+    }
+
+    @Test
+    void theTableIsCreatedOnlyIfItIsNeededAndAllowed() throws Exception {
+        String url = Servers.database("created");
+        DataSource database = new DriverManagerDataSource(url);
+        with(database, database).run(context -> assertThat(context).hasNotFailed());
+        with(database, database).withBean(Step.class).withPropertyValues("ticketrail.sagas.create-table=false")
+                .run(context -> assertThat(context).getFailure().hasMessageContaining("expected the table ticketrail_inbox"));
+        assertThat(hasTable(database)).isFalse();
+
+        with(database, database).withBean(Step.class).run(context -> assertThat(context).hasSingleBean(PostgresInbox.class));
+        assertThat(hasTable(database)).isTrue();
+
+        Servers.sql(url).execute("CREATE ROLE clerk LOGIN; REVOKE CREATE ON SCHEMA public FROM PUBLIC");
+        DataSource clerk = new DriverManagerDataSource(url.replace("user=shop", "user=clerk"));
+        with(clerk, clerk).withBean(Step.class).run(context -> assertThat(context).hasNotFailed());
+    }
+
+    @Test
+    void ofTwoDatabasesOneMustBeChosen() throws Exception {
+        DataSource shop = database("shop");
+        DataSource archive = database("archive");
+        with(shop, archive).withBean(Step.class).run(context ->
+                assertThat(context).getFailure().hasMessageContaining("JdbcTransactionManager has no connection to it"));
+
+        ApplicationContextRunner both =
+                with(shop, shop).withBean("archive", DataSource.class, () -> archive).withBean(Step.class);
+        both.run(context -> assertThat(context).getFailure().hasMessageContainingAll("there are 2", "SpringTransactions.of"));
+        both.withBean(Transactions.class, () -> SpringTransactions.of(archive, new JdbcTransactionManager(archive)))
+                .run(context -> assertThat(context).hasNotFailed());
+        assertThat(hasTable(archive)).isTrue();
+        assertThat(hasTable(shop)).isFalse();
+    }
+
+    static class Gateway {
+        final CountDownLatch undone = new CountDownLatch(1);
+        volatile String asked;
+        volatile boolean inDoubt = true;
+
+        @SagaStep("doubt")
+        void hold() {
+            throw new IllegalStateException("no answer");
+        }
+
+        @SagaAsk("doubt")
+        boolean wasHeld(Call call) {
+            asked = call.sagaId();
+            return true;
+        }
+
+        @SagaUndo("doubt")
+        void release(Call call) {
+            inDoubt = call.isInDoubt();
+            undone.countDown();
+        }
+    }
+
+    @Test
+    void anUndoInDoubtAsks() throws Exception {
+        RAIL.apply("""
+                sagas:
+                  doubt:
+                    deadline: 15m
+                    steps:
+                      - { name: hold, queue: doubt, undo: doubt, retry: { max_attempts: 1 } }
+                      - { name: confirm, pivot: true }
+                """);
+        DataSource database = database("doubt");
+        with(database, database).withPropertyValues("ticketrail.sagas.timeout=10m").withBean(Gateway.class).run(context -> {
+            RAIL.client().saga("doubt").start("d-1", "card");
+            Gateway gateway = context.getBean(Gateway.class);
+            eventually().until(() -> gateway.undone.getCount() == 0);
+            assertThat(gateway.asked).isEqualTo("d-1");
+            assertThat(gateway.inDoubt).isFalse();
+        });
+    }
+}

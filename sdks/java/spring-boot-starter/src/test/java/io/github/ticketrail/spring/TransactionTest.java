@@ -1,0 +1,165 @@
+package io.github.ticketrail.spring;
+
+import static io.github.ticketrail.spring.Servers.RAIL;
+import static io.github.ticketrail.spring.Servers.eventually;
+import static org.assertj.core.api.Assertions.assertThat;
+
+import io.github.ticketrail.client.Call;
+import io.github.ticketrail.client.SagaInfo;
+import io.github.ticketrail.client.TaskException;
+import jakarta.persistence.Entity;
+import jakarta.persistence.EntityManager;
+import jakarta.persistence.Id;
+import java.sql.Connection;
+import java.sql.SQLException;
+import java.sql.Statement;
+import java.util.List;
+import org.junit.jupiter.api.AfterAll;
+import org.junit.jupiter.api.BeforeAll;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.CsvSource;
+import org.springframework.boot.SpringApplication;
+import org.springframework.boot.autoconfigure.EnableAutoConfiguration;
+import org.springframework.context.ConfigurableApplicationContext;
+import org.springframework.context.annotation.Import;
+import org.springframework.jdbc.core.JdbcTemplate;
+import org.springframework.transaction.annotation.Transactional;
+import org.springframework.transaction.interceptor.TransactionAspectSupport;
+import org.springframework.transaction.support.TransactionSynchronization;
+import org.springframework.transaction.support.TransactionSynchronizationManager;
+
+/** A whole application with JPA, whose steps are in Spring's transactions. */
+class TransactionTest {
+    private static ConfigurableApplicationContext context;
+    private static JdbcTemplate sql;
+
+    @Entity(name = "booking")
+    static class Booking {
+        @Id
+        String id;
+
+        String note;
+    }
+
+    @EnableAutoConfiguration
+    @Import(Hotel.class)
+    static class Application {}
+
+    @Transactional
+    static class Hotel {
+        private final EntityManager entities;
+        private final JdbcTemplate jdbc;
+
+        Hotel(EntityManager entities, JdbcTemplate jdbc) {
+            this.entities = entities;
+            this.jdbc = jdbc;
+        }
+
+        @SagaStep(value = "hotel.book", inTransaction = true)
+        String book(String how, Call call) {
+            Booking booking = new Booking();
+            booking.id = call.sagaId();
+            booking.note = how.equals("too-long") ? "more than ten characters" : "";
+            entities.persist(booking);
+            jdbc.update("INSERT INTO ledger VALUES (?)", call.sagaId());
+            switch (how) {
+                case "refuse" -> {
+                    entities.flush();
+                    throw TaskException.permanent("FULL", "no room");
+                }
+                case "mark" -> TransactionAspectSupport.currentTransactionStatus().setRollbackOnly();
+                case "veto" -> TransactionSynchronizationManager.registerSynchronization(new TransactionSynchronization() {
+                    @Override
+                    public void beforeCommit(boolean readOnly) {
+                        throw new ArithmeticException("the books do not balance");
+                    }
+                });
+                default -> {}
+            }
+            return "room of " + call.sagaId();
+        }
+
+        @SagaUndo(value = "hotel.cancel", inTransaction = true)
+        void cancel(Call call, Connection db) throws SQLException {
+            entities.remove(entities.find(Booking.class, call.sagaId()));
+            try (Statement statement = db.createStatement()) {
+                statement.execute("INSERT INTO ledger VALUES ('freed " + call.ownOutput(String.class).orElseThrow() + "')");
+            }
+        }
+
+        @TicketrailListener("hotel.notes")
+        void note(String text) {
+            jdbc.update("INSERT INTO ledger VALUES (?)", text);
+            if (text.equals("bad note")) {
+                throw TaskException.permanent("BAD_NOTE", text);
+            }
+        }
+    }
+
+    @BeforeAll
+    static void start() throws Exception {
+        String url = Servers.database("hotel");
+        sql = Servers.sql(url);
+        sql.execute("CREATE TABLE booking (id text PRIMARY KEY, note varchar(10)); CREATE TABLE ledger (id text)");
+        RAIL.apply("""
+                sagas:
+                  trip:
+                    deadline: 15m
+                    steps:
+                      - { name: book, queue: hotel.book, undo: hotel.cancel, retry: { max_attempts: 1 } }
+                      - { name: pay, signal: true }
+                      - { name: confirm, pivot: true }
+                """);
+        context = SpringApplication.run(Application.class, "--spring.main.banner-mode=off", "--logging.level.root=error",
+                "--spring.main.register-shutdown-hook=false", "--spring.datasource.url=" + url,
+                "--ticketrail.addr=" + RAIL.address());
+    }
+
+    @AfterAll
+    static void stop() {
+        context.close();
+    }
+
+    /** The transactions that wrote the rows of a saga, one for each row. */
+    private static List<String> writers(String id, String entry) {
+        return sql.queryForList("SELECT xmin::text FROM booking WHERE id = ? "
+                + "UNION ALL SELECT xmin::text FROM ledger WHERE id = ? "
+                + "UNION ALL SELECT xmin::text FROM ticketrail_inbox WHERE key LIKE '%|' || ?", String.class, id, entry, id);
+    }
+
+    private static SagaInfo.Phase end(String id) {
+        return RAIL.client().saga("trip").await(id, Servers.PATIENCE).orElseThrow().phase();
+    }
+
+    @Test
+    void jpaAndJdbcCommitWithTheRecord() {
+        RAIL.client().saga("trip").start("kept", "book");
+        eventually().until(() -> RAIL.client().saga("trip").get("kept").output("book", String.class).isPresent());
+        List<String> step = writers("kept", "kept");
+        assertThat(step).hasSize(3).containsOnly(step.get(0));
+
+        RAIL.client().saga("trip").cancel("kept", "plans changed");
+        assertThat(end("kept")).isEqualTo(SagaInfo.Phase.COMPENSATED);
+        List<String> undo = writers("kept", "freed room of kept");
+        assertThat(undo).hasSize(2).containsOnly(undo.get(0)).doesNotContain(step.get(0));
+    }
+
+    /** None of these may count as an inbox that is down, which would hold the message for ever. */
+    @ParameterizedTest
+    @CsvSource({"refuse, FULL", "too-long, DataIntegrityViolationException", "mark, ROLLED_BACK", "veto, ArithmeticException"})
+    void aFailedStepLeavesNothing(String how, String code) {
+        RAIL.client().saga("trip").start(how, how);
+        assertThat(end(how)).isEqualTo(SagaInfo.Phase.COMPENSATED);
+        assertThat(RAIL.rail("saga", "show", "trip", how)).contains(code);
+        assertThat(sql.queryForList("SELECT id FROM booking UNION SELECT id FROM ledger", String.class)).doesNotContain(how);
+    }
+
+    @Test
+    void aListenerRunsInTheTransactionOfItsProxy() {
+        RAIL.client().queue("hotel.notes").sendMany(List.of("good note", "bad note"));
+        eventually().ignoreExceptions().until(() -> RAIL.rail("msg", "peek", "hotel.notes.dlq").contains("bad note"));
+        String notes = "SELECT id FROM ledger WHERE id LIKE '% note'";
+        eventually().untilAsserted(() -> assertThat(sql.queryForList(notes, String.class)).containsExactly("good note"));
+    }
+}
