@@ -125,6 +125,13 @@ func TestTextsAreCutToValidUTF8(t *testing.T) {
 		[]any{kindPermanent, "DECLINED", "charging: no funds"})
 }
 
+func TestANilPointerInAnErrorIsARetry(t *testing.T) {
+	for _, err := range []error{(*TaskError)(nil), (*os.PathError)(nil)} {
+		f := describe(err)
+		same(t, fmt.Sprintf("%T", err), []any{f.kind, f.code, f.text}, []any{kindRetry, "ERROR", "<nil>"})
+	}
+}
+
 func TestItemIndex(t *testing.T) {
 	for step, want := range map[string][]any{"reserve[12]": {12, true}, "reserve": {0, false}, "7": {0, false}} {
 		index, ok := (&SagaStep{Step: step}).ItemIndex()

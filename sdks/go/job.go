@@ -84,7 +84,7 @@ func (j *job) fail(err error) failureKind {
 	f := describe(err)
 	if j.decide(f.settlement(), nil) {
 		level, attributes := slog.LevelDebug, []any{"id", j.id, "code", f.code, "error", f.text}
-		if panicked := (*panicError)(nil); errors.As(f.cause, &panicked) {
+		if panicked, ok := f.cause.(*panicError); ok {
 			level, attributes = slog.LevelError, append(attributes, "stack", string(panicked.stack))
 		} else if f.kind == kindUnavailable || f.kind == kindRetry || f.code == "DECODE" {
 			level = slog.LevelWarn

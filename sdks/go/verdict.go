@@ -109,13 +109,17 @@ type failure struct {
 	text string
 }
 
-func describe(err error) failure {
-	// Sprint survives an Error method that panics, as that of a nil pointer does.
-	f := failure{text: cut(fmt.Sprint(err), maxTextBytes)}
-	if known := (*TaskError)(nil); errors.As(err, &known) && known != nil {
+func describe(err error) (f failure) {
+	// The methods of a nil pointer in an error panic, and that must not end the process.
+	defer func() {
+		_ = recover()
+		f.code = cut(cmp.Or(f.code, "ERROR"), maxCodeBytes)
+	}()
+	f.text = cut(fmt.Sprint(err), maxTextBytes)
+	if known := (*TaskError)(nil); errors.As(err, &known) {
 		f.TaskError = *known
 	}
-	f.code = cut(cmp.Or(f.code, sqlState(err), "ERROR"), maxCodeBytes)
+	f.code = cmp.Or(f.code, sqlState(err))
 	return f
 }
 

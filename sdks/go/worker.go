@@ -264,9 +264,10 @@ func (w *worker) awaitSlots() (free int) {
 // accept starts a job for each message of a reply. The leases are kept before any handler runs.
 func (w *worker) accept(received *request) {
 	reply := received.out.(*wire.ReceiveResponse)
+	leasedAt := received.sentAt.Add(min(reply.Waited.AsDuration(), time.Since(received.sentAt)))
 	jobs := make([]*job, len(reply.Deliveries))
 	for i, delivery := range reply.Deliveries {
-		jobs[i] = w.newJob(delivery, received.sentAt.Add(reply.Waited.AsDuration()))
+		jobs[i] = w.newJob(delivery, leasedAt)
 	}
 	w.update(func() {
 		w.busy += len(jobs)
