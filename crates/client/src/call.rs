@@ -19,6 +19,8 @@ use crate::session::{Session, Taken, Ticket};
 
 /// The largest request and reply; the server has the same limit.
 pub(crate) const MESSAGE_BYTES: usize = 16 << 20;
+/// How much longer than its timeout an attempt is awaited, so that the transport's own error comes first.
+const TRANSPORT_FIRST: Duration = Duration::from_millis(50);
 
 /// A client of a generated gRPC service over `channel`, with the server's limits.
 macro_rules! service {
@@ -62,8 +64,22 @@ impl Changing<'_> {
         Req: Message,
         Fut: Future<Output = Result<Response<Resp>, Status>>,
     {
+        self.change_within(Attempts::begin(self.inner.policy(), true, wait), make, send, read).await
+    }
+
+    /// As [`Changing::change`], with the deadline and the timeouts of `attempts`.
+    pub(crate) async fn change_within<Req, Resp, T, Fut>(
+        self,
+        mut attempts: Attempts,
+        make: impl Fn(Attempt) -> Req,
+        send: impl Fn(Channel, Request<Req>) -> Fut,
+        read: impl Fn(Resp) -> Result<Result<T, Refusal>, Error>,
+    ) -> Result<T, Error>
+    where
+        Req: Message,
+        Fut: Future<Output = Result<Response<Resp>, Status>>,
+    {
         let inner = self.inner;
-        let mut attempts = Attempts::begin(inner.policy(), true, wait);
         let mut ticket = inner.ticket(&mut attempts).await?;
         // A slow connection may have used up the time. Sent now, the change could only end with an unknown outcome.
         if attempts.is_over() {
@@ -78,25 +94,13 @@ impl Changing<'_> {
             if !attempts.in_doubt() {
                 fits(&request)?;
             }
-            let mut request = self.explain(Request::new(request));
-            request.set_timeout(attempts.attempt_timeout());
-            #[cfg(feature = "opentelemetry")]
-            crate::trace::add_to_call(request.metadata_mut());
-            let route = inner.routes().route();
-            let attempt = send(route.channel.clone(), request);
-            let (ended, answered) = match inner.routes().attend(&route, wait_left, attempt).await {
-                Ok(response) => {
-                    inner.routes().answered(response.metadata());
-                    match read(response.into_inner())? {
-                        Ok(answer) => return Ok(answer),
-                        Err(refusal) => (Ended::Refused(refusal), true),
-                    }
-                }
-                Err(status) => {
-                    let ended = route.ended(&status);
-                    inner.routes().failed(&route, &ended, status.metadata());
-                    (ended, false)
-                }
+            let (request, timeout) = (self.explain(Request::new(request)), attempts.attempt_timeout());
+            let (ended, answered) = match inner.attempt(request, wait_left, timeout, &send).await {
+                Ok(response) => match read(response)? {
+                    Ok(answer) => return Ok(answer),
+                    Err(refusal) => (Ended::Refused(refusal), true),
+                },
+                Err(ended) => (ended, false),
             };
             tracing::debug!(?ended, in_doubt = attempts.in_doubt(), "attempt failed");
             if ended.is_session_expired() {
@@ -119,6 +123,38 @@ impl Changing<'_> {
 }
 
 impl Inner {
+    /// Sends a request once, and learns from the answer where the next one goes. The server may hold it for `wait`, which
+    /// is a part of `timeout`.
+    pub(crate) async fn attempt<Req, Resp, Fut>(
+        &self,
+        mut request: Request<Req>,
+        wait: Duration,
+        timeout: Duration,
+        send: impl FnOnce(Channel, Request<Req>) -> Fut,
+    ) -> Result<Resp, Ended>
+    where
+        Fut: Future<Output = Result<Response<Resp>, Status>>,
+    {
+        request.set_timeout(timeout);
+        #[cfg(feature = "opentelemetry")]
+        crate::trace::add_to_call(request.metadata_mut());
+        let route = self.routes().route();
+        let attempt = self.routes().attend(&route, wait, send(route.channel.clone(), request));
+        // The transport's timeout ends with the headers of the answer, and the rest may never come.
+        let attempt = tokio::time::timeout(timeout.saturating_add(TRANSPORT_FIRST), attempt).await;
+        match attempt.unwrap_or_else(|_| Err(Status::deadline_exceeded("the server did not answer in time"))) {
+            Ok(response) => {
+                self.routes().answered(response.metadata());
+                Ok(response.into_inner())
+            }
+            Err(status) => {
+                let ended = route.ended(&status);
+                self.routes().failed(&route, &ended, status.metadata());
+                Err(ended)
+            }
+        }
+    }
+
     /// Makes a read. It is retried until it is answered or its deadline has passed.
     pub(crate) async fn read<Req, Resp, Fut>(
         &self,
@@ -156,22 +192,10 @@ impl Inner {
     {
         loop {
             let wait_left = attempts.wait_left();
-            let mut request = Request::new(make(wait_left));
-            request.set_timeout(attempts.attempt_timeout());
-            #[cfg(feature = "opentelemetry")]
-            crate::trace::add_to_call(request.metadata_mut());
-            let route = self.routes().route();
-            let attempt = send(route.channel.clone(), request);
-            let ended = match self.routes().attend(&route, wait_left, attempt).await {
-                Ok(response) => {
-                    self.routes().answered(response.metadata());
-                    return Ok(response.into_inner());
-                }
-                Err(status) => {
-                    let ended = route.ended(&status);
-                    self.routes().failed(&route, &ended, status.metadata());
-                    ended
-                }
+            let (request, timeout) = (Request::new(make(wait_left)), attempts.attempt_timeout());
+            let ended = match self.attempt(request, wait_left, timeout, &send).await {
+                Ok(response) => return Ok(response),
+                Err(ended) => ended,
             };
             tracing::debug!(?ended, "attempt failed");
             match attempts.after(ended) {

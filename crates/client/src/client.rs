@@ -64,6 +64,11 @@ pub(crate) struct Changing<'a> {
 }
 
 impl Inner {
+    fn new(routes: Routes, policy: RetryPolicy) -> Self {
+        let (routes, sessions) = (Arc::new(routes), Sessions::default());
+        Self { routes, sessions, policy, renewer: Mutex::new(None), known_format: AtomicU32::new(0) }
+    }
+
     pub(crate) fn routes(&self) -> &Arc<Routes> {
         &self.routes
     }
@@ -179,6 +184,12 @@ impl Client {
         // What is encoded is always valid.
         let encoded = MetadataValue::try_from(metadata::encode(reason)).ok();
         Client { reason: encoded.filter(|_| !reason.is_empty()), ..self.clone() }
+    }
+
+    /// Returns the same client with sessions of its own, and connections that the current runtime drives.
+    pub(crate) fn with_own_connections(&self) -> Result<Client, Error> {
+        let inner = Inner::new(self.inner.routes.anew()?, self.inner.policy.clone());
+        Ok(Client { inner: Arc::new(inner), ..self.clone() })
     }
 
     /// The conditions on a change of data.
@@ -361,7 +372,8 @@ impl ClientBuilder {
         self
     }
 
-    /// Uses this channel instead of the addresses, for your own transport.
+    /// Uses this channel instead of the addresses, for your own transport. A [`Worker`](crate::Worker) then has no thread of its
+    /// own, so its handlers must not block the runtime.
     pub fn channel(mut self, channel: Channel) -> Self {
         self.channel = Some(channel);
         self
@@ -397,14 +409,7 @@ impl ClientBuilder {
             Some(channel) => Routes::over(channel, self.security),
             None => Routes::to(&self.addresses, self.security)?,
         };
-        let routes = Arc::new(routes);
-        let inner = Inner {
-            routes,
-            sessions: Sessions::default(),
-            policy: self.policy,
-            renewer: Mutex::new(None),
-            known_format: AtomicU32::new(0),
-        };
+        let inner = Inner::new(routes, self.policy);
         Ok(Client { inner: Arc::new(inner), namespace: self.namespace.into(), fences: Arc::default(), reason: None })
     }
 }

@@ -9,8 +9,9 @@ use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 
-use self::driver::{Driver, Prefetch};
+use self::driver::Driver;
 use self::outbox::Outbox;
+use crate::outage::Report;
 use crate::receive::Delivery;
 use crate::{Error, Queue, wire};
 
@@ -27,31 +28,7 @@ pub struct ConsumerBuilder {
     lease: Option<Duration>,
     worker: String,
     also: Vec<String>,
-    pub(crate) report: Report,
-    /// How many deliveries can be worked on at one time. A queue with limits gives no more than that.
-    pub(crate) at_work: usize,
-}
-
-/// The callback that gets the reason why no messages come.
-#[derive(Clone)]
-pub(crate) struct Report(Arc<dyn Fn(&str) + Send + Sync>);
-
-impl Report {
-    pub(crate) fn new(report: impl Fn(&str) + Send + Sync + 'static) -> Self {
-        Self(Arc::new(report))
-    }
-}
-
-impl std::fmt::Debug for Report {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("Report")
-    }
-}
-
-impl Default for Report {
-    fn default() -> Self {
-        Self(Arc::new(|why| tracing::warn!(why, "cannot receive messages; retrying")))
-    }
+    report: Report,
 }
 
 impl ConsumerBuilder {
@@ -96,7 +73,7 @@ impl ConsumerBuilder {
 
     /// Starts the consumer. Must be called within a Tokio runtime.
     pub fn start(self) -> Consumer {
-        let Self { queue, prefetch, batch, lease, worker, also, report, at_work } = self;
+        let Self { queue, prefetch, batch, lease, worker, also, report } = self;
         let start = ticketrail_proto::v1::ConsumeStart {
             namespace: queue.client().namespace().to_owned(),
             queue: queue.name().to_owned(),
@@ -110,7 +87,6 @@ impl ConsumerBuilder {
         let outbox = Arc::new(Outbox::default());
         // Room for every delivery, and for the error that ends the consumer.
         let (deliver, deliveries) = mpsc::channel(prefetch + 1);
-        let prefetch = Prefetch::new(prefetch, at_work);
         let driver = Driver::new(queue.client().clone(), start, prefetch, Arc::clone(&outbox), deliver, report);
         Consumer { deliveries, outbox, driver: Some(tokio::spawn(driver.run())) }
     }
@@ -153,7 +129,6 @@ impl Consumer {
             worker: wire::this_process(),
             also: Vec::new(),
             report: Report::default(),
-            at_work: usize::MAX,
         }
     }
 

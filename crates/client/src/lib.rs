@@ -65,6 +65,7 @@ mod format;
 mod message;
 mod namespace;
 mod old_names;
+mod outage;
 mod outcome;
 mod pace;
 mod position;

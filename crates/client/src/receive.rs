@@ -9,8 +9,10 @@ use bytes::Bytes;
 use ticketrail_proto::v1;
 use ticketrail_proto::v1::queue_service_client::QueueServiceClient;
 use tokio::sync::oneshot;
+use tonic::{Request, Response, Status};
 
 use crate::call::{Attempt, service};
+use crate::channel::Channel;
 use crate::consumer::gone;
 use crate::consumer::outbox::{Extend, Hold};
 use crate::message::Message;
@@ -105,20 +107,24 @@ impl ReceiveCall {
             wait: Some(wire::to_duration(attempt.wait_left)),
             ..self.request.clone()
         };
-        // A lease counts from when the successful attempt was sent, plus the time for which that attempt waited at the
-        // server.
-        let send = async |channel, request| {
-            let sent_at = retry::now();
-            let response = service!(QueueServiceClient, channel).receive(request).await?;
-            Ok(response.map(|received| {
-                let waited = received.waited.and_then(wire::duration).unwrap_or_default();
-                (received, sent_at + waited)
-            }))
-        };
         let client = self.queue.client();
         let read = |(response, from): (v1::ReceiveResponse, Instant)| read(client, response, from).map(Ok);
         client.changing().change(self.wait, make, send, read).await
     }
+}
+
+/// Makes one attempt of a receive. The answer comes with the time from which its leases count: when the attempt was sent, plus the
+/// time for which it waited at the server.
+pub(crate) async fn send(
+    channel: Channel,
+    request: Request<v1::ReceiveRequest>,
+) -> Result<Response<(v1::ReceiveResponse, Instant)>, Status> {
+    let sent_at = retry::now();
+    let response = service!(QueueServiceClient, channel).receive(request).await?;
+    Ok(response.map(|received| {
+        let waited = received.waited.and_then(wire::duration).unwrap_or_default();
+        (received, sent_at + waited)
+    }))
 }
 
 impl IntoFuture for ReceiveCall {
@@ -230,7 +236,7 @@ pub struct Delivery {
 
 impl Delivery {
     /// A delivery whose lease counts from `from`.
-    fn from_wire(client: &Client, delivery: v1::Delivery, from: Instant) -> Self {
+    pub(crate) fn from_wire(client: &Client, delivery: v1::Delivery, from: Instant) -> Self {
         let remaining = delivery.lease_remaining.and_then(wire::duration).unwrap_or_default();
         let event = delivery.message.as_ref().and_then(|message| message.event.as_ref());
         Self {

@@ -228,6 +228,10 @@ pub(crate) struct Attempts {
     in_doubt: bool,
     /// Why a server that answered did not accept the call.
     told: Option<(String, Reason)>,
+    /// The timeout of the first attempt, if that is shorter than the policy's.
+    first_timeout: Duration,
+    /// Whether a failed attempt may be followed by another.
+    retries: bool,
 }
 
 impl Attempts {
@@ -244,7 +248,21 @@ impl Attempts {
             changes,
             in_doubt: false,
             told: None,
+            first_timeout: Duration::MAX,
+            retries: true,
         }
+    }
+
+    /// Starts a read with one attempt, for a caller that retries by itself.
+    pub(crate) fn once(policy: &RetryPolicy) -> Self {
+        let attempts = Self { retries: false, ..Self::begin(policy, false, Duration::ZERO) };
+        attempts.at_least_until(now().checked_add(policy.attempt_timeout))
+    }
+
+    /// Gives the first attempt no more than `timeout`.
+    pub(crate) fn first_within(mut self, timeout: Duration) -> Self {
+        self.first_timeout = self.first_timeout.min(timeout);
+        self
     }
 
     /// Counts the time from when the user made the call.
@@ -272,6 +290,8 @@ impl Attempts {
             changes: false,
             in_doubt: false,
             told: None,
+            first_timeout: Duration::MAX,
+            retries: self.retries,
         }
     }
 
@@ -288,6 +308,7 @@ impl Attempts {
     /// The timeout of the next attempt.
     pub(crate) fn attempt_timeout(&self) -> Duration {
         let left = self.deadline.saturating_duration_since(now());
+        let left = if self.failed == 0 { left.min(self.first_timeout) } else { left };
         left.min(self.policy.attempt_timeout + self.wait).max(Duration::from_millis(1))
     }
 
@@ -414,7 +435,7 @@ impl Attempts {
 
     /// Retries after `wait`. If that is past the deadline, the call ends with `stop`, or as unknown if it is in doubt.
     fn again(&self, wait: Duration, now: Instant, stop: Stop) -> Next {
-        if now + wait < self.deadline {
+        if self.retries && now + wait < self.deadline {
             return Next::Again(wait);
         }
         if !self.in_doubt {

@@ -135,6 +135,17 @@ impl Routes {
         Self { configured: Vec::new(), security, state: Mutex::new(state), deserted: watch::Sender::default() }
     }
 
+    /// Whether the user brought the channel.
+    pub(crate) fn is_users_channel(&self) -> bool {
+        self.configured.is_empty()
+    }
+
+    /// New connections to the same addresses, which the current runtime drives.
+    pub(crate) fn anew(&self) -> Result<Self, Error> {
+        let addresses: Vec<_> = self.configured.iter().map(ToString::to_string).collect();
+        Self::to(&addresses, self.security.clone())
+    }
+
     /// The route for the next call.
     pub(crate) fn route(&self) -> Route {
         Route { since: retry::now(), ..self.lock().current.clone() }

@@ -237,7 +237,7 @@ pub(crate) async fn settle(client: &Client, settlements: Vec<Settlement>) -> Res
 }
 
 /// Whether a settlement was not begun, because the others of its request had filled the log entry.
-pub(crate) fn is_left_over(result: &Result<Settled, Refusal>) -> bool {
+pub(crate) fn is_left_over<T>(result: &Result<T, Refusal>) -> bool {
     matches!(result, Err(refusal) if refusal.reason == Reason::RateLimited)
 }
 

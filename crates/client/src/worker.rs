@@ -1,7 +1,18 @@
 //! Workers: they call a handler for each message, a limited number at a time.
+//!
+//! Handlers run in the user's runtime. All else runs on the worker's own [`thread`]: [`dispatch`] makes a [`job`] of each delivery
+//! from the [`receiver`], and the job keeps the [`lease`], starts the [`handler`], and settles through a [`batcher`].
 
+mod batcher;
 mod context;
+mod dispatch;
+mod handler;
 mod job;
+mod lease;
+mod phase;
+mod prefetch;
+mod receiver;
+mod thread;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
@@ -13,14 +24,15 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use ticketrail_proto::v1;
 use tokio::sync::watch;
-use tokio::task::JoinSet;
 
 pub use self::context::TaskContext;
-use self::job::{Ended, Job, Options, Phase, Slots};
-use crate::consumer::Report;
+use self::dispatch::Dispatch;
+use self::job::{Ended, Options};
+use self::phase::{Phase, advance, reached};
 use crate::message::Message;
+use crate::outage::Report;
 use crate::saga::SagaDelivery;
-use crate::{Commit, Consumer, Error, Queue};
+use crate::{Commit, Error, Queue, wire};
 
 /// How long running handlers may go on by default after the worker is asked to stop.
 const DRAIN: Duration = Duration::from_secs(20);
@@ -207,6 +219,10 @@ impl Worked {
 ///   is worth another attempt. (With `panic = "abort"`, the whole program ends instead.)
 /// - The worker extends a lease when a third of it is over, both while the handler runs and while the message waits for
 ///   a slot.
+/// - Handlers run in the runtime that runs the worker. Receives, extensions and settlements have a thread and connections of
+///   their own, so a handler that blocks loses no lease. (Not with [your own channel](crate::ClientBuilder::channel), which
+///   the worker cannot open a second time.)
+/// - A receive whose answer is lost is repeated under its request id, and gets the same messages. No failure is counted.
 /// - If a lease is lost all the same, another worker may get the message. The first handler goes on, unless you set
 ///   [`Worker::stop_when_lost`], but its result changes nothing. So make handlers idempotent by the message's id, or fence
 ///   them with [`Task::receive_count`].
@@ -310,6 +326,9 @@ impl Worker {
     /// The longest time for a handler. A handler that takes longer is dropped. If its queue names a dependency, the message
     /// counts as [`TaskError::Unavailable`], because a partner that hangs is down; else as a failure with the code `TIMEOUT`.
     /// Default: no limit.
+    ///
+    /// A handler that blocks its thread cannot be dropped. Its message is settled a second later all the same, and it keeps its
+    /// slot until it yields.
     pub fn timeout(mut self, timeout: Duration) -> Self {
         self.timeout = Some(timeout);
         self
@@ -328,13 +347,14 @@ impl Worker {
     }
 
     /// How long a handler may go on after it is [asked to stop](TaskContext::stop_requested); then it is dropped. Its lease is
-    /// extended meanwhile, and its message is not settled before it has ended. Default: it is dropped at once.
+    /// extended meanwhile, and its message is not settled before it has ended, unless it [blocks](Worker::timeout). Default: it
+    /// is dropped at once.
     pub fn grace(mut self, grace: Duration) -> Self {
         self.grace = grace;
         self
     }
 
-    /// As [`ConsumerBuilder::report`](crate::ConsumerBuilder::report).
+    /// As [`ConsumerBuilder::report`](crate::ConsumerBuilder::report). It is called on the worker's thread, and must not block.
     pub fn report(mut self, report: impl Fn(&str) + Send + Sync + 'static) -> Self {
         self.report = Report::new(report);
         self
@@ -416,72 +436,42 @@ impl Worker {
         F: Future<Output = Result<O, TaskError>> + Send + 'static,
         O: Into<Output> + Send + 'static,
     {
-        let prefetch = self.prefetch.unwrap_or(usize::MAX).clamp(self.concurrency, 2 * self.concurrency);
-        let mut builder = Consumer::builder(&self.queue).prefetch(prefetch);
-        if let Some(name) = self.name {
-            builder = builder.worker(name);
-        }
-        if let Some(lease) = self.lease {
-            builder = builder.lease(lease);
-        }
-        for queue in self.also {
-            builder = builder.also(queue);
-        }
-        builder.report = self.report;
-        builder.at_work = self.concurrency;
-        let mut consumer = builder.start();
-        let options = Options {
-            lease: self.lease,
-            stop_when_lost: self.stop_when_lost,
-            timeout: self.timeout,
-            grace: self.grace,
+        let Self { queue, also, concurrency, prefetch, lease, stop_when_lost, timeout, name, drain, grace, report } =
+            self;
+        let client = queue.client().clone();
+        let (phase, mut phases) = watch::channel(Phase::Working);
+        let dispatch = Dispatch {
+            request: v1::ReceiveRequest {
+                namespace: client.namespace().to_owned(),
+                queue: queue.name().to_owned(),
+                more_queues: also,
+                lease: lease.map(wire::to_duration),
+                worker: name.unwrap_or_else(wire::this_process),
+                fences: client.fences(),
+                ..Default::default()
+            },
+            concurrency,
+            prefetch: prefetch.unwrap_or(usize::MAX).clamp(concurrency, 2 * concurrency),
+            drain,
+            options: Options { lease, stop_when_lost, timeout, grace },
+            report,
+            start: handler::in_this_runtime(handler, phases.clone()),
+            phase: phase.clone(),
         };
-        let (phase, phases) = watch::channel(Phase::Working);
-        let slots = Arc::new(Slots::new(self.concurrency));
-        let handler = Arc::new(handler);
-        let mut jobs = JoinSet::new();
-        let mut worked = Worked::default();
-        let mut failed = None;
-        {
-            let mut shutdown = std::pin::pin!(shutdown);
-            loop {
-                tokio::select! {
-                    biased;
-                    () = &mut shutdown => break,
-                    Some(ended) = jobs.join_next(), if !jobs.is_empty() => worked.count(ended.unwrap_or(Ended::Lost)),
-                    came = consumer.next() => match came {
-                        Ok(Some(delivery)) => {
-                            let job = Job::new(delivery, options, Arc::clone(&slots), phases.clone());
-                            let handler = Arc::clone(&handler);
-                            jobs.spawn(job.run(move |task, context| caught(move |task| handler(task, context), task)));
-                        }
-                        Ok(None) => break,
-                        Err(error) => {
-                            failed = Some(error);
-                            break;
-                        }
-                    },
-                }
-            }
-        }
-        consumer.stop();
-        phase.send_replace(Phase::Draining);
-        let mut drained = std::pin::pin!(tokio::time::timeout(self.drain, end_drain));
-        let mut cut = false;
-        while !jobs.is_empty() {
+        let stopping = async {
             tokio::select! {
-                biased;
-                Some(ended) = jobs.join_next() => worked.count(ended.unwrap_or(Ended::Lost)),
-                _ = &mut drained, if !cut => {
-                    cut = true;
-                    phase.send_replace(Phase::Cut);
-                }
+                () = shutdown => advance(&phase, Phase::Draining),
+                // The server has refused.
+                () = reached(&mut phases, Phase::Draining) => {}
             }
-        }
-        consumer.close().await?;
-        match failed {
-            Some(error) => Err(error),
-            None => Ok(worked),
+            end_drain.await;
+            advance(&phase, Phase::Cut);
+            std::future::pending().await
+        };
+        tokio::select! {
+            biased;
+            never = stopping => never,
+            worked = thread::apart(client, |client| dispatch.run(client)) => worked,
         }
     }
 }

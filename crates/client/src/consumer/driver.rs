@@ -1,6 +1,5 @@
 //! The task behind a consumer.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -9,9 +8,9 @@ use ticketrail_proto::v1::queue_service_client::QueueServiceClient;
 use tokio::sync::mpsc;
 use tokio::sync::mpsc::error::TrySendError;
 
-use super::Report;
 use super::outbox::{Extend, Hold, Inner, Outbox, Settle};
 use crate::call::service;
+use crate::outage::{Outage, Report};
 use crate::position::Position;
 use crate::receive::Delivery;
 use crate::retry::{self, Attempts, Ended, Next};
@@ -28,10 +27,6 @@ const STAMP_EVERY: Duration = Duration::from_secs(5);
 const STAMP_LEAST: Duration = Duration::from_millis(100);
 /// A stamp is sent at least this many times in the length of a lease.
 const STAMPS_A_LEASE: u32 = 8;
-
-/// How long opening a stream must have failed before it is reported, and how often it is reported after that.
-const REPORT_AFTER: Duration = Duration::from_secs(3);
-const REPORT_EVERY: Duration = Duration::from_secs(30);
 
 type ConsumeLink = Link<v1::ConsumeRequest, v1::ConsumeResponse>;
 
@@ -51,42 +46,11 @@ impl Work {
     }
 }
 
-/// How many deliveries a consumer may have at one time.
-#[derive(Debug)]
-pub(super) struct Prefetch {
-    most: usize,
-    /// How many can be worked on. A message that waits would take the place of another one at a queue with limits.
-    at_work: usize,
-    /// Whether a delivery has come, which says whether its queue has limits.
-    is_known: bool,
-    /// The queues that have limits.
-    limited: BTreeSet<String>,
-}
-
-impl Prefetch {
-    pub(super) fn new(most: usize, at_work: usize) -> Self {
-        Self { most, at_work: at_work.min(most), is_known: at_work >= most, limited: BTreeSet::new() }
-    }
-
-    fn now(&self) -> usize {
-        if self.is_known && self.limited.is_empty() { self.most } else { self.at_work }
-    }
-
-    fn heard(&mut self, queue: &str, limited: bool) {
-        self.is_known = true;
-        if limited && !self.limited.contains(queue) {
-            self.limited.insert(queue.to_owned());
-        } else if !limited {
-            self.limited.remove(queue);
-        }
-    }
-}
-
 /// The task behind a consumer.
 pub(super) struct Driver {
     client: Client,
     start: v1::ConsumeStart,
-    prefetch: Prefetch,
+    prefetch: usize,
     outbox: Arc<Outbox>,
     deliveries: mpsc::Sender<Result<Delivery, Error>>,
     settles: Vec<Settle>,
@@ -102,32 +66,6 @@ pub(super) struct Driver {
     /// The time from which stamps count.
     began: Instant,
     stamp_every: Duration,
-}
-
-/// Streams that failed one after the other.
-#[derive(Debug, Default)]
-struct Outage {
-    /// How many.
-    failures: u32,
-    /// When the failure is reported next. `None`: the last stream worked.
-    report_at: Option<Instant>,
-}
-
-impl Outage {
-    /// Counts a stream that failed at `now`. `opened`: since when it was open, if it was. Returns whether to report the
-    /// failure.
-    fn failed(&mut self, opened: Option<Instant>, now: Instant) -> bool {
-        // An idle queue sends nothing, so a stream that lasted has worked too.
-        if opened.is_some_and(|opened| now >= opened + REPORT_AFTER) {
-            *self = Self::default();
-        }
-        self.failures = self.failures.saturating_add(1);
-        let is_due = now >= *self.report_at.get_or_insert(now + REPORT_AFTER);
-        if is_due {
-            self.report_at = Some(now + REPORT_EVERY);
-        }
-        is_due
-    }
 }
 
 /// The state of one stream.
@@ -151,7 +89,7 @@ impl Driver {
     pub(super) fn new(
         client: Client,
         start: v1::ConsumeStart,
-        prefetch: Prefetch,
+        prefetch: usize,
         outbox: Arc<Outbox>,
         deliveries: mpsc::Sender<Result<Delivery, Error>>,
         report: Report,
@@ -218,13 +156,13 @@ impl Driver {
                 return Err(attempts.error(stop));
             }
             if self.outage.failed(opened, retry::now()) {
-                (self.report.0)(&text);
+                self.report.say(&text);
             }
             self.collect();
             self.ask();
             let failed = self.requests.expire(&text);
             self.fail(failed);
-            tokio::time::sleep(self.client.reading().policy().backoff(self.outage.failures)).await;
+            tokio::time::sleep(self.client.reading().policy().backoff(self.outage.failures())).await;
         }
     }
 
@@ -249,7 +187,7 @@ impl Driver {
     /// it is settled. An unanswered settlement takes up none, unless there are as many of them as the prefetch allows
     /// deliveries.
     fn free(&self, credits: usize) -> usize {
-        let (taken, prefetch) = (self.held + credits, self.prefetch.now());
+        let (taken, prefetch) = (self.held + credits, self.prefetch);
         prefetch.saturating_sub(taken).min((2 * prefetch).saturating_sub(taken + self.settling))
     }
 
@@ -343,7 +281,7 @@ impl Driver {
         let drains = self.stopped && !open.drains;
         // Credits travel with other data. They get a request of their own only when they amount to a quarter of the
         // prefetch.
-        let owes = !self.stopped && free > 0 && (has_ready || free >= self.prefetch.now().div_ceil(4));
+        let owes = !self.stopped && free > 0 && (has_ready || free >= self.prefetch.div_ceil(4));
         let stamps = !self.stopped && retry::now() >= open.stamped_at + self.stamp_every;
         if !(has_ready || drains || owes || stamps) {
             return false;
@@ -405,7 +343,6 @@ impl Driver {
             if let Some(lease) = delivery.lease_remaining.and_then(wire::duration) {
                 self.stamp_every = stamp_every(Some(lease));
             }
-            self.prefetch.heard(delivery.message.as_ref().map_or("", |message| &message.queue), delivery.limited);
             let hold = Hold::new(&self.outbox);
             let delivery = Delivery::of_stream(&self.client, delivery, sent_at, hold);
             match self.deliveries.try_send(Ok(delivery)) {
@@ -508,24 +445,4 @@ fn stamp_every(lease: Option<Duration>) -> Duration {
 
 fn not_understood(found: String) -> Error {
     Error::Protocol { expected: "a result for each item of the list", found }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn an_outage_is_reported_and_a_lost_stream_now_and_then_is_not() {
-        let begun = retry::now();
-        let second = |number| begun + Duration::from_secs(number);
-        let mut outage = Outage::default();
-        // A server that is restarted each hour, while the queue is idle.
-        for hour in 1..4 {
-            assert!(!outage.failed(Some(second(3_600 * (hour - 1))), second(3_600 * hour)));
-            assert_eq!(outage.failures, 1);
-        }
-        let reported: Vec<u64> = (1..60).filter(|after| outage.failed(None, second(10_800 + after))).collect();
-        assert_eq!(reported, [3, 33]);
-        assert_eq!(outage.failures, 60);
-    }
 }

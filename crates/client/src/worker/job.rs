@@ -4,24 +4,19 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use ticketrail_proto::v1;
 use tokio::sync::{Semaphore, SemaphorePermit, watch};
 
+use super::batcher::Batcher;
+use super::handler::{Handled, Running, Start};
+use super::lease::{Lease, Lost};
+use super::phase::{Phase, reached};
+use super::prefetch::Place;
 use super::{OUTPUT, Output, PAUSE, PAUSE_MAX, Task, TaskContext, TaskError};
 use crate::error::{Error, Reason};
 use crate::receive::Delivery;
 use crate::settle::settle_one;
 use crate::{Commit, Settled, Settlement, retry};
-
-/// The phase of a worker.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Phase {
-    /// Handlers start and run.
-    Working,
-    /// No more handlers start.
-    Draining,
-    /// Running handlers are stopped.
-    Cut,
-}
 
 /// How a delivery ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -36,10 +31,8 @@ pub(super) enum Ended {
 /// The maximum size of a failure's code and text, in bytes.
 const CODE: usize = 256;
 const TEXT: usize = 512;
-/// The pause after a failed extension, and the shortest time between two.
-const LEAST: Duration = Duration::from_millis(100);
-/// How long the lease of a step lasts at most once its saga is being undone. The server cuts it to that.
-const LAST_MINUTE: Duration = Duration::from_secs(60);
+/// How long a settlement waits for its handler to be dropped. A handler that blocks its thread cannot be.
+const DROPPING: Duration = Duration::from_secs(1);
 
 /// What a worker sets for all its handlers.
 #[derive(Debug, Clone, Copy)]
@@ -54,14 +47,11 @@ pub(super) struct Options {
     pub(super) grace: Duration,
 }
 
-/// The lease is over, and another worker may have the message.
-struct Lost;
-
-/// Why a handler is asked to stop.
+/// Why a handler gave no result that counts.
 enum Interruption {
     /// It has taken too long, and its message is settled with this.
     Overdue(TaskError),
-    /// The drain time is over.
+    /// The worker stopped before it began, or the drain time is over.
     Cut,
     /// Its lease is lost.
     Lost,
@@ -95,229 +85,266 @@ impl Slots {
     }
 }
 
-/// A delivery with the state that it shares with its worker.
-pub(super) struct Job {
+/// What the jobs of a worker share.
+pub(super) struct Shared {
+    pub(super) options: Options,
+    pub(super) start: Start,
+    pub(super) slots: Slots,
+    pub(super) settlements: Batcher<v1::Settlement>,
+    pub(super) extensions: Batcher<v1::Extension>,
+    pub(super) phases: watch::Receiver<Phase>,
+    /// Whether the worker may still send a receive.
+    pub(super) receives: watch::Sender<bool>,
+}
+
+/// Waits for a slot, runs the handler, and settles the message.
+pub(super) async fn run(shared: Arc<Shared>, delivery: Delivery, place: Place) -> Ended {
+    let context = TaskContext::new(delivery.lease_ends());
+    context.set_replayed(delivery.replayed);
+    let lease = Lease::new(&delivery, shared.options.lease, &shared.extensions, context.clone());
+    Job { shared: &shared, delivery, lease, context, phases: shared.phases.clone(), rest: Duration::ZERO }
+        .run(place)
+        .await
+}
+
+/// A delivery that a worker has.
+struct Job<'a> {
+    shared: &'a Shared,
     delivery: Delivery,
-    options: Options,
-    slots: Arc<Slots>,
+    lease: Lease<'a>,
+    context: TaskContext,
     phases: watch::Receiver<Phase>,
+    /// How long its slot rests after the settlement.
+    rest: Duration,
 }
 
-impl Job {
-    pub(super) fn new(delivery: Delivery, options: Options, slots: Arc<Slots>, phases: watch::Receiver<Phase>) -> Self {
-        Self { delivery, options, slots, phases }
-    }
-
-    /// Waits for a slot, runs the handler, and settles the message.
-    pub(super) async fn run<F>(self, handle: impl FnOnce(Task, TaskContext) -> F) -> Ended
-    where
-        F: Future<Output = Result<Output, TaskError>>,
-    {
-        let Self { mut delivery, options, slots, mut phases } = self;
-        let (lease, has_dependency) = (options.lease, delivery.has_dependency());
-        let place = tokio::select! {
-            biased;
-            () = reached(&mut phases, Phase::Draining) => None,
-            place = slots.acquire() => place,
-            Lost = keep(&mut delivery, lease, |_| {}) => return Ended::Lost,
-        };
-        let Some(_place) = place else { return settled(Ended::Released, delivery.release().await) };
-        let task = Task {
-            message: delivery.message.clone(),
-            receive_count: delivery.receive_count,
-            failures: delivery.failures,
-            saga: delivery.saga.clone(),
-        };
-        let context = TaskContext::new(delivery.lease_ends());
-        context.set_replayed(delivery.replayed);
-        let handle = |task| handle(task, context.clone());
-        #[cfg(feature = "opentelemetry")]
-        let handle = move |task| crate::trace::process(task, handle);
-        let handled = match attend(handle(task), &mut delivery, options, &context, &mut phases).await {
-            Ok(handled) => handled,
-            Err(Interruption::Overdue(error)) => Err(error),
-            Err(Interruption::Cut) => return settled(Ended::Released, delivery.release().await),
-            Err(Interruption::Lost) => return Ended::Lost,
-        };
-        let no_effect = handled.as_ref().is_err_and(|error| context.vouches_for(error));
-        match handled {
-            Ok(output) => ack(delivery, lease, output).await,
-            Err(TaskError::Retry { code, text, delay }) => {
-                settled(Ended::Retried, delivery.retry(cut(code, CODE), cut(text, TEXT), delay).await)
+impl<'a> Job<'a> {
+    async fn run(mut self, mut place: Place) -> Ended {
+        let _slot = match self.slot().await {
+            Ok(Some(slot)) => slot,
+            Ok(None) => return self.release().await,
+            Err(lost) => {
+                warn(&self.delivery, &lost);
+                return Ended::Lost;
             }
-            Err(TaskError::Permanent { code, text }) if no_effect => {
-                settled(Ended::Rejected, delivery.no_effect(cut(code, CODE), cut(text, TEXT)).await)
-            }
-            Err(TaskError::Permanent { code, text }) => {
-                settled(Ended::Rejected, delivery.reject(cut(code, CODE), cut(text, TEXT)).await)
-            }
-            Err(TaskError::Unavailable { dependency, text, pause }) => {
-                // A breaker slows its workers down by itself. The message that comes next may be its probe.
-                let pause = pause.unwrap_or(if has_dependency { Duration::ZERO } else { PAUSE }).min(PAUSE_MAX);
-                tracing::warn!(id = delivery.message.id, dependency, text, ?pause, "held: something is unavailable");
-                let (text, delay) = (cut(text, TEXT), context.delay());
-                let held = if delay.is_zero() {
-                    delivery.unavailable(dependency, text).await
-                } else {
-                    slots.pause(delay.min(PAUSE_MAX));
-                    let unavailable = Settlement::unavailable(&delivery, dependency, text);
-                    hold(delivery, unavailable, delay).await
-                };
-                let ended = settled(Ended::Released, held);
-                tokio::select! {
-                    () = tokio::time::sleep(pause) => {}
-                    () = reached(&mut phases, Phase::Draining) => {}
-                }
-                ended
+        };
+        let Delivery { message, receive_count, failures, saga, .. } = &self.delivery;
+        let task =
+            Task { message: message.clone(), receive_count: *receive_count, failures: *failures, saga: saga.clone() };
+        let mut handler = (self.shared.start)(task, self.context.clone());
+        let attended = self.attend(&mut handler).await;
+        if handler.has_ended() {
+            place.settles();
+        }
+        let ended = match attended {
+            Ok(Ok(output)) => self.ack(output).await,
+            Ok(Err(error)) | Err(Interruption::Overdue(error)) => self.fail(error).await,
+            Err(Interruption::Cut) => self.release().await,
+            Err(Interruption::Lost) => Ended::Lost,
+        };
+        // A handler that blocks keeps its slot until it returns.
+        if !handler.has_ended() || !self.rest.is_zero() {
+            tokio::select! {
+                _ = async { tokio::join!(handler.ended(), tokio::time::sleep(self.rest)) } => {}
+                () = reached(&mut self.phases, Phase::Draining) => {}
             }
         }
+        ended
     }
-}
 
-/// Keeps the lease until a handler has ended. One that is asked to stop has its grace period, and of its result only success
-/// counts.
-async fn attend(
-    handler: impl Future<Output = Result<Output, TaskError>>,
-    delivery: &mut Delivery,
-    Options { lease, stop_when_lost, timeout, grace }: Options,
-    context: &TaskContext,
-    phases: &mut watch::Receiver<Phase>,
-) -> Result<Result<Output, TaskError>, Interruption> {
-    // The limits of a queue count leases, so no handler may go on without one.
-    let stop_when_lost = stop_when_lost || delivery.limited;
-    let has_dependency = delivery.has_dependency();
-    let mut handler = pin!(handler);
-    let mut lost = pin!(async {
-        let Lost = keep(delivery, lease, |ends| context.set_lease_ends(ends)).await;
-        context.set_lease_ends(retry::now());
-        if !stop_when_lost {
-            std::future::pending::<()>().await;
-        }
-    });
-    let mut why = tokio::select! {
-        biased;
-        handled = &mut handler => return Ok(handled),
-        error = overdue(timeout, has_dependency) => Interruption::Overdue(error),
-        () = reached(phases, Phase::Cut) => Interruption::Cut,
-        () = &mut lost => Interruption::Lost,
-    };
-    if grace.is_zero() {
-        return Err(why);
-    }
-    context.request_stop();
-    let mut ending = pin!(tokio::time::timeout(grace, handler));
-    loop {
-        let is_lost = matches!(why, Interruption::Lost);
+    /// Keeps the lease until a slot is free. `None`: the worker stops.
+    async fn slot(&mut self) -> Result<Option<SemaphorePermit<'a>>, Lost> {
+        let Self { shared, lease, phases, .. } = self;
+        let waiting = async {
+            let slot = tokio::select! {
+                biased;
+                slot = shared.slots.acquire() => slot,
+                lost = lease.keep() => return Err(lost),
+            };
+            lease.confirm().await.map(|()| slot)
+        };
         tokio::select! {
             biased;
-            ended = &mut ending => return match ended {
-                Ok(Ok(output)) if !is_lost => Ok(Ok(output)),
-                Ok(_) | Err(_) => Err(why),
-            },
-            () = &mut lost, if !is_lost => why = Interruption::Lost,
+            () = reached(phases, Phase::Draining) => Ok(None),
+            slot = waiting => slot,
         }
     }
-}
 
-/// Holds a message for at least `delay`. A cluster whose upgrade is not finalized refuses the delay, and with it the whole
-/// request. So this has a request of its own, and is then sent without the delay.
-async fn hold(delivery: Delivery, unavailable: Settlement, delay: Duration) -> Result<Settled, Error> {
-    match settle_one(delivery.client(), unavailable.clone().held_for(delay)).await {
-        Err(error) if error.reason() != Some(&Reason::LeaseLost) => settle_one(delivery.client(), unavailable).await,
-        settled => settled,
-    }
-}
-
-/// Acks a delivery with the output of its handler, and makes the changes that go with it.
-async fn ack(mut delivery: Delivery, lease: Option<Duration>, output: Output) -> Ended {
-    let Output { bytes, commit } = output;
-    if bytes.len() > OUTPUT {
-        let text = format!("expected an output of at most {OUTPUT} bytes, but the handler gave {}", bytes.len());
-        // The work is done. A step of a saga that is rejected would count as one without an effect, and not be undone.
-        return match delivery.saga {
-            Some(_) => settled(Ended::Retried, delivery.retry("OUTPUT", text, None).await),
-            None => settled(Ended::Rejected, delivery.reject("OUTPUT", text).await),
-        };
-    }
-    let parts = match commit {
-        None => return settled(Ended::Acked, delivery.ack_with(bytes).await),
-        Some(Ok(parts)) => parts,
-        Some(Err(wrong)) => return settled(Ended::Retried, delivery.retry("COMMIT", cut(wrong, TEXT), None).await),
-    };
-    let commit = Commit::of_parts(delivery.client().clone(), parts).settle(Settlement::ack_with(&delivery, bytes));
-    let committed = loop {
-        // A commit may wait for room on a full queue.
-        let committed = tokio::select! {
-            biased;
-            committed = commit.clone().send() => committed,
-            never = keep_or_go_on(&mut delivery, lease) => match never {},
-        };
-        match &committed {
-            // The work is done, so this is sent for as long as the lease lasts, like a plain ack. It can't take effect twice:
-            // after the first time the lease is over.
-            Err(Error::Unavailable { .. } | Error::Unknown { .. }) if !delivery.lease_remaining().is_zero() => {
-                tracing::debug!(id = delivery.message.id, "no answer to the commit with the ack: retrying");
+    /// Keeps the lease until the handler has ended. One that is asked to stop has its grace period, and of its result only
+    /// success counts.
+    async fn attend(&mut self, handler: &mut Running) -> Result<Result<Output, TaskError>, Interruption> {
+        let Self { shared, delivery, lease, context, phases, .. } = self;
+        let Options { stop_when_lost, timeout, grace, .. } = shared.options;
+        // The limits of a queue count leases, so no handler may go on without one.
+        let stop_when_lost = stop_when_lost || delivery.limited;
+        let mut lost = pin!(async {
+            warn(delivery, &lease.keep().await);
+            if !stop_when_lost {
+                std::future::pending::<()>().await;
             }
-            Ok(_) | Err(_) => break committed,
+        });
+        let overdue = handler.overdue(timeout);
+        let mut why = tokio::select! {
+            biased;
+            handled = handler.ended() => return handled.ok_or(Interruption::Cut),
+            timeout = overdue => Interruption::Overdue(too_slow(timeout, delivery.has_dependency())),
+            () = reached(phases, Phase::Cut) => Interruption::Cut,
+            () = &mut lost => Interruption::Lost,
+        };
+        let mut ending = pin!(stop(handler, context, grace));
+        loop {
+            let is_lost = matches!(why, Interruption::Lost);
+            tokio::select! {
+                biased;
+                handled = &mut ending => return match handled {
+                    Some(Ok(output)) if !is_lost => Ok(Ok(output)),
+                    Some(_) | None => Err(why),
+                },
+                () = &mut lost, if !is_lost => why = Interruption::Lost,
+            }
         }
-    };
-    match committed {
-        Ok(_) => Ended::Acked,
-        Err(Error::Refused(refusal)) if refusal.reason != Reason::LeaseLost => {
-            let code = cut(refusal.reason.as_str().to_owned(), CODE);
-            settled(Ended::Retried, delivery.retry(code, cut(refusal.text, TEXT), None).await)
+    }
+
+    /// Sends a settlement, and keeps the lease until it is answered.
+    async fn settle(&mut self, settlement: Settlement) -> Result<Settled, Error> {
+        if settlement.is_long() {
+            return self.settle_alone(settlement).await;
         }
-        Err(error) => settled(Ended::Lost, Err(error)),
+        let settling = self.shared.settlements.send(settlement.into_wire(), self.lease.ends());
+        self.lease.during(settling).await
+    }
+
+    /// The same in a request of its own, because the server may refuse the whole request for it.
+    async fn settle_alone(&mut self, settlement: Settlement) -> Result<Settled, Error> {
+        // Few jobs need this large future.
+        self.lease.during(Box::pin(settle_one(self.delivery.client(), settlement))).await
+    }
+
+    async fn release(&mut self) -> Ended {
+        // The worker's last receive would lease the message again.
+        let mut receives = self.shared.receives.subscribe();
+        self.lease.during(async { drop(receives.wait_for(|receives| !receives).await) }).await;
+        settled(Ended::Released, self.settle(Settlement::release(&self.delivery)).await)
+    }
+
+    async fn retry(&mut self, code: impl Into<String>, text: String, delay: Option<Duration>) -> Ended {
+        let retry = Settlement::retry(&self.delivery, cut(code.into(), CODE), cut(text, TEXT), delay);
+        settled(Ended::Retried, self.settle(retry).await)
+    }
+
+    async fn reject(&mut self, code: impl Into<String>, text: String, no_effect: bool) -> Ended {
+        let (code, text) = (cut(code.into(), CODE), cut(text, TEXT));
+        if no_effect {
+            match self.settle_alone(Settlement::no_effect(&self.delivery, &code, &text)).await {
+                // Until the cluster's upgrade is finalized, it is a plain rejection.
+                Err(error) if error.reason() == Some(&Reason::Upgrading) => {}
+                rejected => return settled(Ended::Rejected, rejected),
+            }
+        }
+        settled(Ended::Rejected, self.settle(Settlement::reject(&self.delivery, code, text)).await)
+    }
+
+    /// Settles the message with the error of its handler.
+    async fn fail(&mut self, error: TaskError) -> Ended {
+        let no_effect = self.context.vouches_for(&error);
+        match error {
+            TaskError::Retry { code, text, delay } => self.retry(code, text, delay).await,
+            TaskError::Permanent { code, text } => self.reject(code, text, no_effect).await,
+            TaskError::Unavailable { dependency, text, pause } => {
+                // A breaker slows its workers down by itself. The message that comes next may be its probe.
+                let usual = if self.delivery.has_dependency() { Duration::ZERO } else { PAUSE };
+                let pause = pause.unwrap_or(usual).min(PAUSE_MAX);
+                tracing::warn!(
+                    id = self.delivery.message.id,
+                    dependency,
+                    text,
+                    ?pause,
+                    "held: something is unavailable"
+                );
+                self.rest = pause;
+                let unavailable = Settlement::unavailable(&self.delivery, dependency, cut(text, TEXT));
+                settled(Ended::Released, self.hold(unavailable).await)
+            }
+        }
+    }
+
+    /// Holds the message, for at least the delay that its handler has named. A cluster whose upgrade is not finalized refuses
+    /// the delay; then the settlement is sent without it.
+    async fn hold(&mut self, unavailable: Settlement) -> Result<Settled, Error> {
+        let delay = self.context.delay();
+        if !delay.is_zero() {
+            self.shared.slots.pause(delay.min(PAUSE_MAX));
+            match self.settle_alone(unavailable.clone().held_for(delay)).await {
+                Err(error) if error.reason() != Some(&Reason::LeaseLost) => {}
+                held => return held,
+            }
+        }
+        self.settle(unavailable).await
+    }
+
+    /// Acks the message with the output of its handler, and makes the changes that go with it.
+    async fn ack(&mut self, output: Output) -> Ended {
+        let Output { bytes, commit } = output;
+        if bytes.len() > OUTPUT {
+            let text = format!("expected an output of at most {OUTPUT} bytes, but the handler gave {}", bytes.len());
+            // The work is done. A step of a saga that is rejected would count as one without an effect, and not be undone.
+            return match self.delivery.saga {
+                Some(_) => self.retry("OUTPUT", text, None).await,
+                None => self.reject("OUTPUT", text, false).await,
+            };
+        }
+        let ack = Settlement::ack_with(&self.delivery, bytes);
+        match commit {
+            None => settled(Ended::Acked, self.settle(ack).await),
+            Some(Ok(parts)) => {
+                let commit = Commit::of_parts(self.delivery.client().clone(), parts).settle(ack);
+                // Most jobs do without this large future.
+                Box::pin(self.commit(commit)).await
+            }
+            Some(Err(wrong)) => self.retry("COMMIT", wrong, None).await,
+        }
+    }
+
+    async fn commit(&mut self, commit: Commit) -> Ended {
+        loop {
+            // A commit may wait for room on a full queue.
+            match self.lease.during(commit.clone().send()).await {
+                Ok(_) => return Ended::Acked,
+                // The work is done, so this is sent for as long as the lease lasts, like a plain ack. It can't take effect twice:
+                // after the first time the lease is over.
+                Err(Error::Unavailable { .. } | Error::Unknown { .. }) if !self.lease.remaining().is_zero() => {
+                    tracing::debug!(id = self.delivery.message.id, "no answer to the commit with the ack: retrying");
+                }
+                Err(Error::Refused(refusal)) if refusal.reason != Reason::LeaseLost => {
+                    return self.retry(refusal.reason.as_str(), refusal.text, None).await;
+                }
+                Err(error) => return settled(Ended::Lost, Err(error)),
+            }
+        }
     }
 }
 
-/// Waits until a handler has taken too long.
-async fn overdue(timeout: Option<Duration>, has_dependency: bool) -> TaskError {
-    let Some(timeout) = timeout else { return std::future::pending().await };
-    tokio::time::sleep(timeout).await;
+/// Gives a handler its grace period, and then drops it.
+async fn stop(handler: &mut Running, context: &TaskContext, grace: Duration) -> Handled {
+    if !grace.is_zero() {
+        context.request_stop();
+        if let Ok(handled) = tokio::time::timeout(grace, handler.ended()).await {
+            return handled;
+        }
+    }
+    handler.abort();
+    tokio::time::timeout(DROPPING, handler.ended()).await.ok().flatten()
+}
+
+/// The error for a handler that has taken too long.
+fn too_slow(timeout: Duration, has_dependency: bool) -> TaskError {
     let text = format!("the handler gave no answer within {timeout:?}");
     // Without a breaker, nothing would ever end the holds of a message that always hangs.
     if has_dependency { TaskError::unavailable(text) } else { TaskError::retry("TIMEOUT", text) }
 }
 
-/// Waits until the worker has reached `phase`.
-async fn reached(phases: &mut watch::Receiver<Phase>, phase: Phase) {
-    // If this fails, the worker was dropped, and its jobs with it.
-    let _ = phases.wait_for(|now| *now >= phase).await;
-}
-
-/// Extends the lease. If it is lost, what goes on beside this is not disturbed.
-async fn keep_or_go_on(delivery: &mut Delivery, lease: Option<Duration>) -> std::convert::Infallible {
-    let Lost = keep(delivery, lease, |_| {}).await;
-    std::future::pending().await
-}
-
-/// Extends the lease whenever a third of it is over, until it is lost. `ends` hears of each new end.
-async fn keep(delivery: &mut Delivery, lease: Option<Duration>, ends: impl Fn(Instant)) -> Lost {
-    let mut third = (lease.unwrap_or_else(|| delivery.lease_remaining()) / 3).max(LEAST);
-    loop {
-        // The lease has also run while the delivery was on its way.
-        let two_thirds = third * 2;
-        tokio::time::sleep(delivery.lease_remaining().saturating_sub(two_thirds).max(LEAST)).await;
-        match delivery.extend(lease).await {
-            Ok(left) => {
-                third = (left / 3).max(LEAST);
-                ends(delivery.lease_ends());
-            }
-            Err(error) if error.reason() == Some(&Reason::LeaseLost) || delivery.lease_remaining().is_zero() => {
-                tracing::warn!(id = delivery.message.id, %error, "the lease is lost: another worker may have the message");
-                return Lost;
-            }
-            Err(error) if matches!(error.reason(), Some(Reason::SagaCancelling | Reason::StepOverdue)) => {
-                tracing::info!(id = delivery.message.id, %error, "the handler has a minute left at most");
-                let left = delivery.lease_remaining().min(LAST_MINUTE);
-                ends(retry::now() + left);
-                tokio::time::sleep(left).await;
-                return Lost;
-            }
-            Err(error) => tracing::debug!(id = delivery.message.id, %error, "not extended yet"),
-        }
-    }
+fn warn(delivery: &Delivery, Lost(error): &Lost) {
+    tracing::warn!(id = delivery.message.id, %error, "the lease is lost: another worker may have the message");
 }
 
 fn settled(ended: Ended, settled: Result<Settled, Error>) -> Ended {

@@ -88,9 +88,10 @@ async fn each_verdict_rides_on_the_stream() {
     // A text that is too long is refused by the server, alone.
     let [e, f] = again;
     let long = e.retry("LONG", "x".repeat(20_000), None);
-    let error = long.await.expect_err("these tests settle over streams alone");
-    assert_eq!(error.refusal().map(|refusal| refusal.code), Some(Code::Unimplemented), "{error}");
+    let error = long.await.expect_err("too long");
+    assert_eq!(error.refusal().map(|refusal| refusal.code), Some(Code::InvalidArgument), "{error}");
     f.ack().await.expect("acked");
+    assert_eq!(server.lock().batches, [1], "all others went over the stream");
     assert_eq!(server.verdicts(), ["ack", "reject BAD", "release", "retry BUSY", "ack"]);
     assert_eq!(server.extensions(), 1);
 }

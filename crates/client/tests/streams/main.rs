@@ -3,6 +3,7 @@
 mod consuming;
 #[cfg(feature = "postgres")]
 mod hosting;
+mod keeping;
 mod leader;
 mod participating;
 mod producing;

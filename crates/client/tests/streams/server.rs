@@ -15,7 +15,8 @@ use ticketrail_proto::v1::settlement::Verdict;
 use tokio::net::TcpListener;
 use tokio::sync::{Notify, mpsc};
 use tokio_stream::wrappers::{ReceiverStream, TcpListenerStream};
-use tonic::{Request, Response, Status, Streaming};
+use tonic::{Code, Request, Response, Status, Streaming};
+use tonic_types::{ErrorDetails, StatusExt as _};
 
 use crate::status::TellsStatus;
 
@@ -43,6 +44,15 @@ pub(crate) enum State {
     Dead(String),
 }
 
+/// How the answer to a unary call is lost.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Loss {
+    /// The call ends with an error that says nothing of its outcome.
+    Error,
+    /// The call never ends.
+    Silence,
+}
+
 /// What the server holds, and what it has seen.
 #[derive(Default)]
 pub(crate) struct Inner {
@@ -50,7 +60,16 @@ pub(crate) struct Inner {
     sessions: u64,
     enqueued: HashMap<(u64, u64), v1::ProduceResponse>,
     settled: HashMap<(u64, u64), v1::Settled>,
-    /// Requests that came again and did not say so.
+    received: HashMap<(u64, u64), (v1::ReceiveRequest, Vec<v1::Delivery>)>,
+    /// How the next answer with deliveries is lost, and the next one to settlements.
+    pub(crate) lose_deliveries: Option<Loss>,
+    pub(crate) lose_settled: Option<Loss>,
+    /// How many of the next requests to settle, and to extend, never arrive.
+    pub(crate) swallow_settles: usize,
+    pub(crate) swallow_extends: usize,
+    /// How many settlements each unary request had.
+    pub(crate) batches: Vec<usize>,
+    /// Requests that came again and did not say so, or had changed.
     pub(crate) unmarked: usize,
     /// Requests that came again.
     pub(crate) repeats: usize,
@@ -64,8 +83,8 @@ pub(crate) struct Inner {
     pub(crate) streams: usize,
     /// How many streams of deliveries their clients have closed.
     pub(crate) closed: usize,
-    /// How many of them, the first ones, get no more messages.
-    ignored: usize,
+    /// How many sessions, the first ones, get no more messages.
+    ignored: u64,
     pub(crate) calls: usize,
     /// The largest numbers of unused credits and of leased messages at any time.
     pub(crate) most_leased: usize,
@@ -81,7 +100,7 @@ pub(crate) struct Inner {
     pub(crate) leader: Option<String>,
     /// How often it was asked for its status.
     pub(crate) asked: usize,
-    /// The error that streams of deliveries end with.
+    /// The error that receives and streams of deliveries end with.
     pub(crate) refuse: Option<Status>,
     /// The commits that came, without request ids.
     pub(crate) commits: Vec<v1::CommitRequest>,
@@ -151,11 +170,11 @@ impl Server {
         sequence
     }
 
-    /// The streams that are open get no more messages.
+    /// The receives of the sessions that are open get no more messages.
     #[cfg(feature = "postgres")]
-    pub(crate) fn ignore_open_streams(&self) {
+    pub(crate) fn ignore_open_sessions(&self) {
         let mut inner = self.lock();
-        inner.ignored = inner.streams;
+        inner.ignored = inner.sessions;
     }
 
     /// Ends the lease of a message.
@@ -354,6 +373,50 @@ impl Server {
         v1::LeasesExtended { session_id: id.session_id, seq: id.seq, outcome }
     }
 
+    /// One look for the messages of a unary receive. A repeat gets those of the first answer that are still leased.
+    fn look(&self, request: &v1::ReceiveRequest) -> Option<Vec<v1::Delivery>> {
+        let id = request.request_id.as_ref().expect("a request id");
+        let command = v1::ReceiveRequest { request_id: None, wait: None, ..request.clone() };
+        let mut inner = self.lock();
+        if id.session_id <= inner.ignored {
+            return None;
+        }
+        if let Some((first, deliveries)) = inner.received.get(&(id.session_id, id.seq)).cloned() {
+            inner.repeats += 1;
+            inner.unmarked += usize::from(!id.repeat || first != command);
+            let still_leased = |delivery: v1::Delivery| {
+                let State::Leased(until) = inner.leased(&delivery.lease_token)?.state else { return None };
+                let lease_remaining = until.saturating_duration_since(Instant::now()).try_into().ok();
+                Some(v1::Delivery { lease_remaining, ..delivery })
+            };
+            return Some(deliveries.into_iter().filter_map(still_leased).collect());
+        }
+        drop(inner);
+        let deliveries = self.lease(request.max_messages as usize, 0)?.deliveries;
+        self.lock().received.insert((id.session_id, id.seq), (command, deliveries.clone()));
+        Some(deliveries)
+    }
+
+    async fn answer_unless<T>(&self, loss: Option<Loss>, message: T) -> Result<Response<T>, Status> {
+        match loss {
+            None => Ok(self.answer(message)),
+            Some(Loss::Error) => Err(Status::unavailable("the answer is lost")),
+            Some(Loss::Silence) => std::future::pending().await,
+        }
+    }
+
+    /// Never ends while `left` is above zero, and counts it down.
+    async fn swallow(&self, left: impl FnOnce(&mut Inner) -> &mut usize) {
+        let is_swallowed = {
+            let mut inner = self.lock();
+            let left = left(&mut inner);
+            std::mem::replace(left, left.saturating_sub(1)) > 0
+        };
+        if is_swallowed {
+            std::future::pending::<()>().await;
+        }
+    }
+
     /// Leases as many as `max`.
     fn lease(&self, max: usize, stamp: u64) -> Option<v1::Deliveries> {
         let lease = self.lease;
@@ -476,11 +539,7 @@ impl QueueService for Server {
         let mut requests = request.into_inner();
         let (answers, answered) = mpsc::channel(64);
         let server = self.clone();
-        let number = {
-            let mut inner = server.lock();
-            inner.streams += 1;
-            inner.streams
-        };
+        server.lock().streams += 1;
         let serving = async move {
             use v1::consume_response::Part;
             let say = async |part| answers.send(Ok(v1::ConsumeResponse { part: Some(part) })).await.is_ok();
@@ -494,8 +553,7 @@ impl QueueService for Server {
             let mut tick = tokio::time::interval(Duration::from_millis(20));
             loop {
                 let changed = server.changed.notified();
-                let is_ignored = number <= server.lock().ignored;
-                if !is_ignored && let Some(deliveries) = server.lease(credits, stamp) {
+                if let Some(deliveries) = server.lease(credits, stamp) {
                     credits -= deliveries.deliveries.len();
                     if !say(Part::Deliveries(deliveries)).await {
                         return;
@@ -564,16 +622,51 @@ impl QueueService for Server {
         Ok(self.answer(v1::EnqueueResponse { position: None, results }))
     }
 
-    async fn receive(&self, _: Request<v1::ReceiveRequest>) -> Result<Response<v1::ReceiveResponse>, Status> {
-        Err(Status::unimplemented("not in these tests"))
+    async fn receive(&self, request: Request<v1::ReceiveRequest>) -> Result<Response<v1::ReceiveResponse>, Status> {
+        let request = request.into_inner();
+        let (begun, wait) = (Instant::now(), request.wait.and_then(|wait| wait.try_into().ok()).expect("a wait"));
+        // Leases end by themselves.
+        let mut tick = tokio::time::interval(Duration::from_millis(20));
+        loop {
+            let (changed, waited) = (self.changed.notified(), begun.elapsed());
+            self.lock().refuse.clone().map_or(Ok(()), Err)?;
+            if let Some(deliveries) = self.look(&request) {
+                let loss = self.lock().lose_deliveries.take();
+                let response = v1::ReceiveResponse { deliveries, waited: waited.try_into().ok(), ..Default::default() };
+                return self.answer_unless(loss, response).await;
+            }
+            if waited >= wait {
+                return Ok(self.answer(v1::ReceiveResponse::default()));
+            }
+            tokio::select! {
+                () = changed => {}
+                _ = tick.tick() => {}
+            }
+        }
     }
 
-    async fn settle(&self, _: Request<v1::SettleRequest>) -> Result<Response<v1::SettleResponse>, Status> {
-        Err(Status::unimplemented("not in these tests"))
+    async fn settle(&self, request: Request<v1::SettleRequest>) -> Result<Response<v1::SettleResponse>, Status> {
+        self.swallow(|inner| &mut inner.swallow_settles).await;
+        let request = request.into_inner();
+        self.lock().batches.push(request.settlements.len());
+        let is_bad = |part: &v1::Settlement| match &part.verdict {
+            Some(Verdict::Retry(retry)) => retry.text.len() > 512,
+            other => matches!(other, Some(Verdict::Reject(reject)) if reject.code == "BAD"),
+        };
+        if request.settlements.iter().any(is_bad) {
+            let details = ErrorDetails::with_error_info("INVALID", "ticketrail", HashMap::new());
+            return Err(Status::with_error_details(Code::InvalidArgument, "a bad code or text", details));
+        }
+        let Some(v1::settled::Outcome::Response(response)) = self.settle(request).outcome else { panic!("results") };
+        let loss = self.lock().lose_settled.take();
+        self.answer_unless(loss, response).await
     }
 
-    async fn extend(&self, _: Request<v1::ExtendRequest>) -> Result<Response<v1::ExtendResponse>, Status> {
-        Err(Status::unimplemented("not in these tests"))
+    async fn extend(&self, request: Request<v1::ExtendRequest>) -> Result<Response<v1::ExtendResponse>, Status> {
+        self.swallow(|inner| &mut inner.swallow_extends).await;
+        let outcome = self.extend(request.into_inner()).outcome;
+        let Some(v1::leases_extended::Outcome::Response(response)) = outcome else { panic!("results") };
+        Ok(self.answer(response))
     }
 
     async fn peek(&self, _: Request<v1::PeekRequest>) -> Result<Response<v1::PeekResponse>, Status> {

@@ -287,7 +287,7 @@ async fn a_worker_that_stands_still_does_not_hold_up_the_undo() {
     let victim = Victim::start(&shop, "a_worker_that_stands_still_does_not_hold_up_the_undo");
     shop.is_inside().await;
     victim.signal("STOP");
-    shop.server.ignore_open_streams();
+    shop.server.ignore_open_sessions();
     let undone = shop.send("release", "o-1");
     let working = shop.work(LONG_TIMEOUT);
     assert_eq!(shop.ended(undone).await, State::Acked);

@@ -13,7 +13,7 @@ use ticketrail_poll::until;
 const LEASE: Duration = Duration::from_secs(30);
 
 /// A shutdown that is asked for.
-fn shutdown() -> (oneshot::Sender<()>, impl Future<Output = ()>) {
+pub(crate) fn shutdown() -> (oneshot::Sender<()>, impl Future<Output = ()>) {
     let (stop, stopped) = oneshot::channel();
     (stop, async { drop(stopped.await) })
 }

@@ -1,0 +1,83 @@
+//! The main loop on a worker's thread: it makes a job of each delivery.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use ticketrail_proto::v1;
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+
+use super::Worked;
+use super::batcher::Batcher;
+use super::handler::Start;
+use super::job::{self, Ended, Options, Shared, Slots};
+use super::phase::{Phase, advance, reached};
+use super::prefetch::Prefetch;
+use super::receiver::Receiver;
+use super::thread::Owned;
+use crate::outage::Report;
+use crate::{Client, Delivery, Error};
+
+/// All that a worker's thread needs, except for its client.
+pub(super) struct Dispatch {
+    pub(super) request: v1::ReceiveRequest,
+    pub(super) concurrency: usize,
+    pub(super) prefetch: usize,
+    pub(super) drain: Duration,
+    pub(super) options: Options,
+    pub(super) report: Report,
+    pub(super) start: Start,
+    pub(super) phase: watch::Sender<Phase>,
+}
+
+impl Dispatch {
+    /// Receives until the worker stops or is refused, and then waits for all jobs.
+    pub(super) async fn run(self, client: Client) -> Result<Worked, Error> {
+        let Self { request, concurrency, prefetch, drain, options, report, start, phase } = self;
+        let _draining = Owned(tokio::spawn(cut_after(drain, phase.clone())));
+        let prefetch = Prefetch::new(prefetch, concurrency);
+        let shared = Arc::new(Shared {
+            options,
+            start,
+            slots: Slots::new(concurrency),
+            settlements: Batcher::start(client.clone()),
+            extensions: Batcher::start(client.clone()),
+            phases: phase.subscribe(),
+            receives: watch::Sender::new(true),
+        });
+        let mut receiver = Receiver::new(client, request, Arc::clone(&prefetch), report);
+        let (mut jobs, mut worked, mut phases) = (JoinSet::new(), Worked::default(), phase.subscribe());
+        let take_on = |jobs: &mut JoinSet<Ended>, deliveries: Vec<Delivery>| {
+            for delivery in deliveries {
+                let place = prefetch.take(&delivery.message.queue, delivery.limited);
+                jobs.spawn(job::run(Arc::clone(&shared), delivery, place));
+            }
+        };
+        let refused = loop {
+            match receiver.next(&mut phases).await {
+                Ok(Some(deliveries)) => take_on(&mut jobs, deliveries),
+                Ok(None) => {
+                    take_on(&mut jobs, receiver.recall().await);
+                    break None;
+                }
+                Err(error) => break Some(error),
+            }
+            while let Some(ended) = jobs.try_join_next() {
+                worked.count(ended.unwrap_or(Ended::Lost));
+            }
+        };
+        advance(&phase, Phase::Draining);
+        shared.receives.send_replace(false);
+        while let Some(ended) = jobs.join_next().await {
+            worked.count(ended.unwrap_or(Ended::Lost));
+        }
+        refused.map_or(Ok(worked), Err)
+    }
+}
+
+/// Ends the drain when its time is over.
+async fn cut_after(drain: Duration, phase: watch::Sender<Phase>) {
+    reached(&mut phase.subscribe(), Phase::Draining).await;
+    tokio::time::sleep(drain).await;
+    advance(&phase, Phase::Cut);
+}

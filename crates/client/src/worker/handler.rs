@@ -1,0 +1,83 @@
+//! A handler, which runs in the user's runtime, as the worker's thread sees it.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use tokio::runtime::Handle;
+use tokio::sync::{oneshot, watch};
+
+use super::phase::Phase;
+use super::thread::Owned;
+use super::{Output, Task, TaskContext, TaskError, caught};
+use crate::retry;
+
+/// What a handler has returned. `None`: it did not begin, or it was dropped.
+pub(super) type Handled = Option<Result<Output, TaskError>>;
+
+/// Starts a handler.
+pub(super) type Start = Box<dyn Fn(Task, TaskContext) -> Running + Send + Sync>;
+
+/// Returns a function that starts `handler` in the current runtime, from any thread.
+pub(super) fn in_this_runtime<H, F, O>(handler: H, phases: watch::Receiver<Phase>) -> Start
+where
+    H: Fn(Task, TaskContext) -> F + Send + Sync + 'static,
+    F: Future<Output = Result<O, TaskError>> + Send + 'static,
+    O: Into<Output> + Send + 'static,
+{
+    let (runtime, shared) = (Handle::current(), Arc::new((handler, phases)));
+    Box::new(move |task, context| {
+        let (shared, (begins, began)) = (Arc::clone(&shared), oneshot::channel());
+        let handling = async move {
+            let (handler, phases) = &*shared;
+            // Another handler may have blocked the runtime until after the stop.
+            if *phases.borrow() > Phase::Working {
+                return None;
+            }
+            let _ = begins.send(retry::now());
+            let handle = |task| caught(|task| handler(task, context), task);
+            #[cfg(feature = "opentelemetry")]
+            let handle = |task| crate::trace::process(task, handle);
+            Some(handle(task).await)
+        };
+        Running { task: Some(Owned(runtime.spawn(handling))), began: Some(began) }
+    })
+}
+
+/// A handler that was started. Dropping this drops the handler, once it yields.
+pub(super) struct Running {
+    /// `None`: it has ended.
+    task: Option<Owned<Handled>>,
+    began: Option<oneshot::Receiver<Instant>>,
+}
+
+impl Running {
+    /// Waits until the handler has returned, or has been dropped. Its result comes only once.
+    pub(super) async fn ended(&mut self) -> Handled {
+        let handled = self.task.as_mut()?.await;
+        self.task = None;
+        handled.ok().flatten()
+    }
+
+    pub(super) fn has_ended(&self) -> bool {
+        self.task.is_none()
+    }
+
+    /// Drops the handler, once it yields.
+    pub(super) fn abort(&self) {
+        self.task.iter().for_each(|task| task.0.abort());
+    }
+
+    /// Ends when the handler has run for `timeout`. The time in which it waits for its runtime to begin does not count.
+    pub(super) fn overdue(&mut self, timeout: Option<Duration>) -> impl Future<Output = Duration> + use<> {
+        let began = self.began.take();
+        async move {
+            if let Some((timeout, began)) = timeout.zip(began)
+                && let Ok(began) = began.await
+            {
+                tokio::time::sleep(timeout.saturating_sub(retry::now().saturating_duration_since(began))).await;
+                return timeout;
+            }
+            std::future::pending().await
+        }
+    }
+}

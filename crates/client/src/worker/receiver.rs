@@ -1,0 +1,159 @@
+//! The long polls of a worker.
+//!
+//! Each keeps its request id until it is answered. A repeat gets the leases of an answer that was lost, so they do not expire
+//! and count as failures. A stream cannot get them back.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use ticketrail_proto::v1;
+use tokio::sync::watch;
+use tonic::Request;
+
+use super::phase::{Phase, reached};
+use super::prefetch::Prefetch;
+use crate::outage::{Outage, Report};
+use crate::queue::WAIT_DEFAULT;
+use crate::receive::{self, Delivery};
+use crate::retry::{self, Attempts, Ended, Next};
+use crate::session::Ticket;
+use crate::{Client, Error, Reason, RetryPolicy, wire};
+
+/// The most messages of one receive.
+const BATCH: usize = 1_000;
+/// The shortest wait of a long poll, and the least time for its answer.
+const LEAST: Duration = Duration::from_secs(1);
+/// How long a worker that stops tries to learn the outcome of its last receive, and how long the first attempt may take.
+const RECALL: Duration = Duration::from_secs(5);
+const RECALL_FIRST: Duration = Duration::from_secs(2);
+/// Longer than any pause that a server asks for.
+const FOR_EVER: Duration = Duration::from_secs(24 * 3_600);
+
+/// Receives for a worker, one request at a time.
+pub(super) struct Receiver {
+    client: Client,
+    request: v1::ReceiveRequest,
+    prefetch: Arc<Prefetch>,
+    /// The number of the unanswered request.
+    ticket: Option<Ticket>,
+    /// Whether that request may have leased messages.
+    in_doubt: bool,
+    /// The shortest lease of the last answer, or else the worker's own.
+    lease: Option<Duration>,
+    outage: Outage,
+    report: Report,
+}
+
+impl Receiver {
+    pub(super) fn new(client: Client, request: v1::ReceiveRequest, prefetch: Arc<Prefetch>, report: Report) -> Self {
+        let lease = request.lease.and_then(wire::duration);
+        Self { client, request, prefetch, ticket: None, in_doubt: false, lease, outage: Outage::default(), report }
+    }
+
+    /// Waits for the next answer. `None`: the worker stops. An error: the server refuses for good.
+    pub(super) async fn next(&mut self, phases: &mut watch::Receiver<Phase>) -> Result<Option<Vec<Delivery>>, Error> {
+        tokio::select! {
+            biased;
+            () = reached(phases, Phase::Draining) => Ok(None),
+            came = self.receive() => came.map(Some),
+        }
+    }
+
+    /// Repeats the receive that the stop has cancelled, without a wait. Its answer may have been on its way.
+    pub(super) async fn recall(&mut self) -> Vec<Delivery> {
+        // A cluster that has been away for a while gets one attempt.
+        let deadline = retry::now() + if self.outage.is_reported() { LEAST } else { RECALL };
+        let mut timeout = RECALL_FIRST;
+        while self.in_doubt {
+            let left = deadline.saturating_duration_since(retry::now());
+            let ended = match self.attempt(Duration::ZERO, timeout.min(left)).await {
+                Ok(deliveries) => return deliveries,
+                Err(ended) => ended,
+            };
+            match self.pause_after(ended) {
+                Ok(pause) if retry::now() + pause < deadline => tokio::time::sleep(pause).await,
+                Ok(_) | Err(_) => break,
+            }
+            timeout = RECALL;
+        }
+        Vec::new()
+    }
+
+    async fn receive(&mut self) -> Result<Vec<Delivery>, Error> {
+        loop {
+            // A repeat must be the same request.
+            if !self.in_doubt {
+                let wanted = self.prefetch.wanted().await.min(BATCH);
+                self.request.max_messages = u32::try_from(wanted).unwrap_or(1);
+            }
+            // An answer that never comes must be missed while its leases still last. A repeat gets more time: the server may
+            // just be slow.
+            let third = self.lease.map_or(WAIT_DEFAULT, |lease| (lease / 3).clamp(LEAST, WAIT_DEFAULT));
+            let patience = self.client.reading().policy().attempt_timeout;
+            let patience = if self.in_doubt { patience } else { patience.min(third) };
+            let ended = match self.attempt(third, third + patience).await {
+                Ok(deliveries) => return Ok(deliveries),
+                Err(ended) => ended,
+            };
+            let why = ended.text().to_owned();
+            let pause = self.pause_after(ended)?;
+            if self.outage.failed(None, retry::now()) {
+                self.report.say(&why);
+            }
+            tokio::time::sleep(pause.max(self.client.reading().policy().backoff(self.outage.failures()))).await;
+        }
+    }
+
+    /// Sends the request once. If the future is dropped, `in_doubt` says whether it may have gone out.
+    async fn attempt(&mut self, wait: Duration, timeout: Duration) -> Result<Vec<Delivery>, Ended> {
+        let inner = self.client.changing().inner;
+        let ticket = match self.ticket.take() {
+            Some(ticket) => ticket,
+            None => inner.ticket(&mut Attempts::once(inner.policy())).await.map_err(without_session)?,
+        };
+        let was_in_doubt = std::mem::replace(&mut self.in_doubt, true);
+        let request_id = Some(self.ticket.insert(ticket).id(was_in_doubt));
+        let wait_on_wire = Some(wire::to_duration(wait));
+        let request = Request::new(v1::ReceiveRequest { request_id, wait: wait_on_wire, ..self.request.clone() });
+        let (response, from) = inner.attempt(request, wait, timeout, receive::send).await.inspect_err(|ended| {
+            self.in_doubt = was_in_doubt || matches!(ended, Ended::Unknown(_));
+        })?;
+        (self.ticket, self.in_doubt, self.outage) = (None, false, Outage::default());
+        let leases = response.deliveries.iter().filter_map(|delivery| wire::duration(delivery.lease_remaining?));
+        self.lease = leases.min().or(self.lease);
+        Ok(response.deliveries.into_iter().map(|delivery| Delivery::from_wire(&self.client, delivery, from)).collect())
+    }
+
+    /// How long to pause after a failed attempt. An error: no attempt can succeed.
+    fn pause_after(&mut self, ended: Ended) -> Result<Duration, Error> {
+        tracing::debug!(?ended, in_doubt = self.in_doubt, "attempt failed");
+        if ended.is_session_expired() {
+            self.ticket.iter().for_each(|ticket| ticket.session().end());
+            self.in_doubt = false;
+        }
+        if !self.in_doubt {
+            self.ticket = None;
+        }
+        // A quota may be raised, or other clients may leave room in it.
+        if matches!(&ended, Ended::Refused(refusal) if refusal.reason == Reason::Quota && refusal.retry_after.is_none())
+        {
+            return Ok(LEAST);
+        }
+        let policy = RetryPolicy { timeout: FOR_EVER, wait_for_room: true, ..self.client.reading().policy().clone() };
+        let mut attempts = Attempts::begin(&policy, false, Duration::ZERO);
+        match attempts.after(ended) {
+            Next::Again(pause) => Ok(pause),
+            Next::NewSession => Ok(Duration::ZERO),
+            Next::Stop(stop) => Err(attempts.error(stop)),
+        }
+    }
+}
+
+/// How an attempt ends for which no session could be opened.
+fn without_session(error: Error) -> Ended {
+    match error {
+        Error::Refused(refusal) => Ended::Refused(refusal),
+        Error::Unavailable { last, .. } | Error::Unknown { last, .. } => Ended::NotSent(last),
+        Error::Config { .. } | Error::Protocol { .. } => Ended::NotSent(error.to_string()),
+    }
+}

@@ -1,0 +1,77 @@
+//! The thread of a worker. It receives, keeps leases and settles, so a handler that blocks its runtime delays none of that.
+
+use std::pin::Pin;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use tokio::sync::oneshot;
+use tokio::task::{JoinError, JoinHandle};
+
+use crate::{Client, Error};
+
+/// Runs `work` on a new thread, with connections and sessions of its own. Dropping the future ends the thread.
+///
+/// A channel that the user brought cannot be opened a second time, and may work only in the user's runtime. So with such a client,
+/// `work` runs there.
+pub(super) async fn apart<T, F>(client: Client, work: impl FnOnce(Client) -> F + Send + 'static) -> Result<T, Error>
+where
+    T: Send + 'static,
+    F: Future<Output = Result<T, Error>> + Send + 'static,
+{
+    if client.reading().routes().is_users_channel() {
+        return Owned(tokio::spawn(work(client))).await.map_err(|_| ended_early())?;
+    }
+    let (mut reply, replied) = oneshot::channel();
+    let thread = std::thread::Builder::new().name("rail-worker".to_owned()).spawn(move || {
+        let runtime = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
+            Ok(runtime) => runtime,
+            Err(error) => return drop(reply.send(Err(no_thread(&error)))),
+        };
+        let working = async {
+            let client = client.with_own_connections()?;
+            // The runtime polls a task in turn with the others, but its main future only now and then.
+            let worked = Owned(tokio::spawn(work(client.clone()))).await;
+            client.close().await;
+            worked.map_err(|_| ended_early())?
+        };
+        let worked = runtime.block_on(async {
+            tokio::select! {
+                worked = working => Some(worked),
+                () = reply.closed() => None,
+            }
+        });
+        // A name lookup may still be going on.
+        runtime.shutdown_background();
+        if let Some(worked) = worked {
+            let _ = reply.send(worked);
+        }
+    });
+    thread.map_err(|error| no_thread(&error))?;
+    replied.await.map_err(|_| ended_early())?
+}
+
+fn no_thread(error: &std::io::Error) -> Error {
+    Error::Config { expected: "a thread for the worker", got: error.to_string() }
+}
+
+/// The error if a task of the worker has panicked, or its runtime was shut down.
+pub(super) fn ended_early() -> Error {
+    Error::Unknown { last: "the worker's task has ended".to_owned(), waited: Duration::ZERO }
+}
+
+/// A task that is aborted when this is dropped.
+pub(super) struct Owned<T>(pub(super) JoinHandle<T>);
+
+impl<T> Future for Owned<T> {
+    type Output = Result<T, JoinError>;
+
+    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
+        Pin::new(&mut self.0).poll(context)
+    }
+}
+
+impl<T> Drop for Owned<T> {
+    fn drop(&mut self) {
+        self.0.abort();
+    }
+}
