@@ -29,7 +29,7 @@ pub(super) struct Row {
 /// outbox, client ──► conninfo: connections to PostgreSQL (ADR 0050)
 /// quickcart ──► client: the example is a client like any other;  rail, quickcart ──► demo
 /// cluster-tests ──► client, audit, disk, demo; and storage, core, node to open the directory of a stopped node;  peers ──► client
-/// chaos ──► cluster-tests, client, history, load;  kubernetes ──► client
+/// chaos ──► cluster-tests, client, history, load;  kubernetes ──► client;  rust-driver ──► client, proto
 /// audit ──► history; and storage, core, without RocksDB
 /// sim ──► api, node, storage, core, proto, without RocksDB
 /// the tests of proto, server and rail ──► pages: they write docs/reference
@@ -288,6 +288,13 @@ pub(super) const CRATES: &[Row] = &[
         never_reaches: &[],
     },
     Row {
+        package: "ticketrail-rust-driver",
+        uses: &["ticketrail-client", "ticketrail-poll", "ticketrail-proto"],
+        outside: None,
+        outside_in_tests: &[],
+        never_reaches: &["librocksdb-sys", "openraft", "ticketrail-core"],
+    },
+    Row {
         package: "ticketrail-kubernetes",
         uses: &["ticketrail-client", "ticketrail-poll"],
         outside: None,
@@ -357,7 +364,7 @@ pub(super) const ONLY: &[(&str, &[&str])] = &[
     ("axum", &["ticketrail-server", "ticketrail-console"]),
     ("maud", &["ticketrail-console"]),
     ("prometheus-client", &["ticketrail-server"]),
-    ("opentelemetry", &["ticketrail-server", "ticketrail-client"]),
+    ("opentelemetry", &["ticketrail-server", "ticketrail-client", "ticketrail-rust-driver"]),
     ("opentelemetry_sdk", &["ticketrail-server"]),
     ("opentelemetry-otlp", &["ticketrail-server"]),
     ("opentelemetry-proto", &["ticketrail-server"]),
@@ -387,6 +394,8 @@ pub(super) const ONLY: &[(&str, &[&str])] = &[
             "ticketrail-sim",
             "ticketrail-chaos",
             "ticketrail-conformance",
+            // It can send as a client without an SDK does.
+            "ticketrail-rust-driver",
             // They send random requests as raw bytes, which no generated client can do.
             "ticketrail-cluster-tests",
         ],

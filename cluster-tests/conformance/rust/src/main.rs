@@ -1,0 +1,125 @@
+//! The Rust SDK's driver for the conformance suite. It speaks the protocol of `../DRIVER.md`.
+//!
+//! It runs on one thread, so a handler that blocks stops everything but the SDK's own thread.
+
+mod calls;
+mod handler;
+mod naive;
+mod protocol;
+mod workers;
+
+use std::process::Stdio;
+use std::time::Duration;
+
+use anyhow::{Context as _, bail};
+use serde_json::{Value, json};
+use ticketrail_client::Client;
+use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
+use tokio::sync::mpsc;
+
+use crate::naive::Without;
+use crate::protocol::{Command, Connect, failure, print};
+
+#[tokio::main(flavor = "current_thread")]
+async fn main() -> anyhow::Result<()> {
+    let without = Without::from_arguments(std::env::args().skip(1))?;
+    let mut lines = read_stdin();
+    let mut driver = None;
+    while let Some(line) = lines.recv().await {
+        let done = match &driver {
+            None => Driver::connect(&line, without).map(|connected| {
+                driver = Some(connected);
+                json!({})
+            }),
+            Some(driver) => driver.carry_out(&line).await,
+        };
+        print(&match done {
+            Ok(reply) => json!({ "ok": reply }),
+            Err(error) => json!({ "error": failure(&error) }),
+        });
+    }
+    Ok(())
+}
+
+/// Reads commands on a thread, which ends the process when stdin closes, even while a handler blocks.
+fn read_stdin() -> mpsc::Receiver<String> {
+    // The runner waits for each reply, so this is never full.
+    let (sender, lines) = mpsc::channel(16);
+    std::thread::spawn(move || {
+        for line in std::io::stdin().lines().map_while(Result::ok) {
+            if sender.blocking_send(line).is_err() {
+                break;
+            }
+        }
+        std::process::exit(0);
+    });
+    lines
+}
+
+/// A driver that has had its `connect`.
+struct Driver {
+    client: Client,
+    connect: Connect,
+    /// The same as it came, for a child.
+    first_command: Value,
+    without: Option<Without>,
+}
+
+impl Driver {
+    fn connect(line: &str, without: Option<Without>) -> anyhow::Result<Self> {
+        let Command::Connect(connect) = serde_json::from_str(line)? else {
+            bail!("expected `connect` as the first command, but got {line}");
+        };
+        let mut builder = Client::builder().addresses(&connect.addresses).namespace(&connect.namespace);
+        if let Some(token) = &connect.token {
+            builder = builder.token(token);
+        }
+        if let Some(file) = &connect.ca_file {
+            builder = builder.tls_authority(std::fs::read(file).context("read the CA file")?);
+        }
+        if let Some(timeout) = connect.timeout_ms {
+            builder = builder.timeout(Duration::from_millis(timeout));
+        }
+        Ok(Self { client: builder.connect()?, connect, first_command: serde_json::from_str(line)?, without })
+    }
+
+    async fn carry_out(&self, line: &str) -> anyhow::Result<Value> {
+        let Self { client, connect, first_command, without } = self;
+        match serde_json::from_str(line)? {
+            Command::Connect(_) => bail!("expected one `connect`, but got a second"),
+            Command::Send(send) if *without == Some(Without::RequestIds) => naive::send(connect, send).await,
+            Command::Send(send) => calls::send(client, send).await,
+            Command::SendMany(many) => calls::send_many(client, many).await,
+            Command::Publish(publish) => calls::publish(client, publish).await,
+            Command::Commit(commit) => calls::commit(client, commit).await,
+            Command::Start(start) => calls::start(client, start).await,
+            Command::Signal(signal) => calls::signal(client, signal).await,
+            Command::Cancel(cancel) => calls::cancel(client, cancel).await,
+            Command::Wait(wait) => calls::wait(client, wait).await,
+            Command::Work(work) if *without == Some(Without::LeaseExtension) => naive::work(client, work).await,
+            Command::Work(work) => workers::work(client, work).await,
+            Command::Participate(part) if *without == Some(Without::Contract) => naive::participate(client, part).await,
+            Command::Participate(part) => workers::participate(client, part).await,
+            Command::SendFromChild => send_from_child(first_command, serde_json::from_str(line)?).await,
+        }
+    }
+}
+
+/// Starts this program again, and lets it connect and send.
+async fn send_from_child(connect: &Value, mut send: Value) -> anyhow::Result<Value> {
+    send["do"] = json!("send");
+    let mut command = tokio::process::Command::new(std::env::current_exe()?);
+    let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().context("start a child")?;
+    let mut stdin = child.stdin.take().context("take the child's stdin")?;
+    let mut replies = BufReader::new(child.stdout.take().context("take the child's stdout")?).lines();
+    for command in [connect, &send] {
+        stdin.write_all(format!("{command}\n").as_bytes()).await?;
+        let reply = replies.next_line().await?.context("expected a reply, but the child has ended")?;
+        if serde_json::from_str::<Value>(&reply)?.get("ok").is_none() {
+            bail!("expected the child to succeed, but it replied {reply}");
+        }
+    }
+    drop(stdin);
+    child.wait().await?;
+    Ok(json!({}))
+}

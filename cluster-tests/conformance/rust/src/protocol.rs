@@ -1,0 +1,163 @@
+//! The lines that a driver reads and writes.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+
+use serde::Deserialize;
+use serde_json::{Value, json};
+use ticketrail_client::{Error, Reason};
+
+#[derive(Debug, Deserialize)]
+#[serde(tag = "do", rename_all = "snake_case")]
+pub(crate) enum Command {
+    Connect(Connect),
+    Send(Send),
+    SendMany(SendMany),
+    Publish(Publish),
+    Commit(Commit),
+    Start(Start),
+    Signal(Signal),
+    Cancel(Cancel),
+    Wait(Wait),
+    Work(Work),
+    Participate(Participate),
+    SendFromChild,
+}
+
+#[derive(Debug, Deserialize)]
+pub(crate) struct Connect {
+    pub(crate) addresses: Vec<String>,
+    pub(crate) namespace: String,
+    pub(crate) token: Option<String>,
+    pub(crate) ca_file: Option<PathBuf>,
+    pub(crate) timeout_ms: Option<u64>,
+}
+
+#[derive(Debug, Clone, Deserialize)]
+pub(crate) struct Message {
+    pub(crate) body: Value,
+    pub(crate) delay_ms: Option<u64>,
+    pub(crate) group: Option<String>,
+    pub(crate) dedup_id: Option<String>,
+    pub(crate) priority: Option<u8>,
+    #[serde(default)]
+    pub(crate) headers: BTreeMap<String, String>,
+}
+
+#[derive(Debug, Clone, Deserialize)]
+pub(crate) struct Send {
+    pub(crate) queue: String,
+    pub(crate) message: Message,
+    pub(crate) traceparent: Option<String>,
+}
+
+#[derive(Debug, Deserialize)]
+pub(crate) struct SendMany {
+    pub(crate) queue: String,
+    pub(crate) messages: Vec<Message>,
+    pub(crate) times: Option<u32>,
+}
+
+#[derive(Debug, Clone, Deserialize)]
+pub(crate) struct Event {
+    pub(crate) body: Value,
+    pub(crate) r#type: String,
+    pub(crate) id: Option<String>,
+    pub(crate) aggregate_id: Option<String>,
+}
+
+#[derive(Debug, Clone, Deserialize)]
+pub(crate) struct Publish {
+    pub(crate) topic: String,
+    pub(crate) event: Event,
+}
+
+#[derive(Debug, Clone, Default, Deserialize)]
+#[serde(default)]
+pub(crate) struct Commit {
+    pub(crate) enqueue: Vec<Send>,
+    pub(crate) publish: Vec<Publish>,
+    pub(crate) start: Vec<Start>,
+}
+
+#[derive(Debug, Clone, Deserialize)]
+pub(crate) struct Start {
+    pub(crate) definition: String,
+    pub(crate) id: String,
+    pub(crate) input: Value,
+    #[serde(default)]
+    pub(crate) headers: BTreeMap<String, String>,
+    pub(crate) priority: Option<u8>,
+    pub(crate) traceparent: Option<String>,
+}
+
+#[derive(Debug, Deserialize)]
+pub(crate) struct Signal {
+    pub(crate) definition: String,
+    pub(crate) id: String,
+    pub(crate) step: String,
+    pub(crate) output: Option<Value>,
+}
+
+#[derive(Debug, Deserialize)]
+pub(crate) struct Cancel {
+    pub(crate) definition: String,
+    pub(crate) id: String,
+    pub(crate) reason: String,
+}
+
+#[derive(Debug, Deserialize)]
+pub(crate) struct Wait {
+    pub(crate) definition: String,
+    pub(crate) id: String,
+    pub(crate) timeout_ms: u64,
+}
+
+#[derive(Debug, Deserialize)]
+pub(crate) struct Work {
+    pub(crate) queue: String,
+    pub(crate) concurrency: Option<usize>,
+    pub(crate) lease_ms: Option<u64>,
+    pub(crate) drain_ms: Option<u64>,
+    pub(crate) timeout_ms: Option<u64>,
+    #[serde(default)]
+    pub(crate) empty: bool,
+}
+
+#[derive(Debug, Deserialize)]
+pub(crate) struct Participate {
+    pub(crate) steps: Vec<String>,
+    pub(crate) undos: Vec<String>,
+    pub(crate) postgres: Option<Postgres>,
+    #[serde(default)]
+    pub(crate) in_transaction: bool,
+    pub(crate) ask: Option<bool>,
+    pub(crate) lease_ms: Option<u64>,
+    pub(crate) timeout_ms: Option<u64>,
+}
+
+#[derive(Debug, Deserialize)]
+pub(crate) struct Postgres {
+    pub(crate) host: String,
+    pub(crate) port: u16,
+    pub(crate) user: String,
+    pub(crate) database: String,
+}
+
+/// Writes a reply or an event.
+pub(crate) fn print(line: &Value) {
+    println!("{line}");
+}
+
+/// An error, as replies and the event `failed` have it.
+pub(crate) fn failure(error: &anyhow::Error) -> Value {
+    let of_sdk = error.downcast_ref::<Error>();
+    let kind = match of_sdk {
+        Some(Error::Refused(_)) => "refused",
+        Some(Error::Unavailable { .. }) => "unavailable",
+        Some(Error::Unknown { .. }) => "unknown",
+        Some(Error::Config { .. } | Error::Protocol { .. }) | None => "other",
+    };
+    let reason = of_sdk.and_then(Error::reason).map_or("", Reason::as_str);
+    json!({ "kind": kind, "reason": reason, "text": format!("{error:#}") })
+}
