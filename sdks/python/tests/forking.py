@@ -46,6 +46,7 @@ while children < 3 or time.monotonic() < leased + 1.2:
         signal.alarm(30)
         assert not sockets(), "the child has the parent's connection"
         client.queue(f"{name}.child").send("same")
+        worker.__exit__()
         client.close()
         del client, worker
         gc.collect()

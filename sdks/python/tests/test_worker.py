@@ -87,3 +87,20 @@ def test_an_interrupted_async_worker_costs_no_attempt(server, name, how):
 
     asyncio.run(main())
     assert [stats(server, name)[count] for count in ("ready", "leased", "failed")] == [1, 0, 0]
+
+
+def test_many_and_large_messages_are_each_handled_once(client, name):
+    bodies = [str(number).encode() for number in range(1_000)] + [bytes([number]) * 1_000_000 for number in range(3)]
+    client.queue(name).send_many(bodies[:1_000])
+    client.queue(name).send_many(bodies[1_000:])
+    seen = []
+
+    def handle(body: bytes):
+        seen.append(body)
+        if len(seen) == len(bodies):
+            worker.stop()
+        return bytes(20_000)
+
+    worker = client.queue(name).worker(handle, concurrency=256)
+    assert worker.run() == Worked(acked=len(bodies))
+    assert sorted(seen) == sorted(bodies)

@@ -10,6 +10,7 @@ import collections
 import concurrent.futures
 import contextlib
 import contextvars
+import os
 import queue
 import threading
 from collections.abc import Callable, Coroutine
@@ -54,6 +55,7 @@ def _has_dependency(job: Job) -> bool:
 class Run:
     def __init__(self, core: Core, settings: WorkerSettings, plan: Plan, home: asyncio.AbstractEventLoop | None) -> None:
         self._core, self._settings, self._plan = core, settings, plan
+        self._pid = os.getpid()
         self._timeout = None if plan.is_participant else settings.timeout
         # The caller's loop, and the context variables that each handler starts with.
         self._home = home
@@ -76,6 +78,11 @@ class Run:
         self._error: BaseException | None = None
         # In an empty context, or the worker's own calls would belong to the caller's trace.
         self.ended: concurrent.futures.Future[Worked] = contextvars.Context().run(_io.submit, self._run())
+
+    @property
+    def inherited(self) -> bool:
+        """Whether this is a forked child, where nothing runs and nothing will end."""
+        return os.getpid() != self._pid
 
     def stop(self, *, cut: bool = False) -> None:
         """Safe on any thread, and in a signal handler."""
@@ -233,7 +240,8 @@ class Run:
             self._home.call_soon_threadsafe(self._start_at_home, for_home, context=self._context.copy())
 
     def _serve(self) -> None:
-        while work := self._pool.get():
+        # The child of a handler that forks must not go on with its parent's messages.
+        while not self.inherited and (work := self._pool.get()):
             self._context.copy().run(_io.drive, self._handle(*work))
 
     def _start_at_home(self, batch: list[tuple[Route, Job]]) -> None:

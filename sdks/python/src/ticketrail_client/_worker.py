@@ -92,8 +92,9 @@ class Worker(BaseWorker):
 
     def __exit__(self, *_: object) -> None:
         assert self._run is not None
-        self.stop()
-        self._run.ended.result()
+        if not self._run.inherited:
+            self.stop()
+            self._run.ended.result()
 
 
 class AsyncWorker(BaseWorker):
@@ -122,6 +123,8 @@ class AsyncWorker(BaseWorker):
 
 
 async def _finish(run: Run, ended: asyncio.Future[Worked]) -> None:
+    if run.inherited:
+        return
     run.stop()
     try:
         await asyncio.shield(ended)
