@@ -59,6 +59,8 @@ final class Exchange<Q extends MessageLite, R> {
 
     /** Tries for {@code timeout}, plus the time for which the server may hold the call. */
     R run(long timeout, long wait) {
+        // A program's first call loads gRPC here, which must not use up a short deadline.
+        routes.current();
         long began = System.nanoTime();
         long deadline = began + timeout + wait;
         boolean inDoubt = false;
@@ -120,13 +122,14 @@ final class Exchange<Q extends MessageLite, R> {
         if (Thread.currentThread().isInterrupted()) {
             return;
         }
-        boolean timedOut = attempt.ended.join().getCode() == Status.Code.DEADLINE_EXCEEDED && attempt.metadata.keys().isEmpty();
-        if (timedOut && allowed < ATTEMPT - Time.SECOND) {
-            // The caller was in a hurry, which proves nothing. A connection that is being made may go on.
-            routes.leave(node);
+        Status.Code code = attempt.ended.join().getCode();
+        boolean timedOut = code == Status.Code.DEADLINE_EXCEEDED && attempt.metadata.keys().isEmpty();
+        if (!attempt.wasSent() && (timedOut || code == Status.Code.CANCELLED)) {
+            routes.slowToConnect(node);
         } else if (!attempt.wasSent()) {
             routes.unreachable(node);
-        } else if (timedOut) {
+        } else if (timedOut && allowed >= ATTEMPT - Time.SECOND) {
+            // A caller that was in a hurry proves nothing of the node.
             routes.silent(node);
         } else if (said == null || (said.isLocal() && !routes.follow(attempt.metadata))) {
             routes.leave(node);

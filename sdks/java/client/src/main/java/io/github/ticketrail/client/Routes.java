@@ -27,7 +27,7 @@ final class Routes {
     private static final int LEARNED = 8;
 
     /** A connection. It is replaced after a failure, so that gRPC's own backoff, which grows to minutes, never applies. */
-    record Node(Address address, ManagedChannel channel, long connectTimeout) {}
+    record Node(Address address, ManagedChannel channel, long connectTimeout, long created) {}
 
     private final List<Address> configured;
     private final @Nullable SslContext tls;
@@ -81,7 +81,8 @@ final class Routes {
                 .keepAliveWithoutCalls(true);
         // DNS may still have the old address of a leader that has moved, and any node forwards calls.
         long timeout = (configured.contains(address) ? 3 : 1) * Time.SECOND;
-        return new Node(address, (tls == null ? channel.usePlaintext() : channel.sslContext(tls)).build(), timeout);
+        ManagedChannel built = (tls == null ? channel.usePlaintext() : channel.sslContext(tls)).build();
+        return new Node(address, built, timeout, System.nanoTime());
     }
 
     /** Follows the leader that a reply names. Returns whether the next call goes there. */
@@ -131,9 +132,22 @@ final class Routes {
     synchronized void unreachable(Node node) {
         // Otherwise another call has found that out, and the node may be back by now.
         if (drop(node)) {
-            avoided.put(node.address, System.nanoTime() + AVOID);
-            leave(node);
+            avoid(node);
         }
+    }
+
+    /** The connection to this node is not ready yet. A young one may go on: on a busy machine, a new one would be no quicker. */
+    synchronized void slowToConnect(Node node) {
+        if (Time.isOver(node.created + AVOID)) {
+            unreachable(node);
+        } else {
+            avoid(node);
+        }
+    }
+
+    private void avoid(Node node) {
+        avoided.put(node.address, System.nanoTime() + AVOID);
+        leave(node);
     }
 
     /** This node has a connection, but does not answer. The calls that wait for it are repeated elsewhere. */
