@@ -66,8 +66,9 @@ describe("with a real server", { concurrency: true }, () => {
     const queue = client.queue("unsent");
     await assert.rejects(queue.send(1n), { name: "ConfigError" });
     await assert.rejects(queue.send(1, { priority: 1.5 }), { name: "ConfigError" });
-    const wrong = { group: 7 as unknown as string };
-    await assert.rejects(queue.send(1, wrong), { name: "ConfigError", message: /NewMessage.group/ });
+    // The encoder turns other values into strings, but fails on this one.
+    const wrong = { group: Object.create(null) as string };
+    await assert.rejects(queue.send(1, wrong), { name: "ConfigError", message: /values of the right types/ });
     await assert.rejects(queue.send(new Uint8Array(17 << 20)), { name: "RefusedError", reason: "INVALID" });
     await assert.rejects(queue.send(1, { group: "g".repeat(300) }), { name: "RefusedError", reason: "INVALID" });
     await assert.rejects(queue.work(String, { concurrency: 0 }), /expected concurrency from 1 to 5000, but got 0/);

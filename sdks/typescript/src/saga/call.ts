@@ -12,7 +12,9 @@ export interface Call {
   readonly itemIndex: number | undefined;
   /** Whether the step is to be undone. */
   readonly undo: boolean;
-  /** The same for each attempt, and different for a step and its undo. Pass it to the other side, so that it recognises repeats. */
+  /**
+   * The same for each attempt, and different for a step and its undo. Pass it to the other side, so that it recognises repeats.
+   */
   readonly idempotencyKey: string;
   /** In an undo: the idempotency key of the call that is undone. In a step: its own. */
   readonly forwardKey: string;

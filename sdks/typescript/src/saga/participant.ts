@@ -34,8 +34,8 @@ export interface ParticipantOptions {
 type Handle = (job: Job, contract: Contract) => Promise<Result>;
 
 /**
- * A worker for the steps of sagas. It records each step in an inbox, so that a step that is done does not run again, and none runs
- * after its undo. All workers of a step and of its undo must share one inbox.
+ * A worker for the steps of sagas. It records each step in an inbox, so that a step that is done does not run again, and none
+ * runs after its undo. All workers of a step and of its undo must share one inbox.
  */
 export class Participant<Db = never> {
   readonly #client: Client;

@@ -52,8 +52,8 @@ export class PostgresInbox<Db = PostgresConnection> {
   }
 
   /**
-   * Deletes the records that changed last more than `keepMs` ago, and returns their number. Call it once a day or so. Make `keepMs`
-   * longer than the longest saga, such as 30 days. Records of calls that did not end are kept for at least 400 days.
+   * Deletes the records that changed last more than `keepMs` ago, and returns their number. Call it once a day or so. Make
+   * `keepMs` longer than the longest saga, such as 30 days. Records of calls that did not end are kept for at least 400 days.
    */
   async forget(keepMs: number): Promise<number> {
     const sql =

@@ -46,8 +46,8 @@ export class Transaction<Db> implements Store {
   }
 
   /**
-   * Commits if `work` succeeds, and rolls back if not. PostgreSQL ends the transaction if no statement comes for `idleMs`: a worker
-   * that stands still must not lock a record for ever.
+   * Commits if `work` succeeds, and rolls back if not. PostgreSQL ends the transaction if no statement comes for `idleMs`: a
+   * worker that stands still must not lock a record for ever.
    */
   static async run<Db, T>(
     pool: PostgresPool<Db>,

@@ -122,7 +122,9 @@ export class TaskError extends Error {
     return new TaskError("permanent", code, text, options);
   }
 
-  /** A permanent failure of a step that vouches for all attempts: none under its idempotency key had an effect, or can have one. */
+  /**
+   * A permanent failure of a step that vouches for all attempts: none under its idempotency key had an effect, or can have one.
+   */
   static noEffect(code: string, text: string, options?: { cause?: unknown }): TaskError {
     return new TaskError("noEffect", code, text, options);
   }
