@@ -135,7 +135,7 @@ async fn wait(gate: &Path, waits: Waits, key: &str, caller: Caller<'_>) -> Resul
         while !gate.exists() {
             match waits {
                 Waits::Blocking => ticketrail_poll::pass(LOOK_EVERY),
-                Waits::Politely | Waits::Stubbornly => tokio::time::sleep(LOOK_EVERY).await,
+                Waits::Politely | Waits::Stubbornly => ticketrail_poll::pass_async(LOOK_EVERY).await,
             }
         }
     };

@@ -54,7 +54,7 @@ pub(crate) async fn send(connect: &Connect, send: Send) -> anyhow::Result<Value>
             Ok(enqueued) => return Ok(json!({ "id": enqueued.message_id, "duplicate": enqueued.duplicate })),
             Err(error) => last = error,
         }
-        tokio::time::sleep(PAUSE).await;
+        ticketrail_poll::pass_async(PAUSE).await;
     }
     Err(last)
 }
