@@ -20,7 +20,6 @@ final class Attempt<R> {
     /** If an answer takes longer, the other nodes are asked for the leader. A quorum and its disks are mostly faster. */
     private static final long PATIENCE = Time.SECOND;
 
-    final long began = System.nanoTime();
     final CompletableFuture<Status> ended = new CompletableFuture<>();
     /** The headers and trailers of the reply. Read it only after the end. */
     final Metadata metadata = new Metadata();
@@ -28,6 +27,8 @@ final class Attempt<R> {
     private final Routes routes;
     private final Routes.Node node;
     private final ClientCall<?, R> call;
+    private final long began = System.nanoTime();
+    private volatile long sentAt;
     private volatile boolean sent;
     private @Nullable R reply;
 
@@ -78,6 +79,11 @@ final class Attempt<R> {
         return sent;
     }
 
+    /** When the request left at the earliest. The time that it took to connect is no part of a lease. */
+    long sentAt() {
+        return sentAt;
+    }
+
     /** The reply, if the attempt has ended well. */
     @Nullable R reply() {
         return ended.join().isOk() ? reply : null;
@@ -103,6 +109,7 @@ final class Attempt<R> {
             return new ClientStreamTracer() {
                 @Override
                 public void streamCreated(Attributes transport, Metadata headers) {
+                    sentAt = System.nanoTime();
                     sent = true;
                 }
             };

@@ -52,7 +52,7 @@ final class Exchange<Q extends MessageLite, R> {
         return repeat;
     }
 
-    /** When the attempt that was answered began. */
+    /** When the attempt that was answered was sent. */
     long sentAt() {
         return sentAt;
     }
@@ -82,7 +82,7 @@ final class Exchange<Q extends MessageLite, R> {
                 routes.follow(attempt.metadata);
                 RefusedItem refused = item.apply(reply);
                 if (refused == null) {
-                    sentAt = attempt.began;
+                    sentAt = attempt.sentAt();
                     return reply;
                 }
                 said = refused.refusal;
