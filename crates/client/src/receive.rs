@@ -113,8 +113,8 @@ impl ReceiveCall {
     }
 }
 
-/// Makes one attempt of a receive. The answer comes with the time from which its leases count: when the attempt was sent, plus the
-/// time for which it waited at the server.
+/// Makes one attempt of a receive. The answer comes with the time from which its leases count: when the attempt was sent, plus
+/// the time for which it waited at the server.
 pub(crate) async fn send(
     channel: Channel,
     request: Request<v1::ReceiveRequest>,

@@ -1,7 +1,7 @@
 //! Workers: they call a handler for each message, a limited number at a time.
 //!
-//! Handlers run in the user's runtime. All else runs on the worker's own [`thread`]: [`dispatch`] makes a [`job`] of each delivery
-//! from the [`receiver`], and the job keeps the [`lease`], starts the [`handler`], and settles through a [`batcher`].
+//! Handlers run in the user's runtime. All else runs on the worker's own [`thread`]: [`dispatch`] makes a [`job`] of each
+//! delivery from the [`receiver`], and the job keeps the [`lease`], starts the [`handler`], and settles through a [`batcher`].
 
 mod batcher;
 mod context;

@@ -11,8 +11,8 @@ use crate::{Client, Error};
 
 /// Runs `work` on a new thread, with connections and sessions of its own. Dropping the future ends the thread.
 ///
-/// A channel that the user brought cannot be opened a second time, and may work only in the user's runtime. So with such a client,
-/// `work` runs there.
+/// A channel that the user brought cannot be opened a second time, and may work only in the user's runtime. So with such a
+/// client, `work` runs there.
 pub(super) async fn apart<T, F>(client: Client, work: impl FnOnce(Client) -> F + Send + 'static) -> Result<T, Error>
 where
     T: Send + 'static,
