@@ -46,6 +46,14 @@ class InboxTest {
                 assertThat(context).getFailure().hasMessageContainingAll("expected an inbox", "spring-boot-starter-jdbc"));
     }
 
+    /** Spring Boot falls back to such a database if it has no URL. */
+    @Test
+    void anEmbeddedDatabaseFailsTheStart() {
+        DataSource embedded = new DriverManagerDataSource("jdbc:h2:mem:");
+        with(embedded, embedded).withBean(Step.class).run(context ->
+                assertThat(context).getFailure().hasMessageContainingAll("expected PostgreSQL", "the database is H2"));
+    }
+
     @Test
     void theTableIsCreatedOnlyIfItIsNeededAndAllowed() throws Exception {
         String url = Servers.database("created");
