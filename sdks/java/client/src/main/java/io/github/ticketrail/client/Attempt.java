@@ -47,18 +47,16 @@ final class Attempt<R> {
     /** Waits for the end. The server may hold the call for {@code wait}. An interrupt cancels it, and the flag stays. */
     Status await(long wait) {
         long connectBy = began + node.connectTimeout();
-        long askAt = began + wait + PATIENCE;
         while (true) {
             try {
-                return ended.get(
-                        sent ? Time.left(askAt) : Math.min(Time.left(askAt), Time.left(connectBy)), TimeUnit.NANOSECONDS);
+                long pause = sent ? Time.left(sentAt + wait + PATIENCE) : Math.min(Time.left(connectBy), PATIENCE);
+                return ended.get(Math.max(pause, Routes.ASK_EVERY), TimeUnit.NANOSECONDS);
             } catch (TimeoutException slow) {
                 if (!sent && Time.isOver(connectBy)) {
                     return cancel("no connection within " + Time.text(Duration.ofNanos(node.connectTimeout())));
                 }
-                if (Time.isOver(askAt)) {
+                if (sent && Time.isOver(sentAt + wait + PATIENCE)) {
                     routes.doubt(node);
-                    askAt = System.nanoTime() + Routes.ASK_EVERY;
                 }
             } catch (InterruptedException interrupted) {
                 Thread.currentThread().interrupt();
