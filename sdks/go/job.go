@@ -79,14 +79,17 @@ func (j *job) run() {
 
 var errExited = errors.New("the handler's goroutine exited")
 
+// The codes of the SDK's own permanent failures. No handler has chosen them, so they are logged as warnings.
+var unfit = map[string]bool{"DECODE": true, "OUTPUT": true, "NO_SAGA": true, "NO_HANDLER": true}
+
 // fail makes an error the verdict, and logs it.
 func (j *job) fail(err error) failureKind {
 	f := describe(err)
 	if j.decide(f.settlement(), nil) {
-		level, attributes := slog.LevelDebug, []any{"id", j.id, "code", f.code, "error", f.text}
+		level, attributes := slog.LevelDebug, []any{"queue", j.task.Queue, "id", j.id, "code", f.code, "error", f.text}
 		if panicked, ok := f.cause.(*panicError); ok {
 			level, attributes = slog.LevelError, append(attributes, "stack", string(panicked.stack))
-		} else if f.kind == kindUnavailable || f.kind == kindRetry || f.code == "DECODE" {
+		} else if f.kind == kindUnavailable || f.kind == kindRetry || unfit[f.code] {
 			level = slog.LevelWarn
 		}
 		j.worker.client.log().Log(j.ctx, level, "ticketrail: a handler failed", attributes...)

@@ -15,6 +15,9 @@ import type { Delivered } from "./protocol.js";
 import { TaskError, type Handler, type Task } from "./task.js";
 import { failureOf, OUTPUT_MAX, type Failure, type Verdict } from "./verdict.js";
 
+/** The codes of the SDK's own permanent failures. No handler has chosen them, so they are logged. */
+const UNFIT = new Set(["DECODE", "NO_SAGA", "NO_HANDLER"]);
+
 /** What a handler has returned, encoded. */
 export interface Result {
   output: Uint8Array;
@@ -118,6 +121,8 @@ export class Job {
       // The server keeps the code and the text, but not the stack.
       if (!(error instanceof TaskError)) this.host.warn(`the handler of ${id} on ${queue} failed: ${inspect(error)}`);
       else if (error.kind === "unavailable") this.host.warn(`${id} on ${queue} is held: ${error.message}`);
+      else if (error.kind === "permanent" && UNFIT.has(error.code))
+        this.host.warn(`${id} on ${queue} is rejected: ${error.message}`);
       return failureOf(error);
     }
   }

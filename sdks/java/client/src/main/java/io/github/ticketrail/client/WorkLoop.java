@@ -8,6 +8,7 @@ import java.net.InetAddress;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.util.List;
+import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentLinkedQueue;
 import java.util.concurrent.ExecutorService;
@@ -32,6 +33,8 @@ final class WorkLoop {
     private static final long RECALL = 2 * Time.SECOND;
     private static final long GRACE = Time.SECOND;
     private static final long FLUSH = 5 * Time.SECOND;
+    /** The codes of the SDK's own failures, which no handler has chosen. */
+    private static final Set<String> UNFIT = Set.of("DECODE", "OUTPUT", "NO_SAGA", "NO_HANDLER");
 
     private final Calls calls;
     private final Wire wire;
@@ -184,7 +187,7 @@ final class WorkLoop {
             boolean held = error.kind == TaskException.Kind.UNAVAILABLE;
             String what = held ? " is held: " : " failed with " + error.code + ": ";
             // A verdict that the handler chose is no surprise.
-            Level level = held || error.getCause() != null ? Level.WARNING : Level.DEBUG;
+            Level level = held || error.getCause() != null || UNFIT.contains(error.code) ? Level.WARNING : Level.DEBUG;
             Log.LOG.log(level, task.id() + " of " + task.queue() + what + error.getMessage(), held ? null : error.getCause());
             if (held && !Job.hasDependency(task.delivery)) {
                 rest();
