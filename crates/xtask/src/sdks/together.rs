@@ -74,6 +74,9 @@ impl<'a> Conformance<'a> {
     /// Runs the tutorial in each language, as a step of `report`.
     pub(super) fn tutorials(&self, report: &mut Report) {
         let mut command = self.command();
+        // The Java page installs the SDK, which must not end up in the user's own repository.
+        let repository = self.sdks.out().join("java/try-repository");
+        command.env("MAVEN_OPTS", format!("-Dmaven.repo.local={}", repository.display()));
         command.arg("--tutorial").args(self.rust_driver.as_ref().map(|_| RUST));
         command.args(self.sdks.usable().iter().map(|sdk| sdk.name()));
         counted("tutorials", command, report);
