@@ -66,7 +66,7 @@ pub(super) fn not_found(saga: &SagaKey) -> Refusal {
 /// There is no such definition.
 pub(super) fn definition_not_found(saga: &SagaName) -> Refusal {
     let text = format!(
-        "expected a definition {:?} of sagas in namespace {:?}, but there is none; store it with `rail saga apply`",
+        "expected a definition {:?} of sagas in namespace {:?}, but there is none; check the name, or store it with `rail apply`",
         saga.name, saga.namespace
     );
     Refusal::new(Code::NotFound, reason::SAGA_DEFINITION_NOT_FOUND, text).of_definition(saga)
