@@ -65,7 +65,7 @@ fn measure(sdk: &Sdk) -> anyhow::Result<String> {
     let mut server = Server::start(dir.path(), &["--ballast-bytes", "0B"])?;
     let nodes = Nodes::plain(&Arc::new(Runtime::new()?), server.url())?;
     let judge = Judge { nodes: &nodes, namespace: "default".to_owned() };
-    let driver = Driver::start(sdk, &dir.path().join("stderr"))?;
+    let driver = Driver::start(sdk, &[], &dir.path().join("stderr"))?;
     let processes = [server.child()?.id(), u32::try_from(driver.pid().as_raw())?];
     driver.ask(json!({"do": "connect", "addresses": [server.url()], "namespace": judge.namespace}))?;
 

@@ -50,6 +50,7 @@ pub(crate) const ALL: &[Case] = &[
     case("handler-timeout", verdicts::timeout),
     case("wrong-token", errors::wrong_token),
     case("untrusted-certificate", errors::untrusted_certificate),
+    case("client-certificate", calls::client_certificate),
     case("sends", calls::sends),
     case("sagas", calls::sagas),
     case("traces", calls::traces),

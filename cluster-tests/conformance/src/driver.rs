@@ -58,14 +58,15 @@ pub(crate) struct Driver {
 }
 
 impl Driver {
-    /// Starts the driver of `sdk`, and appends its stderr to `log`.
-    pub(crate) fn start(sdk: &Sdk, log: &Path) -> anyhow::Result<Self> {
+    /// Starts the driver of `sdk` with these `variables`, and appends its stderr to `log`.
+    pub(crate) fn start(sdk: &Sdk, variables: &[(&str, PathBuf)], log: &Path) -> anyhow::Result<Self> {
         let mut command = Command::new(&sdk.program);
         command.args(&sdk.args).process_group(0).stdin(Stdio::piped()).stdout(Stdio::piped());
         command.stderr(File::options().create(true).append(true).open(log)?);
         for (name, _) in std::env::vars_os().filter(|(name, _)| name.to_string_lossy().starts_with("TICKETRAIL_")) {
             command.env_remove(name);
         }
+        command.envs(variables.iter().cloned());
         let mut child = command.spawn().with_context(|| format!("start {}", sdk.program.display()))?;
         let (stdin, stdout) = child.stdin.take().zip(child.stdout.take()).context("expected pipes")?;
         let printed = Arc::<Mutex<Printed>>::default();

@@ -66,7 +66,19 @@ impl<'a> Stage<'a> {
     }
 
     pub(crate) fn driver_of(&self, sdk: &Sdk, other: Value) -> anyhow::Result<Driver> {
-        let driver = Driver::start(sdk, &self.dir.join("stderr"))?;
+        self.connected(sdk, &[], other)
+    }
+
+    /// A driver with a client certificate instead of a token. It goes around the proxy, which would end its TLS.
+    pub(crate) fn driver_with_certificate(&self) -> anyhow::Result<Driver> {
+        let file = |name| self.world.dir.path().join(name);
+        let variables = [("TICKETRAIL_TLS_CERT", file("client.pem")), ("TICKETRAIL_TLS_KEY", file("client.key"))];
+        let nodes: Vec<_> = self.world.nodes.iter().map(|node| format!("https://{node}")).collect();
+        self.connected(self.sdk, &variables, json!({"addresses": nodes, "token": null}))
+    }
+
+    fn connected(&self, sdk: &Sdk, variables: &[(&str, PathBuf)], other: Value) -> anyhow::Result<Driver> {
+        let driver = Driver::start(sdk, variables, &self.dir.join("stderr"))?;
         let connect = json!({
             "do": "connect",
             "addresses": self.proxy.addresses(),

@@ -22,6 +22,8 @@ use crate::nemesis::Nemesis;
 /// The token of the SDKs. It may not configure or operate anything.
 pub(crate) const SDK_TOKEN: &str = "the-token-of-the-sdks-in-this-test";
 const JUDGE_TOKEN: &str = "the-token-of-the-judge-in-this-test";
+/// The name in the client certificate, which stands for the SDKs' token.
+const CLIENT_NAME: &str = "spiffe://shop/kitchen";
 
 /// The lease where a case waits for one to end. A worker has two thirds of it to extend it.
 const LEASE: Duration = Duration::from_secs(3);
@@ -49,13 +51,14 @@ impl World {
         let (dir, runtime) = (tempfile::tempdir()?, Arc::new(Runtime::new()?));
         ticketrail_certificates::authority(dir.path(), "ca");
         ticketrail_certificates::certificate(dir.path(), "ca", "node", "DNS:localhost,IP:127.0.0.1");
+        ticketrail_certificates::certificate(dir.path(), "ca", "client", &format!("URI:{CLIENT_NAME}"));
         fs::write(dir.path().join("access.toml"), access())?;
-        let [cert, key, access] =
-            ["node.pem", "node.key", "access.toml"].map(|file| dir.path().join(file).display().to_string());
-        let cluster = Cluster::start(&["--tls-cert-file", &cert, "--tls-key-file", &key, "--access-file", &access])?;
+        let [cert, key, ca, access] =
+            ["node.pem", "node.key", "ca.pem", "access.toml"].map(|file| dir.path().join(file).display().to_string());
+        let tls_flags = ["--tls-cert-file", &cert, "--tls-key-file", &key, "--tls-client-ca-file", &ca];
+        let cluster = Cluster::start(&[&tls_flags[..], &["--access-file", &access]].concat())?;
         let nodes: Vec<_> = cluster.addresses().iter().map(|url| url.replace("http://", "")).collect();
-        let ca = fs::read(dir.path().join("ca.pem"))?;
-        let direct = Nodes::encrypted(&runtime, &nodes, &ca, JUDGE_TOKEN)?;
+        let direct = Nodes::encrypted(&runtime, &nodes, &fs::read(ca)?, JUDGE_TOKEN)?;
         let (acceptor, connector) = tls(dir.path())?;
         let (postgres, postgres_port) = runtime.block_on(async {
             let mut postgres = Database::start().await;
@@ -84,6 +87,7 @@ fn access() -> String {
     // The nemesis finds the leader by its metrics.
     "open_metrics = true\n".to_owned()
         + &identity("sdk", SDK_TOKEN, &verbs[..4])
+        + &format!("certificates = [{CLIENT_NAME:?}]\n")
         + &identity("judge", JUDGE_TOKEN, &verbs)
 }
 

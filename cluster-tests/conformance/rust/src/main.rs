@@ -77,6 +77,9 @@ impl Driver {
         if let Some(file) = &connect.ca_file {
             builder = builder.tls_authority(std::fs::read(file).context("read the CA file")?);
         }
+        if let [Some(cert), Some(key)] = ["TICKETRAIL_TLS_CERT", "TICKETRAIL_TLS_KEY"].map(std::env::var_os) {
+            builder = builder.tls_identity(std::fs::read(cert)?, std::fs::read(key)?);
+        }
         if let Some(timeout) = connect.timeout_ms {
             builder = builder.timeout(Duration::from_millis(timeout));
         }

@@ -104,6 +104,14 @@ pub(super) fn sagas(stage: &Stage<'_>) -> anyhow::Result<()> {
     )
 }
 
+pub(super) fn client_certificate(stage: &Stage<'_>) -> anyhow::Result<()> {
+    let driver = stage.driver_with_certificate()?;
+    driver.ask(send("orders", "a"))?;
+    // A worker may have connections of its own.
+    driver.ask(json!({"do": "work", "queue": "orders"}))?;
+    stage.judge.acked_cleanly("orders", 1)
+}
+
 pub(super) fn traces(stage: &Stage<'_>) -> anyhow::Result<()> {
     let judge = &stage.judge;
     judge.define("order", vec![step("cook", "orders", "")])?;

@@ -61,6 +61,11 @@ pub(super) fn undo_after_step(stage: &Stage<'_>) -> anyhow::Result<()> {
         json!([["pay", false, forward, forward, false, null, hold], ["pay", true, undo, forward, false, hold, hold]]);
     same("the step and its undo", calls, expected)?;
 
+    // The work was done, so an output that is too large is no rejection: that would say that there is nothing to undo.
+    judge.start(("order", "large"), &body("large", [json!({"output": {"text": "x".repeat(70_000)}}), json!({})]))?;
+    judge.step_is(("order", "large"), "pay", State::Done)?;
+    judge.step_fails(("order", "large"), "pay", "OUTPUT")?;
+
     // After a failed attempt, a step is undone unless its worker vouches for all attempts.
     let declined =
         |then| [json!({"then": "throw", "text": "no answer"}), json!({"then": then, "code": "DECLINED", "text": "no"})];
