@@ -266,7 +266,8 @@ fn about(method: &str, reply: &[u8]) -> Option<Answer> {
         }
         "Consume" => match v1::ConsumeResponse::decode(reply).ok()?.part? {
             Part::Deliveries(_) => Some(Answer::Deliveries),
-            part => matches!(part, Part::Settled(_)).then_some(Answer::Settlement),
+            Part::Settled(_) => Some(Answer::Settlement),
+            Part::Extended(_) | Part::Drained(_) => None,
         },
         _ => None,
     }
