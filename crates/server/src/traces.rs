@@ -5,11 +5,13 @@
 //!
 //! - `call`: the spans of one call;
 //! - `operation`: what a call does with the messages of one queue or topic;
+//! - `leases`: the traces of the messages that workers have;
 //! - `sampling`: which spans are recorded;
 //! - `export`: takes spans to the collector, and drops them if it cannot keep up.
 
 mod call;
 mod export;
+mod leases;
 mod operation;
 mod sampling;
 
@@ -21,10 +23,12 @@ use opentelemetry::{Context, KeyValue};
 use opentelemetry_sdk::Resource;
 use opentelemetry_sdk::propagation::TraceContextPropagator;
 use opentelemetry_sdk::trace::{SdkTracer, SdkTracerProvider};
+use parking_lot::Mutex;
 use ticketrail_node::Clock;
 
 pub(crate) use self::call::CallTrace;
 pub(crate) use self::export::{Counts, Export};
+use self::leases::Leases;
 use self::sampling::Sampling;
 use crate::config::Config;
 
@@ -41,6 +45,7 @@ pub(crate) struct Traces {
     /// Whether a call without a trace may begin one.
     begins: bool,
     counts: Arc<Counts>,
+    leases: Arc<Mutex<Leases>>,
 }
 
 impl Traces {
@@ -65,7 +70,8 @@ impl Traces {
             .with_span_processor(waiting)
             .build();
         let begins = config.trace_ratio > 0.0;
-        Ok(Some((Self { tracer: provider.tracer("ticketrail"), clock: Clock::system(), begins, counts }, export)))
+        let tracer = provider.tracer("ticketrail");
+        Ok(Some((Self { tracer, clock: Clock::system(), begins, counts, leases: Arc::default() }, export)))
     }
 
     /// How many spans were sent and dropped.

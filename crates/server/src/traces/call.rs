@@ -9,12 +9,12 @@ use opentelemetry::trace::{
 };
 use opentelemetry::{Context, KeyValue};
 use parking_lot::Mutex;
-use ticketrail_core::{Command, limits};
+use ticketrail_core::Command;
 use ticketrail_node::Handle;
 use ticketrail_node::call::{CallError, Observer, Outcome, WhenDone};
 use tonic::Code;
 
-use super::operation::{Kind, Leases, Operation, is_traced};
+use super::operation::{Kind, Operation, is_traced};
 use super::{Traces, context};
 
 /// One call, and what it has done with messages so far.
@@ -35,7 +35,6 @@ struct Seen {
     operations: Vec<Operation>,
     /// Whether the call waited for messages in vain.
     is_idle: bool,
-    leases: Leases,
 }
 
 impl CallTrace {
@@ -62,23 +61,17 @@ impl CallTrace {
                 if let Ok(Outcome::Received(received)) = outcome {
                     // The wait for a message is not the work on it.
                     let began = began + received.waited;
-                    let operations = {
-                        let Seen { leases, is_idle, .. } = &mut *call.seen.lock();
-                        *is_idle = received.deliveries.is_empty();
-                        Operation::of_receive(received, began, |token, traced| {
-                            // Leases that end by themselves stay here, so there is a bound.
-                            if call.is_stream && leases.len() < limits::CREDITS as usize {
-                                leases.insert(token.clone(), traced);
-                            }
-                        })
-                    };
+                    call.seen.lock().is_idle = received.deliveries.is_empty();
+                    let operations = Operation::of_receive(received, began, |token, traced| {
+                        call.traces.leases.lock().insert(token.clone(), traced);
+                    });
                     call.add(operations);
                 }
             }));
         }
         let Command::Commit(commit) = command else { return None };
         let mut operations = {
-            let leases = &mut self.seen.lock().leases;
+            let leases = &mut self.traces.leases.lock();
             let is_recorded = self.caller.is_sampled() || (!self.caller.is_valid() && self.traces.begins);
             if !is_recorded && !is_traced(commit, leases) {
                 return None;
@@ -110,7 +103,7 @@ impl CallTrace {
 
     /// The call has ended.
     pub(crate) fn end(&self, service: &str, method: &str, code: Code) {
-        let Seen { operations, is_idle, .. } = std::mem::take(&mut *self.seen.lock());
+        let Seen { operations, is_idle } = std::mem::take(&mut *self.seen.lock());
         // A worker that waits for messages all day would fill the collector.
         if self.is_stream || (is_idle && !self.caller.is_sampled()) {
             return;

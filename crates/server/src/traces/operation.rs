@@ -14,6 +14,7 @@ use ticketrail_node::Handle;
 use ticketrail_node::call::{CallError, Deliveries, Done};
 
 use super::context;
+use super::leases::{Leases, Traced};
 
 /// The kind of an operation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -46,16 +47,6 @@ pub(super) struct Operation {
     parts: Vec<usize>,
 }
 
-/// A message that was delivered, and whose trace is recorded.
-#[derive(Debug, Clone)]
-pub(super) struct Traced {
-    sender: SpanContext,
-    id: String,
-}
-
-/// The traced messages that a stream has delivered, by the tokens of their leases. So it is known to which traces an ack belongs.
-pub(super) type Leases = HashMap<Bytes, Traced>;
-
 /// The span in which a message was sent, if it is recorded.
 fn sender(message: Option<&Content>) -> Option<SpanContext> {
     recorded(&message?.headers)
@@ -77,7 +68,7 @@ pub(super) fn is_traced(commit: &Commit, leases: &Leases) -> bool {
         commit.enqueue.iter().map(|part| &part.message).chain(commit.publish.iter().map(|part| &part.message));
     messages.any(|message| sender(message.as_ref()).is_some())
         || commit.saga.iter().any(|change| starter(change).is_some())
-        || (!leases.is_empty() && commit.settle.iter().any(|part| leases.contains_key(&part.token)))
+        || commit.settle.iter().any(|part| leases.contains(&part.token))
 }
 
 impl Operation {
