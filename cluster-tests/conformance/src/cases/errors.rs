@@ -37,6 +37,8 @@ pub(super) fn full_queue(stage: &Stage<'_>) -> anyhow::Result<()> {
     ensure!(reply.get("ok").is_some(), "expected a send that waits for room, but got {reply}");
 
     let hasty = stage.driver_with(json!({"timeout_ms": 3_000}))?;
+    // On a busy machine, a JVM's first connection can take all of that time. This case is about the calls after it.
+    until("a connection", || hasty.ask(send("other", "first")))?;
     let nemesis = &stage.world.nemesis;
     same("at the deadline", nemesis.undisturbed(|| hasty.fails(send("orders", "a")))?, ["refused", "QUEUE_FULL"])?;
     let many = json!({"do": "send_many", "queue": "orders", "messages": [message("b"), message("c")]});

@@ -28,7 +28,6 @@ import java.nio.charset.StandardCharsets;
 import java.nio.file.Path;
 import java.util.List;
 import java.util.Locale;
-import java.util.Map;
 import java.util.stream.Stream;
 import org.postgresql.ds.PGSimpleDataSource;
 
@@ -96,7 +95,7 @@ public final class Driver {
 
     private void connect(JsonNode command) {
         List<String> addresses = command.get("addresses").valueStream().map(JsonNode::asText).toList();
-        TicketrailClient.Builder builder = TicketrailClient.builder().environment(Map.of()).addresses(addresses);
+        TicketrailClient.Builder builder = TicketrailClient.builder().addresses(addresses);
         Json.with(command, "namespace", value -> builder.namespace(value.asText()));
         Json.with(command, "token", value -> builder.token(value.asText()));
         Json.with(command, "ca_file", value -> builder.caFile(Path.of(value.asText())));
