@@ -43,7 +43,7 @@ impl FromStr for Sdk {
 /// What a driver has printed.
 #[derive(Debug, Default)]
 struct Printed {
-    /// Those that nobody has taken yet. A line that is not JSON counts as one, and so fails the next command.
+    /// The replies that no command has read yet. A line that is not JSON counts as a reply, and so fails the next command.
     replies: VecDeque<Value>,
     events: Vec<Value>,
     is_closed: bool,

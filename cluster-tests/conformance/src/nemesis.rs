@@ -15,7 +15,7 @@ use ticketrail_poll::pass;
 
 /// The time from the end of one kill to the next.
 const BETWEEN_KILLS: Duration = Duration::from_secs(5);
-/// How long a case waits for those of the other SDKs, so that one outage serves all.
+/// How long a request for an outage waits for the other SDKs' requests, so that one outage serves all SDKs.
 const GATHER: Duration = Duration::from_secs(8);
 const PAUSE: Duration = Duration::from_millis(25);
 

@@ -72,7 +72,7 @@ pub(super) fn all(stage: &Stage<'_>) -> anyhow::Result<()> {
         [(["step", "undo"].as_slice(), None), (&["undo, yes"], Some(true)), (&["undo, no"], Some(false))]
     {
         let [charge, refund] = ["charge", "refund"].map(|queue| format!("{queue}-{}", json!(ask)));
-        // No worker has the queues `nobody` and `judge`, so the participant gets one message of each saga.
+        // The participant does not receive from the queues `nobody` and `judge`, so it gets a saga's step or its undo, never both.
         judge.define("step", vec![step("pay", &charge, "nobody"), signal("shipped")])?;
         judge.define("undo", vec![step("pay", "judge", &refund), signal("shipped")])?;
         let command = json!({"do": "participate", "steps": [charge], "undos": [refund], "postgres": inbox.settings()});
