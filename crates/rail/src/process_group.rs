@@ -112,6 +112,26 @@ impl Step {
     }
 }
 
+/// The end of a lease as the guard has last heard of it in time. If this process stands still, the guard ends the group, and a renewal
+/// that succeeds after that must not make it look as if the command had ended by itself.
+struct GuardedLease {
+    ends: Instant,
+    /// The guard sends SIGTERM when less than this is left.
+    term_within: Duration,
+}
+
+impl GuardedLease {
+    /// The end that counts at `now`, if the server has granted the lease until `granted`.
+    fn ends(&self, now: Instant, granted: Instant) -> Instant {
+        if now + self.term_within < self.ends { granted } else { granted.min(self.ends) }
+    }
+
+    /// Records that the guard has heard of a new end by `now`.
+    fn told(&mut self, now: Instant, ends: Instant) {
+        self.ends = self.ends(now, ends);
+    }
+}
+
 impl Group {
     /// Waits until the whole group is gone, and ends it when that is due. `who` begins what is said about it.
     ///
@@ -130,8 +150,11 @@ impl Group {
         let (mut term, mut kill) = (Step::Unplanned, Step::Unplanned);
         let (mut status, mut cause, mut exited) = (None, None, None);
         let (mut is_lost, mut is_reported) = (false, false);
+        // The guard waits a little longer than this process, so that SIGTERM does not come twice.
+        let mut guarded = GuardedLease { ends: lease_ends(), term_within: (term_within + kill_within) / 2 };
         loop {
-            let (now, ends) = (Instant::now(), lease_ends());
+            let now = Instant::now();
+            let ends = guarded.ends(now, lease_ends());
             let before_end = |time| ends.checked_sub(time).unwrap_or(now);
             // The lease comes before the exit: if this process stood still, the guard may have ended the command.
             let loses = !is_lost && now >= before_end(term_within);
@@ -168,9 +191,9 @@ impl Group {
                 (true, Some(at)) => at,
                 (_, at) => at.map_or(before_end(kill_within), |at| at.min(before_end(kill_within))),
             };
-            // The guard waits a little longer than this process, so that SIGTERM does not come twice.
-            let term_at = (!matches!(term, Step::Sent(_))).then(|| before_end((term_within + kill_within) / 2));
+            let term_at = (!matches!(term, Step::Sent(_))).then(|| before_end(guarded.term_within));
             self.guard.watch(self.id, Orders { term_at, kill_at, grace });
+            guarded.told(Instant::now(), ends);
 
             // Words come last, because stderr may block.
             if loses {
@@ -243,4 +266,22 @@ fn has_only_zombies(group: Pid) -> bool {
     };
     let members: Vec<bool> = processes.flatten().filter_map(is_zombie).collect();
     !members.is_empty() && members.iter().all(|is_zombie| *is_zombie)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_renewal_counts_only_if_the_guard_hears_of_it_before_it_acts() {
+        let begun = Instant::now();
+        let at = |seconds| begun + Duration::from_secs(seconds);
+        let mut lease = GuardedLease { ends: at(10), term_within: Duration::from_secs(2) };
+        lease.told(at(7), at(17));
+        assert_eq!(lease.ends(at(14), at(24)), at(24));
+        assert_eq!(lease.ends(at(15), at(24)), at(17));
+        lease.told(at(15), at(24));
+        assert_eq!(lease.ends(at(16), at(26)), at(17));
+        assert_eq!(lease.ends(at(16), at(16)), at(16), "a lease that is lost ends at once");
+    }
 }
