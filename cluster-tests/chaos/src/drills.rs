@@ -18,6 +18,7 @@ mod many_sagas;
 mod membership;
 mod partners;
 mod power_in_turn;
+mod proxies;
 mod rolling_restart;
 mod saga_steps;
 mod saga_workers;
@@ -73,6 +74,7 @@ pub static ALL: &[Drill] = &[
     stopped_leader::DRILL,
     cuts::DRILL,
     bad_links::DRILL,
+    proxies::DRILL,
     gray_node::DRILL,
     slow_disk::DRILL,
     sync_error::DRILL,

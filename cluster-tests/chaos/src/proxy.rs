@@ -1,4 +1,4 @@
-//! Links between nodes that go through this process, so that they can be made slow. Data is forwarded in order, with a
+//! Links between nodes that go through this process, so that they can be made slow, reset or refused. Data is forwarded in order, with a
 //! delay for each piece. Each node advertises the address of its proxy to its peers.
 
 use std::net::{Ipv4Addr, SocketAddr};
@@ -12,6 +12,7 @@ use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::runtime::Runtime;
 use tokio::sync::mpsc;
+use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::Instant;
 
 use crate::dice::Dice;
@@ -38,8 +39,10 @@ pub struct Delay {
 #[derive(Debug)]
 pub struct Links {
     shared: Arc<Shared>,
+    /// By node. `None`: its proxy is stopped.
+    proxies: Vec<Option<JoinHandle<()>>>,
     // Dropping the runtime ends its tasks.
-    _runtime: Runtime,
+    runtime: Runtime,
 }
 
 #[derive(Debug)]
@@ -47,6 +50,7 @@ struct Shared {
     delay: Mutex<Delay>,
     dice: Mutex<Dice>,
     delayed: AtomicU64,
+    accepted: AtomicU64,
 }
 
 impl Links {
@@ -59,14 +63,37 @@ impl Links {
             delay: Mutex::new(Delay::default()),
             dice: Mutex::new(Dice::new(seed)),
             delayed: AtomicU64::new(0),
+            accepted: AtomicU64::new(0),
         });
         let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
-        for number in 0..nodes {
-            let from = SocketAddr::from((link_address(number), PORT));
-            let listener = runtime.block_on(TcpListener::bind(from)).with_context(|| format!("listen on {from}"))?;
-            runtime.spawn(serve(listener, number, Arc::clone(&shared)));
+        let mut links = Self { shared, proxies: (0..nodes).map(|_| None).collect(), runtime };
+        (0..nodes).try_for_each(|number| links.resume(number))?;
+        Ok(links)
+    }
+
+    /// Stops the proxy in front of a node: its connections close, and new ones are refused.
+    pub fn stop(&mut self, number: usize) {
+        if let Some(proxy) = self.proxies[number].take() {
+            proxy.abort();
+            // The error says that it was aborted.
+            let _ = self.runtime.block_on(proxy);
         }
-        Ok(Self { shared, _runtime: runtime })
+    }
+
+    /// Starts the proxy in front of a node.
+    ///
+    /// # Errors
+    /// If its port cannot be opened.
+    pub fn resume(&mut self, number: usize) -> anyhow::Result<()> {
+        let from = SocketAddr::from((link_address(number), PORT));
+        let listener = self.runtime.block_on(TcpListener::bind(from)).with_context(|| format!("listen on {from}"))?;
+        self.proxies[number] = Some(self.runtime.spawn(serve(listener, number, Arc::clone(&self.shared))));
+        Ok(())
+    }
+
+    /// How many connections were accepted so far.
+    pub fn accepted(&self) -> u64 {
+        self.shared.accepted.load(Ordering::Relaxed)
     }
 
     /// From now on, each piece has this delay. The order stays the same.
@@ -96,11 +123,13 @@ fn lock<T>(mutex: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Accepts connections to a node until the drill ends.
+/// Accepts connections to a node. They close when this is dropped.
 async fn serve(listener: TcpListener, number: usize, shared: Arc<Shared>) {
+    let mut connections = JoinSet::new();
     while let Ok((near, peer)) = listener.accept().await {
+        shared.accepted.fetch_add(1, Ordering::Relaxed);
         let shared = Arc::clone(&shared);
-        tokio::spawn(async move {
+        connections.spawn(async move {
             // If the node is down, it refuses the connection, and the caller's connection is closed.
             let Ok(far) = connect(number, caller(peer)).await else { return };
             let (near_in, near_out) = near.into_split();

@@ -49,6 +49,11 @@ fn drill_9_isolated_leader() -> anyhow::Result<()> {
 }
 
 #[test]
+fn drill_11_proxies() -> anyhow::Result<()> {
+    drill("proxies")
+}
+
+#[test]
 fn drill_15_full_disk() -> anyhow::Result<()> {
     drill("full-disk")
 }

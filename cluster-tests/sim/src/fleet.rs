@@ -271,7 +271,7 @@ impl Summary {
         for (what, count) in &self.counts {
             println!("  {what}: {count}");
         }
-        let kinds = Kind::ALL.into_iter().map(Kind::name);
+        let kinds = Kind::ALL.into_iter().chain(Kind::OF_PROXIES).map(Kind::name);
         let missing: Vec<&str> =
             kinds.chain(EFFECTS.iter().copied()).filter(|what| !self.counts.contains_key(*what)).collect();
         let vacuous = seeds >= ENOUGH && !missing.is_empty();

@@ -3,7 +3,7 @@
 //! - [`options`]: the parameters of a run, all from the seed; [`rng`]: random numbers from the seed;
 //! - [`world`]: the hosts and the network; [`place`]: a host with its node; [`disk`]: the node's disk; [`net`]: gRPC
 //!   over the simulated network; [`clients`]: the load; [`operator`]: changes the membership;
-//! - [`nemesis`]: the faults;
+//! - [`nemesis`]: the faults; [`links`]: resets and refusals of connections between nodes;
 //! - [`schedules`]: schedules that run through all faults, and whether each planned time has one run; [`sagas`]: sagas, and
 //!   whether each has ended as it must; [`charges`]: a dependency with outages, redrives, and a singleton;
 //! - [`outages`]: whether the lease clock stands still while a leader can commit nothing;
@@ -20,6 +20,7 @@ pub mod checks;
 pub mod clients;
 pub mod disk;
 pub mod fleet;
+pub mod links;
 pub mod matrix;
 pub mod nemesis;
 pub mod net;

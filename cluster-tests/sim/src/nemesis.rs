@@ -51,10 +51,17 @@ pub enum Kind {
     Remove,
     /// A new node joins.
     Join,
+    /// The connections between a node and the others are reset.
+    Reset,
+    /// The same, and new ones to the node are refused, as by a proxy that is down. Its own may be refused too.
+    Refuse,
 }
 
 impl Kind {
-    /// All kinds.
+    /// The kinds that only some seeds have.
+    pub const OF_PROXIES: [Kind; 2] = [Kind::Reset, Kind::Refuse];
+
+    /// The kinds that any seed may have.
     pub const ALL: [Kind; 19] = [
         Kind::Isolate,
         Kind::OneWay,
@@ -99,6 +106,8 @@ impl Kind {
             Kind::Wipe => "wipe",
             Kind::Remove => "remove",
             Kind::Join => "join",
+            Kind::Reset => "reset",
+            Kind::Refuse => "refuse",
         }
     }
 }
@@ -113,6 +122,8 @@ const AT_ONCE: usize = 2;
 enum Cure {
     /// Repairs the links from each host in the first list to each host in the second.
     Mend(Vec<(String, String)>),
+    /// Lets the first host of each pair connect to the second again.
+    Accept(Vec<(String, String)>),
     /// Releases the packets between two hosts.
     Release(String, String),
     /// Starts these nodes.
@@ -375,6 +386,18 @@ impl Nemesis {
                 }
                 world.add_place();
             }
+            Kind::Reset | Kind::Refuse => {
+                let (both, mut refused) = (self.rng.chance(50), Vec::new());
+                for other in world.places.iter().map(|place| place.name.to_string()).filter(|name| *name != me) {
+                    world.links.reset(&me, &other);
+                    refused.extend(both.then(|| (me.clone(), other.clone())));
+                    refused.push((other, me.clone()));
+                }
+                if kind == Kind::Refuse {
+                    refused.iter().for_each(|(from, to)| world.links.set_refused(from, to, true));
+                    self.last(world, kind, span, &[at], Cure::Accept(refused));
+                }
+            }
         }
         true
     }
@@ -405,7 +428,7 @@ impl Nemesis {
         self.last(world, kind, span, places, Cure::Mend(cuts));
     }
 
-    /// A host that loses power does not close its connections. A killed process does.
+    /// A host that loses power does not close its connections. A killed process does, and its port refuses new ones.
     fn power_off(&mut self, world: &mut World<'_>, at: usize) {
         let me = world.places[at].name.to_string();
         let silent = self.rng.chance(50);
@@ -415,11 +438,13 @@ impl Nemesis {
                 world.network().partition_oneway(&*me, &**other);
             }
         }
-        world.crash(at, None);
         if silent {
+            world.crash(at, None);
             for other in &others {
                 world.network().repair_oneway(&*me, &**other);
             }
+        } else {
+            world.kill(at, None);
         }
     }
 
@@ -432,6 +457,7 @@ impl Nemesis {
                     world.network().repair_oneway(&**from, &**to);
                 }
             }
+            Cure::Accept(refused) => refused.iter().for_each(|(from, to)| world.links.set_refused(from, to, false)),
             Cure::Release(one, other) => world.network().release(&**one, &**other),
             Cure::Start(places) => {
                 for at in places {

@@ -22,6 +22,7 @@ use tonic::transport::{Channel, Endpoint};
 use tower::service_fn;
 use turmoil::net::{TcpListener, TcpStream};
 
+use crate::links::{Link, Links};
 use crate::rng::Rng;
 use crate::trace::Trace;
 use crate::trap::{Gate, Point};
@@ -40,10 +41,13 @@ const SETTLE: &str = "v1.QueueService/Settle";
 pub struct Wire {
     stream: TcpStream,
     trace: Trace,
+    /// Only where a node has called another one.
+    link: Option<Arc<Link>>,
 }
 
 impl AsyncRead for Wire {
     fn poll_read(mut self: Pin<&mut Self>, context: &mut Context<'_>, to: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        self.link.as_ref().map_or(Ok(()), |link| link.check(context))?;
         Pin::new(&mut self.stream).poll_read(context, to)
     }
 }
@@ -74,7 +78,7 @@ impl Connected for Wire {
 pub async fn incoming(port: u16, trace: Trace) -> io::Result<impl Stream<Item = io::Result<Wire>>> {
     let listener = TcpListener::bind(("0.0.0.0", port)).await?;
     Ok(stream::unfold((listener, trace), |(listener, trace)| async move {
-        let accepted = listener.accept().await.map(|(stream, _)| Wire { stream, trace: trace.clone() });
+        let accepted = listener.accept().await.map(|(stream, _)| Wire { stream, trace: trace.clone(), link: None });
         Some((accepted, (listener, trace)))
     }))
 }
@@ -87,17 +91,19 @@ pub struct Dialer {
     draws: Arc<AtomicU64>,
     /// The percentage of failures that take long.
     slow_percent: u64,
+    /// The host of a node that calls its peers, and the links between nodes.
+    node: Option<(Arc<str>, Links)>,
 }
 
 impl Dialer {
     /// A dialer whose failures follow from `rng`.
     pub fn new(trace: Trace, mut rng: Rng, slow_percent: u64) -> Self {
-        Self { trace, draws: Arc::new(AtomicU64::new(rng.draw())), slow_percent }
+        Self { trace, draws: Arc::new(AtomicU64::new(rng.draw())), slow_percent, node: None }
     }
 
-    /// Connects a node to its peers.
-    pub fn connector(&self) -> Connector {
-        let dialer = self.clone();
+    /// Connects the node on `host` to its peers.
+    pub fn connector(&self, host: Arc<str>, links: Links) -> Connector {
+        let dialer = Self { node: Some((host, links)), ..self.clone() };
         Connector::new(move |address| Ok(dialer.channel(tuned(Endpoint::from_static(ANY)), address)))
     }
 
@@ -120,8 +126,10 @@ impl Dialer {
     }
 
     async fn dial(&self, address: &str) -> io::Result<Wire> {
+        let to = address.split_once(':').map_or(address, |(host, _)| host);
+        let link = self.node.as_ref().map(|(from, links)| links.open(from, to)).transpose()?;
         match TcpStream::connect(address).await {
-            Ok(stream) => Ok(Wire { stream, trace: self.trace.clone() }),
+            Ok(stream) => Ok(Wire { stream, trace: self.trace.clone(), link }),
             Err(error) => {
                 let draw = self.draws.fetch_add(1, Ordering::Relaxed);
                 if Rng::new(draw).chance(self.slow_percent) {

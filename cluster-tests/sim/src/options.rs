@@ -81,6 +81,10 @@ impl Options {
         if kinds.is_empty() {
             kinds = Kind::ALL.to_vec();
         }
+        // One seed in eight. None of `seeds/regressions.txt` is among them.
+        if seed % 8 == 4 {
+            kinds.extend(Kind::OF_PROXIES.repeat(2));
+        }
         // One seed in thirteen. None of `seeds/` is among them.
         let choices = seed % 13 == 10;
         Self {

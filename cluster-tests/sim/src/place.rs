@@ -32,6 +32,7 @@ use tonic::transport::Server;
 use tower::layer::layer_fn;
 
 use crate::disk::{self, Contents, Disk};
+use crate::links::Links;
 use crate::net::{Dialer, Observed, incoming};
 use crate::options::Options;
 use crate::rng::Rng;
@@ -56,6 +57,7 @@ pub struct Place {
     truth: Truth,
     trace: Trace,
     gate: Gate,
+    links: Links,
     /// The names of the nodes that know each other from the start.
     named: Vec<String>,
     /// How far its wall clock is off, in milliseconds.
@@ -85,10 +87,12 @@ impl Place {
         truth: &Truth,
         trace: &Trace,
         trap: &Trap,
+        links: &Links,
     ) -> Self {
         let name: Arc<str> = name.into();
         Self {
             gate: trap.gate(&name),
+            links: links.clone(),
             name,
             disk: Arc::new(Disk::new((options.sync_from_us, options.sync_to_us))),
             options: options.clone(),
@@ -243,7 +247,7 @@ impl Place {
                 client_address: format!("{}:{CLIENT_PORT}", self.name),
             },
             peers: self.named.iter().map(|name| (name.clone(), format!("{name}:{PEER_PORT}"))).collect(),
-            connector: dialer.connector(),
+            connector: dialer.connector(self.name.clone(), self.links.clone()),
             clock: clock.clone(),
             random: random.clone(),
             work: BlockingWork::Inline,

@@ -8,6 +8,7 @@ use ticketrail_history::Recorder;
 use ticketrail_node::Role;
 use turmoil::{Builder, Sim};
 
+use crate::links::Links;
 use crate::net::Dialer;
 use crate::operator::Operator;
 use crate::options::Options;
@@ -39,6 +40,8 @@ pub struct World<'w> {
     pub outages: Outages,
     /// Cuts the power of a node at a chosen point.
     pub trap: Trap,
+    /// The connections between nodes.
+    pub links: Links,
     /// Records the faults.
     pub recorder: Recorder,
     /// The operator, who changes the membership.
@@ -77,6 +80,7 @@ impl World<'_> {
             truth: Truth::default(),
             outages: Outages::default(),
             trap: Trap::default(),
+            links: Links::default(),
             recorder,
             operator: Arc::new(Operator::new(&trace)),
             counts: BTreeMap::new(),
@@ -103,8 +107,15 @@ impl World<'_> {
     pub fn add_place(&mut self) -> usize {
         let at = self.places.len();
         let name = format!("rail-{at}");
-        let place =
-            Arc::new(Place::new(name.clone(), &self.options, &self.named, &self.truth, &self.trace, &self.trap));
+        let place = Arc::new(Place::new(
+            name.clone(),
+            &self.options,
+            &self.named,
+            &self.truth,
+            &self.trace,
+            &self.trap,
+            &self.links,
+        ));
         self.places.push(place.clone());
         self.sim.host(name, move || place.clone().run());
         at
@@ -177,7 +188,7 @@ impl World<'_> {
             if let Some(why) = self.places[at].take_ended() {
                 self.count(kind_of_end(&why));
                 let pause = self.rng.millis(50, 800);
-                self.crash(at, Some(pause));
+                self.kill(at, Some(pause));
             }
         }
         let now = self.elapsed();
@@ -186,6 +197,12 @@ impl World<'_> {
         for at in due {
             self.start(at);
         }
+    }
+
+    /// As [`crash`](Self::crash), but the host stays up and refuses the connections of other nodes.
+    pub fn kill(&mut self, at: usize, back: Option<Duration>) {
+        self.links.set_closed(&self.places[at].name, true);
+        self.crash(at, back);
     }
 
     /// Cuts the power of a node. It is started again after `back`, if that is given.
@@ -219,6 +236,7 @@ impl World<'_> {
     /// Starts the node of a place.
     pub fn start(&mut self, at: usize) {
         if self.down.remove(&at).is_some() {
+            self.links.set_closed(&self.places[at].name, false);
             self.sim.bounce(&*self.places[at].name.clone());
         }
     }

@@ -3,7 +3,8 @@
 //! - `log`, `state_machine`: openraft's log and state machine, on our stores. `log_retention`: when the state is flushed
 //!   and how much log is kept.
 //! - `network`: sends messages to the other members. `service`: receives theirs. `plausibility`: refuses messages that
-//!   cannot be true.
+//!   cannot be true. `failover`: replaces a leader whose process has ended. `confirmations`: whether a leader may answer a
+//!   read. `commit_notices`: saves messages that carry only the commit index.
 //! - `snapshot`, `send`, `receive`: take, send and receive snapshots.
 //! - `apply_hints`: what `apply` reports to the leader's tasks: leases, timers, queues with new messages. `singleton_watch`: what
 //!   it reports to callers that wait for a singleton. `watches`: the same for sagas and messages. `durations`: how long they took.
@@ -15,9 +16,12 @@
 
 pub(crate) mod apply_hints;
 mod codec;
+mod commit_notices;
+mod confirmations;
 pub(crate) mod consensus;
 pub(crate) mod digest;
 pub(crate) mod durations;
+mod failover;
 mod leader_id;
 mod log;
 pub(crate) mod log_retention;
@@ -57,7 +61,10 @@ use ticketrail_storage::log::{LeaderId, RaftLog};
 use ticketrail_storage::state::AnyState;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
+use tracing::Instrument as _;
 
+use self::confirmations::Confirmations;
+use self::failover::Failover;
 use self::log::LogStorage;
 use self::network::{Network, PeerLinks};
 use self::plausibility::LocalState;
@@ -144,7 +151,7 @@ pub(crate) struct StartedRaft {
     pub(crate) service: PeerService,
     /// Whether the log holds anything.
     pub(crate) initialized: bool,
-    /// The task that publishes Raft's status. It ends when openraft does.
+    /// The task that publishes Raft's status and watches the leader. It ends when openraft does.
     pub(crate) watcher: JoinHandle<()>,
 }
 
@@ -175,7 +182,12 @@ pub(crate) async fn start<R: Runtime>(
         let (log, node) = (log.clone(), config.node_id);
         Arc::new(move || log.known(node))
     };
+    let [heartbeat, election] = [config.heartbeat_ms, config.election_max_ms].map(Duration::from_millis);
+    let failover = Arc::new(Failover::new(peers.clone(), log.clone(), heartbeat, election));
+    let confirmations = Arc::<Confirmations>::default();
     let links = Arc::new(PeerLinks {
+        confirmations: confirmations.clone(),
+        failover: failover.clone(),
         known: known.clone(),
         peers: peers.clone(),
         acknowledged,
@@ -193,11 +205,22 @@ pub(crate) async fn start<R: Runtime>(
     let metrics = raft.server_metrics();
     let (tell, raft_status) = watch::channel(status_of::<R>(&metrics.borrow_watched().clone()));
     members.send_replace(Arc::new(members_of::<R>(&metrics.borrow_watched().clone()).after(&Members::default())));
-    let watcher = tokio::spawn(watch_status::<R>(raft.clone(), tell, members, broken));
-    let messages = Arc::new(PeerMessages { peers, known, warnings: WarningLimiter::default() });
+    let watcher = tokio::spawn({
+        let (raft, failover) = (raft.clone(), failover.clone());
+        async move {
+            tokio::select! {
+                biased;
+                () = watch_status::<R>(raft.clone(), tell, members, broken) => {}
+                () = failover.run(&raft) => {}
+            }
+        }
+        .in_current_span()
+    });
+    let messages =
+        Arc::new(PeerMessages { peers, known, failover: failover.clone(), warnings: WarningLimiter::default() });
     let receiver = Arc::new(Receiver::new(state, config.work, snapshots.installed));
     let service = Arc::new(Service { raft: raft.clone(), messages, receiver, cleared, random: config.random.clone() });
-    let group = Arc::new(Group { raft, log });
+    let group = Arc::new(Group { raft, log, failover, confirmations });
     Ok(StartedRaft { consensus: group.clone(), membership: group, raft_status, service, initialized, watcher })
 }
 
@@ -306,6 +329,8 @@ fn not_changed<R: AsyncRuntime>(error: RaftError<Types<R>, ClientWriteError<Type
 struct Group<R: AsyncRuntime> {
     raft: Raft<Types<R>, StateMachine<R>>,
     log: LogStorage,
+    failover: Arc<Failover>,
+    confirmations: Arc<Confirmations>,
 }
 
 impl<R: AsyncRuntime> Consensus for Group<R> {
@@ -333,13 +358,22 @@ impl<R: AsyncRuntime> Consensus for Group<R> {
 
     fn read_index(&self) -> BoxFuture<'_, Result<(), ReadRefused>> {
         Box::pin(async move {
-            match self.raft.ensure_linearizable(ReadPolicy::ReadIndex).await {
-                Ok(_) => Ok(()),
-                Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(to))) => {
-                    Err(ReadRefused::NotLeader { leader: to.leader_id })
+            let (read, metrics) = (self.confirmations.begin_read(), self.raft.server_metrics());
+            loop {
+                let term = metrics.borrow_watched().vote.leader_id.term;
+                // Never by the leader's lease: followers that take the leader to be down cut it short.
+                self.raft.ensure_linearizable(ReadPolicy::ReadIndex).await.map_err(|error| match error {
+                    RaftError::APIError(LinearizableReadError::ForwardToLeader(to)) => {
+                        ReadRefused::NotLeader { leader: to.leader_id }
+                    }
+                    RaftError::APIError(LinearizableReadError::QuorumNotEnough(_)) => ReadRefused::NoQuorum,
+                    RaftError::Fatal(_) => ReadRefused::Stopped,
+                })?;
+                let now = metrics.borrow_watched();
+                let voters = now.membership_config.membership().get_joint_config();
+                if self.confirmations.has_quorum(voters, now.id, term, read) {
+                    return Ok(());
                 }
-                Err(RaftError::APIError(LinearizableReadError::QuorumNotEnough(_))) => Err(ReadRefused::NoQuorum),
-                Err(RaftError::Fatal(_)) => Err(ReadRefused::Stopped),
             }
         })
     }
@@ -475,5 +509,6 @@ impl<R: AsyncRuntime> Membership for Group<R> {
 
     fn allow_elections(&self, allowed: bool) {
         self.raft.runtime_config().elect(allowed);
+        self.failover.allow_elections(allowed);
     }
 }

@@ -12,7 +12,7 @@ pub(super) const DRILL: Drill = Drill {
     number: 1,
     name: "kill-leader",
     broken: "The leader is killed with -9 under load, and started again up to 10 s later, over and over.",
-    holds: "Another one leads, and writes are back within 3 s, 1.5 s at the median.",
+    holds: "Another one leads, and writes are back within 3 s, 0.3 s at the median.",
     tools: &[],
     setup: USUAL,
     run,
@@ -20,7 +20,7 @@ pub(super) const DRILL: Drill = Drill {
 
 /// The goals for the time without writes: for each kill, and for the median.
 const OUTAGE: Duration = Duration::from_secs(3);
-const MEDIAN: Duration = Duration::from_millis(1_500);
+const MEDIAN: Duration = Duration::from_millis(300);
 
 fn run(scene: &mut Scene) -> anyhow::Result<()> {
     scene.warm()?;

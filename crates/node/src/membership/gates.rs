@@ -64,6 +64,24 @@ impl RaftService for RaftGate {
         self.0.raft(group_of(&request))?.transfer_leader(request).await
     }
 
+    async fn probe_leader(
+        &self,
+        request: Request<pb::ProbeLeaderRequest>,
+    ) -> Result<Response<pb::ProbeLeaderResponse>, Status> {
+        let starting = match self.0.raft(group_of(&request)) {
+            Ok(raft) => return raft.probe_leader(request).await,
+            Err(starting) => starting,
+        };
+        // A leader that was restarted at once accepts connections again, but leads nothing.
+        let pb::ProbeLeaderRequest { header, leader } = request.into_inner();
+        match header.zip(leader) {
+            Some((header, leader)) if header.to == leader.node => {
+                Ok(Response::new(pb::ProbeLeaderResponse { down: true, ..pb::ProbeLeaderResponse::default() }))
+            }
+            Some(_) | None => Err(starting),
+        }
+    }
+
     async fn snapshot(
         &self,
         request: Request<Streaming<pb::SnapshotFrame>>,

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 use std::error::Error;
-use std::fmt;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
+use std::{fmt, io};
 
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioIo;
@@ -135,6 +135,13 @@ impl Dialer {
     async fn connect(&self, to: &Uri) -> Result<TcpStream, AnyError> {
         Ok(self.http.clone().oneshot(to.clone()).await?.into_inner())
     }
+}
+
+/// Whether a call has failed because nothing listens at the peer's address.
+pub(crate) fn is_refused(status: &Status) -> bool {
+    let mut causes = std::iter::successors(status.source(), |&error| error.source());
+    causes
+        .any(|cause| cause.downcast_ref::<io::Error>().is_some_and(|io| io.kind() == io::ErrorKind::ConnectionRefused))
 }
 
 /// Sets the timeouts and windows for connections between peers.
@@ -579,6 +586,22 @@ mod tests {
     /// A message header of `node`, whose wall clock shows `wall_ms`.
     fn header(node: u64, wall_ms: u64) -> pb::Header {
         pb::Header { from: node, wall_ms, ..pb::Header::default() }
+    }
+
+    #[tokio::test]
+    async fn a_closed_port_is_a_refusal_and_a_proxy_that_hangs_up_is_none() {
+        let fails = async |address: std::net::SocketAddr| {
+            let channel = Connector::tcp(crate::Secret::default()).connect(&address.to_string()).unwrap();
+            let mut client = pb::raft_service_client::RaftServiceClient::new(channel);
+            client.probe_leader(pb::ProbeLeaderRequest::default()).await.unwrap_err()
+        };
+        let socket = tokio::net::TcpSocket::new_v4().unwrap();
+        socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
+        let address = socket.local_addr().unwrap();
+        assert!(is_refused(&fails(address).await));
+        let proxy = socket.listen(1).unwrap();
+        let (failed, ()) = tokio::join!(fails(address), async { drop(proxy.accept().await) });
+        assert!(!is_refused(&failed), "{failed:?}");
     }
 
     #[tokio::test(start_paused = true)]

@@ -84,6 +84,11 @@ pub struct RaftGroupView {
     pub members: Vec<MemberView>,
 }
 
+/// Whether the nodes for which `counts` holds are a majority of each set of `voters`. There are two sets while the voters change.
+pub(crate) fn is_quorum(voters: &[BTreeSet<u64>], counts: impl Fn(u64) -> bool) -> bool {
+    voters.iter().all(|set| set.iter().filter(|id| counts(**id)).count() > set.len() / 2)
+}
+
 impl Members {
     /// This membership as the successor of `before`, with [`Members::ever`] filled in.
     pub(crate) fn after(mut self, before: &Self) -> Self {

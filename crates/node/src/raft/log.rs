@@ -53,6 +53,11 @@ impl LogStorage {
         self.log.state(self.group).purged.map(|id| id.index)
     }
 
+    /// The last entry, which may not be synced yet.
+    pub(crate) fn last(&self) -> Option<LogId> {
+        self.log.state(self.group).last.as_ref().map(log_id_from_store)
+    }
+
     /// What this log shows of the node `node`. Messages of peers are checked against it.
     pub(crate) fn known(&self, node: u64) -> LocalState {
         let held = self.log.state(self.group);

@@ -27,6 +27,9 @@ use tokio::sync::Semaphore;
 use tokio::time::timeout;
 use tonic::{Status, Streaming};
 
+use super::commit_notices::coalesced;
+use super::confirmations::{Confirmations, Round};
+use super::failover::Failover;
 use super::plausibility::{LocalState, SentUpTo};
 use super::send::{SendError, Sender};
 use super::snapshot::SnapshotData;
@@ -48,6 +51,8 @@ pub(crate) struct PeerLinks {
     pub(crate) acknowledged: Arc<AcknowledgedIndexes>,
     /// Reads what this node knows now, to check the answers of peers.
     pub(crate) known: Arc<dyn Fn() -> LocalState + Send + Sync>,
+    pub(crate) confirmations: Arc<Confirmations>,
+    pub(crate) failover: Arc<Failover>,
     pub(crate) sender: Sender,
     pub(crate) clock: Clock,
     /// How long a follower may be silent while it owes an answer.
@@ -159,6 +164,9 @@ fn check_answer<R: AsyncRuntime>(
 ) -> Result<(), Unreachable<Types<R>>> {
     let credible = (links.known)().check_appended(target, asked.up_to, result);
     credible.map_err(|error| Unreachable::from_string(error.to_string()))?;
+    if !matches!(result, Err(StreamAppendError::HigherVote(_))) {
+        links.confirmations.confirm(target, asked.term, asked.round);
+    }
     match result {
         Ok(last) => {
             links.acknowledged.acknowledged(target, asked.term, last.map(|last| last.index), asked.committed);
@@ -177,12 +185,13 @@ struct SentRequest {
     term: u64,
     committed: Option<u64>,
     up_to: SentUpTo,
+    round: Round,
 }
 
 impl SentRequest {
-    fn of<R: AsyncRuntime>(request: &AppendEntriesRequest<Types<R>>) -> Self {
+    fn of<R: AsyncRuntime>(request: &AppendEntriesRequest<Types<R>>, round: Round) -> Self {
         let committed = request.leader_commit.map(|id| id.index);
-        Self { term: request.vote.leader_id.term, committed, up_to: SentUpTo::of(request) }
+        Self { term: request.vote.leader_id.term, committed, up_to: SentUpTo::of(request), round }
     }
 }
 
@@ -272,6 +281,9 @@ impl Answers {
             Ok(result)
         });
         self.ended = !matches!(result, Ok(Ok(_)));
+        if result.is_err() {
+            self.links.failover.stream_broke();
+        }
         Some(result.map_err(RPCError::Unreachable))
     }
 
@@ -324,7 +336,7 @@ impl<R: AsyncRuntime> RaftNetworkV2<Types<R>> for PeerNetwork<R> {
         request: AppendEntriesRequest<Types<R>>,
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<Types<R>>, RPCError<Types<R>>> {
-        let asked = SentRequest::of::<R>(&request);
+        let asked = SentRequest::of::<R>(&request, self.links.confirmations.round());
         let request = wire::append(self.header(), request);
         let response = self.call(&option, async move |mut client| client.append(request).await).await?;
         self.heard(response.header.as_ref());
@@ -354,10 +366,11 @@ impl<R: AsyncRuntime> RaftNetworkV2<Types<R>> for PeerNetwork<R> {
             let window = Arc::new(Window::new());
             let (target, links, sent) = (self.target, self.links.clone(), window.clone());
             let owed = window.clone();
+            let input = coalesced(input, |request| request.entries.is_empty());
             let requests = stream::iter([first]).chain(input.inspect(move |_| owed.owe())).then(move |request| {
                 let (links, sent) = (links.clone(), sent.clone());
                 async move {
-                    let asked = SentRequest::of::<R>(&request);
+                    let asked = SentRequest::of::<R>(&request, links.confirmations.round());
                     let behind = request.entries.is_empty()
                         && request.prev_log_id.is_some_and(|previous| Some(previous.index) < (links.purged)());
                     sent.push(&links.clock, bytes_of::<R>(&request), asked, behind).await;

@@ -13,6 +13,7 @@ use ticketrail_proto::raft::raft_service_server::RaftService;
 use tokio::sync::watch;
 use tonic::{Request, Response, Status, Streaming};
 
+use super::failover::Failover;
 use super::plausibility::LocalState;
 use super::receive::Receiver;
 use super::runtime::Runtime;
@@ -39,6 +40,7 @@ pub(crate) struct PeerMessages {
     pub(crate) peers: Arc<Peers>,
     /// Reads what this node knows now.
     pub(crate) known: Arc<dyn Fn() -> LocalState + Send + Sync>,
+    pub(crate) failover: Arc<Failover>,
     pub(crate) warnings: WarningLimiter,
 }
 
@@ -67,6 +69,7 @@ impl PeerMessages {
         self.take(request.header.take().as_ref(), |from, known| {
             let request = wire::append_from::<R>(request)?;
             known.check_append(from, &request)?;
+            self.failover.heard(request.vote);
             Ok(request)
         })
     }
@@ -134,8 +137,9 @@ impl<R: Runtime> RaftService for Service<R> {
         let broken = Arc::new(Mutex::new(None));
         let (messages, ending) = (self.messages.clone(), broken.clone());
         let rest = requests.map(move |request| Ok::<_, Status>(messages.append::<R>(request?)?.1)).scan(
-            (),
-            move |(), request| {
+            // openraft drops its input when that has ended.
+            self.messages.failover.opened(first.vote),
+            move |_, request| {
                 let request = request.map_err(|status| *ending.lock() = Some(status)).ok();
                 futures::future::ready(request)
             },
@@ -189,6 +193,15 @@ impl<R: Runtime> RaftService for Service<R> {
         })?;
         let result = self.enter(self.raft.handle_transfer_leader(asked)).await.map_err(|error| fatal::<R>(&error))?;
         Ok(Response::new(wire::transferred::<R>(self.messages.peers.header(from), result)))
+    }
+
+    async fn probe_leader(
+        &self,
+        request: Request<pb::ProbeLeaderRequest>,
+    ) -> Result<Response<pb::ProbeLeaderResponse>, Status> {
+        let pb::ProbeLeaderRequest { header, leader } = request.into_inner();
+        let (from, leader) = self.messages.take(header.as_ref(), |_, _| Ok(wire::leader_from(leader)?))?;
+        Ok(Response::new(self.messages.failover.answer(&self.raft, from, leader)))
     }
 
     async fn snapshot(

@@ -40,7 +40,11 @@ pub(crate) fn log_id(id: &LogId) -> pb::LogId {
     pb::LogId { leader: Some(leader), index: id.index }
 }
 
-fn leader_from(leader: Option<pb::LeaderId>) -> Result<LeaderId, WireError> {
+pub(crate) fn leader(leader: LeaderId) -> pb::LeaderId {
+    pb::LeaderId { term: leader.term, node: leader.node_id }
+}
+
+pub(crate) fn leader_from(leader: Option<pb::LeaderId>) -> Result<LeaderId, WireError> {
     let pb::LeaderId { term, node } = leader.ok_or(WireError::Lacks("a leader"))?;
     Ok(LeaderId { term, node_id: node })
 }
@@ -49,13 +53,12 @@ pub(crate) fn log_id_from(id: pb::LogId) -> Result<LogId, WireError> {
     Ok(LogId::new(leader_from(id.leader)?.to_committed(), id.index))
 }
 
-fn optional(id: Option<pb::LogId>) -> Result<Option<LogId>, WireError> {
+pub(crate) fn optional(id: Option<pb::LogId>) -> Result<Option<LogId>, WireError> {
     id.map(log_id_from).transpose()
 }
 
 pub(crate) fn vote(vote: &Vote) -> pb::Vote {
-    let leader = pb::LeaderId { term: vote.leader_id.term, node: vote.leader_id.node_id };
-    pb::Vote { leader: Some(leader), committed: vote.committed }
+    pb::Vote { leader: Some(leader(vote.leader_id)), committed: vote.committed }
 }
 
 pub(crate) fn vote_from(vote: Option<pb::Vote>) -> Result<Vote, WireError> {
