@@ -82,6 +82,9 @@ pub struct DiskGuard {
     reserve: Reserve,
     /// Whether the file system has shown that it reserves nothing for the ballast.
     reserves_nothing: AtomicBool,
+    /// Held during a check.
+    checking: Mutex<()>,
+    /// Never held while the disk is asked: each enqueue and each message between nodes reads it.
     state: Mutex<DiskState>,
 }
 
@@ -117,6 +120,7 @@ impl DiskGuard {
             free,
             reserve,
             reserves_nothing: AtomicBool::new(false),
+            checking: Mutex::new(()),
             state: Mutex::new(DiskState::Ok),
         };
         guard.check().map_err(|error| OpenError::io("look after", ballast, &error))?;
@@ -130,13 +134,13 @@ impl DiskGuard {
 
     /// Checks the free space. Deletes the ballast or creates it again, as needed.
     pub fn check(&self) -> io::Result<DiskState> {
-        let mut state = self.state.lock();
-        let free = self.free.free()?;
-        let next = self.options.next(*state, free);
-        if next != *state {
-            tracing::warn!(free, from = ?*state, to = ?next, "the disk's free space level has changed");
+        let _checking = self.checking.lock();
+        let (free, state) = (self.free.free()?, self.state());
+        let next = self.options.next(state, free);
+        if next != state {
+            tracing::warn!(free, from = ?state, to = ?next, "the disk's free space level has changed");
         }
-        *state = next;
+        *self.state.lock() = next;
         match next {
             DiskState::Ok => self.put_back_ballast(free)?,
             DiskState::Low | DiskState::VeryLow => {}
@@ -280,6 +284,22 @@ mod tests {
                 assert_eq!((guard.check().unwrap(), ballast.exists()), (state, false));
             }
         }
+    }
+
+    #[test]
+    fn the_state_can_be_read_while_a_check_waits_for_the_disk() {
+        static GUARD: std::sync::OnceLock<DiskGuard> = std::sync::OnceLock::new();
+        let reserve: Reserve = |file, size| {
+            assert!(GUARD.get().is_none_or(|guard| !guard.state.is_locked()));
+            posix_fallocate(file, 0, size)
+        };
+        let dir = tempfile::tempdir().unwrap();
+        let ballast = dir.path().join("ballast");
+        let free = Box::new(Pretend(Arc::new(AtomicU64::new(5000 * KIB))));
+        let opened = DiskGuard::open_with(&ballast, OPTIONS, free, reserve).unwrap();
+        let guard = GUARD.get_or_init(|| opened);
+        guard.release_ballast().unwrap();
+        assert_eq!((guard.check().unwrap(), ballast.exists()), (DiskState::Ok, true));
     }
 
     #[test]

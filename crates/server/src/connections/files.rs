@@ -22,6 +22,8 @@ const FEWEST: usize = 1_024;
 const PEERS: usize = 256;
 /// Connections that the HTTP port always has, beside as many as the port for gRPC may have.
 const HTTP: usize = 1_024;
+/// The kernel's table of open files has room for so many from the start, at 8 bytes each.
+const TABLE: usize = 16_384;
 
 /// The connections of all ports.
 #[derive(Debug, Clone)]
@@ -45,6 +47,7 @@ impl Ports {
             "expected to be allowed {FEWEST} open files and sockets, but the limit is {files}: raise it with `ulimit -n`, \
              LimitNOFILE= of systemd, or --ulimit nofile= of a container"
         );
+        grow_table(files.min(TABLE));
         let [clients, peers, http] = divide(files, config.max_connections);
         let both = shared(files) - peers;
         tracing::debug!(
@@ -80,6 +83,14 @@ fn raise() -> anyhow::Result<usize> {
     Ok(usize::try_from(files).unwrap_or(usize::MAX))
 }
 
+/// Makes room for so many `files` now. Linux doubles the table when it is full, and no thread can accept a connection or open a
+/// file until all processors have left the old one, which takes about 10 ms.
+fn grow_table(files: usize) {
+    let last = i32::try_from(files - 1).unwrap_or(i32::MAX);
+    // If this fails, the table grows when it has to.
+    let _ = rustix::io::fcntl_dupfd_cloexec(std::io::stderr(), last);
+}
+
 /// How many of `files` are for connections.
 fn shared(files: usize) -> usize {
     files.saturating_sub(RESERVED + ADDED_GROUPS.min(files.saturating_sub(FEWEST)))
@@ -95,6 +106,15 @@ fn divide(files: usize, max_connections: usize) -> [usize; 3] {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_table_of_open_files_is_grown_ahead() {
+        let files = raise().unwrap().min(TABLE);
+        grow_table(files);
+        let status = std::fs::read_to_string("/proc/self/status").unwrap();
+        let size = status.lines().find_map(|line| line.strip_prefix("FDSize:")).unwrap();
+        assert!(size.trim().parse::<usize>().unwrap() >= files, "{size}");
+    }
 
     #[test]
     fn storage_keeps_its_share() {

@@ -14,6 +14,8 @@ const PAGE_CHANGES: usize = 128;
 /// What a change counts beside its key and value, in bytes. That is more than its memory, because it also limits the
 /// number of keys, and so the time, of one write to RocksDB.
 const CHANGE_BYTES: usize = 384;
+/// The changes of an entry with a few calls count less than this, in bytes.
+const SMALL_ENTRY_BYTES: usize = 16 << 10;
 
 /// An ordered map of changes. A clone shares the pages, so a slow reader never delays the writer.
 #[derive(Clone, Default)]
@@ -24,6 +26,9 @@ pub(super) struct WriteBuffer {
     /// How many puts and deletions it was ever given.
     puts: usize,
     deletions: usize,
+    /// How many entries they came from, and what they counted.
+    entries: usize,
+    given_bytes: usize,
 }
 
 fn size((key, value): &Change) -> usize {
@@ -52,6 +57,11 @@ impl WriteBuffer {
         self.deletions < self.puts / 8
     }
 
+    /// Whether its entries were small on average, as at a low rate. Then few messages are in flight, and a small buffer holds them.
+    pub(super) fn has_small_entries(&self) -> bool {
+        self.given_bytes < self.entries * SMALL_ENTRY_BYTES
+    }
+
     /// All changes, page by page.
     pub(super) fn pages(&self) -> impl Iterator<Item = &[Change]> {
         self.pages.iter().map(|page| page.as_slice())
@@ -77,11 +87,13 @@ impl WriteBuffer {
         self.pages[..page].iter().flat_map(|page| page.iter()).chain(on_its_page).rev()
     }
 
-    /// Adds changes. Each replaces an earlier change of its key.
+    /// Adds the changes of an entry. Each replaces an earlier change of its key.
     pub(super) fn extend(&mut self, changes: impl Iterator<Item = Change>) {
         let (mut page, mut at) = (0, 0);
+        self.entries += 1;
         for change in changes {
             self.bytes += size(&change);
+            self.given_bytes += size(&change);
             self.puts += usize::from(change.1.is_some());
             self.deletions += usize::from(change.1.is_none());
             // The keys of an entry come in order, and most are neighbours.

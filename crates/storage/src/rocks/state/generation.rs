@@ -185,7 +185,7 @@ impl Generation {
         *self.applied.lock() = applied.clone();
         let buffer = Arc::clone(&self.buffer.read());
         // The next entry waits for a write-back, so small ones are better where large ones save nothing.
-        let limit = if buffer.only_grows() { buffer_bytes / 6 } else { buffer_bytes };
+        let limit = if buffer.only_grows() || buffer.has_small_entries() { buffer_bytes / 6 } else { buffer_bytes };
         if buffer.bytes() <= limit {
             return Ok(());
         }
@@ -438,5 +438,24 @@ mod tests {
         set(None);
         assert!(matches!(open().err(), Some(OpenError::Foreign { .. })));
         assert!(matches!(read_applied(&options, &dir), Err(OpenError::Foreign { .. })));
+    }
+
+    /// The most that the buffer holds while each entry puts and deletes so many keys.
+    fn fullest(keys: usize, buffer_bytes: usize) -> usize {
+        let temp = tempfile::tempdir().unwrap();
+        let (generation, applied) = (empty(temp.path()), Applied::default());
+        let commit = |first: usize| {
+            let key = |number: usize, end: u8| Bytes::from([&number.to_be_bytes()[..], &[end]].concat());
+            let both = |at| [Write::Put { key: key(at, 0), value: Bytes::new() }, Write::Delete { key: key(at, 1) }];
+            generation.commit(&(first..first + keys).flat_map(both).collect(), &applied, buffer_bytes).unwrap();
+            generation.buffer.read().bytes()
+        };
+        (0..2_000).step_by(keys).map(commit).max().unwrap()
+    }
+
+    #[test]
+    fn small_entries_never_wait_for_a_large_write_back() {
+        assert!(fullest(4, 600_000) <= 100_000);
+        assert!(fullest(100, 600_000) > 500_000);
     }
 }
