@@ -1,4 +1,5 @@
-//! Messages a second for each SDK, on one node without TLS or a proxy, and what they cost the server and the SDK.
+//! Messages a second for each SDK, on one node without TLS or a proxy, and what they cost the server and the SDK. Then,
+//! on three nodes, how long a send takes when the leader has just been killed.
 
 use std::fs;
 use std::sync::Arc;
@@ -6,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
 use serde_json::json;
+use ticketrail_cluster_tests::cluster::Cluster;
 use ticketrail_cluster_tests::server::Server;
 use ticketrail_poll::pass;
 use tokio::runtime::Runtime;
@@ -23,6 +25,9 @@ const CONCURRENCY: u32 = 256;
 /// A worker is measured until the queue is empty, or for this long.
 const LONGEST: Duration = Duration::from_secs(20);
 const LOOK_EVERY: Duration = Duration::from_millis(50);
+const KILLS: usize = 10;
+/// An SDK avoids a node that it could not reach for this long. After that, it calls the leader directly again.
+const AVOIDED: Duration = Duration::from_secs(10);
 /// The unit of processor time in `/proc`, which Linux keeps fixed.
 const TICK: Duration = Duration::from_millis(10);
 
@@ -55,6 +60,44 @@ pub(crate) fn run(sdks: &[Sdk]) -> anyhow::Result<()> {
     println!("| SDK | Sent /s | Server | SDK | Handled /s | Server | SDK |\n|---|--:|--:|--:|--:|--:|--:|");
     for sdk in sdks {
         println!("| {} | {} |", sdk.name, measure(sdk).with_context(|| sdk.name.clone())?);
+    }
+    failover(sdks)
+}
+
+/// Kills the leader again and again, and prints how long each SDK's next send has taken. All SDKs meet the same kills.
+pub(crate) fn failover(sdks: &[Sdk]) -> anyhow::Result<()> {
+    let (dir, mut cluster) = (tempfile::tempdir()?, Cluster::start(&[])?);
+    let addresses: Vec<_> = cluster.nodes.iter().map(|node| node.server.url()).collect();
+    let drivers = sdks.iter().map(|sdk| Driver::start(sdk, &[], &dir.path().join(&sdk.name)));
+    let drivers = drivers.collect::<anyhow::Result<Vec<_>>>()?;
+    let send = json!({"do": "send", "queue": "bench", "message": {"body": {"key": "a"}}});
+    for driver in &drivers {
+        driver.ask(json!({"do": "connect", "addresses": addresses, "namespace": "default"}))?;
+    }
+    let mut outages = vec![Vec::new(); sdks.len()];
+    for kill in 0..KILLS {
+        pass(if kill == 0 { Duration::ZERO } else { AVOIDED });
+        // The first answer names the leader, and the second call connects to it.
+        drivers.iter().chain(&drivers).try_for_each(|driver| driver.ask(send.clone()).map(drop))?;
+        let leader = cluster.leader()?.at;
+        let killed = Instant::now();
+        cluster.node_mut(leader)?.server.kill_9()?;
+        std::thread::scope(|scope| {
+            let time = |driver: &Driver| driver.ask(send.clone()).map(|_| killed.elapsed());
+            let sending: Vec<_> = drivers.iter().map(|driver| scope.spawn(move || time(driver))).collect();
+            for (sending, outages) in sending.into_iter().zip(&mut outages) {
+                outages.push(sending.join().map_err(|_| anyhow::anyhow!("a thread has panicked"))??);
+            }
+            anyhow::Ok(())
+        })?;
+        cluster.restart(leader)?;
+    }
+    println!("\nThree nodes. Seconds from kill -9 of the leader until a send is confirmed, over {KILLS} kills.\n");
+    println!("| SDK | Median | Longest |\n|---|--:|--:|");
+    for (sdk, mut outages) in sdks.iter().zip(outages) {
+        outages.sort_unstable();
+        let [median, longest] = [KILLS / 2, KILLS - 1].map(|at| outages[at].as_secs_f64());
+        println!("| {} | {median:.2} | {longest:.2} |", sdk.name);
     }
     Ok(())
 }

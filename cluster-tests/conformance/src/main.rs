@@ -4,7 +4,7 @@
 //! - [`world`]: the nodes and the database of a run; [`nemesis`]: kills and freezes their leader;
 //! - [`stage`]: what one case has to itself: a [`driver`], a [`proxy`] that loses answers, a [`judge`] that asks the
 //!   nodes, and rows of the [`inbox`];
-//! - [`mod@bench`]: messages a second; [`tutorial`]: runs the pages of the first saga.
+//! - [`mod@bench`]: messages a second, and failover; [`tutorial`]: runs the pages of the first saga.
 
 mod bench;
 mod cases;
@@ -44,7 +44,10 @@ struct Args {
     /// Shows that the suite fails this driver without request ids, lease extension or the participant's contract
     #[arg(long, value_name = "RUST_DRIVER", exclusive = true)]
     bites: Option<PathBuf>,
-    /// Measures each SDK on one node instead
+    /// Measures only how long each SDK's send takes after the leader was killed
+    #[arg(long, conflicts_with_all = ["cases", "kill_leaders", "bench"])]
+    failover: bool,
+    /// Measures each SDK's rates and its failover instead
     #[arg(long, conflicts_with_all = ["cases", "kill_leaders"])]
     bench: bool,
     /// Runs the first-saga tutorial in these languages instead, from the root of a checkout
@@ -60,6 +63,9 @@ fn main() -> anyhow::Result<ExitCode> {
     }
     if args.bench {
         return bench::run(&args.sdks).map(|()| ExitCode::SUCCESS);
+    }
+    if args.failover {
+        return bench::failover(&args.sdks).map(|()| ExitCode::SUCCESS);
     }
     let tally = match &args.bites {
         Some(driver) => suite::bites(driver)?,

@@ -1,11 +1,12 @@
 //! The command line.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::Context as _;
 use ticketrail_bench::Load;
 
+use crate::broker::NODES;
 use crate::table::Side;
 
 /// The text of `--help`.
@@ -28,6 +29,10 @@ pub(crate) struct Args {
     pub(crate) size: usize,
     /// Messages a second while latencies are measured.
     pub(crate) rate: u32,
+    /// Whether to measure only the latencies at the low rate.
+    pub(crate) latency: bool,
+    /// Only the table of so many nodes is measured. `None`: both.
+    pub(crate) nodes: Option<usize>,
     /// Whether to measure growth instead of the sides.
     pub(crate) growth: bool,
     /// Whether to measure a polite client beside a greedy one, instead of the usual figures.
@@ -39,6 +44,10 @@ pub(crate) struct Args {
     /// The program `nats-server`.
     #[cfg_attr(not(feature = "others"), allow(dead_code))] // parsed all the same
     pub(crate) nats_server: PathBuf,
+    /// The program `restate-server`.
+    pub(crate) restate_server: PathBuf,
+    /// The Node program that runs sagas.
+    pub(crate) saga_bench: PathBuf,
     /// The directory for the nodes' data.
     pub(crate) dir: PathBuf,
     /// Another build of `rail`, to compare with.
@@ -60,20 +69,28 @@ impl Args {
             kills: 10,
             size: 1_024,
             rate: 200,
+            latency: false,
+            nodes: None,
             growth: false,
             neighbours: false,
             plot: None,
             rail: "rail".into(),
             nats_server: "nats-server".into(),
+            restate_server: "restate-server".into(),
+            saga_bench: "saga-bench.mjs".into(),
             dir: std::env::temp_dir(),
             before: None,
-            sides: vec![Side::Ticketrail, Side::NatsAlways, Side::NatsDefault, Side::RabbitMq],
+            sides: vec![Side::Ticketrail, Side::NatsAlways, Side::NatsDefault, Side::RabbitMq, Side::Restate],
             help: false,
         };
         let mut words = words;
         while let Some(word) = words.next() {
             if word == "--help" || word == "-h" {
                 args.help = true;
+                continue;
+            }
+            if word == "--latency" {
+                args.latency = true;
                 continue;
             }
             if word == "--growth" {
@@ -98,6 +115,12 @@ impl Args {
                 "--before" => args.before = Some(value.into()),
                 "--rail" => args.rail = value.into(),
                 "--nats-server" => args.nats_server = value.into(),
+                "--restate-server" => args.restate_server = value.into(),
+                "--saga-bench" => args.saga_bench = value.into(),
+                "--nodes" => match number(&word, &value, 1)? {
+                    nodes @ (1 | NODES) => args.nodes = Some(nodes),
+                    _ => return Err(format!("expected 1 or {NODES} after --nodes, but got {value:?}")),
+                },
                 "--dir" => args.dir = value.into(),
                 _ => return Err(format!("expected one of the options below, but got {word}")),
             }
@@ -115,6 +138,11 @@ impl Args {
     pub(crate) fn load(&self) -> Load {
         let (warm_up, duration) = (Duration::from_secs(1), Duration::from_secs(self.seconds));
         Load { warm_up, duration, ..Load::of_messages(self.size, u64::MAX) }
+    }
+
+    /// The build of `rail` for a side.
+    pub(crate) fn rail_of(&self, side: Side) -> &Path {
+        self.before.as_ref().filter(|_| side == Side::Before).unwrap_or(&self.rail)
     }
 
     /// A directory for one cluster.
@@ -163,6 +191,7 @@ mod tests {
             ("--pairs", "--pairs"),
             ("--pairs 0", "\"0\""),
             ("--pairs x", "\"x\""),
+            ("--nodes 2", "1 or 3"),
             ("--jump 1", "--jump"),
             ("--sides mine", "mine"),
             ("--sides before", "--before"),

@@ -1,7 +1,8 @@
 //! The interface of a message broker for the measurement.
 
+use bytes::Bytes;
 use futures::future::try_join_all;
-use ticketrail_bench::{Consumer, Figures, Load, Producer};
+use ticketrail_bench::{Answer, Consumer, Figures, Load, Producer};
 
 use crate::process::Process;
 
@@ -13,6 +14,8 @@ pub(crate) const NODES: usize = 3;
 pub(crate) const CLIENTS: usize = 4;
 /// The most unconfirmed messages of a producer, and the most prefetched ones of a consumer.
 pub(crate) const WINDOW: usize = 256;
+/// The most unanswered calls of one message on a connection.
+pub(crate) const CALLS: usize = 64;
 
 /// A new cluster with one replicated queue. Dropping it ends its processes.
 pub(crate) trait Broker {
@@ -31,11 +34,30 @@ pub(crate) trait Broker {
     /// Opens a connection for receiving.
     async fn consumer(&self, number: usize) -> anyhow::Result<Self::Consumer>;
 
+    /// Sends each message in a request of its own, with at most [`CALLS`] unanswered on each connection. Fails if one is refused.
+    async fn call(&self, load: Load) -> anyhow::Result<Figures> {
+        let callers = (0..CLIENTS).map(async |number| self.producer(number).await.map(Caller));
+        without_errors(load.run(try_join_all(callers).await?, Vec::<Self::Consumer>::new()).await?)
+    }
+
     /// Runs a load with so many producers and consumers. Fails if a message is refused.
     async fn run(&self, load: Load, producers: usize, consumers: usize) -> anyhow::Result<Figures> {
         let producers = try_join_all((0..producers).map(|number| self.producer(number))).await?;
         let consumers = try_join_all((0..consumers).map(|number| self.consumer(number))).await?;
         without_errors(load.run(producers, consumers).await?)
+    }
+}
+
+/// A producer of a broker that has only one way to send.
+struct Caller<P>(P);
+
+impl<P: Producer> Producer for Caller<P> {
+    fn window(&self) -> usize {
+        CALLS
+    }
+
+    fn send(&mut self, bodies: Vec<Bytes>) -> impl Future<Output = anyhow::Result<Answer>> + Send {
+        self.0.send(bodies)
     }
 }
 

@@ -5,6 +5,7 @@
 //! - [`broker`]: the interface of a broker; [`rail`], `nats` and `rabbitmq` implement it;
 //! - [`process`]: the process of a node, with its ports and its log;
 //! - [`measure`]: what is measured of each broker; [`growth`] and [`neighbours`]: what is measured of Ticketrail alone;
+//! - [`one_node`]: single calls and sagas, beside [`restate`];
 //! - [`table`] and [`plot`]: the results of all runs side by side.
 
 mod args;
@@ -14,11 +15,13 @@ mod measure;
 #[cfg(feature = "others")]
 mod nats;
 mod neighbours;
+mod one_node;
 mod plot;
 mod process;
 #[cfg(feature = "others")]
 mod rabbitmq;
 mod rail;
+mod restate;
 mod table;
 
 use std::process::ExitCode;
@@ -27,6 +30,7 @@ use anyhow::Context as _;
 
 use args::Args;
 use broker::NODES;
+use plot::Panel;
 use rail::Rail;
 use table::{Run, Side, Table};
 
@@ -53,19 +57,40 @@ fn main() -> ExitCode {
 
 #[tokio::main]
 async fn run(args: &Args) -> anyhow::Result<()> {
-    let panels = if args.growth { growth::all(args).await? } else { compare(args).await?.panels() };
+    let panels = if args.growth { growth::all(args).await? } else { tables(args).await? };
     match &args.plot {
         Some(file) => std::fs::write(file, plot::svg(&panels)).with_context(|| format!("write {}", file.display())),
         None => Ok(()),
     }
 }
 
-async fn compare(args: &Args) -> anyhow::Result<Table> {
-    let mut table = Table { sides: args.sides.clone(), rounds: Vec::new() };
+/// Prints the table of three nodes, and that of one. Returns the panels of the first that is measured.
+async fn tables(args: &Args) -> anyhow::Result<Vec<Panel>> {
+    let sides = |takes: &dyn Fn(&Side) -> bool| args.sides.iter().copied().filter(takes).collect::<Vec<_>>();
+    let three = sides(&|side| *side != Side::Restate && args.nodes != Some(1));
+    let one = sides(&|side| one_node::SIDES.contains(side) && args.nodes != Some(NODES) && !args.neighbours);
+    let mut panels = None;
+    if !three.is_empty() {
+        panels = Some(compare(args, three, run_side).await?.panels());
+    }
+    if !one.is_empty() {
+        println!("\nOne node:\n");
+        let table = compare(args, one, one_node::all).await?;
+        panels.get_or_insert(table.panels());
+    }
+    panels.context("expected a side that can be measured on that many nodes, but there is none")
+}
+
+async fn compare(
+    args: &Args,
+    sides: Vec<Side>,
+    measure: impl AsyncFn(Side, &Args) -> anyhow::Result<Run>,
+) -> anyhow::Result<Table> {
+    let mut table = Table { sides, rounds: Vec::new() };
     for pair in 1..=args.pairs {
         let mut round = Vec::new();
-        for side in &args.sides {
-            let run = run_side(*side, args).await.with_context(|| format!("measure {side}"))?;
+        for side in &table.sides {
+            let run = measure(*side, args).await.with_context(|| format!("measure {side}"))?;
             let figures: Vec<_> = run.iter().map(|(name, value)| format!("{name} {}", table::number(*value))).collect();
             eprintln!("pair {pair}, {side}: {}", figures.join("; "));
             round.push(run);
@@ -80,7 +105,7 @@ async fn compare(args: &Args) -> anyhow::Result<Table> {
 async fn run_side(side: Side, args: &Args) -> anyhow::Result<Run> {
     match side {
         Side::Ticketrail | Side::Before => {
-            let program = args.before.as_ref().filter(|_| side == Side::Before).unwrap_or(&args.rail);
+            let program = args.rail_of(side);
             let start = async || Rail::start(args.new_dir()?, program, NODES).await;
             if args.neighbours { neighbours::all(start, args).await } else { measure::all(start().await?, args).await }
         }
@@ -91,6 +116,7 @@ async fn run_side(side: Side, args: &Args) -> anyhow::Result<Run> {
         }
         #[cfg(feature = "others")]
         Side::RabbitMq => measure::all(rabbitmq::RabbitMq::start(args.new_dir()?).await?, args).await,
+        Side::Restate => anyhow::bail!("expected a message broker, but Restate is measured on one node only"),
         #[cfg(not(feature = "others"))]
         Side::NatsAlways | Side::NatsDefault | Side::RabbitMq => {
             anyhow::bail!(

@@ -2,12 +2,13 @@
 
 use std::io::Write as _;
 use std::pin::pin;
+use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 use futures::stream::unfold;
 use futures::{StreamExt as _, future};
-use ticketrail_bench::{Load, Producer, body};
+use ticketrail_bench::{Load, Measured, Producer, body};
 use ticketrail_poll::{DEADLINE, due, poll_async, until_ok};
 use tokio::time::{Instant, timeout};
 
@@ -18,13 +19,17 @@ use crate::table::{Run, median};
 
 /// Messages a second while a leader is killed.
 const FAILOVER_RATE: u32 = 300;
+/// How many syncs of the disk are timed.
+const SYNCS: usize = 400;
 
 /// Measures a new cluster, and stops it.
 pub(crate) async fn all(mut broker: impl Broker, args: &Args) -> anyhow::Result<Run> {
     let load = args.load();
     // Latencies come first. The compactions after another measurement would distort them.
-    let sync_ms = sync_ms(args).await?;
-    let paced = broker.run(Load { rate: Some(args.rate), ..load }, CLIENTS, CLIENTS).await.context("at a low rate")?;
+    let latencies = latencies(&broker, args).await?;
+    if args.latency {
+        return Ok(latencies);
+    }
     let before = Usage::of(broker.nodes())?;
     let both = broker.run(load, CLIENTS, CLIENTS).await.context("both at once")?;
     let after = Usage::of(broker.nodes())?;
@@ -37,21 +42,19 @@ pub(crate) async fn all(mut broker: impl Broker, args: &Args) -> anyhow::Result<
         args.messages,
         drain.messages
     );
+    let calls = calls(&broker, Load::of_messages(args.size, args.messages.div_ceil(3))).await?;
     let bodies = both.enqueue.messages as f64 * (args.size * NODES) as f64;
     let mut run = vec![
         ("both at once /s", through(&both)),
         ("confirmed meanwhile /s", both.enqueue.per_second()),
         ("enqueue /s", enqueue.per_second()),
         ("drain /s", drain.per_second()),
+        ("calls of one message /s", calls.per_second()),
         ("processor µs a message", (after.cpu_seconds - before.cpu_seconds) * 1e6 / both.ack.messages as f64),
         ("write amplification", (after.written_bytes - before.written_bytes) / bodies),
         ("memory MiB", after.memory_mib),
-        ("one sync p50 ms", sync_ms),
-        ("confirm p50 ms", paced.enqueue.ms(0.5)),
-        ("confirm p99 ms", paced.enqueue.ms(0.99)),
-        ("deliver p50 ms", paced.delivery.ms(0.5)),
-        ("deliver p99 ms", paced.delivery.ms(0.99)),
     ];
+    run.extend(latencies);
     let mut outages = Vec::new();
     for _ in 0..args.kills {
         outages.push(kill_leader(&mut broker, load).await.context("kill the leader")?);
@@ -73,17 +76,52 @@ pub(crate) async fn all(mut broker: impl Broker, args: &Args) -> anyhow::Result<
     Ok(run)
 }
 
-/// The median time of an append of one body and its sync, on the nodes' disk and at the low rate, in milliseconds.
-async fn sync_ms(args: &Args) -> anyhow::Result<f64> {
+/// The latencies at the low rate, beside those of the disk.
+async fn latencies(broker: &impl Broker, args: &Args) -> anyhow::Result<Run> {
+    let low = Load { rate: Some(args.rate), ..args.load() };
+    let mut run = syncs(args).await?;
+    let paced = broker.run(low, CLIENTS, CLIENTS).await.context("at a low rate")?;
+    let calls = calls(broker, low).await?;
+    run.extend([
+        ("confirm p50 ms", paced.enqueue.ms(0.5)),
+        ("confirm p99 ms", paced.enqueue.ms(0.99)),
+        ("confirm p99 / p50", paced.enqueue.ms(0.99) / paced.enqueue.ms(0.5)),
+        ("deliver p50 ms", paced.delivery.ms(0.5)),
+        ("deliver p99 ms", paced.delivery.ms(0.99)),
+        ("one call p50 ms", calls.ms(0.5)),
+        ("one call p99 ms", calls.ms(0.99)),
+    ]);
+    Ok(run)
+}
+
+/// Sends with one call for each message, and then empties the queue.
+async fn calls(broker: &impl Broker, load: Load) -> anyhow::Result<Measured> {
+    let sent = broker.call(load).await.context("calls")?.enqueue;
+    // Those of the warm-up are not counted as sent.
+    let due = load.rate.map(|rate| (load.warm_up + load.duration).as_secs() * u64::from(rate));
+    let waiting = Load::of_messages(load.size, due.unwrap_or(load.messages));
+    broker.run(waiting, 0, CLIENTS).await.context("drain after calls")?;
+    Ok(sent)
+}
+
+/// How long an append of one body and its sync take, on the nodes' disk and at the low rate.
+pub(crate) async fn syncs(args: &Args) -> anyhow::Result<Run> {
+    // Otherwise the kernel writes what the last round has left while this one is measured.
+    ensure!(
+        Command::new("sync").arg("-f").arg(&args.dir).status()?.success(),
+        "expected to sync {}",
+        args.dir.display()
+    );
     let (mut file, mut times) = (tempfile::tempfile_in(&args.dir)?, Vec::new());
-    for _ in 0..100 {
+    for _ in 0..SYNCS {
         due(Some(Instant::now() + Duration::from_secs(1) / args.rate)).await;
         let begun = Instant::now();
         file.write_all(&body(args.size, begun))?;
         file.sync_data()?;
         times.push(begun.elapsed().as_secs_f64() * 1_000.0);
     }
-    median(times).context("expected a sync")
+    times.sort_by(f64::total_cmp);
+    Ok(vec![("one sync p50 ms", times[SYNCS / 2]), ("one sync p99 ms", times[SYNCS - 1 - SYNCS / 100])])
 }
 
 /// Kills the leader and starts it again. Returns the seconds until another node has confirmed a message.

@@ -1,16 +1,18 @@
-//! Ticketrail: a queue on three nodes, through the SDK's streams.
+//! Ticketrail: a queue on three nodes, through the SDK's streams and its unary calls.
 
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
 use anyhow::Context as _;
+use futures::future::try_join_all;
 use tempfile::TempDir;
-use ticketrail_bench::sdk::{StreamConsumer, StreamProducer};
+use ticketrail_bench::sdk::{Calls, StreamConsumer, StreamProducer};
+use ticketrail_bench::{Figures, Load};
 use ticketrail_client::{Client, QueueSettings, Reason};
 use ticketrail_poll::until_ok;
 
-use crate::broker::{Broker, QUEUE, WINDOW};
+use crate::broker::{Broker, CALLS, CLIENTS, QUEUE, WINDOW, without_errors};
 use crate::process::{Process, free_ports};
 
 /// The timeout for a call while the cluster starts.
@@ -80,6 +82,12 @@ impl Broker for Rail {
         let cluster = self.connect(0).await?.admin().cluster().await?;
         let leader = cluster.members.iter().find(|member| Some(member.node_id) == cluster.leader_id);
         Ok(leader.context("expected a leader")?.name.trim_start_matches('n').parse()?)
+    }
+
+    async fn call(&self, load: Load) -> anyhow::Result<Figures> {
+        let clients = try_join_all((0..CLIENTS).map(|number| self.connect(number))).await?;
+        let callers = Calls::spread(&clients, &[QUEUE.to_owned()], CLIENTS * CALLS, 1);
+        without_errors(load.run(callers, Vec::<Calls>::new()).await?)
     }
 
     async fn producer(&self, number: usize) -> anyhow::Result<StreamProducer> {

@@ -4,7 +4,7 @@ use std::fmt;
 
 use crate::plot::Panel;
 
-/// The figures of one cluster, with their names. All runs have the same names in the same order.
+/// The figures of one cluster, with their names. All runs have the same names in the same order. NaN: this side has no such figure.
 pub(crate) type Run = Vec<(&'static str, f64)>;
 
 /// A measured system. `usage.txt` says what each is.
@@ -15,11 +15,12 @@ pub(crate) enum Side {
     NatsAlways,
     NatsDefault,
     RabbitMq,
+    Restate,
 }
 
 impl Side {
-    pub(crate) const ALL: [Side; 5] =
-        [Side::Ticketrail, Side::Before, Side::NatsAlways, Side::NatsDefault, Side::RabbitMq];
+    pub(crate) const ALL: [Side; 6] =
+        [Side::Ticketrail, Side::Before, Side::NatsAlways, Side::NatsDefault, Side::RabbitMq, Side::Restate];
 }
 
 /// All runs. It prints as a table in Markdown.
@@ -48,6 +49,9 @@ impl Table {
 
 /// A figure as people read it.
 pub(crate) fn number(value: f64) -> String {
+    if value.is_nan() {
+        return "-".to_owned();
+    }
     format!("{value:.places$}", places = if value < 20.0 { 2 } else { 0 })
 }
 
@@ -70,6 +74,7 @@ impl fmt::Display for Side {
             Side::NatsAlways => "nats-always",
             Side::NatsDefault => "nats-default",
             Side::RabbitMq => "rabbitmq",
+            Side::Restate => "restate",
         })
     }
 }
@@ -85,7 +90,8 @@ impl fmt::Display for Table {
             for (at, (_, own)) in bars.iter().enumerate() {
                 // The machine changes its speed over time, so only runs of the same round are compared.
                 let ratio = self.median(|runs| runs[0][row].1 / runs[at][row].1);
-                write!(f, " {:>14} |", if at == 0 { number(*own) } else { format!("{} ({ratio:.2})", number(*own)) })?;
+                let is_alone = at == 0 || ratio.is_nan();
+                write!(f, " {:>14} |", if is_alone { number(*own) } else { format!("{} ({ratio:.2})", number(*own)) })?;
             }
             writeln!(f)?;
         }

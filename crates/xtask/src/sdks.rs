@@ -45,7 +45,8 @@ It ends with the time of each step and `N passed, N failed`. Cargo checks the Ru
   --rail PROGRAM  tests against this program instead of building one
 
 A toolchain that is missing or too old is installed from conda-forge, in the target folder. If that fails, its SDK is
-skipped; with CI=true a skip is a failure. `cargo xtask bench sdks [LANG]...` measures each SDK's throughput.
+skipped; with CI=true a skip is a failure. `cargo xtask bench sdks [LANG]...` measures each SDK's throughput
+and failover.
 ";
 
 /// The option of the suite that kills leaders.

@@ -70,7 +70,7 @@ impl<'a> Sdks<'a> {
     }
 
     /// A call of `program` at the root, which finds all toolchains.
-    pub(super) fn command(&self, program: impl AsRef<OsStr>) -> Command {
+    pub(crate) fn command(&self, program: impl AsRef<OsStr>) -> Command {
         let mut command = Command::new(program);
         command.current_dir(self.workspace.root()).stdin(Stdio::null());
         without_our_manifest(&mut command);
