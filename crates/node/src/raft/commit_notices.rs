@@ -39,17 +39,17 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_notice_is_sent_only_if_nothing_follows_it() {
-        let (requests, input) = futures::channel::mpsc::unbounded();
+        let (mut requests, input) = futures::channel::mpsc::channel(8);
         let mut sent = coalesced(input, |request: &&str| request.starts_with("commit")).boxed();
         for request in ["entry 1", "commit 1", "entry 2", "entry 3", "commit 2", "commit 3"] {
-            requests.unbounded_send(request).unwrap();
+            requests.try_send(request).unwrap();
         }
         for entry in ["entry 1", "entry 2", "entry 3"] {
             assert_eq!(sent.next().now_or_never(), Some(Some(entry)));
         }
         assert_eq!(sent.next().now_or_never(), None);
         assert_eq!(tokio::time::timeout(2 * HOLD, sent.next()).await, Ok(Some("commit 3")));
-        requests.unbounded_send("commit 4").unwrap();
+        requests.try_send("commit 4").unwrap();
         drop(requests);
         assert_eq!(sent.collect::<Vec<_>>().await, ["commit 4"]);
     }
