@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use serde::Serialize;
-use ticketrail_client::{ClusterInfo, ClusterMember, ClusterVersions};
+use ticketrail_client::{ClusterInfo, ClusterMember, ClusterVersions, Reason};
 
 #[cfg(feature = "server")]
 use crate::commands::recover;
@@ -328,7 +328,11 @@ pub(crate) async fn run(args: ClusterArgs, format: Format) -> Result<Exit, Failu
         Verb::Remove { member, sure } => {
             let ClusterMember { node_id: node, name, .. } = find(&admin.cluster().await?, &member)?;
             confirm(&sure, &format!("remove node {node} ({name}) permanently? Its disk is refused from then on"))?;
-            admin.remove_member(node).await?;
+            match admin.remove_member(node).await {
+                // It was a member just now, so an attempt whose answer was lost has removed it.
+                Err(error) if error.reason() == Some(&Reason::MemberNotFound) => {}
+                removed => removed?,
+            }
             output::say(format!("removed node {node}"));
             Ok(Exit::Ok)
         }
