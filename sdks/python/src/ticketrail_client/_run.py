@@ -263,6 +263,9 @@ class Run:
                 # The failure of a handler that was told to stop says nothing about its message.
                 if job.told and not verdict[0].HasField("ack"):
                     verdict = None
+                elif route.is_async and verdict[0].retry.code == CANCELLED:
+                    # A loop that shuts down cancels its tasks in any order. The worker's must have its turn before `_collect`.
+                    await asyncio.sleep(0)
         finally:
             self._returned.append((job, verdict or (release(), None)))
             # One wake-up serves all handlers that end before the I/O thread gets to them.
