@@ -1,13 +1,9 @@
 import { connect, type ClientHttp2Session } from "node:http2";
 
-import type { Transport } from "@connectrpc/connect";
-import { createGrpcTransport } from "@connectrpc/connect-node";
-
 import type { Settings } from "../settings.js";
 import { now } from "../time.js";
+import { exchange, requestHeaders, type Reply, type Request } from "./unary.js";
 
-/** The largest request and reply. */
-export const MESSAGE_MAX = 16 << 20;
 /** After this much silence, a connection with open calls is pinged. It is dead if the ping takes as long again. */
 const PING_MS = 3_000;
 /** The same silence for a connection without calls. */
@@ -20,7 +16,6 @@ const IDLE_PING_MS = 15_000;
 export class Connection {
   /** Rejects if the server was not reached. */
   readonly ready: Promise<void>;
-  readonly transport: Transport;
   isReady = false;
   /** When the server last sent anything. */
   heardAt = now();
@@ -50,24 +45,15 @@ export class Connection {
     });
     // All callers may have given up by the time it fails.
     this.ready.catch(() => undefined);
-    this.transport = createGrpcTransport({
-      baseUrl: origin,
-      readMaxBytes: MESSAGE_MAX,
-      writeMaxBytes: MESSAGE_MAX,
-      acceptCompression: [],
-      sessionManager: {
-        authority: origin,
-        request: (method, path, headers, options) =>
-          new Promise((resolve) => {
-            const stream = session.request({ ...headers, ":method": method, ":path": path }, options);
-            this.#calls++;
-            resolve(stream.once("close", () => this.#calls--));
-          }),
-        notifyResponseByteRead: () => {
-          this.heardAt = now();
-        },
-      },
-    });
+  }
+
+  /** Makes one attempt of a call. */
+  call(request: Request): Promise<Reply> {
+    const stream = this.#session.request(requestHeaders(request));
+    const hear = () => (this.heardAt = now());
+    this.#calls++;
+    stream.on("close", () => this.#calls--);
+    return exchange(stream.on("response", hear).on("data", hear), request);
   }
 
   get isClosed(): boolean {

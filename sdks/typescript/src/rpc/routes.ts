@@ -35,8 +35,7 @@ export class Routes {
   }
 
   /** Follows the leader that a reply names. Returns whether the next attempt goes to another node than `from`. */
-  follow(from: string, metadata: Headers): boolean {
-    const named = metadata.get("ticketrail-leader");
+  follow(from: string, named: string | null | undefined): boolean {
     if (!named) return false;
     let leader;
     try {

@@ -2,18 +2,27 @@
 
 import { randomFillSync } from "node:crypto";
 
-import { create, type DescMessage, type DescMethodUnary, type MessageInitShape, type MessageShape } from "@bufbuild/protobuf";
+import {
+  create,
+  fromBinary,
+  type DescMessage,
+  type DescMethodUnary,
+  type MessageInitShape,
+  type MessageShape,
+} from "@bufbuild/protobuf";
 import { Code, ConnectError } from "@connectrpc/connect";
 
-import { ConfigError, RefusedError, textOf, UnavailableError, UnknownError } from "../errors.js";
+import { RefusedError, textOf, UnavailableError, UnknownError } from "../errors.js";
 import { TIMEOUT_MAX_MS, type CallOptions, type Settings } from "../settings.js";
 import { inRange, now, sleep, within } from "../time.js";
 import { RequestIdSchema, type RequestId } from "../wire.js";
-import { MESSAGE_MAX } from "./connection.js";
 import { Routes } from "./routes.js";
 import { isReply, NoAnswer, NOT_SERVING, refusalOf } from "./status.js";
+import { encodeRequest } from "./unary.js";
 
 export const ATTEMPT_MS = 5_000;
+/** The header in which a node names the leader. */
+const LEADER = "ticketrail-leader";
 const BACKOFF_BASE_MS = 25;
 const BACKOFF_CAP_MS = 1_000;
 /** A retry with less time than this could only turn "nothing happened" into "unknown". */
@@ -160,15 +169,16 @@ export class Rpc {
     const timeoutMs = Math.ceil(Math.min(attemptMs + waitMs, deadline - sentAt));
     const { token } = this.settings;
     const metadata = token === undefined ? headers : { ...headers, authorization: `Bearer ${token}` };
-    const message = request(waitMs);
-    let reply;
+    const body = encodeRequest(method.input, request(waitMs));
+    let reply, message;
     try {
-      reply = await connection.transport.unary(method, signal, timeoutMs, metadata, message);
+      reply = await connection.call({ method, body, metadata, timeoutMs, signal });
+      message = fromBinary(method.output, reply.message);
     } catch (thrown) {
       const error = ConnectError.from(thrown);
-      const refusal = isReply(error) ? refusalOf(error) : unsendable(error);
+      const refusal = isReply(error) && refusalOf(error);
       if (refusal) {
-        if (NOT_SERVING.has(refusal.reason) && !routes.follow(origin, error.metadata)) routes.leave(origin);
+        if (NOT_SERVING.has(refusal.reason) && !routes.follow(origin, error.metadata.get(LEADER))) routes.leave(origin);
         throw refusal;
       }
       if (!signal?.aborted) {
@@ -181,16 +191,9 @@ export class Rpc {
       }
       throw new NoAnswer(`${origin}: ${error.rawMessage}`, true);
     }
-    routes.follow(origin, reply.header);
-    return read(reply.message, sentAt);
+    routes.follow(origin, reply.headers[LEADER]?.toString());
+    return read(message, sentAt);
   }
-}
-
-/** The transport encodes a request inside the call, and only the text tells its failure from that of a connection. */
-function unsendable({ rawMessage }: ConnectError): RefusedError | undefined {
-  if (rawMessage.startsWith("serialize binary")) throw new ConfigError(`expected values of the right types, but ${rawMessage}`);
-  if (!rawMessage.includes("writeMaxBytes")) return undefined;
-  return new RefusedError(`expected a request of at most ${MESSAGE_MAX} bytes, but it is larger`, { reason: "INVALID" });
 }
 
 function unknown(why: string, cause: unknown): UnknownError {

@@ -16,6 +16,8 @@ import type { Store } from "./record.js";
 const RESULT_MAX = 1 << 20;
 /** The shortest time until an undo in doubt is tried again. */
 const LEAST_MS = 100;
+/** Made once, because a stack trace for each step is costly. */
+const LATE = TaskError.retry("TIMEOUT", "expected the handler to end within the participant's timeout, but it did not");
 
 export const NOTHING: Result = { output: new Uint8Array() };
 
@@ -46,7 +48,7 @@ export class Contract {
     }
     let result;
     try {
-      result = await this.job.limited(deadline, late(), () => handle(callOf(task, this.saga, begun)), onLate);
+      result = await this.job.limited(deadline, LATE, () => handle(callOf(task, this.saga, begun)), onLate);
     } catch (error) {
       if (error instanceof TaskError && (error.kind === "permanent" || error.kind === "noEffect")) {
         // Without this record, an undo takes the call for one that did not end. That is safe.
@@ -74,8 +76,8 @@ export class Contract {
     // No call has begun for as long as calls have been refused, and each call ends within the timeout.
     const leftMs = Math.ceil(this.timeoutMs - toUndo.refusedForMs);
     if (ask) {
-      const hadEffect: unknown = await this.job.limited(now() + this.timeoutMs, late(), () => ask(call));
-      if (now() > this.job.deadline) throw late();
+      const hadEffect: unknown = await this.job.limited(now() + this.timeoutMs, LATE, () => ask(call));
+      if (now() > this.job.deadline) throw LATE;
       // Taken for a no, a forgotten `return` would skip the undo.
       if (typeof hadEffect !== "boolean") throw TaskError.retry("ASK", `expected true or false, but got ${typeof hadEffect}`);
       if (hadEffect) return { ...call, inDoubt: false };
@@ -94,14 +96,10 @@ export class Contract {
 
   /** Runs the handler of the undo, and records that there is nothing more to undo. */
   async undo(store: Store, handle: () => Promise<Result>, onLate?: () => void): Promise<Result> {
-    const result = await this.job.limited(now() + this.timeoutMs, late(), handle, onLate);
+    const result = await this.job.limited(now() + this.timeoutMs, LATE, handle, onLate);
     await store.change(this.#key, record.endUndo);
     return result;
   }
-}
-
-function late(): TaskError {
-  return TaskError.retry("TIMEOUT", "expected the handler to end within the participant's timeout, but it did not");
 }
 
 /** A result as the inbox keeps it: a commit whose first settlement is the ack. So a repeat tells the saga the same. */
