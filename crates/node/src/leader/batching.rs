@@ -189,7 +189,9 @@ impl Proposer {
         for mut pending in requests {
             pending.repeat |= in_doubt;
             pending.doubted |= in_doubt;
-            if pending.request.id.is_none() {
+            // Raft also refuses entries in a term that goes on, and nobody would ask for this one again. A repeat changes nothing.
+            let is_init = matches!(pending.request.command, Some(Command::InitCluster(_)));
+            if pending.request.id.is_none() && !is_init {
                 let resolution = if pending.repeat {
                     RequestOutcome::Unknown
                 } else {
