@@ -71,6 +71,8 @@ impl TermClock {
 
     /// Records that a proposed entry has its outcome.
     pub(crate) fn finished(&self, is_committed: bool) {
+        // Counts the wait first. Afterwards, a heartbeat that was answered during it would pass for a sign.
+        self.stamp();
         self.outages.lock().finished(self.clock.now(), is_committed);
     }
 
