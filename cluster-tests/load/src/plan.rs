@@ -100,6 +100,8 @@ pub struct Mix {
     pub silent: u8,
     /// Deliveries that are acked after their lease has ended.
     pub overruns: u8,
+    /// Deliveries that are acked just as their lease ends. Their worker does nothing else until then.
+    pub races: u8,
 }
 
 impl Default for Mix {
@@ -125,6 +127,7 @@ impl Default for Mix {
             extends: 3,
             silent: 2,
             overruns: 1,
+            races: 0,
         }
     }
 }

@@ -13,7 +13,7 @@ use crate::load::Phase;
 use crate::plan::Plan;
 use crate::producer::{between, message};
 use crate::shape::Own;
-use ticketrail_poll::pass_async;
+use ticketrail_poll::{due, pass_async};
 
 /// How long a worker waits after a failed receive.
 const AGAIN: Duration = Duration::from_millis(100);
@@ -26,6 +26,7 @@ enum Fate {
     Commit,
     Silent,
     Overrun,
+    Race,
 }
 
 /// A lease that is settled too late on purpose.
@@ -79,7 +80,7 @@ pub(crate) async fn run(mut caller: Caller, plan: Plan, own: Vec<String>, phase:
 }
 
 async fn work(caller: &mut Caller, plan: &Plan, held: Vec<Held>, late: &mut Vec<Late>, own: &mut Own) {
-    let mut parts = Vec::new();
+    let (mut parts, mut racing) = (Vec::new(), Vec::new());
     for held in held {
         pass_async(between(&plan.work, caller.rng())).await;
         if caller.rng().u8(0..100) < plan.mix.extends {
@@ -93,6 +94,7 @@ async fn work(caller: &mut Caller, plan: &Plan, held: Vec<Held>, late: &mut Vec<
                 parts.push(Part { token: held.token, verdict, output });
             }
             Fate::Commit => commit(caller, plan, held.token, own).await,
+            Fate::Race => racing.push(held.token),
             Fate::Silent => caller.see("silent"),
             Fate::Overrun => {
                 caller.see("overruns");
@@ -103,6 +105,18 @@ async fn work(caller: &mut Caller, plan: &Plan, held: Vec<Held>, late: &mut Vec<
     if !parts.is_empty() {
         let _ = caller.settle(&parts).await;
     }
+    if !racing.is_empty() {
+        race(caller, plan.lease, racing).await;
+    }
+}
+
+/// Extends leases, and acks them one lease later. Both calls take about as long to arrive, so the ack races with the expiry.
+async fn race(caller: &mut Caller, lease: Duration, tokens: Vec<Bytes>) {
+    let ends = Instant::now() + lease;
+    // The history records both results.
+    let _ = caller.extend(&tokens, lease).await;
+    due(Some(ends)).await;
+    let _ = caller.settle(&tokens.into_iter().map(acked).collect::<Vec<_>>()).await;
 }
 
 /// Acks in a commit that enqueues a follow-up message. Sometimes the commit also cancels or reschedules an earlier one.
@@ -151,6 +165,7 @@ fn fate(plan: &Plan, is_dead: bool, rng: &mut fastrand::Rng) -> Fate {
         (mix.releases, Fate::Settle(Verdict::Release)),
         (mix.silent, Fate::Silent),
         (mix.overruns, Fate::Overrun),
+        (mix.races, Fate::Race),
     ];
     let dice = rng.u8(0..100);
     let mut below = 0u8;

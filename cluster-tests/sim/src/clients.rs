@@ -89,7 +89,7 @@ fn plan(options: &Options) -> Plan {
         // With few attempts, messages are dead-lettered within seconds.
         max_attempts: 2,
         events: options.events.map(f64::from),
-        mix: Mix { retries: 12, ..Mix::default() },
+        mix: Mix { retries: 12, races: if options.races { 50 } else { 0 }, ..Mix::default() },
         patience: Patience {
             attempt: Duration::from_millis(1_500),
             whole: Duration::from_secs(8),

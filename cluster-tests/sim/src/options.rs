@@ -50,6 +50,8 @@ pub struct Options {
     pub charges: Option<u32>,
     /// Whether a second Raft group is added, with a load of its own.
     pub second_group: bool,
+    /// Whether many acks race with the end of their lease.
+    pub races: bool,
     /// The lease for receives, in milliseconds.
     pub lease_ms: u64,
     /// How long there are faults, in milliseconds.
@@ -114,6 +116,8 @@ impl Options {
             charges: (seed % 11 == 5).then_some(60),
             // Another seed in ten, for the same reason.
             second_group: seed % 10 == 4,
+            // One seed in sixteen. None of `seeds/regressions.txt` is among them.
+            races: seed % 16 == 12,
             lease_ms: rng.between(1_000, 2_000),
             safety_ms: rng.between(5_000, 10_000),
             calm_ms: rng.between(200, 1_500),
@@ -157,6 +161,9 @@ impl fmt::Display for Options {
         }
         if let Some(charges) = self.charges {
             writeln!(f, "  {charges} charges")?;
+        }
+        if self.races {
+            writeln!(f, "  acks that race with the end of their lease")?;
         }
         if self.second_group {
             writeln!(f, "  a second Raft group")?;
