@@ -26,6 +26,7 @@ mod rolling;
 mod sagas;
 mod secret;
 mod snapshots;
+mod start;
 mod topics;
 mod turns;
 mod upgrade;

@@ -2,7 +2,7 @@
 //!
 //! - [`config`]: the configuration; [`init`]: sets up logging and the panic hook, once per process;
 //! - [`run`]: runs one server, from opening its data directory to the last flush; [`stop_signal`]: waits for a signal
-//!   to stop;
+//!   to stop; `preload`: reads the program into the page cache;
 //! - `storage`: the data directory and its disk; `connections`: limits for connections; `grpc`: the services; `health`:
 //!   the health service; `access`: the file that says who may do what; `tls`:
 //!   encrypted connections; `reload`: reads files again that have changed; `local`: connections within this
@@ -27,6 +27,7 @@ mod metrics;
 mod old_names;
 mod peers;
 mod phase;
+mod preload;
 mod probes;
 pub mod recover;
 mod reload;
@@ -47,5 +48,6 @@ pub fn init(config: &Config) -> anyhow::Result<()> {
     nix::sys::stat::umask(nix::sys::stat::Mode::from_bits_truncate(0o077));
     telemetry::init(config)?;
     telemetry::abort_on_panic();
+    preload::start();
     Ok(())
 }
