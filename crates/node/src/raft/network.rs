@@ -240,6 +240,11 @@ impl Window {
         self.owed.fetch_add(1, Ordering::Relaxed);
     }
 
+    /// Stops counting a request that a later one has replaced before it was sent.
+    fn forgive(&self) {
+        self.owed.fetch_sub(1, Ordering::Relaxed);
+    }
+
     /// How many requests of openraft have no answer yet, whether they were sent or not.
     fn owed(&self) -> u64 {
         self.owed.load(Ordering::Relaxed)
@@ -365,9 +370,10 @@ impl<R: AsyncRuntime> RaftNetworkV2<Types<R>> for PeerNetwork<R> {
             let mut client = self.client(self.channel_kind).map_err(RPCError::Unreachable)?;
             let window = Arc::new(Window::new());
             let (target, links, sent) = (self.target, self.links.clone(), window.clone());
-            let owed = window.clone();
-            let input = coalesced(input, |request| request.entries.is_empty());
-            let requests = stream::iter([first]).chain(input.inspect(move |_| owed.owe())).then(move |request| {
+            let (owed, forgiven) = (window.clone(), window.clone());
+            let input = input.inspect(move |_| owed.owe());
+            let input = coalesced(input, |request| request.entries.is_empty(), move || forgiven.forgive());
+            let requests = stream::iter([first]).chain(input).then(move |request| {
                 let (links, sent) = (links.clone(), sent.clone());
                 async move {
                     let asked = SentRequest::of::<R>(&request, links.confirmations.round());
