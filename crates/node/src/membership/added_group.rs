@@ -10,7 +10,7 @@ use tokio::time::{sleep, timeout};
 use super::change::transfer_to;
 use super::controller::{self, EVERY, has_applied, is_alive, is_caught_up};
 use super::{Peering, RunningNode};
-use crate::peer::members::{Member, Members};
+use crate::peer::members::{Member, Members, is_quorum};
 use crate::raft::consensus::MembershipChange;
 
 /// The pause after leadership was not taken over. Each attempt holds up the group's writes.
@@ -85,7 +85,7 @@ fn next_change(first: &Members, added: &Members, is_caught_up: impl Fn(u64) -> b
 /// Refuses to remove the voter `id` if an added group could not follow. The node stops once the first group has removed it,
 /// so the other voters alone must be a majority of each added group. A healthy voter also stays until new ones vote everywhere.
 pub(super) fn check_removal(peering: &Peering, first: &RunningNode, id: u64) -> Result<(), String> {
-    let stays = |voter: &&u64| **voter != id && first.peers.members().is_voter(**voter) && is_alive(first, **voter);
+    let stays = |voter: u64| voter != id && first.peers.members().is_voter(voter) && is_alive(first, voter);
     for added in first.state.added_groups().map_err(|fault| fault.to_string())? {
         if first.peers.members().voters.iter().any(|voters| voters.len() == 2) {
             let why = "expected three voters or more, but there are two: a cluster with several Raft groups cannot shrink to one node";
@@ -93,15 +93,15 @@ pub(super) fn check_removal(peering: &Peering, first: &RunningNode, id: u64) -> 
         }
         let group = GroupId(added.group);
         let members = peering.node_in(group).map(|node| node.peers.members()).unwrap_or_default();
-        let learner = first.peers.members().nodes.keys().filter(stays).copied().find(|voter| !members.is_voter(*voter));
+        let learner =
+            first.peers.members().nodes.keys().copied().find(|voter| stays(*voter) && !members.is_voter(*voter));
         if let Some(learner) = learner.filter(|_| is_alive(first, id)) {
             return Err(format!(
                 "expected node {learner} among the voters of Raft group {group}, but it is still catching up: wait until \
                  `rail cluster status` shows a stable membership"
             ));
         }
-        let has_majority = |voters: &BTreeSet<u64>| voters.iter().filter(stays).count() > voters.len() / 2;
-        if members.voters.is_empty() || !members.committed || !members.voters.iter().all(has_majority) {
+        if members.voters.is_empty() || !members.committed || !is_quorum(&members.voters, stays) {
             return Err(format!(
                 "expected a majority of the voters of Raft group {group} to be alive without node {id}, but there is none: \
                  add a node or bring one back, and wait until `rail cluster status` shows a stable membership"

@@ -40,7 +40,7 @@ use tokio::time::timeout;
 use super::{ASK, Peering, RunningNode, from_wire, membership_from_wire, recoveries_from_wire};
 use crate::peer::addresses::Found;
 use crate::peer::connections::PROTOCOL;
-use crate::peer::members::Members;
+use crate::peer::members::{Members, is_quorum};
 use crate::raft::log_id_to_wire;
 
 /// How long the first round waits for a peer, so that a silent one does not hold up the start. Each round without success
@@ -147,12 +147,11 @@ impl IdentityCheck {
             // Without members to ask, this voter would start on its own in the middle of another cluster.
             return false;
         }
-        let knows = |node: &&u64| **node == self.identity.node || confirmed_by.contains(node);
         if members.voters.is_empty() {
             // This node has no log yet. The member that let it in, or that founds the cluster with it, is enough.
             return !confirmed_by.is_empty() || self.peering.config().others().next().is_none();
         }
-        members.voters.iter().all(|set| set.iter().filter(knows).count() > set.len() / 2)
+        is_quorum(&members.voters, |node| node == self.identity.node || confirmed_by.contains(&node))
     }
 
     /// The objection that ends this node, if there is one.

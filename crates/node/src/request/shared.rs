@@ -1,6 +1,5 @@
 //! The state that a node's handles and tasks share.
 
-use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
@@ -22,6 +21,7 @@ use crate::leader::waiting_receives::WaitingReceives;
 use crate::leader::workers::Workers;
 use crate::membership::Peering;
 use crate::peer::connections::Peers;
+use crate::peer::members::is_quorum;
 use crate::raft::SnapshotCounts;
 use crate::raft::apply_hints::ApplyHints;
 use crate::raft::consensus::{AppliedState, Consensus, RaftStatus};
@@ -132,9 +132,7 @@ impl Shared {
     /// Whether enqueues are refused for lack of disk space. That is so when this node's disk is nearly full, or when
     /// the voters with enough space are not a quorum.
     pub(crate) fn has_no_room(&self) -> bool {
-        let members = self.peers.members();
-        let roomy = |set: &BTreeSet<u64>| set.iter().filter(|node| !self.peers.disk_low(**node)).count();
-        self.disk.is_low() || members.voters.iter().any(|set| roomy(set) <= set.len() / 2)
+        self.disk.is_low() || !is_quorum(&self.peers.members().voters, |node| !self.peers.disk_low(node))
     }
 
     /// Whether this node leads and has applied the entries before its term.
