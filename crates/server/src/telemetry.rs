@@ -12,7 +12,8 @@ use crate::config::{Config, LogFormat};
 /// several times a second while a peer is gone; the node reports that once. So does it if Raft has stopped, which is no error if
 /// the node was asked to. h2's are off because any client can trigger
 /// them. Audit lines are logged at every level.
-const QUIET: &str = "audit=info,openraft=error,openraft::raft::raft_inner=off,h2=error,hyper=warn,hyper_util=warn,tonic=warn,tower=warn";
+const QUIET: &str = "audit=info,openraft=error,openraft::raft::raft_inner=off,openraft::raft::stream_append=off,\
+                     h2=error,hyper=warn,hyper_util=warn,tonic=warn,tower=warn";
 
 const LEVELS: [&str; 6] = ["off", "error", "warn", "info", "debug", "trace"];
 

@@ -232,7 +232,7 @@ impl Command {
                  `cargo xtask bench peers` measures three nodes beside three of NATS JetStream, which it installs from\n\
                  PyPI into the target folder, and of RabbitMQ: throughput, latencies and costs, and the median ratios.\n\
                  `cargo xtask bench peers --help` shows what can be set.\n\
-                 `cargo xtask bench sdks [LANG]...` prints messages a second and the server's processor time for each SDK.\n"
+                 `cargo xtask bench sdks [LANG]...` prints each SDK's messages a second, processor time and time to fail over.\n"
             }
             Command::CheckHistory => {
                 "Builds the checker and judges the run in DIR: its history against a model of the queue and against rules\n\

@@ -167,9 +167,9 @@ keys! {
     max_waiting_receives: usize,
     /// How often the leader sends a heartbeat. Must be longer than the slowest sync of the disk.
     heartbeat: Age,
-    /// The shortest time without a heartbeat after which a node starts an election; more than heartbeat.
+    /// The least that a node waits after a silent leader's lease before it starts an election; more than heartbeat.
     election_timeout_min: Age,
-    /// The longest time without a heartbeat after which a node starts an election; more than election_timeout_min. A single node takes about as long to restart.
+    /// The length of a leader's lease, and the most that a node waits after it before it starts an election; more than election_timeout_min. A single node takes about as long to restart.
     election_timeout_max: Age,
     /// How long a graceful stop waits for calls in progress, at most 15 s. The whole stop takes at most 20 s.
     drain_timeout: Age,
