@@ -189,7 +189,7 @@ impl Proposer {
         for mut pending in requests {
             pending.repeat |= in_doubt;
             pending.doubted |= in_doubt;
-            // Raft also refuses entries in a term that goes on, and nobody would ask for this one again. A repeat changes nothing.
+            // The leader queues `InitCluster` once a term, and Raft may refuse it while that term lasts. Applying it twice is harmless.
             let is_init = matches!(pending.request.command, Some(Command::InitCluster(_)));
             if pending.request.id.is_none() && !is_init {
                 let resolution = if pending.repeat {
