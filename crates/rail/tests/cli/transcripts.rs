@@ -10,13 +10,15 @@ use crate::background::{Background, counted};
 use crate::server::Server;
 
 /// What differs from run to run, and what stands for it in a comparison.
-const VOLATILE: [(&str, &str); 7] = [
+const VOLATILE: [(&str, &str); 8] = [
     (TOKEN, "TOKEN"),
     (r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{3}Z", "TIME"),
-    // What is left of a lease, and other times that go on.
-    (r"\b\d+s +TOKEN", "LEFT TOKEN"),
-    (r"\b(\d+s )?\d+ms\b", "LEFT"),
-    (r"oldest=[0-9.]+s", "oldest=LEFT"),
+    // What is left of a lease.
+    (r"\b(\d+s )?\d+m?s +TOKEN", "LEFT TOKEN"),
+    // An age can have any unit, so its place identifies it: `OLDEST` follows four counts.
+    (r"((?: {2,}\d+){4} {2,})\d+[a-z]+( \d+[a-z]+)?", "${1}AGE"),
+    (r"oldest ready \d+[a-z]+( \d+[a-z]+)?", "oldest ready AGE"),
+    (r"oldest=[0-9.]+s", "oldest=AGE"),
     (r"\bin (1day|23h 59m):", "in LEFT:"),
     // The width of a column.
     (r" {2,}", "  "),
@@ -96,6 +98,18 @@ fn is_true(name: &str) -> (String, Server) {
     }
     similar_asserts::assert_eq!(lasting(&page), lasting(&now), "docs/{name}");
     (page, server)
+}
+
+#[test]
+fn ages_are_ignored_in_any_unit_but_counts_and_settings_are_compared() {
+    let shown = |age| lasting(&format!("slow  2  0  0  0  {age}  0\n2 messages, oldest ready {age}, 0 dead letters"));
+    for age in ["0s", "1s", "1s 5ms", "12s", "1m", "1m 5s"] {
+        assert_eq!(shown(age), shown("335ms"));
+    }
+    for other in ["slow  3  0  0  0  1s  0", "slow  2  0  0  0  -  0", "slow  2  0  0  0  1s  1"] {
+        assert_ne!(lasting(other), lasting("slow  2  0  0  0  1s  0"));
+    }
+    assert_ne!(lasting("backoff base  10ms"), lasting("backoff base  20ms"));
 }
 
 #[test]
