@@ -1,8 +1,12 @@
 //! A fourth node joins by snapshot under load, an old one leaves for good.
 
+use std::io::Write as _;
+use std::process::{Command, Stdio};
+
 use anyhow::{Context as _, ensure};
 use ticketrail_cluster_tests::cluster::Cluster;
 use ticketrail_cluster_tests::load::{Load, Plan};
+use ticketrail_cluster_tests::server::rail;
 
 use crate::turns;
 
@@ -68,5 +72,40 @@ fn a_fourth_node_joins_by_snapshot_and_an_old_one_leaves() -> anyhow::Result<()>
         tally.acknowledged(),
         agreed.records
     );
+    Ok(())
+}
+
+/// A removal that is repeated after a lost answer meets the same refusal. The prompt makes the timing certain.
+#[test]
+fn a_removal_succeeds_if_the_member_has_left_since_it_was_looked_up() -> anyhow::Result<()> {
+    let _turn = turns::together();
+    let cluster = Cluster::start(&[])?;
+    let leader = cluster.leader()?.at;
+    let id = cluster.node((leader + 1) % 3)?.id().context("expected an id")?.to_string();
+    let screen = tempfile::NamedTempFile::new()?;
+    let shown = || std::fs::read_to_string(screen.path());
+    // `rail` prompts only on a terminal, which `script` provides.
+    let mut prompting = Command::new("script")
+        .args(["-qec", r#""$RAIL" cluster remove "$ID" --address "$ADDRESS" --timeout 20s"#, "/dev/null"])
+        .env("RAIL", rail()?)
+        .env("ID", &id)
+        .env("ADDRESS", cluster.node(leader)?.server.url())
+        .stdin(Stdio::piped())
+        .stdout(screen.reopen()?)
+        .spawn()
+        .context("run `script` from util-linux")?;
+    let mut keyboard = prompting.stdin.take().context("expected a pipe")?;
+    cluster.until("the prompt", |_| Ok(shown()?.contains("[y/N]").then_some(())))?;
+
+    let remove = || cluster.rail(leader, &["cluster", "remove", &id, "--yes"]);
+    let first = remove()?;
+    ensure!(first.status.success(), "{first:?}");
+    cluster.until_members("two members", |members| members.len() == 2)?;
+    keyboard.write_all(b"y\n")?;
+    let status = cluster.until("the second removal", |_| Ok(prompting.try_wait()?))?;
+    ensure!(status.success() && shown()?.contains(&format!("removed node {id}")), "{status}: {}", shown()?);
+
+    let late = remove()?;
+    ensure!(!late.status.success(), "expected a refusal for a node that was no member at the start: {late:?}");
     Ok(())
 }
