@@ -171,3 +171,15 @@ test("a lease that is over only by the local clock stops the handler, whose succ
   );
   assert.deepEqual([begun.size, settled.sort()], [2, ["fails release", "succeeds ack"]]);
 });
+
+test("the error for an unreachable cluster names every address", async (t) => {
+  const nodes = [await standIn(t, () => undefined), await standIn(t, () => undefined)];
+  for (const node of nodes) node.close();
+  const addresses = nodes.map((node) => node.address);
+  const sending = new Client({ addresses, ...QUIET }).queue("orders").send("espresso", { timeoutMs: 300 });
+  await assert.rejects(sending, (error: Error) => {
+    assert.equal(error.name, "UnavailableError");
+    for (const address of addresses) assert.ok(error.message.includes(address), error.message);
+    return true;
+  });
+});

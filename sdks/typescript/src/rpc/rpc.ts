@@ -130,7 +130,7 @@ export class Rpc {
       if (!isFinal) {
         told = refusal ?? told;
         // Nothing changes until an operator finalizes the upgrade.
-        if (refusal?.reason === "UPGRADING" && refusal.retryAfterMs === undefined && !inDoubt) throw unavailable(refusal);
+        if (refusal?.reason === "UPGRADING" && refusal.retryAfterMs === undefined && !inDoubt) throw this.#unavailable(refusal);
       } else if (!waitingHelps(refusal)) {
         throw inDoubt && BLIND.has(refusal.reason) ? unknown(refusal.message, refusal) : refusal;
       } else if (!inDoubt) {
@@ -141,7 +141,7 @@ export class Rpc {
       if (signal?.aborted) continue;
       const pause = (refusal?.retryAfterMs ?? 0) + Math.random() * Math.min(BACKOFF_BASE_MS * 2 ** failed, BACKOFF_CAP_MS);
       if (now() + pause + LEAST_ATTEMPT_MS >= deadline) {
-        throw inDoubt ? unknown(failure.message, failure) : isFinal ? refusal : unavailable(told ?? failure);
+        throw inDoubt ? unknown(failure.message, failure) : isFinal ? refusal : this.#unavailable(told ?? failure);
       }
       options.onRetry?.(failure.message);
       await sleep(pause, signal);
@@ -194,13 +194,19 @@ export class Rpc {
     routes.follow(origin, reply.headers[LEADER]?.toString());
     return read(message, sentAt);
   }
+
+  #unavailable(cause: RefusedError | NoAnswer): UnavailableError {
+    const { origins } = this.settings;
+    const reason = cause instanceof RefusedError ? cause.reason : "";
+    // The cause names only the node of the last attempt.
+    const addresses = cause instanceof NoAnswer && origins.length > 1 ? ` (addresses: ${origins.join(", ")})` : "";
+    return new UnavailableError(`no server accepted the call, so nothing happened: ${cause.message}${addresses}`, {
+      reason,
+      cause,
+    });
+  }
 }
 
 function unknown(why: string, cause: unknown): UnknownError {
   return new UnknownError(`expected an outcome, but it is unknown: ${why}`, { cause });
-}
-
-function unavailable(cause: RefusedError | NoAnswer): UnavailableError {
-  const reason = cause instanceof RefusedError ? cause.reason : "";
-  return new UnavailableError(`no server accepted the call, so nothing happened: ${cause.message}`, { reason, cause });
 }
