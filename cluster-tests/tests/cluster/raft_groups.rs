@@ -1,10 +1,11 @@
 //! A second Raft group through all that an operator does to a cluster.
 
-use std::process::{Command, Output};
+use std::process::{Command, Output, Stdio};
 
 use anyhow::ensure;
 use ticketrail_cluster_tests::cluster::Cluster;
-use ticketrail_cluster_tests::server::rail;
+use ticketrail_cluster_tests::server::{Server, rail};
+use ticketrail_poll::{DEADLINE, poll};
 
 use crate::turns;
 
@@ -69,4 +70,28 @@ fn a_second_group_outlives_every_disk() -> anyhow::Result<()> {
     said(Command::new(rail()?).args(["backup", "restore", &backup, "--data-dir"]).arg(dir).output()?)?;
     cluster.restart(0)?;
     order(&cluster, 0, 4)
+}
+
+/// A node lists a group before it runs it: when the group is new, and after a restart.
+#[test]
+fn a_group_can_be_added_while_another_is_still_starting() -> anyhow::Result<()> {
+    let _turn = turns::together();
+    let dir = tempfile::tempdir()?;
+    let server = Server::start(dir.path(), &["--ballast-bytes", "0B"])?;
+    let spawn = |args: &[&str]| {
+        let mut command = Command::new(rail()?);
+        command.arg("cluster").args(args).args(["--address", &server.url(), "--timeout", "20s"]);
+        anyhow::Ok(command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn()?)
+    };
+    let mut additions = Vec::new();
+    for group in ["2", "3", "4", "5"] {
+        let mut addition = spawn(&["add-raft-group", group, "--yes"])?;
+        poll(DEADLINE, || {
+            let status = spawn(&["status", "-o", "json"])?.wait_with_output()?.stdout;
+            let status: serde_json::Value = serde_json::from_slice(&status)?;
+            Ok((status["raft_group_leaders"].get(group).is_some() || addition.try_wait()?.is_some()).then_some(()))
+        })?;
+        additions.push(addition);
+    }
+    additions.into_iter().try_for_each(|addition| said(addition.wait_with_output()?).map(drop))
 }

@@ -139,11 +139,19 @@ impl ClusterService for ClusterApi {
         request: Request<v1::AddRaftGroupRequest>,
     ) -> Result<Response<v1::AddRaftGroupResponse>, Status> {
         let (asker, group) = (Asker::of(&request), request.get_ref().raft_group);
+        let timeout = call::timeout(request.metadata());
+        let catch_up = |group| async move {
+            call::ask(&self.handle.in_raft_group(group), Query::Clock, Freshness::Linearizable, timeout).await
+        };
         // A caller without the permission costs no read. `audit::propose` refuses and logs its call.
         let is_allowed = self.handle.may_change_members().is_ok();
         if is_allowed {
             // The voters must be the newest, also at a node that is behind.
-            call::ask(&self.handle, Query::Clock, Freshness::Linearizable, call::timeout(request.metadata())).await?;
+            catch_up(GroupId::FIRST).await?;
+            // A group that is still starting here has no voters yet, which looks like a change of the membership.
+            for added in self.handle.cluster().raft_groups.iter().skip(1).filter(|added| added.group.0 < group) {
+                catch_up(added.group).await?;
+            }
         }
         let ClusterView { members, changing, raft_groups, .. } = self.handle.cluster();
         let voters = members.iter().filter(|member| member.voter);
@@ -160,10 +168,7 @@ impl ClusterService for ClusterApi {
         let add = AddRaftGroup { group, voters: voters.map(|voter| voter.node).collect() };
         audit::propose(&self.handle, Command::AddRaftGroup(add), None, asker).await?;
         // The answer waits until the group serves.
-        let added = self.handle.in_raft_group(GroupId(group));
-        if let Err(refusal) =
-            call::ask(&added, Query::Clock, Freshness::Linearizable, call::timeout(request.metadata())).await
-        {
+        if let Err(refusal) = catch_up(GroupId(group)).await {
             tracing::warn!(group, reason = refusal.reason, "a Raft group was added, but does not serve yet");
         }
         Ok(Response::new(v1::AddRaftGroupResponse {}))
