@@ -39,6 +39,9 @@ const BACKUP_RETRY: Duration = Duration::from_secs(10);
 const UPGRADE_RETRY: Duration = Duration::from_secs(1);
 /// The retry delay if there is no leader. An election takes about a second.
 const ELECTION_RETRY: Duration = Duration::from_millis(500);
+/// The retry delay at a node that is stopping. A leader hands over first, so another node can serve at once. Clients wait this
+/// long even before they call that other node.
+const DRAINING_RETRY: Duration = Duration::from_millis(10);
 
 /// Why a call, or one item of it, was refused. Becomes a `Status` with google.rpc details, or an `ItemError`.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -445,7 +448,7 @@ impl From<CallError> for Refusal {
                 Refusal::new(Code::Unavailable, reason::NO_QUORUM, text).retry_after(ELECTION_RETRY)
             }
             CallError::Unavailable(Unavailable::Draining) => {
-                Refusal::new(Code::Unavailable, reason::DRAINING, text).retry_after(ELECTION_RETRY)
+                Refusal::new(Code::Unavailable, reason::DRAINING, text).retry_after(DRAINING_RETRY)
             }
             CallError::Unavailable(Unavailable::OlderVersion) => {
                 Refusal::new(Code::Unavailable, reason::UPGRADING, text).retry_after(UPGRADE_RETRY)
@@ -533,7 +536,7 @@ mod tests {
             ),
             (unavailable(Unavailable::NotLeader { leader: None }), Code::Unavailable, "NOT_LEADER", vec![], None),
             (unavailable(Unavailable::NoQuorum), Code::Unavailable, "NO_QUORUM", vec![], Some(ELECTION_RETRY)),
-            (unavailable(Unavailable::Draining), Code::Unavailable, "DRAINING", vec![], Some(ELECTION_RETRY)),
+            (unavailable(Unavailable::Draining), Code::Unavailable, "DRAINING", vec![], Some(DRAINING_RETRY)),
             (unavailable(Unavailable::OlderVersion), Code::Unavailable, "UPGRADING", vec![], Some(UPGRADE_RETRY)),
             (
                 unavailable(Unavailable::NotFinalized { needs: 9, uses: 8 }),
