@@ -297,7 +297,7 @@ async fn until_stopped(
         biased;
         () = shutdown => Ok(()),
         reason = node.failed() => Err(anyhow!(
-            "expected a healthy node, but {reason}; nothing that was acknowledged has been removed from its disk"
+            "the node cannot go on: {reason}; nothing that was acknowledged has been removed from its disk"
         )),
         ended = &mut serving.server => {
             serving.ended = true;

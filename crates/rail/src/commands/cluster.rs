@@ -376,7 +376,8 @@ fn find(info: &ClusterInfo, said: &str) -> Result<ClusterMember, Failure> {
         (None, []) => {
             let known: Vec<_> =
                 info.members.iter().map(|member| format!("{} ({})", member.node_id, member.name)).collect();
-            let what = format!("expected a member's name or id, but got {said:?}; there are {}", known.join(", "));
+            let what =
+                format!("expected a member's name or id, but got {said:?}; the members are {}", known.join(", "));
             Err(Failure::new(Exit::NotFound, what, "list the members with `rail cluster members`"))
         }
         (None, several) => {
