@@ -10,6 +10,7 @@ use ticketrail_core::reply::{EnqueueOutcome, SagaOutcome, SettleOutcome};
 use ticketrail_core::{
     Answer, Answered, Command, LeaseToken, MemView, Query, QueueId, Rejection, Reply, Write, WriteSet, answer,
 };
+use ticketrail_history::format::QueueName;
 
 /// The first byte of a timer's key; then come its time, its kind, and the queue or saga.
 const TIMER: u8 = b't';
@@ -29,6 +30,8 @@ pub(crate) struct Apart {
     queues: BTreeSet<QueueRef>,
     /// The namespaces that have had a dependency. It must be there before their queues.
     namespaces: BTreeSet<String>,
+    /// The newest queue that `created_queues` has seen.
+    newest_queue: Option<QueueId>,
 }
 
 impl Apart {
@@ -162,6 +165,20 @@ impl Apart {
         let answered = answer(view, &Query::QueueById(QueueId(queue)))?;
         let Answer::Queue(queue) = answered else { bail!("expected a queue, but got {answered:?}") };
         Ok(self.has(queue.as_ref().map(|queue| &queue.name)))
+    }
+
+    /// The names and ids of the queues that are new since the last call. Empty as long as nothing is left out.
+    pub(crate) fn created_queues(&mut self, view: &MemView) -> anyhow::Result<Vec<(QueueName, u64)>> {
+        let mut created = Vec::new();
+        loop {
+            let answered = answer(view, &Query::AllQueues { after: self.newest_queue, limit: 1 })?;
+            let Answer::Queues(queues) = answered else { bail!("expected queues, but got {answered:?}") };
+            let Some(queue) = queues.first() else { return Ok(created) };
+            self.newest_queue = Some(queue.id);
+            if !self.is_empty() {
+                created.push((QueueName::new(&queue.name.namespace, &queue.name.name), queue.id.0));
+            }
+        }
     }
 
     /// How many timers the ticks of an entry have fired for work that is left out: not those `ahead`. A timer that fires is deleted.

@@ -39,6 +39,7 @@ impl Lines {
     /// The lines of an entry, one for each request. An entry without requests only moves the clock, and has one line.
     pub fn of(&mut self, step: &Step<'_>) -> anyhow::Result<Vec<AuditLine>> {
         let at = clock(step.view)?;
+        let created = self.apart.created_queues(step.view)?;
         let line = |ordinal: u32| AuditLine {
             cp: Position { index: step.at.index, ordinal },
             term: step.at.term,
@@ -51,6 +52,7 @@ impl Lines {
             c: format::Command::Nothing,
             r: Applied::Nothing,
             replay: None,
+            created: created.clone(),
         };
         if step.entry.requests.is_empty() {
             return Ok(vec![line(0)]);

@@ -133,6 +133,8 @@ pub struct Model {
     namespaces: BTreeMap<String, Namespace>,
     /// The highest id that a queue ever had.
     last_queue: u64,
+    /// The ids of the queues that this entry creates, if the audit lists them.
+    created: Vec<(QueueName, u64)>,
     /// Which message each token was given for: queue and sequence.
     tokens: FastMap<Token, (u64, u64)>,
     /// Where messages are that have moved.
@@ -188,6 +190,7 @@ impl Model {
     /// Goes on with an applied request, and compares.
     pub fn step(&mut self, line: &AuditLine) -> Step {
         self.enter(line)?;
+        self.created.clone_from(&line.created);
         let request = line.rid.map(|rid| numbered(rid, line.ab, &line.c, self.at.index));
         if let Some(request) = &request {
             match self.sessions.admit(request, self.clock.lease) {
@@ -424,7 +427,9 @@ impl Model {
 
     /// A new queue under a name that is free; `told` is the id that it got.
     fn make_queue(&mut self, name: &QueueName, settings: Resolved, told: Option<u64>) -> Step<u64> {
-        let id = told.unwrap_or(self.last_queue + 1);
+        // No outcome names a dead-letter queue that a message's expiry creates.
+        let listed = self.created.iter().find(|(created, id)| created == name && *id > self.last_queue);
+        let id = told.or(listed.map(|(_, id)| *id)).unwrap_or(self.last_queue + 1);
         if id <= self.last_queue {
             let text = format!("expected an id above {}, but queue {name} got {id}", self.last_queue);
             return wrong("a queue's id is used once", text);

@@ -37,6 +37,10 @@ pub struct AuditLine {
     /// Where it was carried out first, if this is a repeat of a request that had an effect: `r` is the first outcome.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replay: Option<Position>,
+    /// The queues that the entry has created, with their ids. Only in logs with work that is [`Command::Apart`]: such work uses up
+    /// ids too, so the model cannot count them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub created: Vec<(QueueName, u64)>,
 }
 
 /// What stands in the log.

@@ -54,6 +54,7 @@ impl Model {
             c: command.clone(),
             r,
             replay,
+            created: Vec::new(),
         };
         let request = rid.map(|rid| numbered(rid, ab, &command, cp.index));
         if let Some(request) = &request {

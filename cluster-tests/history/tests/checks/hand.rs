@@ -114,7 +114,20 @@ impl Hand {
         let cp = Position { index: self.audit.last().map_or(1, |line| line.cp.index + 1), ordinal: 0 };
         let rid = rid.map(|op| Rid::of(1_024, op + 1));
         let (ts, st) = (EPOCH + lc, EPOCH + lc);
-        self.audit.push(AuditLine { cp, term: self.term, st, outage: 0, ts, lc, rid, ab: 0, c, r, replay: None });
+        self.audit.push(AuditLine {
+            cp,
+            term: self.term,
+            st,
+            outage: 0,
+            ts,
+            lc,
+            rid,
+            ab: 0,
+            c,
+            r,
+            replay: None,
+            created: Vec::new(),
+        });
     }
 
     pub(crate) fn granted(&mut self, lc: u64, seq: u64, rc: u32, tok: u128) {
