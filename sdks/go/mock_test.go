@@ -9,6 +9,7 @@ import (
 	"log/slog"
 	"net"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -148,6 +149,17 @@ func TestACancelledSendIsUnknownOnceItHasGoneOut(t *testing.T) {
 	}
 	_, err := client.Send(t.Context(), "\xff", Message{})
 	same(t, "a name that cannot be sent", []any{err != nil, errors.Is(err, ErrUnknown)}, []any{true, false})
+}
+
+func TestTheErrorForAnUnreachableClusterNamesEveryAddress(t *testing.T) {
+	t.Parallel()
+	down := methods{wire.MethodGetSaga: func(grpc.ServerStream) error { return status.Error(codes.Unavailable, "no backend") }}
+	first, second := mockNode(t, down), mockNode(t, down)
+	request := &request{method: wire.MethodGetSaga, in: &wire.GetSagaRequest{}, out: &wire.GetSagaResponse{}, timeout: time.Second}
+	err := clientOf(t, first, second).do(t.Context(), request)
+	if !errors.Is(err, ErrUnavailable) || !strings.HasSuffix(err.Error(), "(addresses: "+first+", "+second+")") {
+		t.Errorf("expected an error with both addresses, but got %v", err)
+	}
 }
 
 func TestCallsFollowTheLeader(t *testing.T) {

@@ -6,6 +6,7 @@ import (
 	"crypto/rand"
 	"fmt"
 	random "math/rand/v2"
+	"strings"
 	"time"
 
 	"google.golang.org/grpc"
@@ -92,6 +93,10 @@ func (c *Client) do(ctx context.Context, r *request) error {
 		}
 		pause := failed.RetryAfter + random.N(min(backoffBase<<min(failures, 8), backoffCap))
 		if time.Until(lastStart) <= failed.RetryAfter {
+			if last.Reason == "" && !r.inDoubt && len(c.routes.addresses) > 1 {
+				// The text names only the node of the last attempt.
+				last.Text += " (addresses: " + strings.Join(c.routes.addresses, ", ") + ")"
+			}
 			return r.giveUp(last, cmp.Or(ctx.Err(), overdue))
 		}
 		sleep(ctx, min(pause, time.Until(lastStart)))

@@ -37,7 +37,8 @@ var errClosed = invalid("expected an open client, but it is closed")
 type routes struct {
 	credentials credentials.TransportCredentials
 	token       string
-	configured  int // how many of the nodes, from the first on
+	addresses   []string // as they were configured
+	configured  int      // how many of the nodes, from the first on
 
 	mu      sync.Mutex
 	nodes   []*node
@@ -62,7 +63,7 @@ type attempt struct {
 }
 
 func newRoutes(addresses []string, config *tls.Config, token string) (*routes, error) {
-	r := &routes{credentials: insecure.NewCredentials(), token: token}
+	r := &routes{credentials: insecure.NewCredentials(), token: token, addresses: addresses}
 	if config != nil {
 		r.credentials = credentials.NewTLS(config)
 	}

@@ -147,11 +147,7 @@ impl Inner {
                 self.routes().answered(response.metadata());
                 Ok(response.into_inner())
             }
-            Err(status) => {
-                let ended = route.ended(&status);
-                self.routes().failed(&route, &ended, status.metadata());
-                Err(ended)
-            }
+            Err(status) => Err(self.routes().ended(&route, &status)),
         }
     }
 

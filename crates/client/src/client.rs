@@ -444,4 +444,18 @@ mod tests {
         assert!(matches!(error, Error::Unavailable { .. }), "{error}");
         assert_eq!(error.effect(), crate::Effect::Nothing);
     }
+
+    #[tokio::test]
+    async fn the_error_for_an_unreachable_cluster_names_every_address() {
+        // Ports that are taken, and refuse connections.
+        let taken = [(); 2].map(|()| {
+            let socket = tokio::net::TcpSocket::new_v4().expect("a socket");
+            socket.bind(([127, 0, 0, 1], 0).into()).expect("a port");
+            socket
+        });
+        let [first, second] = taken.each_ref().map(|socket| socket.local_addr().expect("an address").to_string());
+        let builder = Client::builder().addresses([&first, &second]).timeout(Duration::from_millis(500));
+        let error = builder.connect().expect("addresses").queue("orders").send("x").await.expect_err("nobody there");
+        assert!(error.to_string().ends_with(&format!("(addresses: {first}, {second})")), "{error}");
+    }
 }

@@ -45,21 +45,6 @@ pub(crate) struct Route {
     since: Instant,
 }
 
-impl Route {
-    /// Why an attempt on this route failed. If the connection failed, the text has the address.
-    pub(crate) fn ended(&self, status: &Status) -> Ended {
-        let at = |text: String| match &*self.address {
-            "" => text,
-            address => format!("{}: {text}", address.trim_start_matches("http://")),
-        };
-        match Ended::from_status(status) {
-            Ended::NotSent(text) => Ended::NotSent(at(text)),
-            Ended::Unknown(text) => Ended::Unknown(at(text)),
-            refused @ Ended::Refused(_) => refused,
-        }
-    }
-}
-
 /// The connections to the servers of one cluster.
 #[derive(Debug)]
 pub(crate) struct Routes {
@@ -160,8 +145,28 @@ impl Routes {
         self.follow(metadata, retry::now())
     }
 
-    /// Handles a failed call: the next one may go to another node.
-    pub(crate) fn failed(&self, route: &Route, ended: &Ended, metadata: &MetadataMap) {
+    /// Handles a failed attempt on `route`, and says why it failed. If the connection failed, the text has the address.
+    pub(crate) fn ended(&self, route: &Route, status: &Status) -> Ended {
+        let at = |text: String| match &*route.address {
+            "" => text,
+            address => format!("{}: {text}", shown(address)),
+        };
+        let ended = match Ended::from_status(status) {
+            // The error of a call has only its last attempt, which would read as if no other node had been tried.
+            Ended::NotSent(text) if self.configured.len() > 1 => {
+                let all: Vec<&str> = self.configured.iter().map(|address| shown(address)).collect();
+                Ended::NotSent(format!("{} (addresses: {})", at(text), all.join(", ")))
+            }
+            Ended::NotSent(text) => Ended::NotSent(at(text)),
+            Ended::Unknown(text) => Ended::Unknown(at(text)),
+            refused @ Ended::Refused(_) => refused,
+        };
+        self.failed(route, &ended, status.metadata());
+        ended
+    }
+
+    /// After a failed attempt, the next one may go to another node.
+    fn failed(&self, route: &Route, ended: &Ended, metadata: &MetadataMap) {
         let now = retry::now();
         let unreachable = matches!(ended, Ended::NotSent(_));
         if let Ended::Refused(refusal) = ended {
@@ -318,6 +323,11 @@ async fn status(channel: Channel) -> Result<Response<v1::GetStatusResponse>, Sta
 /// Whether the node with this status is a serving leader.
 fn leads(status: &v1::GetStatusResponse) -> bool {
     status.role() == v1::NodeRole::Leader && status.serving
+}
+
+/// An address as errors show it.
+fn shown(address: &str) -> &str {
+    address.trim_start_matches("http://")
 }
 
 /// An endpoint's name: its address without a trailing slash.

@@ -61,9 +61,7 @@ impl<Req, Resp> Link<Req, Resp> {
                 Ok(Err(status)) => status,
                 Err(_) => Status::unavailable("the server did not open the stream in time"),
             };
-            let ended = route.ended(&status);
-            inner.routes().failed(&route, &ended, status.metadata());
-            return Err(ended);
+            return Err(inner.routes().ended(&route, &status));
         }
     }
 
@@ -87,9 +85,7 @@ impl<Req, Resp> Link<Req, Resp> {
             }
             () = inner.routes().left(&self.route, owed_since) => elsewhere(),
         };
-        let ended = self.route.ended(&status);
-        inner.routes().failed(&self.route, &ended, status.metadata());
-        Err(ended)
+        Err(inner.routes().ended(&self.route, &status))
     }
 }
 

@@ -91,6 +91,12 @@ def test_a_dead_address_is_skipped_or_means_that_nothing_happened(server, dead_a
     assert not Client([dead_address, server.address.replace("127.0.0.1", "localhost")]).queue(name).send(1).duplicate
 
 
+def test_the_error_for_an_unreachable_cluster_names_every_address(dead_address):
+    addresses = [dead_address, dead_address.replace("127.0.0.1", "localhost")]
+    with pytest.raises(UnavailableError, match=re.escape(f"(addresses: {', '.join(addresses)})")):
+        Client(addresses, timeout=0.2).queue("q").send(1)
+
+
 def test_refusals_have_their_reason(server, client, name):
     server.apply(f"queues: {{ {name}: {{ max_depth: 1 }} }}")
     results = client.queue(name).send_many([Message(1, dedup_id="a"), Message(2, dedup_id="a"), 3])

@@ -588,6 +588,17 @@ fn a_second_server_on_one_directory_or_port_is_refused() {
 }
 
 #[test]
+fn the_advice_for_an_unreachable_cluster_is_about_all_its_nodes() {
+    // A port that is taken, and refuses connections.
+    let taken = tokio::net::TcpSocket::new_v4().expect("a socket");
+    taken.bind(([127, 0, 0, 1], 0).into()).expect("a port");
+    let address = taken.local_addr().expect("an address").to_string();
+    let args = ["queue", "ls", "--address", &format!("{address},{address}"), "--timeout", "2s"];
+    let output = Command::new(env!("CARGO_BIN_EXE_rail")).args(args).env_clear().output().expect("ran");
+    Ran::new(&args, output).ends(6).says("start the nodes of the cluster");
+}
+
+#[test]
 fn the_configuration_is_printed_and_checked() {
     let run = |args: &[&str]| {
         let output = Command::new(env!("CARGO_BIN_EXE_rail")).args(args).env_clear().output().expect("ran");

@@ -14,7 +14,7 @@ from typing import Any
 from . import _io, _pb, _time, _trace
 from ._errors import RefusedError, TicketrailError, UnavailableError, UnknownOutcomeError
 from ._routes import Routes
-from ._settings import ClientSettings
+from ._settings import ClientSettings, format_address
 
 log = logging.getLogger("ticketrail_client")
 
@@ -116,6 +116,9 @@ class Core:
                     raise error
                 last = told or error
                 text = f"no server accepted the call within {monotonic() - started:.1f} s, so nothing happened: {last}"
+                if not last.reason and len(self.settings.addresses) > 1:
+                    # The error names only the node of the last attempt.
+                    text += f" (addresses: {', '.join(map(format_address, self.settings.addresses))})"
                 raise UnavailableError(text, reason=last.reason, metadata=last.metadata, retry_after=last.retry_after)
             # A worker never gives up, so this is all that tells of a wrong address.
             loud = isinstance(request, _pb.ReceiveRequest) and failed % 60 == 6

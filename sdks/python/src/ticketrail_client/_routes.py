@@ -21,7 +21,7 @@ from grpclib.protocol import H2Protocol
 
 from . import _pb, _time
 from ._errors import RefusedError, TicketrailError, UnavailableError, UnknownOutcomeError
-from ._settings import Address, ClientSettings, parse_address
+from ._settings import Address, ClientSettings, format_address, parse_address
 
 ATTEMPT = 5.0
 _CONNECT = 3.0
@@ -99,7 +99,7 @@ def _classify(error: GRPCError) -> TicketrailError:
 class _Node:
     def __init__(self, address: Address, settings: ClientSettings) -> None:
         host, port = self.address = address
-        self.name = f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
+        self.name = format_address(address)
         self.avoided_until = 0.0
         self.left_at = 0.0
         self.channel = _Channel(

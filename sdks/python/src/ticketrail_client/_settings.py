@@ -67,6 +67,11 @@ def parse_address(text: str) -> Address:
     return match[2] or match[3].lower(), port
 
 
+def format_address(address: Address) -> str:
+    host, port = address
+    return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
+
+
 def _setting(given: str | os.PathLike[str] | None, variable: str) -> str:
     return os.environ.get(variable, "") if given is None else os.fspath(given)
 

@@ -136,7 +136,7 @@ final class Exchange<Q extends MessageLite, R> {
         }
     }
 
-    private static TicketrailException failure(@Nullable Refusal refusal, boolean inDoubt, String last, long began) {
+    private TicketrailException failure(@Nullable Refusal refusal, boolean inDoubt, String last, long began) {
         String waited = " within " + (System.nanoTime() - began) / Time.MILLISECOND + " ms, but ";
         if (inDoubt) {
             return new UnknownOutcomeException("expected an answer" + waited + "the outcome is unknown: " + last);
@@ -145,7 +145,8 @@ final class Exchange<Q extends MessageLite, R> {
             return refusal.exception();
         }
         // A reason that a server gave earlier says more than a failed connection at the end.
-        String text = "expected a node that accepts the call" + waited + "none did: " + (refusal == null ? last : refusal.text());
+        String why = refusal == null ? routes.withAddresses(last) : refusal.text();
+        String text = "expected a node that accepts the call" + waited + "none did: " + why;
         return new UnavailableException(text, refusal == null ? "" : refusal.reason());
     }
 

@@ -56,6 +56,12 @@ final class Routes {
         return headers;
     }
 
+    /** Adds all configured addresses to the text of a failed attempt, which names only its own node. */
+    String withAddresses(String text) {
+        List<String> all = configured.stream().map(Address::toString).toList();
+        return all.size() > 1 ? text + " (addresses: " + String.join(", ", all) + ")" : text;
+    }
+
     synchronized Node current() {
         return node(current);
     }

@@ -79,6 +79,18 @@ class ProtocolTest {
     }
 
     @Test
+    void theErrorForAnUnreachableClusterNamesEveryAddress() throws IOException {
+        try (ServerSocket mute = new ServerSocket(0, 5, InetAddress.getByName("127.0.0.1"))) {
+            List<String> addresses = List.of("127.0.0.1:" + mute.getLocalPort(), "localhost:" + mute.getLocalPort());
+            try (TicketrailClient client = TicketrailClient.builder().environment(Map.of())
+                    .addresses(addresses).timeout(Duration.ofMillis(200)).build()) {
+                String text = assertThrows(UnavailableException.class, () -> client.queue("q").send("a")).getMessage();
+                assertTrue(text.endsWith("(addresses: " + String.join(", ", addresses) + ")"), text);
+            }
+        }
+    }
+
+    @Test
     void anOlderClusterGetsNoStartThatItWouldChange() {
         node.on("GetCluster", request -> GetClusterResponse.newBuilder().setEntryFormat(9).build());
         node.on("GetSaga", request -> {
