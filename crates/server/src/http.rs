@@ -5,6 +5,7 @@
 
 mod connection;
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -52,6 +53,8 @@ pub(crate) struct Http {
     pub(crate) json: Arc<Json>,
     /// Calls of the console.
     pub(crate) local: Local,
+    /// Where it listens. `None`: there is no HTTP port.
+    pub(crate) address: Option<SocketAddr>,
     server: Option<Server>,
     // Dropping this removes the file.
     _ready: ReadyFile,
@@ -89,7 +92,7 @@ impl Http {
             Arc::new(Json::new(guards.access.clone(), calls.clone()).context("read the descriptions of the services")?);
         let local = Local::default();
         let Some(address) = config.http_listen.0 else {
-            return Ok(Self { board, calls, json, local, server: None, _ready: ready });
+            return Ok(Self { board, calls, json, local, address: None, server: None, _ready: ready });
         };
         let listener = listen::listen(address, Port::Http).await?;
         let address = listener.local_addr().context("determine the address that HTTP is listened on")?;
@@ -119,7 +122,15 @@ impl Http {
             }));
         tracing::info!(%address, "answers probes");
         ready.write(&address.to_string())?;
-        Ok(Self { board, calls, json, local, server: Some(Server { stop, task }), _ready: ready })
+        Ok(Self {
+            board,
+            calls,
+            json,
+            local,
+            address: Some(address),
+            server: Some(Server { stop, task }),
+            _ready: ready,
+        })
     }
 
     /// Returns only if the HTTP server has failed, with the reason.

@@ -39,7 +39,7 @@ mod tls;
 mod traces;
 
 pub use config::{Config, Overrides};
-pub use run::run;
+pub use run::{Addresses, run, run_and_notify};
 pub use signals::stop_signal;
 
 /// Prepares this process for [`run`]. Log lines go to stderr as `config` says. A panic in any thread ends the process.

@@ -44,31 +44,63 @@ pub(crate) struct Guards {
     pub(crate) files: Files,
 }
 
+/// Where a server listens, with the ports that it got for port 0.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Addresses {
+    /// The address for gRPC.
+    pub grpc: SocketAddr,
+    /// The address for HTTP, if there is one.
+    pub http: Option<SocketAddr>,
+}
+
+/// How the server announces that it serves clients.
+struct Ready<'a> {
+    file: ReadyFile,
+    addresses: Addresses,
+    on_serving: &'a (dyn Fn(Addresses) + Sync),
+}
+
 /// Runs one server until `shutdown` ends, then stops it gracefully within 20 s: it reports "not ready", ends long polls
 /// with DRAINING, finishes the work in progress, and flushes the state.
 ///
 /// Returns an error if the server cannot start (its port is in use, or its directory is locked or damaged), or if its
 /// node fails. Everything that was acknowledged is on disk, so start it again.
 pub async fn run(config: Config, shutdown: impl Future<Output = ()>) -> anyhow::Result<()> {
+    run_and_notify(config, shutdown, |_| {}).await
+}
+
+/// As [`run`]. Calls `on_serving` once the server serves clients.
+pub async fn run_and_notify(
+    config: Config,
+    shutdown: impl Future<Output = ()>,
+    on_serving: impl Fn(Addresses) + Sync,
+) -> anyhow::Result<()> {
     config.check()?;
     let overflow = Overflow::start().context("start the threads for busy connections")?;
-    let result = run_with(config, &overflow, shutdown).await;
+    let result = run_with(config, &overflow, shutdown, &on_serving).await;
     overflow.stop().await;
     result
 }
 
-async fn run_with(config: Config, overflow: &Overflow, shutdown: impl Future<Output = ()>) -> anyhow::Result<()> {
+async fn run_with(
+    config: Config,
+    overflow: &Overflow,
+    shutdown: impl Future<Output = ()>,
+    on_serving: &(dyn Fn(Addresses) + Sync),
+) -> anyhow::Result<()> {
     let files = Files::default();
     let credentials = peers::credentials(&config, &files).await?;
     let guards = Guards { access: access::open(&config, &files).await?, tls: tls::open(&config, &files).await?, files };
     let ports = Ports::open(&config)?;
-    let ready = ReadyFile::prepare(&config.ready_file);
+    let file = ReadyFile::prepare(&config.ready_file);
     let listener = listen::listen(config.listen, Port::Clients).await?;
     let address = listener.local_addr().context("determine the address that is listened on")?;
     let listener = listener.into_std().context("share the port for clients")?;
     let early = listener.try_clone().and_then(TcpListener::from_std).context("share the port for clients")?;
     let (traces, export) = Traces::open(&config)?.unzip();
     let http = Http::open(&config, ports.clone(), overflow, &guards, &credentials, traces).await?;
+    let ready = Ready { file, addresses: Addresses { grpc: address, http: http.address }, on_serving };
     let dir = {
         let config = config.clone();
         tokio::task::spawn_blocking(move || storage::lock(&config)).await.context("open the data directory")??
@@ -118,7 +150,7 @@ async fn run_with(config: Config, overflow: &Overflow, shutdown: impl Future<Out
         tracing::info!(cluster = %identity.cluster, %from, node, at_ms, "this cluster was recovered from one disk of an earlier one");
     }
     let incoming = (Incoming::new(listener, ports.clients), overflow);
-    let result = run_node(&config, guards, dir, peering, identity, incoming, address, &ready, http, shutdown).await;
+    let result = run_node(&config, guards, dir, peering, identity, incoming, &ready, http, shutdown).await;
     // Clients and peers may still be in the middle of a call.
     let _ = hang_up.send(());
     let peers_gone = async {
@@ -143,8 +175,7 @@ async fn run_node(
     peering: Peering,
     identity: Identity,
     incoming: (Incoming, &Overflow),
-    address: SocketAddr,
-    ready: &ReadyFile,
+    ready: &Ready<'_>,
     mut http: Http,
     shutdown: Pin<&mut impl Future<Output = ()>>,
 ) -> anyhow::Result<()> {
@@ -170,13 +201,13 @@ async fn run_node(
     let result = match serve(config, guards, &node, incoming, &http, &mut tasks).await {
         Ok(mut serving) => {
             let why = tokio::select! {
-                why = until_stopped(config, &node, address, &mut serving, ready, shutdown) => why,
+                why = until_stopped(config, &node, &mut serving, ready, shutdown) => why,
                 error = http.failed() => Err(error),
             };
             http.board.stopping();
             http.json.serve(None);
             http.local.serve(None);
-            ready.remove();
+            ready.file.remove();
             let stopped = stop(node, serving).await;
             why.and(stopped)
         }
@@ -253,8 +284,8 @@ async fn serve(
     Ok(Serving { health, follower, closing, hang_up, server, ended: false })
 }
 
-/// Waits until the node serves clients, then writes the ready file.
-async fn announce(config: &Config, handle: &Handle, address: SocketAddr, ready: &ReadyFile) -> anyhow::Result<()> {
+/// Waits until the node serves clients, then announces it.
+async fn announce(config: &Config, handle: &Handle, ready: &Ready<'_>) -> anyhow::Result<()> {
     let status = loop {
         handle.serving().await;
         let status = handle.status();
@@ -266,6 +297,7 @@ async fn announce(config: &Config, handle: &Handle, address: SocketAddr, ready: 
             return Ok(());
         }
     };
+    let address = ready.addresses.grpc;
     tracing::info!(
         %address,
         dir = %config.data_dir.display(),
@@ -275,7 +307,8 @@ async fn announce(config: &Config, handle: &Handle, address: SocketAddr, ready: 
         applied = status.applied_index,
         "serving"
     );
-    ready.write(&address.to_string())?;
+    ready.file.write(&address.to_string())?;
+    (ready.on_serving)(ready.addresses);
     Ok(())
 }
 
@@ -283,14 +316,13 @@ async fn announce(config: &Config, handle: &Handle, address: SocketAddr, ready: 
 async fn until_stopped(
     config: &Config,
     node: &Node,
-    address: SocketAddr,
     serving: &mut Serving,
-    ready: &ReadyFile,
+    ready: &Ready<'_>,
     shutdown: Pin<&mut impl Future<Output = ()>>,
 ) -> anyhow::Result<()> {
     let handle = node.handle();
     let announced = async {
-        announce(config, &handle, address, ready).await?;
+        announce(config, &handle, ready).await?;
         std::future::pending::<anyhow::Result<()>>().await
     };
     tokio::select! {

@@ -1,7 +1,9 @@
 //! `rail dev`: one node for trials.
 
+use std::net::SocketAddr;
+
 use clap::Args;
-use ticketrail_server::Config;
+use ticketrail_server::{Addresses, Config};
 
 use super::serve::{self, Flags};
 use crate::exit::{Exit, Failure};
@@ -19,23 +21,19 @@ pub(crate) fn run(mut args: DevArgs) -> Result<Exit, Failure> {
     let config = Config::load(None, args.flags.into())
         .map_err(|error| Failure::usage(error.to_string(), "see `rail dev --help`"))?;
     ticketrail_server::init(&config)?;
-    output::say_lines(&hints(&config));
-    serve::serve(config, ticketrail_server::stop_signal())
+    let say_hints = |bound: Addresses| output::say_lines(&hints(&config, bound.grpc, bound.http));
+    serve::serve(ticketrail_server::run_and_notify(config.clone(), ticketrail_server::stop_signal(), say_hints))
 }
 
 /// Commands to try next. They include the server's address if it is not the default.
-fn hints(config: &Config) -> String {
-    let address = config.listen;
+fn hints(config: &Config, address: SocketAddr, http: Option<SocketAddr>) -> String {
     let scheme = if config.tls_cert_file.as_os_str().is_empty() { "http" } else { "https" };
     let export = match address.port() {
         50_000 if address.ip().is_loopback() && scheme == "http" => String::new(),
-        0 => {
-            format!("\n  (the port is in the line \"serving\" below; export TICKETRAIL_ADDR={scheme}://127.0.0.1:PORT)")
-        }
         _ => format!("\n  export TICKETRAIL_ADDR={scheme}://{address}"),
     };
-    let console = match config.http_listen.0 {
-        Some(address) if config.console && address.port() != 0 => format!("The console: {scheme}://{address}/\n"),
+    let console = match http {
+        Some(address) if config.console => format!("The console: {scheme}://{address}/\n"),
         Some(_) | None => String::new(),
     };
     format!(
@@ -46,7 +44,7 @@ fn hints(config: &Config) -> String {
          \x20 rail msg receive orders\n\
          \x20 rail msg ack TOKEN\n\
          {console}Ctrl-C stops it; the data stays.\n",
-        config.http_listen,
+        http.map_or_else(|| "none".to_owned(), |address| address.to_string()),
         config.data_dir.display()
     )
 }
@@ -57,10 +55,12 @@ mod tests {
 
     #[test]
     fn the_hints_name_an_address_that_clients_do_not_know() {
-        let mut config = Config::defaults();
-        let text = hints(&config);
+        let config = Config::defaults();
+        let text = hints(&config, config.listen, None);
         assert!(text.contains("rail msg send orders") && !text.contains("TICKETRAIL_ADDR"), "{text}");
-        config.listen.set_port(7_000);
-        assert!(hints(&config).contains("export TICKETRAIL_ADDR=http://127.0.0.1:7000"));
+        assert!(
+            hints(&config, ([127, 0, 0, 1], 7_000).into(), None)
+                .contains("export TICKETRAIL_ADDR=http://127.0.0.1:7000")
+        );
     }
 }

@@ -154,18 +154,19 @@ pub(crate) fn run(args: ServeArgs) -> Result<Exit, Failure> {
     }
     ticketrail_server::init(&config)?;
     let stdin = args.stop_with_stdin;
-    serve(config, async move {
+    let shutdown = async move {
         tokio::select! {
             () = ticketrail_server::stop_signal() => {}
             () = stdin_closed(), if stdin => {}
         }
-    })
+    };
+    serve(ticketrail_server::run(config, shutdown))
 }
 
-/// Runs the server on all cores until `shutdown` ends.
-pub(crate) fn serve(config: Config, shutdown: impl Future<Output = ()>) -> Result<Exit, Failure> {
+/// Runs `server` on all cores until it ends.
+pub(crate) fn serve(server: impl Future<Output = anyhow::Result<()>>) -> Result<Exit, Failure> {
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
-    runtime.block_on(ticketrail_server::run(config, shutdown))?;
+    runtime.block_on(server)?;
     // Dropping the runtime waits for its blocking threads. None may still be in RocksDB when this process ends and
     // destroys RocksDB's static data.
     drop(runtime);

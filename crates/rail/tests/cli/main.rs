@@ -599,6 +599,25 @@ fn the_advice_for_an_unreachable_cluster_is_about_all_its_nodes() {
 }
 
 #[test]
+fn dev_says_what_to_try_only_once_it_serves() {
+    let server = Server::start(&[]);
+    let dev = |listen| {
+        let args = ["dev", "--ballast-bytes", "0 B", "--http-listen", "127.0.0.1:0", "--listen", listen];
+        background::Background::rail(&server, &args)
+    };
+    let mut refused = dev(server.address.trim_start_matches("http://"));
+    refused.ends(1);
+    assert!(refused.said().contains("another process") && !refused.said().contains("Try,"), "{}", refused.said());
+    let serving = dev("127.0.0.1:0");
+    serving.until_it_says("Ctrl-C stops it");
+    let said = serving.said();
+    let address = said.lines().find_map(|line| line.strip_prefix("  export TICKETRAIL_ADDR=")).expect("an address");
+    server.rail(&["msg", "send", "orders", "espresso", "--address", address]).ends(0);
+    let console = said.lines().find_map(|line| line.strip_prefix("The console: http://")).expect("a console");
+    std::net::TcpStream::connect(console.trim_end_matches('/')).expect("its port is open");
+}
+
+#[test]
 fn the_configuration_is_printed_and_checked() {
     let run = |args: &[&str]| {
         let output = Command::new(env!("CARGO_BIN_EXE_rail")).args(args).env_clear().output().expect("ran");
