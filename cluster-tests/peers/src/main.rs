@@ -3,13 +3,14 @@
 //!
 //! - [`args`]: the command line;
 //! - [`broker`]: the interface of a broker; [`rail`], `nats` and `rabbitmq` implement it;
-//! - [`process`]: the process of a node, with its ports and its log;
+//! - [`process`]: the process of a node, with its ports and its log; [`disk`]: the disk that all of them share;
 //! - [`measure`]: what is measured of each broker; [`growth`] and [`neighbours`]: what is measured of Ticketrail alone;
 //! - [`one_node`]: single calls and sagas, beside [`restate`];
 //! - [`table`] and [`plot`]: the results of all runs side by side.
 
 mod args;
 mod broker;
+mod disk;
 mod growth;
 mod measure;
 #[cfg(feature = "others")]
@@ -88,17 +89,24 @@ async fn compare(
 ) -> anyhow::Result<Table> {
     let mut table = Table { sides, rounds: Vec::new() };
     for pair in 1..=args.pairs {
-        let mut round = Vec::new();
-        for side in &table.sides {
-            let run = measure(*side, args).await.with_context(|| format!("measure {side}"))?;
+        let mut round = vec![Run::new(); table.sides.len()];
+        for at in turns(pair, table.sides.len()) {
+            let side = table.sides[at];
+            disk::settle(args).await?;
+            let run = measure(side, args).await.with_context(|| format!("measure {side}"))?;
             let figures: Vec<_> = run.iter().map(|(name, value)| format!("{name} {}", table::number(*value))).collect();
             eprintln!("pair {pair}, {side}: {}", figures.join("; "));
-            round.push(run);
+            round[at] = run;
         }
         table.rounds.push(round);
     }
     print!("{table}");
     Ok(table)
+}
+
+/// The order of the sides in a round, which counts from 1. The machine may slow down under load, so they take turns to go first.
+fn turns(round: usize, sides: usize) -> impl Iterator<Item = usize> {
+    (0..sides).map(move |turn| (round - 1 + turn) % sides)
 }
 
 /// Starts a new cluster, measures it once, and stops it.
@@ -123,5 +131,16 @@ async fn run_side(side: Side, args: &Args) -> anyhow::Result<Run> {
                 "expected to be built with the feature `others`, but it is off; use `cargo xtask bench peers`"
             )
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_sides_take_turns_to_go_first() {
+        let orders: Vec<Vec<usize>> = (1..=4).map(|round| turns(round, 3).collect()).collect();
+        assert_eq!(orders, [[0, 1, 2], [1, 2, 0], [2, 0, 1], [0, 1, 2]]);
     }
 }

@@ -1,8 +1,6 @@
 //! All measurements of one cluster, in their order.
 
-use std::io::Write as _;
 use std::pin::pin;
-use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
@@ -14,13 +12,12 @@ use tokio::time::{Instant, timeout};
 
 use crate::args::Args;
 use crate::broker::{Broker, CLIENTS, NODES, through};
+use crate::disk;
 use crate::process::{Process, Usage};
 use crate::table::{Run, median};
 
 /// Messages a second while a leader is killed.
 const FAILOVER_RATE: u32 = 300;
-/// How many syncs of the disk are timed.
-const SYNCS: usize = 400;
 
 /// Measures a new cluster, and stops it.
 pub(crate) async fn all(mut broker: impl Broker, args: &Args) -> anyhow::Result<Run> {
@@ -79,7 +76,7 @@ pub(crate) async fn all(mut broker: impl Broker, args: &Args) -> anyhow::Result<
 /// The latencies at the low rate, beside those of the disk.
 async fn latencies(broker: &impl Broker, args: &Args) -> anyhow::Result<Run> {
     let low = Load { rate: Some(args.rate), ..args.load() };
-    let mut run = syncs(args).await?;
+    let mut run = disk::syncs(args).await?;
     let paced = broker.run(low, CLIENTS, CLIENTS).await.context("at a low rate")?;
     let calls = calls(broker, low).await?;
     run.extend([
@@ -102,26 +99,6 @@ async fn calls(broker: &impl Broker, load: Load) -> anyhow::Result<Measured> {
     let waiting = Load::of_messages(load.size, due.unwrap_or(load.messages));
     broker.run(waiting, 0, CLIENTS).await.context("drain after calls")?;
     Ok(sent)
-}
-
-/// How long an append of one body and its sync take, on the nodes' disk and at the low rate.
-pub(crate) async fn syncs(args: &Args) -> anyhow::Result<Run> {
-    // Otherwise the kernel writes what the last round has left while this one is measured.
-    ensure!(
-        Command::new("sync").arg("-f").arg(&args.dir).status()?.success(),
-        "expected to sync {}",
-        args.dir.display()
-    );
-    let (mut file, mut times) = (tempfile::tempfile_in(&args.dir)?, Vec::new());
-    for _ in 0..SYNCS {
-        due(Some(Instant::now() + Duration::from_secs(1) / args.rate)).await;
-        let begun = Instant::now();
-        file.write_all(&body(args.size, begun))?;
-        file.sync_data()?;
-        times.push(begun.elapsed().as_secs_f64() * 1_000.0);
-    }
-    times.sort_by(f64::total_cmp);
-    Ok(vec![("one sync p50 ms", times[SYNCS / 2]), ("one sync p99 ms", times[SYNCS - 1 - SYNCS / 100])])
 }
 
 /// Kills the leader and starts it again. Returns the seconds until another node has confirmed a message.

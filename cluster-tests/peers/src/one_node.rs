@@ -8,7 +8,7 @@ use ticketrail_bench::Load;
 
 use crate::args::Args;
 use crate::broker::Broker as _;
-use crate::measure;
+use crate::disk;
 use crate::rail::Rail;
 use crate::restate::Restate;
 use crate::table::{Run, Side};
@@ -21,7 +21,7 @@ pub(crate) const SIDES: [Side; 3] = [Side::Ticketrail, Side::Before, Side::Resta
 
 /// Starts a node, measures it once, and stops it.
 pub(crate) async fn all(side: Side, args: &Args) -> anyhow::Result<Run> {
-    let mut run = measure::syncs(args).await?;
+    let mut run = disk::syncs(args).await?;
     let (calls, sagas) = if side == Side::Restate {
         let restate = Restate::start(args.new_dir()?, &args.restate_server).await?;
         ([f64::NAN; 2], sagas(args, &["restate", &restate.ingress, &restate.admin])?)
