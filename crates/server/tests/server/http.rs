@@ -6,7 +6,7 @@ use ticketrail_proto::v1;
 use ticketrail_server::Config;
 use ticketrail_server::config::{Age, MaybeAddress};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::TcpStream;
+use tokio::net::{TcpSocket, TcpStream};
 use tower::ServiceExt as _;
 
 use crate::exposition::Page;
@@ -91,38 +91,48 @@ async fn other_paths_and_methods_are_answered() {
 
 #[tokio::test]
 async fn a_node_that_waits_for_a_leader_is_live_and_not_ready() {
-    let dir = Server::start().await.stop().await;
-    // A node that has been in a cluster waits for others before it campaigns: long enough to look, unless the machine is
-    // busy. Then it starts once more.
-    let (unready, live, page) = until_some("a look at a node without a leader", async || {
-        let config = Config {
-            election_timeout_min: Age::millis(2_300),
-            election_timeout_max: Age::millis(2_400),
-            ..config(dir.path())
-        };
-        let http_file = config.http_ready_file.clone();
-        let (stop, stopped) = tokio::sync::oneshot::channel::<()>();
-        let task = tokio::spawn(ticketrail_server::run(config, async {
-            let _ = stopped.await;
-        }));
-        let http = until_some("the HTTP address", async || std::fs::read_to_string(&http_file).ok()).await;
-        let looked = until_some("a node without a leader, or one that is ready", async || {
-            let before = get(&http, "/readyz").await;
-            let (live, page) = (get(&http, "/livez").await, page(&http).await);
-            let after = get(&http, "/readyz").await;
-            let leaderless = |answer: &Answer| answer.body.contains("[-] leader: expected a leader");
-            if leaderless(&before) && leaderless(&after) {
-                return Some(Some((before, live, page)));
-            }
-            (after.status == 200).then_some(None)
-        })
-        .await;
-        stop.send(()).expect("a running server");
-        task.await.expect("no panic").expect("an orderly stop");
-        assert!(!http_file.exists());
-        looked
+    // These sockets never listen. They keep the ports for the nodes, also while a node is down.
+    let ports = [(); 2].map(|()| {
+        let socket = TcpSocket::new_v4().expect("a socket");
+        socket.set_reuseaddr(true).expect("an option");
+        socket.bind(([127, 0, 0, 1], 0).into()).expect("a port");
+        socket
+    });
+    let [a, b] = ports.each_ref().map(|socket| socket.local_addr().expect("an address"));
+    let member = |name: &str, peer_listen, config| Config {
+        name: name.to_owned(),
+        peer_listen,
+        peers: format!("a={a},b={b}").parse().expect("a list"),
+        election_timeout_min: Age::millis(2_300),
+        election_timeout_max: Age::millis(2_400),
+        ..config
+    };
+    let (leader, follower) = tokio::join!(
+        Server::start_with(|config| member("a", a, config)),
+        Server::start_with(|config| member("b", b, config)),
+    );
+    until_async("a second voter", async || get(&follower.http(), "/readyz").await.status == 200).await;
+    // The follower stops first, so that the leader cannot hand over to it.
+    let dir = follower.stop().await;
+    leader.stop().await;
+
+    // One of two voters cannot win an election.
+    let config = member("b", b, config(dir.path()));
+    let http_file = config.http_ready_file.clone();
+    let (stop, stopped) = tokio::sync::oneshot::channel::<()>();
+    let task = tokio::spawn(ticketrail_server::run(config, async {
+        let _ = stopped.await;
+    }));
+    let http = until_some("the HTTP address", async || std::fs::read_to_string(&http_file).ok()).await;
+    let unready = until_some("a node that has started", async || {
+        Some(get(&http, "/readyz").await).filter(|answer| !answer.body.contains("[-] started"))
     })
     .await;
+    let (live, page) = (get(&http, "/livez").await, page(&http).await);
+    stop.send(()).expect("a running server");
+    task.await.expect("no panic").expect("an orderly stop");
+    assert!(!http_file.exists());
+    assert!(unready.body.contains("[-] leader: expected a leader, but none "), "{unready:?}");
     assert_eq!(unready.status, 503, "{unready:?}");
     assert!(unready.body.ends_with("\nnot ready\n"), "{unready:?}");
     assert_eq!(live.status, 200, "liveness depends on nobody else");
