@@ -95,8 +95,8 @@ keys! {
     auto_finalize_upgrade: bool,
     /// The highest rate at which a snapshot is sent to a rejoining or new node, in bytes per second.
     snapshot_rate: Size,
-    /// The address for probes and metrics (HTTP: /livez, /readyz, /metrics), as `IP:PORT`. Port 0: any free port. none: no HTTP
-    /// port.
+    /// The address for HTTP, as `IP:PORT`: the JSON API, the console, probes (/livez, /readyz) and metrics (/metrics). Port 0:
+    /// any free port. none: no HTTP port.
     http_listen: MaybeAddress,
     /// The server certificate for the gRPC port, with its chain, in PEM. The server reloads a changed file within
     /// seconds. Empty: connections are not encrypted.

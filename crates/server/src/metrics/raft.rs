@@ -44,9 +44,12 @@ pub(super) fn families(status: &NodeStatus, groups: &[NodeStatus]) -> Vec<Family
             |status| status.leading,
         ),
         of_groups(groups, "ticketrail_raft_term", "The newest term that the node knows.", |status| status.term),
-        of_groups(groups, "ticketrail_raft_has_leader", "1 while the node knows a leader that serves.", |status| {
-            status.leader.is_some()
-        }),
+        of_groups(
+            groups,
+            "ticketrail_raft_has_leader",
+            "1 while the node knows a leader that has a quorum.",
+            |status| status.leader.is_some(),
+        ),
         of_groups(groups, "ticketrail_raft_leader_id", "The Raft id of the leader; absent if unknown.", |status| {
             status.leader
         }),
