@@ -64,7 +64,7 @@ impl Changing<'_> {
         Req: Message,
         Fut: Future<Output = Result<Response<Resp>, Status>>,
     {
-        self.change_within(Attempts::begin(self.inner.policy(), true, wait), make, send, read).await
+        self.change_within(self.inner.attempts(true, wait), make, send, read).await
     }
 
     /// As [`Changing::change`], with the deadline and the timeouts of `attempts`.
@@ -173,7 +173,7 @@ impl Inner {
     where
         Fut: Future<Output = Result<Response<Resp>, Status>>,
     {
-        let mut attempts = Attempts::begin(self.policy(), false, wait);
+        let mut attempts = self.attempts(false, wait);
         self.repeat(&mut attempts, make, send).await
     }
 
@@ -204,7 +204,7 @@ impl Inner {
 
     /// Opens a session unless one is open. This takes a request number and never sends it.
     pub(crate) async fn ensure_session(&self) -> Result<(), Error> {
-        let mut attempts = Attempts::begin(self.policy(), false, Duration::ZERO);
+        let mut attempts = self.attempts(false, Duration::ZERO);
         self.ticket(&mut attempts).await.map(drop)
     }
 

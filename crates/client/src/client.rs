@@ -13,6 +13,7 @@ use crate::call::close_sessions;
 use crate::cancel::MessageRef;
 use crate::channel::Security;
 use crate::message::Found;
+use crate::retry::Attempts;
 use crate::routes::Routes;
 use crate::saga::{ListCall, Saga};
 use crate::session::{RENEW_AFTER, Sessions};
@@ -47,6 +48,8 @@ pub struct Client {
 #[derive(Debug)]
 pub(crate) struct Inner {
     routes: Arc<Routes>,
+    /// See [`Routes::listed`].
+    addresses: Option<Arc<str>>,
     sessions: Sessions,
     policy: RetryPolicy,
     /// The task that renews the sessions. The first change starts it.
@@ -65,8 +68,8 @@ pub(crate) struct Changing<'a> {
 
 impl Inner {
     fn new(routes: Routes, policy: RetryPolicy) -> Self {
-        let (routes, sessions) = (Arc::new(routes), Sessions::default());
-        Self { routes, sessions, policy, renewer: Mutex::new(None), known_format: AtomicU32::new(0) }
+        let (addresses, routes, sessions) = (routes.listed(), Arc::new(routes), Sessions::default());
+        Self { routes, addresses, sessions, policy, renewer: Mutex::new(None), known_format: AtomicU32::new(0) }
     }
 
     pub(crate) fn routes(&self) -> &Arc<Routes> {
@@ -79,6 +82,11 @@ impl Inner {
 
     pub(crate) fn policy(&self) -> &RetryPolicy {
         &self.policy
+    }
+
+    /// Starts a call now. `wait` is the wait of a long poll.
+    pub(crate) fn attempts(&self, changes: bool, wait: Duration) -> Attempts {
+        Attempts::begin(&self.policy, changes, wait).among(self.addresses.clone())
     }
 
     pub(crate) fn known_format(&self) -> &AtomicU32 {
@@ -447,15 +455,23 @@ mod tests {
 
     #[tokio::test]
     async fn the_error_for_an_unreachable_cluster_names_every_address() {
-        // Ports that are taken, and refuse connections.
-        let taken = [(); 2].map(|()| {
+        let taken = || {
             let socket = tokio::net::TcpSocket::new_v4().expect("a socket");
             socket.bind(([127, 0, 0, 1], 0).into()).expect("a port");
             socket
-        });
-        let [first, second] = taken.each_ref().map(|socket| socket.local_addr().expect("an address").to_string());
-        let builder = Client::builder().addresses([&first, &second]).timeout(Duration::from_millis(500));
-        let error = builder.connect().expect("addresses").queue("orders").send("x").await.expect_err("nobody there");
-        assert!(error.to_string().ends_with(&format!("(addresses: {first}, {second})")), "{error}");
+        };
+        let refusing = [taken(), taken()];
+        let silent = [taken(), taken()].map(|socket| socket.listen(8).expect("a listener"));
+        for addresses in [
+            refusing.each_ref().map(tokio::net::TcpSocket::local_addr),
+            silent.each_ref().map(tokio::net::TcpListener::local_addr),
+        ] {
+            let [first, second] = addresses.map(|address| address.expect("an address").to_string());
+            let builder = Client::builder().addresses([&first, &second]).timeout(Duration::from_millis(500));
+            let client = builder.connect().expect("addresses");
+            let error = client.queue("orders").send("x").await.expect_err("nobody answers").to_string();
+            assert!(error.ends_with(&format!("(addresses: {first}, {second})")), "{error}");
+            assert_eq!(error.matches("addresses").count(), 1, "{error}");
+        }
     }
 }

@@ -14,7 +14,7 @@ use crate::call::{MESSAGE_BYTES, service};
 use crate::error::Reason;
 use crate::message::NewMessage;
 use crate::position::Position;
-use crate::retry::{self, Attempts, Ended};
+use crate::retry::{self, Ended};
 use crate::send::{self, Sent};
 use crate::stream::{Asked, Failed, Link, Requests, halves, has_room, until};
 use crate::{Client, Error, Queue, Refusal, wire};
@@ -303,7 +303,7 @@ impl Driver {
     /// Makes one request of the gathered messages, up to its maximum size. Returns false if there are none.
     fn ask(&mut self) -> bool {
         let Some(since) = self.gathered.first().map(|item| item.since) else { return false };
-        let attempts = Attempts::begin(self.client.reading().policy(), true, Duration::ZERO).since(since);
+        let attempts = self.client.reading().attempts(true, Duration::ZERO).since(since);
         let latest = since + self.client.reading().policy().timeout / SHARE_OF_TIMEOUT;
         let mut bytes = 0;
         let fitting = |item: &&Item| {

@@ -120,6 +120,12 @@ impl Routes {
         Self { configured: Vec::new(), security, state: Mutex::new(state), deserted: watch::Sender::default() }
     }
 
+    /// The configured addresses as errors show them, if there are several.
+    pub(crate) fn listed(&self) -> Option<Arc<str>> {
+        let all: Vec<&str> = self.configured.iter().map(|address| shown(address)).collect();
+        (all.len() > 1).then(|| all.join(", ").into())
+    }
+
     /// Whether the user brought the channel.
     pub(crate) fn is_users_channel(&self) -> bool {
         self.configured.is_empty()
@@ -152,11 +158,6 @@ impl Routes {
             address => format!("{}: {text}", shown(address)),
         };
         let ended = match Ended::from_status(status) {
-            // The error of a call has only its last attempt, which would read as if no other node had been tried.
-            Ended::NotSent(text) if self.configured.len() > 1 => {
-                let all: Vec<&str> = self.configured.iter().map(|address| shown(address)).collect();
-                Ended::NotSent(format!("{} (addresses: {})", at(text), all.join(", ")))
-            }
             Ended::NotSent(text) => Ended::NotSent(at(text)),
             Ended::Unknown(text) => Ended::Unknown(at(text)),
             refused @ Ended::Refused(_) => refused,

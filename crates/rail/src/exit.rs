@@ -389,7 +389,9 @@ fn unavailable(reason: Option<&Reason>, last: &str) -> &'static str {
             "a server with a certificate wants https:// in --address, one without wants http://"
         }
         // The SDK lists the addresses if there are several.
-        None if last.contains("(addresses: ") => "start the nodes of the cluster, or correct --address",
+        None if last.contains("(addresses: ") => {
+            "check that the nodes of the cluster run and can be reached, or correct --address"
+        }
         None => "start the server there, or name another with --address; for local development, `rail dev` starts one",
     }
 }

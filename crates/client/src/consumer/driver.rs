@@ -150,7 +150,7 @@ impl Driver {
             let failed = self.requests.broken(&ended);
             self.fail(failed);
             // `Attempts` decides for every kind of failure whether a retry can help.
-            let mut attempts = Attempts::begin(self.client.reading().policy(), false, Duration::ZERO);
+            let mut attempts = self.client.reading().attempts(false, Duration::ZERO);
             let text = ended.text().to_owned();
             if let Next::Stop(stop) = attempts.after(ended) {
                 return Err(attempts.error(stop));
@@ -239,7 +239,7 @@ impl Driver {
     }
 
     fn attempts(&self) -> Attempts {
-        Attempts::begin(self.client.reading().policy(), true, Duration::ZERO)
+        self.client.reading().attempts(true, Duration::ZERO)
     }
 
     async fn drive(&mut self, mut open: Open) -> Left {

@@ -146,7 +146,7 @@ async fn gather<T: Item>(client: Client, mut waiting: mpsc::Receiver<Asked<T>>) 
 /// Gets a result for each item of a list. The deadline counts from when the last one was asked for.
 async fn deliver<T: Item>(client: Client, list: Vec<Asked<T>>) {
     let since = list.iter().map(|asked| asked.at).max().unwrap_or_else(retry::now);
-    let attempts = Attempts::begin(client.reading().policy(), true, Duration::ZERO).since(since);
+    let attempts = client.reading().attempts(true, Duration::ZERO).since(since);
     let attempts = list.iter().fold(attempts, |attempts, asked| asked.item.fit(attempts, asked.lease_ends));
     let mut lists = vec![list];
     while let Some(list) = lists.pop() {
