@@ -12,10 +12,12 @@ import { Code, ConnectError, type ConnectRouter, type HandlerContext } from "@co
 import { connectNodeAdapter } from "@connectrpc/connect-node";
 import { Client, TaskError } from "@ticketrail/client";
 
+import { ATTEMPT_MS } from "../src/rpc/rpc.js";
 import * as wire from "../src/wire.js";
 import { during, QUIET, until } from "./support.js";
 
 const { enqueue, receive, settle } = wire.QueueService.method;
+const { getCluster } = wire.ClusterService.method;
 const SENT = create(wire.EnqueueResponseSchema, { results: [{ outcome: { case: "enqueued", value: { messageId: "m" } } }] });
 
 async function standIn(t: TestContext, routes: (router: ConnectRouter) => void) {
@@ -103,10 +105,59 @@ test("calls follow the leader, and avoid it once it is gone", async (t) => {
   assert.deepEqual(calls, ["follower", "leader", "follower", "follower", "follower"]);
 });
 
+for (const asked of ["the new leader", "a follower"]) {
+  test(`a call leaves a silent leader once ${asked} says that it is replaced`, async (t) => {
+    const ids: (wire.RequestId | undefined)[] = [];
+    const tokens: (string | null)[] = [];
+    const node = (id: bigint, named?: string) =>
+      standIn(t, (router) => {
+        router.rpc(enqueue, ({ requestId }, context) => {
+          ids.push(requestId);
+          return id === 2n ? SENT : hang(context);
+        });
+        router.rpc(getCluster, (_, { requestHeader, responseHeader }) => {
+          tokens.push(requestHeader.get("authorization"));
+          if (named) responseHeader.set("ticketrail-leader", named);
+          return { leaderId: 2n, answeredBy: id };
+        });
+      });
+    const [silent, leader] = [await node(1n), await node(2n)];
+    const other = asked === "a follower" ? await node(3n, leader.address) : leader;
+    const client = new Client({ ...QUIET, env: {}, addresses: [silent.address, other.address], token: "shop" });
+    // The first attempt's own timeout would leave no time for a second.
+    await client.queue("q").send(1, { timeoutMs: ATTEMPT_MS });
+    assert.deepEqual([ids.length, ids[1]?.token, ids[1]?.repeat], [2, ids[0]?.token, true]);
+    assert.equal(tokens[0], "Bearer shop");
+  });
+}
+
+test("calls stay with a slow leader while no other node leads", async (t) => {
+  let [attempts, questions] = [0, 0];
+  const slow = await standIn(t, (router) =>
+    router.rpc(enqueue, async () => {
+      attempts++;
+      await until("a question after each kind of answer", () => questions > 3);
+      return SENT;
+    }),
+  );
+  const follower = await standIn(t, (router) =>
+    router.rpc(getCluster, (_, { responseHeader }) => {
+      if (++questions === 1) throw new ConnectError("lost", Code.Unavailable);
+      if (questions === 2) return { leaderId: 0n, answeredBy: 2n };
+      responseHeader.set("ticketrail-leader", slow.address);
+      return { leaderId: 1n, answeredBy: 2n };
+    }),
+  );
+  const queue = new Client({ ...QUIET, env: {}, addresses: [slow.address, follower.address] }).queue("q");
+  await Promise.all(Array.from({ length: 30 }, () => queue.send(1)));
+  assert.equal(attempts, 30);
+  assert.ok(questions < 30, `expected the calls to share their questions, but there were ${questions}`);
+});
+
 test("an older cluster gets no start that it would cut, and no busy wait", async (t) => {
   let [starts, looks] = [0, 0];
   const { client } = await standIn(t, (router) => {
-    router.rpc(wire.ClusterService.method.getCluster, () => ({ entryFormat: 9 }));
+    router.rpc(getCluster, () => ({ entryFormat: 9 }));
     router.rpc(wire.SagaService.method.startSaga, () => ({ version: ++starts }));
     router.rpc(wire.SagaService.method.getSaga, () => ({ saga: { phase: wire.SagaPhase.RUNNING, version: ++looks } }));
   });

@@ -2,11 +2,18 @@ import { originOf, type Settings } from "../settings.js";
 import { now } from "../time.js";
 import { Connection } from "./connection.js";
 
+/** The header in which a node names the leader. */
+export const LEADER = "ticketrail-leader";
 /** How long a node that was dead or silent is avoided, even if it is named as the leader. Any other node forwards calls. */
 const AVOID_MS = 10_000;
 const CONNECT_MS = 3_000;
 /** DNS may still have the old address of a leader that has moved. */
 const CONNECT_TO_LEADER_MS = 1_000;
+
+export interface Route {
+  origin: string;
+  connection: Connection;
+}
 
 /** Where calls go: to the leader, as replies name it, or else to the configured addresses in turn. */
 export class Routes {
@@ -21,9 +28,8 @@ export class Routes {
     this.#current = settings.origins[0] ?? "";
   }
 
-  /** The node for the next attempt. */
-  route(): { origin: string; connection: Connection } {
-    const origin = this.#current;
+  /** The connection to a node: by default, to the one for the next attempt. */
+  route(origin: string = this.#current): Route {
     let connection = this.#connections.get(origin);
     if (!connection || connection.isClosed) {
       for (const [other, { isClosed }] of this.#connections) if (isClosed) this.#connections.delete(other);

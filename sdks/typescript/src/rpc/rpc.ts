@@ -16,13 +16,12 @@ import { RefusedError, textOf, UnavailableError, UnknownError } from "../errors.
 import { TIMEOUT_MAX_MS, type CallOptions, type Settings } from "../settings.js";
 import { inRange, now, sleep, within } from "../time.js";
 import { RequestIdSchema, type RequestId } from "../wire.js";
-import { Routes } from "./routes.js";
+import { LeaderProbe } from "./probe.js";
+import { LEADER, Routes } from "./routes.js";
 import { isReply, NoAnswer, NOT_SERVING, refusalOf } from "./status.js";
-import { encodeRequest } from "./unary.js";
+import { encodeRequest, withToken } from "./unary.js";
 
 export const ATTEMPT_MS = 5_000;
-/** The header in which a node names the leader. */
-const LEADER = "ticketrail-leader";
 const BACKOFF_BASE_MS = 25;
 const BACKOFF_CAP_MS = 1_000;
 /** A retry with less time than this could only turn "nothing happened" into "unknown". */
@@ -81,10 +80,12 @@ export class Rpc {
   /** The highest entry format that a node has reported. It never falls. */
   format = 0;
   readonly #routes: Routes;
+  readonly #probe: LeaderProbe;
 
   constructor(settings: Settings) {
     this.settings = settings;
     this.#routes = new Routes(settings);
+    this.#probe = new LeaderProbe(settings, this.#routes);
   }
 
   close(): void {
@@ -167,9 +168,9 @@ export class Rpc {
     const sentAt = now();
     if (connection.isClosed || sentAt >= deadline || signal?.aborted) throw new NoAnswer(`${origin} was not reached`, false);
     const timeoutMs = Math.ceil(Math.min(attemptMs + waitMs, deadline - sentAt));
-    const { token } = this.settings;
-    const metadata = token === undefined ? headers : { ...headers, authorization: `Bearer ${token}` };
+    const metadata = withToken(this.settings.token, headers);
     const body = encodeRequest(method.input, request(waitMs));
+    const unwatch = this.#probe.watch({ origin, connection }, waitMs);
     let reply, message;
     try {
       reply = await connection.call({ method, body, metadata, timeoutMs, signal });
@@ -190,6 +191,8 @@ export class Rpc {
         else routes.leave(origin);
       }
       throw new NoAnswer(`${origin}: ${error.rawMessage}`, true);
+    } finally {
+      unwatch();
     }
     routes.follow(origin, reply.headers[LEADER]?.toString());
     return read(message, sentAt);

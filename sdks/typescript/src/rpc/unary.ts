@@ -40,6 +40,10 @@ export function encodeRequest<I extends DescMessage>(schema: I, message: Message
   throw new RefusedError(`expected a request of at most ${MESSAGE_MAX} bytes, but it is larger`, { reason: "INVALID" });
 }
 
+export function withToken(token: string | undefined, metadata?: Record<string, string>): Request["metadata"] {
+  return token === undefined ? metadata : { ...metadata, authorization: `Bearer ${token}` };
+}
+
 export function requestHeaders({ method, metadata, timeoutMs }: Request): OutgoingHttpHeaders {
   return {
     ...metadata,
