@@ -4,6 +4,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
+use nix::errno::Errno;
+use nix::fcntl::{FallocateFlags, fallocate};
 use nix::sys::statvfs::statvfs;
 use ticketrail_disk::LossyDisk;
 
@@ -93,10 +95,10 @@ impl Volume {
     /// If it cannot be filled.
     pub fn fill(&self, left: u64) -> anyhow::Result<()> {
         self.clear()?;
-        let size = self.free()?.saturating_sub(left);
-        let filler = self.filler();
-        run(&["fallocate", "-l", &size.to_string(), filler.to_str().context("expected a path that is text")?])?;
-        Ok(())
+        let size = i64::try_from(self.free()?.saturating_sub(left))?;
+        let filler = fs::File::create(self.filler()).context("create the file that fills the disk")?;
+        allocate_up_to(size, |offset, length| fallocate(&filler, FallocateFlags::empty(), offset, length))
+            .context("fill the disk")
     }
 
     /// Frees the space that [`fill`](Self::fill) took.
@@ -135,6 +137,22 @@ impl Volume {
     fn filler(&self) -> PathBuf {
         self.dir.join("filler")
     }
+}
+
+/// Allocates `size` bytes, or all that there is room for. The node writes meanwhile, so the free space may have shrunk since it
+/// was measured, and an allocation that does not fit takes nothing.
+fn allocate_up_to(size: i64, mut allocate: impl FnMut(i64, i64) -> nix::Result<()>) -> nix::Result<()> {
+    let (mut offset, mut length) = (0, size);
+    while length > 0 {
+        match allocate(offset, length) {
+            Ok(()) => offset += length,
+            Err(Errno::ENOSPC) => length /= 2,
+            Err(Errno::EINTR) => {}
+            Err(error) => return Err(error),
+        }
+        length = length.min(size - offset);
+    }
+    Ok(())
 }
 
 /// The suffix of the file that marks a disk as frozen. The file is next to the mount point.
@@ -185,5 +203,28 @@ pub fn frozen(home: &Path) -> Vec<PathBuf> {
 pub fn thaw_all(home: &Path) {
     for dir in frozen(home) {
         let _ = thaw(&dir, &dir.with_extension(FROZEN));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_disk_is_filled_to_the_last_byte_even_if_its_room_has_shrunk() {
+        for room in [0, 1, 995_904, 1_000_000, 2_000_000] {
+            let mut taken = 0;
+            let allocate = |offset, length| {
+                assert_eq!(offset, taken);
+                if offset + length > room {
+                    return Err(Errno::ENOSPC);
+                }
+                taken += length;
+                Ok(())
+            };
+            assert_eq!(allocate_up_to(1_000_000, allocate), Ok(()));
+            assert_eq!(taken, room.min(1_000_000));
+        }
+        assert_eq!(allocate_up_to(1, |_, _| Err(Errno::EIO)), Err(Errno::EIO));
     }
 }

@@ -8,7 +8,6 @@ use ticketrail_cluster_tests::cluster::Cluster;
 use tokio::runtime::Runtime;
 
 use crate::scene::Scene;
-use crate::tools::Tool;
 use crate::volume::Disk;
 use crate::world::{Setup, USUAL};
 use ticketrail_poll::{DEADLINE, pass, poll};
@@ -22,7 +21,7 @@ pub(super) const DRILL: Drill = Drill {
              the nodes run.",
     holds: "With one full disk writes go on; with a majority of them enqueues are refused with DISK_LOW while acks go on; writes \
             are back by themselves within 15 s of the space.",
-    tools: &[Tool::Fallocate],
+    tools: &[],
     setup: Setup {
         nodes: 3,
         disk: Disk::Memory(640),
