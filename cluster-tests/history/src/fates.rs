@@ -104,7 +104,7 @@ pub enum Doing {
     Here,
     /// It is leased.
     Leased,
-    /// It is gone, or perhaps not: a purge or a dead letter of its group may have taken it.
+    /// It is gone, or perhaps not: a purge, a dead letter of its group or the expiry of its lease may have taken it.
     Unsure,
     /// It is gone.
     Gone,
@@ -129,11 +129,20 @@ pub struct Fates {
     groups: HashMap<Box<str>, u32>,
     /// Messages by queue and group, for what may have followed a dead letter; only of queues where that is so.
     followers: FastMap<(u64, u32), Vec<MessageId>>,
+    /// The index of the current entry.
+    index: u64,
+    /// Messages whose lease has expired in this entry, and that are absent after it. A later request of the entry may still find them.
+    vanishing: Vec<MessageId>,
 }
 
 impl Fates {
     /// Goes on with an applied request; returns what happened to which message, in order.
     pub fn apply(&mut self, line: &AuditLine) -> Vec<Turn> {
+        if std::mem::replace(&mut self.index, line.cp.index) != line.cp.index {
+            for id in self.vanishing.drain(..) {
+                self.messages.entry(id).and_modify(|fate| fate.state = Doing::Gone);
+            }
+        }
         let mut turns = Vec::new();
         if line.replay.is_some() {
             return turns;
@@ -298,6 +307,10 @@ impl Fates {
             }
         };
         self.turn(id, event, turns);
+        if *outcome == SettleOutcome::Gone {
+            self.messages.entry(id).and_modify(|fate| fate.state = Doing::Unsure);
+            self.vanishing.push(id);
+        }
     }
 
     /// Members of a group may follow a dead letter from now on.

@@ -14,6 +14,8 @@ pub struct Lease {
     pub end: u64,
     /// Whether it goes on, and if not, how the message went on.
     pub state: LeaseState,
+    /// The entry in which it expired, if its message is absent after that entry. Until then, the message may still be there.
+    pub vanished_in: Option<u64>,
 }
 
 /// What became of a lease.
@@ -78,7 +80,8 @@ impl Leases {
                     if then.is_empty() {
                         self.ids.insert(q.clone(), taken.q);
                     }
-                    let lease = Lease { token: None, rc: taken.rc, end: 0, state: LeaseState::Acked };
+                    let lease =
+                        Lease { token: None, rc: taken.rc, end: 0, state: LeaseState::Acked, vanished_in: None };
                     self.by_place.insert((taken.q, taken.seq), lease);
                 }
             }
@@ -92,6 +95,7 @@ impl Leases {
                     let Some(named) = l.get(*number as usize) else { continue };
                     if let Some(lease) = self.by_place.get_mut(&(named.queue, named.sequence)) {
                         lease.state = after(outcome);
+                        lease.vanished_in = (*outcome == SettleOutcome::Gone).then_some(line.cp.index);
                     }
                 }
             }
@@ -107,7 +111,7 @@ impl Leases {
 
     fn grant(&mut self, grant: &Grant) {
         let token = grant.tok.map(|(_, token)| token);
-        let lease = Lease { token, rc: grant.rc, end: grant.end, state: LeaseState::Live };
+        let lease = Lease { token, rc: grant.rc, end: grant.end, state: LeaseState::Live, vanished_in: None };
         self.by_place.insert((grant.q, grant.seq), lease);
         if let Some(token) = token {
             self.places.insert(token, (grant.q, grant.seq));

@@ -14,8 +14,8 @@ impl Check for AckFinal {
 
     fn applied(&mut self, at: &Applying<'_>, out: &mut Findings) {
         for (queue, seq, _) in at.line.r.given().filter(|_| at.line.replay.is_none()) {
-            let before = at.leases.newest(queue, seq).map(|lease| lease.state);
-            let gone = matches!(before, Some(LeaseState::Acked | LeaseState::Gone));
+            let before = at.leases.newest(queue, seq).filter(|lease| lease.vanished_in != Some(at.line.cp.index));
+            let gone = before.is_some_and(|lease| matches!(lease.state, LeaseState::Acked | LeaseState::Gone));
             out.expect(!gone, || {
                 format!("at position {}: message {} of queue {} is leased, but it is finished", at.line.cp, seq, queue)
             });

@@ -214,6 +214,42 @@ fn what_is_cancelled_or_gone_is_not_delivered() {
 }
 
 #[test]
+fn a_message_that_is_absent_after_an_expiry_can_be_found_only_in_that_entry() {
+    let cancel: fn(&mut Hand) = |hand| hand.cancelled(6_000, Target::Id(id(1)), CancelOutcome::Cancelled { id: id(1) });
+    let take: fn(&mut Hand) = |hand| {
+        let receive = Command::Receive { q: orders(), then: vec![], max: 1, bytes: 0, lease: 0, auto: true };
+        hand.applied(
+            6_000,
+            None,
+            receive,
+            Applied::Taken { d: vec![TakenOut { q: 1, seq: 1, id: id(1), rc: 2, f: 1 }] },
+        );
+    };
+    for (find, check, words) in [
+        (cancel, "I14 TOO_LATE", "it was gone"),
+        (take, "I14 what is over", "it was gone"),
+        (take, "I7", "it is finished"),
+    ] {
+        let found_at = |positions: &[(u64, u32)]| {
+            let mut hand = made_in_log(None);
+            hand.entered(0, message(1), taken_in(1));
+            hand.granted(5, 1, 1, 100);
+            let l = vec![ExpiredLease { queue: 1, sequence: 1, granted: 3 }];
+            hand.applied(6_000, None, Command::Expire { l }, Applied::Expired { l: vec![(0, SettleOutcome::Gone)] });
+            for position in positions {
+                find(&mut hand);
+                hand.audit.last_mut().expect("a line").cp = Position::from(*position);
+            }
+            hand
+        };
+        // The expiry is at 4.0.
+        found_at(&[(4, 1)]).passes(check);
+        found_at(&[(4, 1), (4, 2)]).flagged(check, words);
+        found_at(&[(5, 0)]).flagged(check, words);
+    }
+}
+
+#[test]
 fn too_late_tells_the_truth() {
     let late = |had: bool| {
         let mut hand = made(None);
