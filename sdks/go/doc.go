@@ -20,4 +20,4 @@
 package ticketrail
 
 // Version is the version of this SDK.
-const Version = "0.2.0"
+const Version = "0.3.0"

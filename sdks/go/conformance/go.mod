@@ -4,7 +4,7 @@ go 1.25.0
 
 require (
 	github.com/jackc/pgx/v5 v5.13.0
-	github.com/ticketrail/ticketrail/sdks/go v0.2.0
+	github.com/ticketrail/ticketrail/sdks/go v0.3.0
 	go.opentelemetry.io/otel v1.41.0
 	go.opentelemetry.io/otel/trace v1.41.0
 )
