@@ -12,7 +12,7 @@ use crate::time::{Stamp, Timestamp};
 
 /// The formats of entries that this version knows. An entry has the lowest format that has its stamp and all of its requests
 /// ([`Request::format`]), so that older versions can read as many entries as possible.
-pub const ENTRY_FORMATS: RangeInclusive<u32> = QUEUE_FORMAT..=ORDERS_FORMAT;
+pub const ENTRY_FORMATS: RangeInclusive<u32> = QUEUE_FORMAT..=NEWEST_FORMAT;
 /// The format of entries about queues and sessions.
 pub(crate) const QUEUE_FORMAT: u32 = 1;
 /// The format of entries about topics, schedules and sagas.
@@ -38,6 +38,8 @@ pub(crate) const RETURN_FORMAT: u32 = 9;
 /// The format of sagas with conditions, items and events, and of topics with retention. From it on, steps in doubt are undone at
 /// once: see [`Header::knows_orders`](crate::records::Header::knows_orders).
 pub(crate) const ORDERS_FORMAT: u32 = 10;
+/// The format of version 0.3.0.
+const NEWEST_FORMAT: u32 = 11;
 
 /// A log entry: a batch of requests that is synced to disk once.
 #[derive(Clone, PartialEq, prost::Message)]
@@ -63,7 +65,7 @@ pub enum EntryError {
     #[error("expected a log entry, but it does not decode: {0}")]
     Decode(String),
     /// They have a newer format.
-    #[error("expected a log entry of format 1 to {ORDERS_FORMAT}, but it has format {0}; upgrade this node")]
+    #[error("expected a log entry of format 1 to {NEWEST_FORMAT}, but it has format {0}; upgrade this node")]
     Format(u32),
     /// They hold a command of a newer version.
     #[error("expected a log entry of commands that this version knows, but request {0} has none; upgrade this node")]

@@ -16,7 +16,7 @@ use crate::time::{LeaseTime, Timestamp};
 
 /// The formats of the applied state that this version knows. A state has the lowest one that has all it needs, so that it can
 /// go back to an older version for as long as possible.
-pub(crate) const STATE_FORMATS: RangeInclusive<u32> = 2..=11;
+pub(crate) const STATE_FORMATS: RangeInclusive<u32> = 2..=12;
 
 /// The header. Every entry writes it.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
