@@ -339,6 +339,8 @@ pub(super) const IN_TESTS: &[(&str, &[&str])] = &[
     ("ticketrail-certificates", &["ticketrail-node", "ticketrail-server", "ticketrail"]),
     ("ticketrail-pages", &["ticketrail-proto", "ticketrail-server", "ticketrail"]),
     ("ticketrail-baselines", &["ticketrail"]),
+    // Whether each new field of a request raises its format.
+    ("ticketrail-core", &["ticketrail-baselines"]),
     // The page of errors: each reason has its meaning there, and `rail` says what to do.
     ("ticketrail-proto", &["ticketrail"]),
     (
