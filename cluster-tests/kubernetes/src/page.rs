@@ -48,6 +48,15 @@ mod tests {
         assert!(used.len() > 10 && used.iter().all(|name| block(PAGE, name).is_ok()), "{used:?}");
     }
 
+    /// kubectl 1.34 waits forever if the StatefulSet replaces a pod just before kubectl begins to watch that name.
+    #[test]
+    fn no_command_waits_for_the_deletion_of_a_pod() {
+        let lines = CODE.into_iter().chain([PAGE]).flat_map(str::lines);
+        let deletions: Vec<&str> =
+            lines.filter(|line| line.contains("kubectl") && line.contains(" delete pod")).collect();
+        assert!(!deletions.is_empty() && deletions.iter().all(|line| line.contains("--wait=false")), "{deletions:#?}");
+    }
+
     #[test]
     fn the_page_names_the_chart_of_this_version() {
         assert_eq!(between(PAGE, " ticketrail ticketrail-", ".tgz"), [env!("CARGO_PKG_VERSION")].into());

@@ -9,7 +9,7 @@ use crate::shell::{sh, until};
 
 pub(super) fn delete_leader(operator: &Operator) -> anyhow::Result<Figures> {
     load::during(operator, |_| {
-        sh(&format!("kubectl --namespace ticketrail delete pod {}", operator.leader()?))?;
+        sh(&format!("kubectl --namespace ticketrail delete pod {} --wait=false", operator.leader()?))?;
         operator.until_whole(3).map(drop)
     })
 }
