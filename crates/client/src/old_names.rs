@@ -1,4 +1,5 @@
-//! Deprecated names, so that programs written against commit f353e50a compile. docs/how-to/upgrade.md lists them.
+//! Deprecated names, so that programs written against commit f353e50a compile.
+//! docs/how-to/upgrade-from-f353e50a.md lists them.
 //!
 //! A renamed variant is a constant here: a second variant would break every complete `match`. A constant also works as a
 //! pattern, with `&` before it if it matches a reference. A variant with a field is a function, which does not.

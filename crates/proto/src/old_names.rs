@@ -1,4 +1,5 @@
-//! Deprecated names, so that programs written against commit f353e50a compile. docs/how-to/upgrade.md lists them.
+//! Deprecated names, so that programs written against commit f353e50a compile.
+//! docs/how-to/upgrade-from-f353e50a.md lists them.
 
 /// Each constant has today's value, so that a comparison with the reason of an error still holds.
 pub(crate) mod reason {

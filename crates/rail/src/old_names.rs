@@ -1,5 +1,5 @@
 //! Deprecated names of flags, of keys in files and of keys in JSON, as commit f353e50a has them. Scripts that use them go on
-//! working. docs/how-to/upgrade.md lists them.
+//! working. docs/how-to/upgrade-from-f353e50a.md lists them.
 
 use clap::Command;
 use serde::ser::Error as _;

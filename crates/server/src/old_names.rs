@@ -1,4 +1,5 @@
-//! Deprecated names of settings and metrics, as commit f353e50a has them. docs/how-to/upgrade.md lists them.
+//! Deprecated names of settings and metrics, as commit f353e50a has them.
+//! docs/how-to/upgrade-from-f353e50a.md lists them.
 
 /// Keys of the configuration, old and new. The old one is read in a file and as a variable. `rail` has the old flags.
 pub(crate) const KEYS: [(&str, &str); 1] = [("parked_receives", "max_waiting_receives")];
