@@ -5,7 +5,7 @@ import { createSecureContext } from "node:tls";
 import { ConfigError, textOf } from "./errors.js";
 import { inRange } from "./time.js";
 
-/** Where workers report what they cannot throw, such as a lost lease. `console` and most loggers fit. */
+/** Where the client reports what it cannot throw, such as a lost lease. `console` and most loggers fit. */
 export interface Logger {
   /** Logs one warning. */
   warn(message: string): void;
@@ -15,6 +15,11 @@ export interface Logger {
 export interface ClientOptions {
   /** `HOST:PORT` or a URL, for any nodes of the cluster. Default: `TICKETRAIL_ADDR`, or `127.0.0.1:50000`. */
   addresses?: string | readonly string[] | undefined;
+  /**
+   * Whether calls go to the leader that a node names, once its address has shown the same cluster id. If not, they go only to
+   * `addresses`, and nodes forward them. Default: `TICKETRAIL_FOLLOW_HINTS`, or `true`.
+   */
+  followHints?: boolean | undefined;
   /** Default: `TICKETRAIL_NAMESPACE`, or `default`. */
   namespace?: string | undefined;
   /** Default: `TICKETRAIL_TOKEN`. */
@@ -46,6 +51,7 @@ export interface CallOptions {
 /** @internal Checked settings, as plain data that can be passed to a thread. */
 export interface Settings {
   origins: string[];
+  followHints: boolean;
   namespace: string;
   token: string | undefined;
   /** Present if TLS is on. */
@@ -76,6 +82,7 @@ export function resolveSettings(options: ClientOptions): Settings {
   const namespace = options.namespace ?? variable("NAMESPACE") ?? "";
   return {
     origins: [...new Set(addresses.map((address) => originOf(address, isEncrypted)))],
+    followHints: checkFollowHints(options.followHints, variable("FOLLOW_HINTS")),
     namespace: namespace === "" ? "default" : namespace,
     token: token === undefined ? undefined : checkToken(token),
     tls: isEncrypted ? checkTls(ca, cert, key) : undefined,
@@ -107,6 +114,15 @@ function readText(what: string, path: string | undefined): string | undefined {
   } catch (cause) {
     throw new ConfigError(`expected ${what} at ${path}, but ${textOf(cause)}`, { cause });
   }
+}
+
+function checkFollowHints(option: unknown, variable = "true"): boolean {
+  if (typeof option === "boolean") return option;
+  // From JavaScript, the string "false" would count as true.
+  if (option !== undefined) throw new ConfigError(`expected a boolean as followHints, but its type is ${typeof option}`);
+  if (/^(true|1)$/i.test(variable)) return true;
+  if (/^(false|0)$/i.test(variable)) return false;
+  throw new ConfigError(`expected true, false, 1 or 0 in TICKETRAIL_FOLLOW_HINTS, but got ${JSON.stringify(variable)}`);
 }
 
 function checkToken(given: string): string {

@@ -2,49 +2,19 @@
 
 import assert from "node:assert/strict";
 import { once } from "node:events";
-import { createServer, type Http2Session } from "node:http2";
-import type { AddressInfo } from "node:net";
-import { test, type TestContext } from "node:test";
+import { test } from "node:test";
 
 import { create } from "@bufbuild/protobuf";
-import { BinaryWriter, WireType } from "@bufbuild/protobuf/wire";
 import { Code, ConnectError, type ConnectRouter, type HandlerContext } from "@connectrpc/connect";
-import { connectNodeAdapter } from "@connectrpc/connect-node";
 import { Client, TaskError } from "@ticketrail/client";
 
 import { ATTEMPT_MS } from "../src/rpc/rpc.js";
 import * as wire from "../src/wire.js";
+import { hang, refusal, SENT, standIn, type StandIn } from "./stand-in.js";
 import { during, QUIET, until } from "./support.js";
 
 const { enqueue, receive, settle } = wire.QueueService.method;
 const { getCluster } = wire.ClusterService.method;
-const SENT = create(wire.EnqueueResponseSchema, { results: [{ outcome: { case: "enqueued", value: { messageId: "m" } } }] });
-
-async function standIn(t: TestContext, routes: (router: ConnectRouter) => void) {
-  const server = createServer(connectNodeAdapter({ routes })).listen(0, "127.0.0.1");
-  const sessions = new Set<Http2Session>();
-  server.on("session", (session) => sessions.add(session));
-  await once(server, "listening");
-  const address = `127.0.0.1:${(server.address() as AddressInfo).port}`;
-  const close = () => {
-    server.close();
-    for (const session of sessions) session.destroy();
-  };
-  t.after(close);
-  return { address, close, client: new Client({ ...QUIET, env: {}, addresses: address }) };
-}
-
-function refusal(code: Code, reason: string): ConnectError {
-  const info = new BinaryWriter().tag(1, WireType.LengthDelimited).string(reason);
-  const error = new ConnectError(reason, code);
-  error.details = [{ type: "google.rpc.ErrorInfo", value: info.tag(2, WireType.LengthDelimited).string("ticketrail").finish() }];
-  return error;
-}
-
-async function hang({ signal }: HandlerContext): Promise<never> {
-  if (!signal.aborted) await once(signal, "abort");
-  throw new ConnectError("given up", Code.Canceled);
-}
 
 /** Delivers each body once, with itself as the lease token. */
 function deliver(router: ConnectRouter, bodies: string[], leaseSeconds = 600n) {
@@ -92,17 +62,17 @@ test("calls follow the leader, and avoid it once it is gone", async (t) => {
   const answer = (name: string, context: HandlerContext) => {
     calls.push(name);
     context.responseHeader.set("ticketrail-leader", leader.address);
+    context.responseHeader.set("ticketrail-cluster", "0a");
     return SENT;
   };
-  const leader: { address: string; close(): void } = await standIn(t, (router) =>
-    router.rpc(enqueue, (_, c) => answer("leader", c)),
-  );
+  const leader: StandIn = await standIn(t, (router) => router.rpc(enqueue, (_, c) => answer("leader", c)), "0a");
   const { client } = await standIn(t, (router) => router.rpc(enqueue, (_, c) => answer("follower", c)));
   const send = () => client.queue("q").send(1);
-  await send().then(send);
+  await until("a call to the leader", () => send().then(() => calls.includes("leader")));
+  await send();
   leader.close();
   await send().then(send).then(send);
-  assert.deepEqual(calls, ["follower", "leader", "follower", "follower", "follower"]);
+  assert.deepEqual(calls.slice(-6), ["follower", "leader", "leader", "follower", "follower", "follower"]);
 });
 
 for (const asked of ["the new leader", "a follower"]) {
@@ -110,17 +80,23 @@ for (const asked of ["the new leader", "a follower"]) {
     const ids: (wire.RequestId | undefined)[] = [];
     const tokens: (string | null)[] = [];
     const node = (id: bigint, named?: string) =>
-      standIn(t, (router) => {
-        router.rpc(enqueue, ({ requestId }, context) => {
-          ids.push(requestId);
-          return id === 2n ? SENT : hang(context);
-        });
-        router.rpc(getCluster, (_, { requestHeader, responseHeader }) => {
-          tokens.push(requestHeader.get("authorization"));
-          if (named) responseHeader.set("ticketrail-leader", named);
-          return { leaderId: 2n, answeredBy: id };
-        });
-      });
+      standIn(
+        t,
+        (router) => {
+          router.rpc(enqueue, ({ requestId }, context) => {
+            ids.push(requestId);
+            // A follower forwards the call, if that comes before the new leader has shown its id.
+            return id === 1n ? hang(context) : SENT;
+          });
+          router.rpc(getCluster, (_, { requestHeader, responseHeader }) => {
+            tokens.push(requestHeader.get("authorization"));
+            if (named) responseHeader.set("ticketrail-leader", named);
+            responseHeader.set("ticketrail-cluster", "0a");
+            return { leaderId: 2n, answeredBy: id };
+          });
+        },
+        "0a",
+      );
     const [silent, leader] = [await node(1n), await node(2n)];
     const other = asked === "a follower" ? await node(3n, leader.address) : leader;
     const client = new Client({ ...QUIET, env: {}, addresses: [silent.address, other.address], token: "shop" });
@@ -175,7 +151,7 @@ test("a refused settlement does not sink its batch, and a rate-limited one is se
   const settled: string[] = [];
   let isLimited = true;
   const { client } = await standIn(t, (router) => {
-    deliver(router, ["limited", "vouches", "plain"]);
+    deliver(router, ["limited", "declined", "plain"]);
     router.rpc(settle, ({ settlements }) => {
       if (settlements.some(({ verdict }) => verdict.case === "reject" && verdict.value.noEffect)) {
         throw refusal(Code.Unavailable, "UPGRADING");
@@ -192,12 +168,12 @@ test("a refused settlement does not sink its batch, and a rate-limited one is se
       return { results };
     });
   });
-  const handler = (body: string) => (body === "vouches" ? Promise.reject(TaskError.noEffect("NO", "no")) : undefined);
+  const handler = (body: string) => (body === "declined" ? Promise.reject(TaskError.noEffect("NO", "no")) : undefined);
   await during(
     (signal) => client.queue("q").work(handler, { decode: "text", signal }),
     () => until("three settlements", () => settled.length === 3),
   );
-  assert.deepEqual(settled.sort(), ["limited ack", "plain ack", "vouches reject"]);
+  assert.deepEqual(settled.sort(), ["declined reject", "limited ack", "plain ack"]);
 });
 
 test("a lease that is over only by the local clock stops the handler, whose success still counts", async (t) => {

@@ -22,6 +22,16 @@ test("settings come from the environment, unless the code gives them", () => {
   assert.deepEqual([given.origins, given.namespace, given.token], [["https://c:2", "https://d:3"], "own", "key"]);
 });
 
+test("hints are followed unless they are turned off", () => {
+  const follows = (value: string, followHints?: boolean) =>
+    resolveSettings({ env: { TICKETRAIL_FOLLOW_HINTS: value }, followHints }).followHints;
+  assert.deepEqual(
+    ["", "TRUE", "1", "False", "0"].map((value) => follows(value)),
+    [true, true, true, false, false],
+  );
+  assert.deepEqual([follows("true", false), follows("false", true)], [false, true]);
+});
+
 test("a bad setting is refused at once", () => {
   const cases: [ClientOptions, RegExp][] = [
     [{ addresses: [] }, /at least one address/],
@@ -33,6 +43,8 @@ test("a bad setting is refused at once", () => {
     [{ caFile: tokenFile }, /in PEM/],
     [{ certFile: tokenFile }, /together with its key/],
     [{ token: "open\nsesame" }, /token of one line of printable ASCII, but it has a line end or other characters$/],
+    [{ env: { TICKETRAIL_FOLLOW_HINTS: "no" } }, /in TICKETRAIL_FOLLOW_HINTS, but got "no"/],
+    [{ followHints: "false" as unknown as boolean }, /expected a boolean as followHints/],
     [{ timeoutMs: 300_001 }, /expected timeoutMs from 1 to 300000/],
   ];
   for (const [options, message] of cases)

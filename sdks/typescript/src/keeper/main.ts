@@ -7,7 +7,7 @@ import type { Settings } from "../settings.js";
 import type { Start } from "../worker/protocol.js";
 import { Keeper } from "./keeper.js";
 
-const rpc = new Rpc(workerData as Settings);
+const rpc = new Rpc(workerData as Settings, (warning) => parentPort?.postMessage(warning));
 
 parentPort?.on("message", (start: Start) => {
   // Thrown outside the promise, a bug ends the thread whatever --unhandled-rejections says, and the workers reject with it.

@@ -3,7 +3,8 @@ import { fromBinary } from "@bufbuild/protobuf";
 import type { Settings } from "../settings.js";
 import { now, sleep, within } from "../time.js";
 import { ClusterService } from "../wire.js";
-import { LEADER, type Route, type Routes } from "./routes.js";
+import { hintOf, type Hint } from "./hint.js";
+import type { Route, Routes } from "./routes.js";
 import { encodeRequest, withToken } from "./unary.js";
 
 /** How late a reply must be before the other nodes are asked. */
@@ -47,17 +48,16 @@ export class LeaderProbe {
       const other = others[this.#turn++ % others.length];
       if (other === undefined) return;
       this.#askAt = Infinity;
-      const leader = await this.#ask(other, ended).catch(() => undefined);
+      const asked = this.#routes.configured(other);
+      const hint = await this.#ask(asked, ended).catch(() => undefined);
       this.#askAt = askedAt + ASK_EVERY_MS;
-      if (!this.#routes.follow(origin, leader)) continue;
-      this.#routes.avoid(origin);
+      if (!hint || !this.#routes.replace(origin, asked, hint)) continue;
       return connection.destroy("the server is silent, and another node leads");
     }
   }
 
-  /** The leader's address, if the node at `origin` knows one. */
-  async #ask(origin: string, signal: AbortSignal): Promise<string | undefined> {
-    const { connection } = this.#routes.route(origin);
+  /** The leader, if this node knows one. */
+  async #ask({ origin, connection }: Route, signal: AbortSignal): Promise<Hint | undefined> {
     await within(connection.ready, ASK_TIMEOUT_MS, () => new Error("no connection in time"), signal);
     signal.throwIfAborted();
     const method = ClusterService.method.getCluster;
@@ -65,6 +65,6 @@ export class LeaderProbe {
     const metadata = withToken(this.#settings.token);
     const reply = await connection.call({ method, body, metadata, timeoutMs: ASK_TIMEOUT_MS, signal });
     const { leaderId, answeredBy } = fromBinary(method.output, reply.message);
-    return leaderId !== 0n && leaderId === answeredBy ? origin : reply.headers[LEADER]?.toString();
+    return leaderId !== 0n && leaderId === answeredBy ? { leader: origin } : hintOf(reply.headers, this.#settings);
   }
 }

@@ -16,8 +16,9 @@ import { RefusedError, textOf, UnavailableError, UnknownError } from "../errors.
 import { TIMEOUT_MAX_MS, type CallOptions, type Settings } from "../settings.js";
 import { inRange, now, sleep, within } from "../time.js";
 import { RequestIdSchema, type RequestId } from "../wire.js";
+import { CLUSTER, hintOf } from "./hint.js";
 import { LeaderProbe } from "./probe.js";
-import { LEADER, Routes } from "./routes.js";
+import { Routes } from "./routes.js";
 import { isReply, NoAnswer, NOT_SERVING, refusalOf } from "./status.js";
 import { encodeRequest, withToken } from "./unary.js";
 
@@ -82,9 +83,10 @@ export class Rpc {
   readonly #routes: Routes;
   readonly #probe: LeaderProbe;
 
-  constructor(settings: Settings) {
+  /** `onOtherCluster` gets a warning each time that a hinted address shows another cluster id. */
+  constructor(settings: Settings, onOtherCluster: (warning: string) => void) {
     this.settings = settings;
-    this.#routes = new Routes(settings);
+    this.#routes = new Routes(settings, onOtherCluster);
     this.#probe = new LeaderProbe(settings, this.#routes);
   }
 
@@ -156,7 +158,8 @@ export class Rpc {
     deadline: number,
   ): Promise<T> {
     const routes = this.#routes;
-    const { origin, connection } = routes.route();
+    const route = routes.route();
+    const { origin, connection, cluster } = route;
     if (!connection.isReady) {
       try {
         await within(connection.ready, deadline - now(), () => new Error("no connection in time"), signal);
@@ -168,9 +171,10 @@ export class Rpc {
     const sentAt = now();
     if (connection.isClosed || sentAt >= deadline || signal?.aborted) throw new NoAnswer(`${origin} was not reached`, false);
     const timeoutMs = Math.ceil(Math.min(attemptMs + waitMs, deadline - sentAt));
-    const metadata = withToken(this.settings.token, headers);
+    // A proxy can change the server behind a connection. One of another cluster then refuses the request.
+    const metadata = withToken(this.settings.token, cluster === undefined ? headers : { ...headers, [CLUSTER]: cluster });
     const body = encodeRequest(method.input, request(waitMs));
-    const unwatch = this.#probe.watch({ origin, connection }, waitMs);
+    const unwatch = this.#probe.watch(route, waitMs);
     let reply, message;
     try {
       reply = await connection.call({ method, body, metadata, timeoutMs, signal });
@@ -179,7 +183,12 @@ export class Rpc {
       const error = ConnectError.from(thrown);
       const refusal = isReply(error) && refusalOf(error);
       if (refusal) {
-        if (NOT_SERVING.has(refusal.reason) && !routes.follow(origin, error.metadata.get(LEADER))) routes.leave(origin);
+        if (refusal.reason === "WRONG_CLUSTER") {
+          connection.close();
+          routes.avoid(origin);
+        } else if (NOT_SERVING.has(refusal.reason) && !routes.follow(route, hintOf(error, this.settings))) {
+          routes.leave(origin);
+        }
         throw refusal;
       }
       if (!signal?.aborted) {
@@ -194,7 +203,7 @@ export class Rpc {
     } finally {
       unwatch();
     }
-    routes.follow(origin, reply.headers[LEADER]?.toString());
+    routes.follow(route, hintOf(reply.headers, this.settings));
     return read(message, sentAt);
   }
 

@@ -21,7 +21,7 @@ export class NoAnswer extends Error {
 }
 
 /** With these reasons, a node says that it did nothing, and that another one may serve. */
-export const NOT_SERVING = new Set(["NOT_LEADER", "NO_QUORUM", "DRAINING", "NOT_INITIALIZED", "UPGRADING"]);
+export const NOT_SERVING = new Set(["NOT_LEADER", "NO_QUORUM", "DRAINING", "NOT_INITIALIZED", "UPGRADING", "WRONG_CLUSTER"]);
 
 const REFUSING = new Set([
   Code.InvalidArgument,

@@ -2,7 +2,7 @@
 
 import { constants, type ClientHttp2Stream, type IncomingHttpHeaders, type OutgoingHttpHeaders } from "node:http2";
 
-import { create, toBinary, type DescMessage, type DescMethod, type MessageInitShape } from "@bufbuild/protobuf";
+import { create, toBinary, type DescMessage, type MessageInitShape } from "@bufbuild/protobuf";
 import { Code, ConnectError } from "@connectrpc/connect";
 // These are outside Connect's semantic versioning, so package.json names its exact version.
 import { encodeEnvelope } from "@connectrpc/connect/protocol";
@@ -16,7 +16,7 @@ const MESSAGE_MAX = 16 << 20;
 const PREFIX = 5;
 
 export interface Request {
-  method: DescMethod;
+  method: { name: string; parent: { typeName: string } };
   /** From {@link encodeRequest}. */
   body: Uint8Array;
   metadata: Record<string, string> | undefined;

@@ -5,6 +5,9 @@ import { Rpc } from "../rpc/rpc.js";
 import type { Logger, Settings } from "../settings.js";
 import type { Start } from "./protocol.js";
 
+/** The most warnings about other clusters that are remembered, so as not to repeat them. */
+const REMEMBERED_WARNINGS = 64;
+
 interface Thread {
   worker: Worker;
   /** One for each keeper, called if the thread dies. */
@@ -15,10 +18,11 @@ interface Thread {
 export class Core {
   readonly rpc: Rpc;
   readonly #logger: Logger;
+  readonly #warned = new Set<string>();
   #thread: Thread | undefined;
 
   constructor(settings: Settings, logger: Logger) {
-    this.rpc = new Rpc(settings);
+    this.rpc = new Rpc(settings, (warning) => this.#warnOnce(warning));
     this.#logger = logger;
   }
 
@@ -43,6 +47,14 @@ export class Core {
     };
   }
 
+  /** The program's calls and the thread's probe a hinted address separately, and again every few seconds. */
+  #warnOnce(text: string): void {
+    if (this.#warned.has(text)) return;
+    if (this.#warned.size >= REMEMBERED_WARNINGS) this.#warned.clear();
+    this.#warned.add(text);
+    this.warn(text);
+  }
+
   #spawn(): Thread {
     // The source is a string, so bundlers have no file to lose. The program's loaders and its --input-type are not for it.
     const worker = new Worker(KEEPER_SOURCE, { eval: true, workerData: this.rpc.settings, execArgv: [] });
@@ -52,6 +64,7 @@ export class Core {
       for (const user of thread.users) user(new Error("expected the thread that keeps leases to run, but it ended", { cause }));
     };
     worker.on("error", die).on("exit", die);
+    worker.on("message", (warning: string) => this.#warnOnce(warning));
     return thread;
   }
 }

@@ -32,13 +32,16 @@ final class Attempt<R> {
     private volatile boolean sent;
     private @Nullable R reply;
 
-    <Q> Attempt(Routes routes, Routes.Node node, MethodDescriptor<Q, R> method, Q request, long timeout) {
+    <Q> Attempt(Routes routes, Routes.Node node, MethodDescriptor<Q, R> method, Q request, Metadata headers, long timeout) {
         this.routes = routes;
         this.node = node;
         CallOptions options = CallOptions.DEFAULT.withDeadlineAfter(timeout, TimeUnit.NANOSECONDS);
+        if (node.cluster() != null) {
+            options = options.withCallCredentials(FirstConnection.ONLY);
+        }
         ClientCall<Q, R> started = node.channel().newCall(method, options.withStreamTracerFactory(new Watcher()));
         call = started;
-        started.start(new Listener(), routes.headers());
+        started.start(new Listener(), headers);
         started.request(1);
         started.sendMessage(request);
         started.halfClose();

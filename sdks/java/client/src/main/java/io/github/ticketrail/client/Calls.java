@@ -1,5 +1,6 @@
 package io.github.ticketrail.client;
 
+import com.google.protobuf.Empty;
 import com.google.protobuf.InvalidProtocolBufferException;
 import com.google.protobuf.MessageLite;
 import com.google.protobuf.Parser;
@@ -43,6 +44,12 @@ import org.jspecify.annotations.Nullable;
 
 /** The calls of the API that the SDK makes, each with its retries. */
 final class Calls {
+    /** Only the metadata of its reply is read. */
+    static final MethodDescriptor<Empty, Empty> HEALTH =
+            MethodDescriptor.newBuilder(new Marshaller<>(Empty::parser), new Marshaller<>(Empty::parser))
+                    .setType(MethodDescriptor.MethodType.UNARY)
+                    .setFullMethodName("grpc.health.v1.Health/Check")
+                    .build();
     static final MethodDescriptor<GetClusterRequest, GetClusterResponse> GET_CLUSTER =
             method("ClusterService/GetCluster", GetClusterRequest::parser, GetClusterResponse::parser);
     private static final MethodDescriptor<EnqueueRequest, EnqueueResponse> ENQUEUE =

@@ -74,12 +74,12 @@ final class Exchange<Q extends MessageLite, R> {
                 checkSize(request);
             }
             Routes.Node node = routes.current();
-            Attempt<R> attempt = new Attempt<>(routes, node, method, request, limit);
+            Attempt<R> attempt = new Attempt<>(routes, node, method, request, routes.headers(node), limit);
             Status status = attempt.await(hold);
             R reply = attempt.reply();
             Refusal said;
             if (reply != null) {
-                routes.follow(attempt.metadata);
+                routes.follow(node, attempt.metadata);
                 RefusedItem refused = item.apply(reply);
                 if (refused == null) {
                     sentAt = attempt.sentAt();
@@ -126,12 +126,12 @@ final class Exchange<Q extends MessageLite, R> {
         boolean timedOut = code == Status.Code.DEADLINE_EXCEEDED && attempt.metadata.keys().isEmpty();
         if (!attempt.wasSent() && (timedOut || code == Status.Code.CANCELLED)) {
             routes.slowToConnect(node);
-        } else if (!attempt.wasSent()) {
+        } else if (!attempt.wasSent() || (said != null && said.isWrongCluster())) {
             routes.unreachable(node);
         } else if (timedOut && allowed >= ATTEMPT - Time.SECOND) {
             // A caller that was in a hurry proves nothing of the node.
             routes.silent(node);
-        } else if (said == null || (said.isLocal() && !routes.follow(attempt.metadata))) {
+        } else if (said == null || (said.isLocal() && !routes.follow(node, attempt.metadata))) {
             routes.leave(node);
         }
     }

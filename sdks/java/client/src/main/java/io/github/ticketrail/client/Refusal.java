@@ -21,7 +21,8 @@ import org.jspecify.annotations.Nullable;
 record Refusal(Status.Code code, String reason, String text, Map<String, String> metadata, @Nullable Duration retryAfter) {
     private static final Metadata.Key<byte[]> DETAILS =
             Metadata.Key.of("grpc-status-details-bin", Metadata.BINARY_BYTE_MARSHALLER);
-    private static final Set<String> NOT_SERVING = Set.of("NOT_LEADER", "NO_QUORUM", "DRAINING", "NOT_INITIALIZED", "UPGRADING");
+    private static final Set<String> NOT_SERVING =
+            Set.of("NOT_LEADER", "NO_QUORUM", "DRAINING", "NOT_INITIALIZED", "UPGRADING", "WRONG_CLUSTER");
     /** These say nothing of an earlier attempt: they come before the request id is looked up, or it is forgotten. */
     private static final Set<String> BLIND =
             Set.of("", "UNAUTHENTICATED", "PERMISSION_DENIED", "QUOTA", "REQUEST_ID_OLD", "REQUEST_ID_REUSED");
@@ -92,6 +93,10 @@ record Refusal(Status.Code code, String reason, String text, Map<String, String>
 
     boolean isNotServing() {
         return NOT_SERVING.contains(reason);
+    }
+
+    boolean isWrongCluster() {
+        return reason.equals("WRONG_CLUSTER");
     }
 
     /** Whether another node may serve. */

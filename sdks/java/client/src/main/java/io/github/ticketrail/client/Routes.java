@@ -1,23 +1,30 @@
 package io.github.ticketrail.client;
 
+import com.google.protobuf.Empty;
 import io.github.ticketrail.v1.GetClusterRequest;
 import io.github.ticketrail.v1.GetClusterResponse;
+import io.grpc.ConnectivityState;
 import io.grpc.ManagedChannel;
 import io.grpc.Metadata;
 import io.grpc.netty.NettyChannelBuilder;
 import io.netty.handler.ssl.SslContext;
 import java.lang.System.Logger.Level;
+import java.util.ArrayList;
 import java.util.HashMap;
+import java.util.HashSet;
 import java.util.List;
 import java.util.Map;
+import java.util.Set;
 import java.util.concurrent.TimeUnit;
 import org.jspecify.annotations.Nullable;
 
-/** Where calls go: to the leader, as replies name it, or else to the configured addresses in turn. */
+/**
+ * Where calls go: to the leader, as replies name it, or else to the configured addresses in turn. From where the client stands, the
+ * leader's address may lead to another cluster, so an address that is not configured must first show the cluster's id.
+ */
 final class Routes {
     static final int MESSAGE_BYTES = 16 << 20;
 
-    private static final Metadata.Key<String> LEADER = Metadata.Key.of("ticketrail-leader", Metadata.ASCII_STRING_MARSHALLER);
     private static final Metadata.Key<String> AUTHORIZATION = Metadata.Key.of("authorization", Metadata.ASCII_STRING_MARSHALLER);
     /** How long a node that could not be reached is avoided. If it leads, another node forwards the calls. */
     private static final long AVOID = 10 * Time.SECOND;
@@ -25,14 +32,27 @@ final class Routes {
     private static final long ASK_TIMEOUT = 700 * Time.MILLISECOND;
     /** The most connections beside those to the configured addresses. */
     private static final int LEARNED = 8;
+    /** How long a hinted address has to connect and show its cluster id. No call waits for that. */
+    private static final long PROBE_TIMEOUT = 2 * Time.SECOND;
+    /** The most warnings about other clusters that are remembered, so as not to repeat them. */
+    private static final int REMEMBERED_WARNINGS = 64;
 
-    /** A connection. It is replaced after a failure, so that gRPC's own backoff, which grows to minutes, never applies. */
-    record Node(Address address, ManagedChannel channel, long connectTimeout, long created) {}
+    /**
+     * A connection. It is replaced after a failure, so that gRPC's own backoff, which grows to minutes, never applies.
+     * {@code cluster} is the id that a hinted address must have, and null for a configured one.
+     */
+    record Node(Address address, ManagedChannel channel, long connectTimeout, long created, @Nullable String cluster) {}
 
     private final List<Address> configured;
     private final @Nullable SslContext tls;
     private final @Nullable String token;
+    private final boolean followsHints;
+    /** The connections that may get requests: to configured addresses, and to hinted ones that have shown their id. */
     private final Map<Address, Node> nodes = new HashMap<>();
+    private final Map<Address, Node> probing = new HashMap<>();
+    /** Until when an address that has shown another id is not probed again. */
+    private final Map<Address, Long> foreign = new HashMap<>();
+    private final Set<String> warnings = new HashSet<>();
     private final Map<Address, Long> avoided = new HashMap<>();
     private Address current;
     private int turn;
@@ -41,17 +61,22 @@ final class Routes {
     private long warnAt = System.nanoTime();
     private boolean closed;
 
-    Routes(List<Address> configured, @Nullable SslContext tls, @Nullable String token) {
+    Routes(List<Address> configured, @Nullable SslContext tls, @Nullable String token, boolean followsHints) {
         this.configured = configured;
         this.tls = tls;
         this.token = token;
+        this.followsHints = followsHints;
         current = configured.get(0);
     }
 
-    Metadata headers() {
+    Metadata headers(Node node) {
         Metadata headers = new Metadata();
         if (token != null) {
             headers.put(AUTHORIZATION, "Bearer " + token);
+        }
+        if (node.cluster != null) {
+            // A proxy can change the server behind a connection. One of another cluster then refuses the request.
+            headers.put(Hint.CLUSTER, node.cluster);
         }
         return headers;
     }
@@ -63,20 +88,35 @@ final class Routes {
     }
 
     synchronized Node current() {
+        if (!configured.contains(current)) {
+            Node proven = proven(current);
+            if (proven != null) {
+                return proven;
+            }
+            leave(current);
+        }
         return node(current);
     }
 
+    /** The connection to a configured address. */
     private Node node(Address address) {
         if (closed) {
             throw new IllegalStateException("expected an open client, but it is closed");
         }
-        if (!nodes.containsKey(address) && nodes.size() >= configured.size() + LEARNED) {
-            List.copyOf(nodes.values()).stream().filter(node -> !configured.contains(node.address)).forEach(this::drop);
-        }
-        return nodes.computeIfAbsent(address, this::connect);
+        return nodes.computeIfAbsent(address, absent -> connect(absent, null));
     }
 
-    private Node connect(Address address) {
+    /** The connection over which a hinted address has shown its id, if that is still open. */
+    private @Nullable Node proven(Address address) {
+        Node node = nodes.get(address);
+        if (node != null && node.channel.getState(false) != ConnectivityState.READY) {
+            drop(node);
+            return null;
+        }
+        return node;
+    }
+
+    private Node connect(Address address, @Nullable String cluster) {
         NettyChannelBuilder channel = NettyChannelBuilder.forTarget("dns:///" + address)
                 .disableRetry()
                 .disableServiceConfigLookUp()
@@ -85,26 +125,81 @@ final class Routes {
                 .keepAliveTime(10, TimeUnit.SECONDS)
                 .keepAliveTimeout(5, TimeUnit.SECONDS)
                 .keepAliveWithoutCalls(true);
+        if (cluster != null) {
+            channel.addTransportFilter(new FirstConnection());
+        }
         // DNS may still have the old address of a leader that has moved, and any node forwards calls.
         long timeout = (configured.contains(address) ? 3 : 1) * Time.SECOND;
         ManagedChannel built = (tls == null ? channel.usePlaintext() : channel.sslContext(tls)).build();
-        return new Node(address, built, timeout, System.nanoTime());
+        return new Node(address, built, timeout, System.nanoTime(), cluster);
     }
 
-    /** Follows the leader that a reply names. Returns whether the next call goes there. */
-    boolean follow(Metadata reply) {
-        Address leader = leader(reply);
-        return leader != null && goTo(leader);
-    }
-
-    private static @Nullable Address leader(Metadata reply) {
-        String named = reply.get(LEADER);
-        try {
-            return named == null ? null : Address.parse(named);
-        } catch (IllegalArgumentException unusable) {
-            Log.LOG.log(Level.DEBUG, "the leader's address is not usable", unusable);
-            return null;
+    /** Follows the leader that a reply of {@code from} names. Returns whether the next call goes there already. */
+    boolean follow(Node from, Metadata reply) {
+        Hint hint = followsHints ? Hint.of(reply) : null;
+        // Only a configured address may bring in a new cluster id.
+        if (hint == null || (from.cluster != null && !from.cluster.equals(hint.cluster()))) {
+            return false;
         }
+        Address leader = hint.leader();
+        if (configured.contains(leader)) {
+            return goTo(leader);
+        }
+        Node candidate;
+        synchronized (this) {
+            foreign.values().removeIf(Time::isOver);
+            if (closed || hint.cluster() == null || avoids(leader) || foreign.containsKey(leader)) {
+                return false;
+            }
+            Node proven = proven(leader);
+            if (proven != null) {
+                if (hint.cluster().equals(proven.cluster)) {
+                    return goTo(leader);
+                }
+                drop(proven);
+            }
+            if (probing.containsKey(leader) || probing.size() >= LEARNED) {
+                return false;
+            }
+            candidate = connect(leader, hint.cluster());
+            probing.put(leader, candidate);
+        }
+        var probe = new Attempt<>(this, candidate, Calls.HEALTH, Empty.getDefaultInstance(), new Metadata(), PROBE_TIMEOUT);
+        probe.ended.thenRunAsync(() -> endProbe(candidate, probe));
+        return false;
+    }
+
+    private void endProbe(Node candidate, Attempt<?> probe) {
+        String found = Hint.clusterOf(probe.metadata);
+        String warning;
+        synchronized (this) {
+            if (!probing.remove(candidate.address, candidate)) {
+                return;
+            }
+            if (candidate.cluster.equals(found)) {
+                if (nodes.size() >= configured.size() + LEARNED) {
+                    List.copyOf(nodes.values()).stream().filter(node -> node.cluster != null).forEach(this::drop);
+                }
+                nodes.put(candidate.address, candidate);
+                goTo(candidate.address);
+                return;
+            }
+            candidate.channel.shutdownNow();
+            if (probe.metadata.keys().isEmpty()) {
+                avoid(candidate);
+                return;
+            }
+            foreign.put(candidate.address, System.nanoTime() + AVOID);
+            warning = "expected the cluster " + candidate.cluster + " at the leader's address " + candidate.address + ", but found "
+                    + (found == null ? "no cluster id" : "the cluster " + found) + "; calls stay with the configured addresses";
+            if (warnings.size() >= REMEMBERED_WARNINGS) {
+                warnings.clear();
+            }
+            if (!warnings.add(warning)) {
+                return;
+            }
+        }
+        Log.LOG.log(Level.WARNING, warning);
     }
 
     private synchronized boolean goTo(Address leader) {
@@ -122,10 +217,14 @@ final class Routes {
 
     /** Sends the next calls to another node. */
     synchronized void leave(Node node) {
-        if (!current.equals(node.address)) {
+        leave(node.address);
+    }
+
+    private void leave(Address left) {
+        if (!current.equals(left)) {
             return;
         }
-        List<Address> others = configured.stream().filter(address -> !address.equals(node.address)).toList();
+        List<Address> others = configured.stream().filter(address -> !address.equals(left)).toList();
         List<Address> hopeful = others.stream().filter(address -> !avoids(address)).toList();
         List<Address> choice = hopeful.isEmpty() ? others : hopeful;
         for (int tried = 0; !choice.isEmpty() && !choice.contains(current) && tried < configured.size(); tried++) {
@@ -179,20 +278,46 @@ final class Routes {
             askTurn = (askTurn + 1) % others.size();
             other = node(others.get(askTurn));
         }
-        var question = new Attempt<>(this, other, Calls.GET_CLUSTER, GetClusterRequest.getDefaultInstance(), ASK_TIMEOUT);
+        var question = new Attempt<>(
+                this, other, Calls.GET_CLUSTER, GetClusterRequest.getDefaultInstance(), headers(other), ASK_TIMEOUT);
         question.ended.thenRunAsync(() -> {
             GetClusterResponse cluster = question.reply();
             if (cluster == null) {
                 return;
             }
-            Address leader = cluster.getLeaderId() == cluster.getAnsweredBy() ? other.address : leader(question.metadata);
-            if (leader != null && !leader.equals(slow.address) && goTo(leader)) {
+            boolean leads = cluster.getLeaderId() == cluster.getAnsweredBy();
+            if (leads ? goTo(other.address) : leaveReplaced(slow, other, question.metadata)) {
                 synchronized (this) {
                     drop(slow);
                 }
                 slow.channel.shutdownNow();
             }
         });
+    }
+
+    /** Leaves {@code slow} if the reply of {@code follower} names another leader. Returns whether it did. */
+    private boolean leaveReplaced(Node slow, Node follower, Metadata reply) {
+        Hint hint = Hint.of(reply);
+        if (hint == null || hint.leader().equals(slow.address)) {
+            return false;
+        }
+        synchronized (this) {
+            if (avoids(hint.leader())) {
+                return false;
+            }
+        }
+        if (follow(follower, reply)) {
+            return true;
+        }
+        // The follower forwards calls while the hint is not followed.
+        synchronized (this) {
+            if (!goTo(follower.address)) {
+                return false;
+            }
+            // Otherwise calls would go round in circles while all nodes wait for a slow leader.
+            avoid(slow);
+            return true;
+        }
     }
 
     /** Logs that calls fail, twice a minute at most. */
@@ -210,8 +335,10 @@ final class Routes {
         List<Node> open;
         synchronized (this) {
             closed = true;
-            open = List.copyOf(nodes.values());
+            open = new ArrayList<>(nodes.values());
+            open.addAll(probing.values());
             nodes.clear();
+            probing.clear();
         }
         open.forEach(node -> node.channel.shutdownNow());
     }

@@ -11,6 +11,7 @@ import java.nio.file.Files;
 import java.nio.file.Path;
 import java.time.Duration;
 import java.util.List;
+import java.util.Locale;
 import java.util.Map;
 import java.util.Objects;
 import java.util.stream.Stream;
@@ -27,6 +28,7 @@ final class Settings {
     @Nullable Path caFile;
     @Nullable Path certificate;
     @Nullable Path key;
+    @Nullable Boolean followHints;
 
     String namespace() {
         String name = text(namespace, "TICKETRAIL_NAMESPACE");
@@ -46,7 +48,20 @@ final class Settings {
                 throw new IllegalArgumentException("expected an address with https:// since TLS is on, but it is " + address);
             }
         }
-        return new Routes(parsed, tls, bearer());
+        return new Routes(parsed, tls, bearer(), followsHints());
+    }
+
+    boolean followsHints() {
+        if (followHints != null) {
+            return followHints;
+        }
+        String value = Objects.requireNonNullElse(text(null, "TICKETRAIL_FOLLOW_HINTS"), "true");
+        return switch (value.toLowerCase(Locale.ROOT)) {
+            case "true", "1" -> true;
+            case "false", "0" -> false;
+            default -> throw new IllegalArgumentException(
+                    "expected true, false, 1 or 0 in TICKETRAIL_FOLLOW_HINTS, but it is \"" + value + "\"");
+        };
     }
 
     @Nullable String bearer() {

@@ -114,6 +114,15 @@ public final class TicketrailClient implements AutoCloseable {
             return this;
         }
 
+        /**
+         * Sets whether calls go to the leader that a node names, once its address has shown the same cluster id. If not, they go
+         * only to the given addresses, and nodes forward them. Default: {@code TICKETRAIL_FOLLOW_HINTS}, or true.
+         */
+        public Builder followHints(boolean follow) {
+            settings.followHints = follow;
+            return this;
+        }
+
         /** Sets the namespace. Default: {@code TICKETRAIL_NAMESPACE}, or {@code default}. */
         public Builder namespace(String namespace) {
             settings.namespace = namespace;

@@ -18,9 +18,11 @@ import java.io.IOException;
 import java.io.InputStream;
 import java.io.UncheckedIOException;
 import java.net.InetSocketAddress;
+import java.util.List;
 import java.util.Map;
 import java.util.Objects;
 import java.util.concurrent.ConcurrentHashMap;
+import java.util.concurrent.CopyOnWriteArrayList;
 
 /** A node that answers as a test says, for what a healthy server of this version never does. */
 final class FakeNode implements AutoCloseable {
@@ -28,6 +30,8 @@ final class FakeNode implements AutoCloseable {
     interface Answer {
         MessageLite to(byte[] request) throws IOException;
     }
+
+    record Request(String method, Metadata headers) {}
 
     private static final MethodDescriptor.Marshaller<byte[]> BYTES = new MethodDescriptor.Marshaller<>() {
         @Override
@@ -48,30 +52,40 @@ final class FakeNode implements AutoCloseable {
     private final Map<String, Answer> answers = new ConcurrentHashMap<>();
     private final Server server;
     final TicketrailClient client;
+    final String address;
+    final List<Request> requests = new CopyOnWriteArrayList<>();
+    /** The metadata of all replies and refusals. */
+    volatile Map<String, String> replyMetadata = Map.of();
 
     FakeNode() {
+        this(0);
+    }
+
+    FakeNode(int port) {
         HandlerRegistry registry = new HandlerRegistry() {
             @Override
             public ServerMethodDefinition<?, ?> lookupMethod(String name, String authority) {
                 var method = MethodDescriptor.newBuilder(BYTES, BYTES).setType(MethodDescriptor.MethodType.UNARY)
                         .setFullMethodName(name);
-                return ServerMethodDefinition.create(method.build(), (call, headers) -> listen(call));
+                return ServerMethodDefinition.create(method.build(), (call, headers) -> listen(call, headers));
             }
         };
         try {
-            server = NettyServerBuilder.forAddress(new InetSocketAddress("127.0.0.1", 0)).fallbackHandlerRegistry(registry)
+            server = NettyServerBuilder.forAddress(new InetSocketAddress("127.0.0.1", port)).fallbackHandlerRegistry(registry)
                     .build().start();
         } catch (IOException error) {
             throw new UncheckedIOException(error);
         }
-        client = TicketrailClient.builder().environment(Map.of()).addresses("127.0.0.1:" + server.getPort()).build();
+        address = "127.0.0.1:" + server.getPort();
+        client = TicketrailClient.builder().environment(Map.of()).addresses(address).build();
     }
 
     void on(String method, Answer answer) {
         answers.put(method, answer);
     }
 
-    private ServerCall.Listener<byte[]> listen(ServerCall<byte[], byte[]> call) {
+    private ServerCall.Listener<byte[]> listen(ServerCall<byte[], byte[]> call, Metadata headers) {
+        requests.add(new Request(call.getMethodDescriptor().getBareMethodName(), headers));
         call.request(1);
         return new ServerCall.Listener<>() {
             @Override
@@ -79,17 +93,28 @@ final class FakeNode implements AutoCloseable {
                 try {
                     MessageLite reply = answers.get(call.getMethodDescriptor().getBareMethodName()).to(request);
                     if (reply != null) {
-                        call.sendHeaders(new Metadata());
+                        call.sendHeaders(withReplyMetadata(new Metadata()));
                         call.sendMessage(reply.toByteArray());
                         call.close(Status.OK, new Metadata());
                     }
                 } catch (StatusRuntimeException error) {
-                    call.close(error.getStatus(), Objects.requireNonNullElseGet(error.getTrailers(), Metadata::new));
+                    Metadata trailers = Objects.requireNonNullElseGet(error.getTrailers(), Metadata::new);
+                    call.close(error.getStatus(), withReplyMetadata(trailers));
                 } catch (IOException error) {
                     throw new UncheckedIOException(error);
                 }
             }
         };
+    }
+
+    private Metadata withReplyMetadata(Metadata metadata) {
+        replyMetadata.forEach((name, value) -> metadata.put(Metadata.Key.of(name, Metadata.ASCII_STRING_MARSHALLER), value));
+        return metadata;
+    }
+
+    /** Stops the server, and waits until its port is free. */
+    void kill() throws InterruptedException {
+        server.shutdownNow().awaitTermination();
     }
 
     /** An error with google.rpc.ErrorInfo. */

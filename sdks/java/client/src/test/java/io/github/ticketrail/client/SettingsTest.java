@@ -51,6 +51,20 @@ class SettingsTest {
     }
 
     @Test
+    void hintsAreFollowedUnlessTurnedOff() {
+        Settings settings = new Settings();
+        Map.of("", true, "TRUE", true, "1", true, "False", false, "0", false).forEach((value, follows) -> {
+            settings.environment = Map.of("TICKETRAIL_FOLLOW_HINTS", value);
+            assertEquals(follows, settings.followsHints(), value);
+        });
+        TicketrailClient.Builder misspelt = builder().environment(Map.of("TICKETRAIL_FOLLOW_HINTS", "no"));
+        assertTrue(wrong(misspelt::build).contains("TICKETRAIL_FOLLOW_HINTS"));
+        settings.environment = Map.of("TICKETRAIL_FOLLOW_HINTS", "true");
+        settings.followHints = false;
+        assertFalse(settings.followsHints());
+    }
+
+    @Test
     void aWrongTokenIsNotPrinted() {
         assertFalse(wrong(() -> builder().token("secret\n").build()).contains("secret"));
     }

@@ -36,6 +36,7 @@ public final class TicketrailAutoConfiguration {
         TicketrailClient.Builder client = TicketrailClient.builder()
                 .environment(Map.of())
                 .addresses(properties.addr())
+                .followHints(properties.followHints())
                 .namespace(properties.namespace())
                 .timeout(properties.timeout())
                 .codec(codec.getIfAvailable(() -> Mappers.codec(beans)))

@@ -10,6 +10,7 @@ import org.springframework.boot.context.properties.bind.DefaultValue;
  * The settings. Their names are such that Spring binds the variables of `rail` to them.
  *
  * @param addr Addresses of the nodes, each as HOST:PORT or https://HOST:PORT.
+ * @param followHints Whether calls go to the leader that a node names. If not, they go only to the given addresses.
  * @param namespace Namespace of all queues, topics and sagas.
  * @param token Token that the client presents.
  * @param tokenFile File with the token. It is read at the start, unless a token is set.
@@ -18,6 +19,7 @@ import org.springframework.boot.context.properties.bind.DefaultValue;
 @ConfigurationProperties("ticketrail")
 record TicketrailProperties(
         @DefaultValue("127.0.0.1:50000") List<String> addr,
+        @DefaultValue("true") Boolean followHints,
         @DefaultValue("default") String namespace,
         @Nullable String token,
         @Nullable String tokenFile,

@@ -49,7 +49,7 @@ class ClientTest {
     void theVariablesOfRailAreProperties() {
         Map<String, Object> variables = Map.of(
                 "TICKETRAIL_ADDR", RAIL.address() + "," + RAIL.address(), "TICKETRAIL_NAMESPACE", "shop",
-                "TICKETRAIL_TOKEN_FILE", "", "TICKETRAIL_TLS_CA", "");
+                "TICKETRAIL_TOKEN_FILE", "", "TICKETRAIL_TLS_CA", "", "TICKETRAIL_FOLLOW_HINTS", "0");
         new ApplicationContextRunner()
                 .withConfiguration(AutoConfigurations.of(TicketrailAutoConfiguration.class))
                 .withInitializer(context -> context.getEnvironment().getPropertySources()
@@ -57,11 +57,20 @@ class ClientTest {
                 .run(context -> {
                     TicketrailProperties properties = context.getBean(TicketrailProperties.class);
                     assertThat(properties.addr()).containsExactly(RAIL.address(), RAIL.address());
+                    assertThat(properties.followHints()).isFalse();
                     assertThat(properties.tokenFile()).isEmpty();
                     assertThat(properties.tls().ca()).isEmpty();
                     assertThat(context.getBean(TicketrailClient.class).namespace()).isEqualTo("shop");
                     context.getBean(TicketrailClient.class).ping(Servers.PATIENCE);
                 });
+    }
+
+    @Test
+    void anEmptyFollowHintsIsUnsetAndAWrongOneFailsTheStart() {
+        application().withPropertyValues("ticketrail.follow-hints=")
+                .run(context -> assertThat(context.getBean(TicketrailProperties.class).followHints()).isTrue());
+        application().withPropertyValues("ticketrail.follow-hints=never")
+                .run(context -> assertThat(context).getFailure().hasStackTraceContaining("ticketrail.follow-hints"));
     }
 
     @Test
@@ -86,7 +95,7 @@ class ClientTest {
                 .filter(property -> property.has("description"))
                 .map(property -> property.get("name").asText())
                 .toList();
-        assertThat(names).hasSize(14).contains("ticketrail.addr", "ticketrail.tls.ca", "ticketrail.sagas.create-table");
+        assertThat(names).hasSize(15).contains("ticketrail.addr", "ticketrail.tls.ca", "ticketrail.sagas.create-table");
     }
 
     @Test

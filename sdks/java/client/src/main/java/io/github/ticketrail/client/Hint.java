@@ -1,0 +1,27 @@
+package io.github.ticketrail.client;
+
+import io.grpc.Metadata;
+import java.lang.System.Logger.Level;
+import org.jspecify.annotations.Nullable;
+
+/** The leader that a reply names, and the cluster id of the node that names it. Servers before 0.3.0 give no id. */
+record Hint(Address leader, @Nullable String cluster) {
+    static final Metadata.Key<String> LEADER = Metadata.Key.of("ticketrail-leader", Metadata.ASCII_STRING_MARSHALLER);
+    static final Metadata.Key<String> CLUSTER = Metadata.Key.of("ticketrail-cluster", Metadata.ASCII_STRING_MARSHALLER);
+
+    /** Null if the reply names no usable address. */
+    static @Nullable Hint of(Metadata reply) {
+        String named = reply.get(LEADER);
+        try {
+            return named == null ? null : new Hint(Address.parse(named), clusterOf(reply));
+        } catch (IllegalArgumentException unusable) {
+            Log.LOG.log(Level.DEBUG, "the leader's address is not usable", unusable);
+            return null;
+        }
+    }
+
+    static @Nullable String clusterOf(Metadata reply) {
+        String id = reply.get(CLUSTER);
+        return id == null || id.isEmpty() ? null : id;
+    }
+}
