@@ -123,7 +123,7 @@ export class TaskError extends Error {
   }
 
   /**
-   * A permanent failure of a step that vouches for all attempts: none under its idempotency key had an effect, or can have one.
+   * A permanent failure of a step, which asserts that no attempt under its idempotency key had an effect, or can have one.
    */
   static noEffect(code: string, text: string, options?: { cause?: unknown }): TaskError {
     return new TaskError("noEffect", code, text, options);

@@ -49,7 +49,7 @@ public final class TaskException extends RuntimeException {
     }
 
     /**
-     * As {@link #permanent}, and vouches that no attempt under the step's idempotency key had an effect or can have one, as when
+     * As {@link #permanent}, and asserts that no attempt under the step's idempotency key had an effect or can have one, as when
      * a gateway answers "declined" for that key. The step counts as not done even after a timeout or a lost lease.
      */
     public static TaskException noEffect(String code, String text) {

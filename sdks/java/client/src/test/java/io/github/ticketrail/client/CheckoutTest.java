@@ -42,6 +42,12 @@ class CheckoutTest {
     }
 
     @Test
+    void theSpringPageInstallsTheStarter() throws IOException {
+        List<String> modules = found("(?m)^mvn .* -pl (\\S+) -am install", "docs/how-to/use-with-spring-boot.md");
+        assertEquals(List.of("spring-boot-starter"), modules);
+    }
+
+    @Test
     void theExamplesCompile(@TempDir Path directory) throws IOException {
         String blocks = "(?s)```java\n(.*?)```";
         List<String> sources = new ArrayList<>(found(blocks, "sdks/java/README.md"));

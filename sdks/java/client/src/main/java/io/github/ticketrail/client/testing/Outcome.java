@@ -24,7 +24,7 @@ public final class Outcome {
         RETRY,
         /** It failed for good. */
         PERMANENT,
-        /** It failed for good, and vouched for all attempts. */
+        /** It failed permanently, and asserted that no attempt had an effect. */
         NO_EFFECT,
         /** A dependency was unavailable. */
         UNAVAILABLE
