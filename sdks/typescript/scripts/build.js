@@ -1,4 +1,4 @@
-// Bundles with esbuild. `tasks` calls it: node scripts/build.js keeper | library | programs OUT | bench OUT | tests
+// Bundles with esbuild. `tasks` calls it: node scripts/build.js keeper | library | programs OUT | bench OUT | api | tests
 
 import { chmodSync, existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -42,10 +42,21 @@ function bench(out) {
   buildSync({ ...common, entryPoints: ["bench/main.ts"], format: "esm", outfile: join(out, "saga-bench.mjs") });
 }
 
+function api() {
+  buildSync({
+    ...common,
+    entryPoints: ["api/main.ts"],
+    format: "esm",
+    packages: "external",
+    splitting: true,
+    outdir: "target/api",
+  });
+}
+
 function tests() {
   const entryPoints = readdirSync("test").flatMap((name) => (name.endsWith(".test.ts") ? [join("test", name)] : []));
   buildSync({ ...common, entryPoints, format: "esm", packages: "external", sourcemap: "inline", outdir: "target/test" });
 }
 
 const [what, out] = process.argv.slice(2);
-({ keeper, library, programs, bench, tests })[what](out);
+({ keeper, library, programs, bench, api, tests })[what](out);
