@@ -40,6 +40,7 @@ type clientSettings struct {
 	tls                                                    *tls.Config
 	timeout                                                time.Duration
 	logger                                                 *slog.Logger
+	followHints                                            *bool
 	getenv                                                 func(string) string
 }
 
@@ -80,6 +81,13 @@ func WithCallTimeout(timeout time.Duration) ClientOption {
 // WithLogger sets the logger of the client and its workers. The default is [slog.Default].
 func WithLogger(logger *slog.Logger) ClientOption {
 	return func(s *clientSettings) { s.logger = logger }
+}
+
+// WithFollowHints says whether the client goes to the leader that a node names, once that address has shown the same cluster
+// id. With false, it connects only to its own addresses, whose nodes forward the calls. The default is
+// TICKETRAIL_FOLLOW_HINTS, or else true.
+func WithFollowHints(follow bool) ClientOption {
+	return func(s *clientSettings) { s.followHints = &follow }
 }
 
 // WithoutEnvironment ignores the TICKETRAIL_ variables, as a client for a second cluster should.
@@ -127,12 +135,16 @@ func NewClient(options ...ClientOption) (*Client, error) {
 	if plain != "" && config != nil {
 		return nil, invalid("expected an address with https://, since TLS is on, but got %q", plain)
 	}
-	routes, err := newRoutes(hosts, config, token)
+	followHints, err := s.readFollowHints()
 	if err != nil {
 		return nil, err
 	}
 	namespace := cmp.Or(s.namespace, s.getenv("TICKETRAIL_NAMESPACE"), "default")
-	return &Client{namespace: namespace, timeout: s.timeout, logger: s.logger, routes: routes}, nil
+	c := &Client{namespace: namespace, timeout: s.timeout, logger: s.logger}
+	if c.routes, err = newRoutes(hosts, config, token, followHints, c.log); err != nil {
+		return nil, err
+	}
+	return c, nil
 }
 
 // Namespace returns the client's namespace.
@@ -159,6 +171,20 @@ func (s *clientSettings) readToken() (string, error) {
 		return "", invalid("expected a token of printable ASCII on one line, but it has other characters")
 	}
 	return token, nil
+}
+
+func (s *clientSettings) readFollowHints() (bool, error) {
+	if s.followHints != nil {
+		return *s.followHints, nil
+	}
+	value := s.getenv("TICKETRAIL_FOLLOW_HINTS")
+	switch strings.ToLower(value) {
+	case "", "true", "1":
+		return true, nil
+	case "false", "0":
+		return false, nil
+	}
+	return false, invalid("expected true, false, 1 or 0 in TICKETRAIL_FOLLOW_HINTS, but got %q", value)
 }
 
 // readTLS returns nil if no setting asks for TLS.

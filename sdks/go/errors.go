@@ -102,7 +102,7 @@ func (e *Error) classify(code codes.Code, hasDelay bool) *Error {
 	switch code {
 	case codes.Unavailable:
 		switch e.Reason {
-		case "NOT_LEADER", "NO_QUORUM", "DRAINING", "NOT_INITIALIZED":
+		case "NOT_LEADER", "NO_QUORUM", "DRAINING", "NOT_INITIALIZED", "WRONG_CLUSTER":
 			e.Kind = ErrUnavailable
 		case "UPGRADING":
 			// Without a delay, nothing changes until an operator finalizes the upgrade.

@@ -79,7 +79,7 @@ func TestWrongSettingsAreNamed(t *testing.T) {
 func TestOptionsComeBeforeTheEnvironment(t *testing.T) {
 	for name, value := range map[string]string{
 		"ADDR": "127.0.0.1:1, 127.0.0.1:2", "NAMESPACE": "shop", "TOKEN": "plain", "TOKEN_FILE": tempFile(t, "\ufefffiled\r\n"),
-		"TLS_CA": "", "TLS_CERT": "", "TLS_KEY": "",
+		"TLS_CA": "", "TLS_CERT": "", "TLS_KEY": "", "FOLLOW_HINTS": "",
 	} {
 		t.Setenv("TICKETRAIL_"+name, value)
 	}

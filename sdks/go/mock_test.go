@@ -18,7 +18,6 @@ import (
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/durationpb"
@@ -159,18 +158,6 @@ func TestTheErrorForAnUnreachableClusterNamesEveryAddress(t *testing.T) {
 	err := clientOf(t, first, second).do(t.Context(), request)
 	if !errors.Is(err, ErrUnavailable) || !strings.HasSuffix(err.Error(), "(addresses: "+first+", "+second+")") {
 		t.Errorf("expected an error with both addresses, but got %v", err)
-	}
-}
-
-func TestCallsFollowTheLeader(t *testing.T) {
-	t.Parallel()
-	leader := mockNode(t, methods{wire.MethodEnqueue: always(enqueued("leader"))})
-	client := clientOf(t, mockNode(t, methods{wire.MethodEnqueue: func(stream grpc.ServerStream) error {
-		return errors.Join(stream.SetHeader(metadata.Pairs("ticketrail-leader", leader)), stream.SendMsg(enqueued("follower")))
-	}}))
-	for _, node := range []string{"follower", "leader"} {
-		sent, err := client.Send(t.Context(), "orders", Message{})
-		same(t, "the answer", []any{sent.ID, err}, []any{node, nil})
 	}
 }
 

@@ -167,7 +167,7 @@ func (c *Client) attempt(ctx context.Context, r *request, wait time.Duration, de
 	}
 	var header, trailer metadata.MD
 	var reached peer.Peer
-	err = a.node.conn.Invoke(limited, r.method, r.in, r.out, grpc.Header(&header), grpc.Trailer(&trailer), grpc.Peer(&reached))
+	err = a.node.invoke(limited, r.method, r.in, r.out, grpc.Header(&header), grpc.Trailer(&trailer), grpc.Peer(&reached))
 	if err == nil {
 		c.routes.end(a, nodeFine, header)
 		return nil, nil
@@ -186,7 +186,8 @@ func (c *Client) attempt(ctx context.Context, r *request, wait time.Duration, de
 	switch {
 	case failed.Kind == ErrRefused, limited.Err() == context.Canceled:
 		health = nodeFine
-	case !sent && answer.Code() == codes.Unavailable, failed.Reason == "" && took >= attemptTimeout+wait:
+	case failed.Reason == "WRONG_CLUSTER", !sent && answer.Code() == codes.Unavailable,
+		failed.Reason == "" && took >= attemptTimeout+wait:
 		health = nodeDown
 	case sent && took >= timeout && timeout <= wait:
 		// The caller's deadline ended a long poll before its answer was due.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
+	"log/slog"
 	"net/url"
 	"slices"
 	"sync"
@@ -39,6 +40,8 @@ type routes struct {
 	token       string
 	addresses   []string // as they were configured
 	configured  int      // how many of the nodes, from the first on
+	followHints bool
+	log         func() *slog.Logger
 
 	mu      sync.Mutex
 	nodes   []*node
@@ -46,6 +49,7 @@ type routes struct {
 	next    int   // the configured node that is tried next
 	asked   int   // the node that was last asked for the leader
 	askAt   time.Time
+	hinted  string // the address in the latest hint
 }
 
 type node struct {
@@ -53,6 +57,10 @@ type node struct {
 	conn         *grpc.ClientConn
 	avoidedUntil time.Time
 	attempts     map[*attempt]struct{}
+	trust        trust
+	cluster      string    // the id that came with the hint; empty for a configured node
+	mismatch     [2]string // the expected and the found id of the last warning about this address
+	leftFor      uint64    // the leader for which late attempts here were last moved to a follower
 }
 
 // An attempt is a request that waits at a node.
@@ -62,27 +70,36 @@ type attempt struct {
 	late   *time.Timer
 }
 
-func newRoutes(addresses []string, config *tls.Config, token string) (*routes, error) {
-	r := &routes{credentials: insecure.NewCredentials(), token: token, addresses: addresses}
+func newRoutes(addresses []string, config *tls.Config, token string, followHints bool, log func() *slog.Logger) (*routes, error) {
+	r := &routes{credentials: insecure.NewCredentials(), token: token, addresses: addresses, followHints: followHints, log: log}
 	if config != nil {
 		r.credentials = credentials.NewTLS(config)
 	}
 	for _, address := range addresses {
-		if _, err := r.node(address, 3*time.Second); err != nil {
+		if r.find(address) != nil {
+			continue
+		}
+		added, err := r.newNode(address, 3*time.Second)
+		if err != nil {
 			return nil, errors.Join(err, r.close())
 		}
+		r.nodes = append(r.nodes, added)
 	}
 	r.configured, r.current = len(r.nodes), r.nodes[0]
 	return r, nil
 }
 
-// node returns the node at an address, and adds it if it is new.
-func (r *routes) node(address string, connectTimeout time.Duration) (*node, error) {
+// find returns the node at an address, or nil.
+func (r *routes) find(address string) *node {
 	if i := slices.IndexFunc(r.nodes, func(n *node) bool { return n.address == address }); i >= 0 {
-		return r.nodes[i], nil
+		return r.nodes[i]
 	}
+	return nil
+}
+
+func (r *routes) newNode(address string, connectTimeout time.Duration, options ...grpc.DialOption) (*node, error) {
 	// With passthrough, each connection looks the name up again. gRPC's own resolver would keep a moved node's address for 30 s.
-	conn, err := grpc.NewClient("passthrough:///"+url.PathEscape(address),
+	conn, err := grpc.NewClient("passthrough:///"+url.PathEscape(address), append(options,
 		grpc.WithTransportCredentials(r.credentials),
 		grpc.WithNoProxy(),
 		grpc.WithDisableRetry(),
@@ -97,22 +114,26 @@ func (r *routes) node(address string, connectTimeout time.Duration) (*node, erro
 			},
 			MinConnectTimeout: connectTimeout,
 		}),
-	)
+	)...)
 	if err != nil {
 		return nil, invalid("expected the address of a server, but got %q: %w", address, err)
 	}
-	added := &node{address: address, conn: conn, attempts: map[*attempt]struct{}{}}
-	r.nodes = append(r.nodes, added)
-	return added, nil
+	return &node{address: address, conn: conn, attempts: map[*attempt]struct{}{}}, nil
 }
 
 func (r *routes) close() (err error) {
 	r.mu.Lock()
-	nodes := r.nodes
+	var open []*grpc.ClientConn
+	for _, n := range r.nodes {
+		if n.trust != trustDropped {
+			open = append(open, n.conn)
+		}
+		n.trust = trustDropped
+	}
 	r.nodes, r.current = nil, nil
 	r.mu.Unlock()
-	for _, n := range nodes {
-		err = errors.Join(err, n.conn.Close())
+	for _, conn := range open {
+		err = errors.Join(err, conn.Close())
 	}
 	return err
 }
@@ -133,6 +154,9 @@ func (r *routes) begin(wait time.Duration, cancel context.CancelFunc) (*attempt,
 	if r.current == nil {
 		return nil, errClosed
 	}
+	if !r.current.usable() {
+		r.rotate()
+	}
 	a := &attempt{node: r.current, cancel: cancel}
 	a.node.attempts[a] = struct{}{}
 	a.late = time.AfterFunc(wait+patience, func() { r.askForLeader(a) })
@@ -145,7 +169,7 @@ type nodeHealth int
 const (
 	nodeFine     nodeHealth = iota // or nothing was found out
 	nodeDoubtful                   // it cannot serve now, or its connection broke
-	nodeDown                       // it is unreachable or silent
+	nodeDown                       // it is unreachable, silent, or of another cluster
 )
 
 // end chooses the node for the next request. reply is the metadata of the answer, if there was one.
@@ -155,19 +179,26 @@ func (r *routes) end(a *attempt, health nodeHealth, reply metadata.MD) {
 	a.late.Stop()
 	delete(a.node.attempts, a)
 	// A late answer of a node that the client has left may name a former leader.
-	if r.current == a.node && !r.follow(leaderIn(reply)) && health != nodeFine {
-		// The second round takes an avoided node too.
-		for i := range 2 * r.configured {
-			r.next = (r.next + 1) % r.configured
-			r.current = r.nodes[r.next]
-			if r.current != a.node && (i >= r.configured || time.Now().After(r.current.avoidedUntil)) {
-				break
-			}
-		}
+	if r.current == a.node && (health == nodeDown || !r.follow(a.node, hintIn(reply)) && health != nodeFine) {
+		r.rotate()
 	}
 	if health == nodeDown {
 		a.node.avoidedUntil = time.Now().Add(avoidFor)
 		r.leave(a.node)
+		a.node.drop()
+	}
+}
+
+// rotate sends the next requests to the next configured node.
+func (r *routes) rotate() {
+	left := r.current
+	// The second round takes an avoided node too.
+	for i := range 2 * r.configured {
+		r.next = (r.next + 1) % r.configured
+		r.current = r.nodes[r.next]
+		if r.current != left && (i >= r.configured || time.Now().After(r.current.avoidedUntil)) {
+			break
+		}
 	}
 }
 
@@ -180,33 +211,6 @@ func (r *routes) leave(n *node) {
 	}
 }
 
-// follow sends the next requests to the leader, and reports whether that is a change.
-func (r *routes) follow(address string) bool {
-	if address == "" || r.current == nil || address == r.current.address {
-		return false
-	}
-	// The timeout is short, since any node forwards calls.
-	leader, err := r.node(address, time.Second)
-	if err != nil || time.Now().Before(leader.avoidedUntil) {
-		return false
-	}
-	r.current = leader
-	if len(r.nodes) > r.configured+maxLearned && r.nodes[r.configured] != leader {
-		go r.nodes[r.configured].conn.Close()
-		r.nodes = slices.Delete(r.nodes, r.configured, r.configured+1)
-	}
-	return true
-}
-
-func leaderIn(reply metadata.MD) string {
-	if named := reply.Get("ticketrail-leader"); len(named) > 0 {
-		if _, host, err := parseAddress(named[0]); err == nil {
-			return host
-		}
-	}
-	return ""
-}
-
 // askForLeader asks one other node, and leaves the node of a late attempt if that does not lead.
 func (r *routes) askForLeader(a *attempt) {
 	other := r.nodeToAsk(a)
@@ -217,19 +221,27 @@ func (r *routes) askForLeader(a *attempt) {
 	defer cancel()
 	var cluster wire.GetClusterResponse
 	var header metadata.MD
-	if other.conn.Invoke(ctx, wire.MethodGetCluster, &wire.GetClusterRequest{}, &cluster, grpc.Header(&header)) != nil {
+	if other.invoke(ctx, wire.MethodGetCluster, &wire.GetClusterRequest{}, &cluster, grpc.Header(&header)) != nil {
 		return
 	}
-	leader := leaderIn(header)
-	if cluster.LeaderId == cluster.AnsweredBy {
-		leader = other.address
-	}
-	if cluster.LeaderId == 0 || leader == "" || leader == a.node.address {
+	leads, leader := cluster.LeaderId == cluster.AnsweredBy, hintIn(header)
+	if cluster.LeaderId == 0 || !leads && (leader.address == "" || leader.address == a.node.address) {
 		return
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.follow(leader)
+	switch {
+	case !other.usable():
+		return
+	case leads:
+		if time.Now().After(other.avoidedUntil) {
+			r.current = other
+		}
+	case !r.follow(other, leader) && r.current == a.node && a.node.leftFor != cluster.LeaderId:
+		// The other node forwards. Only once for each leader: the late node may be that leader under another address, and
+		// merely slow.
+		a.node.leftFor, r.current = cluster.LeaderId, other
+	}
 	r.leave(a.node)
 }
 
@@ -245,8 +257,11 @@ func (r *routes) nodeToAsk(a *attempt) *node {
 		return nil
 	}
 	r.askAt = time.Now().Add(askEvery * 9 / 10)
-	if r.asked = (r.asked + 1) % len(r.nodes); r.nodes[r.asked] == a.node {
+	for range r.nodes {
 		r.asked = (r.asked + 1) % len(r.nodes)
+		if other := r.nodes[r.asked]; other != a.node && other.usable() {
+			return other
+		}
 	}
-	return r.nodes[r.asked]
+	return nil
 }

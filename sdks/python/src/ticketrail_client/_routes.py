@@ -1,5 +1,8 @@
 """Single attempts, and where they go: to the leader, as replies name it, or else to the configured addresses in turn.
 
+From where the client stands, the address in such a hint may lead to another cluster. So it gets no request and no token before it
+has shown the cluster id that came with the hint.
+
 Everything here runs on the I/O thread.
 """
 
@@ -7,12 +10,14 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import logging
 from collections.abc import Mapping
 from time import monotonic
-from typing import Any
+from typing import Any, NamedTuple
 
+from google.protobuf.empty_pb2 import Empty
 from google.protobuf.message import DecodeError, Message
-from grpclib.client import Channel
+from grpclib.client import Channel, Stream
 from grpclib.config import Configuration
 from grpclib.const import Cardinality, Status
 from grpclib.encoding.base import CodecBase, StatusDetailsCodecBase
@@ -23,16 +28,22 @@ from . import _pb, _time
 from ._errors import RefusedError, TicketrailError, UnavailableError, UnknownOutcomeError
 from ._settings import Address, ClientSettings, format_address, parse_address
 
+log = logging.getLogger("ticketrail_client")
+
 ATTEMPT = 5.0
 _CONNECT = 3.0
 _CONNECT_TO_LEADER = 1.0
+_PROBE_TIMEOUT = 1.0
 _AVOID = 10.0
 # After this much silence, the other nodes are asked whether the leader has changed.
 _PATIENCE = 1.0
 _ASK_EVERY = 0.3
 _ASK_TIMEOUT = 0.7
 
-_NOT_SERVING = {"NOT_LEADER", "NO_QUORUM", "DRAINING", "NOT_INITIALIZED", "UPGRADING"}
+_LEADER = "ticketrail-leader"
+_CLUSTER = "ticketrail-cluster"
+_HEALTH_CHECK = "/grpc.health.v1.Health/Check"
+_NOT_SERVING = {"NOT_LEADER", "NO_QUORUM", "DRAINING", "NOT_INITIALIZED", "UPGRADING", "WRONG_CLUSTER"}
 _REFUSING = {
     Status.INVALID_ARGUMENT,
     Status.NOT_FOUND,
@@ -75,6 +86,37 @@ class _Channel(Channel):
         """grpclib would close the connection here, from any thread, and even in a forked child."""
 
 
+class _SingleConnection(_Channel):
+    """Never reconnects, as grpclib would within any request: a probe says nothing about whoever accepts the next connection."""
+
+    _only: H2Protocol | None = None
+
+    async def __connect__(self) -> H2Protocol:
+        if self._only is None:
+            self._only = await super().__connect__()
+        if self._only.connection.is_closing():
+            raise ConnectionError("the connection to the leader has ended")
+        return self._only
+
+
+class _Hint(NamedTuple):
+    address: Address
+    cluster: str
+    """Empty from servers up to 0.2.0."""
+
+
+def _metadata(stream: Stream[Any, Any], key: str) -> str:
+    values = [part.get(key) for part in (stream.initial_metadata, stream.trailing_metadata) if part]
+    return next((value for value in values if isinstance(value, str)), "")
+
+
+def _hint(stream: Stream[Any, Any]) -> _Hint | None:
+    if leader := _metadata(stream, _LEADER):
+        with contextlib.suppress(ValueError):
+            return _Hint(parse_address(leader), _metadata(stream, _CLUSTER))
+    return None
+
+
 def _classify(error: GRPCError) -> TicketrailError:
     reason, metadata, retry_after = "", {}, None
     with contextlib.suppress(DecodeError):
@@ -97,20 +139,45 @@ def _classify(error: GRPCError) -> TicketrailError:
 
 
 class _Node:
-    def __init__(self, address: Address, settings: ClientSettings) -> None:
+    """A configured address, or, with the id of a `cluster`, one connection to a hinted address."""
+
+    def __init__(self, address: Address, settings: ClientSettings, cluster: str = "") -> None:
         host, port = self.address = address
         self.name = format_address(address)
+        self.cluster = cluster
+        self.verified = False
         self.avoided_until = 0.0
         self.left_at = 0.0
-        self.channel = _Channel(
+        # The leader for which late attempts here were last moved to a follower.
+        self.left_for = 0
+        self.channel = (_SingleConnection if cluster else _Channel)(
             host, port, ssl=settings.tls, codec=_Codec(), status_details_codec=_RawDetails(), config=_KEEPALIVE
         )
-        self._patience = _CONNECT if address in settings.addresses else _CONNECT_TO_LEADER
+        self._patience = _CONNECT_TO_LEADER if cluster else _CONNECT
         self._protocol: H2Protocol | None = None
         self._connecting: asyncio.Task[str] | None = None
 
+    def connected(self) -> bool:
+        return self._protocol is not None and not self._protocol.connection.is_closing()
+
+    def usable(self) -> bool:
+        return not self.cluster or (self.verified and self.connected())
+
+    async def ask_cluster(self) -> str | None:
+        """The cluster id that the node shows, which may be empty; None without an answer. It sends no metadata."""
+        try:
+            await self.connect(_CONNECT)
+            stream = self.channel.request(_HEALTH_CHECK, Cardinality.UNARY_UNARY, Empty, Empty, timeout=_PROBE_TIMEOUT)
+            async with stream:
+                await stream.send_message(Empty(), end=True)
+                await stream.recv_message()
+        except Exception as error:
+            log.debug("the leader's address %s did not answer the probe: %r", self.name, error)
+            return None
+        return _metadata(stream, _CLUSTER)
+
     async def connect(self, timeout: float) -> None:
-        if self._protocol is not None and not self._protocol.connection.is_closing():
+        if self.connected():
             return
         if self._connecting is None or self._connecting.done():
             self.close()
@@ -142,13 +209,20 @@ class Routes:
         self._current = self._nodes[settings.addresses[0]]
         self._asked = 0
         self._asking: asyncio.Task[None] | None = None
+        self._probes: dict[Address, asyncio.Task[None]] = {}
+        # The latest hint. A probe that ends later does not override it.
+        self._hinted: _Hint | None = None
+        self._warned: set[tuple[Address, str, str]] = set()
 
     def close(self) -> None:
+        self._hinted = None
         for node in self._nodes.values():
             node.close()
 
     async def attempt(self, request: Message, wait: float, deadline: float, headers: Mapping[str, str]) -> tuple[Any, float]:
         """Returns the reply, and when the request was sent. The class of an error says what this attempt did."""
+        if not self._current.usable():
+            self._leave(self._current)
         node = self._current
         try:
             await node.connect(deadline - monotonic())
@@ -171,7 +245,7 @@ class Routes:
             reply, leader, error = await self._exchange(node, request, timeout, headers)
         finally:
             timer.cancel()
-        followed = self._follow(leader)
+        followed = self._follow(node, leader)
         if error is None:
             return reply, sent
         if not followed and not isinstance(error, RefusedError) and error.reason != "UPGRADING":
@@ -182,9 +256,12 @@ class Routes:
 
     async def _exchange(
         self, node: _Node, request: Message, timeout: float, headers: Mapping[str, str]
-    ) -> tuple[Any, str, TicketrailError | None]:
+    ) -> tuple[Any, _Hint | None, TicketrailError | None]:
         path, reply_type = _pb.CALLS[type(request)]
         metadata = {**headers, "authorization": f"Bearer {self._settings.token}"} if self._settings.token else headers
+        if node.cluster:
+            # A proxy may switch servers behind one connection.
+            metadata = {**metadata, _CLUSTER: node.cluster}
         stream = node.channel.request(
             path, Cardinality.UNARY_UNARY, type(request), reply_type, timeout=timeout, metadata=metadata
         )
@@ -204,8 +281,11 @@ class Routes:
             # grpclib lets errors of h2, of ssl and of its own internals through when a connection breaks.
             text = "no answer in time" if isinstance(broken, asyncio.TimeoutError) else str(broken) or type(broken).__name__
             error = (UnknownOutcomeError if went_out else UnavailableError)(f"{node.name}: {text}")
-        named = [part.get("ticketrail-leader") for part in (stream.initial_metadata, stream.trailing_metadata) if part]
-        return reply, next((name for name in named if isinstance(name, str)), ""), error
+        if error is not None and error.reason == "WRONG_CLUSTER":
+            node.avoided_until = monotonic() + _AVOID
+            node.close()
+            return None, None, error
+        return reply, _hint(stream), error
 
     def _leave(self, node: _Node) -> None:
         if self._current is node:
@@ -215,25 +295,54 @@ class Routes:
             self._current = min(others, key=lambda other: other.left_at)
         node.left_at = monotonic()
 
-    def _follow(self, leader: str) -> _Node | None:
-        """Goes to the leader, unless it was unreachable lately: any node forwards."""
-        if not leader:
+    def _follow(self, source: _Node, hint: _Hint | None) -> _Node | None:
+        """Goes to the leader, unless it was unreachable lately, or needs a probe first: any node forwards."""
+        if hint is None or not self._settings.follow_hints:
             return None
-        try:
-            address = parse_address(leader)
-        except ValueError:
+        if source.cluster and not (source.verified and source.cluster == hint.cluster):
             return None
-        if address not in self._nodes:
-            self._nodes[address] = _Node(address, self._settings)
-        node = self._nodes[address]
-        if node.avoided_until > monotonic():
+        # After a restore, the configured addresses lead to a cluster with a new id. The old cluster may still be running.
+        for other in self._nodes.values():
+            if other.verified and hint.cluster not in ("", other.cluster):
+                other.verified = False
+                other.close()
+        self._hinted = hint
+        node = self._nodes.get(hint.address)
+        if hint.address in self._probes or (node and node.avoided_until > monotonic()):
             return None
-        self._current = node
-        return node
+        if node and node.usable() and node.cluster in ("", hint.cluster):
+            self._current = node
+            return node
+        if hint.cluster:
+            node = self._nodes[hint.address] = _Node(hint.address, self._settings, hint.cluster)
+            self._probes[hint.address] = asyncio.create_task(self._probe(node))
+        return None
+
+    async def _probe(self, node: _Node) -> None:
+        shown = await node.ask_cluster()
+        del self._probes[node.address]
+        if self._hinted == (node.address, node.cluster) and shown == node.cluster:
+            node.verified = True
+            self._current = node
+            return
+        node.close()
+        if self._hinted is None or shown == node.cluster:
+            # The client was closed, or the leader has changed again.
+            return
+        node.avoided_until = monotonic() + _AVOID
+        if shown is not None and (node.address, node.cluster, shown) not in self._warned:
+            self._warned.add((node.address, node.cluster, shown))
+            log.warning(
+                "the leader's address %s leads to another cluster, so calls stay at the configured addresses: "
+                "expected the cluster id %s, but found %s",
+                node.name,
+                node.cluster,
+                shown or "none",
+            )
 
     async def _ask_about(self, silent: _Node) -> None:
         """A frozen node keeps its connection open. If another one leads by now, all calls stop waiting for it."""
-        others = [node for node in self._nodes.values() if node is not silent]
+        others = [node for node in self._nodes.values() if node is not silent and node.usable()]
         if not others:
             return
         self._asked += 1
@@ -244,6 +353,13 @@ class Routes:
             return
         cluster, leader, error = await self._exchange(other, _pb.GetClusterRequest(), _ASK_TIMEOUT, {})
         if error is None and cluster.leader_id == cluster.answered_by:
-            leader = other.name
-        if leader != silent.name and self._follow(leader) not in (None, silent):
-            silent.close()
+            self._current = other
+        elif leader is None or leader.address == silent.address:
+            return
+        elif not self._follow(other, leader) and self._current is silent:
+            # The other node forwards. Only once for each leader: the silent node may be that leader under another address,
+            # and merely slow.
+            if error is not None or silent.left_for == cluster.leader_id:
+                return
+            silent.left_for, self._current = cluster.leader_id, other
+        silent.close()

@@ -35,6 +35,9 @@ class ClientOptions(TypedDict, total=False):
     """The key of that certificate. Default: `TICKETRAIL_TLS_KEY`."""
     timeout: float | timedelta | None
     """The deadline of each call, over all its attempts; at most 5 minutes. Default: 30 s."""
+    follow_hints: bool | None
+    """Whether to go to the leader that a node names, once that address has shown the same cluster id. With False, the client
+    connects only to its own addresses, whose nodes forward the calls. Default: `TICKETRAIL_FOLLOW_HINTS`, or True."""
 
 
 class WorkerOptions(TypedDict, total=False):
@@ -115,6 +118,17 @@ def _tls(options: ClientOptions, wanted: bool) -> ssl.SSLContext | None:
     return context
 
 
+def _follow_hints(given: object) -> bool:
+    if isinstance(given, bool):
+        return given
+    if given is not None:
+        raise ValueError(f"expected True or False for follow_hints, but got {given!r}")
+    text = os.environ.get("TICKETRAIL_FOLLOW_HINTS") or "true"
+    if text.lower() not in ("true", "false", "1", "0"):
+        raise ValueError(f"expected true, false, 1 or 0 in TICKETRAIL_FOLLOW_HINTS, but got {text!r}")
+    return text.lower() in ("true", "1")
+
+
 class ClientSettings:
     def __init__(self, addresses: str | Sequence[str] | None, options: ClientOptions) -> None:
         check_keywords(options, ClientOptions)
@@ -129,6 +143,7 @@ class ClientSettings:
         self.tls = _tls(options, any(text.strip().startswith("https://") for text in texts))
         timeout = options.get("timeout")
         self.timeout = 30 if timeout is None else seconds("timeout", timeout, 0.001, 300)
+        self.follow_hints = _follow_hints(options.get("follow_hints"))
 
 
 class WorkerSettings:

@@ -235,4 +235,4 @@ class Server:
 
 
 def _isolated(options: ClientOptions) -> ClientOptions:
-    return {"namespace": "", "token": "", "ca_file": "", "cert_file": "", "key_file": "", **options}
+    return {"namespace": "", "token": "", "ca_file": "", "cert_file": "", "key_file": "", "follow_hints": True, **options}
