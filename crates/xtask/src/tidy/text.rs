@@ -11,13 +11,14 @@ const BY_HAND: [&str; 11] =
     [".rs", ".md", ".toml", ".proto", ".sh", ".yml", ".yaml", ".sql", "/pom.xml", "/run", "/tasks"];
 
 /// The files that are allowed at the top, beside folders. Tools expect them there.
-const TOP_FILES: [&str; 11] = [
+const TOP_FILES: [&str; 12] = [
     "Cargo.toml",
     "Cargo.lock",
     "README.md",
     "LICENSE",
     "CHANGELOG.md",
     "CONTRIBUTING.md",
+    "SECURITY.md",
     "rust-toolchain.toml",
     "rustfmt.toml",
     "clippy.toml",
@@ -26,7 +27,8 @@ const TOP_FILES: [&str; 11] = [
 ];
 
 /// The folders that are allowed at the top.
-const TOP_FOLDERS: [&str; 8] = ["proto", "docs", "crates", "sdks", "cluster-tests", "deploy", ".cargo", ".ci"];
+const TOP_FOLDERS: [&str; 9] =
+    ["proto", "docs", "crates", "sdks", "cluster-tests", "deploy", ".cargo", ".ci", ".github"];
 
 /// Returns one line for each breach.
 pub(super) fn breaches(tree: &Tree) -> Vec<String> {
@@ -101,6 +103,7 @@ mod tests {
     fn files_stand_in_their_place() {
         assert_eq!(check("crates/proto/a.proto", "syntax = \"proto3\";\n").len(), 1);
         assert!(check("proto/ticketrail/v1/a.proto", "syntax = \"proto3\";\n").is_empty());
+        assert!(check("SECURITY.md", "").is_empty() && check(".github/workflows/ci.yml", "").is_empty());
         assert_eq!(check("notes.md", "").len(), 1);
         assert_eq!(check("scratch/a.txt", "").len(), 1);
     }
