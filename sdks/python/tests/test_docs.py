@@ -2,10 +2,12 @@ import re
 import signal
 import subprocess
 import sys
+from pathlib import Path
 
 import psycopg
 
 from support import ROOT, environment
+from ticketrail_client.testing import Server
 
 
 def blocks(page, language):
@@ -13,15 +15,28 @@ def blocks(page, language):
 
 
 def test_the_readme(rail_server):
-    worker, saga, _ = blocks("sdks/python/README.md", "python")
-    rail_server.apply(blocks("sdks/python/README.md", "yaml")[0])
+    worker, _ = blocks("sdks/python/README.md", "python")
     run = {"env": environment(rail_server), "text": True}
-    printed = subprocess.check_output([sys.executable, "-c", saga], timeout=60, **run)
-    assert printed == blocks("sdks/python/README.md", "text")[0]
     with subprocess.Popen([sys.executable, "-c", worker], stdout=subprocess.PIPE, **run) as process:
         line = process.stdout.readline()
         process.send_signal(signal.SIGINT)
     assert (line, process.returncode) == ("brewing espresso\n", 0)
+
+
+def test_the_tutorial(rail_server: Server, tmp_path: Path) -> None:
+    (tmp_path / "cafe.yaml").write_text(blocks("docs/tutorial/first-saga.md", "yaml")[0])
+    rail_server.rail("saga", "apply", str(tmp_path / "cafe.yaml"))
+    cafe = rail_server.client().saga("cafe")
+    cafe.start("o-2", {"drink": "tea"})
+    [program] = blocks("docs/tutorial/first-saga-python.md", "python")
+    with subprocess.Popen([sys.executable, "-c", program], stdout=subprocess.PIPE, env=environment(rail_server)) as process:
+        try:
+            ended = cafe.wait("o-2")
+        finally:
+            process.send_signal(signal.SIGINT)
+        verbs = [line.split()[1] for line in process.stdout]
+    assert ended and ended.phase == "compensated"
+    assert (verbs, process.returncode) == ([b"reserved", b"held", b"gave", b"released"], 0)
 
 
 def test_the_manual(rail_server, postgres):
