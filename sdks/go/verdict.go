@@ -61,7 +61,7 @@ func Permanent(code string, cause error) *TaskError {
 	return &TaskError{kind: kindPermanent, code: code, cause: cause}
 }
 
-// NoEffect is like [Permanent], and vouches that no attempt under the step's idempotency key had an effect or can have one, as
+// NoEffect is like [Permanent], and asserts that no attempt under the step's idempotency key had an effect or can have one, as
 // when a bank answers "declined" for that key. The step then counts as not done, even after a timeout or a lost lease.
 func NoEffect(code string, cause error) *TaskError {
 	return &TaskError{kind: kindNoEffect, code: code, cause: cause}

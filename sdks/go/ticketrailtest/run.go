@@ -23,7 +23,7 @@ const (
 	Retry Verdict = "retry"
 	// Permanent means that the message is dead-lettered, or its step fails.
 	Permanent Verdict = "permanent"
-	// NoEffect is like Permanent, and vouches for all attempts.
+	// NoEffect is like Permanent, and asserts that no attempt had an effect.
 	NoEffect Verdict = "no effect"
 	// Unavailable means that the message is held, and no failure is counted.
 	Unavailable Verdict = "unavailable"

@@ -73,7 +73,7 @@ class PermanentError(TaskError):
 
 
 class NoEffectError(PermanentError):
-    """A permanent failure of a step that vouches for all attempts: none under its idempotency key had an effect, or can."""
+    """A permanent failure of a step, which asserts that no attempt under its idempotency key had an effect, or can have one."""
 
 
 class DependencyUnavailableError(TaskError):
