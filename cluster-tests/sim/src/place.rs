@@ -8,8 +8,8 @@ use std::time::Duration;
 use futures::future::pending;
 use parking_lot::Mutex;
 use ticketrail_api::{
-    About, AdminApi, ClusterApi, CommitApi, DeadLetterApi, DependencyApi, Leader, NamesLeader, QueueApi, SagaApi,
-    ScheduleApi, Settings, SingletonApi, Streams, TopicApi,
+    About, AdminApi, ClusterApi, CommitApi, DeadLetterApi, DependencyApi, NamesLeader, QueueApi, SagaApi, ScheduleApi,
+    Settings, SingletonApi, Streams, TopicApi, leader_of,
 };
 use ticketrail_node::{
     BlockingWork, Clock, Disk as Watermark, Handle, Member, Node, NodeConfig, OpenState, Peering, PeeringConfig,
@@ -270,11 +270,7 @@ impl Place {
 
     /// Serves clients as the real server does, without the parts that need real sockets.
     async fn serve_clients(&self, node: Handle, closing: watch::Receiver<bool>) -> turmoil::Result {
-        let of = node.clone();
-        let leader: Leader = Arc::new(move || {
-            let address = of.other_leader()?.client_address;
-            (!address.is_empty()).then_some(address)
-        });
+        let leader = leader_of(node.clone());
         let settings = Settings::default();
         let streams = Streams { closing, leader: leader.clone() };
         let about = About { version: env!("CARGO_PKG_VERSION"), disk: Arc::new(|| None) };

@@ -6,17 +6,45 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use futures::TryStreamExt as _;
+use ticketrail_node::Handle;
 use ticketrail_proto::metadata;
 use tonic::codegen::{Service, http};
-use tonic::metadata::MetadataValue;
+use tonic::metadata::MetadataMap;
 use tonic::server::NamedService;
 
+use crate::cluster_id;
 use crate::stream::Outgoing;
 
-/// Returns the leader's address for clients, as `host:port`. `None`: this node is the leader, or no leader is known.
-pub type Leader = Arc<dyn Fn() -> Option<String> + Send + Sync>;
+/// Where the leader is. A client follows it only if the address shows the same cluster id.
+#[derive(Debug)]
+pub struct Hint {
+    /// The leader's address for clients, as `host:port`.
+    address: String,
+    cluster: http::HeaderValue,
+}
 
-/// A service that adds the leader's address to its responses, as the metadata `ticketrail-leader`.
+impl Hint {
+    fn add_to(self, headers: &mut http::HeaderMap) {
+        if let Ok(address) = http::HeaderValue::try_from(self.address) {
+            headers.insert(metadata::LEADER, address);
+            headers.insert(metadata::CLUSTER, self.cluster);
+        }
+    }
+}
+
+/// Returns the hint for a reply. `None`: this node is the leader, no leader is known, or hints are turned off.
+pub type Leader = Arc<dyn Fn() -> Option<Hint> + Send + Sync>;
+
+/// The hints that `node` gives.
+pub fn leader_of(node: Handle) -> Leader {
+    let cluster = cluster_id::id_of(&node);
+    Arc::new(move || {
+        let address = node.other_leader()?.client_address;
+        (!address.is_empty()).then(|| Hint { address, cluster: cluster.clone() })
+    })
+}
+
+/// A service that adds the hint to its responses, as the metadata `ticketrail-leader` and `ticketrail-cluster`.
 #[derive(Clone)]
 pub struct NamesLeader<S> {
     service: S,
@@ -24,7 +52,7 @@ pub struct NamesLeader<S> {
 }
 
 impl<S> NamesLeader<S> {
-    /// Wraps `service`. `leader` returns the address.
+    /// Wraps `service`. `leader` returns the hint.
     pub fn new(service: S, leader: Leader) -> Self {
         Self { service, leader }
     }
@@ -52,10 +80,8 @@ where
         Box::pin(async move {
             let mut response = serving.await?;
             // An error before the first message of a reply has only headers too, so this covers it.
-            if let Some(address) = leader()
-                && let Ok(value) = http::HeaderValue::try_from(address)
-            {
-                response.headers_mut().insert(metadata::LEADER, value);
+            if let Some(hint) = leader() {
+                hint.add_to(response.headers_mut());
             }
             Ok(response)
         })
@@ -64,8 +90,10 @@ where
 
 /// Adds the leader's address to an error.
 fn name_in(status: &mut tonic::Status, leader: &Leader) {
-    if let Some(value) = leader().and_then(|address| MetadataValue::try_from(address).ok()) {
-        status.metadata_mut().insert(metadata::LEADER, value);
+    if let Some(hint) = leader() {
+        let mut headers = std::mem::take(status.metadata_mut()).into_headers();
+        hint.add_to(&mut headers);
+        *status.metadata_mut() = MetadataMap::from_headers(headers);
     }
 }
 
@@ -103,12 +131,25 @@ mod tests {
     #[tokio::test]
     async fn an_error_names_the_leader_where_another_node_leads() {
         for (address, told) in [(Some("10.0.0.2:50000"), Some("10.0.0.2:50000")), (None, None), (Some("a\nb"), None)] {
-            let address = address.map(str::to_owned);
-            let mut service = NamesLeader::new(Fails, Arc::new(move || address.clone()));
+            let mut service = NamesLeader::new(Fails, Arc::new(move || address.map(hint)));
             let response = service.call(()).await.expect("a response");
             let head = tonic::Status::from_header_map(response.headers()).expect("a status");
             let named = head.metadata().get(metadata::LEADER).and_then(|value| value.to_str().ok());
             assert_eq!(named, told);
+            assert_eq!(head.metadata().get(metadata::CLUSTER).is_some_and(|id| id == "c1"), told.is_some());
         }
+    }
+
+    #[test]
+    fn the_error_that_ends_a_stream_names_the_leader_and_the_cluster() {
+        let mut status = tonic::Status::unavailable("draining");
+        let leader: Leader = Arc::new(|| Some(hint("10.0.0.2:50000")));
+        name_in(&mut status, &leader);
+        let named = [metadata::LEADER, metadata::CLUSTER].map(|key| status.metadata().get(key)?.to_str().ok());
+        assert_eq!(named, [Some("10.0.0.2:50000"), Some("c1")]);
+    }
+
+    fn hint(address: &str) -> Hint {
+        Hint { address: address.to_owned(), cluster: http::HeaderValue::from_static("c1") }
     }
 }

@@ -12,7 +12,7 @@
 //! - `audit`: what the audit log, and the log of this node, are told of each change by an operator; `refused`: counts refusals;
 //! - `stream`: `Produce`, `Consume` and `WatchSingleton`;
 //! - [`Transport`]: memory limits and timeouts for every request and answer;
-//! - [`NamesLeader`]: tells clients the leader's address.
+//! - [`NamesLeader`]: tells clients the leader's address; [`NamesCluster`]: lets them check which cluster they have reached.
 
 mod access;
 mod admin;
@@ -20,6 +20,7 @@ mod audit;
 mod call;
 mod client;
 mod cluster;
+mod cluster_id;
 mod commit;
 mod convert;
 mod dead_letter;
@@ -49,11 +50,12 @@ pub use admin::AdminApi;
 pub use call::parse_timeout;
 pub use client::ForClient;
 pub use cluster::ClusterApi;
+pub use cluster_id::NamesCluster;
 pub use commit::CommitApi;
 pub use dead_letter::DeadLetterApi;
 pub use dependency::DependencyApi;
 pub use kubemq::KubemqApi;
-pub use leader::{Leader, NamesLeader};
+pub use leader::{Hint, Leader, NamesLeader, leader_of};
 pub use queue::{QueueApi, Streams};
 pub use saga::SagaApi;
 pub use scaler::ScalerApi;

@@ -37,7 +37,8 @@ const BACKUP_RETRY: Duration = Duration::from_secs(10);
 /// The retry delay while the cluster is upgraded, node by node. Nodes that have just met tell each other their version within
 /// a second.
 const UPGRADE_RETRY: Duration = Duration::from_secs(1);
-/// The retry delay if there is no leader. An election takes about a second.
+/// The retry delay if there is no leader. A node says so only after it has waited for one, so the quick replacement of a crashed
+/// leader is not delayed. Replacing a silent one takes up to 1.6 s.
 const ELECTION_RETRY: Duration = Duration::from_millis(500);
 /// The retry delay at a node that is stopping. A leader hands over first, so another node can serve at once. Clients wait this
 /// long even before they call that other node.
@@ -124,6 +125,14 @@ impl Refusal {
     fn retry_after(mut self, after: Duration) -> Self {
         self.retry_after = Some(after);
         self
+    }
+
+    /// The request is meant for the cluster `meant`, and has reached the cluster `id`.
+    pub(crate) fn wrong_cluster(meant: &str, id: &str) -> Self {
+        // The caller is not known yet, so what it has sent is not repeated at any length.
+        let meant: String = meant.chars().take(2 * id.len()).collect();
+        let text = format!("expected to reach the cluster {meant:?}, but this node belongs to the cluster {id}");
+        Self::new(Code::Unavailable, reason::WRONG_CLUSTER, text).with("cluster_id", id)
     }
 
     /// There is no message with this id.

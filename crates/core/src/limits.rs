@@ -219,7 +219,7 @@ pub const SINGLETON_NOTE_BYTES: usize = 16 << 10;
 pub const SINGLETON_TTL_MIN_MS: u64 = 1_000;
 /// The longest one. After the death of a holder, no other can begin for so long.
 pub const SINGLETON_TTL_MAX_MS: u64 = HOUR_MS;
-/// The lease of a holder that asks for none. A change of leader takes about a second.
+/// The lease of a holder that asks for none. It outlasts the replacement of a silent leader, which takes up to 1.6 s.
 pub const SINGLETON_TTL_DEFAULT_MS: u64 = 15_000;
 /// Fences of one request: a holder has one, and seldom two.
 pub const FENCES: usize = 4;

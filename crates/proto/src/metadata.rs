@@ -1,8 +1,12 @@
 //! Names of metadata that go with requests and replies.
 
 /// The leader's address for clients, `host:port`, on replies, streams and errors of a node that does not lead, where it
-/// knows who does. Direct the next calls there.
+/// knows who does. Direct the next calls there, once that address has shown the same [`CLUSTER`].
 pub const LEADER: &str = "ticketrail-leader";
+
+/// A cluster's id, in hexadecimal. Beside [`LEADER`], and on the answer to `grpc.health.v1.Health/Check`, it is that of the node that
+/// answers. On a request it is that of the cluster that is meant, and any other refuses the request with `WRONG_CLUSTER`.
+pub const CLUSTER: &str = "ticketrail-cluster";
 
 /// Why a change is made, on requests, for the audit log. Its text is at most 512 bytes long, and is written with [`encode`].
 pub const REASON: &str = "ticketrail-reason";

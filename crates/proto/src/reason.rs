@@ -140,6 +140,8 @@ reasons! {
     DRAINING: Unavailable;
     /// The cluster has not been created yet.
     NOT_INITIALIZED: Unavailable;
+    /// The request's metadata `ticketrail-cluster` names another cluster than the one that it has reached.
+    WRONG_CLUSTER: Unavailable;
     /// The outcome is unknown: send the request again with the same id and `repeat`.
     UNKNOWN_OUTCOME: DeadlineExceeded;
     /// The node's data is damaged, and the node stops. The outcome is unknown, as with `UNKNOWN_OUTCOME`.

@@ -14,8 +14,8 @@ use prost::Message as _;
 use prost_types::FileDescriptorSet;
 use ticketrail_api::{
     About, Access, AdminApi, CONNECTION_CALLS, ClusterApi, CommitApi, DeadLetterApi, DependencyApi, ForClient,
-    KubemqApi, Leader, MESSAGE_BYTES, Memory, NamesLeader, QueueApi, SagaApi, ScalerApi, ScheduleApi, Settings,
-    SingletonApi, Spawner, Streams, TopicApi, Transport, TransportLayer,
+    KubemqApi, Leader, MESSAGE_BYTES, Memory, NamesCluster, NamesLeader, QueueApi, SagaApi, ScalerApi, ScheduleApi,
+    Settings, SingletonApi, Spawner, Streams, TopicApi, Transport, TransportLayer, leader_of,
 };
 use ticketrail_node::{Clock, Handle};
 use ticketrail_proto::FILE_DESCRIPTOR_SET;
@@ -68,7 +68,7 @@ const PEER_PACKAGE: &str = "ticketrail.raft.v1";
 
 /// All services, below the limits and counters that every call passes.
 #[derive(Clone)]
-pub(crate) struct Services(Counted<Transport<Routes>>);
+pub(crate) struct Services(Counted<NamesCluster<Transport<Routes>>>);
 
 impl Services {
     /// Serves one connection until it closes. After `ending`, it finishes the calls in progress and then closes.
@@ -148,11 +148,7 @@ pub(crate) async fn services(
     memory: Memory,
     closing: watch::Receiver<bool>,
 ) -> anyhow::Result<(Services, Health, Grpc)> {
-    let of = handle.clone();
-    let leader: Leader = Arc::new(move || {
-        let address = of.other_leader()?.client_address;
-        (!address.is_empty()).then_some(address)
-    });
+    let leader: Leader = if config.leader_hints { leader_of(handle.clone()) } else { Arc::new(|| None) };
     let settings = Settings {
         auto_create: config.auto_create,
         max_body_bytes: usize::try_from(config.max_body_bytes.0).unwrap_or(usize::MAX),
@@ -194,7 +190,9 @@ pub(crate) async fn services(
     // KubeMQ's clients know no leader.
     routes
         .add_service(limited!(ExternalScalerServer::new(scaler)).max_decoding_message_size(TRIGGER_BYTES))
-        .add_service(ForClient::new(handle, access, move |node| limited!(KubemqServer::new(kubemq.with(queue(node))))))
+        .add_service(ForClient::new(handle.clone(), access, move |node| {
+            limited!(KubemqServer::new(kubemq.with(queue(node))))
+        }))
         .add_service(health_service);
     if config.reflection {
         let mut files =
@@ -210,7 +208,7 @@ pub(crate) async fn services(
             .add_service(described().build_v1().context("describe the services for reflection")?)
             .add_service(described().build_v1alpha().context("describe the services for reflection")?);
     }
-    let counted = CountCalls(calls).layer(transport.layer(routes.routes().prepare()));
+    let counted = CountCalls(calls).layer(NamesCluster::new(transport.layer(routes.routes().prepare()), &handle));
     let for_json = counted.clone().map_response(|answer: http::Response<_>| answer.map(Body::new)).boxed_clone();
     Ok((Services(counted), health, for_json))
 }

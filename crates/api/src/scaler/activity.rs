@@ -21,7 +21,7 @@ const LOOK_EVERY: Duration = Duration::from_secs(1);
 /// The time between two looks of all streams together. With thousands of streams, each looks less often, so that they cost others
 /// nothing.
 const LOOKS_APART: Duration = Duration::from_millis(2);
-/// How long one look may take. An election takes about a second.
+/// How long one look may take. That outlasts the replacement of a silent leader, which takes up to 1.6 s.
 const LOOK_TIMEOUT: Duration = Duration::from_secs(10);
 
 struct Watching {

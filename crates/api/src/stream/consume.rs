@@ -30,7 +30,7 @@ use crate::transport::{InProgress, Outbox, Requests, Share, memory_with};
 
 /// The most receives of one stream at a time. While one goes through the log, the other waits for the next messages.
 const RECEIVES: usize = 2;
-/// The pause after a failed receive. An election takes about a second.
+/// The pause after a failed receive. A leader that has crashed is replaced in about this time, a silent one within 1.6 s.
 const PAUSE: Duration = Duration::from_millis(100);
 /// How long one receive waits. After that, the next one starts.
 const WAIT: Duration = Duration::from_millis(limits::WAIT_MAX_MS);

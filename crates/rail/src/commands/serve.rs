@@ -41,6 +41,7 @@ flags! {
     peer_tls_ca_file: PathBuf = "FILE",
     advertise_peer: String = "HOST:PORT",
     advertise_client: String = "HOST:PORT",
+    leader_hints: bool = "BOOL",
     may_found: bool = "BOOL",
     join_as: JoinStyle = "HOW",
     auto_finalize_upgrade: bool = "BOOL",

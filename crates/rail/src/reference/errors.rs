@@ -41,8 +41,14 @@ fn the_reference_lists_the_errors() {
     let mut codes: BTreeMap<i32, Vec<[String; 3]>> = BTreeMap::new();
     for reason in reason::ALL {
         for code in reason.codes {
-            let next =
-                failure(reason.name, *code).next.unwrap_or_else(|| "fix the field that the error names".to_owned());
+            let next = match reason.name {
+                // The SDK takes it for an address that cannot be reached, so `rail` never reports it.
+                reason::WRONG_CLUSTER => {
+                    Some("send the call to an address that you were given, not to a hinted one".to_owned())
+                }
+                name => failure(name, *code).next,
+            };
+            let next = next.unwrap_or_else(|| "fix the field that the error names".to_owned());
             let next = sentence(&next.replace(DELAY.1, DELAY.2));
             let row = [format!("`{}`", reason.name), reason.meaning.trim().to_owned(), next];
             codes.entry(*code as i32).or_default().push(row);

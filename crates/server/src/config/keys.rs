@@ -85,6 +85,9 @@ keys! {
     /// The address at which clients reach this node, as `HOST:PORT`, so that they can call the leader directly. Empty:
     /// the host of advertise_peer and the port of listen.
     advertise_client: String,
+    /// Whether replies name the leader's advertise_client, so that clients can call it directly. Turn it off if some clients cannot
+    /// reach that address, or would find another cluster there: clients before 0.3.0 do not check. Any node forwards calls.
+    leader_hints: bool,
     /// Whether the first of the peers may bootstrap a new cluster. Off: it waits until a cluster admits it, or until an
     /// operator invites it with `rail cluster add`.
     may_found: bool,
@@ -228,6 +231,7 @@ impl Config {
             peer_tls_ca_file: PathBuf::new(),
             advertise_peer: String::new(),
             advertise_client: String::new(),
+            leader_hints: true,
             may_found: true,
             join_as: JoinAs::Voter,
             auto_finalize_upgrade: false,

@@ -21,11 +21,12 @@ const PEER_SECRET: &str = "peer_secret";
 
 /// Variables with our prefix that are not for the server. They are the client's. Kubernetes also makes some for a
 /// Service with the name `ticketrail`.
-const CLIENT_VARIABLES: [&str; 13] = [
+const CLIENT_VARIABLES: [&str; 14] = [
     "addr",
     "config",
     "context",
     "contexts",
+    "follow_hints",
     "namespace",
     "output",
     "session",
@@ -390,6 +391,7 @@ mod tests {
     fn variables_of_clients_and_of_kubernetes_are_let_alone() {
         let variables = [
             ("TICKETRAIL_ADDR", "x"),
+            ("TICKETRAIL_FOLLOW_HINTS", "x"),
             ("TICKETRAIL_NAMESPACE", "x"),
             ("TICKETRAIL_TLS_CA", "x"),
             ("TICKETRAIL_TEST_RAIL_BIN", "x"),

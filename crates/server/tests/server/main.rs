@@ -9,6 +9,7 @@ mod admin;
 mod answers;
 mod audit;
 mod backup;
+mod cluster_id;
 mod commits;
 mod connections;
 mod consume;
