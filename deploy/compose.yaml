@@ -23,6 +23,8 @@ x-node: &node
     TICKETRAIL_PEER_SECRET: ${TICKETRAIL_PEER_SECRET:?write it into deploy/.env, as deploy/compose.yaml says at its top}
     # Only this machine reaches the ports for clients, so they need neither a certificate nor an access file.
     TICKETRAIL_INSECURE: "true"
+    # Outside this project's network, a leader's name such as `a` leads nowhere, or to a node of another project.
+    TICKETRAIL_LEADER_HINTS: ${TICKETRAIL_LEADER_HINTS:-false}
   # Healthy: the node hears a leader and a majority.
   healthcheck:
     test: [CMD, rail, cluster, status, --timeout, 3s]

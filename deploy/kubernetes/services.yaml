@@ -33,6 +33,7 @@ metadata:
     app.kubernetes.io/name: ticketrail
     app.kubernetes.io/component: clients
 spec:
+  # With any other type, turn leader hints off in configmap.yaml.
   type: ClusterIP
   selector:
     app.kubernetes.io/name: ticketrail

@@ -54,7 +54,7 @@ groups:
         labels: { severity: ticket, owner: platform }
         annotations:
           summary: "{{ $labels.job }} had {{ $value | humanize }} elections in 15 minutes"
-          description: Each one stops the cluster for about a second. Look for a slow disk, a busy machine or a bad network.
+          description: Each one stops the cluster briefly. Look for a slow disk, a busy machine or a bad network.
           runbook_url: https://github.com/ticketrail/ticketrail/blob/main/docs/runbooks/leader-changes.md
 
       - alert: TicketrailDiskFull

@@ -257,6 +257,30 @@ fn the_chart_is_open_only_if_a_value_says_so() -> anyhow::Result<()> {
     Ok(())
 }
 
+#[test]
+fn a_service_that_is_reached_from_outside_gives_no_leader_hints() -> anyhow::Result<()> {
+    let Some(helm) = program("helm") else { return Ok(()) };
+    let mut checksums = BTreeSet::new();
+    for (values, hints) in [
+        ("service.type=ClusterIP", true),
+        ("service.type=NodePort", false),
+        ("service.type=LoadBalancer", false),
+        ("service.type=LoadBalancer,settings.leader_hints=true", true),
+        ("service.type=ClusterIP,settings.leader_hints=false", false),
+        // That server does not know the key.
+        ("service.type=LoadBalancer,image.tag=0.2.0", true),
+    ] {
+        let deployment = rendered(&helm, &[&SECURE[..], &["--set", values]].concat())?;
+        let printed = configuration(&deployment, 0)?;
+        ensure!(printed.lines().any(|line| line == format!("leader_hints = {hints}")), "{values}: {printed}");
+        let pod = &deployment.object("StatefulSet", "ticketrail").context("a StatefulSet")?["spec"]["template"];
+        checksums.insert((pod["metadata"]["annotations"]["checksum/settings"].to_string(), hints));
+    }
+    let restarts = checksums.iter().all(|(checksum, hints)| !checksums.contains(&(checksum.clone(), !hints)));
+    ensure!(restarts, "expected pods to restart when the setting changes, but got {checksums:?}");
+    Ok(())
+}
+
 /// Helm forgets what an earlier command has set, so the next upgrade would undo it.
 #[test]
 fn each_helm_command_of_the_manual_takes_its_values_from_the_one_file() -> anyhow::Result<()> {

@@ -63,6 +63,10 @@ fn understands(name: &str, node: &Value) -> anyhow::Result<()> {
     let of_image = [("TICKETRAIL_NAME", name), ("TICKETRAIL_PEER_LISTEN", "0.0.0.0:50001")];
     let output = run(command.args(["serve", "--print-config"]).env_clear().envs(environment).envs(of_image))?;
     ensure!(output.status.success(), "{name}: expected a configuration, but: {}", said(&output));
+    ensure!(
+        said(&output).contains("\nleader_hints = false\n"),
+        "{name}: expected no hints, because it publishes ports"
+    );
 
     let test: Vec<String> = serde_json::from_value(node["healthcheck"]["test"].clone())?;
     ensure!(test.starts_with(&["CMD".to_owned(), "rail".to_owned()]), "{name}: {test:?}");

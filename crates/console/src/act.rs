@@ -406,7 +406,7 @@ impl Verb {
                 } else {
                     format!("Make {name} the leader?")
                 },
-                "Calls wait for about a second, and nothing is lost.",
+                "Calls wait briefly, and nothing is lost.",
                 "Transfer leadership",
                 &[Why],
                 ("cluster transfer-leader", &[id.as_str()][..usize::from(!id.is_empty())], WHY),

@@ -23,6 +23,9 @@ settings:
   log_retention_bytes: 2 GiB
   # To finalize each upgrade as soon as the last pod has it, which rules out `helm rollback` to the previous version:
   # auto_finalize_upgrade: true
+  # Replies name the leader's pod only while service.type is ClusterIP. Turn that off if clients come from outside in another way, such
+  # as an Ingress, a mesh or a port-forward:
+  # leader_hints: false
 
 storage:
   # The size of each volume. An upgrade can't change it: the page above says how volumes grow.
@@ -102,6 +105,7 @@ restore:
 
 # The Service for clients.
 service:
+  # NodePort and LoadBalancer turn leader hints off, unless settings.leader_hints is given.
   type: ClusterIP
   annotations: {}
 

@@ -30,6 +30,17 @@ helm.sh/chart: {{ .Chart.Name }}-{{ .Chart.Version | replace "+" "_" }}
 {{- join "," $peers }}
 {{- end }}
 
+{{/* The server's settings, as JSON. A leader hint names a pod. Outside this Kubernetes cluster that name leads nowhere, or to a release of
+the same name in another one. Servers before 0.3.0 would refuse the key. */}}
+{{- define "ticketrail.settings" -}}
+{{- $settings := deepCopy (.Values.settings | default dict) }}
+{{- $isOld := regexMatch "^v?0\\.[0-2]\\." (toString .Values.image.tag) }}
+{{- if and (ne .Values.service.type "ClusterIP") (not (hasKey $settings "leader_hints")) (not $isOld) }}
+{{- $_ := set $settings "leader_hints" false }}
+{{- end }}
+{{- toJson $settings }}
+{{- end }}
+
 {{- define "ticketrail.image" -}}
 {{- if .Values.image.digest }}
 {{- printf "%s@%s" .Values.image.repository .Values.image.digest }}

@@ -12,7 +12,7 @@ data:
     # Without it, a server that others reach starts only with a certificate and an access file.
     insecure = true
     {{- end }}
-    {{- range $key, $value := .Values.settings }}
+    {{- range $key, $value := include "ticketrail.settings" . | fromJson }}
     {{- /* A large whole number would be written with an exponent, which the server does not read. */}}
     {{ $key }} = {{ if and (kindIs "float64" $value) (eq $value (floor $value)) }}{{ int64 $value }}{{ else }}{{ toJson $value }}{{ end }}
     {{- end }}

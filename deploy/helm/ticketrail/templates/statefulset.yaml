@@ -36,7 +36,7 @@ spec:
         {{- end }}
       annotations:
         # Pods read their settings when they start, so a change restarts them.
-        checksum/settings: {{ toJson .Values.settings | sha256sum }}
+        checksum/settings: {{ include "ticketrail.settings" . | sha256sum }}
         prometheus.io/scrape: "true"
         prometheus.io/port: "8080"
         prometheus.io/path: /metrics
