@@ -10,6 +10,7 @@ mod crashes;
 mod disks;
 mod failover;
 mod figures;
+mod hints;
 mod incident;
 mod kill_loop;
 mod logs;

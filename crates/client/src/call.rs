@@ -144,7 +144,7 @@ impl Inner {
         let attempt = tokio::time::timeout(timeout.saturating_add(TRANSPORT_FIRST), attempt).await;
         match attempt.unwrap_or_else(|_| Err(Status::deadline_exceeded("the server did not answer in time"))) {
             Ok(response) => {
-                self.routes().answered(response.metadata());
+                self.routes().answered(&route, response.metadata());
                 Ok(response.into_inner())
             }
             Err(status) => Err(self.routes().ended(&route, &status)),

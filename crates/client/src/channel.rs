@@ -3,6 +3,7 @@
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use ticketrail_proto::metadata;
 use tonic::body::Body;
 use tonic::codegen::{Service, http};
 use tonic::transport::{self, Certificate, ClientTlsConfig, Endpoint, Identity};
@@ -72,13 +73,7 @@ impl Security {
             expected: "a server's address such as http://127.0.0.1:50000",
             got: format!("{address:?}"),
         };
-        let scheme = if self.tls.is_some() { "https" } else { "http" };
-        let uri = match address.contains("://") {
-            true => address.to_owned(),
-            // An address without a port gets the default port.
-            false if is_without_port(address) => format!("{scheme}://{address}:{PORT}"),
-            false => format!("{scheme}://{address}"),
-        };
+        let uri = with_scheme(address, if self.tls.is_some() { "https" } else { "http" });
         let mut endpoint = Endpoint::from_shared(uri).map_err(|_| wrong())?;
         if endpoint.uri().host().is_none_or(str::is_empty) {
             return Err(wrong());
@@ -114,7 +109,17 @@ impl Security {
 
     /// The same over the user's own channel.
     pub(crate) fn over(&self, inner: transport::Channel) -> Channel {
-        Channel { inner, authorization: self.authorization.clone() }
+        Channel { inner, authorization: self.authorization.clone(), cluster: None }
+    }
+}
+
+/// `address` as a URI, with `scheme` unless it has its own.
+pub(crate) fn with_scheme(address: &str, scheme: &str) -> String {
+    match address.contains("://") {
+        true => address.to_owned(),
+        // An address without a port gets the default port.
+        false if is_without_port(address) => format!("{scheme}://{address}:{PORT}"),
+        false => format!("{scheme}://{address}"),
     }
 }
 
@@ -134,6 +139,14 @@ fn is_without_port(address: &str) -> bool {
 pub(crate) struct Channel {
     inner: transport::Channel,
     authorization: Option<http::HeaderValue>,
+    cluster: Option<http::HeaderValue>,
+}
+
+impl Channel {
+    /// Adds the id of `cluster` to each call, so that any other cluster refuses it.
+    pub(crate) fn meant_for(self, cluster: http::HeaderValue) -> Self {
+        Self { cluster: Some(cluster), ..self }
+    }
 }
 
 impl Service<http::Request<Body>> for Channel {
@@ -148,6 +161,9 @@ impl Service<http::Request<Body>> for Channel {
     fn call(&mut self, mut request: http::Request<Body>) -> Self::Future {
         if let Some(value) = &self.authorization {
             request.headers_mut().insert(http::header::AUTHORIZATION, value.clone());
+        }
+        if let Some(id) = &self.cluster {
+            request.headers_mut().insert(metadata::CLUSTER, id.clone());
         }
         self.inner.call(request)
     }

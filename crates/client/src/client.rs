@@ -14,7 +14,7 @@ use crate::cancel::MessageRef;
 use crate::channel::Security;
 use crate::message::Found;
 use crate::retry::Attempts;
-use crate::routes::Routes;
+use crate::routes::{HintOptions, Routes};
 use crate::saga::{ListCall, Saga};
 use crate::session::{RENEW_AFTER, Sessions};
 use crate::settle::{self, Settled, Settlement};
@@ -200,6 +200,27 @@ impl Client {
         Ok(Client { inner: Arc::new(inner), ..self.clone() })
     }
 
+    /// Returns the same client for one member of its cluster, at an address that the cluster has named. The address gets no request
+    /// and no token unless it shows `cluster_id`. `None`: it has not, or the client [follows no hints](ClientBuilder::follow_hints).
+    ///
+    /// The new client has one connection, and does not reconnect.
+    ///
+    /// ```no_run
+    /// # async fn example(client: ticketrail_client::Client) -> Result<(), ticketrail_client::Error> {
+    /// let cluster = client.admin().cluster().await?;
+    /// for member in &cluster.members {
+    ///     if let Some(node) = client.at_member(&member.client_address, &cluster.cluster_id).await {
+    ///         println!("{} sees the leader {:?}", member.name, node.admin().cluster().await?.leader_id);
+    ///     }
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub async fn at_member(&self, address: &str, cluster_id: &str) -> Option<Client> {
+        let channel = self.inner.routes.probe_member(address, cluster_id).await?;
+        Some(Client { inner: Arc::new(Inner::new(Routes::over(channel), self.inner.policy.clone())), ..self.clone() })
+    }
+
     /// The conditions on a change of data.
     pub(crate) fn fences(&self) -> Vec<v1::Fence> {
         self.fences.to_vec()
@@ -328,6 +349,7 @@ pub struct ClientBuilder {
     policy: RetryPolicy,
     channel: Option<Channel>,
     security: Security,
+    hints: HintOptions,
 }
 
 impl Default for ClientBuilder {
@@ -338,6 +360,7 @@ impl Default for ClientBuilder {
             policy: RetryPolicy::default(),
             channel: None,
             security: Security::default(),
+            hints: HintOptions::default(),
         }
     }
 }
@@ -348,8 +371,9 @@ impl ClientBuilder {
         self.addresses([address])
     }
 
-    /// The addresses of a cluster's servers, at least one. The servers' replies name the leader, and calls go there. If
-    /// the leader is unknown or cannot be reached, the client tries these addresses in turn.
+    /// The addresses of a cluster's servers, at least one. The servers' replies name the leader, and calls go there once
+    /// its address has shown the same cluster id. If the leader is unknown or cannot be reached, the client tries these addresses in
+    /// turn.
     ///
     /// ```no_run
     /// # fn example() -> Result<(), ticketrail_client::Error> {
@@ -359,6 +383,28 @@ impl ClientBuilder {
     /// ```
     pub fn addresses<A: Into<String>>(mut self, addresses: impl IntoIterator<Item = A>) -> Self {
         self.addresses = addresses.into_iter().map(Into::into).collect();
+        self
+    }
+
+    /// Whether calls go to the leader that replies name. With `false`, the client connects to no address but those that it was given,
+    /// and their nodes forward its calls. Default: the variable `TICKETRAIL_FOLLOW_HINTS`, or else `true`.
+    ///
+    /// ```no_run
+    /// # fn example() -> Result<(), ticketrail_client::Error> {
+    /// // A tunnel to one node.
+    /// let client = ticketrail_client::Client::builder().address("127.0.0.1:7000").follow_hints(false).connect()?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn follow_hints(mut self, follow: bool) -> Self {
+        self.hints.follow = Some(follow);
+        self
+    }
+
+    /// Calls `warn`, instead of logging with `tracing`, when an address that the cluster has named leads to another cluster. The
+    /// text has the address and both ids. `warn` must not block.
+    pub fn on_wrong_cluster(mut self, warn: impl Fn(&str) + Send + Sync + 'static) -> Self {
+        self.hints.on_warning = Some(Arc::new(warn));
         self
     }
 
@@ -410,12 +456,12 @@ impl ClientBuilder {
     /// Builds the client. It connects when it is first used. Must be called within a Tokio runtime.
     ///
     /// # Errors
-    /// [`Error::Config`] if an address, the token or a certificate is not valid.
+    /// [`Error::Config`] if an address, the token, a certificate or `TICKETRAIL_FOLLOW_HINTS` is not valid.
     pub fn connect(self) -> Result<Client, Error> {
         self.security.check()?;
         let routes = match self.channel {
-            Some(channel) => Routes::over(channel, self.security),
-            None => Routes::to(&self.addresses, self.security)?,
+            Some(channel) => Routes::over(self.security.over(channel)),
+            None => Routes::to(&self.addresses, self.security, self.hints.or_environment()?)?,
         };
         let inner = Inner::new(routes, self.policy);
         Ok(Client { inner: Arc::new(inner), namespace: self.namespace.into(), fences: Arc::default(), reason: None })

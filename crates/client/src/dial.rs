@@ -6,6 +6,8 @@
 
 use std::io;
 use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -23,6 +25,8 @@ const STAGGER: Duration = Duration::from_millis(300);
 pub(crate) struct Dialer {
     tcp: HttpConnector,
     patience: Duration,
+    /// Whether it has been used, if it may be used only once.
+    is_used: Option<Arc<AtomicBool>>,
 }
 
 impl Dialer {
@@ -30,7 +34,12 @@ impl Dialer {
         let mut tcp = HttpConnector::new();
         tcp.enforce_http(false);
         tcp.set_nodelay(true);
-        Self { tcp, patience }
+        Self { tcp, patience, is_used: None }
+    }
+
+    /// Makes one connection only. tonic reconnects silently, to whatever listens at the address by then.
+    pub(crate) fn once_within(patience: Duration) -> Self {
+        Self { is_used: Some(Arc::default()), ..Self::within(patience) }
     }
 }
 
@@ -44,7 +53,10 @@ impl Service<Uri> for Dialer {
     }
 
     fn call(&mut self, to: Uri) -> Self::Future {
-        let Self { mut tcp, patience } = self.clone();
+        let Self { mut tcp, patience, is_used } = self.clone();
+        if is_used.is_some_and(|is_used| is_used.swap(true, Ordering::Relaxed)) {
+            return Box::pin(async { Err("the connection has closed".into()) });
+        }
         Box::pin(async move { Ok(first_of(patience, move || tcp.call(to.clone())).await??) })
     }
 }

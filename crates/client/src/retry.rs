@@ -4,7 +4,7 @@
 //!
 //! | How the attempt ended | Its effect | What follows |
 //! |---|---|---|
-//! | no connection | none: nothing was sent | retry after a backoff |
+//! | no connection, or `WRONG_CLUSTER` | none: nothing was sent | retry after a backoff |
 //! | `UNAVAILABLE` with a reason | none | retry after a backoff |
 //! | lost connection, `DEADLINE_EXCEEDED`, `INTERNAL`, `UNAVAILABLE` without a reason | unknown | retry, marked as a repeat |
 //! | `QUEUE_FULL`, `RATE_LIMITED`, `QUOTA`, `DISK_LOW`, `TOO_MANY_SESSIONS` | none | retry when the server says, if the policy waits for room |

@@ -3,25 +3,31 @@
 //! A stopped node, or one that no packet reaches, gives no answer, but its connection stays open. So if a call has
 //! waited for a while, the client asks the other nodes for the leader. If the leader has changed, calls stop waiting
 //! for the old node.
+//!
+//! The configured addresses say which cluster is meant. Any other address is probed first: see [`hints`].
 
-use std::collections::BTreeMap;
+mod hints;
+
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use ticketrail_proto::v1::admin_service_client::AdminServiceClient;
-use ticketrail_proto::{metadata, v1};
+use ticketrail_proto::{metadata, reason, v1};
 use tokio::sync::watch;
 use tonic::metadata::MetadataMap;
-use tonic::transport::{self, Endpoint};
+use tonic::transport::Uri;
 use tonic::{Request, Response, Status};
 
-use crate::channel::{Channel, Security};
-use crate::error::{Error, Reason};
+pub(crate) use self::hints::HintOptions;
+use self::hints::Probed;
+use crate::channel::{Channel, Security, with_scheme};
+use crate::error::{Error, Reason, Refusal};
 use crate::retry::{self, Ended};
 use crate::stream::until;
 
-/// How long the client avoids a leader that it could not reach. Meanwhile, another node forwards its calls.
+/// How long the client avoids a leader that it could not reach, or that was of another cluster. Meanwhile, another node forwards its calls.
 const AVOID: Duration = Duration::from_secs(10);
 /// If an answer takes longer than this, the client asks the other nodes for the leader. A quorum and its disks are
 /// mostly faster.
@@ -34,8 +40,10 @@ const ASK_TIMEOUT: Duration = Duration::from_millis(700);
 const LEARNED: usize = 8;
 /// The timeout for connecting to a configured address; then the client tries again.
 const CONNECT: Duration = Duration::from_secs(3);
-/// The same for a leader's own address. DNS may still have the old one of a leader that has moved, and any node forwards calls.
-const CONNECT_TO_LEADER: Duration = Duration::from_secs(1);
+/// How long a new stream waits for the probe of its leader. After that it stays at the node where it was opened.
+const STREAM_WAITS: Duration = Duration::from_secs(1);
+/// The most warnings that are remembered, so that they are not repeated.
+const WARNINGS: usize = 64;
 
 /// The server for one call.
 #[derive(Debug, Clone)]
@@ -43,6 +51,20 @@ pub(crate) struct Route {
     pub(crate) channel: Channel,
     address: Arc<str>,
     since: Instant,
+    /// The cluster id that a hinted address has shown, in an allocation of its own for each connection. `None`: the address is a
+    /// configured one.
+    proof: Option<Arc<str>>,
+}
+
+impl Route {
+    fn configured(address: &Arc<str>, channel: &Channel) -> Self {
+        Self { channel: channel.clone(), address: Arc::clone(address), since: retry::now(), proof: None }
+    }
+
+    /// Whether both have the same channel.
+    fn is(&self, other: &Route) -> bool {
+        self.address == other.address && self.proof.as_ref().map(Arc::as_ptr) == other.proof.as_ref().map(Arc::as_ptr)
+    }
 }
 
 /// The connections to the servers of one cluster.
@@ -51,9 +73,12 @@ pub(crate) struct Routes {
     /// In the given order. Empty if the user brought the channel.
     configured: Vec<Arc<str>>,
     security: Security,
+    hints: HintOptions,
     state: Mutex<State>,
     /// Changes when another node turns out to be the leader.
     deserted: watch::Sender<()>,
+    /// Changes when a probe ends.
+    probed: watch::Sender<()>,
 }
 
 #[derive(Debug)]
@@ -61,7 +86,14 @@ struct State {
     current: Route,
     /// The index of the configured address that is tried next.
     next: usize,
-    channels: BTreeMap<Arc<str>, Channel>,
+    /// The routes to the configured addresses, and to hinted ones that have shown `cluster`. `None`: that connection has failed.
+    known: BTreeMap<Arc<str>, Option<Route>>,
+    /// The cluster id that a configured address has named last.
+    cluster: Option<Arc<str>>,
+    /// The leader's address, if it is a hinted one. Calls go there when its probe passes.
+    wanted: Option<Arc<str>>,
+    probing: BTreeSet<Arc<str>>,
+    warned: BTreeSet<String>,
     avoided: Vec<(Arc<str>, Instant)>,
     /// For each address: when another node turned out to be the leader in its place.
     deserted: BTreeMap<Arc<str>, Instant>,
@@ -72,8 +104,29 @@ struct State {
 }
 
 impl State {
-    fn new(current: Route, channels: BTreeMap<Arc<str>, Channel>) -> Self {
-        Self { current, next: 1, channels, avoided: Vec::new(), deserted: BTreeMap::new(), asked: None, asks: false }
+    fn new(current: Route, known: BTreeMap<Arc<str>, Option<Route>>) -> Self {
+        Self {
+            current,
+            next: 1,
+            known,
+            cluster: None,
+            wanted: None,
+            probing: BTreeSet::new(),
+            warned: BTreeSet::new(),
+            avoided: Vec::new(),
+            deserted: BTreeMap::new(),
+            asked: None,
+            asks: false,
+        }
+    }
+
+    fn route_to(&self, address: &str) -> Option<Route> {
+        self.known.get(address)?.clone()
+    }
+
+    fn avoid(&mut self, address: &Arc<str>, now: Instant) {
+        self.avoided.retain(|(avoided, until)| *until > now && avoided != address);
+        self.avoided.push((Arc::clone(address), now + AVOID));
     }
 
     fn avoids(&mut self, address: &str, now: Instant) -> bool {
@@ -81,43 +134,64 @@ impl State {
         self.avoided.iter().any(|(avoided, _)| **avoided == *address)
     }
 
+    fn forget_hinted(&mut self) {
+        self.known.retain(|_, route| route.as_ref().is_some_and(|route| route.proof.is_none()));
+    }
+
+    /// The configured address of `route` belongs to `cluster`, which is new after a restore. `None`: it does not say.
+    fn belongs_to(&mut self, route: &Route, cluster: Option<&str>) {
+        if self.cluster.as_deref() == cluster {
+            return;
+        }
+        (self.cluster, self.wanted) = (cluster.map(Arc::from), None);
+        self.forget_hinted();
+        if self.current.proof.is_some() {
+            self.current = route.clone();
+        }
+    }
+
+    /// The connection of `route` has failed. A hinted address is probed again before its next use.
+    fn lose(&mut self, route: &Route) {
+        if let Some(known) = self.known.get_mut(&route.address) {
+            known.take_if(|known| known.proof.is_some() && known.is(route));
+        }
+    }
+
     /// The next address after the one that was asked last, in a ring without `route`.
-    fn to_ask(&self, route: &Route) -> Option<(Arc<str>, Channel)> {
+    fn to_ask(&self, route: &Route) -> Option<Arc<str>> {
         let last = self.asked.as_ref().map_or(Bound::Unbounded, |(last, _)| Bound::Excluded(Arc::clone(last)));
-        let ring = self.channels.range((last, Bound::Unbounded)).chain(&self.channels);
-        let mut others = ring.filter(|(address, _)| **address != route.address);
-        others.next().map(|(address, channel)| (Arc::clone(address), channel.clone()))
+        let ring = self.known.range((last, Bound::Unbounded)).chain(&self.known);
+        ring.map(|(address, _)| address).find(|address| **address != route.address).cloned()
     }
 }
 
 impl Routes {
     /// Connects to the servers at `addresses`, at least one. Must be called within a Tokio runtime.
-    pub(crate) fn to(addresses: &[String], security: Security) -> Result<Self, Error> {
-        let mut channels = BTreeMap::new();
+    pub(crate) fn to(addresses: &[String], security: Security, hints: HintOptions) -> Result<Self, Error> {
+        let mut known = BTreeMap::new();
         let mut configured = Vec::new();
         for address in addresses {
             let endpoint = security.endpoint(address)?;
-            let address = name(&endpoint);
-            channels.entry(Arc::clone(&address)).or_insert_with(|| security.connect(&endpoint, CONNECT));
+            let address = name(endpoint.uri());
+            let connect = || Some(Route::configured(&address, &security.connect(&endpoint, CONNECT)));
+            known.entry(Arc::clone(&address)).or_insert_with(connect);
             configured.push(address);
         }
-        let first = configured.first().and_then(|address| {
-            let channel = channels.get(address)?.clone();
-            Some(Route { channel, address: Arc::clone(address), since: retry::now() })
-        });
-        let Some(current) = first else {
+        let Some(current) = configured.first().and_then(|address| known.get(address)?.clone()) else {
             return Err(Error::Config { expected: "at least one address of a server", got: "none".to_owned() });
         };
-        let state = Mutex::new(State::new(current, channels));
-        Ok(Self { configured, security, state, deserted: watch::Sender::default() })
+        Ok(Self::new(configured, security, hints, State::new(current, known)))
     }
 
-    /// The only route, over the user's own channel.
-    pub(crate) fn over(channel: transport::Channel, security: Security) -> Self {
-        let channel = security.over(channel);
-        let current = Route { channel, address: "".into(), since: retry::now() };
-        let state = State::new(current, BTreeMap::new());
-        Self { configured: Vec::new(), security, state: Mutex::new(state), deserted: watch::Sender::default() }
+    /// The only route, over the user's own channel. The client does not know how to reach another server over it.
+    pub(crate) fn over(channel: Channel) -> Self {
+        let state = State::new(Route::configured(&"".into(), &channel), BTreeMap::new());
+        Self::new(Vec::new(), Security::default(), HintOptions { follow: Some(false), on_warning: None }, state)
+    }
+
+    fn new(configured: Vec<Arc<str>>, security: Security, hints: HintOptions, state: State) -> Self {
+        let (deserted, probed) = Default::default();
+        Self { configured, security, hints, state: Mutex::new(state), deserted, probed }
     }
 
     /// The configured addresses as errors show them, if there are several.
@@ -134,7 +208,7 @@ impl Routes {
     /// New connections to the same addresses, which the current runtime drives.
     pub(crate) fn anew(&self) -> Result<Self, Error> {
         let addresses: Vec<_> = self.configured.iter().map(ToString::to_string).collect();
-        Self::to(&addresses, self.security.clone())
+        Self::to(&addresses, self.security.clone(), self.hints.clone())
     }
 
     /// The route for the next call.
@@ -146,13 +220,33 @@ impl Routes {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Reads the leader from a reply's metadata. Returns whether the next call goes to another node.
-    pub(crate) fn answered(&self, metadata: &MetadataMap) -> bool {
-        self.follow(metadata, retry::now())
+    /// Reads the leader from the metadata of a reply on `route`. Later calls go there.
+    pub(crate) fn answered(self: &Arc<Self>, route: &Route, metadata: &MetadataMap) {
+        if let Some(leader) = self.other_leader(route, metadata) {
+            self.go_to(&mut self.lock(), &leader, retry::now());
+        }
+    }
+
+    /// The same for a stream that has just been opened. Returns whether it should be opened again, at the leader.
+    pub(crate) async fn redirects(self: &Arc<Self>, route: &Route, metadata: &MetadataMap) -> bool {
+        let Some(leader) = self.other_leader(route, metadata) else { return false };
+        tokio::time::timeout(STREAM_WAITS, self.move_to(&leader)).await.unwrap_or(false)
+    }
+
+    /// The leader that a successful reply on `route` names, unless it is that node.
+    fn other_leader(&self, route: &Route, metadata: &MetadataMap) -> Option<Arc<str>> {
+        if route.proof.is_none() && !metadata.contains_key(metadata::LEADER) {
+            // It leads, or gives no hints. Whether the hinted addresses are still of its cluster is not known.
+            let mut state = self.lock();
+            if state.current.is(route) {
+                state.belongs_to(route, None);
+            }
+        }
+        self.leader_named(route, metadata).filter(|leader| *leader != route.address)
     }
 
     /// Handles a failed attempt on `route`, and says why it failed. If the connection failed, the text has the address.
-    pub(crate) fn ended(&self, route: &Route, status: &Status) -> Ended {
+    pub(crate) fn ended(self: &Arc<Self>, route: &Route, status: &Status) -> Ended {
         let at = |text: String| match &*route.address {
             "" => text,
             address => format!("{}: {text}", shown(address)),
@@ -162,76 +256,189 @@ impl Routes {
             Ended::Unknown(text) => Ended::Unknown(at(text)),
             refused @ Ended::Refused(_) => refused,
         };
+        if let (Ended::NotSent(_), Some(cluster)) = (&ended, &route.proof) {
+            let refusal = Refusal::from_status(status);
+            if refusal.reason.as_str() == reason::WRONG_CLUSTER {
+                let other = refusal.metadata.get("cluster_id").map_or("unknown", String::as_str);
+                self.mismatch(&route.address, cluster, other);
+            }
+        }
         self.failed(route, &ended, status.metadata());
         ended
     }
 
     /// After a failed attempt, the next one may go to another node.
-    fn failed(&self, route: &Route, ended: &Ended, metadata: &MetadataMap) {
+    fn failed(self: &Arc<Self>, route: &Route, ended: &Ended, metadata: &MetadataMap) {
         let now = retry::now();
-        let unreachable = matches!(ended, Ended::NotSent(_));
         if let Ended::Refused(refusal) = ended {
-            let elsewhere = matches!(refusal.reason, Reason::NotLeader | Reason::NoQuorum | Reason::Draining);
-            if !elsewhere || self.follow(metadata, now) {
+            if !matches!(refusal.reason, Reason::NotLeader | Reason::NoQuorum | Reason::Draining) {
+                return;
+            }
+            let leader = self.leader_named(route, metadata).filter(|leader| *leader != route.address);
+            if leader.is_some_and(|leader| self.go_to(&mut self.lock(), &leader, now)) {
                 return;
             }
         }
         let mut state = self.lock();
-        if unreachable {
-            state.avoided.retain(|(address, until)| *until > now && *address != route.address);
-            state.avoided.push((Arc::clone(&route.address), now + AVOID));
+        match ended {
+            Ended::Refused(_) => {}
+            // The server may have closed an idle connection. The next probe shows whether it can be reached.
+            Ended::NotSent(_) | Ended::Unknown(_) if route.proof.is_some() => state.lose(route),
+            Ended::NotSent(_) | Ended::Unknown(_) => {
+                if matches!(ended, Ended::NotSent(_)) {
+                    state.avoid(&route.address, now);
+                }
+                // No configured node may be left to name the leader again.
+                if let Some(leader) = state.wanted.clone() {
+                    self.start_probe(&mut state, &leader, now);
+                }
+            }
         }
-        if state.current.address != route.address || self.configured.is_empty() {
+        if !state.current.is(route) {
             return;
         }
         for _ in 0..self.configured.len() {
             let address = &self.configured[state.next % self.configured.len()];
             state.next = state.next.wrapping_add(1);
-            if let Some(channel) = state.channels.get(address).filter(|_| *address != route.address) {
-                state.current = Route { channel: channel.clone(), address: Arc::clone(address), since: now };
+            if let Some(next) = state.route_to(address).filter(|_| *address != route.address) {
+                state.current = next;
                 return;
             }
         }
     }
 
-    /// The leader that a reply's metadata names.
-    fn leader_named(&self, metadata: &MetadataMap) -> Option<Endpoint> {
-        let leader = metadata.get(metadata::LEADER)?.to_str().ok()?;
+    /// The name of an address that the cluster has given. `None`: it is not valid, or the client follows no hints.
+    fn hinted(&self, address: &str) -> Option<Arc<str>> {
+        if self.hints.follow == Some(false) {
+            return None;
+        }
         // Replies name no scheme. A client of `https://` must not go on in plaintext, with its token.
         let is_encrypted = self.configured.iter().any(|address| address.starts_with("https://"));
-        let scheme = if is_encrypted && !leader.contains("://") { "https://" } else { "" };
-        let endpoint = self.security.endpoint(&format!("{scheme}{leader}"));
-        if endpoint.is_err() {
-            tracing::debug!(leader, "expected a leader's address, but it is none");
+        let scheme = if is_encrypted { "https" } else { "http" };
+        let uri = with_scheme(address, scheme).parse::<Uri>().ok().filter(|uri| uri.scheme_str() == Some(scheme));
+        if uri.is_none() {
+            tracing::debug!(address, "expected a node's address, but it is none");
         }
-        endpoint.ok()
+        uri.as_ref().map(name)
     }
 
-    /// Follows the leader that a reply names. Returns whether that is another node.
-    fn follow(&self, metadata: &MetadataMap, now: Instant) -> bool {
-        let Some(leader) = self.leader_named(metadata) else { return false };
+    /// The leader that a reply on `route` names, if the client may follow it.
+    fn leader_named(&self, route: &Route, metadata: &MetadataMap) -> Option<Arc<str>> {
+        let text = |key| metadata.get(key)?.to_str().ok().filter(|text| !text.is_empty());
+        let (leader, cluster) = (self.hinted(text(metadata::LEADER)?)?, text(metadata::CLUSTER));
         let mut state = self.lock();
-        if state.current.address == name(&leader) {
-            return false;
+        if route.proof.is_none() {
+            state.belongs_to(route, cluster);
         }
-        self.go_to(&mut state, &leader, now)
+        let is_ours = cluster.is_some() && cluster == state.cluster.as_deref();
+        (is_ours || self.configured.contains(&leader)).then_some(leader)
     }
 
-    /// Sends the next calls to `leader`, unless it could not be reached a moment ago.
-    fn go_to(&self, state: &mut State, leader: &Endpoint, now: Instant) -> bool {
-        let address = name(leader);
-        // The user brought the channel, and the client does not know how to reach another server over it.
-        if self.configured.is_empty() || state.avoids(&address, now) {
-            return false;
+    /// Sends the next calls to `leader`, unless it could not be reached a moment ago. If it must be probed first, this starts the
+    /// probe and returns false.
+    fn go_to(self: &Arc<Self>, state: &mut State, leader: &Arc<str>, now: Instant) -> bool {
+        state.wanted = (!self.configured.contains(leader)).then(|| Arc::clone(leader));
+        if state.current.address == *leader {
+            return true;
         }
-        if !state.channels.contains_key(&address) && state.channels.len() >= self.configured.len() + LEARNED {
-            state.channels.retain(|known, _| self.configured.contains(known));
+        match state.route_to(leader) {
+            Some(route) if !state.avoids(leader, now) => {
+                tracing::debug!(address = %leader, "follows the leader");
+                state.current = route;
+                true
+            }
+            Some(_) | None => {
+                self.start_probe(state, leader, now);
+                false
+            }
         }
-        let connect = || self.security.connect(leader, CONNECT_TO_LEADER);
-        let channel = state.channels.entry(Arc::clone(&address)).or_insert_with(connect).clone();
-        tracing::debug!(%address, "follows the leader");
-        state.current = Route { channel, address, since: now };
-        true
+    }
+
+    /// As [`Routes::go_to`], but waits for the probe.
+    async fn move_to(self: &Arc<Self>, leader: &Arc<str>) -> bool {
+        if self.go_to(&mut self.lock(), leader, retry::now()) {
+            return true;
+        }
+        self.until_probed(leader).await;
+        self.lock().current.address == *leader
+    }
+
+    /// Probes `address` in the background, unless it has a route or is avoided.
+    fn start_probe(self: &Arc<Self>, state: &mut State, address: &Arc<str>, now: Instant) {
+        let Some(cluster) = state.cluster.clone() else { return };
+        let is_needed = state.route_to(address).is_none() && !state.avoids(address, now);
+        if !is_needed || state.probing.len() >= LEARNED || !state.probing.insert(Arc::clone(address)) {
+            return;
+        }
+        let (routes, address) = (Arc::clone(self), Arc::clone(address));
+        tokio::spawn(async move {
+            let found = hints::probe(&routes.security, &address, &cluster).await;
+            routes.finish_probe(&address, &cluster, found);
+        });
+    }
+
+    fn finish_probe(&self, address: &Arc<str>, cluster: &str, found: Probed) {
+        if let Probed::Other(other) = &found {
+            self.mismatch(address, cluster, other);
+        }
+        let (mut state, now) = (self.lock(), retry::now());
+        state.probing.remove(address);
+        let is_wanted = state.wanted.as_ref() == Some(address);
+        match found {
+            Probed::Same(channel) if state.cluster.as_deref() == Some(cluster) => {
+                if state.known.len() >= self.configured.len() + LEARNED {
+                    state.forget_hinted();
+                }
+                let route = Route { channel, address: Arc::clone(address), since: now, proof: Some(cluster.into()) };
+                if is_wanted {
+                    tracing::debug!(%address, "follows the leader");
+                    state.current = route.clone();
+                }
+                state.known.insert(Arc::clone(address), Some(route));
+            }
+            Probed::Nothing if is_wanted => state.avoid(address, now),
+            Probed::Same(_) | Probed::Other(_) | Probed::Nothing => {}
+        }
+        drop(state);
+        self.probed.send_replace(());
+    }
+
+    async fn until_probed(&self, address: &str) {
+        let mut probed = self.probed.subscribe();
+        while self.lock().probing.contains(address) {
+            // This cannot fail: `self` has the sender.
+            let _ = probed.changed().await;
+        }
+    }
+
+    /// `address` should belong to `cluster`, but belongs to `other`.
+    fn mismatch(&self, address: &Arc<str>, cluster: &str, other: &str) {
+        let text = format!(
+            "expected the cluster {cluster} at {}, which it names as one of its addresses, but found the cluster {other}; calls stay \
+             at the given addresses",
+            shown(address)
+        );
+        let mut state = self.lock();
+        state.avoid(address, retry::now());
+        if state.warned.len() >= WARNINGS {
+            state.warned.clear();
+        }
+        let is_new = state.warned.insert(text.clone());
+        drop(state);
+        if is_new {
+            self.hints.warn(&text);
+        }
+    }
+
+    /// A connection to a member's `address`, if that shows the id `cluster`.
+    pub(crate) async fn probe_member(&self, address: &str, cluster: &str) -> Option<Channel> {
+        let address = self.hinted(address)?;
+        match hints::probe(&self.security, &address, cluster).await {
+            Probed::Same(channel) => return Some(channel),
+            Probed::Other(other) => self.mismatch(&address, cluster, &other),
+            Probed::Nothing => {}
+        }
+        None
     }
 
     /// Waits for `attempt`, or until another node turns out to be the leader. An answer may take `wait`.
@@ -275,38 +482,50 @@ impl Routes {
         if state.asks || state.asked.as_ref().is_some_and(|(_, at)| now < *at + ASK_EVERY) {
             return;
         }
-        let Some((address, channel)) = state.to_ask(route) else { return };
+        let Some(address) = state.to_ask(route) else { return };
         state.asked = Some((Arc::clone(&address), now));
         state.asks = true;
         drop(state);
         let (routes, route) = (Arc::clone(self), route.clone());
         tokio::spawn(async move {
-            let answer = tokio::time::timeout(ASK_TIMEOUT, status(channel)).await;
+            let leader = tokio::time::timeout(ASK_TIMEOUT, routes.leader_at(&address)).await;
             routes.lock().asks = false;
-            let leader = match answer {
-                Ok(Ok(answer)) if leads(answer.get_ref()) => routes.security.endpoint(&address).ok(),
-                Ok(Ok(answer)) => routes.leader_named(answer.metadata()),
-                Ok(Err(_)) | Err(_) => None,
-            };
-            if let Some(leader) = leader {
-                routes.found(&route, &leader, retry::now());
+            if let Ok(Some(leader)) = leader {
+                routes.found(&route, &leader).await;
             }
         });
     }
 
+    /// Who leads, according to the node at `address`.
+    async fn leader_at(self: &Arc<Self>, address: &Arc<str>) -> Option<Arc<str>> {
+        // The idle connection to a former leader may have closed, which only a call shows.
+        for _ in 0..2 {
+            self.start_probe(&mut self.lock(), address, retry::now());
+            self.until_probed(address).await;
+            let route = self.lock().route_to(address)?;
+            match status(route.channel.clone()).await {
+                Ok(answer) if leads(answer.get_ref()) => return Some(route.address),
+                Ok(answer) => return self.leader_named(&route, answer.metadata()),
+                Err(status) if route.proof.is_some() && !matches!(Ended::from_status(&status), Ended::Refused(_)) => {
+                    self.lock().lose(&route);
+                }
+                Err(_) => break,
+            }
+        }
+        None
+    }
+
     /// Another node has answered that `leader` leads, while a call over `route` waits.
-    fn found(&self, route: &Route, leader: &Endpoint, now: Instant) {
-        if name(leader) == route.address {
+    async fn found(self: &Arc<Self>, route: &Route, leader: &Arc<str>) {
+        if *leader == route.address || !self.move_to(leader).await {
             return;
         }
         let mut state = self.lock();
-        if self.go_to(&mut state, leader, now) {
-            let State { deserted, channels, .. } = &mut *state;
-            deserted.retain(|address, _| channels.contains_key(address));
-            deserted.insert(Arc::clone(&route.address), now);
-            drop(state);
-            self.deserted.send_replace(());
-        }
+        let State { deserted, known, .. } = &mut *state;
+        deserted.retain(|address, _| known.contains_key(address));
+        deserted.insert(Arc::clone(&route.address), retry::now());
+        drop(state);
+        self.deserted.send_replace(());
     }
 }
 
@@ -331,94 +550,10 @@ fn shown(address: &str) -> &str {
     address.trim_start_matches("http://")
 }
 
-/// An endpoint's name: its address without a trailing slash.
-fn name(endpoint: &Endpoint) -> Arc<str> {
-    endpoint.uri().to_string().trim_end_matches('/').into()
+/// An address's name: its URI without a trailing slash.
+fn name(uri: &Uri) -> Arc<str> {
+    uri.to_string().trim_end_matches('/').into()
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::error::Refusal;
-
-    fn routes(addresses: &[&str]) -> Routes {
-        Routes::to(&addresses.iter().map(|address| (*address).to_owned()).collect::<Vec<_>>(), Security::default())
-            .expect("addresses")
-    }
-
-    fn leader(address: &str) -> MetadataMap {
-        let mut metadata = MetadataMap::new();
-        metadata.insert(metadata::LEADER, address.parse().expect("a value"));
-        metadata
-    }
-
-    fn not_leader() -> Ended {
-        Ended::Refused(Refusal {
-            code: tonic::Code::Unavailable,
-            reason: Reason::NotLeader,
-            text: String::new(),
-            metadata: BTreeMap::new(),
-            retry_after: None,
-        })
-    }
-
-    fn current(routes: &Routes) -> String {
-        routes.route().address.to_string()
-    }
-
-    #[tokio::test]
-    async fn a_failed_address_gives_way_to_the_next_in_turn() {
-        let routes = routes(&["a:1", "http://b:2/", "c:3"]);
-        let mut seen = vec![current(&routes)];
-        for _ in 0..3 {
-            routes.failed(&routes.route(), &Ended::NotSent("refused".to_owned()), &MetadataMap::new());
-            seen.push(current(&routes));
-        }
-        assert_eq!(seen, ["http://a:1", "http://b:2", "http://c:3", "http://a:1"]);
-        // A failure on an old route changes nothing, because another call has already moved on.
-        let before = routes.route();
-        routes.failed(&before, &Ended::Unknown("reset".to_owned()), &MetadataMap::new());
-        let moved = current(&routes);
-        routes.failed(&before, &Ended::Unknown("reset".to_owned()), &MetadataMap::new());
-        assert_eq!(current(&routes), moved);
-    }
-
-    #[tokio::test]
-    async fn the_leader_is_followed_unless_it_cannot_be_reached() {
-        let routes = routes(&["a:1", "b:2"]);
-        assert!(!routes.answered(&MetadataMap::new()));
-        assert!(routes.answered(&leader("d:4")));
-        assert_eq!(current(&routes), "http://d:4");
-        assert!(!routes.answered(&leader("d:4")), "it is there already");
-        routes.failed(&routes.route(), &Ended::NotSent("refused".to_owned()), &MetadataMap::new());
-        let other = current(&routes);
-        assert_ne!(other, "http://d:4");
-        assert!(!routes.answered(&leader("d:4")), "it was not reached a moment ago");
-        assert_eq!(current(&routes), other);
-        routes.failed(&routes.route(), &not_leader(), &leader("e:5"));
-        assert_eq!(current(&routes), "http://e:5");
-        routes.failed(&routes.route(), &not_leader(), &MetadataMap::new());
-        assert_eq!(current(&routes), "http://a:1", "without a hint the next one is asked");
-        assert!(!routes.answered(&leader("not an address")));
-    }
-
-    #[tokio::test]
-    async fn a_client_that_trusts_the_authorities_of_the_system_follows_the_leader_with_tls() {
-        let routes = routes(&["https://a:1"]);
-        assert!(routes.answered(&leader("d:4")));
-        assert_eq!(current(&routes), "https://d:4");
-    }
-
-    #[tokio::test]
-    async fn one_address_is_kept_and_learned_ones_are_bounded() {
-        let routes = routes(&["a:1"]);
-        routes.failed(&routes.route(), &Ended::NotSent("refused".to_owned()), &MetadataMap::new());
-        assert_eq!(current(&routes), "http://a:1");
-        for port in 10..100 {
-            assert!(routes.answered(&leader(&format!("d:{port}"))));
-            assert!(routes.lock().channels.len() <= 1 + LEARNED);
-        }
-        routes.failed(&routes.route(), &Ended::NotSent("refused".to_owned()), &MetadataMap::new());
-        assert_eq!(current(&routes), "http://a:1");
-    }
-}
+mod tests;

@@ -51,7 +51,7 @@ impl<Req, Resp> Link<Req, Resp> {
             let calling = inner.routes().attend(&route, Duration::ZERO, calling);
             let status = match tokio::time::timeout(inner.policy().attempt_timeout, calling).await {
                 Ok(Ok(response)) => {
-                    if inner.routes().answered(response.metadata()) && hops < HOPS {
+                    if hops < HOPS && inner.routes().redirects(&route, response.metadata()).await {
                         hops += 1;
                         continue;
                     }

@@ -5,13 +5,13 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use clap::Args;
 use clap::builder::{OsStringValueParser, TypedValueParser};
+use clap::{ArgAction, Args};
 use ticketrail_client::{Admin, Client, ClientBuilder, Error, Fence, ListQueues, QueueInfo, RetryPolicy};
 use ticketrail_input::pem::{self, Content};
 use ticketrail_input::{Mistake, limits, read_file, secret_file_name, text};
 
-use crate::parse;
+use crate::{output, parse};
 
 /// The server, the namespace and the timeout.
 #[derive(Debug, Clone, Args)]
@@ -69,6 +69,19 @@ pub(crate) struct Connection {
         help_heading = "Connection"
     )]
     pub(crate) tls_key: Option<PathBuf>,
+    /// Whether to call the leader at the address that a server names, once that has shown the same cluster id; false: use only
+    /// --address
+    #[arg(
+        long,
+        env = "TICKETRAIL_FOLLOW_HINTS",
+        default_value = "true",
+        action = ArgAction::Set,
+        value_parser = follow_hints,
+        value_name = "BOOL",
+        global = true,
+        help_heading = "Connection"
+    )]
+    pub(crate) follow_hints: bool,
     /// The namespace of the queues
     #[arg(
         long,
@@ -112,6 +125,15 @@ fn fence(text: &str) -> Result<Fence, String> {
     let parts = text.rsplit_once(':').filter(|(singleton, _)| !singleton.is_empty());
     let fence = parts.and_then(|(singleton, epoch)| Some(Fence::new(singleton, epoch.parse().ok()?)));
     fence.ok_or_else(|| format!("expected a singleton and an epoch, such as relay:7, but got {text:?}"))
+}
+
+/// Reads what the SDKs read. An empty variable is not set.
+fn follow_hints(text: &str) -> Result<bool, String> {
+    match text.to_ascii_lowercase().as_str() {
+        "" | "true" | "1" => Ok(true),
+        "false" | "0" => Ok(false),
+        _ => Err(format!("expected true, false, 1 or 0, also in TICKETRAIL_FOLLOW_HINTS, but got {text:?}")),
+    }
 }
 
 /// Takes an empty name, too.
@@ -207,7 +229,8 @@ impl Connection {
 
     /// A client for these servers, with the token.
     pub(crate) fn builder(&self) -> Result<ClientBuilder, Error> {
-        let mut builder = Client::builder().addresses(&self.addresses);
+        let builder = Client::builder().addresses(&self.addresses).follow_hints(self.follow_hints);
+        let mut builder = builder.on_wrong_cluster(|text| output::say(format_args!("warning: {text}")));
         let Credentials { token, authority, identity } = self.credentials.get_or_init(|| self.read()).clone()?;
         if let Some(token) = token {
             builder = builder.token(token);
@@ -235,9 +258,13 @@ impl Connection {
         })
     }
 
-    /// The same for one other server.
-    pub(crate) fn to_only(&self, address: &str, timeout: Duration) -> Self {
-        Self { addresses: vec![address.to_owned()], timeout, ..self.clone() }
+    /// The same for one of the given servers.
+    pub(crate) fn to_only(&self, address: &str) -> Self {
+        Self { addresses: vec![address.to_owned()], ..self.clone() }
+    }
+
+    pub(crate) fn with_timeout(&self, timeout: Duration) -> Self {
+        Self { timeout, ..self.clone() }
     }
 
     /// The servers' addresses, for messages to people.

@@ -1,6 +1,6 @@
 //! Classifies a failed attempt by its gRPC status: not sent, refused, or with an unknown outcome.
 
-use ticketrail_proto::v1;
+use ticketrail_proto::{reason, v1};
 use tonic::{Code, Status};
 
 use crate::error::{Reason, Refusal};
@@ -8,7 +8,7 @@ use crate::error::{Reason, Refusal};
 /// How one attempt failed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Ended {
-    /// There was no connection, so nothing was sent.
+    /// There was no connection to the cluster, so nothing was sent to it.
     NotSent(String),
     /// The outcome is unknown.
     Unknown(String),
@@ -62,6 +62,7 @@ impl Ended {
                 Code::Unavailable,
                 Reason::NotLeader | Reason::NoQuorum | Reason::Draining | Reason::NotInitialized | Reason::Upgrading,
             ) => Ended::Refused(refusal),
+            (Code::Unavailable, other) if other.as_str() == reason::WRONG_CLUSTER => Ended::NotSent(refusal.text),
             // With these codes, any other reason comes from the transport, or from a node that does not know the outcome.
             (
                 Code::Unavailable
@@ -138,6 +139,7 @@ mod tests {
         assert!(matches!(Ended::from_status(&bare), Ended::Unknown(_)));
         let promised = with(Code::Unavailable, "NO_QUORUM");
         assert!(matches!(Ended::from_status(&promised), Ended::Refused(r) if r.reason == Reason::NoQuorum));
+        assert!(matches!(Ended::from_status(&with(Code::Unavailable, "WRONG_CLUSTER")), Ended::NotSent(_)));
         let unknown = with(Code::DeadlineExceeded, "UNKNOWN_OUTCOME");
         assert!(matches!(Ended::from_status(&unknown), Ended::Unknown(_)));
         let broken = with(Code::Internal, "BROKEN");

@@ -1,12 +1,13 @@
 //! Following the leader.
 
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use ticketrail_client::{Client, RetryPolicy};
 
 use crate::proxy::Proxy;
 use crate::server::{Server, client};
-use ticketrail_poll::{DEADLINE, until};
+use ticketrail_poll::{DEADLINE, until, until_async};
 
 const LEASE: Duration = Duration::from_secs(30);
 
@@ -16,14 +17,65 @@ async fn calls_and_streams_go_where_replies_say_that_the_leader_is() {
     follower.lock().leader = Some(leader.address.to_string());
     // The leader's address is not among those that were given.
     let client = client(&[follower.address]);
-    client.queue("orders").send("a").await.expect("sent");
+    until_async("a send at the leader", async || {
+        client.queue("orders").send("a").await.expect("sent");
+        leader.held() > 0
+    })
+    .await;
     let before = follower.lock().calls;
     assert!(before > 0);
     client.queue("orders").send("b").await.expect("sent");
     let producer = client.queue("orders").producer();
     producer.send("c").await.expect("taken").await.expect("sent");
     assert_eq!(follower.lock().calls, before, "all later calls go to the leader");
-    assert!(leader.held() >= 2 && leader.streams() == 1);
+    assert!(leader.held() >= 3 && leader.streams() == 1);
+}
+
+#[tokio::test]
+async fn a_first_stream_waits_for_the_probe_of_the_leader() {
+    let (follower, leader) = (Server::start(LEASE).await, Server::start(LEASE).await);
+    follower.lock().leader = Some(leader.address.to_string());
+    let producer = client(&[follower.address]).queue("orders").producer();
+    producer.send("a").await.expect("taken").await.expect("sent");
+    assert_eq!((follower.held(), leader.held()), (0, 1));
+}
+
+#[tokio::test]
+async fn another_cluster_at_the_leaders_address_gets_one_probe_without_the_token() {
+    let (follower, other) = (Server::start(LEASE).await, Server::start(LEASE).await);
+    (follower.lock().cluster, other.lock().cluster) = (7_000_001, 7_000_002);
+    follower.lock().leader = Some(other.address.to_string());
+    let warnings = Arc::new(Mutex::new(Vec::new()));
+    let heard = Arc::clone(&warnings);
+    let builder = Client::builder().address(follower.address.to_string()).token("secret");
+    let builder = builder.on_wrong_cluster(move |text| heard.lock().expect("warnings").push(text.to_owned()));
+    let client = builder.connect().expect("an address").because("a reason");
+    let orders = client.queue("orders");
+    orders.send("a").await.expect("sent");
+    until("a warning", || !warnings.lock().expect("warnings").is_empty()).await;
+    orders.send("b").await.expect("sent");
+    orders.producer().send("c").await.expect("taken").await.expect("sent");
+    assert_eq!((follower.held(), other.lock().calls), (3, 0));
+    let probes = other.lock().probes.clone();
+    let names: Vec<_> = probes.iter().flat_map(|probe| probe.keys()).map(|name| name.as_str()).collect();
+    assert_eq!(names, ["content-type", "te", "user-agent"]);
+
+    assert!(client.at_member(&other.address.to_string(), "7000001").await.is_none());
+    assert!(client.at_member(&other.address.to_string(), "7000002").await.is_some());
+    let warnings = warnings.lock().expect("warnings");
+    let parts = [&other.address.to_string(), "7000001", "7000002"];
+    assert!(warnings.len() == 1 && parts.iter().all(|part| warnings[0].contains(part)), "{warnings:?}");
+}
+
+#[tokio::test]
+async fn a_client_that_follows_no_hints_stays_at_its_address() {
+    let (follower, leader) = (Server::start(LEASE).await, Server::start(LEASE).await);
+    follower.lock().leader = Some(leader.address.to_string());
+    let builder = Client::builder().address(follower.address.to_string()).follow_hints(false);
+    let client = builder.connect().expect("an address");
+    client.queue("orders").producer().send("a").await.expect("taken").await.expect("sent");
+    assert!(client.at_member(&leader.address.to_string(), "0").await.is_none());
+    assert_eq!((follower.held(), leader.lock().probes.len()), (1, 0));
 }
 
 #[tokio::test]
@@ -93,6 +145,20 @@ async fn nobody_waits_for_a_silent_leader_once_another_one_leads() {
     assert_eq!((next.held(), next.doubles()), (51, 0));
     let asked = next.lock().asked;
     assert!(asked < 20, "fifty calls ask for one answer, not {asked} times");
+}
+
+#[tokio::test]
+async fn the_successor_of_a_silent_leader_is_probed_too() {
+    let (way, follower, client) = silent_leader().await;
+    let (other, next) = (Server::start(LEASE).await, Server::start(LEASE).await);
+    other.lock().cluster = 2;
+    follower.lock().leader = Some(other.address.to_string());
+    way.stall();
+    let sending = tokio::spawn(async move { client.queue("orders").send("after").await });
+    until("a probe", || !other.lock().probes.is_empty()).await;
+    follower.lock().leader = Some(next.address.to_string());
+    sending.await.expect("no panic").expect("sent");
+    assert_eq!((other.lock().calls, next.held()), (0, 1));
 }
 
 #[tokio::test]

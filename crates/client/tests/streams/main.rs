@@ -1,6 +1,7 @@
 //! The SDK's streams against a small server of these tests, and against connections that are cut.
 
 mod consuming;
+mod health;
 #[cfg(feature = "postgres")]
 mod hosting;
 mod keeping;

@@ -18,6 +18,7 @@ use tokio_stream::wrappers::{ReceiverStream, TcpListenerStream};
 use tonic::{Code, Request, Response, Status, Streaming};
 use tonic_types::{ErrorDetails, StatusExt as _};
 
+use crate::health::ShowsCluster;
 use crate::status::TellsStatus;
 
 /// A message of the queue.
@@ -98,6 +99,9 @@ pub(crate) struct Inner {
     pub(crate) refused: usize,
     /// What is told of the leader; without it this one leads.
     pub(crate) leader: Option<String>,
+    /// The id of its cluster, and the metadata of the probes that have asked for it.
+    pub(crate) cluster: u64,
+    pub(crate) probes: Vec<tonic::codegen::http::HeaderMap>,
     /// How often it was asked for its status.
     pub(crate) asked: usize,
     /// The error that receives and streams of deliveries end with.
@@ -132,6 +136,7 @@ impl Server {
                 .add_service(service)
                 .add_service(CommitServiceServer::new(server.clone()))
                 .add_service(AdminServiceServer::new(TellsStatus(server.clone())))
+                .add_service(ShowsCluster(server.clone()))
                 .serve_with_incoming(TcpListenerStream::new(listener)),
         );
         server
@@ -230,6 +235,7 @@ impl Server {
         inner.calls += 1;
         if let Some(leader) = &inner.leader {
             response.metadata_mut().insert("ticketrail-leader", leader.parse().expect("a value"));
+            response.metadata_mut().insert("ticketrail-cluster", inner.cluster.into());
         }
         response
     }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use serde::Serialize;
-use ticketrail_client::{ClusterInfo, ClusterMember, ClusterVersions, Reason};
+use ticketrail_client::{Client, ClusterInfo, ClusterMember, ClusterVersions, Reason};
 
 #[cfg(feature = "server")]
 use crate::commands::recover;
@@ -395,15 +395,21 @@ async fn seen(connection: &Connection) -> Result<(ClusterInfo, ClusterVersions),
     if info.leader_id.is_some() {
         return Ok((info, versions));
     }
-    let told =
-        info.members.iter().filter(|member| member.node_id != info.answered_by).map(|member| &member.client_address);
-    for address in connection.addresses.iter().chain(told).filter(|address| !address.is_empty()) {
-        let other = connection.to_only(address, connection.timeout.min(ASK));
-        if let Ok(client) = other.client()
-            && let Ok((info, versions)) = client.admin().cluster_with_versions().await
-            && info.leader_id.is_some()
+    let with_leader = async |client: Client| {
+        client.admin().cluster_with_versions().await.ok().filter(|(info, _)| info.leader_id.is_some())
+    };
+    let hasty = connection.with_timeout(connection.timeout.min(ASK));
+    for address in &connection.addresses {
+        if let Some(seen) = with_leader(hasty.to_only(address).client()?).await {
+            return Ok(seen);
+        }
+    }
+    let given = hasty.client()?;
+    for member in info.members.iter().filter(|member| member.node_id != info.answered_by) {
+        if let Some(client) = given.at_member(&member.client_address, &info.cluster_id).await
+            && let Some(seen) = with_leader(client).await
         {
-            return Ok((info, versions));
+            return Ok(seen);
         }
     }
     Ok((info, versions))
