@@ -1,5 +1,7 @@
 //! Times: `2026-12-24T18:00:00Z`, `2026-12-24 18:00`, `2026-12-24T18:00[Europe/Berlin]`.
 
+mod printed;
+
 use std::time::SystemTime;
 
 use jiff::civil::DateTime;
@@ -30,7 +32,17 @@ fn in_zone(text: &str, local: impl FnOnce() -> Result<TimeZone, String>) -> Resu
     let at = if let Ok(at) = text.parse::<Timestamp>() {
         at
     } else {
-        let civil: DateTime = text.parse().map_err(|_| wrong())?;
+        let civil: DateTime = match text.parse() {
+            Ok(civil) => civil,
+            Err(error) => {
+                let is_iso = text.bytes().take(5).map(|byte| byte.is_ascii_digit()).eq([true, true, true, true, false]);
+                let at = printed::parse(text).map_err(|cause| {
+                    let cause = cause.or_else(|| is_iso.then(|| error.to_string()));
+                    cause.map_or_else(wrong, |cause| format!("{}: {cause}", wrong()))
+                })?;
+                return at.try_into().map_err(|_| wrong());
+            }
+        };
         let zoned = match zone_in_brackets(text) {
             Some(name) => text.parse::<ZonedDateTime>().map_err(|_| {
                 format!("expected a time zone such as Europe/Berlin, but there is none called {}", quoted(name))
@@ -78,6 +90,75 @@ mod tests {
             "1970-01-01 13:00",
         ] {
             assert_eq!(in_berlin(text), Ok(noon), "{text}");
+        }
+    }
+
+    #[test]
+    fn times_are_read_as_databases_and_languages_print_them() {
+        let at = |text: &str| SystemTime::try_from(text.parse::<Timestamp>().expect("a time")).expect("a time");
+        let fractions = [
+            // PostgreSQL.
+            "2026-12-04 08:05:09.12+00",
+            "2026-12-04 13:35:09.12+05:30",
+            "Fri Dec 04 08:05:09.12 2026 UTC",
+            "Fri 04 Dec 05:05:09.12 2026 -03",
+            "04.12.2026 08:05:09.12 UTC",
+            // Go.
+            "2026-12-04 08:05:09.12 +0000 UTC",
+            "2026-12-04 09:05:09.12 +0100 CET m=+0.000012501",
+            "2026-12-04 05:05:09.12 -0300 -03",
+            // Java.
+            "2026-12-04T09:05:09.120+01:00[Europe/Berlin]",
+            "2026-12-04T08:05:09.120Z[UTC]",
+            "2026-12-04T09:05:09.120+01:00[GMT+01:00]",
+            // Python.
+            "2026-12-04 08:05:09.120000+00:00",
+            // Rust.
+            "2026-12-04 08:05:09.120 UTC",
+            "2026-12-04 09:05:09.120 +01:00",
+            "2026-12-04 8:05:09.12 +00:00:00",
+        ];
+        for text in fractions {
+            assert_eq!(in_berlin(text), Ok(at("2026-12-04T08:05:09.12Z")), "{text}");
+        }
+        let whole = [
+            "2026-12-04 08:05:09 +0000 UTC",
+            "Fri Dec 04 08:05:09 UTC 2026",
+            "Fri Dec  4 08:05:09 UTC 2026",
+            "Fri Dec 04 05:05:09 GMT-03:00 2026",
+            "Fri Dec 04 2026 13:35:09 GMT+0530 (India Standard Time)",
+            "Fri, 04 Dec 2026 08:05:09 GMT",
+            "Fri, 4 Dec 2026 09:05:09 +0100",
+        ];
+        for text in whole {
+            assert_eq!(in_berlin(text), Ok(at("2026-12-04T08:05:09Z")), "{text}");
+        }
+    }
+
+    #[test]
+    fn an_error_names_its_cause() {
+        for (text, cause) in [
+            ("Fri Dec 04 08:05:09 IST 2026", "is an abbreviation"),
+            ("2026-12-04 08:05:09 CST", "is an abbreviation"),
+            ("Fri Dec 04 08:05:09 2026", "needs an offset"),
+            ("12/04/2026 08:05:09 UTC", "the day from the month"),
+            ("2026-12-04 08:05:09 +9900", "is not an offset"),
+            ("2026-02-30 08:05:09+00", "day"),
+        ] {
+            let error = in_berlin(text).expect_err(text);
+            assert!(error.split_once(text).is_some_and(|(_, behind)| behind.contains(cause)), "{error}");
+        }
+    }
+
+    #[test]
+    fn no_word_that_changes_a_time_is_passed_over() {
+        for text in [
+            "2026-12-04 08:05:09+00 BC",
+            "2026-12-04 08:05:09 PM +0000",
+            "2026-12-04 08:05:09 UTC +0100",
+            "Sat Dec 04 08:05:09 UTC 2026",
+        ] {
+            assert!(in_berlin(text).is_err(), "{text}");
         }
     }
 
