@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use ticketrail_core::command::{CancelReplay, Commit, DeleteTopic, EventPosition, StartReplay};
+use ticketrail_core::query::Gap;
 use ticketrail_core::{Answer, Answered, Command, Query};
 use ticketrail_node::Handle;
 use ticketrail_proto::v1;
@@ -32,6 +33,7 @@ impl TopicApi {
     /// Counts part by part. The first part fixes the end of the range.
     async fn count(&self, mut replay: StartReplay, timeout: Duration) -> Result<v1::CountReplayResponse, Refusal> {
         let mut total: Option<v1::CountReplayResponse> = None;
+        let mut gap = None;
         let at = |sequence| EventPosition { sequence, time_ms: 0 };
         loop {
             let query = Query::CountReplay(Box::new(replay.clone()));
@@ -46,7 +48,8 @@ impl TopicApi {
             });
             sum.events += part.events;
             sum.bytes += part.bytes;
-            sum.missed += part.missed;
+            gap = Gap::sum(gap, part.gap);
+            (sum.missed, sum.gap) = (gap.map_or(0, |gap| gap.min_events), gap.map(retention::gap));
             let Some(next) = part.next else { return Ok(total.unwrap_or_default()) };
             (replay.from, replay.until) = (at(next), Some(at(part.last)));
         }
@@ -125,7 +128,8 @@ impl TopicService for TopicApi {
         let command = change::subscribe(request, self.settings.auto_create)?;
         let Changed { position, answered } = audit::propose(&self.handle, command, request_id, asker).await?;
         let Answered::Subscribed(done) = answered else { return Err(Refusal::mismatch("a subscription").into()) };
-        Ok(Response::new(v1::SubscribeResponse { position: Some(position), created: done.is_new }))
+        let gap = done.gap.map(retention::gap);
+        Ok(Response::new(v1::SubscribeResponse { position: Some(position), created: done.is_new, gap }))
     }
 
     async fn unsubscribe(
@@ -174,6 +178,8 @@ impl TopicService for TopicApi {
             events: page.events.into_iter().map(retention::kept_event).collect(),
             next_page_token: retention::page_token(page.next),
             origin: Some(call::origin(origin)),
+            gap: page.gap.map(retention::gap),
+            first_kept_sequence: page.first_kept,
         }))
     }
 
@@ -189,8 +195,8 @@ impl TopicService for TopicApi {
         let Answered::ReplayChanged(range) = answered else {
             return Err(Refusal::mismatch("the start of a replay").into());
         };
-        let (first_sequence, last_sequence) = (range.first, range.last);
-        Ok(Response::new(v1::StartReplayResponse { position: Some(position), first_sequence, last_sequence }))
+        let (first_sequence, last_sequence, gap) = (range.first, range.last, range.gap.map(retention::gap));
+        Ok(Response::new(v1::StartReplayResponse { position: Some(position), first_sequence, last_sequence, gap }))
     }
 
     async fn count_replay(

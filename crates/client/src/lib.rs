@@ -62,6 +62,7 @@ mod dial;
 mod error;
 mod find;
 mod format;
+mod gap;
 mod message;
 mod namespace;
 mod old_names;
@@ -107,6 +108,7 @@ pub use dead_letter::{Cause, DeadLetters, Redrive, RedriveCall, RedriveCount, Re
 pub use dependency::{Breaker, BreakerState, DeliveryLimit, Dependency, DependencyInfo, DependencySettings, LimitKind};
 pub use error::{Effect, Error, Reason, Refusal};
 pub use find::{FindCall, Findings, FinishedMessage, FoundMessage};
+pub use gap::{Gap, GapCause};
 pub use message::{
     DeadLetter, DeadLetterReason, FailureClass, FailureRecord, Found, HeldBy, LeaseRecord, Message, MessageInfo,
     MessageRetry, MessageState, NewMessage, Outcome,

@@ -9,7 +9,7 @@ use ticketrail_proto::v1;
 use ticketrail_proto::v1::topic_service_client::TopicServiceClient;
 
 use crate::call::{Attempt, service};
-use crate::{Client, Error, EventPosition, Topic, wire};
+use crate::{Client, Error, EventPosition, Gap, Topic, wire};
 
 impl Topic {
     /// Prepares a replay of the kept events from `from` on, to a subscribed queue. The subscription stays live, so the copies are
@@ -64,7 +64,7 @@ impl Topic {
     pub fn read(&self) -> ReadEvents {
         let (namespace, topic) = (self.client().namespace().to_owned(), self.name().to_owned());
         let request = v1::ReadEventsRequest { namespace, topic, ..Default::default() };
-        ReadEvents { client: self.client().clone(), request, is_done: false }
+        ReadEvents { client: self.client().clone(), request, is_done: false, gap: None, first_kept: None }
     }
 }
 
@@ -96,12 +96,14 @@ impl ReplayCall {
     /// What [`ReplayCall::start`] would fail with; otherwise as for every read.
     pub async fn count(&self) -> Result<ReplayCount, Error> {
         let send = async |channel, request| service!(TopicServiceClient, channel).count_replay(request).await;
-        let v1::CountReplayResponse { first_sequence, last_sequence, events, bytes, missed, origin: _ } =
+        let v1::CountReplayResponse { first_sequence, last_sequence, events, bytes, missed, origin: _, gap } =
             self.client.reading().read(|| self.request.clone(), send).await?;
-        Ok(ReplayCount { sequences: first_sequence..=last_sequence, events, bytes, missed })
+        let gap = Gap::from_wire(gap, missed);
+        Ok(ReplayCount { sequences: first_sequence..=last_sequence, events, bytes, missed, gap })
     }
 
-    /// Starts the replay, and returns the sequence numbers that it reads. It goes on in the cluster.
+    /// Starts the replay, and returns the sequence numbers that it reads. It goes on in the cluster. Events that the topic does not
+    /// keep are counted in the [`gap`](crate::Cursor::gap) of its cursor, and beforehand by [`ReplayCall::count`].
     ///
     /// # Errors
     /// [`Reason::SubscriptionNotFound`](crate::Reason::SubscriptionNotFound); [`Reason::Invalid`](crate::Reason::Invalid) if the
@@ -125,8 +127,10 @@ pub struct ReplayCount {
     pub events: u64,
     /// Their bytes.
     pub bytes: u64,
-    /// Events of the range that are not kept any more.
+    /// Events of the range that are certainly not kept.
     pub missed: u64,
+    /// What the topic does not keep of the range. `None`: nothing is missing.
+    pub gap: Option<Gap>,
 }
 
 /// A read of kept events, page by page: see [`Topic::read`].
@@ -137,6 +141,8 @@ pub struct ReadEvents {
     client: Client,
     request: v1::ReadEventsRequest,
     is_done: bool,
+    gap: Option<Gap>,
+    first_kept: Option<u64>,
 }
 
 impl ReadEvents {
@@ -164,7 +170,19 @@ impl ReadEvents {
         self
     }
 
-    /// Reads the next page. `None`: there are no more events.
+    /// The events that the pages so far have left out, because the topic does not keep them. `None`: there are none, or the cluster
+    /// is older than 0.3.0.
+    pub fn gap(&self) -> Option<Gap> {
+        self.gap
+    }
+
+    /// The sequence number of the oldest event that the topic kept when the first page was read; if there was none, that of the next
+    /// event. `None`: no page was read yet, or the cluster is older than 0.3.0.
+    pub fn first_kept_sequence(&self) -> Option<u64> {
+        self.first_kept
+    }
+
+    /// Reads the next page. `None`: there are no more events. [`ReadEvents::gap`] tells whether any were left out.
     ///
     /// # Errors
     /// [`Reason::TopicNotFound`](crate::Reason::TopicNotFound); [`Reason::Invalid`](crate::Reason::Invalid) if the topic has no
@@ -175,6 +193,8 @@ impl ReadEvents {
         }
         let send = async |channel, request| service!(TopicServiceClient, channel).read_events(request).await;
         let page = self.client.reading().read(|| self.request.clone(), send).await?;
+        self.gap = Gap::sum(self.gap, Gap::from_wire(page.gap, 0));
+        self.first_kept = self.first_kept.or((page.first_kept_sequence > 0).then_some(page.first_kept_sequence));
         self.is_done = page.next_page_token.is_empty();
         self.request.page_token = page.next_page_token;
         Ok((!page.events.is_empty()).then(|| page.events.into_iter().map(KeptEvent::from_wire).collect()))

@@ -8,7 +8,7 @@ use ticketrail_proto::v1::topic_service_client::TopicServiceClient;
 
 use crate::call::{Attempt, service};
 use crate::format::ORDERS_FORMAT;
-use crate::{Admin, Error, EventFilter, OnFull, Subscription, TopicInfo, wire};
+use crate::{Admin, Error, EventFilter, Gap, OnFull, Subscription, TopicInfo, wire};
 
 /// Which events a topic keeps. The oldest are removed once either limit is passed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -159,6 +159,8 @@ pub struct Cursor {
     pub started_at: SystemTime,
     /// When it ended. `None`: it is running.
     pub ended_at: Option<SystemTime>,
+    /// What its range lacks: the `missed` events, and those that may belong to it. `None`: nothing.
+    pub gap: Option<Gap>,
 }
 
 impl Cursor {
@@ -170,6 +172,18 @@ impl Cursor {
     /// Whether its subscription is behind: new events reach the queue only after the older ones.
     pub fn is_behind(&self) -> bool {
         !self.replay && self.ended_at.is_none()
+    }
+
+    /// Its state in words, as in `completed with gaps` or `waits because its queue is full`.
+    pub fn state_text(&self) -> String {
+        match self.state.waits_because() {
+            Some(why) => format!("waits because {why}"),
+            None => match self.gap.filter(|_| self.state == CursorState::Completed) {
+                Some(Gap { min_events: 0, .. }) => "completed, possibly with gaps".to_owned(),
+                Some(_) => "completed with gaps".to_owned(),
+                None => self.state.as_str().to_owned(),
+            },
+        }
     }
 
     fn from_wire(queue: String, cursor: v1::Cursor) -> Self {
@@ -195,6 +209,7 @@ impl Cursor {
             rate: cursor.rate,
             started_at: wire::some_time(cursor.started_at),
             ended_at: wire::maybe_time(cursor.ended_at),
+            gap: Gap::from_wire(cursor.gap, cursor.missed),
         }
     }
 }
@@ -249,7 +264,8 @@ impl Admin {
     }
 
     /// As [`Admin::subscribe`], but a new subscription begins with the kept events from `from` on. It gets them and all later ones
-    /// once and in order. For a subscription that exists, `from` does nothing.
+    /// once and in order. For a subscription that exists, `from` does nothing. Events that the topic does not keep are counted
+    /// in the [`gap`](Cursor::gap) of its cursor: see [`Admin::topic_details`].
     ///
     /// # Errors
     /// [`Reason::Invalid`](crate::Reason::Invalid) if the topic has no retention, or the queue feeds a saga; otherwise as for

@@ -153,6 +153,8 @@ fn handle(txn: &mut Txn<'_>, ordinal: u32, request: &Request) -> Result<Reply, E
     if txn.has_written_too_much() && !may_fill_entry {
         return Err(txn.full().into());
     }
+    // After the check of the size: a tick must not be rejected for the cursors that it wakes.
+    topic::waiting::wake_where_room(txn)?;
     txn.header.use_format(request.format());
     let mut reply =
         Reply { replayed: false, index: txn.at.index, ordinal, at_ms: txn.header.cluster_ms, answered: Some(answered) };

@@ -140,8 +140,10 @@ pub const KEPT_EVENT_BYTES: u64 = 128;
 pub const REPLAY_RATE_MAX: u32 = 100_000;
 /// The shortest pause of a replay that has used up its rate: otherwise each copy would be an entry of its own.
 pub const REPLAY_GATHER_MS: u64 = 50;
-/// The pause of a cursor that waits, and between two trims of a topic that is at a limit of its retention.
+/// The pause between two trims of a topic that is at a limit of its retention. Before format 11, also that of a cursor that waits.
 pub const TOPIC_PAUSE_MS: u64 = 1_000;
+/// Spans in which a topic remembers the times of the events that it does not keep. Each trim writes them all: about 1.5 KiB.
+pub const GONE_SPANS: usize = 64;
 /// Kept events that one part of a dry run looks at.
 pub const COUNT_EVENTS: usize = 10_000;
 /// Bytes of kept events that one tick, or one part of a dry run, reads to compare them with filters.

@@ -77,9 +77,14 @@ bugs! {
     // In `core`, in topics with a retention: see `OF_RETENTION`.
     LiveTooEarly "live-too-early" "a subscription goes live without the events that were published while it caught up",
     MissedUncounted "missed-uncounted" "a cursor passes over removed events without counting them",
+    RoomUnheard "room-unheard" "a cursor that waits for room is not woken when its queue is emptied at once",
+    WaitRepeatsCopy "wait-repeats-copy" "a cursor that has waited for room copies its last event again",
+    GapHidden "gap-hidden" "a range from a time begins with the oldest kept event, and reports no gap",
     // In `core`, in the events of sagas: see `OF_EVENTS`.
     EarlySignalLost "early-signal-lost" "a signal that comes before its saga's start is acked",
     HistoryStartsSaga "history-starts-saga" "a replayed event starts a saga",
+    // In `core`, where an event is copied.
+    SagaEventShed "saga-event-shed" "a full queue that feeds a saga drops events to make room",
     // In `node`, between Raft and its log.
     VoteNotSynced "vote-not-synced" "a vote is answered before it is durable",
     AnswerBeforeSync "answer-before-sync" "entries count as appended before they are durable",
@@ -115,7 +120,8 @@ impl Bug {
     /// The bugs of bounds, dead letters and singletons. A golden script catches each: see `tests/golden.rs`.
     pub const OF_SCRIPTS: &'static [Bug] = &[Bug::OneOverBound, Bug::RedriveTwice, Bug::CauseKept, Bug::AcceptOldEpoch];
     /// The bugs of topics with a retention. The random stories in `tests/retention` catch these.
-    pub const OF_RETENTION: &'static [Bug] = &[Bug::LiveTooEarly, Bug::MissedUncounted];
+    pub const OF_RETENTION: &'static [Bug] =
+        &[Bug::LiveTooEarly, Bug::MissedUncounted, Bug::RoomUnheard, Bug::WaitRepeatsCopy, Bug::GapHidden];
     /// The bugs of the events of sagas. The tests in `tests/saga_events` catch these.
     pub const OF_EVENTS: &'static [Bug] = &[Bug::EarlySignalLost, Bug::HistoryStartsSaga];
     /// The bugs of dependencies. Their histories catch these, in `tests/partners`.

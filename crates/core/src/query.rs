@@ -41,6 +41,7 @@ pub use crate::saga::info::{
 use crate::saga::{SagaKey, SagaName};
 use crate::time::{LeaseTime, Stamp, Timestamp, clock};
 pub use crate::topic::cursor::CursorState;
+pub use crate::topic::gap::{Gap, GapCause};
 pub use crate::topic::info::{CursorInfo, KeptEvents, SubscriptionInfo, TopicInfo, TopicStats};
 pub use crate::topic::read::{EventPage, EventRange, KeptEvent};
 pub use crate::topic::replay::ReplayCount;

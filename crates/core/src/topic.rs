@@ -10,6 +10,8 @@ pub(crate) mod cursor;
 pub(crate) mod delete;
 pub(crate) mod event_id;
 pub(crate) mod filter;
+pub(crate) mod gap;
+pub(crate) mod gone;
 pub(crate) mod info;
 pub(crate) mod log;
 pub(crate) mod publish;
@@ -19,6 +21,7 @@ pub(crate) mod retention;
 pub(crate) mod room;
 pub(crate) mod shared_content;
 pub(crate) mod subscription;
+pub(crate) mod waiting;
 
 use crate::fault::{Error, Fault};
 use crate::keys::{self, Builder, Key, Tag};

@@ -139,6 +139,11 @@ impl Said {
         &self.message
     }
 
+    /// Whether the server gave this reason.
+    pub(crate) fn is(&self, reason: &Reason) -> bool {
+        self.reason == Some(reason.to_string())
+    }
+
     pub(crate) fn new(refusal: &Refusal) -> Self {
         let Refusal { code: _, reason, text, metadata, retry_after } = refusal;
         Self {

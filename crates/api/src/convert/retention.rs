@@ -2,7 +2,7 @@
 
 use ticketrail_core::command::{EventPosition, Publish, Retention, StartReplay};
 use ticketrail_core::limits;
-use ticketrail_core::query::{CursorInfo, CursorState, EventRange, KeptEvent, KeptEvents};
+use ticketrail_core::query::{CursorInfo, CursorState, EventRange, Gap, GapCause, KeptEvent, KeptEvents};
 use ticketrail_proto::v1;
 use ticketrail_proto::v1::event_position::Position;
 
@@ -104,10 +104,32 @@ pub(crate) fn kept_events(kept: KeptEvents) -> v1::KeptEvents {
     }
 }
 
+/// A gap in protobuf.
+pub(crate) fn gap(gap: Gap) -> v1::Gap {
+    let cause = match gap.cause() {
+        GapCause::Either => v1::GapCause::Unspecified,
+        GapCause::Removed => v1::GapCause::Removed,
+        GapCause::BeforeRetention => v1::GapCause::BeforeRetention,
+    };
+    v1::Gap { min_events: gap.min_events, max_events: gap.max_events, cause: cause.into() }
+}
+
 /// A cursor in protobuf.
 pub(crate) fn cursor(info: CursorInfo) -> v1::Cursor {
-    let CursorInfo { is_replay, state, first, next, last, copied, missed, missed_ever, rate, started_at, ended_at } =
-        info;
+    let CursorInfo {
+        is_replay,
+        state,
+        first,
+        next,
+        last,
+        copied,
+        missed,
+        missed_ever,
+        gap: lacks,
+        rate,
+        started_at,
+        ended_at,
+    } = info;
     let state = match state {
         CursorState::Moving => v1::CursorState::Moving,
         CursorState::QueueFull => v1::CursorState::QueueFull,
@@ -128,6 +150,7 @@ pub(crate) fn cursor(info: CursorInfo) -> v1::Cursor {
         rate,
         started_at: Some(timestamp_of_ms(started_at.0)),
         ended_at: ended_at.map(|at| timestamp_of_ms(at.0)),
+        gap: lacks.map(gap),
     }
 }
 

@@ -121,9 +121,10 @@ impl From<&Rejection> for Refusal {
                 Refusal::new(Code::FailedPrecondition, reason::TOO_MANY_QUEUES, text).with("limit", limit)
             }
             Rejection::TopicNotFound(TopicRef { namespace, name }) => {
+                let option = if namespace == "default" { String::new() } else { format!("--namespace={namespace} ") };
                 let text = format!(
                     "expected a topic {name:?} in namespace {namespace:?}, but there is none; create it with \
-                     `rail topic create {}`",
+                     `rail topic create {option}{}`",
                     argument(name)
                 );
                 Refusal::new(Code::NotFound, reason::TOPIC_NOT_FOUND, text).of_topic(namespace, name)
@@ -136,10 +137,7 @@ impl From<&Rejection> for Refusal {
                 Refusal::new(Code::FailedPrecondition, reason::TOO_MANY_TOPICS, text).with("limit", limit)
             }
             Rejection::SubscriptionNotFound(queue) => {
-                let text = format!(
-                    "expected a subscription of queue {:?}, but there is none; `rail topic show` lists those of a topic",
-                    queue.name
-                );
+                let text = format!("expected a subscription of queue {:?}, but there is none", queue.name);
                 Refusal::new(Code::NotFound, reason::SUBSCRIPTION_NOT_FOUND, text).of_queue(queue)
             }
             Rejection::QueueTopicsFull(LimitReached { limit }) => {

@@ -1,6 +1,7 @@
 //! Topics: a list, and one with its subscriptions.
 
 use maud::{Markup, html};
+use ticketrail_client::command_line::in_namespace;
 use ticketrail_client::{Cursor, EventFilter, KeptEvents};
 
 use crate::look::Look;
@@ -40,7 +41,7 @@ pub(crate) async fn list(look: Look, asked: Asked) -> Result<Page, Problem> {
         @if all.is_empty() {
             p.none {
                 "There are no topics. "
-                code { "rail topic subscribe order-events billing" }
+                code { "rail topic subscribe order-events billing --create" (in_namespace(look.client.namespace())) }
                 " creates one, and gives the queue "
                 code { "billing" }
                 " its events."
@@ -75,12 +76,14 @@ pub(crate) async fn one(look: Look, named: Named) -> Result<Page, Problem> {
         }
     };
     let live = html! {
-        @for cursor in topic.cursors.iter().filter(|cursor| cursor.missed > 0) {
+        @for (cursor, gap) in topic.cursors.iter().filter_map(|cursor| Some((cursor, cursor.gap?))) {
             div.notice.bad data-key=(cursor.queue) {
                 (crate::text::name(&cursor.queue))
-                " has missed "
-                (count(cursor.missed, "event"))
-                ": the retention removed them before they were copied."
+                @if gap.min_events > 0 { " has missed events." } @else { " may have missed events." }
+                " Of the range of its "
+                @if cursor.replay { "replay, " } @else { "catch-up, " }
+                (gap.to_string())
+                "."
             }
         }
         dl.figures {
@@ -139,7 +142,7 @@ fn state(cursor: Option<&Cursor>) -> Markup {
             div {
                 @if cursor.replay {
                     "replay "
-                    (if cursor.ended_at.is_some() { cursor.state.as_str() } else { "running" })
+                    (if cursor.ended_at.is_some() { cursor.state_text() } else { "running".to_owned() })
                     ": "
                 }
                 (number(cursor.copied))

@@ -1,5 +1,6 @@
 //! A log has exactly the events that it counts, in the order of their times, each also under its aggregate. A subscription is
-//! behind exactly while its cursor catches up. Whatever is not finished has its one job.
+//! behind exactly while its cursor catches up. Whatever is not finished has its one job, or waits for a queue that has no room for
+//! it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,12 +9,14 @@ use bytes::Bytes;
 use super::{Image, number, read};
 use crate::topic::advance::Job;
 use crate::topic::cursor::CursorRecord;
+use crate::topic::gone::GoneRecord;
 use crate::topic::log::{KeptEventRecord, LogRecord, aggregate_key};
 
 /// The records of topics with a retention.
 #[derive(Default)]
 pub(super) struct Logs {
     logs: BTreeMap<u64, LogRecord>,
+    gone: BTreeMap<u64, GoneRecord>,
     /// By log and queue.
     cursors: BTreeMap<(u64, u64), CursorRecord>,
     /// By log and sequence number.
@@ -26,6 +29,7 @@ impl Logs {
     pub(super) fn read(&mut self, key: &Bytes, value: &Bytes) -> Result<(), String> {
         match key.first() {
             Some(b'1') if key.len() == 9 => _ = self.logs.insert(number(key, 0)?, read(key, value)?),
+            Some(b'1') if number(key, 0)? == 0 => _ = self.gone.insert(number(key, 1)?, read(key, value)?),
             Some(b'1') => _ = self.cursors.insert((number(key, 1)?, number(key, 0)?), read(key, value)?),
             Some(b'2') => _ = self.events.insert((number(key, 1)?, number(key, 0)?), read(key, value)?),
             Some(b'3') => _ = self.of_aggregates.insert(key.to_vec()),
@@ -37,6 +41,7 @@ impl Logs {
 
 pub(super) fn check(image: &Image) -> Result<(), String> {
     events(&image.logs)?;
+    gone(&image.logs)?;
     topics(image)?;
     jobs(image)
 }
@@ -62,6 +67,18 @@ fn events(all: &Logs) -> Result<(), String> {
         Some(key) => Err(format!("the events and their aggregates disagree on the key {key:?}")),
         None => Ok(()),
     }
+}
+
+fn gone(all: &Logs) -> Result<(), String> {
+    for (id, GoneRecord { spans }) in &all.gone {
+        let log = all.logs.get(id).ok_or_else(|| format!("log {id} is gone, but the times of its events are not"))?;
+        let is_in_order = spans.is_sorted_by(|older, newer| older.last < newer.last && older.until_ms <= newer.from_ms);
+        let is_whole = log.retention.is_none() || spans.last().map(|span| span.last + 1) == Some(log.first);
+        if !is_in_order || !is_whole || spans.len() > crate::limits::GONE_SPANS {
+            return Err(format!("the events before those of {log:?} have the times {spans:?}"));
+        }
+    }
+    Ok(())
 }
 
 fn topics(image: &Image) -> Result<(), String> {
@@ -100,8 +117,25 @@ fn jobs(image: &Image) -> Result<(), String> {
             expected.insert(log.job.clone(), Job { log: *id, queue: 0 });
         }
     }
+    let mut without_job = Vec::new();
     for ((log, queue), cursor) in all.cursors.iter().filter(|(_, cursor)| cursor.is_running()) {
-        expected.insert(cursor.job.clone(), Job { log: *log, queue: *queue });
+        match cursor.job.is_empty() {
+            true => without_job.push((*log, *queue)),
+            false => _ = expected.insert(cursor.job.clone(), Job { log: *log, queue: *queue }),
+        }
+    }
+    let mut waiting = Vec::new();
+    for (queue, record) in &image.queues {
+        for cursor in &record.waiting_cursors {
+            if image.configs.get(queue).is_some_and(|config| cursor.may_go_on(config, record)) {
+                return Err(format!("queue {queue} has room, but {cursor:?} still waits"));
+            }
+            waiting.push((cursor.log, *queue));
+        }
+    }
+    waiting.sort_unstable();
+    if waiting != without_job {
+        return Err(format!("the cursors {without_job:?} have no job, but {waiting:?} wait for their queues"));
     }
     if expected != all.jobs {
         return Err(format!("topics need the jobs {expected:?}, but there are {:?}", all.jobs));

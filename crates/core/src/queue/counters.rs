@@ -3,6 +3,7 @@
 use crate::ids::QueueId;
 use crate::keys::{Builder, Key, Tag};
 use crate::records::{CreditRecord, LaneRecord, RateRecord};
+use crate::topic::waiting::WaitingCursor;
 
 /// A queue's counters. An entry that touches the queue writes them once.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
@@ -126,6 +127,9 @@ pub(crate) struct QueueRecord {
     /// What its `dispatch_rate` has saved; absent: a whole burst.
     #[prost(message, optional, tag = "54")]
     pub credit: Option<CreditRecord>,
+    /// The cursors that wait for it: at most one for each of its topics.
+    #[prost(message, repeated, tag = "60")]
+    pub waiting_cursors: Vec<WaitingCursor>,
 }
 
 pub(crate) fn queue_key(queue: QueueId) -> Key {

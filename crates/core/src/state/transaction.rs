@@ -396,6 +396,11 @@ impl<'v> Txn<'v> {
         Ok(delivering)
     }
 
+    /// The queues that the current request has changed, and not deleted.
+    pub(crate) fn changed_queues(&self) -> impl Iterator<Item = &Queue> {
+        self.before.queues.iter().filter_map(|(id, _)| self.queues.get(id)?.as_ref())
+    }
+
     /// Takes the changes in the number of leases, of all queues that the current request has changed.
     pub(crate) fn take_lease_changes(&mut self) -> Vec<LeaseChange> {
         let mut changes = Vec::new();

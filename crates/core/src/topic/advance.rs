@@ -1,7 +1,8 @@
 //! `AdvanceTopics`: the tick of topics. It moves cursors and removes old events, in bounded pieces.
 //!
 //! Each of these jobs has one key: when it is due, and a number that grows. A job that is not finished gets a new key, behind all
-//! others that are due. So jobs take turns.
+//! others that are due. So jobs take turns. A cursor that waits for the disks is due [`WHEN_DISKS_HAVE_ROOM`], and one that is
+//! [`waiting`](crate::topic::waiting) for its queue has no job.
 
 use bytes::Bytes;
 
@@ -31,6 +32,9 @@ impl AdvanceTopics {
     /// The first format of entries that has this command.
     pub const FORMAT: u32 = ORDERS_FORMAT;
 }
+
+/// The due time of jobs that no time makes due, but a tick that finds room on the disks.
+pub(crate) const WHEN_DISKS_HAVE_ROOM: u64 = u64::MAX;
 
 /// Work on the log of a topic.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
@@ -79,13 +83,25 @@ pub(crate) fn run(txn: &mut Txn<'_>, command: AdvanceTopics) -> Result<Answered,
     let mut budget = Budget { events: limits::SCAN_KEYS, bytes: limits::TICK_EVENT_BYTES, writes };
     let (first, to) = keys::timers_until(Tag::TopicJob, txn.header.cluster_ms);
     let mut fired = 0u32;
-    for (key, value) in txn.overlay.scan(&start(&txn.header, first), &to, limits::TICK_TOPIC_JOBS)? {
+    let mut jobs = txn.overlay.scan(&start(&txn.header, first), &to, limits::TICK_TOPIC_JOBS)?;
+    if txn.header.wakes_cursors() && !command.disk_low {
+        let (from, to) = waiting_for_disks();
+        jobs.splice(..0, txn.overlay.scan(&from, &to, limits::TICK_TOPIC_JOBS)?);
+        jobs.truncate(limits::TICK_TOPIC_JOBS);
+    }
+    for (key, value) in jobs {
         if budget.is_used(txn) {
             break;
         }
+        // A trim has planned this cursor anew.
+        if txn.header.wakes_cursors() && txn.overlay.get(&key)?.is_none() {
+            continue;
+        }
         let Job { log, queue } = decode("a job of a topic", &key, value)?;
         txn.overlay.delete(key.to_vec());
-        txn.header.topic_jobs_done = key;
+        if due_ms(&key) != Some(WHEN_DISKS_HAVE_ROOM) {
+            txn.header.topic_jobs_done = key;
+        }
         match queue {
             0 => retention::expire(txn, log, &mut budget)?,
             _ => cursor::advance(txn, log, QueueId(queue), command.disk_low, &mut budget)?,
@@ -93,6 +109,11 @@ pub(crate) fn run(txn: &mut Txn<'_>, command: AdvanceTopics) -> Result<Answered,
         fired = fired.saturating_add(1);
     }
     Ok(Answered::Ticked(Ticked { fired }))
+}
+
+/// The keys of the jobs that wait for the disks.
+fn waiting_for_disks() -> (keys::Key, keys::Key) {
+    (Builder::new(Tag::TopicJob).number(WHEN_DISKS_HAVE_ROOM).0, keys::space(Tag::TopicJob).1)
 }
 
 /// A scan starts behind the last job that has run, so that it walks over no deleted key twice.
@@ -122,12 +143,17 @@ pub(crate) fn due_ms(key: &[u8]) -> Option<u64> {
     keys::first_number(key)
 }
 
-/// When the leader must propose the next `AdvanceTopics`, on cluster time; `None`: no topic has work ahead.
-pub fn next_topic_job(view: &dyn View) -> Result<Option<Timestamp>, Fault> {
+/// When the leader must propose the next `AdvanceTopics`, on cluster time; `None`: no topic has work ahead. While
+/// `disk_low`, the cursors that wait for the disks are due at the end of time.
+pub fn next_topic_job(view: &dyn View, disk_low: bool) -> Result<Option<Timestamp>, Fault> {
     let header = Header::read(view)?;
     if header.last_topic_job == 0 {
         return Ok(None);
     }
-    let (first, to) = keys::space(Tag::TopicJob);
+    let (waiting, to) = waiting_for_disks();
+    if !disk_low && !view.scan(&waiting, &to, 1)?.is_empty() {
+        return Ok(Some(header.now()));
+    }
+    let first = keys::space(Tag::TopicJob).0;
     Ok(view.scan(&start(&header, first), &to, 1)?.first().and_then(|(key, _)| due_ms(key)).map(Timestamp))
 }

@@ -26,6 +26,12 @@ pub(crate) struct TopicCounters {
     /// Event ids remembered now.
     #[prost(uint64, tag = "6")]
     pub event_ids: u64,
+    /// When the first event was published, on cluster time; 0: there is none, or it is older than the format that notes this.
+    #[prost(uint64, tag = "7")]
+    pub first_published_ms: u64,
+    /// The same for the newest event.
+    #[prost(uint64, tag = "8")]
+    pub last_published_ms: u64,
 }
 
 /// The key of a topic's counters. No key of a topic's name begins like this: no namespace has 0 bytes.

@@ -8,14 +8,32 @@ use crate::fault::{Error, Fault, broken};
 use crate::ids::QueueId;
 use crate::keys::{Builder, Key, Tag};
 use crate::planted::{Bug, is_planted};
-use crate::queue::{bounds, freeze};
-use crate::records::SharedContent;
+use crate::queue::freeze;
+use crate::records::{Header, SharedContent};
 use crate::rejection::invalid;
 use crate::state::Txn;
 use crate::topic::advance::{self, Budget, Job};
-use crate::topic::log::{self, EventPosition, KeptEventRecord, LogRecord};
+use crate::topic::gap::{Gap, Range};
+use crate::topic::log::{self, KeptEventRecord, LogRecord};
+use crate::topic::waiting::{self, WaitingCursor};
 use crate::topic::{self, counters, publish, shared_content};
 use crate::{limits, saga};
+
+/// The format of entries from which cursors sleep until there is room, and count the events that a range of times lacks.
+const CURSOR_FORMAT: u32 = 11;
+
+impl Header {
+    /// Whether all replicas let a cursor sleep until there is room for it. Until then it looks again every second.
+    pub(crate) fn wakes_cursors(&self) -> bool {
+        self.entry_format() >= CURSOR_FORMAT
+    }
+
+    /// Whether all replicas remember when the events that a topic does not keep were published, and count those of a cursor's range
+    /// as missed. Until then a time stands for a kept event.
+    pub(crate) fn reports_gaps(&self) -> bool {
+        self.entry_format() >= CURSOR_FORMAT
+    }
+}
 
 /// What a cursor does.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, prost::Enumeration)]
@@ -71,12 +89,31 @@ pub(crate) struct CursorRecord {
     /// When it ended, on cluster time; 0: it is running.
     #[prost(uint64, tag = "11")]
     pub ended_ms: u64,
-    /// The key of the job that moves it; empty: there is none.
+    /// The key of the job that moves it; empty: it has ended, or is [`waiting`] for its queue.
     #[prost(bytes = "bytes", tag = "12")]
     pub job: Bytes,
     /// What earlier cursors of the subscription have missed.
     #[prost(uint64, tag = "13")]
     pub missed_before: u64,
+    /// What its range lacks: the missed events, and those that may belong to it. Absent in a cursor that is older than this field.
+    #[prost(message, optional, tag = "14")]
+    pub gap: Option<Gap>,
+    /// The log index of its last copy, for [`WaitingCursor::copied_index`].
+    #[prost(uint64, tag = "15")]
+    pub copied_index: u64,
+}
+
+/// When a cursor goes on.
+#[derive(Debug, Clone, Copy)]
+enum Resume {
+    /// At this cluster time.
+    At(u64),
+    /// When its queue has room for a copy of this size.
+    Room(u64),
+    /// When the disks have room.
+    Disks,
+    /// When its queue has thawed.
+    Thaw,
 }
 
 pub(crate) fn cursor_key(log: u64, queue: QueueId) -> Key {
@@ -92,13 +129,14 @@ pub(crate) fn find(txn: &Txn<'_>, log: u64, queue: QueueId) -> Result<Option<Cur
 pub(crate) fn forget(txn: &mut Txn<'_>, log: u64, queue: QueueId) -> Result<(), Fault> {
     if let Some(mut cursor) = find(txn, log, queue)? {
         advance::cancel(txn, &mut cursor.job);
+        waiting::remove(txn, log, queue)?;
         txn.overlay.delete(cursor_key(log, queue));
     }
     Ok(())
 }
 
-/// The sequence number from which kept events go to a queue, or why none may.
-pub(crate) fn first_for(txn: &Txn<'_>, log: &LogRecord, queue: &QueueRef, from: EventPosition) -> Result<u64, Error> {
+/// Checks that the kept events from `first` on may go to a queue.
+pub(crate) fn check(txn: &Txn<'_>, log: &LogRecord, queue: &QueueRef, first: u64) -> Result<(), Error> {
     if saga::events::is_bound(txn, queue)? {
         let reason = format!(
             "expected a queue that feeds no saga, but {:?} does: an old event could start a saga that has run and was forgotten",
@@ -106,12 +144,11 @@ pub(crate) fn first_for(txn: &Txn<'_>, log: &LogRecord, queue: &QueueRef, from: 
         );
         return Err(invalid("queue", reason).into());
     }
-    let first = log.start(txn, from)?;
     if first > log.next {
         let reason = format!("expected a sequence number up to {}, that of the next event, but got {first}", log.next);
         return Err(invalid("from", reason).into());
     }
-    Ok(first)
+    Ok(())
 }
 
 /// Whether a kept event passes a filter, and how many bytes of its content were read to tell.
@@ -123,10 +160,23 @@ pub(crate) fn passes(txn: &Txn<'_>, filter: &EventFilter, event: &KeptEventRecor
 }
 
 impl CursorRecord {
-    /// A cursor that begins now, and marks the copies up to `replayed_until`.
-    pub(crate) fn new(now: u64, first: u64, replayed_until: u64) -> Self {
+    /// Begins a cursor now, which marks the copies of `range` as replayed. What the range lacks is missed from the start.
+    pub(crate) fn begin(self, txn: &mut Txn<'_>, mut log: LogRecord, queue: QueueId, range: Range) {
+        let (Range { first, last: replayed_until, gap }, now) = (range, txn.header.cluster_ms);
         let used_until_us = now.saturating_mul(1_000);
-        Self { first, next: first, replayed_until, started_ms: now, used_until_us, ..Self::default() }
+        let mut cursor = Self { first, next: first, replayed_until, started_ms: now, used_until_us, ..self };
+        if txn.header.reports_gaps() {
+            cursor.skip_removed(txn, &mut log);
+            cursor.gap = gap;
+        }
+        cursor.go_on_at(txn, log.id, queue, now);
+    }
+
+    /// What its range lacks.
+    pub(crate) fn gap(&self) -> Option<Gap> {
+        let noted = self.gap.unwrap_or_default();
+        let max_events = self.missed.saturating_add(noted.uncertain());
+        (max_events > 0).then_some(Gap { min_events: self.missed, max_events, ..noted })
     }
 
     /// Whether it has not ended.
@@ -171,21 +221,44 @@ impl CursorRecord {
     /// Passes over the events that were removed before it came to them, and counts them.
     fn skip_removed(&mut self, txn: &mut Txn<'_>, log: &mut LogRecord) {
         let missed = log.first.min(self.last(log).saturating_add(1)).saturating_sub(self.next);
-        self.next = self.next.saturating_add(missed);
+        let first = self.next;
+        self.next = first.saturating_add(missed);
         if missed > 0 && !is_planted(Bug::MissedUncounted) {
+            if txn.header.reports_gaps() {
+                self.gap = Gap::sum(self.gap(), log.gap(first, self.next));
+            }
             self.missed = self.missed.saturating_add(missed);
             log.missed = log.missed.saturating_add(missed);
             log.put(txn);
         }
     }
 
-    /// Makes it wait. Returns when it looks again.
-    fn wait(&mut self, txn: &Txn<'_>, state: CursorState) -> u64 {
-        self.set_state(state);
-        txn.header.cluster_ms.saturating_add(limits::TOPIC_PAUSE_MS)
+    /// Stores it, to go on later.
+    fn pause(mut self, txn: &mut Txn<'_>, log: u64, queue: QueueId, resume: Resume) -> Result<(), Fault> {
+        let size = match resume {
+            Resume::Room(size) if txn.header.wakes_cursors() => Some(size),
+            Resume::Thaw if txn.header.wakes_cursors() => None,
+            Resume::Disks if txn.header.wakes_cursors() => {
+                self.go_on_at(txn, log, queue, advance::WHEN_DISKS_HAVE_ROOM);
+                return Ok(());
+            }
+            Resume::Room(_) | Resume::Thaw | Resume::Disks => {
+                self.go_on_at(txn, log, queue, txn.header.cluster_ms.saturating_add(limits::TOPIC_PAUSE_MS));
+                return Ok(());
+            }
+            Resume::At(due_ms) => {
+                self.go_on_at(txn, log, queue, due_ms);
+                return Ok(());
+            }
+        };
+        if is_planted(Bug::WaitRepeatsCopy) && self.copied_index == txn.at.index && self.copied.is_multiple_of(3) {
+            self.next = self.next.saturating_sub(1);
+        }
+        txn.put(cursor_key(log, queue), &self);
+        waiting::add(txn, queue, WaitingCursor { log, size, copied_index: self.copied_index })
     }
 
-    /// Copies the next events. Returns when it goes on, on cluster time.
+    /// Copies the next events. Returns when it goes on.
     fn copy(
         &mut self,
         txn: &mut Txn<'_>,
@@ -193,23 +266,25 @@ impl CursorRecord {
         queue: QueueId,
         filter: &EventFilter,
         budget: &mut Budget,
-    ) -> Result<u64, Fault> {
-        let now = txn.header.cluster_ms;
-        self.set_state(CursorState::Moving);
-        // A cursor that waits finds out with one event, and leaves the budget to others.
-        for limit in [1, budget.events()] {
+    ) -> Result<Resume, Fault> {
+        let (now, all) = (txn.header.cluster_ms, budget.events());
+        // A cursor that waits finds out with one event, and leaves the budget to others. One that is woken often has room for a few.
+        let pages: &[usize] = if txn.header.wakes_cursors() { &[1, 8, 64, all] } else { &[1, all] };
+        for &limit in pages {
             for (sequence, event) in log.events(txn, self.next, self.last(log), limit)? {
                 if budget.is_used(txn) {
-                    return Ok(now);
+                    return Ok(Resume::At(now));
                 }
                 let (is_wanted, read_bytes) = passes(txn, filter, &event)?;
                 budget.count(read_bytes);
                 if is_wanted {
-                    let is_full = is_full(txn, queue, event.size)?;
-                    let later = if is_full { Some(self.wait(txn, CursorState::QueueFull)) } else { self.use_rate(now) };
-                    if let Some(due_ms) = later {
+                    let target = txn.existing_queue(queue)?;
+                    let has_room = waiting::has_room(&target.config, &target.record, event.size);
+                    let later =
+                        if has_room { self.use_rate(now).map(Resume::At) } else { Some(Resume::Room(event.size)) };
+                    if let Some(resume) = later {
                         budget.pass_over(limit);
-                        return Ok(due_ms);
+                        return Ok(resume);
                     }
                     shared_content::share(txn, event.shared)?;
                     let shared = SharedContent { replayed: sequence <= self.replayed_until, ..event.shared };
@@ -219,14 +294,20 @@ impl CursorRecord {
                 self.next = sequence.saturating_add(1);
             }
         }
-        Ok(now)
+        Ok(Resume::At(now))
     }
 }
 
-/// Whether a copy must wait. An empty queue takes any: one that is larger than its bound would wait for ever.
-fn is_full(txn: &mut Txn<'_>, queue: QueueId, size: u64) -> Result<bool, Fault> {
-    let queue = txn.existing_queue(queue)?;
-    Ok(queue.record.depth() > 0 && bounds::exceeded_capacity(&queue.config, &queue.record, size).is_some())
+impl Resume {
+    /// What a cursor does until then.
+    fn state(self) -> CursorState {
+        match self {
+            Self::At(_) => CursorState::Moving,
+            Self::Room(_) => CursorState::QueueFull,
+            Self::Disks => CursorState::DiskLow,
+            Self::Thaw => CursorState::Frozen,
+        }
+    }
 }
 
 /// Moves a cursor. The entry in which a subscription catches up makes it live, so no event falls between the two.
@@ -246,21 +327,24 @@ pub(crate) fn advance(
     let subscription = topic.subscriptions.iter_mut().find(|known| known.queue() == queue).ok_or_else(orphan)?;
     cursor.skip_removed(txn, &mut log);
     let copied_before = cursor.copied;
-    let due_ms = if disk_low {
-        cursor.wait(txn, CursorState::DiskLow)
+    let resume = if disk_low {
+        Resume::Disks
     } else if freeze::is_frozen(txn, queue)? {
-        cursor.wait(txn, CursorState::Frozen)
+        Resume::Thaw
     } else {
         cursor.copy(txn, &log, queue, &subscription.filter, budget)?
     };
+    cursor.set_state(resume.state());
     let copies = cursor.copied.saturating_sub(copied_before);
+    if copies > 0 && txn.header.wakes_cursors() {
+        cursor.copied_index = txn.at.index;
+    }
     if copies > 0 {
         counters::change(txn, topic.id, |counters| counters.copies = counters.copies.saturating_add(copies))?;
     }
     let last = if is_planted(Bug::LiveTooEarly) { cursor.replayed_until } else { cursor.last(&log) };
     if cursor.next <= last {
-        cursor.go_on_at(txn, log.id, queue, due_ms);
-        return Ok(());
+        return cursor.pause(txn, log.id, queue, resume);
     }
     cursor.end(txn, log.id, queue, CursorState::Completed);
     if std::mem::take(&mut subscription.behind) {

@@ -8,6 +8,7 @@ use crate::records::{TopicRecord, decode};
 use crate::state::Txn;
 use crate::time::Timestamp;
 use crate::topic::cursor::{self, CursorRecord, CursorState};
+use crate::topic::gap::Gap;
 use crate::topic::log::{self, LogRecord};
 use crate::topic::{self, counters};
 
@@ -66,6 +67,8 @@ pub struct CursorInfo {
     pub missed: u64,
     /// The same for all cursors that the subscription has had.
     pub missed_ever: u64,
+    /// What its range lacks: the missed events, and those that may belong to it.
+    pub gap: Option<Gap>,
     /// Copies a second; 0: no limit.
     pub rate: u32,
     /// When it began.
@@ -181,6 +184,7 @@ fn cursor_info(cursor: &CursorRecord, log: &LogRecord) -> CursorInfo {
         copied: cursor.copied,
         missed: cursor.missed,
         missed_ever: cursor.missed_before.saturating_add(cursor.missed),
+        gap: cursor.gap(),
         rate: cursor.rate,
         started_at: Timestamp(cursor.started_ms),
         ended_at: (!cursor.is_running()).then_some(Timestamp(cursor.ended_ms)),

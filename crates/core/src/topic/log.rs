@@ -50,6 +50,9 @@ pub(crate) struct LogRecord {
     /// The key of the job that removes old events; empty: there is none.
     #[prost(bytes = "bytes", tag = "8")]
     pub job: Bytes,
+    /// The sequence number of the first event that it kept; 0: it is older than the format that notes this.
+    #[prost(uint64, tag = "9")]
+    pub kept_from: u64,
 }
 
 /// A kept event.
@@ -175,7 +178,7 @@ impl LogRecord {
     }
 
     /// The oldest kept event that was published at or after a time; `next` if there is none.
-    fn first_since(&self, txn: &Txn<'_>, time_ms: u64) -> Result<u64, Fault> {
+    pub(super) fn first_since(&self, txn: &Txn<'_>, time_ms: u64) -> Result<u64, Fault> {
         let (mut low, mut high) = (self.first, if time_ms == 0 { self.first } else { self.next });
         while low < high {
             let middle = low.midpoint(high);

@@ -118,7 +118,12 @@ pub(crate) fn run(txn: &mut Txn<'_>, part: &Publish, passes_bounds: bool) -> Res
             copy(txn, queue, &part.aggregate_id, size, shared)?;
         }
     }
+    let noted_ms = if txn.header.reports_gaps() { txn.header.cluster_ms } else { 0 };
     counters::change(txn, topic.id, |counters| {
+        if counters.published == 0 {
+            counters.first_published_ms = noted_ms;
+        }
+        counters.last_published_ms = noted_ms;
         counters.published = counters.published.saturating_add(1);
         counters.copies = counters.copies.saturating_add(copies.into());
         counters.shed = counters.shed.saturating_add(shed);

@@ -6,6 +6,7 @@ use crate::query::size::Page;
 use crate::queue::enqueue::most;
 use crate::state::Txn;
 use crate::time::Timestamp;
+use crate::topic::gap::{Gap, Range};
 use crate::topic::log::{self, EventPosition, LogRecord};
 use crate::topic::{self, shared_content};
 use crate::{keys, limits};
@@ -18,7 +19,7 @@ const EVENT_BYTES: usize = limits::ID_BYTES + 64;
 pub struct EventRange {
     /// The topic.
     pub topic: TopicRef,
-    /// The first event. Events that are not kept any more are left out.
+    /// The first event. Events that are not kept are left out, and counted in [`EventPage::gap`].
     pub from: EventPosition,
     /// The last event; `None`: the newest.
     pub until: Option<EventPosition>,
@@ -46,6 +47,10 @@ pub struct EventPage {
     pub events: Vec<KeptEvent>,
     /// The sequence number at which the next page begins; `None`: this is the last page.
     pub next: Option<u64>,
+    /// The events of the range before these that are not kept, of any aggregate.
+    pub gap: Option<Gap>,
+    /// The sequence number of the topic's oldest kept event; if there is none, that of the next event.
+    pub first_kept: u64,
 }
 
 /// At most `limit` events, and no more than fit into an answer.
@@ -53,12 +58,13 @@ pub(crate) fn page(txn: &Txn<'_>, range: &EventRange, limit: usize) -> Result<Ev
     most("aggregate_id", limits::ID_BYTES, range.aggregate.len())?;
     let (name, topic) = topic::find(txn, Some(&range.topic))?;
     let log = log::of(txn, topic.log)?.ok_or_else(|| log::no_retention("topic", name))?;
-    let (first, last) = (log.start(txn, range.from)?.max(log.first), log.end(txn, range.until)?);
+    let Range { first, last, gap } = log.range(txn, range.from, range.until)?;
+    let (first, first_kept) = (first.max(log.first), log.first);
     let limit = limit.clamp(1, limits::PAGE);
     let mut page = Page::new();
     for sequence in sequences(txn, &log, &range.aggregate, first, last, limit.saturating_add(1))? {
         if page.items.len() == limit {
-            return Ok(EventPage { events: page.items, next: Some(sequence) });
+            return Ok(EventPage { events: page.items, next: Some(sequence), gap, first_kept });
         }
         let event = log.event(txn, sequence)?;
         let bytes = usize::try_from(event.shared.encoded_bytes).unwrap_or(usize::MAX).saturating_add(EVENT_BYTES);
@@ -67,10 +73,10 @@ pub(crate) fn page(txn: &Txn<'_>, range: &EventRange, limit: usize) -> Result<Ev
             KeptEvent { sequence, published_at: Timestamp(event.at_ms), aggregate: event.aggregate, content },
             bytes,
         ) {
-            return Ok(EventPage { events: page.items, next: Some(sequence) });
+            return Ok(EventPage { events: page.items, next: Some(sequence), gap, first_kept });
         }
     }
-    Ok(EventPage { events: page.items, next: None })
+    Ok(EventPage { events: page.items, next: None, gap, first_kept })
 }
 
 fn sequences(

@@ -10,8 +10,9 @@ use crate::rejection::{Rejection, invalid};
 use crate::reply::Answered;
 use crate::state::Txn;
 use crate::topic::cursor::{self, CursorRecord, CursorState};
+use crate::topic::gap::{Gap, Range};
 use crate::topic::log::{self, EventPosition, LogRecord};
-use crate::topic::{self, subscription};
+use crate::topic::{self, subscription, waiting};
 
 /// Copies the kept events of a range that pass the filter of a subscription. The subscription stays live meanwhile.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
@@ -53,6 +54,9 @@ pub struct ReplayChanged {
     /// The last.
     #[prost(uint64, tag = "2")]
     pub last: u64,
+    /// What the topic does not keep of the range of a replay that was started.
+    #[prost(message, optional, tag = "3")]
+    pub gap: Option<Gap>,
 }
 
 /// What a replay would do with a part of its range.
@@ -66,8 +70,8 @@ pub struct ReplayCount {
     pub events: u64,
     /// Their bytes.
     pub bytes: u64,
-    /// Events that are not kept any more.
-    pub missed: u64,
+    /// Events that are not kept.
+    pub gap: Option<Gap>,
     /// The sequence number at which the next part begins; `None`: this is the last part.
     pub next: Option<u64>,
 }
@@ -77,7 +81,7 @@ struct Checked {
     log: LogRecord,
     queue: QueueId,
     filter: EventFilter,
-    range: ReplayChanged,
+    range: Range,
     missed_before: u64,
 }
 
@@ -95,8 +99,8 @@ fn check(txn: &mut Txn<'_>, command: &StartReplay) -> Result<Checked, Error> {
     check_range("rate", Some(command.rate.into()), 0, limits::REPLAY_RATE_MAX.into())?;
     let (log, subscription) = find(txn, command.topic.as_ref(), &command.queue)?;
     let (name, queue) = (subscription::queue_of(&log.topic, &command.queue)?, subscription.queue());
-    let range =
-        ReplayChanged { first: cursor::first_for(txn, &log, &name, command.from)?, last: log.end(txn, command.until)? };
+    let range = log.range_of_cursor(txn, command.from, command.until)?;
+    cursor::check(txn, &log, &name, range.first)?;
     if command.until.is_some_and(|until| {
         (1..command.from.sequence).contains(&until.sequence) || (1..command.from.time_ms).contains(&until.time_ms)
     }) {
@@ -121,10 +125,9 @@ fn check(txn: &mut Txn<'_>, command: &StartReplay) -> Result<Checked, Error> {
 /// Carries out a `StartReplay`.
 pub(crate) fn start(txn: &mut Txn<'_>, command: &StartReplay) -> Result<Answered, Error> {
     let Checked { log, queue, range, missed_before, filter: _ } = check(txn, command)?;
-    let now = txn.header.cluster_ms;
-    let cursor = CursorRecord::new(now, range.first, range.last);
-    CursorRecord { is_replay: true, rate: command.rate, missed_before, ..cursor }.go_on_at(txn, log.id, queue, now);
-    Ok(Answered::ReplayChanged(range))
+    let cursor = CursorRecord { is_replay: true, rate: command.rate, missed_before, ..CursorRecord::default() };
+    cursor.begin(txn, log, queue, range);
+    Ok(Answered::ReplayChanged(ReplayChanged { first: range.first, last: range.last, gap: range.gap }))
 }
 
 /// Carries out a `CancelReplay`.
@@ -134,16 +137,17 @@ pub(crate) fn cancel(txn: &mut Txn<'_>, command: &CancelReplay) -> Result<Answer
     let Some(cursor) = cursor.filter(|cursor| cursor.is_replay && cursor.is_running()) else {
         return Err(invalid("queue", format!("expected a running replay, but {:?} has none", command.queue)).into());
     };
-    let range = ReplayChanged { first: cursor.first, last: cursor.replayed_until };
+    let range = ReplayChanged { first: cursor.first, last: cursor.replayed_until, gap: None };
+    waiting::remove(txn, log.id, subscription.queue())?;
     cursor.end(txn, log.id, subscription.queue(), CursorState::Cancelled);
     Ok(Answered::ReplayChanged(range))
 }
 
 /// Counts the first part of a replay, or says why it would be refused.
 pub(crate) fn count(txn: &mut Txn<'_>, command: &StartReplay) -> Result<ReplayCount, Error> {
-    let Checked { log, filter, range: ReplayChanged { first, last }, .. } = check(txn, command)?;
-    let missed = log.first.min(last.saturating_add(1)).saturating_sub(first);
-    let mut count = ReplayCount { first, last, missed, ..ReplayCount::default() };
+    let Checked { log, filter, .. } = check(txn, command)?;
+    let Range { first, last, gap } = log.range(txn, command.from, command.until)?;
+    let mut count = ReplayCount { first, last, gap, ..ReplayCount::default() };
     let mut bytes_left = limits::TICK_EVENT_BYTES;
     for (sequence, event) in log.events(txn, first, last, limits::COUNT_EVENTS)? {
         let (is_wanted, read_bytes) = cursor::passes(txn, &filter, &event)?;

@@ -10,7 +10,7 @@ use crate::rejection::{Rejection, invalid};
 use crate::state::Txn;
 use crate::topic::advance::Budget;
 use crate::topic::log::{self, LogRecord};
-use crate::topic::{self, counters, cursor, shared_content};
+use crate::topic::{self, counters, cursor, gone, shared_content, waiting};
 
 /// Which events a topic keeps. The oldest are removed once either limit is passed.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
@@ -68,9 +68,14 @@ pub(crate) fn set(
         None => {
             txn.header.last_topic_log = txn.header.last_topic_log.saturating_add(1);
             topic.log = txn.header.last_topic_log;
-            let next = counters::read(txn, topic.id)?.published.saturating_add(1);
+            let counters = counters::read(txn, topic.id)?;
+            let next = counters.published.saturating_add(1);
+            let kept_from = if txn.header.reports_gaps() { next } else { 0 };
+            if txn.header.reports_gaps() {
+                gone::begin(txn, topic, &counters);
+            }
             let (topic, id, retention) = (name.clone(), topic.log, Some(retention));
-            LogRecord { id, topic, retention, first: next, next, ..LogRecord::default() }.put(txn);
+            LogRecord { id, topic, retention, first: next, next, kept_from, ..LogRecord::default() }.put(txn);
         }
     }
     Ok(())
@@ -96,6 +101,7 @@ pub(crate) fn expire(txn: &mut Txn<'_>, id: u64, budget: &mut Budget) -> Result<
     let Retention { max_age_ms, max_bytes } = log.retention.unwrap_or(Retention::NONE);
     let ages = !is_frozen(txn, &log)?;
     let (first, mut due_ms) = (log.first, now);
+    let mut gone = (txn.header.reports_gaps() && log.retention.is_some()).then(|| gone::read(txn, &log)).transpose()?;
     // Often nothing is due, and the oldest event tells.
     'pages: for limit in [1, budget.events()] {
         for (sequence, event) in log.events(txn, log.first, log.last(), limit)? {
@@ -116,17 +122,40 @@ pub(crate) fn expire(txn: &mut Txn<'_>, id: u64, budget: &mut Budget) -> Result<
                 txn.overlay.delete(log::aggregate_key(id, &event.aggregate, sequence));
             }
             shared_content::release(txn, event.shared)?;
+            if let Some(gone) = &mut gone {
+                gone.push(sequence, event.at_ms);
+            }
             log.first = sequence.saturating_add(1);
             log.bytes = log.bytes.saturating_sub(event.bytes());
         }
+    }
+    if let Some(gone) = gone.filter(|_| log.first > first) {
+        txn.put(gone::gone_key(id), &gone);
+        wake_overtaken(txn, &log)?;
     }
     if log.first < log.next {
         log.expire_at(txn, due_ms);
     } else if log.retention.is_none() {
         txn.overlay.delete(log::log_key(id));
+        if txn.header.reports_gaps() {
+            txn.overlay.delete(gone::gone_key(id));
+        }
         return Ok(());
     }
     log.put(txn);
+    Ok(())
+}
+
+/// Wakes the cursors that wait at an event which is now removed. They count what they have missed, and the next event may fit.
+fn wake_overtaken(txn: &mut Txn<'_>, log: &LogRecord) -> Result<(), Fault> {
+    for subscription in topic::stored(txn, &log.topic)?.into_iter().flat_map(|topic| topic.subscriptions) {
+        let queue = subscription.queue();
+        let Some(cursor) = cursor::find(txn, log.id, queue)? else { continue };
+        if cursor.is_running() && cursor.next < log.first {
+            waiting::remove(txn, log.id, queue)?;
+            cursor.go_on_at(txn, log.id, queue, txn.header.cluster_ms);
+        }
+    }
     Ok(())
 }
 

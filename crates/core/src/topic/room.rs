@@ -5,6 +5,7 @@ use crate::fault::{Fault, broken};
 use crate::ids::{Place, QueueId};
 use crate::keys;
 use crate::limits;
+use crate::planted::{Bug, is_planted};
 use crate::queue::bounds;
 use crate::queue::finish;
 use crate::queue::lanes::{self, Lane, LaneKind};
@@ -22,7 +23,7 @@ pub(crate) fn make(txn: &mut Txn<'_>, queue: QueueId, size: u64, on_full: OnFull
         // An event may have many subscriptions, and its entry must not become too large.
         let may_shed = on_full == OnFull::Shed && shed < limits::SHED_FOR_COPY && !txn.is_nearly_full();
         // A saga misses no event.
-        let may_shed = may_shed && !binding::is_bound_by_id(txn, queue)?;
+        let may_shed = may_shed && (!binding::is_bound_by_id(txn, queue)? || is_planted(Bug::SagaEventShed));
         let oldest = if may_shed { oldest_ready(txn, queue)? } else { None };
         let Some(oldest) = oldest else {
             let record = &mut txn.queue_mut(queue)?.record;

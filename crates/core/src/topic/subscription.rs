@@ -10,8 +10,9 @@ use crate::rejection::{LimitReached, Rejection, TopicFull, invalid};
 use crate::reply::{Answered, Empty};
 use crate::state::Txn;
 use crate::topic::cursor::{self, CursorRecord};
+use crate::topic::gap::Gap;
 use crate::topic::log::{self, EventPosition};
-use crate::topic::{self, TopicRef, check_name, create, filter};
+use crate::topic::{self, TopicRef, check_name, create, filter, waiting};
 use crate::{limits, namespace};
 
 /// Subscribes a queue to a topic of its namespace, or changes its subscription. Events that were published before are
@@ -60,6 +61,9 @@ pub struct Subscribed {
     /// Whether the subscription is new.
     #[prost(bool, tag = "2")]
     pub is_new: bool,
+    /// What the topic does not keep of the events from `from` on.
+    #[prost(message, optional, tag = "3")]
+    pub gap: Option<Gap>,
 }
 
 /// Ends a subscription. The queue stays, with the copies that it holds.
@@ -118,31 +122,48 @@ pub(crate) fn subscribe(txn: &mut Txn<'_>, command: &Subscribe) -> Result<Answer
     let count = record.subscriptions.len();
     let known = record.subscriptions.iter_mut().find(|known| known.queue == queue.0);
     let is_new = known.is_none();
+    let mut gap = None;
     match known {
-        Some(known) => *known = SubscriptionRecord { behind: known.behind, ..subscription },
+        Some(known) => {
+            if known.filter != subscription.filter {
+                // The event at which its cursor waits may not be wanted any more.
+                waiting::wake(txn, record.log, queue)?;
+            }
+            *known = SubscriptionRecord { behind: known.behind, ..subscription };
+        }
         None if count >= limits::SUBSCRIPTIONS => {
             let limit = u64::try_from(limits::SUBSCRIPTIONS).unwrap_or(u64::MAX);
             return Err(Rejection::TopicFull(TopicFull::new(name, "subscriptions", limit)).into());
         }
         None => {
-            let behind = command.from.map_or(Ok(false), |from| catch_up(txn, name, record.log, queue, from))?;
+            let behind;
+            (behind, gap) =
+                command.from.map_or(Ok((false, None)), |from| catch_up(txn, name, record.log, queue, from))?;
             record.subscriptions.push(SubscriptionRecord { behind, ..subscription });
             note_topic(txn, queue, &name.name)?;
         }
     }
     topic::put(txn, name, &record);
-    Ok(Answered::Subscribed(Subscribed { queue: queue.0, is_new }))
+    Ok(Answered::Subscribed(Subscribed { queue: queue.0, is_new, gap }))
 }
 
-/// Gives a new subscription its cursor, unless it begins with the next event. Returns whether it is behind.
-fn catch_up(txn: &mut Txn<'_>, topic: &TopicRef, log: u64, queue: QueueId, from: EventPosition) -> Result<bool, Error> {
+/// Gives a new subscription its cursor, unless it begins with the next event. Returns whether it is behind, and what it lacks.
+fn catch_up(
+    txn: &mut Txn<'_>,
+    topic: &TopicRef,
+    log: u64,
+    queue: QueueId,
+    from: EventPosition,
+) -> Result<(bool, Option<Gap>), Error> {
     let log = log::of(txn, log)?.ok_or_else(|| log::no_retention("from", topic))?;
     let name = txn.existing_queue(queue)?.config.name.clone();
-    let (first, now) = (cursor::first_for(txn, &log, &name, from)?, txn.header.cluster_ms);
-    if first < log.next {
-        CursorRecord::new(now, first, log.last()).go_on_at(txn, log.id, queue, now);
+    let range = log.range_of_cursor(txn, from, None)?;
+    cursor::check(txn, &log, &name, range.first)?;
+    let is_behind = range.first < log.next || range.gap.is_some();
+    if is_behind {
+        CursorRecord::default().begin(txn, log, queue, range);
     }
-    Ok(first < log.next)
+    Ok((is_behind, range.gap))
 }
 
 /// The queue of that name in the topic's namespace.

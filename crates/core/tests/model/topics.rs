@@ -123,7 +123,7 @@ impl Model {
                     self.bind_queue_id(index, *queue)?;
                 }
                 let queue = self.queues[index].id.unwrap_or_default();
-                Ok(Ok(Answered::Subscribed(Subscribed { queue, is_new })))
+                Ok(Ok(Answered::Subscribed(Subscribed { queue, is_new, gap: None })))
             }
             Err(rejection) => {
                 // Nothing happened: neither was made.

@@ -3,7 +3,7 @@
 use std::ops::RangeInclusive;
 
 use ticketrail_core::command::{
-    DeleteQueue, DeleteTopic, Pause, PauseQueue, PutSaga, SagaDefinition, SagaEvents, SagaStep, UseFormat,
+    DeleteQueue, DeleteTopic, Pause, PauseQueue, PutSaga, SagaDefinition, SagaEvents, SagaStep,
 };
 use ticketrail_core::query::CursorState;
 use ticketrail_core::{RestoreStep, freeze_all, limits};
@@ -121,7 +121,7 @@ fn a_deleted_topic_and_a_removed_retention_leave_nothing() {
         machine.is_whole();
         assert!(machine.settles() > 1);
         assert!(machine.view.len() < 20, "{} keys are left", machine.view.len());
-        assert_eq!((machine.kept().events, next_topic_job(&machine.view).expect("no fault")), (0, None));
+        assert_eq!((machine.kept().events, next_topic_job(&machine.view, false).expect("no fault")), (0, None));
         machine.is_whole();
     }
 }

@@ -1,12 +1,14 @@
 //! Topics with a retention: catch-up, replay, expiry and reading. `histories` tells single cases, `stories` random ones.
 
+mod gaps;
 mod histories;
 mod stories;
+mod waiting;
 
 use prost::Message as _;
 use ticketrail_core::command::{
     AdvanceTopics, CancelReplay, Command, Commit, Content, CreateQueue, CreateTopic, EventFilter, EventPosition,
-    InitCluster, Publish, QueueRef, QueueSettings, Receive, Retention, StartReplay, Subscribe, TopicRef,
+    InitCluster, Publish, QueueRef, QueueSettings, Receive, Retention, StartReplay, Subscribe, TopicRef, UseFormat,
 };
 use ticketrail_core::invariants::check_all;
 use ticketrail_core::query::{CursorInfo, EventPage, EventRange, KeptEvents};
@@ -87,6 +89,18 @@ impl Machine {
         machine
     }
 
+    /// The same in the newest format. Otherwise a machine follows the rules of 0.2.0.
+    fn upgraded(max_age_ms: u64, max_bytes: u64) -> Self {
+        let mut machine = Self::new();
+        machine.upgrades();
+        machine.does(retain(Retention { max_age_ms, max_bytes }));
+        machine
+    }
+
+    fn upgrades(&mut self) {
+        self.does(Command::UseFormat(UseFormat::newest()));
+    }
+
     fn propose(&mut self, command: Command) -> Result<Answered, Rejection> {
         self.at.index += 1;
         let entry = Entry::new(Timestamp(self.now), vec![Request::anonymous(command)]);
@@ -140,7 +154,7 @@ impl Machine {
     /// Ticks as a leader does, until nothing is due. Returns how often.
     fn settles(&mut self) -> usize {
         let mut ticks = 0;
-        while next_topic_job(&self.view).expect("no fault").is_some_and(|due| due.0 <= self.now) {
+        while next_topic_job(&self.view, false).expect("no fault").is_some_and(|due| due.0 <= self.now) {
             self.ticks(false);
             ticks += 1;
             assert!(ticks < 100, "the ticks do not end");

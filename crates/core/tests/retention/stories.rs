@@ -10,7 +10,7 @@ use ticketrail_core::query::CursorState;
 
 use super::*;
 
-const STORIES: u64 = 60;
+const STORIES: u64 = 90;
 const STEPS: usize = 120;
 const QUEUES: [&str; 3] = ["all", "paid", "small"];
 const AGGREGATES: [&str; 4] = ["", "o-1", "o-10", "o-2"];
@@ -43,6 +43,8 @@ struct Story {
     machine: Machine,
     random: u64,
     retention: Retention,
+    /// Whether it has the newest format, in which a time may stand for a removed event.
+    is_upgraded: bool,
     /// The event with the sequence number n is at n - 1.
     events: Vec<Event>,
     subscriptions: BTreeMap<&'static str, Subscription>,
@@ -81,9 +83,13 @@ impl Story {
             }
             _ => {
                 let time_ms = self.machine.now - 500 * self.below(20);
-                (since(time_ms), (oldest..next).find(|sequence| self.event(*sequence).at_ms >= time_ms).unwrap_or(next))
+                (since(time_ms), self.first_since(if self.is_upgraded { 1 } else { oldest }, time_ms))
             }
         }
+    }
+
+    fn first_since(&self, first: u64, time_ms: u64) -> u64 {
+        (first..=self.last()).find(|sequence| self.event(*sequence).at_ms >= time_ms).unwrap_or(self.last() + 1)
     }
 
     fn step(&mut self) {
@@ -158,9 +164,12 @@ impl Story {
         let Answer::ReplayCount(Ok(count)) = self.machine.ask(&Query::CountReplay(Box::new(command.clone()))) else {
             panic!("expected a count")
         };
-        let expected =
-            (self.matching(name, first.max(oldest)..=last).len(), (first..=last).filter(|it| *it < oldest).count());
-        assert_eq!((count.events as usize, count.missed as usize), expected, "the dry run");
+        assert_eq!(count.events as usize, self.matching(name, first.max(oldest)..=last).len(), "the dry run");
+        let asked = if from.time_ms == 0 { first } else { self.first_since(1, from.time_ms) };
+        let missing = (asked..=last).filter(|it| *it < oldest).count() as u64;
+        let (least, most) = count.gap.map_or((0, 0), |gap| (gap.min_events, gap.max_events));
+        assert!((least..=most).contains(&missing), "{missing} events are missing, but the dry run says {count:?}");
+        assert!(least == most || (!self.is_upgraded && from.time_ms != 0), "{count:?}");
         self.machine.does(Command::StartReplay(command));
         let subscription = self.subscriptions.get_mut(name).expect("a subscription");
         subscription.missed.get_or_insert(cursor.map_or(0, |cursor| cursor.missed));
@@ -249,8 +258,10 @@ fn each_event_comes_once_and_in_order_or_is_counted_as_missed() {
         println!("seed {seed}");
         let (max_age_ms, max_bytes) =
             [(5_000, 1 << 20), (limits::DAY_MS, 3_000), (limits::DAY_MS, 1 << 20)][seed as usize % 3];
-        let (machine, retention) = (Machine::keeping(max_age_ms, max_bytes), Retention { max_age_ms, max_bytes });
-        let mut story = Story { machine, random: seed, retention, events: Vec::new(), subscriptions: BTreeMap::new() };
+        let (retention, is_upgraded) = (Retention { max_age_ms, max_bytes }, seed.is_multiple_of(2));
+        let machine = if is_upgraded { Machine::upgraded } else { Machine::keeping }(max_age_ms, max_bytes);
+        let mut story =
+            Story { machine, random: seed, retention, is_upgraded, events: Vec::new(), subscriptions: BTreeMap::new() };
         story.machine.bounded_queue("small", 4);
         for step in 0..STEPS {
             story.step();
@@ -270,5 +281,6 @@ fn each_event_comes_once_and_in_order_or_is_counted_as_missed() {
 fn each_bug_is_caught() -> std::io::Result<()> {
     use ticketrail_core::planted::Bug;
     let test = "retention::stories::each_event_comes_once_and_in_order_or_is_counted_as_missed";
-    crate::planting::are_caught(Bug::OF_RETENTION, &[(Bug::LiveTooEarly, test), (Bug::MissedUncounted, test)])
+    let caught: Vec<_> = Bug::OF_RETENTION.iter().map(|bug| (*bug, test)).collect();
+    crate::planting::are_caught(Bug::OF_RETENTION, &caught)
 }

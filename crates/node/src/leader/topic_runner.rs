@@ -17,7 +17,8 @@ use crate::raft::apply_hints::ApplyHints;
 use crate::raft::consensus::AppliedState;
 use crate::system::broken::Broken;
 
-/// The longest sleep while work is ahead. Cluster time may run a little faster than the clock that measures the sleep.
+/// The longest sleep while work is ahead. Cluster time may run a little faster than the clock that measures the sleep, and
+/// nothing announces room on the disks.
 const NAP: Duration = Duration::from_secs(1);
 /// The pause after a proposal that has failed.
 const AGAIN: Duration = Duration::from_millis(50);
@@ -42,7 +43,7 @@ impl TopicRunner {
     /// Works until the term ends. It returns only if the state is broken.
     async fn lead(&self, term: LedTerm) -> Result<(), Fault> {
         loop {
-            let Some(due) = self.state.next_topic_job()? else {
+            let Some(due) = self.state.next_topic_job((self.has_no_room)())? else {
                 self.hints.topics_due().await;
                 continue;
             };

@@ -186,7 +186,7 @@ pub(crate) trait AppliedState: Send + Sync + 'static {
     fn next_schedule(&self) -> Result<Option<Timestamp>, Fault>;
 
     /// When a cursor or the retention of a topic is due next.
-    fn next_topic_job(&self) -> Result<Option<Timestamp>, Fault>;
+    fn next_topic_job(&self, disk_low: bool) -> Result<Option<Timestamp>, Fault>;
 
     /// All queues that feed a saga with events. Blocks.
     fn event_queues(&self) -> Result<Vec<QueueRef>, Fault>;
@@ -314,8 +314,8 @@ impl AppliedState for AnyState {
         self.read(|view| ticketrail_core::feeds_saga(view, queue))
     }
 
-    fn next_topic_job(&self) -> Result<Option<Timestamp>, Fault> {
-        self.read(|view| ticketrail_core::next_topic_job(view))
+    fn next_topic_job(&self, disk_low: bool) -> Result<Option<Timestamp>, Fault> {
+        self.read(|view| ticketrail_core::next_topic_job(view, disk_low))
     }
 
     fn applied(&self) -> Option<LogId> {

@@ -1,6 +1,7 @@
 //! `rail topic`: topics, their subscriptions, and events.
 
 mod kept;
+mod lack;
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -8,11 +9,12 @@ use std::time::Duration;
 use bytes::Bytes;
 use clap::{Args, Subcommand};
 use serde::Serialize;
-use ticketrail_client::command_line::command;
+use ticketrail_client::command_line::{command, in_namespace};
 use ticketrail_client::{
     Client, Error, EventFilter, EventPosition, NewEvent, OnFull, Published, Reason, TagCondition, TopicDetails,
 };
 
+use self::lack::Lack;
 use crate::confirm::{Sure, confirm};
 use crate::connect::Connection;
 use crate::exit::{Exit, Failure};
@@ -155,9 +157,46 @@ impl Row for PublishedLine {
 
 pub(crate) async fn run(args: TopicArgs, format: Format) -> Result<Exit, Failure> {
     let client = args.connection.client()?;
-    let done = carry_out(&client, args.verb, format).await;
+    let topic = args.verb.topic().map(str::to_owned);
+    let done =
+        carry_out(&client, args.verb, format).await.map_err(|failure| advised(failure, &client, topic.as_deref()));
     client.close().await;
     done
+}
+
+impl Verb {
+    /// The topic that it is about.
+    fn topic(&self) -> Option<&str> {
+        match self {
+            Verb::Ls => None,
+            Verb::Create { topic, .. }
+            | Verb::Show { topic }
+            | Verb::Subscribe(Subscribe { topic, .. })
+            | Verb::Read(kept::Read { topic, .. })
+            | Verb::Replay(kept::Replay { topic, .. })
+            | Verb::Unsubscribe { topic, .. }
+            | Verb::Delete { topic, .. } => Some(topic),
+            Verb::Publish(publish) => Some(&publish.topic),
+        }
+    }
+}
+
+/// A `rail topic` command in the client's namespace, for a person to copy.
+fn suggest(client: &Client, verb: &str, arguments: &[&str], options: &str) -> String {
+    command(&format!("topic {verb}{}", in_namespace(client.namespace())), arguments, options).trim_end().to_owned()
+}
+
+/// Gives the advice of a refusal as a whole command. The general advice knows neither the topic nor its namespace.
+fn advised(failure: Failure, client: &Client, topic: Option<&str>) -> Failure {
+    let (Some(said), Some(topic)) = (&failure.said, topic) else { return failure };
+    let next = if said.is(&Reason::TopicNotFound) {
+        format!("list the topics with `{}`", suggest(client, "ls", &[], ""))
+    } else if said.is(&Reason::SubscriptionNotFound) {
+        format!("see what is subscribed with `{}`", suggest(client, "show", &[topic], ""))
+    } else {
+        return failure;
+    };
+    Failure { next: Some(next), ..failure }
 }
 
 async fn carry_out(client: &Client, verb: Verb, format: Format) -> Result<Exit, Failure> {
@@ -171,7 +210,10 @@ async fn carry_out(client: &Client, verb: Verb, format: Format) -> Result<Exit, 
             let lines: Vec<TopicLine> = admin.topics().await?.into_iter().map(TopicLine::new).collect();
             output::list(format, &lines)?;
             if lines.is_empty() {
-                output::say("no topics yet: create one with `rail topic create order-events`");
+                output::say(format!(
+                    "no topics yet: create one with `{}`",
+                    suggest(client, "create", &["order-events"], "")
+                ));
             }
             Ok(Exit::Ok)
         }
@@ -215,9 +257,14 @@ async fn subscribe(client: &Client, args: Subscribe, format: Format) -> Result<E
         }
         Err(error) => return Err(error.into()),
     };
-    if before.is_some() && from.is_some() {
-        let replay = command("topic replay", &[&topic, &queue], "");
-        output::say(format!("{queue} is subscribed already, so --from does nothing; `{replay}` copies events again"));
+    let mut lack = None;
+    match from {
+        Some(from) if before.is_some() => {
+            let instead = kept::replay_instead(client, &topic, &queue, from).await;
+            output::say(format!("{queue} is subscribed already, so --from does nothing{instead}"));
+        }
+        Some(from) => lack = Some(Lack::ask(client, &topic, from, None).await),
+        None => {}
     }
     let is_kept = types.is_empty() && tags.is_empty() && !all_events;
     let (old_filter, old_on_full) = before.map(|before| (before.filter, before.on_full)).unwrap_or_default();
@@ -227,7 +274,12 @@ async fn subscribe(client: &Client, args: Subscribe, format: Format) -> Result<E
         Some(from) => admin.subscribe_from(&topic, &queue, filter, on_full, from).await?,
         None => admin.subscribe(&topic, &queue, filter, on_full).await?,
     };
-    show(client, &topic, format).await
+    let mut details = admin.topic_details(&topic).await?;
+    if let Some(mut lack) = lack {
+        details.cursors.iter_mut().filter(|cursor| cursor.queue == queue).for_each(|cursor| lack.share_with(cursor));
+        lack.say();
+    }
+    print(details, format)
 }
 
 /// The topic, if it exists.
@@ -279,7 +331,7 @@ async fn mistyped(client: &Client, topic: &str) -> Result<Failure, Error> {
     Ok(Failure::new(
         Exit::NotFound,
         what,
-        format!("{did_you_mean}--create makes a new topic; `rail topic ls` shows all"),
+        format!("{did_you_mean}--create makes a new topic; `{}` shows all", suggest(client, "ls", &[], "")),
     ))
 }
 
@@ -294,7 +346,11 @@ fn near<'a>(meant: &str, names: impl Iterator<Item = &'a str>) -> Vec<&'a str> {
 }
 
 async fn show(client: &Client, topic: &str, format: Format) -> Result<Exit, Failure> {
-    let TopicDetails { info, subscriptions, kept, cursors, .. } = client.admin().topic_details(topic).await?;
+    print(client.admin().topic_details(topic).await?, format)
+}
+
+fn print(details: TopicDetails, format: Format) -> Result<Exit, Failure> {
+    let TopicDetails { info, subscriptions, kept, cursors, .. } = details;
     output::card(format, &TopicCard::new(info, subscriptions).keeping(kept, &cursors))?;
     Ok(Exit::Ok)
 }
@@ -321,7 +377,7 @@ async fn publish(client: &Client, args: Publish, format: Format) -> Result<Exit,
     if duplicate {
         output::say("nothing was published: the topic remembers this event id");
     } else if copies == 0 {
-        output::say(format!("no subscription matches it: see `{}`", command("topic show", &[&args.topic], "")));
+        output::say(format!("no live subscription matches it: see `{}`", suggest(client, "show", &[&args.topic], "")));
     }
     Ok(Exit::Ok)
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use serde::Serialize;
-use ticketrail_client::{Cursor, KeptEvent, KeptEvents, ReplayCount, Retention};
+use ticketrail_client::{Cursor, Gap, KeptEvent, KeptEvents, ReplayCount, Retention};
 use ticketrail_input::size_text;
 
 use super::message::BODY_WIDTH;
@@ -58,13 +58,34 @@ impl KeptView {
     }
 }
 
+/// The events of a range that are not kept.
+#[derive(Debug, Serialize)]
+struct GapView {
+    min_events: u64,
+    max_events: u64,
+    cause: &'static str,
+    #[serde(skip)]
+    count_text: String,
+}
+
+impl GapView {
+    fn new(gap: Gap) -> Self {
+        Self {
+            min_events: gap.min_events,
+            max_events: gap.max_events,
+            cause: gap.cause.as_str(),
+            count_text: gap.count_text(),
+        }
+    }
+}
+
 /// A catch-up or a replay.
 #[derive(Debug, Serialize)]
 pub(crate) struct CursorView {
     kind: &'static str,
     state: &'static str,
     #[serde(skip)]
-    waits_because: Option<&'static str>,
+    state_text: String,
     first_sequence: u64,
     next_sequence: u64,
     last_sequence: u64,
@@ -75,6 +96,7 @@ pub(crate) struct CursorView {
     rate: u32,
     started_at: String,
     ended_at: Option<String>,
+    gap: Option<GapView>,
 }
 
 impl CursorView {
@@ -82,7 +104,7 @@ impl CursorView {
         Self {
             kind: if cursor.replay { "replay" } else { "catch-up" },
             state: cursor.state.as_str(),
-            waits_because: cursor.state.waits_because(),
+            state_text: cursor.state_text(),
             first_sequence: cursor.first_sequence,
             next_sequence: cursor.next_sequence,
             last_sequence: cursor.last_sequence,
@@ -93,16 +115,16 @@ impl CursorView {
             rate: cursor.rate,
             started_at: timestamp(cursor.started_at),
             ended_at: cursor.ended_at.map(timestamp),
+            gap: cursor.gap.map(GapView::new),
         }
     }
 
     /// As in `replay of 1 to 900 waits because its queue is full: 400 copied, 500 to read`.
     pub(crate) fn text(&self) -> String {
-        let Self { kind, first_sequence: first, last_sequence: last, copied, remaining, missed, .. } = self;
-        let state = self.waits_because.map_or_else(|| self.state.to_owned(), |why| format!("waits because {why}"));
+        let Self { kind, first_sequence: first, last_sequence: last, copied, remaining, state_text: state, .. } = self;
         let range = if first > last { "no events".to_owned() } else { format!("{first} to {last}") };
         let remaining = if *remaining > 0 { format!(", {remaining} not read") } else { String::new() };
-        let missed = if *missed > 0 { format!(", {missed} MISSED") } else { String::new() };
+        let missed = self.gap.as_ref().map(|gap| format!(", {} MISSED", gap.count_text)).unwrap_or_default();
         format!("{kind} of {range} {state}: {copied} copied{remaining}{missed}")
     }
 }
@@ -124,22 +146,30 @@ pub(crate) struct ReplayCountCard {
     events: u64,
     bytes: u64,
     missed: u64,
+    gap: Option<GapView>,
 }
 
 impl ReplayCountCard {
     pub(crate) fn new(count: &ReplayCount) -> Self {
         let (first_sequence, last_sequence) = count.sequences.clone().into_inner();
-        Self { first_sequence, last_sequence, events: count.events, bytes: count.bytes, missed: count.missed }
+        Self {
+            first_sequence,
+            last_sequence,
+            events: count.events,
+            bytes: count.bytes,
+            missed: count.missed,
+            gap: count.gap.map(GapView::new),
+        }
     }
 }
 
 impl Card for ReplayCountCard {
     fn fields(&self) -> Vec<(&'static str, String)> {
-        let Self { first_sequence: first, last_sequence: last, events, bytes, missed } = self;
+        let Self { first_sequence: first, last_sequence: last, events, bytes, missed, gap } = self;
         vec![
             ("range", if first > last { "empty".to_owned() } else { format!("{first} to {last}") }),
             ("would copy", format!("{events} events, {bytes} bytes")),
-            ("no longer kept", missed.to_string()),
+            ("no longer kept", gap.as_ref().map_or_else(|| missed.to_string(), |gap| gap.count_text.clone())),
         ]
     }
 }

@@ -1,9 +1,11 @@
 //! Topics with a retention: `rail topic read`, `subscribe --from`, `replay`, and the retention in files.
 
+use std::process::Stdio;
+
 use serde_json::Value;
 use ticketrail_poll::{DEADLINE, poll};
 
-use crate::server::Server;
+use crate::server::{Ran, Server};
 
 const FILE: &str = "[topics.orders]\nretention = { max_age = \"7d\", max_bytes = \"1MiB\" }\n";
 
@@ -60,4 +62,102 @@ fn events_are_kept_read_and_replayed() {
     rail("topic create orders --no-retention").ends(2).says("delete the 3 events");
     rail("topic create orders --no-retention --yes").ends(0);
     rail("topic read orders").ends(2).says("keeps no events");
+}
+
+fn rail(server: &Server, line: &str) -> Ran {
+    server.rail(&line.split(' ').collect::<Vec<_>>())
+}
+
+/// A server with the topic `orders`, which has had five events and keeps the last two, and its subscription `mail`.
+fn with_removed_events() -> Server {
+    let server = Server::start(&[]);
+    let is_upgraded = || rail(&server, "cluster status -o json").ends(0).json()["entry_format"].as_u64() >= Some(11);
+    poll(DEADLINE, || Ok(is_upgraded().then_some(()))).expect("the newest format");
+    rail(&server, "topic create orders --retention-age 7d --retention-bytes 300B").ends(0);
+    rail(&server, "topic subscribe orders mail").ends(0);
+    for _ in 0..5 {
+        rail(&server, "topic publish orders x").ends(0);
+    }
+    let first = || rail(&server, "topic show orders -o json").ends(0).json()["kept"]["first_sequence"].as_u64();
+    poll(DEADLINE, || Ok((first() == Some(4)).then_some(()))).expect("a trim");
+    server
+}
+
+#[test]
+fn whatever_begins_in_the_past_says_what_is_not_kept() {
+    const GAP: &str = "3 events are no longer kept";
+    let server = with_removed_events();
+    let rail = |line: &str| rail(&server, line);
+    let count = rail("topic replay orders mail --from 1h --dry-run -o json").ends(0).says(GAP).json();
+    assert_eq!((&count["missed"], &count["gap"]["cause"]), (&3.into(), &"removed".into()));
+    rail("topic replay orders mail --from 1h").ends(2).says(GAP);
+    let replayed = rail("topic replay orders mail --from 1h --wait --yes").ends(1).says(GAP).stdout;
+    assert!(replayed.contains("replay of 1 to 5 completed with gaps: 2 copied, 3 MISSED"), "{replayed}");
+    rail("topic read orders --from 1h").ends(0).says(GAP);
+    rail("topic read orders --until 2").ends(0).says("2 events are no longer kept");
+    rail("topic subscribe orders search --from 1h").ends(0).says(GAP);
+    let shown = rail("topic show orders -o json").ends(0).json();
+    assert_eq!(shown["subscriptions"][1]["cursor"]["gap"]["max_events"], 3);
+
+    let oldest = rail("topic read orders -o json").ends(0).says("begin with number 4").json();
+    let oldest = oldest[0]["published_at"].as_str().expect("a time").replace('T', " ").replace('Z', " +0000 UTC");
+    for from in ["4", &oldest] {
+        let whole = server.rail(&["topic", "replay", "orders", "mail", "--from", from, "--wait", "--yes"]).ends(0);
+        assert!(whole.stdout.contains("completed: 2 copied\n") && !whole.stderr.contains("kept"), "{}", whole.stdout);
+    }
+    rail("topic replay orders mail --from earliest --wait --yes").ends(0).says("begin with number 4");
+
+    rail("topic create late").ends(0);
+    rail("topic publish late x").ends(0);
+    rail("topic create late --retention-age 7d --retention-bytes 1MiB").ends(0);
+    rail("topic read late --from 1h").ends(0).says("1 event is not kept: published before the retention was set");
+}
+
+#[test]
+fn a_replay_that_is_waited_for_says_how_it_has_ended() {
+    for (end, code, words) in [
+        ("queue purge mail --yes", 0, "completed: 1 copied"),
+        ("topic replay orders mail --cancel", 1, "cancelled: 0 copied, 1 not read"),
+        ("queue delete mail --yes", 4, "its queue was deleted"),
+        ("topic unsubscribe orders mail", 4, "its queue was unsubscribed from orders"),
+        ("topic delete orders --yes", 4, "topic orders was deleted"),
+    ] {
+        let server = with_removed_events();
+        rail(&server, "queue update mail --max-depth 1").ends(0);
+        let args = ["topic", "replay", "orders", "mail", "--from", "5", "--wait", "--yes"];
+        let mut command = server.command(env!("CARGO_BIN_EXE_rail"));
+        let waiting = command.args(args).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("started");
+        let waits = || rail(&server, "topic show orders").ends(0).stdout.contains("waits because its queue is full");
+        poll(DEADLINE, || Ok(waits().then_some(()))).expect("a replay that waits");
+        rail(&server, end).ends(0);
+        let ran = Ran::new(&args, waiting.wait_with_output().expect("ended")).ends(code);
+        assert!(ran.stdout.contains(words) || ran.stderr.contains(words), "{end}: {}{}", ran.stdout, ran.stderr);
+    }
+}
+
+#[test]
+fn suggested_commands_are_accepted_as_printed() {
+    let server = Server::start(&[]);
+    let in_shop = |line: &str| rail(&server, &format!("{line} -n shop"));
+    let follow = |ran: Ran| {
+        let commands: Vec<&str> = ran.stderr.split('`').filter_map(|part| part.strip_prefix("rail ")).collect();
+        assert!(!commands.is_empty(), "expected a suggestion in {:?}", ran.stderr);
+        commands.into_iter().for_each(|command| drop(rail(&server, command).ends(0)));
+    };
+    follow(in_shop("topic ls").ends(0));
+    follow(in_shop("topic subscribe order-evnts mail").ends(4));
+    follow(in_shop("topic publish orders x").ends(4));
+    in_shop("topic show order-events").ends(0);
+    follow(in_shop("topic publish orders x").ends(0));
+    in_shop("topic create orders --retention-age 7d --retention-bytes 1MiB").ends(0);
+    follow(in_shop("topic replay orders mail --from 1 --yes").ends(4));
+    in_shop("queue create mail --max-depth 1").ends(0);
+    in_shop("topic subscribe orders mail").ends(0);
+    in_shop("topic publish orders x").ends(0);
+    for from in ["earliest", "2", "1h"] {
+        follow(in_shop(&format!("topic subscribe orders mail --from {from}")).ends(0));
+    }
+    follow(in_shop("topic replay orders mail --from 2 --yes").ends(0));
+    let while_it_runs = in_shop("topic subscribe orders mail --from 2").ends(0).stderr;
+    assert!(!while_it_runs.contains('`'), "{while_it_runs}");
 }

@@ -28,7 +28,8 @@ pub(super) fn position(
         // A client that names an event beyond the newest waits for new ones.
         Start::StartAtSequence => (positive()?.min(kept.first + kept.events), 0),
         Start::StartAtTime => (0, time_ms(positive()?)),
-        Start::StartAtTimeDelta => (0, now.0.saturating_sub(positive()?.saturating_mul(1_000))),
+        // Without a time, it would be the oldest event, and nothing would count as missed.
+        Start::StartAtTimeDelta => (0, now.0.saturating_sub(positive()?.saturating_mul(1_000)).max(1)),
     };
     Ok(Some(EventPosition { sequence, time_ms }))
 }
@@ -60,6 +61,7 @@ mod tests {
         assert_eq!(of(Start::StartAtSequence, 6), Ok(Some((6, 0))));
         assert_eq!(of(Start::StartAtSequence, 99), Ok(Some((8, 0))));
         assert_eq!(of(Start::StartAtTimeDelta, 60), Ok(Some((0, NOON - 60_000))));
+        assert_eq!(of(Start::StartAtTimeDelta, i64::MAX), Ok(Some((0, 1))));
         for noon in [1_767_268_800, 1_767_268_800_000, 1_767_268_800_000_000, 1_767_268_800_000_000_000] {
             assert_eq!(of(Start::StartAtTime, noon), Ok(Some((0, NOON))));
         }

@@ -3,10 +3,12 @@
 use std::time::{Duration, SystemTime};
 
 use clap::Args;
-use ticketrail_client::command_line::command;
-use ticketrail_client::{Client, Cursor, CursorState, EventPosition, Retention};
+use ticketrail_client::command_line::option;
+use ticketrail_client::{Client, Cursor, CursorState, EventPosition, Reason, Retention};
 use ticketrail_input::quoted;
 
+use super::lack::Lack;
+use super::{existing, suggest};
 use crate::confirm::{Sure, confirm};
 use crate::exit::{Exit, Failure};
 use crate::output::{self, Format, Listing};
@@ -44,7 +46,7 @@ impl RetentionArgs {
 #[derive(Debug, Args)]
 pub(super) struct Read {
     /// The topic
-    topic: String,
+    pub(super) topic: String,
     /// The first event: `earliest`, a sequence number, a time, or a duration before now such as 2h [default: earliest]
     #[arg(long, value_parser = position, value_name = "POSITION")]
     from: Option<EventPosition>,
@@ -62,7 +64,7 @@ pub(super) struct Read {
 #[derive(Debug, Args)]
 pub(super) struct Replay {
     /// The topic
-    topic: String,
+    pub(super) topic: String,
     /// The subscribed queue
     queue: String,
     /// The first event: `earliest`, a sequence number, a time, or a duration before now such as 2h
@@ -101,7 +103,7 @@ pub(super) fn position(text: &str) -> Result<EventPosition, String> {
         let time = crate::clock::wall().checked_sub(ago).unwrap_or(SystemTime::UNIX_EPOCH);
         return Ok(EventPosition::Time(time.max(SystemTime::UNIX_EPOCH)));
     }
-    parse::time(text).map(EventPosition::Time).map_err(|wrong| match text.contains('-') {
+    parse::time(text).map(EventPosition::Time).map_err(|wrong| match text.contains(['-', ':', '/']) {
         true => wrong,
         false => format!("expected earliest, a sequence number, a time or a duration, but got {}", quoted(text)),
     })
@@ -110,7 +112,8 @@ pub(super) fn position(text: &str) -> Result<EventPosition, String> {
 pub(super) async fn read(client: &Client, args: Read, format: Format) -> Result<Exit, Failure> {
     let Read { topic, from, until, aggregate, limit } = args;
     let mut read = client.topic(&topic).read().aggregate(aggregate.unwrap_or_default());
-    read = read.from(from.unwrap_or(EventPosition::Earliest));
+    let from = from.unwrap_or(EventPosition::Earliest);
+    read = read.from(from);
     if let Some(until) = until {
         read = read.until(until);
     }
@@ -126,6 +129,7 @@ pub(super) async fn read(client: &Client, args: Read, format: Format) -> Result<
         output::print(&listing.part(&events.into_iter().map(EventLine::new).collect::<Vec<_>>())?)?;
     }
     output::print(&listing.end::<EventLine>()?)?;
+    Lack::of(&read, from).say();
     if let Some(next) = next {
         output::say(format!("there are more events: go on with --from {next}, or print all with --limit 0"));
     }
@@ -143,16 +147,25 @@ pub(super) async fn replay(client: &Client, args: Replay, format: Format) -> Res
     if let Some(until) = until {
         call = call.until(until);
     }
+    let mut lack = Lack::ask(client, &topic, from, until).await;
     if dry_run {
-        output::card(format, &ReplayCountCard::new(&call.count().await?))?;
+        let count = call.count().await?;
+        output::card(format, &ReplayCountCard::new(&count))?;
+        lack.update(count.gap);
+        lack.say();
         return Ok(Exit::Ok);
     }
     if !sure.yes {
         let events = call.count().await?.events;
-        confirm(&sure, &format!("copy {events} events of {topic} to {queue}? its workers may have had them before"))?;
+        let gap = lack.gap().map(|gap| format!("; of this range, {gap}")).unwrap_or_default();
+        confirm(
+            &sure,
+            &format!("copy {events} events of {topic} to {queue}? its workers may have had them before{gap}"),
+        )?;
     }
     call.start().await?;
     let mut now = cursor(client, &topic, &queue).await?;
+    lack.share_with(&mut now);
     let mut looks = 0;
     while wait && now.ended_at.is_none() {
         if looks % SAY_EVERY == SAY_EVERY - 1 {
@@ -160,19 +173,52 @@ pub(super) async fn replay(client: &Client, args: Replay, format: Format) -> Res
         }
         looks += 1;
         tokio::time::sleep(LOOK_EVERY).await;
+        let started_at = now.started_at;
         now = cursor(client, &topic, &queue).await?;
+        if now.started_at != started_at {
+            let what = format!(
+                "the outcome of the replay to {queue} is not known: it has ended, and another has taken its place"
+            );
+            return Err(Failure::plain(Exit::Failed, what));
+        }
+        lack.share_with(&mut now);
     }
     output::card(format, &CursorView::new(&now))?;
+    lack.say();
     if now.ended_at.is_none() {
-        output::say(format!("the replay goes on: see `{}`", command("topic show", &[&topic], "")));
+        output::say(format!("the replay goes on: see `{}`", suggest(client, "show", &[&topic], "")));
     }
-    Ok(if wait && (now.state != CursorState::Completed || now.missed > 0) { Exit::Failed } else { Exit::Ok })
+    Ok(if wait && (now.state != CursorState::Completed || now.gap.is_some()) { Exit::Failed } else { Exit::Ok })
 }
 
+/// The cursor of a replay, or what has taken it away.
 async fn cursor(client: &Client, topic: &str, queue: &str) -> Result<Cursor, Failure> {
-    let cursor = client.admin().topic_details(topic).await?.cursor(queue).cloned();
-    let gone = || format!("expected the replay to {queue}, but its subscription or the topic's retention was removed");
-    cursor.ok_or_else(|| Failure::plain(Exit::NotFound, gone()))
+    let gone = |why: String| Err(Failure::plain(Exit::NotFound, format!("the replay to {queue} is gone: {why}")));
+    let Some(details) = existing(client, topic).await? else { return gone(format!("topic {topic} was deleted")) };
+    if let Some(cursor) = details.cursor(queue).filter(|cursor| cursor.replay) {
+        return Ok(cursor.clone());
+    }
+    if details.kept.is_none() {
+        return gone(format!("it has ended, and then the retention of {topic} was removed"));
+    }
+    gone(match client.admin().queue(queue).await {
+        Ok(_) => format!("its queue was unsubscribed from {topic}"),
+        Err(error) if error.reason() == Some(&Reason::QueueNotFound) => "its queue was deleted".to_owned(),
+        // The caller may not be allowed to view the queue.
+        Err(_) => format!("its queue was deleted, or unsubscribed from {topic}"),
+    })
+}
+
+/// The end of a sentence that suggests a replay from a position; empty: that replay would be refused.
+pub(super) async fn replay_instead(client: &Client, topic: &str, queue: &str, from: EventPosition) -> String {
+    let position = match from {
+        EventPosition::Sequence(sequence) => sequence.to_string(),
+        EventPosition::Time(time) => output::timestamp(time),
+        EventPosition::Earliest | _ => "earliest".to_owned(),
+    };
+    let dry_run = suggest(client, "replay", &[topic, queue], &format!("{} --dry-run", option("from", &position)));
+    let is_possible = client.topic(topic).replay(queue, from).until(from).count().await.is_ok();
+    if is_possible { format!("; a replay copies events again: see `{dry_run}`") } else { String::new() }
 }
 
 #[cfg(test)]
@@ -188,6 +234,8 @@ mod tests {
         let Ok(EventPosition::Time(time)) = position("2h") else { panic!("expected a time") };
         assert_eq!((crate::clock::wall().duration_since(time).expect("the past").as_secs() + 1_800) / 3_600, 2);
         assert!(position("0").is_err_and(|wrong| wrong.contains("from 1")));
+        assert_eq!(position("Thu, 01 Jan 1970 00:01:00 GMT"), Ok(EventPosition::Time(minute)));
+        assert!(position("Thu Jan 01 01:01:00 CET 1970").is_err_and(|wrong| wrong.contains("abbreviation")));
         assert!(position("first").is_err_and(|wrong| wrong.contains("expected earliest")));
     }
 }

@@ -312,8 +312,8 @@ impl AppliedState for Behind {
         self.live.feeds_saga(queue)
     }
 
-    fn next_topic_job(&self) -> Result<Option<Timestamp>, Fault> {
-        self.live.next_topic_job()
+    fn next_topic_job(&self, disk_low: bool) -> Result<Option<Timestamp>, Fault> {
+        self.live.next_topic_job(disk_low)
     }
 
     fn applied(&self) -> Option<LogId> {
