@@ -8,7 +8,7 @@ mod chart;
 mod dockerfile;
 pub(crate) mod image;
 mod languages;
-mod node;
+pub(crate) mod node;
 mod program;
 pub(crate) mod sdk;
 

@@ -15,6 +15,7 @@ pub(crate) enum Command {
     Arrows,
     Tidy,
     Site,
+    Screenshot,
     Dist,
     Bench,
     CheckHistory,
@@ -40,6 +41,7 @@ impl Command {
         Command::Arrows,
         Command::Tidy,
         Command::Site,
+        Command::Screenshot,
         Command::Dist,
         Command::Bench,
         Command::CheckHistory,
@@ -70,6 +72,7 @@ impl Command {
             Command::Arrows => "arrows",
             Command::Tidy => "tidy",
             Command::Site => "site",
+            Command::Screenshot => "screenshot",
             Command::Dist => "dist",
             Command::Bench => "bench",
             Command::Sim => "sim",
@@ -89,6 +92,7 @@ impl Command {
             Command::Demo
             | Command::Soak
             | Command::Sdks
+            | Command::Screenshot
             | Command::Dist
             | Command::Bench
             | Command::CheckHistory
@@ -112,7 +116,7 @@ impl Command {
     /// Why it needs more than Rust on this machine. The machine is checked first. `None`: it needs only Rust.
     pub(crate) fn purpose(self) -> Option<Purpose> {
         match self {
-            Command::Demo | Command::Dist | Command::Bench => Some(Purpose::Build),
+            Command::Demo | Command::Screenshot | Command::Dist | Command::Bench => Some(Purpose::Build),
             Command::Test
             | Command::Check
             | Command::Ci
@@ -138,6 +142,7 @@ impl Command {
         match self {
             Command::Demo => "demo [args] | demo queues [args]",
             Command::Bench => "bench [peers | sdks | args of `rail bench`]",
+            Command::Screenshot => "screenshot [--rail PROGRAM]",
             Command::Dist => "dist [--rail PROGRAM]",
             Command::Soak => "soak [CAMPAIGN]...",
             Command::Sdks => "sdks [TASK] [LANG]...",
@@ -171,6 +176,7 @@ impl Command {
             Command::Arrows => "which crate may depend on which, and where a library may be named",
             Command::Tidy => "house rules for the text of the tree",
             Command::Site => "the pages in docs/ as a site, with a search",
+            Command::Screenshot => "takes the README's picture of the console",
             Command::Dist => "makes and tries what a release publishes: archive, image, chart, SDKs",
             Command::Bench => "builds an optimised `rail` and measures with it",
             Command::CheckHistory => "judges what clients of a test run asked and were told",
@@ -260,6 +266,7 @@ impl Command {
             Command::Baselines => crate::baselines::USAGE,
             Command::Soak => crate::soak::USAGE,
             Command::Sdks => crate::sdks::USAGE,
+            Command::Screenshot => crate::screenshot::USAGE,
             Command::Dist => crate::dist::USAGE,
             Command::Lint => {
                 "Runs the usual linter of its language on each source file, and the usual type checker on those that are no\n\

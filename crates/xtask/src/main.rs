@@ -9,7 +9,7 @@
 //! - [`sdks`]: the SDKs in other languages, and the conformance suite;
 //! - [`baselines`]: whether all that was released is still there;
 //! - [`dist`]: what a release publishes;
-//! - [`site`]: the pages in `docs/` as a site;
+//! - [`site`]: the pages in `docs/` as a site; [`screenshot`]: the README's picture of the console;
 //! - [`packages`]: packages from PyPI, npm and crates.io that tests need;
 //! - [`arrows`]: the rules for dependencies; [`tidy`]: the rules for the text of all files;
 //! - [`lint`]: the linters and type checkers for other languages than Rust;
@@ -37,6 +37,7 @@ mod peers;
 mod planted;
 mod report;
 mod rust_text;
+mod screenshot;
 mod sdks;
 mod setup;
 mod sim;
@@ -124,6 +125,7 @@ fn run(command: Command, args: &[String]) -> Result<ExitCode, String> {
         Command::Baselines => baselines::run(&workspace, args),
         Command::Dist => dist::run(&workspace, args),
         Command::Site => site::run(&workspace),
+        Command::Screenshot => screenshot::run(&workspace, args),
         Command::Bench => bench::run(&workspace, args),
         Command::CheckHistory => check_history::run(&workspace, args),
         Command::Sim => sim::run(&workspace, args),

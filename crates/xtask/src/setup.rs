@@ -181,7 +181,7 @@ fn advice(needs: &[Need]) -> String {
 }
 
 /// Whether this process runs as root. The owner of its entry in /proc is its user.
-fn is_root() -> bool {
+pub(crate) fn is_root() -> bool {
     std::fs::metadata("/proc/self").is_ok_and(|metadata| metadata.uid() == 0)
 }
 

@@ -76,6 +76,7 @@ impl<'a> Site<'a> {
     fn finish(&self) -> Result<Vec<String>, String> {
         let mut breaches = Vec::new();
         for (path, text) in &self.pages {
+            breaches.extend(self.missing_pictures(path, text));
             let mut parts = text.split(" href=\"");
             let mut new = parts.next().unwrap_or_default().to_owned();
             for part in parts {
@@ -93,6 +94,15 @@ impl<'a> Site<'a> {
             }
         }
         Ok(breaches)
+    }
+
+    /// A line for each picture on the page `path` that is not part of the site. A link may leave the site, but a picture may not.
+    fn missing_pictures(&self, path: &str, text: &str) -> Vec<String> {
+        let sources = text.split("<img src=\"").skip(1).filter_map(|rest| rest.split('"').next());
+        let missing = sources.filter(|source| self.led(path, source).as_deref() != Ok(*source));
+        missing
+            .map(|source| format!("{PAGES}/{path}: expected the picture `{source}` in {PAGES}/, but it is not"))
+            .collect()
     }
 
     /// Where `link` on the page `path` is to lead.
@@ -157,5 +167,16 @@ mod tests {
         for link in ["a.html", "../a.html#none", "../b", "../../none"] {
             assert!(site.led("b/c.html", link).is_err(), "{link}");
         }
+    }
+
+    #[test]
+    fn pictures_must_be_part_of_the_site() {
+        let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
+        let site = Site { folder: &root.join(PAGES), root: &root, pages: BTreeMap::new() };
+        let missing =
+            |source: &str| site.missing_pictures("b/c.html", &format!("<img src=\"{source}\" alt=\"\">")).len();
+        assert_eq!(missing("../images/cluster.svg"), 0);
+        assert_eq!(missing("../images/none.svg"), 1);
+        assert_eq!(missing("../../crates/console/src/assets/logo.svg"), 1);
     }
 }

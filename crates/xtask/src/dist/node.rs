@@ -11,16 +11,16 @@ use crate::files::{self, expect, failed, output};
 const START: Duration = Duration::from_secs(60);
 
 /// A running node. Dropping this kills it.
-pub(super) struct Node {
+pub(crate) struct Node {
     child: Child,
     /// Its address for clients.
-    pub(super) address: String,
+    pub(crate) address: String,
 }
 
 impl Node {
     /// Starts `serve`, which is `rail serve` or `rail dev` with `folder` as its working directory, and waits until it is ready.
     #[expect(clippy::disallowed_methods, reason = "nothing tells when the file appears")]
-    pub(super) fn start(serve: &mut Command, folder: &Path) -> Result<Node, String> {
+    pub(crate) fn start(serve: &mut Command, folder: &Path) -> Result<Node, String> {
         let log = folder.with_extension("log");
         serve.args(["--listen", "127.0.0.1:0", "--peer-listen", "127.0.0.1:0", "--http-listen", "127.0.0.1:0"]);
         serve.args(["--disk-low-bytes", "64MiB", "--disk-critical-bytes", "0", "--ballast-bytes", "0"]);
