@@ -1,4 +1,4 @@
-//! The pages about generated clients, as their readers copy them.
+//! The page about generated clients and its example programs, as their readers copy them.
 
 use std::fs::{self, File};
 use std::os::unix::fs::symlink;
@@ -11,17 +11,14 @@ use ticketrail_poll::{DEADLINE, poll_async};
 use crate::node;
 use crate::scene::{Scene, packages, repository, run};
 
-/// Where the pages say that the server is.
+/// Where the programs say that the server is.
 const SERVER: &str = "localhost:50000";
 
-/// The most lines of a program on a page.
+/// The most lines of an example program.
 const LINES: usize = 60;
 
 /// The page with the commands that make stubs.
 pub(crate) const STUBS: &str = "without-an-sdk";
-
-/// The page with the programs that use the stubs.
-const PROGRAMS: &str = "generated-clients";
 
 /// A page in `docs/how-to`.
 pub(crate) struct Page(String);
@@ -36,20 +33,6 @@ impl Page {
     fn blocks(&self) -> impl Iterator<Item = &str> {
         let fenced = self.0.split("```").skip(1).step_by(2);
         fenced.filter_map(|block| block.split_once('\n')).map(|(_, code)| code)
-    }
-
-    /// Writes its programs into `folder`: the blocks that begin with a comment that is the name of a file.
-    fn write_programs(&self, folder: &Path, server: &str) -> anyhow::Result<()> {
-        for block in self.blocks() {
-            let first = block.lines().next().unwrap_or_default();
-            let name = first.strip_prefix("# ").or_else(|| first.strip_prefix("// "));
-            if let Some(name) = name.filter(|name| name.contains('.') && !name.contains(' ')) {
-                let lines = block.lines().count();
-                ensure!(lines < LINES, "expected fewer than {LINES} lines in {name}, but it has {lines}");
-                fs::write(folder.join(name), block.replace(SERVER, server))?;
-            }
-        }
-        Ok(())
     }
 
     /// Runs the block that makes stubs with `generator` in `folder`, with the programs in `installed`. This repository
@@ -68,6 +51,18 @@ impl Page {
     }
 }
 
+/// Copies the example programs in the repository's folder `from` into `folder`, with `server` as their server.
+fn copy_programs(from: &str, folder: &Path, server: &str) -> anyhow::Result<()> {
+    for entry in fs::read_dir(repository(from)).with_context(|| format!("read {from}"))? {
+        let entry = entry?;
+        let program = fs::read_to_string(entry.path()).with_context(|| format!("read {}", entry.path().display()))?;
+        let lines = program.lines().count();
+        ensure!(lines < LINES, "expected fewer than {LINES} lines in {}, but it has {lines}", entry.path().display());
+        fs::write(folder.join(entry.file_name()), program.replace(SERVER, server))?;
+    }
+    Ok(())
+}
+
 /// A program that never ends by itself; killed when dropped.
 struct Worker(Child);
 
@@ -78,7 +73,7 @@ impl Drop for Worker {
     }
 }
 
-/// Runs the programs of a page: three orders are sent, each is packed, and each parcel is delivered.
+/// Runs the example programs: three orders are sent, each is packed, and each parcel is delivered.
 async fn three_orders_are_delivered(scene: &Scene, start: impl Fn(&str) -> Command) -> anyhow::Result<()> {
     let logs = scene.folder("logs")?;
     let mut workers = Vec::new();
@@ -112,7 +107,7 @@ async fn the_page_about_python_works_as_it_is_written() -> anyhow::Result<()> {
     let scene = Scene::start()?;
     let folder = scene.folder("shop")?;
     Page::read(STUBS)?.make_stubs("grpc_tools.protoc", &folder, &programs)?;
-    Page::read(PROGRAMS)?.write_programs(&folder, &scene.grpc()?)?;
+    copy_programs("docs/examples/generated", &folder, &scene.grpc()?)?;
     three_orders_are_delivered(&scene, |name| {
         let mut command = Command::new(programs.join("python3"));
         command.arg(format!("{name}.py")).current_dir(&folder);
@@ -133,7 +128,7 @@ async fn the_page_about_node_works_as_it_is_written() -> anyhow::Result<()> {
     let folder = scene.folder("shop")?;
     node::furnish(&folder, &installed)?;
     Page::read(STUBS)?.make_stubs("buf generate", &folder, &installed.join("node_modules/.bin"))?;
-    Page::read(PROGRAMS)?.write_programs(&folder, &scene.grpc()?)?;
+    copy_programs("cluster-tests/interop/node/shop", &folder, &scene.grpc()?)?;
     three_orders_are_delivered(&scene, |name| {
         let mut command = Command::new("node");
         command.arg(format!("{name}.js")).current_dir(&folder);
