@@ -98,7 +98,7 @@ pub(crate) struct WorkArgs {
     /// Map an exit code of the command to a failure code; repeatable
     #[arg(long = "code", value_parser = named_exit, conflicts_with = "url", value_name = "EXIT=CODE")]
     codes: Vec<(i32, String)>,
-    /// This exit code, or with --url this status, is a permanent failure that vouches that no attempt of the saga step had an
+    /// This exit code, or with --url this status, is a permanent failure that asserts that no attempt of the saga step had an
     /// effect; repeatable
     #[arg(long, value_name = "N")]
     no_effect: Vec<u16>,

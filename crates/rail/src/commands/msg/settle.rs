@@ -79,7 +79,7 @@ pub(super) struct Nack {
     /// No attempt can succeed: dead-letter the message at once
     #[arg(long, conflicts_with = "delay")]
     permanent: bool,
-    /// As --permanent, and vouch that no attempt of this saga step had an effect: it counts as not done, even after a lost lease
+    /// As --permanent, and state that no attempt of this saga step had an effect: it counts as not done, even after a lost lease
     #[arg(long, conflicts_with_all = ["delay", "unavailable"])]
     no_effect: bool,
     /// A dependency of the queue is unavailable: hold the message for up to a minute, and count no failure
