@@ -7,7 +7,7 @@ use crate::queues::HOURS;
 use crate::story::{Story, bytes, items};
 
 pub(crate) const SAGAS: u8 = 14;
-const DAYS: &str = "864000s";
+pub(crate) const DAYS: &str = "864000s";
 const STEP_QUEUES: [&str; 4] = ["hold", "unhold", "charge", "deliver"];
 
 pub(crate) fn saga(number: u8) -> Value {

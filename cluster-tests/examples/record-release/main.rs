@@ -25,9 +25,11 @@ use crate::program::Running;
 use crate::story::Story;
 
 mod beyond_queues;
+mod orders;
 mod program;
 mod questions;
 mod queues;
+mod retention;
 mod story;
 
 fn main() -> anyhow::Result<()> {

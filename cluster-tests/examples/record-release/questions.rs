@@ -8,6 +8,7 @@ use ticketrail_poll::{DEADLINE, poll};
 use crate::beyond_queues::{SAGAS, saga};
 use crate::queues::{DEDUP_IDS, HOURS, QUEUES};
 use crate::story::{Story, items};
+use crate::{orders, retention};
 
 struct Asked {
     caller: Caller,
@@ -51,6 +52,9 @@ pub(crate) fn ask(mut caller: Caller, story: &Story) -> anyhow::Result<Vec<Value
     if !story.is_first_release {
         read_beyond_queues(&mut asked, &queues)?;
     }
+    if story.has_orders {
+        read_orders(&mut asked)?;
+    }
     repeat(&mut asked, story)?;
     let extensions = story.deliveries.iter().map(|one| json!({"leaseToken": one["leaseToken"], "lease": HOURS}));
     asked.ask("Extend", json!({"extensions": extensions.collect::<Vec<_>>()}))?;
@@ -85,6 +89,27 @@ fn read_beyond_queues(asked: &mut Asked, queues: &[(Value, Value)]) -> anyhow::R
     for (namespace, queue) in queues.iter().filter(|(_, name)| name.as_str().is_some_and(|name| name.ends_with(".dlq")))
     {
         asked.ask("ListCauses", json!({"namespace": namespace, "queue": queue}))?;
+    }
+    Ok(())
+}
+
+fn read_orders(asked: &mut Asked) -> anyhow::Result<()> {
+    let namespace = orders::NAMESPACE;
+    for (_, queue) in asked.list_queues(&[namespace])? {
+        for state in ["READY", "DELAYED", "BLOCKED"].map(|state| format!("MESSAGE_STATE_{state}")) {
+            asked.ask("Peek", json!({"namespace": namespace, "queue": queue, "state": state, "pageSize": 30}))?;
+        }
+    }
+    asked.ask("ListSagaDefinitions", json!({"namespace": namespace}))?;
+    let listed = asked.ask("ListSagas", json!({"namespace": namespace, "pageSize": 400}))?;
+    for saga in items(&listed["sagas"]).map(|saga| &saga["key"]) {
+        let items_of = if saga["definition"] == "basket" { "lines" } else { "" };
+        asked.ask("GetSaga", json!({"saga": saga, "withPayloads": true, "itemsOf": items_of}))?;
+    }
+    for topic in retention::TOPICS {
+        for method in ["GetTopic", "ReadEvents"] {
+            asked.ask(method, json!({"namespace": namespace, "topic": topic}))?;
+        }
     }
     Ok(())
 }

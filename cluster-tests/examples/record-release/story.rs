@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use ticketrail_cluster_tests::release::Caller;
 use ticketrail_poll::pass;
 
-use crate::{beyond_queues, queues};
+use crate::{beyond_queues, orders, queues, retention};
 
 /// Requests that are drawn.
 const REQUESTS: usize = 900;
@@ -28,6 +28,8 @@ pub(crate) struct Story {
     pub(crate) dice: fastrand::Rng,
     /// Whether the release has only queues.
     pub(crate) is_first_release: bool,
+    /// Whether the release has what came with 0.2.0.
+    pub(crate) has_orders: bool,
     /// The open sessions, each with the number of its last request.
     pub(crate) sessions: Vec<(Value, u64)>,
     /// The requests that had an id and an effect, so that a repeat changes nothing: method and request.
@@ -64,10 +66,12 @@ fn has_effect(method: &str, answer: &Value) -> bool {
 impl Story {
     pub(crate) fn new(mut caller: Caller, seed: u64) -> anyhow::Result<Self> {
         let is_first_release = caller.call("ListTopics", &json!({}))?["error"]["code"] == UNIMPLEMENTED;
+        let has_orders = caller.call("ReadEvents", &json!({}))?["error"]["code"] != UNIMPLEMENTED;
         Ok(Self {
             caller,
             dice: fastrand::Rng::with_seed(seed),
             is_first_release,
+            has_orders,
             sessions: Vec::new(),
             with_effect: Vec::new(),
             messages: Vec::new(),
@@ -86,17 +90,32 @@ impl Story {
         if !self.is_first_release {
             beyond_queues::set_up(self)?;
         }
+        if self.has_orders {
+            orders::set_up(self)?;
+            retention::set_up(self)?;
+        }
         for _ in 0..REQUESTS {
             match self.dice.u8(..20) {
                 0 => self.repeat()?,
                 1..=6 if !self.is_first_release => beyond_queues::request(self)?,
                 _ => queues::request(self)?,
             }
+            if self.has_orders {
+                match self.dice.u8(..10) {
+                    0 => retention::request(self)?,
+                    1..=4 => orders::request(self)?,
+                    _ => {}
+                }
+            }
             pass(PAUSE);
         }
         queues::finish(self)?;
         if !self.is_first_release {
             beyond_queues::finish(self)?;
+        }
+        if self.has_orders {
+            orders::finish(self)?;
+            retention::finish(self)?;
         }
         pass(QUIET_AFTER);
         let renewed = self.call("OpenSession", json!({"renew": self.sessions[0].0}))?;
