@@ -16,7 +16,7 @@ use crate::commands::{dev, serve};
 use crate::demo::{self, DemoArgs, producer::ProducerArgs, worker::WorkerArgs};
 use crate::exit::{self, Exit, Failure};
 use crate::output::Format;
-use crate::process_group::guard;
+use crate::process_group::{gate, guard};
 
 /// Ticketrail: a durable, replicated work queue
 #[derive(Debug, Parser)]
@@ -97,6 +97,8 @@ enum Verb {
     },
     #[command(name = guard::COMMAND, hide = true)]
     Guard,
+    #[command(name = gate::COMMAND, hide = true)]
+    Gate(gate::GateArgs),
     #[cfg(feature = "server")]
     #[command(hide = true)]
     DemoProducer(ProducerArgs),
@@ -169,6 +171,7 @@ pub(crate) fn run() -> Result<Exit, Failure> {
             Ok(Exit::Ok)
         }
         Verb::Guard => guard::run(),
+        Verb::Gate(args) => gate::run(&args),
         #[cfg(feature = "server")]
         Verb::DemoProducer(args) => wait(demo::producer::run(args)),
         #[cfg(feature = "server")]

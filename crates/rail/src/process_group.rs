@@ -4,9 +4,11 @@
 //! [`Group::supervise`] returns. Only then may its lease be given up.
 //!
 //! - [`children`]: starts commands, and collects the exit status of every child;
+//! - [`gate`]: holds a command back until the guard knows it;
 //! - [`guard`]: ends the groups if `rail` cannot; [`signals`]: the signals that ask `rail` to stop.
 
 mod children;
+pub(crate) mod gate;
 pub(crate) mod guard;
 mod signals;
 
@@ -133,7 +135,8 @@ impl GuardedLease {
 }
 
 impl Group {
-    /// Waits until the whole group is gone, and ends it when that is due. `who` begins what is said about it.
+    /// Waits until the whole group is gone, and ends it when that is due. `who` begins what is said about it. The first poll
+    /// tells the guard of the group, so its [`gate`] may open after that.
     ///
     /// Each signal of `stops` goes on to the group. If it is not SIGTERM, that follows after half of the grace period, or when
     /// the leader has ended: a shell starts its background jobs with SIGINT and SIGQUIT ignored.

@@ -91,6 +91,9 @@ impl Guard {
         link.is_behind = sent.is_err();
         if sent.is_err_and(|error| error.kind() == io::ErrorKind::BrokenPipe) {
             link.stdin = spawn(&self.waiting);
+            // The new guard hears of all groups at once, since a gate may open next.
+            let groups: Vec<Pid> = link.told.keys().copied().collect();
+            link.is_behind = groups.into_iter().try_for_each(|group| link.send(group)).is_err();
         }
     }
 }

@@ -2,6 +2,7 @@
 //! before anything is released.
 
 use std::fs::read_to_string;
+use std::os::unix::process::CommandExt as _;
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
@@ -49,8 +50,14 @@ fn assert_ended(server: &Server, name: &str, program: Pid) {
     assert_eq!(read_to_string(path(server, &format!("{name}.term"))).ok().as_deref(), Some("term\n"), "{name}");
 }
 
+/// Starts a `rail` that gets no ignored signal from the tests: `nohup` ignores SIGHUP, and a background job SIGINT and SIGQUIT.
+/// Its group is its own, so that a real hangup does not reach it.
+fn with_default_signals(server: &Server, args: &[&str]) -> Background {
+    Background::start(server, server.command("env").args(["--default-signal", RAIL]).args(args).process_group(0))
+}
+
 fn singleton(server: &Server, name: &str, ttl: &str, command: &str) -> Background {
-    Background::rail(server, &["singleton", "run", name, "--ttl", ttl, "--grace", "1s", "--", "sh", "-c", command])
+    with_default_signals(server, &["singleton", "run", name, "--ttl", ttl, "--grace", "1s", "--", "sh", "-c", command])
 }
 
 #[test]
@@ -141,6 +148,44 @@ fn the_guard_ends_the_groups_of_a_rail_that_is_killed_or_stands_still() {
     stopped.ends(5);
 }
 
+/// `strace` holds `rail` up for a second whenever it has started a process. Each command kills its `rail` as soon as it can.
+#[test]
+fn the_guard_knows_a_command_before_it_runs() {
+    let server = server();
+    server.rail(&["msg", "send", "jobs", "x"]).ends(0);
+    let slowly = |args: &[&str]| {
+        let delay = "inject=/^(clone3?|v?fork)$:delay_exit=1000000";
+        let strace = ["-f", "-b", "execve", "-o", "/dev/null", "-e", delay, RAIL];
+        Background::start(&server, server.command("strace").args(strace).args(args))
+    };
+    let killer = |name: &str| format!("{}; kill -9 $PPID; wait", leaver(name));
+    let _holder = slowly(&["singleton", "run", "a", "--ttl", "1h", "--grace", "1s", "--", "sh", "-c", &killer("a")]);
+    let _worker = slowly(&["work", "jobs", "--lease", "1h", "--grace", "1s", "--exec", &killer("b")]);
+    for name in ["a", "b"] {
+        let program = program(&server, name);
+        poll(DEADLINE, || Ok(is_dead(program).then_some(()))).expect(name);
+    }
+}
+
+#[test]
+fn a_command_does_not_run_if_rail_is_gone_before_its_gate_opens() {
+    let server = server();
+    // Its stdin stands for the gate, and is at its end.
+    Background::rail(&server, &["process-gate", "0", "1", "--", "touch", "ran"]).ends(1);
+    assert!(!path(&server, "ran").exists());
+}
+
+#[test]
+fn the_gate_leaves_the_command_its_stdin_and_its_group() {
+    let server = server();
+    let script = "kill -0 -$$ && cat";
+    let ran = server.rail_with(&["singleton", "run", "a", "--", "sh", "-c", script], "\nfirst\n");
+    assert_eq!(ran.ends(0).stdout, "\nfirst\n");
+    server.rail(&["msg", "send", "jobs", "\nfirst\n"]).ends(0);
+    let _worker = Background::rail(&server, &["work", "jobs", "--exec", &format!("{script} > body")]);
+    assert_eq!(written(&server, "body"), "\nfirst");
+}
+
 #[test]
 fn a_command_that_hangs_uses_up_its_attempts_one_after_the_other_under_limits() {
     let server = server();
@@ -163,7 +208,7 @@ fn a_second_signal_ends_the_drain_and_the_message_is_given_back_when_the_group_i
     let server = server();
     server.rail(&["msg", "send", "jobs", "x"]).ends(0);
     let mut worker =
-        Background::rail(&server, &["work", "jobs", "--drain", "1h", "--grace", "1s", "--exec", &wrapper("a")]);
+        with_default_signals(&server, &["work", "jobs", "--drain", "1h", "--grace", "1s", "--exec", &wrapper("a")]);
     let program = program(&server, "a");
     worker.signal(Signal::SIGHUP);
     let asked = poll(DEADLINE, || {

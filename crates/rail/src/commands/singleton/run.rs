@@ -4,7 +4,7 @@ use std::ffi::OsString;
 use std::future::pending;
 use std::io::{self, IsTerminal as _};
 use std::os::unix::process::ExitStatusExt as _;
-use std::process::{Command, ExitStatus, Stdio};
+use std::process::{ExitStatus, Stdio};
 use std::time::{Duration, Instant};
 
 use clap::Args;
@@ -16,6 +16,7 @@ use crate::connect::Connection;
 use crate::exit::{Exit, Failure};
 use crate::output;
 use crate::parse;
+use crate::process_group::gate::Gate;
 use crate::process_group::{Cause, Children, Signals, Timing};
 
 /// The pause before the next run with `--forever`, and before the next try if no server answers.
@@ -155,9 +156,12 @@ async fn execute(
 ) -> Result<Ended, Failure> {
     let (program, rest) =
         args.command.split_first().ok_or_else(|| Failure::plain(Exit::Usage, "expected a command"))?;
-    let mut command = Command::new(program);
+    let not_run = |error: io::Error| {
+        let what = format!("expected to run {}, but {error}", program.display());
+        Failure::plain(if error.kind() == io::ErrorKind::NotFound { Exit::NotFound } else { Exit::Failed }, what)
+    };
+    let (mut command, mut gate) = Gate::before(program, rest).map_err(not_run)?;
     command
-        .args(rest)
         .env("RAIL_SINGLETON", &args.singleton)
         .env("RAIL_EPOCH", held.epoch().to_string())
         // So that `rail` and the SDK, if the command uses them, find the same server and namespace.
@@ -166,14 +170,17 @@ async fn execute(
         .env("TICKETRAIL_FENCE", format!("{}:{}", args.singleton, held.epoch()))
         // The command is in a process group of its own, which may not read from a terminal.
         .stdin(if io::stdin().is_terminal() { Stdio::null() } else { Stdio::inherit() });
-    let (group, _) = children.spawn(&mut command).map_err(|error| {
-        let what = format!("expected to run {}, but {error}", program.display());
-        Failure::plain(if error.kind() == io::ErrorKind::NotFound { Exit::NotFound } else { Exit::Failed }, what)
-    })?;
+    let (group, _) = children.spawn(&mut command).map_err(not_run)?;
     let timing = Timing { grace: args.grace, term_within: args.ttl / ASKED_AT, kill_within: args.ttl / KILLED_AT };
     let lease_ends = || if held.is_lost() { Instant::now() } else { held.lease_ends() };
     let mut is_stopped = false;
-    let ended = group.supervise("", timing, lease_ends, signals.inspect(|_| is_stopped = true)).await;
+    let supervised = group.supervise("", timing, lease_ends, signals.inspect(|_| is_stopped = true));
+    // In this order, so that the guard hears of the group before its gate opens.
+    let (ended, ()) =
+        tokio::try_join!(biased; async { Ok(supervised.await) }, async { gate.open() }).map_err(not_run)?;
+    if let Some(error) = gate.error() {
+        return Err(not_run(error));
+    }
     Ok(Ended { status: ended.status, is_lost: ended.cause == Some(Cause::Lease), is_stopped })
 }
 

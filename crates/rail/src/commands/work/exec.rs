@@ -17,7 +17,7 @@ use tokio::time::timeout;
 use super::environment::Environment;
 use super::{OUTPUT, TEXT, metadata, vouched};
 use crate::output::{self, Format};
-use crate::process_group::{Cause, Children, Ended, Group, Timing};
+use crate::process_group::{Cause, Children, Ended, Group, Timing, gate};
 
 /// With this exit code, a command rejects its message for good. It is `EX_DATAERR` of sysexits.h.
 const PERMANENT: i32 = 65;
@@ -73,7 +73,7 @@ impl Exec {
         let mut pipes = std::pin::pin!(pipes);
         let mut ended = std::pin::pin!(group.supervise(&who, timing, || context.lease_ends(), stop));
         let Ended { status, cause } = tokio::select! {
-            // So the guard hears of the group before the command gets its body.
+            // So the guard hears of the group before its gate opens.
             biased;
             ended = &mut ended => {
                 // If it takes longer, the output so far is enough.
@@ -113,7 +113,11 @@ impl Exec {
                 Format::Json | Format::Jsonl => io::stderr().into(),
             };
             let mut command = Command::new("sh");
-            command.args(["-c", &self.command]).stdin(Stdio::piped()).stdout(stdout).stderr(Stdio::piped());
+            command
+                .args(["-c", &gate::in_shell(&self.command)])
+                .stdin(Stdio::piped())
+                .stdout(stdout)
+                .stderr(Stdio::piped());
             let omitted = environment.set(&mut command);
             let omitted = omitted.map_err(|error| unfit("a temporary file for what no variable can hold", error))?;
             match self.children.spawn(&mut command) {
@@ -180,7 +184,9 @@ fn judge(status: ExitStatus, codes: &[(i32, String)], said: String) -> Result<()
 
 /// Writes the body to the command's stdin. The command may ignore it.
 async fn feed(stdin: Option<ChildStdin>, body: &[u8]) {
-    if let Some(mut stdin) = stdin {
+    if let Some(mut stdin) = stdin
+        && stdin.write_all(gate::OPEN).await.is_ok()
+    {
         let _ = stdin.write_all(body).await;
     }
 }
