@@ -1,26 +1,101 @@
-//! `cargo xtask baselines`: builds what the program in `cluster-tests/baselines` looks at, and runs it.
+//! `cargo xtask baselines`: builds what the program in `cluster-tests/baselines` looks at, and runs it. The SDKs in `sdks/` record
+//! and check their own names, with the tasks `record-api` and `check-api`.
 
-use std::path::PathBuf;
+use std::fs;
+use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
 
+use crate::files::failed;
 use crate::packages;
-use crate::workspace::{FEATURES, Profile, Workspace, help_or_become, succeeds};
+use crate::report::Report;
+use crate::sdks::{self, Sdk, Sdks};
+use crate::workspace::{FEATURES, Profile, Workspace, succeeds};
 
 /// The help text.
 pub(crate) const USAGE: &str = "\
-Compares the protos, commands, JSON output, settings, metrics, routes, error reasons, the Rust SDK and the schema of
+Compares the protos, commands, JSON output, settings, metrics, routes, error reasons, all five SDKs and the schema of
 what is stored with those of each release. Prints a line for each thing that is gone or has changed, and then exits
-with 1. `cargo xtask baselines record 0.2.0` records the tree as a new release. See docs/compatibility.md.
+with 1. `cargo xtask baselines record 0.3.0` records the tree as a new release. See docs/compatibility.md.
 ";
 
-/// Replaces this process with the program. Returns only if that fails.
+/// The folder with one folder for each release.
+const RELEASES: &str = "cluster-tests/baselines/releases";
+
+/// The releases that had only the Rust SDK.
+const WITHOUT_SDKS: [&str; 2] = ["f353e50a", "0.1.0"];
+
+/// Checks or records, as `args` say.
 pub(crate) fn run(workspace: &Workspace, args: &[String]) -> Result<ExitCode, String> {
-    help_or_become(args, USAGE, || program(workspace))
+    let mut report = Report::default();
+    match args {
+        _ if args.iter().any(|arg| arg == "--help" || arg == "-h") => print!("{USAGE}"),
+        [] => {
+            check_sdks(workspace, &Sdks::prepare(workspace, &Sdk::ALL, &mut report), &mut report);
+            report.step("baselines", || check(workspace));
+        }
+        [verb, release] if verb == "record" => record(workspace, release)?,
+        _ => return Err(format!("expected no argument or `record RELEASE`, but got `{}`", args.join(" "))),
+    }
+    report.into_result().map(|()| ExitCode::SUCCESS)
 }
 
 /// The step of the gate. The program prints the breaches.
 pub(crate) fn check(workspace: &Workspace) -> Result<(), String> {
     succeeds(&mut program(workspace)?)
+}
+
+/// Compares the names of `sdks` with those of each release, as steps of `report`.
+pub(crate) fn check_sdks(workspace: &Workspace, sdks: &Sdks<'_>, report: &mut Report) {
+    if let Some(folders) = report.step("SDKs: find baselines", || sdk_folders(&workspace.root().join(RELEASES))) {
+        sdks.baselines("check-api", &folders, report);
+    }
+}
+
+fn record(workspace: &Workspace, release: &str) -> Result<(), String> {
+    let mut report = Report::default();
+    let sdks = Sdks::prepare(workspace, &Sdk::ALL, &mut report);
+    if sdks.usable().len() < Sdk::ALL.len() {
+        return report.into_result().and(Err("expected the toolchains of all SDKs, but one is missing".to_owned()));
+    }
+    // It refuses a release that is recorded already.
+    succeeds(program(workspace)?.args(["record", release]))?;
+    let home = workspace.root().join(RELEASES).join(release);
+    let folder = home.join(sdks::FOLDER);
+    fs::create_dir(&folder).map_err(failed("make", &folder))?;
+    sdks.baselines("record-api", std::slice::from_ref(&folder), &mut report);
+    let recorded = report.into_result().and_then(|()| has_all_sdks(&folder));
+    recorded.map_err(|problem| format!("{problem}\nremove {} before you try again", home.display()))
+}
+
+/// The folder with the names of the SDKs, for each release in `releases` that had them.
+fn sdk_folders(releases: &Path) -> Result<Vec<PathBuf>, String> {
+    let mut folders = Vec::new();
+    for release in fs::read_dir(releases).map_err(failed("read", releases))? {
+        let release = release.map_err(failed("read", releases))?;
+        if !WITHOUT_SDKS.iter().any(|name| release.file_name() == *name) {
+            let folder = release.path().join(sdks::FOLDER);
+            has_all_sdks(&folder)?;
+            folders.push(folder);
+        }
+    }
+    folders.sort();
+    Ok(folders)
+}
+
+/// `check-api` skips a folder that has nothing of its language, so a lost baseline would pass.
+fn has_all_sdks(folder: &Path) -> Result<(), String> {
+    let entries = fs::read_dir(folder).into_iter().flatten().flatten();
+    let has_content = |path: &PathBuf| match fs::read_dir(path) {
+        Ok(mut files) => files.next().is_some(),
+        Err(_) => fs::metadata(path).is_ok_and(|file| file.len() > 0),
+    };
+    let baselines: Vec<PathBuf> = entries.map(|entry| entry.path()).filter(has_content).collect();
+    let is_there = |name: &&str| baselines.iter().any(|path| path.file_prefix().is_some_and(|prefix| prefix == *name));
+    let missing: Vec<&str> = Sdk::ALL.into_iter().map(Sdk::name).filter(|name| !is_there(name)).collect();
+    if missing.is_empty() {
+        return Ok(());
+    }
+    Err(format!("expected the names of each SDK in {}, but there are none of {}", folder.display(), missing.join(", ")))
 }
 
 fn program(workspace: &Workspace) -> Result<Command, String> {
@@ -42,4 +117,29 @@ fn describe_sdk(workspace: &Workspace) -> Result<PathBuf, String> {
     cargo.args(["--quiet", "--doc", "--package", FEATURES, "--package", "ticketrail-client"]);
     cargo.env("RUSTDOC", workspace.root().join("cluster-tests/baselines/rustdoc-json"));
     succeeds(cargo.env("TICKETRAIL_TEST_RUSTDOC_JSON", folder)).map(|()| json)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::files::{Scratch, write};
+
+    #[test]
+    fn a_release_with_sdks_has_the_names_of_each() -> Result<(), String> {
+        let releases = Scratch::new("releases")?;
+        let add = |file: &str, text: &str| write(&releases.0.join(file), text);
+        let lacks = |names: &str| sdk_folders(&releases.0).is_err_and(|problem| problem.ends_with(names));
+        add("0.1.0/sdk.txt", "names")?;
+        add("0.2.0/sdk.txt", "names")?;
+        assert!(lacks("none of java, typescript, python, go"));
+        for (file, text) in
+            [("go/api", "names"), ("java.txt", "names"), ("typescript.d.ts", "names"), ("python.json", "")]
+        {
+            add(&format!("0.2.0/sdks/{file}"), text)?;
+        }
+        assert!(lacks("none of python"));
+        add("0.2.0/sdks/python.json", "names")?;
+        assert_eq!(sdk_folders(&releases.0)?, [releases.0.join("0.2.0/sdks")]);
+        Ok(())
+    }
 }

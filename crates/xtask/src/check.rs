@@ -12,6 +12,9 @@ use crate::{arrows, lint};
 /// The crate whose tests always run. They take seconds, and everything else depends on this crate.
 const ALWAYS_TESTED: &str = "ticketrail-core";
 
+/// The crate that tests whether each new field of a command raises its format.
+const BASELINES: &str = "ticketrail-baselines";
+
 /// The crate in `cluster-tests/` itself. The crates in its folders have the names of their folders.
 const CLUSTER_TESTS: &str = "ticketrail-cluster-tests";
 
@@ -39,7 +42,7 @@ pub(crate) fn run(workspace: &Workspace) -> Result<ExitCode, String> {
     report.step("linters", || lint::check(workspace));
     let mut sdks = Sdks::prepare(workspace, &touched_sdks, &mut report);
     sdks.lint(&mut report);
-    let tested = self::selection(&touched.clone().with(ALWAYS_TESTED));
+    let tested = self::selection(&touched.clone().tested());
     let drives_rail = DRIVE_RAIL.iter().any(|package| touched.includes(package));
     if let Some(suite) = Suite::build(workspace, &tested, drives_rail, &mut report) {
         suite.run_all(&mut report);
@@ -76,6 +79,11 @@ impl Touched {
         self
     }
 
+    /// The packages whose tests run.
+    fn tested(self) -> Touched {
+        if self.includes(ALWAYS_TESTED) { self.with(BASELINES) } else { self.with(ALWAYS_TESTED) }
+    }
+
     fn includes(&self, package: &str) -> bool {
         match self {
             Touched::All => true,
@@ -106,9 +114,11 @@ fn touched(paths: &[String]) -> Touched {
         match (parts.next(), parts.next()) {
             (Some("crates"), Some("rail")) => packages.insert("ticketrail".to_owned()),
             (Some("crates"), Some(folder)) => packages.insert(format!("ticketrail-{folder}")),
-            (Some("cluster-tests"), None | Some("src" | "tests" | "interop" | "fixtures" | "Cargo.toml")) => {
-                packages.insert(CLUSTER_TESTS.to_owned())
-            }
+            (Some("cluster-tests"), Some("releases.txt")) => packages.insert(BASELINES.to_owned()),
+            (
+                Some("cluster-tests"),
+                None | Some("src" | "examples" | "tests" | "interop" | "fixtures" | "Cargo.toml"),
+            ) => packages.insert(CLUSTER_TESTS.to_owned()),
             (Some("cluster-tests"), Some("conformance")) if parts.next() == Some("rust") => {
                 packages.insert(sdks::RUST_DRIVER_PACKAGE.to_owned())
             }
@@ -139,7 +149,7 @@ fn changed_paths(workspace: &Workspace) -> Option<Vec<String>> {
     let is_known = |path: &String| {
         let mut parts = path.splitn(3, '/');
         match (parts.next(), parts.next(), parts.next()) {
-            (Some("cluster-tests"), Some("src" | "tests" | "interop" | "fixtures"), _) => true,
+            (Some("cluster-tests"), Some("src" | "examples" | "tests" | "interop" | "fixtures"), _) => true,
             (Some(home @ ("crates" | "cluster-tests")), Some(folder), Some(_)) => {
                 workspace.root().join(home).join(folder).join("Cargo.toml").is_file()
             }
@@ -176,6 +186,12 @@ mod tests {
         assert_eq!(touched_by(&paths), packages(&["ticketrail-history", "ticketrail-sim", "ticketrail-cluster-tests"]));
         let paths = ["cluster-tests/conformance/src/main.rs", "cluster-tests/conformance/rust/src/main.rs"];
         assert_eq!(touched_by(&paths), packages(&["ticketrail-conformance", "ticketrail-rust-driver"]));
+    }
+
+    #[test]
+    fn the_core_is_always_tested_and_a_change_of_it_is_compared_with_the_releases() {
+        assert_eq!(touched_by(&["README.md"]).tested(), packages(&[ALWAYS_TESTED]));
+        assert_eq!(touched_by(&["crates/core/src/command.rs"]).tested(), packages(&[ALWAYS_TESTED, BASELINES]));
     }
 
     #[test]

@@ -17,6 +17,7 @@ pub(crate) fn run(workspace: &Workspace) -> Result<ExitCode, String> {
     report.step("linters", || lint::check(workspace));
     let sdks = Sdks::prepare(workspace, &Sdk::ALL, &mut report);
     sdks.lint(&mut report);
+    baselines::check_sdks(workspace, &sdks, &mut report);
     report.step("simulation without RocksDB", || sim::is_lean(workspace));
     report.step("packages of the SDK", || dist::sdk::check(workspace));
     // It must be possible to install the command line without a C++ compiler, and to build the simulation without RocksDB.

@@ -148,6 +148,16 @@ mod tests {
     }
 
     #[test]
+    fn each_release_has_baselines_and_a_fixture() {
+        let tests = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../cluster-tests");
+        for Release { name, .. } in releases() {
+            for part in [format!("baselines/releases/{name}"), format!("fixtures/releases/{name}.tar.gz")] {
+                assert!(tests.join(&part).exists(), "expected cluster-tests/{part}");
+            }
+        }
+    }
+
+    #[test]
     fn a_release_is_built_with_the_profiles_of_today() {
         let patched = with_profiles_of("[a]\n[profile.dev]\nold\n", "[b]\n[profile.dev]\nnew\n[profile.release]\n");
         assert_eq!(patched.as_deref(), Ok("[a]\n[profile.dev]\nnew\n[profile.release]\n"));

@@ -94,6 +94,15 @@ impl<'a> Sdks<'a> {
         self.each("lint", report, |sdk| outcome(sdk, self.task(sdk, "lint")));
     }
 
+    /// Runs the task `record-api` or `check-api` with `folders`, as a step of `report`.
+    pub(crate) fn baselines(&self, task: &str, folders: &[PathBuf], report: &mut Report) {
+        self.each(task, report, |sdk| {
+            let mut command = self.task(sdk, task);
+            command.args(folders);
+            outcome(sdk, command)
+        });
+    }
+
     /// Builds the SDKs, their drivers and QuickCart's workers, as a step of `report`.
     pub(crate) fn build(&mut self, report: &mut Report) {
         self.usable = self.each("build", report, |sdk| outcome(sdk, self.task(sdk, "build")));
