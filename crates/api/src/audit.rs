@@ -339,11 +339,12 @@ impl Deed {
     pub(crate) fn of_saga(change: &SagaChange) -> Option<Self> {
         let (action, reason, details) = match change.verb.as_ref()? {
             SagaVerb::Start(_) => return None,
-            SagaVerb::Complete(CompleteStep { step, result, reason, undo }) => {
+            SagaVerb::Complete(CompleteStep { step, result, reason, undo, give_up }) => {
                 let what = format!("step={step} undo={undo}");
                 match result {
                     Some(StepResult::Failed(failure)) => {
-                        ("fail step", reason, format!("{what} code={:?}", failure.code))
+                        let action = if *give_up { "give up step" } else { "fail step" };
+                        (action, reason, format!("{what} code={:?}", failure.code))
                     }
                     Some(StepResult::Done(_)) | None => ("complete step", reason, what),
                 }

@@ -298,9 +298,10 @@ impl Refusal {
     }
 }
 
-/// A name as the last argument of a command that a person can copy. One that begins with a dash would be read as an option.
-fn argument(name: &str) -> String {
-    if name.starts_with('-') { format!("-- {name}") } else { name.to_owned() }
+/// A namespace and a name, as the end of a command that a person can copy. A name that begins with a dash would be read as an option.
+fn argument(namespace: &str, name: &str) -> String {
+    let option = if namespace == "default" { String::new() } else { format!("--namespace={namespace} ") };
+    if name.starts_with('-') { format!("{option}-- {name}") } else { format!("{option}{name}") }
 }
 
 /// The error that every call gets while this node does not belong to a cluster yet.

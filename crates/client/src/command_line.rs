@@ -14,6 +14,11 @@ pub fn command(verb: &str, arguments: &[&str], options: &str) -> String {
     }
 }
 
+/// A [`command`] about something in this namespace. Without it, the command might act on another queue of the same name.
+pub fn command_in(namespace: &str, verb: &str, arguments: &[&str], options: &str) -> String {
+    command(&format!("{verb}{}", in_namespace(namespace)), arguments, options)
+}
+
 /// The option that names a namespace; empty: it is the default one.
 pub fn in_namespace(namespace: &str) -> String {
     match namespace {

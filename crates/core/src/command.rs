@@ -11,8 +11,8 @@ pub use crate::dependency::open_and_close::SetBreaker;
 pub use crate::dependency::put::PutDependency;
 pub use crate::dependency::settings::DependencySettings;
 use crate::entry::{
-    AUDIT_FORMAT, GROUPS_FORMAT, ORDERS_FORMAT, OUTAGE_FORMAT, PROTECT_FORMAT, QUEUE_FORMAT, RETURN_FORMAT,
-    SAGA_FORMAT, TIMERS_FORMAT,
+    AUDIT_FORMAT, GIVE_UP_FORMAT, GROUPS_FORMAT, ORDERS_FORMAT, OUTAGE_FORMAT, PROTECT_FORMAT, QUEUE_FORMAT,
+    RETURN_FORMAT, SAGA_FORMAT, TIMERS_FORMAT,
 };
 pub use crate::entry::{ENTRY_FORMATS, Entry, EntryError, Request, RequestId};
 pub use crate::namespace::{DeleteNamespace, SetNamespace};
@@ -212,6 +212,7 @@ impl Command {
     /// what it does not know, and its state would differ.
     pub fn format(&self) -> u32 {
         match self {
+            Command::Commit(commit) if commit.gives_up_step() => GIVE_UP_FORMAT,
             Command::Commit(commit) if commit.needs_orders_format() => ORDERS_FORMAT,
             Command::PutSaga(PutSaga { definition: Some(definition), .. }) if definition.needs_orders_format() => {
                 ORDERS_FORMAT

@@ -6,6 +6,7 @@
 mod decide;
 mod parse;
 mod path;
+mod printed_time;
 mod rfc3339;
 
 use std::rc::Rc;
@@ -13,7 +14,7 @@ use std::rc::Rc;
 use crate::json::Document;
 use crate::limits;
 
-pub use path::Path;
+pub use path::{Excerpt, Path, TimeSyntax};
 
 /// A condition that is well formed, and that some data can make true or false.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -63,6 +64,11 @@ pub enum Undecided {
 pub trait Facts {
     /// The text of `root`, or `None` if it is empty or absent. An error need not name the path.
     fn document(&mut self, root: &Root) -> Result<Option<Rc<Document>>, Undecided>;
+
+    /// What `path` leads to, if that is known without its text. An error need not name the path.
+    fn excerpt(&mut self, _path: &Path) -> Result<Option<Excerpt>, Undecided> {
+        Ok(None)
+    }
 
     /// Whether `flag` holds for the step named `step`.
     fn flag(&mut self, step: &str, flag: Flag) -> Result<bool, Undecided>;
@@ -118,8 +124,26 @@ impl Condition {
     /// All that it may read, each once, in the order of the text.
     pub fn reads(&self) -> Vec<Read> {
         let mut reads = Vec::new();
-        self.0.add_reads(&mut reads);
+        self.0.each_operand(&mut |operand| {
+            let read = match operand {
+                Operand::Path(path) => Read::Text(path.root().clone()),
+                Operand::Flag(step, flag) => Read::Flag(step.to_owned(), flag),
+            };
+            if !reads.contains(&read) {
+                reads.push(read);
+            }
+        });
         reads
+    }
+
+    /// The paths that it may read, in the order of the text.
+    pub(crate) fn paths(&self) -> Vec<&Path> {
+        let mut paths = Vec::new();
+        self.0.each_operand(&mut |operand| match operand {
+            Operand::Path(path) => paths.push(path),
+            Operand::Flag(..) => {}
+        });
+        paths
     }
 
     /// Whether it holds. It stops at the first operand that decides, or that is undecided.
@@ -128,20 +152,23 @@ impl Condition {
     }
 }
 
+/// What an expression reads.
+enum Operand<'a> {
+    Path(&'a Path),
+    Flag(&'a str, Flag),
+}
+
 impl Expression {
-    fn add_reads(&self, reads: &mut Vec<Read>) {
-        let read = match self {
-            Expression::Literal(_) => return,
-            Expression::Path(path) | Expression::Has(path) => Read::Text(path.root().clone()),
-            Expression::Flag { step, flag, .. } => Read::Flag(step.clone(), *flag),
-            Expression::Not(inner) => return inner.add_reads(reads),
+    fn each_operand<'a>(&'a self, visit: &mut impl FnMut(Operand<'a>)) {
+        match self {
+            Expression::Literal(_) => {}
+            Expression::Path(path) | Expression::Has(path) => visit(Operand::Path(path)),
+            Expression::Flag { step, flag, .. } => visit(Operand::Flag(step, *flag)),
+            Expression::Not(inner) => inner.each_operand(visit),
             Expression::Compare(left, _, right) | Expression::And(left, right) | Expression::Or(left, right) => {
-                left.add_reads(reads);
-                return right.add_reads(reads);
+                left.each_operand(visit);
+                right.each_operand(visit);
             }
-        };
-        if !reads.contains(&read) {
-            reads.push(read);
         }
     }
 }

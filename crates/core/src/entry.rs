@@ -38,6 +38,9 @@ pub(crate) const RETURN_FORMAT: u32 = 9;
 /// The format of sagas with conditions, items and events, and of topics with retention. From it on, steps in doubt are undone at
 /// once: see [`Header::knows_orders`](crate::records::Header::knows_orders).
 pub(crate) const ORDERS_FORMAT: u32 = 10;
+/// The format in which a step is given up explicitly. It also brings draining queues of events, inputs in pages, and more ways to
+/// write a time.
+pub(crate) const GIVE_UP_FORMAT: u32 = 11;
 /// The format of version 0.3.0.
 const NEWEST_FORMAT: u32 = 11;
 

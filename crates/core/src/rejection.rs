@@ -236,6 +236,21 @@ pub struct SagaStepRef {
     /// Its status then.
     #[prost(string, tag = "4")]
     pub status: String,
+    /// What stood in the way, where the kind of rejection does not say it.
+    #[prost(enumeration = "StepObstacle", tag = "5")]
+    pub obstacle: i32,
+}
+
+/// What keeps a call from ending a step.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, prost::Enumeration)]
+#[repr(i32)]
+pub enum StepObstacle {
+    /// The kind of rejection says it.
+    Unspecified = 0,
+    /// The step is stuck, and the call is a failure that does not give it up.
+    Stuck = 1,
+    /// The call gives up a step that is not stuck.
+    NotStuck = 2,
 }
 
 /// Sagas of a definition that are not finished.

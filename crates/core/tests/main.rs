@@ -9,6 +9,7 @@ mod fair;
 mod first_release;
 mod golden;
 mod laws;
+mod long_lists;
 mod partners;
 mod restore;
 mod retention;

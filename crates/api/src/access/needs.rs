@@ -184,6 +184,7 @@ fn of_commit(commit: &Commit) -> Vec<Need<'_>> {
     needs.extend(commit.saga.iter().filter_map(|part| {
         let verb = match part.verb.as_ref()? {
             SagaVerb::Start(_) | SagaVerb::Cancel(_) => Send,
+            SagaVerb::Complete(complete) if complete.give_up => Operate,
             SagaVerb::Complete(_) => Receive,
             SagaVerb::Retry(_) => Operate,
         };

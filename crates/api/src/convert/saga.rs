@@ -130,10 +130,16 @@ pub(crate) fn complete(
     wire: v1::CompleteStepRequest,
 ) -> Result<SagaChange, FieldError> {
     use v1::complete_step_request::Outcome;
-    let v1::CompleteStepRequest { request_id: _, fences: _, saga, step, outcome, reason, shadow, undo } = wire;
+    let v1::CompleteStepRequest { request_id: _, fences: _, saga, step, outcome, reason, shadow, undo, give_up } = wire;
     let saga = key(at, commit, saga, shadow)?;
     let step = self::step(at, step)?;
     let result = match outcome {
+        Some(Outcome::Output(_)) | None if give_up => {
+            return Err(FieldError::new(
+                format!("{at}failure"),
+                "expected a failure with `give_up`, but there is none",
+            ));
+        }
         Some(Outcome::Output(output)) => {
             at_most(format_args!("{at}output"), "bytes", output.len(), limits::OUTPUT_BYTES)?;
             StepResult::Done(output)
@@ -147,7 +153,7 @@ pub(crate) fn complete(
         }
     };
     let reason = self::reason(at, reason)?;
-    Ok(change(saga, SagaVerb::Complete(CompleteStep { step, result: Some(result), reason, undo })))
+    Ok(change(saga, SagaVerb::Complete(CompleteStep { step, result: Some(result), reason, undo, give_up })))
 }
 
 /// Another try of a step, from the fields after `at`.

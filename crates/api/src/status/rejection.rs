@@ -31,7 +31,7 @@ impl From<&Rejection> for Refusal {
                 let text = format!(
                     "expected a queue {name:?} in namespace {namespace:?}, but there is none; create it with \
                      `rail queue create {}`",
-                    argument(name)
+                    argument(namespace, name)
                 );
                 Refusal::new(Code::NotFound, reason::QUEUE_NOT_FOUND, text).of_queue(queue)
             }
@@ -41,10 +41,10 @@ impl From<&Rejection> for Refusal {
                 Refusal::new(Code::AlreadyExists, reason::QUEUE_EXISTS, text).of_queue(queue)
             }
             Rejection::QueueClosed(queue) => {
-                let QueueRef { name, .. } = queue;
+                let QueueRef { namespace, name } = queue;
                 let text = format!(
                     "expected queue {name:?} to take messages, but it is closed; reopen it with `rail queue reopen {}`",
-                    argument(name)
+                    argument(namespace, name)
                 );
                 Refusal::new(Code::FailedPrecondition, reason::QUEUE_CLOSED, text).of_queue(queue)
             }
@@ -121,11 +121,10 @@ impl From<&Rejection> for Refusal {
                 Refusal::new(Code::FailedPrecondition, reason::TOO_MANY_QUEUES, text).with("limit", limit)
             }
             Rejection::TopicNotFound(TopicRef { namespace, name }) => {
-                let option = if namespace == "default" { String::new() } else { format!("--namespace={namespace} ") };
                 let text = format!(
                     "expected a topic {name:?} in namespace {namespace:?}, but there is none; create it with \
-                     `rail topic create {option}{}`",
-                    argument(name)
+                     `rail topic create {}`",
+                    argument(namespace, name)
                 );
                 Refusal::new(Code::NotFound, reason::TOPIC_NOT_FOUND, text).of_topic(namespace, name)
             }
@@ -205,7 +204,7 @@ impl From<&Rejection> for Refusal {
                     "expected no running redrive of {:?}, but redrive {number} is running; let it end, or cancel it with `rail dlq \
                      cancel {}`",
                     queue.name,
-                    argument(&queue.name)
+                    argument(&queue.namespace, &queue.name)
                 );
                 Refusal::new(Code::FailedPrecondition, reason::REDRIVE_RUNNING, text)
                     .of_queue(queue)
@@ -215,7 +214,7 @@ impl From<&Rejection> for Refusal {
                 let text = format!(
                     "expected a running redrive of {:?}, but there is none; `rail dlq tasks {}` lists the last ones",
                     queue.name,
-                    argument(&queue.name)
+                    argument(&queue.namespace, &queue.name)
                 );
                 Refusal::new(Code::NotFound, reason::REDRIVE_NOT_FOUND, text).of_queue(queue)
             }

@@ -3,7 +3,7 @@
 use ticketrail_core::Rejection;
 use ticketrail_core::command::{SagaKey, SagaName};
 use ticketrail_core::query::SagaPhase;
-use ticketrail_core::reply::{SagaLimit, SagaStepRef, SagasUnfinished};
+use ticketrail_core::reply::{SagaLimit, SagaStepRef, SagasUnfinished, StepObstacle};
 use ticketrail_proto::reason;
 use tonic::Code;
 
@@ -58,7 +58,7 @@ pub(super) fn not_found(saga: &SagaKey) -> Refusal {
         "expected a saga {} {:?}, but there is none: it never started, or is finished and forgotten; see `rail saga ls {}`",
         saga.definition,
         saga.id,
-        argument(&saga.definition)
+        argument(&saga.namespace, &saga.definition)
     );
     Refusal::new(Code::NotFound, reason::SAGA_NOT_FOUND, text).of_saga(saga)
 }
@@ -95,6 +95,12 @@ pub(super) fn too_late(at: &SagaStepRef) -> Refusal {
         format!(
             "expected a saga before its point of no return, but {} {:?} has passed it, or has ended{stands}",
             at.saga.definition, at.saga.id
+        )
+    } else if at.obstacle() == StepObstacle::Stuck {
+        format!(
+            "expected a step that waits, but step {:?} of {} {:?} is stuck already{stands}; a failure leaves it so, and only \
+             an operator gives it up (`give_up`, or --give-up)",
+            at.step, at.saga.definition, at.saga.id
         )
     } else {
         format!(
@@ -133,10 +139,16 @@ pub(super) fn step_leased(at: &SagaStepRef) -> Refusal {
 
 /// The step cannot be tried again.
 pub(super) fn step_not_waiting(at: &SagaStepRef) -> Refusal {
-    let text = format!(
-        "expected a step, or an undo, that is stuck or waits, but step {:?} has none; see `rail saga show`",
-        at.step
-    );
+    let text = match at.obstacle() {
+        StepObstacle::NotStuck => format!(
+            "expected a stuck step to give up, but step {:?} is not stuck; if you mean its undo, say so (`undo`, or --undo)",
+            at.step
+        ),
+        StepObstacle::Unspecified | StepObstacle::Stuck => format!(
+            "expected a step, or an undo, that is stuck or waits, but step {:?} has none; see `rail saga show`",
+            at.step
+        ),
+    };
     Refusal::new(Code::FailedPrecondition, reason::STEP_NOT_WAITING, text).of_step(at)
 }
 

@@ -20,7 +20,7 @@ pub(super) fn held(held: &SingletonHeld) -> Refusal {
         "expected singleton {:?} to be free, but {holder:?} holds it under epoch {epoch}, for {remaining_ms} ms more unless it \
          renews its lease; wait longer, or release it with `rail singleton release {}`",
         singleton.name,
-        argument(&singleton.name)
+        argument(&singleton.namespace, &singleton.name)
     );
     Refusal::new(Code::FailedPrecondition, reason::SINGLETON_HELD, text)
         .of_singleton(singleton)

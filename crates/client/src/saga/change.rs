@@ -12,9 +12,10 @@ use ticketrail_proto::v1::saga_service_client::SagaServiceClient;
 use super::start::{StartCall, Started};
 use super::{Phase, Saga};
 use crate::call::{Attempt, service};
+use crate::format::GIVE_UP_FORMAT;
 use crate::queue::Calling;
 use crate::settle::no_outcome;
-use crate::{Client, Error, Position, Refusal, wire};
+use crate::{Client, Error, Position, Reason, Refusal, wire};
 
 impl Saga {
     /// Ends a step that no worker has: a signal arrives, or an operator skips the step. With [`undo`](CompleteCall::undo),
@@ -49,6 +50,25 @@ impl Saga {
             ..Default::default()
         };
         CompleteCall { client: self.client.clone(), request: Ok(request) }
+    }
+
+    /// Gives up a stuck step, as an operator: the saga goes on without it, or compensates if it is the pivot. With
+    /// [`undo`](CompleteCall::undo), this gives up its stuck undo. `reason` is for the saga's events; at most 512 bytes.
+    /// [`failure`](CompleteCall::failure) records another code than `GIVEN_UP`.
+    ///
+    /// ```no_run
+    /// # async fn example(client: ticketrail_client::Client) -> Result<(), ticketrail_client::Error> {
+    /// client.saga("order").give_up("o-7001", "notify", "the number does not exist").await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// [`Reason::StepNotWaiting`] if the step is not stuck; [`Reason::PermissionDenied`] without the permission `operate`;
+    /// otherwise as for every change. A cluster below format 11 checks neither, and takes this for a plain failure of the step.
+    pub fn give_up(&self, id: impl Into<String>, step: impl Into<String>, reason: impl Into<String>) -> CompleteCall {
+        let reason = reason.into();
+        self.complete(id, step).failure("GIVEN_UP", &reason).reason(reason).set(|request| request.give_up = true)
     }
 
     /// Sends a stuck step again, under its old idempotency key, or ends its backoff. While the saga compensates, this is
@@ -129,7 +149,8 @@ impl CompleteCall {
         }
     }
 
-    /// The step has failed, and had no effect. Code at most 256 bytes, text 512.
+    /// The step has failed, and had no effect. Code at most 256 bytes, text 512. A step after the pivot is then stuck, and stays so
+    /// if the failure is repeated: see [`Saga::give_up`].
     pub fn failure(self, code: impl Into<String>, text: impl Into<String>) -> Self {
         let failure = v1::StepFailure { code: code.into(), text: text.into() };
         self.set(|request| request.outcome = Some(Outcome::Failure(failure)))
@@ -153,7 +174,14 @@ impl IntoFuture for CompleteCall {
 
     fn into_future(self) -> Self::IntoFuture {
         Box::pin(async move {
-            let request = self.request?;
+            let mut request = self.request?;
+            if request.give_up {
+                match self.client.require_format(GIVE_UP_FORMAT, "`give_up`").await {
+                    // In older formats, every failure of a stuck step gives it up.
+                    Err(error) if error.reason() == Some(&Reason::Upgrading) => request.give_up = false,
+                    checked => checked?,
+                }
+            }
             let make = |attempt: Attempt| v1::CompleteStepRequest {
                 request_id: Some(attempt.id),
                 fences: self.client.fences(),

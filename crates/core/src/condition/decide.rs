@@ -1,26 +1,22 @@
 //! Deciding a condition, from left to right.
 
-use std::rc::Rc;
-
+use super::path::Source;
 use super::{Comparison, Expression, Facts, Path, Undecided};
-use crate::json::{Content, Document, Value};
+use crate::json::Content;
 
 pub(super) fn truth(expression: &Expression, facts: &mut impl Facts) -> Result<bool, Undecided> {
     match expression {
         // The parser lets no other literal than `true` and `false` stand alone.
         Expression::Literal(literal) => Ok(literal.root().content() == Content::Boolean(true)),
         Expression::Path(path) => {
-            let document = path.document(facts)?;
-            let content = path.value(document.as_deref(), "a boolean")?.content();
+            let source = path.source(facts)?;
+            let content = path.content(&source, "a boolean")?;
             if let Content::Boolean(truth) = content { Ok(truth) } else { Err(path.mistyped("a boolean", content)) }
         }
         Expression::Flag { step, flag, written } => {
             facts.flag(step, *flag).map_err(|undecided| undecided.while_reading(written))
         }
-        Expression::Has(path) => {
-            let document = path.document(facts)?;
-            Ok(path.follow(document.as_deref()).is_ok_and(|value| value.content() != Content::Null))
-        }
+        Expression::Has(path) => Ok(path.exists(&path.source(facts)?)),
         Expression::Compare(left, comparison, right) => compare(left, *comparison, right, facts),
         Expression::Not(inner) => Ok(!truth(inner, facts)?),
         Expression::And(left, right) => Ok(truth(left, facts)? && truth(right, facts)?),
@@ -55,14 +51,14 @@ fn compare(
 /// One side of a comparison. The parser has checked the types of all but paths.
 enum Side<'a> {
     Known(Content<'a>),
-    Path(&'a Path, Option<Rc<Document>>),
+    Path(&'a Path, Source),
 }
 
 impl<'a> Side<'a> {
     fn read(expression: &'a Expression, facts: &mut impl Facts) -> Result<Side<'a>, Undecided> {
         Ok(match expression {
             Expression::Literal(literal) => Side::Known(literal.root().content()),
-            Expression::Path(path) => Side::Path(path, path.document(facts)?),
+            Expression::Path(path) => Side::Path(path, path.source(facts)?),
             Expression::Flag { .. }
             | Expression::Has(_)
             | Expression::Compare(..)
@@ -74,12 +70,12 @@ impl<'a> Side<'a> {
 
     /// Its value, which must be of the type `wanted`, or else any that can be compared.
     fn scalar(&self, wanted: Option<&str>) -> Result<Content<'_>, Undecided> {
-        let (path, document) = match self {
+        let (path, source) = match self {
             Side::Known(content) => return Ok(*content),
-            Side::Path(path, document) => (path, document),
+            Side::Path(path, source) => (path, source),
         };
         let expected = wanted.unwrap_or("a boolean, a number or a string");
-        let content = path.value(document.as_deref(), expected).map(Value::content)?;
+        let content = path.content(source, expected)?;
         let is_scalar = matches!(content, Content::Boolean(_) | Content::Number(_) | Content::String(_));
         if is_scalar && wanted.is_none_or(|wanted| wanted == content.type_name()) {
             Ok(content)

@@ -4,7 +4,8 @@ use std::fmt;
 use std::ops::Range;
 use std::rc::Rc;
 
-use super::{Facts, Root, SyntaxError, Undecided, parse, rfc3339};
+use super::{Facts, Root, SyntaxError, Undecided, parse, printed_time, rfc3339};
+use crate::entry::GIVE_UP_FORMAT;
 use crate::json::{Content, Document, Value};
 
 /// A path into `input`, `item` or `steps.NAME.output`. It is displayed as it was written.
@@ -22,8 +23,40 @@ pub(super) enum Segment {
     Index(usize),
 }
 
+/// What a path leads to, found earlier and kept apart from its text.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Excerpt {
+    /// The root of this document. A list or an object may be empty in it.
+    Value(Rc<Document>),
+    /// Nothing, for this reason.
+    Missing(String),
+}
+
+/// Where a condition finds the value of a path.
+pub(super) enum Source {
+    /// In the text of its root; `None`: that is empty.
+    Text(Option<Rc<Document>>),
+    Excerpt(Excerpt),
+}
+
+/// How a time may be written.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum TimeSyntax {
+    /// As RFC 3339 says.
+    Rfc3339,
+    /// Also as PostgreSQL and the languages of the SDKs print it, with an offset.
+    AsPrinted,
+}
+
+impl TimeSyntax {
+    /// That of a cluster that uses this format of entries.
+    pub fn of_format(format: u32) -> Self {
+        if format >= GIVE_UP_FORMAT { Self::AsPrinted } else { Self::Rfc3339 }
+    }
+}
+
 /// Where a path leaves its document.
-pub(super) enum Gap<'a> {
+enum Gap<'a> {
     /// There is no document.
     Empty,
     /// `reached` has nothing under the segment with this number.
@@ -53,21 +86,59 @@ impl Path {
         Ok((0..count).filter_map(|index| list.item(index)).map(Value::range).collect())
     }
 
-    /// The RFC 3339 time at this path, in milliseconds since 1970. An earlier time is 0. A finer fraction is rounded up, so
+    /// The time at this path, in milliseconds since 1970. An earlier time is 0. A finer fraction is rounded up, so
     /// that a pause never ends early.
-    pub fn time_ms(&self, facts: &mut impl Facts) -> Result<u64, Undecided> {
-        const TIME: &str = "an RFC 3339 time such as \"2030-01-31T09:30:00Z\"";
+    pub fn time_ms(&self, syntax: TimeSyntax, facts: &mut impl Facts) -> Result<u64, Undecided> {
+        let expected = match syntax {
+            TimeSyntax::Rfc3339 => "an RFC 3339 time such as \"2030-01-31T09:30:00Z\"",
+            TimeSyntax::AsPrinted => "a time such as \"2030-01-31T09:30:00Z\"",
+        };
         let document = self.document(facts)?;
-        let content = self.value(document.as_deref(), TIME)?.content();
-        let Content::String(text) = content else { return Err(self.mistyped(TIME, content)) };
-        rfc3339::milliseconds(text).ok_or_else(|| self.error(TIME, "it is another string"))
+        let content = self.value(document.as_deref(), expected)?.content();
+        let Content::String(text) = content else { return Err(self.mistyped(expected, content)) };
+        let time = match syntax {
+            TimeSyntax::Rfc3339 => rfc3339::milliseconds(text).ok_or("it is another string"),
+            TimeSyntax::AsPrinted => printed_time::milliseconds(text),
+        };
+        time.map_err(|found| self.error(expected, found))
     }
 
-    pub(super) fn document(&self, facts: &mut impl Facts) -> Result<Option<Rc<Document>>, Undecided> {
+    pub(super) fn source(&self, facts: &mut impl Facts) -> Result<Source, Undecided> {
+        match facts.excerpt(self).map_err(|undecided| undecided.while_reading(&self.written))? {
+            Some(excerpt) => Ok(Source::Excerpt(excerpt)),
+            None => self.document(facts).map(Source::Text),
+        }
+    }
+
+    /// Whether this path leads to a value other than `null`.
+    pub(super) fn exists(&self, source: &Source) -> bool {
+        let value = match source {
+            Source::Text(document) => self.follow(document.as_deref()).ok(),
+            Source::Excerpt(Excerpt::Value(document)) => Some(document.root()),
+            Source::Excerpt(Excerpt::Missing(_)) => None,
+        };
+        value.is_some_and(|value| value.content() != Content::Null)
+    }
+
+    /// What this path leads to, or an error that says how far it led.
+    pub(super) fn content<'a>(&self, source: &'a Source, expected: &str) -> Result<Content<'a>, Undecided> {
+        match source {
+            Source::Text(document) => self.value(document.as_deref(), expected).map(Value::content),
+            Source::Excerpt(Excerpt::Value(document)) => Ok(document.root().content()),
+            Source::Excerpt(Excerpt::Missing(why)) => Err(self.error(expected, why)),
+        }
+    }
+
+    /// The value at this path, or the reason for an [`Excerpt::Missing`].
+    pub(crate) fn locate<'a>(&self, document: Option<&'a Document>) -> Result<Value<'a>, String> {
+        self.follow(document).map_err(|gap| self.explain(&gap))
+    }
+
+    fn document(&self, facts: &mut impl Facts) -> Result<Option<Rc<Document>>, Undecided> {
         facts.document(&self.root).map_err(|undecided| undecided.while_reading(&self.written))
     }
 
-    pub(super) fn follow<'a>(&self, document: Option<&'a Document>) -> Result<Value<'a>, Gap<'a>> {
+    fn follow<'a>(&self, document: Option<&'a Document>) -> Result<Value<'a>, Gap<'a>> {
         let mut value = document.ok_or(Gap::Empty)?.root();
         for (number, (_, segment)) in self.segments.iter().enumerate() {
             let next = match segment {
@@ -80,8 +151,8 @@ impl Path {
     }
 
     /// The value at this path, or an error that says how far the path led.
-    pub(super) fn value<'a>(&self, document: Option<&'a Document>, expected: &str) -> Result<Value<'a>, Undecided> {
-        self.follow(document).map_err(|gap| self.error(expected, &self.explain(&gap)))
+    fn value<'a>(&self, document: Option<&'a Document>, expected: &str) -> Result<Value<'a>, Undecided> {
+        self.locate(document).map_err(|why| self.error(expected, &why))
     }
 
     pub(super) fn mistyped(&self, expected: &str, found: Content<'_>) -> Undecided {

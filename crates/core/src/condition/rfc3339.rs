@@ -18,10 +18,13 @@ pub(super) fn milliseconds(text: &[u8]) -> Option<u64> {
     } else {
         -text.after(b"-")?.hours_and_minutes()?
     };
-    let days =
-        days_before(year) - days_before(1970) + (1..month).map(|month| days_in(year, month)).sum::<i64>() + day - 1;
+    let days = days_since_1970(year, month, day);
     let since_1970 = ((days * 24 * 60 + minutes - offset) * 60 + seconds) * 1000 + fraction;
     text.0.is_empty().then(|| u64::try_from(since_1970).unwrap_or(0))
+}
+
+pub(super) fn days_since_1970(year: i64, month: i64, day: i64) -> i64 {
+    days_before(year) - days_before(1970) + (1..month).map(|month| days_in(year, month)).sum::<i64>() + day - 1
 }
 
 /// From the start of the year 0, which is a leap year.
@@ -29,7 +32,7 @@ fn days_before(year: i64) -> i64 {
     year * 365 + (year + 3) / 4 - (year + 99) / 100 + (year + 399) / 400
 }
 
-fn days_in(year: i64, month: i64) -> i64 {
+pub(super) fn days_in(year: i64, month: i64) -> i64 {
     match month {
         2 => days_before(year + 1) - days_before(year) - (365 - 28),
         4 | 6 | 9 | 11 => 30,
@@ -38,16 +41,16 @@ fn days_in(year: i64, month: i64) -> i64 {
 }
 
 /// What is still to be read.
-struct Text<'a>(&'a [u8]);
+pub(super) struct Text<'a>(pub(super) &'a [u8]);
 
 impl Text<'_> {
     /// Takes one byte, if it is among `signs`.
-    fn after(&mut self, signs: &[u8]) -> Option<&mut Self> {
+    pub(super) fn after(&mut self, signs: &[u8]) -> Option<&mut Self> {
         (_, self.0) = self.0.split_first().filter(|(first, _)| signs.contains(first))?;
         Some(self)
     }
 
-    fn number(&mut self, width: usize, most: i64) -> Option<i64> {
+    pub(super) fn number(&mut self, width: usize, most: i64) -> Option<i64> {
         let (digits, rest) = self.0.split_at_checked(width)?;
         self.0 = rest;
         digits.iter().all(u8::is_ascii_digit).then(|| value(digits.iter())).filter(|number| *number <= most)
@@ -58,7 +61,7 @@ impl Text<'_> {
         Some(self.number(2, 23)? * 60 + self.after(b":")?.number(2, 59)?)
     }
 
-    fn fraction_ms(&mut self) -> Option<i64> {
+    pub(super) fn fraction_ms(&mut self) -> Option<i64> {
         let (digits, rest) = self.0.split_at_checked(self.0.iter().take_while(|byte| byte.is_ascii_digit()).count())?;
         self.0 = rest;
         let has_more = digits.iter().skip(3).any(|digit| *digit != b'0');

@@ -1,4 +1,5 @@
-//! A queue is bound to a definition if and only if the newest version of that definition names it in `events`.
+//! A queue is bound to a definition if and only if the newest version of that definition names it in `events`, or it drains
+//! for older sagas that are not finished.
 
 use std::collections::BTreeMap;
 
@@ -47,11 +48,22 @@ pub(super) fn check(image: &super::Image) -> Result<(), String> {
         let QueueRef { namespace, name } = queue;
         let record = bindings.definitions.get(keys::saga_definition(namespace, definition).as_slice());
         let named = record.and_then(|record| bindings.newest(record));
-        if *key != binding_key(queue) || named.is_none_or(|(_, queue)| queue != name) {
+        let drains = record.is_some_and(|record| record.draining.iter().any(|queue| queue.name == *name));
+        if *key != binding_key(queue) || named.is_some_and(|(_, queue)| queue == name) == drains {
             return Err(format!("the queue {queue:?} feeds {definition:?}, whose newest version names {named:?}"));
         }
     }
-    let fed = bindings.definitions.values().filter_map(|record| bindings.newest(record)).count();
+    let mut fed = bindings.definitions.values().filter_map(|record| bindings.newest(record)).count();
+    for record in bindings.definitions.values() {
+        for queue in &record.draining {
+            let sagas = image.sagas.records.values().filter(|saga| saga.definition == record.number);
+            let unfinished = sagas.filter(|saga| saga.version <= queue.last_version && saga.forget_ms == 0).count();
+            if unfinished == 0 || u64::try_from(unfinished) != Ok(queue.unfinished) {
+                return Err(format!("{queue:?} drains for {unfinished} sagas"));
+            }
+            fed += 1;
+        }
+    }
     let (rows, counted) = (bindings.rows.len(), image.header.event_queues);
     if rows != fed || u64::try_from(rows) != Ok(counted) {
         return Err(format!(

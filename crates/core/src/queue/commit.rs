@@ -70,6 +70,11 @@ impl Commit {
         self.settle.iter().any(|part| matches!(&part.verdict, Some(Verdict::Unavailable(said)) if said.delay_ms > 0))
     }
 
+    /// Whether an operator gives up a step.
+    pub(crate) fn gives_up_step(&self) -> bool {
+        self.saga.iter().any(|part| matches!(&part.verb, Some(SagaVerb::Complete(complete)) if complete.give_up))
+    }
+
     /// Whether a worker vouches for all attempts, or a start has headers or a priority.
     pub(crate) fn needs_orders_format(&self) -> bool {
         self.settle.iter().any(|part| matches!(part.verdict, Some(Verdict::NoEffect(_))))

@@ -5,6 +5,7 @@ use crate::fault::Fault;
 use crate::query::{SagaEventKind, SagaPhase};
 use crate::saga::at::At;
 use crate::saga::definition::StepKind;
+use crate::saga::events::{binding, draining};
 use crate::saga::instance::{Instance, OpenStep};
 use crate::saga::rule::{self, Next};
 use crate::saga::steps::Steps;
@@ -152,11 +153,15 @@ impl Instance {
         }
         let (key, has_started) = (&self.record.key, self.record.input != 0);
         run::saga_ended(txn, key, phase)?;
+        let mut drained = Vec::new();
         definitions::change(txn, &key.namespace, &key.definition, self.record.definition, |counted| {
             counted.unfinished = counted.unfinished.saturating_sub(1);
             let ended = if phase == SagaPhase::Completed { &mut counted.completed } else { &mut counted.compensated };
             *ended = ended.saturating_add(has_started.into());
-        })
+            drained = draining::count_end(counted, self.record.version);
+        })?;
+        drained.iter().for_each(|queue| binding::unbind(txn, &key.namespace, queue));
+        Ok(())
     }
 
     /// Enters a phase.

@@ -119,10 +119,15 @@ impl Instance {
 
     /// Rejects a call that comes too late. The caller must know what has become of the saga: its payment may need a refund.
     pub(crate) fn too_late(&self, txn: &Txn<'_>, step: &str) -> Result<Rejection, Fault> {
+        self.standing_at(txn, step).map(Rejection::SagaTooLate)
+    }
+
+    /// What a rejection says of a step, with the saga's phase and status.
+    pub(crate) fn standing_at(&self, txn: &Txn<'_>, step: &str) -> Result<SagaStepRef, Fault> {
         let mut reference = self.reference(step);
         if txn.header.knows_orders() {
             (reference.phase, reference.status) = (self.record.phase, self.status()?);
         }
-        Ok(Rejection::SagaTooLate(reference))
+        Ok(reference)
     }
 }

@@ -15,9 +15,9 @@ use crate::saga::definition::StepKind;
 use crate::saga::instance::{Instance, OpenStep, add, remove};
 use crate::saga::message::{self, Found, Withdrawn};
 use crate::saga::outcome::Effect;
-use crate::saga::rule;
 use crate::saga::steps::Steps;
 use crate::saga::timeline::Why;
+use crate::saga::{give_up, rule};
 use crate::state::Txn;
 
 /// Ends a step that no worker holds.
@@ -27,7 +27,7 @@ use crate::state::Txn;
 /// | is not reached | kept until it is; never sent. Refused for the pivot (`SagaStepNotReached`). A failure of a step before the pivot that is not optional fails the saga at once |
 /// | awaits a signal, or its message waits | ends, and the message is taken away |
 /// | is leased | `SagaStepLeased` |
-/// | is stuck | done; or failed: a failed pivot compensates, any other step is given up |
+/// | is stuck | done; or failed: a failed pivot compensates. Any other step is given up by an operator alone; another failure is a duplicate, or `SagaTooLate` |
 /// | has ended | a duplicate if it has ended in the same way (done with the same output, or failed), else `SagaTooLate` |
 ///
 /// A failure of a step after the pivot makes it stuck, unless it is optional.
@@ -53,6 +53,9 @@ pub struct CompleteStep {
     /// Whether the undo of the step has ended, not the step.
     #[prost(bool, tag = "3")]
     pub undo: bool,
+    /// Whether an operator gives up the step, which must be stuck. The result must be a failure.
+    #[prost(bool, tag = "4")]
+    pub give_up: bool,
 }
 
 /// How a step has ended.
@@ -84,10 +87,16 @@ pub(crate) fn run(txn: &mut Txn<'_>, key: &SagaKey, part: &CompleteStep) -> Resu
         StepResult::Failed(failure) => Why { code: &failure.code, text: &part.reason },
         StepResult::Done(_) => Why::reason(&part.reason),
     };
+    if let StepResult::Failed(failure) = result
+        && give_up::screen(txn, &saga, at, part, failure, why)?
+    {
+        return Ok(StepCompleted { duplicate: true });
+    }
     let Some(duplicate) = end(txn, &mut saga, at, part.undo, result, why)? else {
         return Err(saga.too_late(txn, &part.step)?.into());
     };
     if !duplicate {
+        saga.remember_failure(txn, at, why);
         saga.advance(txn)?;
         saga.save(txn)?;
     }
@@ -102,6 +111,7 @@ fn check_part(part: &CompleteStep) -> Result<&StepResult, Rejection> {
         StepResult::Done(output) if output.len() > limits::OUTPUT_BYTES => {
             Err(invalid("output", format!("expected at most {} bytes, but got {}", limits::OUTPUT_BYTES, output.len())))
         }
+        StepResult::Done(_) if part.give_up => Err(invalid("give_up", "expected a failure, but got an output")),
         StepResult::Done(_) => Ok(result),
         StepResult::Failed(failure) => settle::check_failure(Some(failure)).map(|()| result),
     }

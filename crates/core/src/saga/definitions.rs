@@ -9,6 +9,7 @@ use crate::keys::{self, Builder, Key, Tag};
 use crate::rejection::{Rejection, SagaLimit};
 use crate::saga::SagaName;
 use crate::saga::definition::{SagaDefinition, SagaStep};
+use crate::saga::events::draining::DrainingQueue;
 use crate::saga::expressions::Expressions;
 use crate::saga::graph::Graph;
 use crate::saga::instance::counted;
@@ -41,6 +42,9 @@ pub(crate) struct DefinitionRecord {
     /// Sagas with a step or an undo that keeps failing.
     #[prost(uint64, tag = "8")]
     pub failing: u64,
+    /// The queues of events that only older versions name.
+    #[prost(message, repeated, tag = "9")]
+    pub draining: Vec<DrainingQueue>,
 }
 
 /// A version of a definition. It is kept while it has sagas, or is the newest.

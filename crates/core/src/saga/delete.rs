@@ -27,7 +27,9 @@ pub(crate) fn run(txn: &mut Txn<'_>, command: &DeleteSaga) -> Result<Answered, E
         return Err(Rejection::SagasUnfinished(unfinished).into());
     }
     let events = definitions::version(txn, record.number, record.newest)?.and_then(|newest| newest.events);
-    binding::rebind(txn, &saga.namespace, &saga.name, events.as_ref(), None)?;
+    if let Some(events) = events {
+        binding::unbind(txn, &saga.namespace, &events.queue);
+    }
     for known in record.versions {
         txn.overlay.delete(keys::saga_version(record.number, known.version));
     }

@@ -6,14 +6,15 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 
-use crate::condition::{Facts, Flag, Path, Root, Undecided};
+use crate::condition::{Excerpt, Facts, Flag, Path, Root, TimeSyntax, Undecided};
 use crate::fault::{Fault, broken};
 use crate::json::Document;
 use crate::saga::at::{At, Item};
+use crate::saga::excerpts::ExcerptsRecord;
 use crate::saga::expressions::within_reach;
+use crate::saga::input;
 use crate::saga::instance::Instance;
 use crate::saga::items::List;
-use crate::saga::message;
 use crate::state::Txn;
 use crate::{keys, limits, planted};
 
@@ -42,12 +43,16 @@ enum Text {
 pub(crate) struct Texts {
     scanned: BTreeMap<Text, Scanned>,
     lists: BTreeMap<u32, List>,
+    /// The excerpts of lists, by their steps.
+    pub excerpts: BTreeMap<u32, Rc<ExcerptsRecord>>,
+    /// The long values among them, by the step whose output has them, and by where they begin.
+    pub long_values: BTreeMap<(Option<u32>, u64), Excerpt>,
 }
 
 impl Texts {
     /// Those of a start, which has scanned the input already.
     pub(crate) fn with_input(input: Scanned) -> Self {
-        Self { scanned: [(Text::Input, input)].into(), lists: BTreeMap::new() }
+        Self { scanned: [(Text::Input, input)].into(), ..Self::default() }
     }
 }
 
@@ -69,17 +74,28 @@ impl Instance {
     /// The list of an `each`.
     pub(crate) fn list(&mut self, txn: &mut Txn<'_>, step: u32) -> Result<Result<Listed, Undecided>, Fault> {
         let path = self.path(step)?;
-        let source = match path.root() {
-            Root::Output(name) => self.definition.number_of(name),
-            Root::Input | Root::Item => None,
-        };
+        let source = self.source(&path);
         self.read(txn, step.into(), |facts| Ok((source, path.items(facts, limits::SAGA_ITEMS)?)))
     }
 
     /// The time of a `wait_until`.
     pub(crate) fn time(&mut self, txn: &mut Txn<'_>, step: u32) -> Result<Result<u64, Undecided>, Fault> {
         let (path, now_ms) = (self.path(step)?, txn.header.cluster_ms);
-        self.read(txn, step.into(), |facts| within_reach(&path, path.time_ms(facts)?, now_ms))
+        let syntax = TimeSyntax::of_format(txn.header.entry_format());
+        self.read(txn, step.into(), |facts| within_reach(&path, path.time_ms(syntax, facts)?, now_ms))
+    }
+
+    /// The step in whose output a path begins.
+    pub(crate) fn source(&self, path: &Path) -> Option<u32> {
+        match path.root() {
+            Root::Output(name) => self.definition.number_of(name),
+            Root::Input | Root::Item => None,
+        }
+    }
+
+    /// The input, or the output of an outer step.
+    pub(crate) fn scanned(&mut self, txn: &mut Txn<'_>, root: &Root) -> Result<Scanned, Fault> {
+        Reader { txn, saga: self, item: None, fault: None }.scanned(root)
     }
 
     fn path(&self, step: u32) -> Result<Path, Fault> {
@@ -112,6 +128,12 @@ impl Facts for Reader<'_, '_> {
     fn document(&mut self, root: &Root) -> Scanned {
         let scanned = self.scanned(root);
         self.unless_broken(scanned)
+    }
+
+    fn excerpt(&mut self, path: &Path) -> Result<Option<Excerpt>, Undecided> {
+        let Some(item) = self.item else { return Ok(None) };
+        let excerpt = self.saga.excerpt(self.txn, item.each, path);
+        self.unless_broken(excerpt)
     }
 
     fn flag(&mut self, step: &str, flag: Flag) -> Result<bool, Undecided> {
@@ -156,12 +178,12 @@ impl Reader<'_, '_> {
     fn bytes(&mut self, text: Text) -> Result<Bytes, Fault> {
         let (txn, saga) = (&*self.txn, &mut *self.saga);
         match text {
-            Text::Input => message::input_body(txn, &saga.record),
+            Text::Input => input::whole(txn, saga.number, &saga.record),
             Text::Output(at) => saga.output(txn, at),
             Text::Item(Item { each, index }) => {
-                let known = saga.texts.lists.get(&each).cloned();
-                let list = known.map_or_else(|| List::read(txn, saga.number, &saga.record, each), Ok)?;
-                let item = list.item(saga.number, index);
+                let known = saga.texts.lists.remove(&each);
+                let mut list = known.map_or_else(|| List::read(txn, saga.number, &saga.record, each), Ok)?;
+                let item = list.item(txn, saga.number, &saga.record, index);
                 saga.texts.lists.insert(each, list);
                 item
             }

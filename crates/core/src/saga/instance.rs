@@ -124,6 +124,9 @@ pub(crate) struct SagaRecord {
     /// The priority of its messages; absent: the default.
     #[prost(uint32, optional, tag = "31")]
     pub priority: Option<u32>,
+    /// Whether its input is [stored in pages](crate::saga::input).
+    #[prost(bool, tag = "32")]
+    pub input_is_paged: bool,
 }
 
 /// A step that is live or stuck.
@@ -159,6 +162,9 @@ pub(crate) struct OpenStep {
     /// The failed attempts of its message.
     #[prost(uint64, tag = "10")]
     pub failures: u64,
+    /// A hash of the failure that made it stuck, if a call or an event reported that.
+    #[prost(fixed64, optional, tag = "11")]
+    pub reported_failure: Option<u64>,
 }
 
 impl OpenStep {

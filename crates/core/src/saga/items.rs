@@ -9,6 +9,7 @@ use crate::fault::{Fault, broken};
 use crate::planted::{Bug, is_planted};
 use crate::query::{SagaEventKind, SagaPhase};
 use crate::saga::at::{At, Item};
+use crate::saga::input::{self, Window};
 use crate::saga::instance::{Instance, SagaRecord};
 use crate::saga::message;
 use crate::saga::parts::Part;
@@ -53,6 +54,9 @@ pub(crate) struct EachRecord {
     /// Whether one of its items has failed the saga.
     #[prost(bool, tag = "11")]
     pub failed: bool,
+    /// Whether it has [excerpts](crate::saga::excerpts).
+    #[prost(bool, tag = "12")]
+    pub has_excerpts: bool,
 }
 
 /// What a list can do next.
@@ -152,28 +156,42 @@ impl SagaRecord {
     }
 }
 
-/// The text that has a list, and where its items are in it.
+/// Where the items of a list are in its text, and the part of that text that was read last.
 #[derive(Debug, Clone)]
 pub(crate) struct List {
-    text: Bytes,
+    source: Option<u32>,
     offsets: Bytes,
+    window: Window,
 }
 
 impl List {
     /// Reads the list of a step that has begun.
     pub(crate) fn read(txn: &Txn<'_>, saga: u64, record: &SagaRecord, step: u32) -> Result<Self, Fault> {
-        let text = match record.each(step).and_then(|each| each.source) {
-            Some(source) => message::output(txn, saga, source.into())?,
-            None => message::input_body(txn, record)?,
-        };
-        Ok(Self { text, offsets: Part::Offsets(step).read(txn, saga)? })
+        let source = record.each(step).and_then(|each| each.source);
+        Ok(Self { source, offsets: Part::Offsets(step).read(txn, saga)?, window: Window::default() })
     }
 
     /// An item, byte for byte.
-    pub(crate) fn item(&self, saga: u64, index: u32) -> Result<Bytes, Fault> {
+    pub(crate) fn item(&mut self, txn: &Txn<'_>, saga: u64, record: &SagaRecord, index: u32) -> Result<Bytes, Fault> {
         let range = range_of(&self.offsets, saga, index)?;
-        let text = self.text.get(range).ok_or_else(|| no_item(saga, index))?;
-        Ok(self.text.slice_ref(text))
+        if self.window.get(&range).is_none() {
+            self.window = window(txn, saga, record, self.source, &range)?;
+        }
+        self.window.get(&range).ok_or_else(|| no_item(saga, index))
+    }
+}
+
+/// The part that has these bytes, of the output of `source` or else of the input.
+pub(crate) fn window(
+    txn: &Txn<'_>,
+    saga: u64,
+    record: &SagaRecord,
+    source: Option<u32>,
+    range: &Range<usize>,
+) -> Result<Window, Fault> {
+    match source {
+        Some(step) => Ok(Window { start: 0, bytes: message::output(txn, saga, step.into())? }),
+        None => input::pages(txn, saga, record, range),
     }
 }
 
@@ -208,7 +226,8 @@ impl Instance {
         let offsets: Vec<u8> = ends.flat_map(|end| u32::try_from(end).unwrap_or(u32::MAX).to_be_bytes()).collect();
         self.add_part(txn, Part::Offsets(step), offsets);
         let count = u32::try_from(items.len()).unwrap_or(u32::MAX);
-        self.record.eaches.push(EachRecord { step, source, count, ..EachRecord::default() });
+        let has_excerpts = self.put_excerpts(txn, step)?;
+        self.record.eaches.push(EachRecord { step, source, count, has_excerpts, ..EachRecord::default() });
         self.record.mark(|marks| marks.unknown.insert(step));
         self.advance_items(txn)
     }

@@ -16,6 +16,7 @@ use crate::queue::{bounds, create, enqueue, finish, index, lease, message};
 use crate::records::{LeaseRecord, MessageRecord, StateRecord, decode};
 use crate::rejection::{Rejection, SagaStepRef};
 use crate::saga::at::{At, Item};
+use crate::saga::input;
 use crate::saga::instance::{Instance, SagaRecord};
 use crate::saga::items::{self, List};
 use crate::saga::parts::Part;
@@ -117,15 +118,6 @@ pub(crate) fn output(txn: &Txn<'_>, saga: u64, at: At) -> Result<Bytes, Fault> {
     txn.overlay.get(&key)?.ok_or_else(|| broken("the output of a step", &key, "there is none"))
 }
 
-/// The bytes of a saga's input.
-pub(crate) fn input_body(txn: &Txn<'_>, record: &SagaRecord) -> Result<Bytes, Fault> {
-    if record.input == 0 {
-        return Ok(Bytes::new());
-    }
-    let key = keys::body(record.input);
-    txn.overlay.get(&key)?.ok_or_else(|| broken("the input of a saga", &key, "there is none"))
-}
-
 /// The headers of a saga's start.
 pub(crate) fn headers(txn: &Txn<'_>, saga: u64, record: &SagaRecord) -> Result<BTreeMap<String, String>, Fault> {
     if record.headers_bytes.is_none() {
@@ -137,7 +129,7 @@ pub(crate) fn headers(txn: &Txn<'_>, saga: u64, record: &SagaRecord) -> Result<B
 
 /// The input of a saga, as its messages carry it.
 pub(crate) fn input(txn: &Txn<'_>, saga: u64, record: &SagaRecord) -> Result<Content, Fault> {
-    let (body, headers) = (input_body(txn, record)?, headers(txn, saga, record)?);
+    let (body, headers) = (input::whole(txn, saga, record)?, headers(txn, saga, record)?);
     Ok(Content { body, content_type: record.content_type.clone(), headers, ..Content::default() })
 }
 
@@ -146,8 +138,9 @@ pub(crate) fn content(txn: &Txn<'_>, of: &StepOfMessage) -> Result<Content, Faul
     // A message that a purge has left behind may outlive its saga.
     let Some(record) = txn.record::<SagaRecord>("a saga", &keys::saga(of.saga))? else { return Ok(Content::default()) };
     let Some(item) = of.item else { return input(txn, of.saga, &record) };
-    // A copy: the item is a slice of the whole input, which would otherwise stay in memory with it.
-    let body = Bytes::copy_from_slice(&List::read(txn, of.saga, &record, item.each)?.item(of.saga, item.index)?);
+    // A copy: the item is a slice of a larger text, which would otherwise stay in memory with it.
+    let mut list = List::read(txn, of.saga, &record, item.each)?;
+    let body = Bytes::copy_from_slice(&list.item(txn, of.saga, &record, item.index)?);
     let headers = headers(txn, of.saga, &record)?;
     Ok(Content { body, content_type: "application/json".into(), headers, ..Content::default() })
 }

@@ -11,7 +11,7 @@ use crate::saga::instance::{Instance, OpenStep, add, remove};
 use crate::saga::items::EachRecord;
 use crate::saga::message::{self, Withdrawn};
 use crate::saga::steps::Steps;
-use crate::saga::timeline::Why;
+use crate::saga::timeline::{EventRecord, Why};
 use crate::saga::{announce, clock, review};
 use crate::state::Txn;
 
@@ -267,7 +267,15 @@ impl Instance {
         if !Steps(self.record.failed).has(step) {
             return self.done(txn, step.into(), Why::default());
         }
-        self.failed(txn, step.into(), Effect::None, Why::code("early"))
+        // The timeline has what was reported, unless it has been dropped since.
+        let is_report =
+            |event: &&EventRecord| event.kind == i32::from(SagaEventKind::StepEarly) && event.step == Some(step);
+        let report =
+            self.record.events.iter().rfind(is_report).filter(|_| txn.header.gives_up_only_explicitly()).cloned();
+        let why = report.as_ref().map_or(Why::code("early"), |event| Why { code: &event.code, text: &event.text });
+        self.failed(txn, step.into(), Effect::None, why)?;
+        self.remember_failure(txn, step.into(), why);
+        Ok(())
     }
 
     /// Takes a step off the open ones. If it was stuck, it needs nobody any more.

@@ -24,6 +24,10 @@ pub(crate) enum Part {
     Output(At),
     /// The [`AttemptsRecord`](crate::saga::attempts::AttemptsRecord) of a step, or of its undo.
     Attempts { at: At, undo: bool },
+    /// A page of its [input](crate::saga::input), from the second on.
+    InputPage(u32),
+    /// The [`ExcerptsRecord`](crate::saga::excerpts::ExcerptsRecord) of a step's list.
+    Excerpts(u32),
 }
 
 impl Part {
@@ -36,6 +40,8 @@ impl Part {
             Part::Output(at) => (4, at.number()),
             Part::Attempts { at, undo: false } => (5, at.number()),
             Part::Attempts { at, undo: true } => (6, at.number()),
+            Part::InputPage(page) => (7, page.into()),
+            Part::Excerpts(step) => (8, step.into()),
         };
         Builder::new(Tag::SagaPart).number(saga).byte(kind).number(number).0
     }

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use crate::condition::{Facts, Flag, Root, Undecided};
+use crate::condition::{Facts, Flag, Root, TimeSyntax, Undecided};
 use crate::limits;
 use crate::query::{SagaStepPreview, SagaStepRuns};
 use crate::rejection::{Rejection, invalid};
@@ -15,9 +15,9 @@ use crate::time::Timestamp;
 
 impl SagaDefinition {
     /// Which steps a start with this input would run, if none of them fails. The rejection is that of the definition, or of the start.
-    pub fn preview(&self, input: Bytes, now: Timestamp) -> Result<Vec<SagaStepPreview>, Rejection> {
+    pub fn preview(&self, input: Bytes, now: Timestamp, times: TimeSyntax) -> Result<Vec<SagaStepPreview>, Rejection> {
         check::definition(self)?;
-        Preview::of(&Plan::of(self.clone())?, input, now).steps()
+        Preview::of(&Plan::of(self.clone())?, input, now, times).steps()
     }
 }
 
@@ -25,6 +25,7 @@ impl SagaDefinition {
 pub(crate) struct Preview<'a> {
     plan: &'a Plan,
     now: Timestamp,
+    times: TimeSyntax,
     text: Bytes,
     /// The input, once something has read it.
     pub input: Option<Scanned>,
@@ -56,8 +57,8 @@ impl Facts for Preview<'_> {
 
 impl<'a> Preview<'a> {
     /// A saga of this plan with this input.
-    pub(crate) fn of(plan: &'a Plan, text: Bytes, now: Timestamp) -> Self {
-        Self { plan, now, text, input: None, item: None, scanned: 0 }
+    pub(crate) fn of(plan: &'a Plan, text: Bytes, now: Timestamp, times: TimeSyntax) -> Self {
+        Self { plan, now, times, text, input: None, item: None, scanned: 0 }
     }
 
     /// All steps, in the order of the text.
@@ -74,7 +75,7 @@ impl<'a> Preview<'a> {
                     self.known(number, None, "each", items)?
                 }
                 (StepKind::PauseUntil, Some(path)) => {
-                    let until = path.time_ms(self).and_then(|until| within_reach(path, until, self.now.0));
+                    let until = path.time_ms(self.times, self).and_then(|until| within_reach(path, until, self.now.0));
                     self.known(number, None, "wait_until", until).map(|_| None)?
                 }
                 (StepKind::Queue | StepKind::Signal | StepKind::Pause | StepKind::Immediate, _) | (_, None) => None,

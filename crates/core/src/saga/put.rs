@@ -6,12 +6,12 @@ use crate::reply::Answered;
 use crate::saga::check;
 use crate::saga::definition::SagaDefinition;
 use crate::saga::definitions::{self, DefinitionRecord, VersionRecord};
-use crate::saga::events::binding;
+use crate::saga::events::draining;
 use crate::state::Txn;
 use crate::{keys, limits};
 
 /// Stores a definition. If it differs from the newest version, it becomes the next one. Sagas that have started keep the
-/// version with which they began.
+/// version with which they began, and its queue of events.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct PutSaga {
     /// The namespace.
@@ -50,7 +50,8 @@ pub(crate) fn run(txn: &mut Txn<'_>, command: &PutSaga) -> Result<Answered, Erro
         }
         None => (add(txn)?, None),
     };
-    binding::rebind(txn, namespace, name, events_before.as_ref(), definition.events.as_ref())?;
+    let queue_before = events_before.as_ref().map(|events| events.queue.as_str());
+    draining::rebind(txn, namespace, &mut record, queue_before, definition)?;
     record.newest = record.newest.saturating_add(1);
     let created_ms = txn.header.cluster_ms;
     record.versions.push(VersionRecord { version: record.newest, created_ms, sagas: 0 });

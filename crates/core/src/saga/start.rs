@@ -6,6 +6,7 @@ use bytes::Bytes;
 use prost::Message as _;
 
 use crate::command::{Content, QueueRef};
+use crate::condition::TimeSyntax;
 use crate::fault::{Error, Fault, broken};
 use crate::query::{SagaEventKind, SagaPhase};
 use crate::queue::bounds::{self, IncomingMessage};
@@ -19,7 +20,7 @@ use crate::saga::instance::{Instance, SagaRecord};
 use crate::saga::parts::Part;
 use crate::saga::preview::Preview;
 use crate::saga::timeline::Why;
-use crate::saga::{SagaKey, check, clock};
+use crate::saga::{SagaKey, check, clock, input};
 use crate::state::Txn;
 use crate::{keys, limits};
 
@@ -106,9 +107,7 @@ pub(crate) fn run(
         deadline => deadline,
     };
     clock::set_deadline(txn, &saga);
-    txn.header.last_body = txn.header.last_body.saturating_add(1);
-    saga.record.input = txn.header.last_body;
-    saga.record.input_bytes = u64::try_from(part.input.len()).unwrap_or(u64::MAX);
+    saga.put_input(txn, &part.input);
     saga.record.content_type.clone_from(&part.content_type);
     saga.record.search_keys.clone_from(&part.search_keys);
     saga.record.priority = part.priority;
@@ -117,8 +116,6 @@ pub(crate) fn run(
         saga.record.headers_bytes = Some(headers.size());
         saga.add_part(txn, Part::Headers, headers.encode_to_vec());
     }
-    // A copy: the input is a slice of the whole entry.
-    txn.overlay.put(keys::body(saga.record.input), Bytes::copy_from_slice(&part.input));
     saga.note(txn, SagaEventKind::Started, None, Why::default());
     saga.advance(txn)?;
     let (phase, version) = (saga.record.phase, saga.record.version);
@@ -156,7 +153,8 @@ fn check_input(txn: &mut Txn<'_>, plan: &Plan, part: &StartSaga) -> Result<Texts
     if plan.expressions.is_empty() {
         return Ok(Texts::default());
     }
-    let mut preview = Preview::of(plan, part.input.clone(), txn.header.now());
+    let mut preview =
+        Preview::of(plan, part.input.clone(), txn.header.now(), TimeSyntax::of_format(txn.header.entry_format()));
     let steps = preview.steps();
     txn.count_scanned(preview.scanned);
     steps.map(|_| preview.input.map(Texts::with_input).unwrap_or_default())
@@ -182,8 +180,7 @@ fn repeat(txn: &Txn<'_>, number: u64, part: &StartSaga) -> Result<SagaStarted, E
     if record.input == 0 {
         return Ok(SagaStarted { already_started: false, phase, version });
     }
-    let is_same = record.content_type == part.content_type
-        && txn.overlay.get(&keys::body(record.input))?.is_some_and(|input| input == part.input);
+    let is_same = record.content_type == part.content_type && input::whole(txn, number, &record)? == part.input;
     if !is_same {
         return Err(Rejection::SagaExists(record.key).into());
     }

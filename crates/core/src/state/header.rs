@@ -5,7 +5,9 @@ use std::ops::RangeInclusive;
 use bytes::Bytes;
 
 use crate::command::AddRaftGroup;
-use crate::entry::{DIGEST_FORMAT, FAIR_FORMAT, ORDERS_FORMAT, PROTECT_FORMAT, RETURN_FORMAT, SAGA_FORMAT};
+use crate::entry::{
+    DIGEST_FORMAT, FAIR_FORMAT, GIVE_UP_FORMAT, ORDERS_FORMAT, PROTECT_FORMAT, RETURN_FORMAT, SAGA_FORMAT,
+};
 use crate::fault::Fault;
 use crate::keys::{self, Builder, Key, Tag};
 use crate::queue::freeze::FreezeRecord;
@@ -225,6 +227,21 @@ impl Header {
     /// - A repeated signal is a duplicate after the end of its saga too, and `TOO_LATE` gives the saga's phase and status.
     pub(crate) fn knows_orders(&self) -> bool {
         self.format >= state_format(ORDERS_FORMAT)
+    }
+
+    /// Whether a repeated or late failure leaves a stuck step as it is. In older formats, any failure gives it up.
+    pub(crate) fn gives_up_only_explicitly(&self) -> bool {
+        self.format >= state_format(GIVE_UP_FORMAT)
+    }
+
+    /// Whether a queue goes on bringing the events of older sagas when a new version no longer names it.
+    pub(crate) fn drains_event_queues(&self) -> bool {
+        self.format >= state_format(GIVE_UP_FORMAT)
+    }
+
+    /// Whether a large input with a list is stored in pages, and a list keeps excerpts for its conditions.
+    pub(crate) fn reads_lists_in_parts(&self) -> bool {
+        self.format >= state_format(GIVE_UP_FORMAT)
     }
 
     /// The key of a timer on cluster time.

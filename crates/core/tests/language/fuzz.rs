@@ -6,7 +6,7 @@
 use std::panic::catch_unwind;
 use std::time::{Duration, Instant};
 
-use ticketrail_core::condition::{Condition, Path, SyntaxError, Undecided};
+use ticketrail_core::condition::{Condition, Path, SyntaxError, TimeSyntax, Undecided};
 use ticketrail_core::json::{Content, Value};
 use ticketrail_core::limits;
 
@@ -113,7 +113,9 @@ fn any_text_is_refused_at_a_column_or_is_decided() {
             Ok(path) => {
                 assert_eq!(Path::parse(&path.to_string()).as_ref(), Ok(&path));
                 names_a_path(path.items(&mut Known(&input), 2).err());
-                names_a_path(path.time_ms(&mut Known(&input)).err());
+                for syntax in [TimeSyntax::Rfc3339, TimeSyntax::AsPrinted] {
+                    names_a_path(path.time_ms(syntax, &mut Known(&input)).err());
+                }
             }
             Err(error) => refused(error),
         }

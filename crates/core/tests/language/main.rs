@@ -7,6 +7,7 @@ mod fuzz;
 mod json;
 mod laws;
 mod paths;
+mod printed_times;
 
 // What the tests share.
 mod data;

@@ -1,13 +1,13 @@
 //! The paths of `each` and `wait_until`.
 
 use ticketrail_core::Timestamp;
-use ticketrail_core::condition::{Path, Root, Undecided};
+use ticketrail_core::condition::{Path, Root, TimeSyntax, Undecided};
 
 use crate::dice::Dice;
 use crate::known::Known;
 
 fn time(text: &str) -> Result<u64, Undecided> {
-    Path::parse("input.at").unwrap().time_ms(&mut Known(&format!(r#"{{"at": "{text}"}}"#)))
+    Path::parse("input.at").unwrap().time_ms(TimeSyntax::Rfc3339, &mut Known(&format!(r#"{{"at": "{text}"}}"#)))
 }
 
 fn error<T>(text: &str) -> Result<T, Undecided> {
@@ -79,7 +79,7 @@ fn anything_but_an_rfc_3339_time_is_an_error() {
     for text in dates.chain(times).chain(ends.iter().map(|end| format!("2030-01-31T09:30:00{end}"))) {
         assert_eq!(time(&text), error(&format!("{EXPECTED} it is another string")), "{text}");
     }
-    let number = Path::parse("input.at").unwrap().time_ms(&mut Known(r#"{"at": 1900000000}"#));
+    let number = Path::parse("input.at").unwrap().time_ms(TimeSyntax::Rfc3339, &mut Known(r#"{"at": 1900000000}"#));
     assert_eq!(number, error(&format!("{EXPECTED} it is a number")));
 }
 

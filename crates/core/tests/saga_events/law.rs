@@ -58,7 +58,7 @@ fn call(twin: &mut Shop, Event { id, of, body }: Event) -> bool {
             step: step.into(),
             result: Some(result),
             reason: reason.clone(),
-            undo: false,
+            ..CompleteStep::default()
         })
     };
     let verb = match of {

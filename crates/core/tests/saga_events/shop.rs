@@ -71,12 +71,16 @@ pub(super) struct Shop {
 impl Shop {
     /// A state without a definition.
     pub(super) fn empty() -> Self {
+        Self::in_format(UseFormat::newest())
+    }
+
+    pub(super) fn in_format(format: UseFormat) -> Self {
         #[cfg(feature = "planted")]
         crate::planting::plant_named();
         let at = LogPosition { term: 1, index: 0 };
         let mut shop = Self { view: MemView::new(), at, now: 1_767_225_600_000, effects: Vec::new() };
         shop.does(Command::InitCluster(InitCluster { secret: vec![7; 32].into() }));
-        shop.does(Command::UseFormat(UseFormat::newest()));
+        shop.does(Command::UseFormat(format));
         shop
     }
 

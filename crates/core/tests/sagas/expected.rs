@@ -122,7 +122,7 @@ impl World {
             }
             (SagaVerb::Complete(complete), Some(known)) => {
                 let result = complete.result.as_ref().ok_or("no result")?;
-                Expected::of(self.sagas[known].complete(&complete.step, complete.undo, result, now))
+                Expected::of(self.sagas[known].hear(complete, result, now))
             }
             (SagaVerb::Retry(retry), Some(known)) => Expected::of(self.sagas[known].retry(&retry.step, now)),
             (SagaVerb::Cancel(_), Some(known)) => Expected::of(self.sagas[known].cancel(now)),
@@ -151,6 +151,7 @@ pub(crate) fn new_saga(key: &SagaKey, definition: &SagaDefinition, version: u32,
         undone: Default::default(),
         stuck: Default::default(),
         given_up: Default::default(),
+        reported: Default::default(),
         outputs: Default::default(),
         pivot_has_begun: false,
         skipped: Default::default(),
@@ -193,7 +194,7 @@ impl Expected {
         match told {
             Told::Completed { duplicate } => Expected::Outcome(SagaOutcome::Completed(StepCompleted { duplicate })),
             Told::Over => Expected::Over,
-            Told::Unchanged => Expected::Unchanged,
+            Told::Unchanged | Told::NotStuck => Expected::Unchanged,
             Told::Retried => Expected::Outcome(SagaOutcome::Retried(Default::default())),
             Told::Cancelled { phase, never_started, duplicate } => {
                 let cancelled = SagaCancelled { phase: phase.into(), never_started, duplicate };

@@ -83,7 +83,7 @@ pub(super) fn complete(world: &mut World, step: &str, result: StepResult) -> Res
             step: step.into(),
             result: Some(result),
             reason: "by hand".into(),
-            undo: false,
+            ..CompleteStep::default()
         }),
     )
 }

@@ -9,6 +9,7 @@ use ticketrail_core::command::{SagaDefinition, SagaKey, SagaStep, StepResult};
 use ticketrail_core::query::SagaPhase;
 
 mod conditions;
+mod giving_up;
 mod items;
 mod json;
 mod verbs;
@@ -29,6 +30,8 @@ pub(crate) struct Now {
     pub(crate) lease: u64,
     /// The cluster uses a format with conditions, items and steps in doubt.
     pub(crate) knows_orders: bool,
+    /// It uses one in which only an operator gives up a step.
+    pub(crate) gives_up_explicitly: bool,
 }
 
 /// How long a worker may go on when its work is not wanted any more.
@@ -65,6 +68,8 @@ pub(crate) struct Saga {
     /// Steps and undos that wait for a person.
     pub(crate) stuck: Steps,
     pub(crate) given_up: Steps,
+    /// The failures that calls have reported, by the step and whether they are about its undo.
+    pub(crate) reported: BTreeMap<(String, bool), ticketrail_core::command::Failure>,
     pub(crate) outputs: BTreeMap<String, Bytes>,
     /// Only the outcome of the pivot counts now.
     pub(crate) pivot_has_begun: bool,
@@ -288,7 +293,12 @@ impl Saga {
         // "Told early, it counts when the step is reached", "whatever its `when` says".
         match (self.early.get(name).cloned(), self.decide(name)) {
             (Some(StepResult::Done(output)), _) => self.is_done(name, output, now),
-            (Some(StepResult::Failed(_)), _) => self.fails(name, true, now),
+            (Some(StepResult::Failed(_)), _) => {
+                if !now.gives_up_explicitly {
+                    self.reported.remove(&(name.to_owned(), false));
+                }
+                self.fails(name, true, now);
+            }
             (None, Ok(true)) => self.set_live(name, now),
             (None, Ok(false)) => self.skip(name),
             (None, Err(Unanswered::Error)) => self.cannot_be_read(name, now),

@@ -3,6 +3,7 @@
 mod conditions;
 mod doubt;
 mod formats;
+mod giving_up;
 mod items;
 mod judged;
 mod messages;

@@ -176,12 +176,26 @@ impl ScriptRunner {
                 let step = need(args, "a step")?.into();
                 let output = Bytes::copy_from_slice(args.next_pos().unwrap_or_default().as_bytes());
                 let undo = is_undo(args);
-                SagaVerb::Complete(CompleteStep { step, result: Some(StepResult::Done(output)), reason, undo })
+                SagaVerb::Complete(CompleteStep {
+                    step,
+                    result: Some(StepResult::Done(output)),
+                    reason,
+                    undo,
+                    give_up: false,
+                })
             }
-            "fail" => {
+            "fail" | "give-up" => {
                 let step = need(args, "a step")?.into();
+                // Older formats have only the failure.
+                let give_up = name == "give-up" && self.world.now.gives_up_explicitly;
                 let undo = is_undo(args);
-                SagaVerb::Complete(CompleteStep { step, result: Some(StepResult::Failed(failure())), reason, undo })
+                SagaVerb::Complete(CompleteStep {
+                    step,
+                    result: Some(StepResult::Failed(failure())),
+                    reason,
+                    undo,
+                    give_up,
+                })
             }
             "retry" => SagaVerb::Retry(RetryStep { step: need(args, "a step")?.into(), reason }),
             "cancel" => SagaVerb::Cancel(CancelSaga { reason }),

@@ -169,7 +169,11 @@ pub(crate) fn story(length: usize) -> impl Strategy<Value = Story> {
             next_plan,
             attempts,
             max_depth,
-            format,
+            // A third of the stories of the newest format begin in the one before it.
+            format: format.map(|format| match acts.len() % 3 {
+                0 => UseFormat { format: format.format.min(ORDERS_FORMAT) },
+                _ => format,
+            }),
             inputs: vec!["order".into(); 4],
             acts,
         },
@@ -349,14 +353,17 @@ fn change_of(world: &World, change: &Change, inputs: &[String]) -> SagaChange {
             (*saga, SagaVerb::Start(start))
         }
         Change::Complete { saga, step, late, done, output: pick } => {
+            // A failure is a signal, an operator's decision, or what `rail saga complete --fail` sends.
+            let give_up = !done && pick % 4 == 1 && world.now.gives_up_explicitly;
+            let text = if pick % 4 < 2 { "the store is closed" } else { &reason };
             let result = match done {
                 true => StepResult::Done(output(*pick)),
-                false => StepResult::Failed(Failure { code: "CLOSED".into(), text: "the store is closed".into() }),
+                false => StepResult::Failed(Failure { code: format!("CLOSED-{}", pick % 2), text: text.into() }),
             };
             let step = step_of(world, &saga_key(*saga), *step);
             let known = world.sagas.iter().find(|known| known.key == saga_key(*saga));
             let undo = known.is_some_and(|known| is_about_undo(known, &step)) != *late;
-            (*saga, SagaVerb::Complete(CompleteStep { step, result: Some(result), reason, undo }))
+            (*saga, SagaVerb::Complete(CompleteStep { step, result: Some(result), reason, undo, give_up }))
         }
         Change::Retry { saga, step } => {
             let step = step_of(world, &saga_key(*saga), *step);
@@ -448,8 +455,10 @@ pub(crate) fn finish(world: &mut World) -> Result<(), String> {
             let mut changes = Vec::new();
             for saga in &world.sagas {
                 let mut complete = |step: &String, result| {
+                    let give_up = matches!(result, StepResult::Failed(_)) && world.now.gives_up_explicitly;
                     let (undo, step, result) = (is_about_undo(saga, step), step.clone(), Some(result));
-                    let verb = SagaVerb::Complete(CompleteStep { step, result, undo, ..CompleteStep::default() });
+                    let verb =
+                        SagaVerb::Complete(CompleteStep { step, result, undo, give_up, ..CompleteStep::default() });
                     changes.push(SagaChange { saga: Some(saga.key.clone()), verb: Some(verb) });
                 };
                 let signals = saga.live.iter().filter(|(_, live)| live.awaits == Awaits::Signal).map(|(step, _)| step);

@@ -12,6 +12,9 @@ fn change(change: &SagaChange) -> String {
             format!("start {id} until {}", start.deadline_at_ms)
         }
         Some(SagaVerb::Start(_)) => format!("start {id}"),
+        Some(SagaVerb::Complete(complete)) if complete.give_up => {
+            format!("give up {id} {}{}", if complete.undo { "the undo of " } else { "" }, complete.step)
+        }
         Some(SagaVerb::Complete(complete)) if complete.undo => {
             let has_failed = matches!(complete.result, Some(StepResult::Failed(_)));
             format!("complete {id} the undo of {}{}", complete.step, if has_failed { " as failed" } else { "" })

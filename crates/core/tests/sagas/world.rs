@@ -23,6 +23,8 @@ use crate::words::MORNING;
 
 /// The first format with conditions, items and steps in doubt.
 pub(crate) const ORDERS_FORMAT: u32 = 10;
+/// The first in which only an operator gives up a step.
+const GIVE_UP_FORMAT: u32 = 11;
 
 /// Settings of a queue, and how many messages it has.
 #[derive(Debug, Clone, Copy)]
@@ -195,7 +197,8 @@ impl World {
         }
         let Answer::Clock(clock) = self.ask(&Query::Clock)? else { return Err("expected the clock".into()) };
         let knows_orders = self.now.knows_orders || command.format() >= ORDERS_FORMAT;
-        self.now = Now { cluster: clock.cluster.0, lease: clock.lease.0, knows_orders };
+        let gives_up_explicitly = self.now.gives_up_explicitly || command.format() >= GIVE_UP_FORMAT;
+        self.now = Now { cluster: clock.cluster.0, lease: clock.lease.0, knows_orders, gives_up_explicitly };
         let reply = outcome.replies.into_iter().next().ok_or("no reply")?;
         let answered = reply.map(|reply| reply.answered.unwrap_or(Answered::SessionClosed(Default::default())));
         self.explain(&command, &answered)?;

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use crate::apply::Effect;
-use crate::command::{QueueRef, SagaEvents};
+use crate::command::QueueRef;
 use crate::fault::{Error, Fault};
 use crate::ids::QueueId;
 use crate::keys::{self, Builder, Key, Tag};
@@ -15,7 +15,7 @@ use crate::saga::instance::counted;
 use crate::state::Txn;
 use crate::state::view::View;
 
-/// A queue that the newest version of a definition names in `events`.
+/// A queue that the newest version of a definition names in `events`, or one that [drains](super::draining).
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub(crate) struct BindingRecord {
     /// The queue.
@@ -58,39 +58,28 @@ fn bound_name(txn: &mut Txn<'_>, queue: QueueId) -> Result<Option<QueueRef>, Fau
     Ok(is_bound(txn, &config.name)?.then(|| config.name.clone()))
 }
 
-/// The newest version of a definition had the events `before`, and has `after` from now on.
-pub(crate) fn rebind(
-    txn: &mut Txn<'_>,
-    namespace: &str,
-    definition: &str,
-    before: Option<&SagaEvents>,
-    after: Option<&SagaEvents>,
-) -> Result<(), Error> {
-    let [before, after] = [before, after].map(|events| events.map(|events| events.queue.as_str()));
-    if before == after {
-        return Ok(());
+/// Lets a queue feed a definition of its namespace.
+pub(crate) fn bind(txn: &mut Txn<'_>, queue: QueueRef, definition: &str) -> Result<(), Error> {
+    if let Some(other) = definition_of(txn, &queue)? {
+        let reason = format!(
+            "expected a queue that feeds no other saga, but {:?} feeds {other:?}; subscribe another queue to the same topic",
+            queue.name
+        );
+        return Err(invalid("events.queue", reason).into());
     }
-    let named = |name: &str| QueueRef { namespace: namespace.to_owned(), name: name.to_owned() };
-    if let Some(queue) = after.map(named) {
-        if let Some(other) = definition_of(txn, &queue)? {
-            let reason = format!(
-                "expected a queue that feeds no other saga, but {:?} feeds {other:?}; subscribe another queue to the same topic",
-                queue.name
-            );
-            return Err(invalid("events.queue", reason).into());
-        }
-        txn.header.event_queues = txn.header.event_queues.saturating_add(1);
-        // What waits in it is taken from now on.
-        if let Some(id) = txn.queue_id(&queue)? {
-            txn.wake(id);
-        }
-        txn.put(binding_key(&queue), &BindingRecord { queue, definition: definition.to_owned() });
+    txn.header.event_queues = txn.header.event_queues.saturating_add(1);
+    // What waits in it is taken from now on.
+    if let Some(id) = txn.queue_id(&queue)? {
+        txn.wake(id);
     }
-    if let Some(queue) = before.map(named) {
-        txn.header.event_queues = txn.header.event_queues.saturating_sub(1);
-        txn.overlay.delete(binding_key(&queue));
-    }
+    txn.put(binding_key(&queue), &BindingRecord { queue, definition: definition.to_owned() });
     Ok(())
+}
+
+/// Makes an ordinary queue of one that has fed a definition.
+pub(crate) fn unbind(txn: &mut Txn<'_>, namespace: &str, name: &str) {
+    txn.header.event_queues = txn.header.event_queues.saturating_sub(1);
+    txn.overlay.delete(binding_key(&QueueRef { namespace: namespace.to_owned(), name: name.to_owned() }));
 }
 
 /// Refuses a receive from a queue that feeds a definition.
@@ -123,7 +112,7 @@ pub fn feeds_saga(view: &dyn View, queue: &QueueRef) -> Result<bool, Fault> {
     Ok(view.get(&binding_key(queue))?.is_some())
 }
 
-/// All queues that feed a definition: at most one for each. A new leader looks at these once.
+/// All queues that feed a definition. A new leader looks at these once.
 pub fn event_queues(view: &dyn View) -> Result<Vec<QueueRef>, Fault> {
     let (mut from, end) = keys::space(Tag::EventQueue);
     let mut queues = Vec::new();

@@ -54,7 +54,12 @@ pub(crate) fn of(txn: &Txn<'_>, saga: SagaKey, event: Content, priority: u8) -> 
             return Err(invalid("step", reason).into());
         }
         let step = step.to_owned();
-        Ok(SagaVerb::Complete(CompleteStep { step, result: Some(result), reason: reason.clone(), undo: false }))
+        Ok(SagaVerb::Complete(CompleteStep {
+            step,
+            result: Some(result),
+            reason: reason.clone(),
+            ..CompleteStep::default()
+        }))
     };
     let verb = match meaning {
         Meaning::Start => SagaVerb::Start(StartSaga {

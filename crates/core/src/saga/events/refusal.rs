@@ -2,7 +2,7 @@
 
 use crate::command::Failure;
 use crate::limits;
-use crate::rejection::{Invalid, Rejection};
+use crate::rejection::{Invalid, Rejection, StepObstacle};
 
 /// The message has a type that the definition does not name.
 pub(crate) fn unknown_type(definition: &str, event_type: &str) -> Failure {
@@ -43,6 +43,13 @@ pub(crate) fn of(rejection: &Rejection) -> Failure {
         }
         Rejection::SagaTooLate(at) if at.step.is_empty() => {
             let text = format!("expected a saga that can be cancelled, but {:?} is past that point", at.saga.id);
+            failure("TOO_LATE", text)
+        }
+        Rejection::SagaTooLate(at) if at.obstacle() == StepObstacle::Stuck => {
+            let text = format!(
+                "expected step {:?} of saga {:?} to wait, but it is stuck already, and only an operator gives it up",
+                at.step, at.saga.id
+            );
             failure("TOO_LATE", text)
         }
         Rejection::SagaTooLate(at) => {

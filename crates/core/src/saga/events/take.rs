@@ -95,7 +95,10 @@ pub(crate) fn run(txn: &mut Txn<'_>, command: &TakeEvents) -> Result<Answered, E
         unread = unread.saturating_sub(message.size.max(1));
         let fate = decide(txn, &feed, &message, leased.place.priority)?;
         end(txn, &leased, fate, &mut taken)?;
-        turns.push_back(feed);
+        // The event may have ended the last saga for which the queue was draining.
+        if binding::is_bound(txn, feed.queue)? {
+            turns.push_back(feed);
+        }
     }
     Ok(Answered::EventsTaken(taken))
 }

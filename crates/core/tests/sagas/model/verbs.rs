@@ -16,6 +16,8 @@ pub(crate) enum Told {
     Over,
     /// Nothing has changed, and the design does not say how that is told: as `Over`, or as `NOT_WAITING`.
     Unchanged,
+    /// There is nothing to give up: said as a duplicate or as `NOT_WAITING`.
+    NotStuck,
     Retried,
     Cancelled {
         phase: SagaPhase,
@@ -38,7 +40,7 @@ impl Saga {
     }
 
     /// `undo`: the caller speaks of the undo of the step.
-    pub(crate) fn complete(&mut self, name: &str, undo: bool, result: &StepResult, now: Now) -> Told {
+    pub(super) fn complete(&mut self, name: &str, undo: bool, result: &StepResult, now: Now) -> Told {
         let is_live = self.live.get(name).is_some_and(|live| live.undo == undo);
         let is_open = self.is_open(name) && self.is_at_undo(name) == undo;
         let told = match (self.phase, undo) {
@@ -175,6 +177,7 @@ impl Saga {
         // "Sent again, same key", and "without asking again".
         let undo = self.is_at_undo(name);
         if self.step(name).each.is_empty() && self.stuck.remove(name) {
+            self.reported.remove(&(name.to_owned(), undo));
             match undo {
                 false => self.set_live(name, now),
                 true => self.start_undo(name, now),

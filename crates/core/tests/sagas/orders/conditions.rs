@@ -1,6 +1,7 @@
 //! Steps with a `when`.
 
 use ticketrail_core::command::{SagaChange, SagaKey, StepResult};
+use ticketrail_core::condition::TimeSyntax;
 use ticketrail_core::query::SagaPhase::{Compensated, Compensating, Completed, Running};
 use ticketrail_core::query::SagaStepState::{self, Failed, Live, Skipped, Stuck, Undone};
 use ticketrail_core::reply::RejectionRecord;
@@ -134,7 +135,7 @@ fn a_step_waits_until_a_time_in_the_input() -> Done {
 #[test]
 fn a_preview_says_which_steps_an_input_would_run() {
     use ticketrail_core::query::SagaStepRuns::{Depends, No, Yes};
-    let preview = |input: &'static str| definition(order()).preview(input.into(), Timestamp(0));
+    let preview = |input: &'static str| definition(order()).preview(input.into(), Timestamp(0), TimeSyntax::AsPrinted);
     let steps = preview(r#"{"total": 0, "lines": [{}, {"gift": true}, {"gift": false}]}"#).unwrap();
     let steps: Vec<_> = steps.iter().map(|step| (step.name.as_str(), step.runs, step.items)).collect();
     let expected = [

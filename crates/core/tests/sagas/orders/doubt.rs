@@ -75,7 +75,7 @@ fn a_step_in_doubt_whose_undo_is_given_up_has_not_certainly_failed() -> Done {
     answer(&mut world, "courier.cancel", &Verdict::Reject(failure("ON_THE_WAY")))?;
     shows(&world, Running, "NEEDS_REVIEW", &[("courier", Stuck), ("partner", Pending)]);
     let result = Some(StepResult::Failed(failure("GIVEN_UP")));
-    let give_up = CompleteStep { step: "courier".into(), result, undo: true, ..CompleteStep::default() };
+    let give_up = CompleteStep { step: "courier".into(), result, undo: true, give_up: true, ..CompleteStep::default() };
     assert_eq!(change(&mut world, SagaVerb::Complete(give_up))?, completed(false));
     shows(&world, Compensating, "", &[("courier", GivenUp), ("partner", Failed), ("pay", Undoing)]);
     is_empty(&world, "courier.partner");

@@ -142,7 +142,7 @@ fn a_thousand_items_whose_undo_nobody_reads_hold_up_the_void_for_one_day() -> Do
     do_one(&mut world, "payment.void")?;
     // One word of the owner gives up all of them.
     let result = Some(StepResult::Failed(failure("GIVEN_UP")));
-    let give_up = CompleteStep { step: "lines".into(), result, undo: true, ..CompleteStep::default() };
+    let give_up = CompleteStep { step: "lines".into(), result, undo: true, give_up: true, ..CompleteStep::default() };
     assert_eq!(change(&mut world, SagaVerb::Complete(give_up))?, completed(false));
     shows(&world, Compensated, "CANCELLED", &[("lines", GivenUp), ("pay", Undone)]);
     is_empty(&world, "orders.review");

@@ -1,0 +1,162 @@
+//! Each way to report a failure, at each way for a step to be stuck.
+
+use ticketrail_core::command::CompleteStep;
+use ticketrail_core::query::SagaStepState::{GivenUp, Stuck};
+
+use super::*;
+use crate::sagas::histories::{cancel, completed, do_one, is_refused, retry};
+use crate::sagas::world::ORDERS_FORMAT;
+
+/// A failure as an SDK or a webhook reports it.
+fn report(step: &str, undo: bool) -> CompleteStep {
+    let result = Some(StepResult::Failed(failure("DECLINED")));
+    CompleteStep { step: step.into(), result, undo, ..CompleteStep::default() }
+}
+
+/// A failure as `rail saga complete --fail` of 0.2.0 sends it.
+fn from_rail(step: &str, undo: bool, reason: &str) -> CompleteStep {
+    let result = Some(StepResult::Failed(Failure { code: "DECLINED".into(), text: reason.into() }));
+    CompleteStep { result, reason: reason.into(), ..report(step, undo) }
+}
+
+fn explicit(step: &str, undo: bool) -> CompleteStep {
+    CompleteStep { give_up: true, ..report(step, undo) }
+}
+
+fn call(world: &mut World, call: CompleteStep) -> Result<SagaOutcome, String> {
+    change(world, SagaVerb::Complete(call))
+}
+
+fn after_pivot(steps: Vec<SagaStep>) -> Result<World, String> {
+    started([vec![pivot()], steps, vec![step("ship", "ship", "")]].concat(), r#"{"lines": [1]}"#)
+}
+
+/// A saga with a stuck step or undo, and whether a reported failure has made it so.
+struct Case {
+    world: World,
+    step: &'static str,
+    undo: bool,
+    is_reported: bool,
+}
+
+fn cases() -> Result<Vec<Case>, String> {
+    let mut cases = Vec::new();
+    let mut add = |world, step, undo, is_reported| cases.push(Case { world, step, undo, is_reported });
+    let lines = || each("lines", "input.lines", vec![step("pack", "pack", "")]);
+    for (steps, name) in
+        [(vec![signal("paid")], "paid"), (vec![step("bill", "bill", "")], "bill"), (lines(), "pack[0]")]
+    {
+        let mut world = after_pivot(steps)?;
+        call(&mut world, report(name, false))?;
+        add(world, name, false, true);
+    }
+    let mut world = after_pivot(vec![step("bill", "bill", ""), signal("paid")])?;
+    call(&mut world, report("paid", false))?;
+    do_one(&mut world, "bill")?;
+    add(world, "paid", false, true);
+
+    let mut world = after_pivot(vec![SagaStep { window_ms: 5_000, ..signal("paid") }])?;
+    world.pass(6_000)?;
+    add(world, "paid", false, false);
+
+    let mut world = after_pivot(vec![step("bill", "bill", "")])?;
+    answer(&mut world, "bill", &Verdict::Reject(failure("NO")))?;
+    add(world, "bill", false, false);
+
+    let unreadable = when("steps.bill.output.due", SagaStep { optional: true, ..signal("paid") });
+    let no_list = each("lines", "steps.bill.output", vec![step("pack", "pack", "")]);
+    for (steps, name) in [(vec![unreadable], "paid"), (no_list, "lines")] {
+        let mut world = after_pivot([vec![step("bill", "bill", "")], steps].concat())?;
+        do_one(&mut world, "bill")?;
+        add(world, name, false, false);
+    }
+    for is_reported in [true, false] {
+        let mut world = started(vec![pay(), signal("approve")], "{}")?;
+        do_one(&mut world, "payment.hold")?;
+        cancel(&mut world)?;
+        match is_reported {
+            true => drop(call(&mut world, report("pay", true))?),
+            false => answer(&mut world, "payment.void", &Verdict::Reject(failure("NO")))?,
+        }
+        add(world, "pay", true, is_reported);
+    }
+    Ok(cases)
+}
+
+#[test]
+fn a_repeated_or_late_failure_changes_nothing() -> Done {
+    for Case { mut world, step, undo, is_reported } in cases()? {
+        assert_eq!(step_info(&world, step)?.state, Stuck, "{step}");
+        let before = info(&world)?;
+        for failure in [report(step, undo), CompleteStep { reason: "webhook".into(), ..report(step, undo) }] {
+            let outcome = call(&mut world, failure)?;
+            match is_reported {
+                true => assert_eq!(outcome, completed(true), "{step}"),
+                false => is_refused(&outcome, "SagaTooLate"),
+            }
+            assert_eq!(info(&world)?, before);
+        }
+    }
+    Ok(())
+}
+
+#[test]
+fn an_operator_gives_up_a_stuck_step_explicitly_or_with_a_released_rail() -> Done {
+    let forms: [fn(&str, bool) -> CompleteStep; 2] = [explicit, |step, undo| from_rail(step, undo, "written off")];
+    for form in forms {
+        for Case { mut world, step, undo, .. } in cases()? {
+            assert_eq!(call(&mut world, form(step, undo))?, completed(false), "{step}");
+            assert_eq!(step_info(&world, step)?.state, GivenUp, "{step}");
+            assert_eq!(call(&mut world, explicit(step, undo))?, completed(true), "{step}");
+            is_refused(&call(&mut world, explicit(step, !undo))?, "SagaStepNotWaiting");
+        }
+    }
+    Ok(())
+}
+
+#[test]
+fn a_script_that_repeats_its_failure_through_rail_gives_up_nothing() -> Done {
+    for is_early in [false, true] {
+        let mut world = after_pivot(vec![step("bill", "bill", ""), signal("paid")])?;
+        if is_early {
+            call(&mut world, from_rail("paid", false, "no funds"))?;
+        }
+        do_one(&mut world, "bill")?;
+        assert_eq!(call(&mut world, from_rail("paid", false, "no funds"))?, completed(is_early));
+        assert_eq!(call(&mut world, from_rail("paid", false, "no funds"))?, completed(true));
+        let stuck = info(&world)?.events.pop().ok_or("no event")?;
+        assert_eq!((stuck.code.as_str(), stuck.text.as_str()), ("DECLINED", "no funds"));
+        is_empty(&world, "ship");
+    }
+    Ok(())
+}
+
+#[test]
+fn only_a_stuck_step_is_given_up() -> Done {
+    let mut world = after_pivot(vec![signal("paid")])?;
+    let before = info(&world)?;
+    for step in ["confirm", "paid", "ship"] {
+        is_refused(&call(&mut world, explicit(step, false))?, "SagaStepNotWaiting");
+    }
+    assert_eq!(info(&world)?, before);
+    call(&mut world, report("paid", false))?;
+    retry(&mut world, "paid")?;
+    is_refused(&call(&mut world, explicit("paid", false))?, "SagaStepNotWaiting");
+    Ok(())
+}
+
+#[test]
+fn the_older_format_gives_up_on_any_failure_until_the_upgrade() -> Done {
+    for is_upgraded in [false, true] {
+        let mut world = World::in_format(UseFormat { format: ORDERS_FORMAT })?;
+        define(&mut world, definition(vec![pivot(), signal("paid"), step("ship", "ship", "")]))?;
+        start(&mut world, "{}")?;
+        call(&mut world, report("paid", false))?;
+        if is_upgraded {
+            world.play(Command::UseFormat(UseFormat::newest()))?.map_err(|refusal| format!("{refusal:?}"))?;
+        }
+        call(&mut world, report("paid", false))?;
+        assert_eq!(step_info(&world, "paid")?.state, if is_upgraded { Stuck } else { GivenUp });
+    }
+    Ok(())
+}
