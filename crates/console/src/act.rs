@@ -37,6 +37,7 @@ pub(crate) enum Verb {
     RetryStep,
     CompleteStep,
     FailStep,
+    GiveUpStep,
     CancelSaga,
     TriggerSchedule,
     PauseSchedule,
@@ -126,6 +127,7 @@ impl Verb {
             Verb::RetryStep => "The step is being retried.",
             Verb::CompleteStep => "The step is done.",
             Verb::FailStep => "The step is marked as failed.",
+            Verb::GiveUpStep => "The step is given up.",
             Verb::CancelSaga => "The saga is cancelled, and its steps are undone.",
             Verb::TriggerSchedule => "A run has started.",
             Verb::PauseSchedule => "The schedule is paused.",
@@ -153,6 +155,7 @@ impl Verb {
             Verb::RetryStep => "retry-step",
             Verb::CompleteStep => "complete-step",
             Verb::FailStep => "fail-step",
+            Verb::GiveUpStep => "give-up-step",
             Verb::CancelSaga => "cancel-saga",
             Verb::TriggerSchedule => "trigger-schedule",
             Verb::PauseSchedule => "pause-schedule",
@@ -323,11 +326,24 @@ impl Verb {
                 is_final: true,
                 ..ask(
                     format!("Mark {undo}{step} as failed?"),
-                    "A step before the point of no return fails, and the saga is undone. A step after it, or an undo, is \
-                     abandoned: the saga continues without it.",
+                    "A step before the point of no return fails, and the saga is undone. A step after it, or an undo, gets \
+                     stuck; if it is stuck already, it is given up.",
                     "Mark as failed",
                     &[Reason, Code],
                     ("saga complete", &[name, id, step], "--fail CODE --reason WHY"),
+                    &saga,
+                    Tab::Sagas,
+                )
+            },
+            Verb::GiveUpStep => Question {
+                is_final: true,
+                ..ask(
+                    format!("Give up {undo}{step}?"),
+                    "The saga continues without it, although its work is not done. If it is the point of no return, the saga is \
+                     undone instead: make sure that it had no effect.",
+                    "Give up",
+                    &[Reason],
+                    ("saga complete", &[name, id, step], "--give-up --reason WHY"),
                     &saga,
                     Tab::Sagas,
                 )
@@ -446,6 +462,11 @@ impl Verb {
                 if !object.undo.is_empty() {
                     call = call.undo();
                 }
+                call.await?;
+            }
+            Verb::GiveUpStep => {
+                let call = saga().give_up(id, step, reason);
+                let call = if object.undo.is_empty() { call } else { call.undo() };
                 call.await?;
             }
             Verb::CancelSaga => drop(saga().cancel(id, reason).await?),

@@ -5,7 +5,7 @@ use std::fmt;
 use std::process::ExitCode;
 
 use serde::Serialize;
-use ticketrail_client::command_line::command;
+use ticketrail_client::command_line::command_in;
 use ticketrail_client::{Error, Reason, Refusal};
 
 use crate::output::{continued, millis};
@@ -247,6 +247,8 @@ fn judge(error: &Error) -> (Exit, Option<String>) {
         Error::Protocol { .. } => return (Exit::Failed, None),
     };
     let queue = refusal.metadata.get("queue").map_or("QUEUE", String::as_str);
+    let namespace = refusal.metadata.get("namespace").map_or("default", String::as_str);
+    let command = |verb, arguments: &[&str], options| command_in(namespace, verb, arguments, options);
     let next = match &refusal.reason {
         Reason::Invalid => return (exit_of(refusal), invalid(&refusal.metadata).map(str::to_owned)),
         Reason::QueueNotFound => {
@@ -298,7 +300,7 @@ fn judge(error: &Error) -> (Exit, Option<String>) {
         Reason::QueueClosed => format!("accept messages again with `{}`", command("queue reopen", &[queue], "")),
         Reason::QueueFull => {
             let wait = refusal.retry_after.map(|wait| format!("try again in {wait:?}"));
-            full(queue, refusal.metadata.get("bound").map_or("max_depth", String::as_str), wait)
+            full(namespace, queue, refusal.metadata.get("bound").map_or("max_depth", String::as_str), wait)
         }
         // The message is still there only if its receive count is known.
         Reason::LeaseLost if refusal.receive_count().is_none() => "there is nothing left to do".to_owned(),
@@ -329,7 +331,7 @@ fn judge(error: &Error) -> (Exit, Option<String>) {
         Reason::SagaExists => "start it under another id, or with the input and the content type that it has".to_owned(),
         Reason::Leased => "wait until the worker finishes or its lease expires: see `rail saga show`".to_owned(),
         Reason::StepNotWaiting => {
-            "only a step that is stuck or waits for its next attempt can be retried, and a pivot has to be reached first"
+            "see which steps are stuck or waiting, and the commands for them, with `rail saga show`"
                 .to_owned()
         }
         Reason::SagaCancelling => "finish or give up the work: the saga is being undone".to_owned(),
@@ -402,8 +404,8 @@ fn unavailable(reason: Option<&Reason>, last: &str) -> &'static str {
 }
 
 /// What to do if a queue is full. `wait` is absent if waiting does not help.
-fn full(queue: &str, bound: &str, wait: Option<String>) -> String {
-    let update = |options: &str| command("queue update", &[queue], options);
+fn full(namespace: &str, queue: &str, bound: &str, wait: Option<String>) -> String {
+    let update = |options: &str| command_in(namespace, "queue update", &[queue], options);
     let (meanwhile, change) = match bound {
         "dedup_ids" => return format!("shorten how long they are remembered: `{}`", update("--dedup-window 1h")),
         "shed" => ("give it a higher --priority", format!("change the rules: `{}`", update("--shed"))),

@@ -117,3 +117,28 @@ async fn eight_parallel_steps_fit_on_a_screen_of_1280_pixels() {
     });
     looked.await.expect("the browser saw it");
 }
+
+#[tokio::test]
+async fn a_list_that_cannot_be_read_is_only_given_up() {
+    let site = Site::open().await;
+    let parcels = Step::each("parcels", "steps.split.output").step(Step::queue("ship", "ship"));
+    define(&site, [Step::signal("split").pivot(), parcels]).await;
+    let orders = site.client.saga("order");
+    for (id, action) in [("o-1", "give-up-step"), ("o-2", "fail-step")] {
+        orders.start(id, &"soup").await.expect("started");
+        orders.complete(id, "split").output("null").await.expect("signalled");
+        let url = format!("/saga?definition=order&id={id}");
+        let (_, page) = site.get(&url).await;
+        assert!(
+            page.contains("/do/give-up-step")
+                && !page.contains("/do/retry-step")
+                && !page.contains("/do/complete-step"),
+            "{page}"
+        );
+
+        let action = format!("/do/{action}?name=order&id={id}&step=parcels");
+        let (status, text) = site.post(&action, "reason=none&output=EMPTY", ORIGIN).await;
+        assert_eq!(status, StatusCode::SEE_OTHER, "{text}");
+        assert_eq!(orders.get(id).await.expect("shown").phase, ticketrail_client::saga::Phase::Completed);
+    }
+}

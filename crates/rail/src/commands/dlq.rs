@@ -161,12 +161,17 @@ pub(crate) async fn run(args: DlqArgs, format: Format) -> Result<Exit, Failure> 
         Verb::Redrive(args) => {
             let Found { name, depth, .. } = find(&client, &args.which.queue).await?;
             let dead = client.dead_letters(&name);
-            return args.which.run(&dead, depth.map(|_| args.call(&name, &dead)), "move", format).await;
+            return args
+                .which
+                .run(client.namespace(), &dead, depth.map(|_| args.call(&name, &dead)), "move", format)
+                .await;
         }
         Verb::Discard(which) => {
             let Found { name, depth, .. } = find(&client, &which.queue).await?;
             let dead = client.dead_letters(&name);
-            return which.run(&dead, depth.map(|_| which.select(&name, dead.discard())), "delete", format).await;
+            return which
+                .run(client.namespace(), &dead, depth.map(|_| which.select(&name, dead.discard())), "delete", format)
+                .await;
         }
         Verb::Tasks { queue } => {
             let found = match queue {

@@ -1,5 +1,6 @@
 //! `rail saga`: definitions of sagas, and what operators do with sagas.
 
+mod events;
 mod file;
 mod graph;
 pub(super) mod list;
@@ -13,6 +14,7 @@ use clap::{Args, Subcommand};
 use ticketrail_client::Client;
 use ticketrail_client::saga::Saga;
 
+pub(super) use self::events::advise_of_events;
 pub(super) use self::file::advise;
 use crate::confirm::{Sure, confirm};
 use crate::connect::Connection;
@@ -57,11 +59,14 @@ enum Verb {
         #[arg(long)]
         undo: bool,
         /// The output of the step, which is passed to later steps
-        #[arg(long, value_name = "TEXT", conflicts_with_all = ["fail", "undo"])]
+        #[arg(long, value_name = "TEXT", conflicts_with_all = ["fail", "undo", "give_up"])]
         result: Option<String>,
         /// Record a failure with this code
         #[arg(long, value_name = "CODE")]
         fail: Option<String>,
+        /// Give up a stuck step: the saga goes on without it, or is undone if it is the pivot
+        #[arg(long)]
+        give_up: bool,
         /// The reason, shown in the timeline
         #[arg(long, value_parser = parse::reason)]
         reason: String,
@@ -139,15 +144,18 @@ async fn carry_out(client: &Client, verb: Verb, format: Format) -> Result<Exit, 
         Verb::Ls(args) => return list::ls(client, args, format).await,
         Verb::Show(args) => show::run(client, args, format).await?,
         Verb::Start(args) => return start::run(client, args, format).await,
-        Verb::Complete { which, step, undo, result, fail, reason } => {
-            let call = which.of(client).complete(&which.id, &step).reason(&reason);
+        Verb::Complete { which, step, undo, result, fail, give_up, reason } => {
+            let call = match give_up {
+                true => which.of(client).give_up(&which.id, &step, &reason),
+                false => which.of(client).complete(&which.id, &step).reason(&reason),
+            };
             let call = if undo { call.undo() } else { call };
             let (call, done) = match (result, fail) {
                 (Some(result), _) => (call.output(result), Done::Completed),
                 (None, Some(code)) => (call.failure(code, reason), Done::Failed),
                 (None, None) => (call, Done::Completed),
             };
-            let repeat = call.await?.duplicate;
+            let (done, repeat) = (if give_up { Done::GivenUp } else { done }, call.await?.duplicate);
             output::card(format, &which.changed_step(client, step, undo, done, repeat).await)?;
         }
         Verb::Retry(args) => retry::run(client, args, format).await?,

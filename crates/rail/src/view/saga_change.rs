@@ -39,6 +39,8 @@ pub(crate) enum Done {
     Nothing,
     Completed,
     Failed,
+    #[serde(rename = "given_up")]
+    GivenUp,
     Retried,
     Cancelled,
 }
@@ -76,8 +78,11 @@ impl Changed {
             (Done::Started, true) => "started before",
             (Done::Completed, false) => "completed",
             (Done::Completed, true) => "completed before",
+            (Done::Failed, false) if self.state == Some(StepState::GivenUp.as_str()) => "failed, and given up",
             (Done::Failed, false) => "failed",
             (Done::Failed, true) => "failed before",
+            (Done::GivenUp, false) => "given up",
+            (Done::GivenUp, true) => "given up before",
             (Done::Retried, _) => "retried",
             (Done::Cancelled, _) if self.never_started => "noted: none has started with this id, and none will",
             (Done::Cancelled, false) => "cancelled",
@@ -93,9 +98,14 @@ impl Card for Changed {
             self.step.as_ref().map(|step| ("step", if self.undo { format!("undo {step}") } else { step.clone() })),
         );
         fields.push(("done", self.says().to_owned()));
-        fields.extend(self.state.map(|state| match state == StepState::Pending.as_str() {
-            true => ("state", format!("{state}: this takes effect once the step is reached")),
-            false => ("state", state.to_owned()),
+        fields.extend(self.state.map(|state| match state {
+            _ if state == StepState::Pending.as_str() => {
+                ("state", format!("{state}: this takes effect once the step is reached"))
+            }
+            _ if state == StepState::Stuck.as_str() => {
+                ("state", format!("{state}: the saga waits until it is retried, completed or given up"))
+            }
+            _ => ("state", state.to_owned()),
         }));
         fields.extend(self.phase.map(|phase| ("phase", phase.to_owned())));
         fields.extend(self.status.clone().filter(|status| !status.is_empty()).map(|status| ("status", status)));

@@ -12,7 +12,7 @@ const WHY_WIDTH: usize = 40;
 /// A step that needs a person.
 #[derive(Debug, Serialize)]
 pub(crate) struct StuckLine {
-    definition: String,
+    pub(crate) definition: String,
     id: String,
     shadow: bool,
     status: String,
@@ -23,9 +23,9 @@ pub(crate) struct StuckLine {
     /// Who looks after it.
     owner: String,
     why: String,
-    /// The command that tries the step again.
+    /// The command that tries the step again; empty: it can only be given up.
     pub(crate) mend: String,
-    /// The command that says that a person has done the work.
+    /// The command that says that a person has done the work; empty for the same reason.
     pub(crate) done: String,
     /// The command that says that the work will never be done.
     pub(crate) give_up: String,
@@ -46,8 +46,8 @@ impl StuckLine {
                 since: step.since.map(timestamp),
                 owner: saga.owner.clone(),
                 why: why_stuck(saga, step),
-                mend,
-                done,
+                mend: mend.unwrap_or_default(),
+                done: done.unwrap_or_default(),
                 give_up,
             }
         };
@@ -92,7 +92,7 @@ mod tests {
         assert_eq!(lines[0].cells(), ["order o-7001", "undo pay", "1970-01-01T00:00:09.000Z", "orders-team", why]);
         assert_eq!(lines[0].mend, "rail saga retry order o-7001 pay --reason WHY");
         assert_eq!(lines[0].done, "rail saga complete order o-7001 pay --undo --reason WHY");
-        assert_eq!(lines[0].give_up, "rail saga complete order o-7001 pay --undo --fail CODE --reason WHY");
+        assert_eq!(lines[0].give_up, "rail saga complete order o-7001 pay --undo --give-up --reason WHY");
         assert_eq!(lines.len(), 1);
     }
 }

@@ -9,6 +9,7 @@ use ticketrail_client::{Client, Error, FailureRecord, Reason};
 
 use super::saga_graph::{self, GraphStep};
 use crate::output::{short, timestamp};
+use crate::saga_file::table::SagaTable;
 
 /// What else is known of the places where a saga waits.
 #[derive(Debug, Default)]
@@ -17,6 +18,10 @@ pub(crate) struct Around {
     pub(crate) steps: Vec<GraphStep>,
     /// Why queues of its steps are paused, by the queue.
     pub(crate) paused: BTreeMap<String, String>,
+    /// The queue of events of its version.
+    events_queue: Option<String>,
+    /// Whether that queue no longer feeds its definition: a newer version was stored below format 11.
+    is_unfed: bool,
 }
 
 impl Around {
@@ -31,13 +36,24 @@ impl Around {
                 Err(error) => return Err(error),
             }
         }
+        if let Some(queue) = &around.events_queue {
+            match client.admin().queue_details(queue).await {
+                Ok(info) => around.is_unfed = info.feeds_saga.as_ref() != Some(&saga.key.definition),
+                Err(error) if matches!(error.reason(), Some(Reason::QueueNotFound | Reason::PermissionDenied)) => {}
+                Err(error) => return Err(error),
+            }
+        }
         Ok(around)
     }
 
     /// Reads only the steps of its definition.
     pub(crate) async fn of_definition(client: &Client, saga: &SagaInfo) -> Result<Self, Error> {
         match client.admin().saga_definition_version(&saga.key.definition, saga.version).await {
-            Ok(info) => Ok(Self { steps: saga_graph::steps(&info.definition), ..Self::default() }),
+            Ok(info) => Ok(Self {
+                steps: saga_graph::steps(&info.definition),
+                events_queue: SagaTable::of(&info.definition).events.map(|events| events.queue),
+                ..Self::default()
+            }),
             Err(error) if error.reason() == Some(&Reason::SagaDefinitionNotFound) => Ok(Self::default()),
             Err(error) => Err(error),
         }
@@ -157,7 +173,7 @@ fn wait(saga: &SagaDetails, step: &StepDetails, around: &Around) -> Option<Wait>
         details.extend(held_back);
         details.extend(overdue(saga, step));
         details.extend(step.no_worker.then(|| ("  no worker", format!("no worker asks for {queue}"))));
-        details.extend(around.step(name).and_then(events).map(|types| ("  events", types)));
+        details.extend(around.step(name).and_then(|step| events(step, around)).map(|types| ("  events", types)));
         details.extend(attempts(step));
     }
     Some(Wait { what: format!("{what}{since}"), details })
@@ -179,11 +195,16 @@ fn overdue(saga: &SagaInfo, step: &StepStatus) -> Option<(&'static str, String)>
 }
 
 /// The types of the events that end a signal.
-fn events(step: &GraphStep) -> Option<String> {
+fn events(step: &GraphStep, around: &Around) -> Option<String> {
     let types = [(&step.done_on, "completes"), (&step.fail_on, "fails")];
     let types: Vec<String> =
         types.iter().filter_map(|(it, does)| Some(format!("{} {does} it", it.as_ref()?))).collect();
-    (!types.is_empty()).then(|| types.join(", "))
+    (!types.is_empty()).then(|| match around.events_queue.as_ref().filter(|_| around.is_unfed) {
+        Some(queue) => format!(
+            "none can reach it, since {queue} no longer feeds this definition; signal it with `rail saga complete`"
+        ),
+        None => types.join(", "),
+    })
 }
 
 /// Why a step is stuck, and what a person can do.
@@ -197,10 +218,10 @@ fn help(saga: &SagaInfo, step: &StepStatus, around: &Around) -> Vec<(&'static st
         ("  or give it up", give_up)
     };
     let why = ("  why", why_stuck(saga, step));
-    if known.is_some_and(|known| known.each.is_some()) {
-        return vec![why, ("  give it up", give_up.1)];
+    match retry.zip(done) {
+        Some((retry, done)) => vec![why, ("  try it again", retry), ("  or it is done", done), give_up],
+        None => vec![why, ("  give it up", give_up.1)],
     }
-    vec![why, ("  try it again", retry), ("  or it is done", done), give_up]
 }
 
 /// The code and the text of a failure.
@@ -245,10 +266,10 @@ pub(super) fn why_stuck(saga: &SagaInfo, step: &StepStatus) -> String {
 /// The commands with which a person can help a stuck step.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Help {
-    /// Tries it again.
-    pub(super) retry: String,
-    /// Says that it is done.
-    pub(super) done: String,
+    /// Tries it again; `None`: it has `each`, and can only be given up.
+    pub(super) retry: Option<String>,
+    /// Says that it is done; `None` for the same reason.
+    pub(super) done: Option<String>,
     /// Says that it will never be done.
     pub(super) give_up: String,
 }
@@ -262,10 +283,11 @@ impl Help {
         let of_step = |verb: &str, options: String| {
             command(&format!("saga {verb}{namespace}"), &[&key.definition, &key.id, &step.name], &options)
         };
+        let is_single = around.step(&step.name).is_none_or(|known| known.each.is_none());
         Self {
-            retry: of_step("retry", format!("{shadow}--reason WHY")),
-            done: of_step("complete", format!("{shadow}{undo}--reason WHY")),
-            give_up: of_step("complete", format!("{shadow}{undo}--fail CODE --reason WHY")),
+            retry: is_single.then(|| of_step("retry", format!("{shadow}--reason WHY"))),
+            done: is_single.then(|| of_step("complete", format!("{shadow}{undo}--reason WHY"))),
+            give_up: of_step("complete", format!("{shadow}{undo}--give-up --reason WHY")),
         }
     }
 }
@@ -409,7 +431,7 @@ pub(super) mod tests {
         let expected = [
             "rail saga retry -n shop order 'o 1' tell --reason WHY",
             "rail saga complete -n shop order 'o 1' tell --reason WHY",
-            "rail saga complete -n shop order 'o 1' tell --fail CODE --reason WHY",
+            "rail saga complete -n shop order 'o 1' tell --give-up --reason WHY",
         ];
         assert_eq!(help, expected);
     }

@@ -21,6 +21,7 @@ mod schedules;
 mod serve;
 mod server;
 mod singletons;
+mod stuck_sagas;
 mod transcripts;
 mod trouble;
 mod work_environment;

@@ -64,7 +64,7 @@ fn of_items(look: &Look, saga: &SagaInfo, step: &StepDetails, items: &ItemProgre
                 @for inner in by_queue.values() { (undelivered(look, inner)) }
             }
             @if is_stuck {
-                div.buttons { (Verb::FailStep.link(look, "Give up", object(saga, &step.name, is_undone))) }
+                div.buttons { (Verb::GiveUpStep.link(look, "Give up", object(saga, &step.name, is_undone))) }
             }
         }
     }
@@ -169,14 +169,17 @@ fn who(look: &Look, saga: &SagaInfo, step: &StepStatus) -> Markup {
 /// What an operator can do with an open step.
 pub(super) fn help(look: &Look, saga: &SagaInfo, plan: &[Plan], step: &StepStatus) -> Markup {
     let object = || object(saga, &step.name, is_undo(saga, plan, step));
+    let is_stuck = step.state == StepState::Stuck;
+    let has_items = plan_of(plan, &step.name).is_some_and(|plan| !plan.each.is_empty());
     html! {
-        @if step.wait_until.is_none() && step.lease.is_none() {
-            @if step.state == StepState::Stuck || step.next_attempt_at.is_some() {
+        @if !has_items && step.wait_until.is_none() && step.lease.is_none() {
+            @if is_stuck || step.next_attempt_at.is_some() {
                 (Verb::RetryStep.link(look, "Retry", object()))
             }
             (Verb::CompleteStep.link(look, "Mark as done", object()))
-            (Verb::FailStep.link(look, "Mark as failed", object()))
+            @if !is_stuck { (Verb::FailStep.link(look, "Mark as failed", object())) }
         }
+        @if is_stuck { (Verb::GiveUpStep.link(look, "Give up", object())) }
     }
 }
 

@@ -4,7 +4,7 @@ use std::time::{Duration, SystemTime};
 
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, ValueEnum};
-use ticketrail_client::command_line::command;
+use ticketrail_client::command_line::command_in;
 use ticketrail_client::{DeadLetterReason, DeadLetters, Redrive, RedriveCall, RedriveCount, RedriveState};
 use tokio::time::sleep;
 
@@ -150,6 +150,7 @@ impl Which {
     /// Counts, asks, starts the redrive, and follows it to its end. There is no `call` if the dead-letter queue does not exist.
     pub(super) async fn run(
         &self,
+        namespace: &str,
         dead: &DeadLetters,
         call: Option<RedriveCall>,
         verb: &str,
@@ -170,7 +171,7 @@ impl Which {
         };
         let Some(call) = call.filter(|_| messages > 0) else {
             let what = format!("no dead letters in {} to {verb}{stay}", dead.name());
-            let causes = command("dlq causes", &[dead.name()], "");
+            let causes = command_in(namespace, "dlq causes", &[dead.name()], "");
             let next = match count.stayed.queue_missing {
                 0 => format!("list them with `{causes}`"),
                 _ => format!("create the queue that `{causes}` names, or move them to another one with --to QUEUE"),
@@ -194,16 +195,20 @@ impl Which {
             }
             if said.elapsed() >= SAY {
                 said = std::time::Instant::now();
-                output::say(progress(&redrive, messages));
+                output::say(progress(namespace, &redrive, messages));
             }
             sleep(LOOK).await;
         }
     }
 }
 
-fn progress(redrive: &Redrive, of: u64) -> String {
+fn progress(namespace: &str, redrive: &Redrive, of: u64) -> String {
     let waits = redrive.waits_for.as_ref().map(|queue| format!(", waits for room in {queue}")).unwrap_or_default();
-    format!("{} of {of}{waits}; `{}` ends it", redrive.messages, command("dlq cancel", &[&redrive.queue], ""))
+    format!(
+        "{} of {of}{waits}; `{}` ends it",
+        redrive.messages,
+        command_in(namespace, "dlq cancel", &[&redrive.queue], "")
+    )
 }
 
 fn finished(redrive: Redrive, is_detached: bool, format: Format) -> Result<Exit, Failure> {

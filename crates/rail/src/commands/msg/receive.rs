@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use clap::Args;
-use ticketrail_client::command_line::command;
+use ticketrail_client::command_line::command_in;
 use ticketrail_client::{Client, Error, Reason};
 
 use super::look::counts;
@@ -84,7 +84,7 @@ async fn why_nothing(client: &Client, queue: &str) -> Result<Option<String>, Fai
     };
     let stats = &info.stats;
     if let Some(why) = held_back(&info) {
-        let resume = || format!(" once `{}` is run", command("queue resume", &[queue], ""));
+        let resume = || format!(" once `{}` is run", command_in(client.namespace(), "queue resume", &[queue], ""));
         let then = if info.pause.is_some() { resume() } else { String::new() };
         return Ok(Some(format!("{why}; {} ready{then}", stats.ready)));
     }

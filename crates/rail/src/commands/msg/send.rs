@@ -9,6 +9,7 @@ use std::time::{Duration, SystemTime};
 use bytes::Bytes;
 use clap::Args;
 use serde::Serialize;
+use ticketrail_client::command_line::command_in;
 use ticketrail_client::{Client, First, NewMessage, Refusal, Sent};
 
 use crate::exit::{Exit, Failure, Said};
@@ -193,14 +194,15 @@ impl FirstLine {
 
 /// Reports that a message was not added, and why: `known`. It is a failure if the first message is dead, because then the
 /// work is never done.
-fn judge_duplicate(sent: &Sent, known: &str) -> Result<Exit, Failure> {
+fn judge_duplicate(namespace: &str, sent: &Sent, known: &str) -> Result<Exit, Failure> {
     let id = &sent.message_id;
     let conflict = |what: String, next: String| Err(Failure::new(Exit::Conflict, what, next));
     let is = match &sent.first {
         Some(First::DeadLettered { queue, reason }) => {
+            let [get, cancel] = ["msg get", "msg cancel"].map(|verb| command_in(namespace, verb, &[id], ""));
             return conflict(
                 format!("{known}, and its message {id} is a dead letter in {queue} ({})", reason.as_str()),
-                format!("see why with `rail msg get {id}`; `rail msg cancel {id}` removes it, then send again"),
+                format!("see why with `{get}`; `{cancel}` removes it, then send again"),
             );
         }
         Some(First::Expired) => {
@@ -248,7 +250,7 @@ impl Row for SentLine {
 pub(super) async fn run(client: &Client, args: Send, format: Format) -> Result<Exit, Failure> {
     let queue = client.queue(&args.queue);
     if args.lines || args.jsonl {
-        return many::send(&queue, args, format).await;
+        return many::send(client.namespace(), &queue, args, format).await;
     }
     if args.all_or_nothing {
         return Err(Failure::usage(
@@ -263,7 +265,7 @@ pub(super) async fn run(client: &Client, args: Send, format: Format) -> Result<E
     let sent = queue.send(args.message(NewMessage::new(body))).await?;
     output::list(format, &[SentLine::new(&sent)])?;
     let known = "nothing was added: the queue remembers this dedup id";
-    if sent.duplicate { judge_duplicate(&sent, known) } else { Ok(Exit::Ok) }
+    if sent.duplicate { judge_duplicate(client.namespace(), &sent, known) } else { Ok(Exit::Ok) }
 }
 
 #[cfg(test)]

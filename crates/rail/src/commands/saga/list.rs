@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 use futures::StreamExt as _;
+use ticketrail_client::command_line::command_in;
 use ticketrail_client::saga::{DefinitionInfo, ListCall, Phase, SagaDetails};
 use ticketrail_client::{Client, Error, Reason};
 
@@ -225,16 +226,8 @@ pub(super) async fn stuck(
         lines.extend(StuckLine::each(&saga, around));
     }
     output::list(format, &lines)?;
-    if let (Some(first), Format::Table) = (lines.first(), format) {
-        output::say(
-            "once the cause is fixed, retry them (`rail saga retry DEFINITION --all --reason WHY` retries all):",
-        );
-        for line in &lines {
-            output::say(format!("  {}", line.mend));
-        }
-        output::say("or record a manual resolution. For the first one:");
-        output::say(format!("  {}  # the work is done", first.done));
-        output::say(format!("  {}  # it had no effect, and never will; a pivot's saga is then undone", first.give_up));
+    if !lines.is_empty() && format == Format::Table {
+        suggest(client, &lines);
     } else if lines.is_empty() {
         is_known(client, definition.as_deref()).await?;
         output::say(
@@ -243,4 +236,21 @@ pub(super) async fn stuck(
     }
     say_more(&found);
     Ok(())
+}
+
+/// Prints the commands that help with stuck steps.
+fn suggest(client: &Client, lines: &[StuckLine]) {
+    let (lists, steps): (Vec<&StuckLine>, Vec<&StuckLine>) = lines.iter().partition(|line| line.mend.is_empty());
+    if let Some(first) = steps.first() {
+        let all = command_in(client.namespace(), "saga retry", &[&first.definition], "--all --reason WHY");
+        output::say(format!("once the cause is fixed, retry them (`{all}` retries all of that definition):"));
+        steps.iter().for_each(|line| output::say(format!("  {}", line.mend)));
+        output::say("or record a manual resolution. For the first one:");
+        output::say(format!("  {}  # the work is done", first.done));
+        output::say(format!("  {}  # it had no effect, and never will; a pivot's saga is then undone", first.give_up));
+    }
+    if !lists.is_empty() {
+        output::say("a step whose list cannot be read can only be given up; the saga then goes on without its items:");
+        lists.iter().for_each(|line| output::say(format!("  {}", line.give_up)));
+    }
 }

@@ -3,7 +3,7 @@
 use clap::Args;
 use futures::StreamExt as _;
 use serde::Serialize;
-use ticketrail_client::command_line::command;
+use ticketrail_client::command_line::command_in;
 use ticketrail_client::saga::{Phase, StepState, StepStatus};
 use ticketrail_client::{Client, Reason};
 
@@ -77,7 +77,10 @@ pub(super) async fn run(client: &Client, args: Retry, format: Format) -> Result<
         && !SagaTable::of(&info.definition).all_steps().any(|step| step.name == without_index(only))
     {
         let what = format!("expected a step of {definition}, but it has no {only:?}");
-        return Err(Failure::usage(what, format!("see `{}`", command("saga graph", &[&definition], ""))));
+        return Err(Failure::usage(
+            what,
+            format!("see `{}`", command_in(client.namespace(), "saga graph", &[&definition], "")),
+        ));
     }
     let lists = SagaTable::of(&info.definition).steps.into_iter().filter(|step| !step.each.is_empty());
     let lists: Vec<String> = lists.map(|step| step.name).collect();

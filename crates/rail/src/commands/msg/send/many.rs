@@ -2,6 +2,7 @@
 
 use std::fs::File;
 
+use ticketrail_client::command_line::command_in;
 use ticketrail_client::{Effect, Error, NewMessage, Part, Queue, Refusal, Sent};
 use ticketrail_input::Mistake;
 
@@ -15,7 +16,7 @@ use crate::output::{self, Format, Listing};
 /// server that names them.
 const WHOLE: (usize, usize) = (2_000, 32 << 20);
 
-pub(super) async fn send(queue: &Queue, args: Send, format: Format) -> Result<Exit, Failure> {
+pub(super) async fn send(namespace: &str, queue: &Queue, args: Send, format: Format) -> Result<Exit, Failure> {
     let (name, file) = (input::name(args.file()), input::open(args.file())?);
     let mut tally = Tally::default();
     if args.all_or_nothing {
@@ -23,7 +24,7 @@ pub(super) async fn send(queue: &Queue, args: Send, format: Format) -> Result<Ex
         let sent = queue.send_all_or_nothing(messages).await.map_err(|error| named(error, &numbers))?;
         output::list(format, &sent.iter().map(SentLine::new).collect::<Vec<_>>())?;
         sent.iter().for_each(|sent| tally.add(Ok(sent)));
-        return tally.judge(format);
+        return tally.judge(namespace, format);
     }
     let (mut batches, mut listing) = (Batches::read(file, args), Listing::new(format));
     // The last line of the last batch that the server has answered.
@@ -57,7 +58,7 @@ pub(super) async fn send(queue: &Queue, args: Send, format: Format) -> Result<Ex
         }
     }
     output::print(&listing.end::<SentLine>()?)?;
-    failed.map_or_else(|| tally.judge(format), Err)
+    failed.map_or_else(|| tally.judge(namespace, format), Err)
 }
 
 /// For people, refusals are printed below the table.
@@ -120,7 +121,7 @@ impl Tally {
     }
 
     /// The exit code. If all lines were refused, it is the failure of the first one.
-    fn judge(self, format: Format) -> Result<Exit, Failure> {
+    fn judge(self, namespace: &str, format: Format) -> Result<Exit, Failure> {
         match (self.first_refusal, self.first_dead) {
             (Some(first), _) if self.refused == self.lines => Err(Error::Refused(first).into()),
             (Some(_), _) => {
@@ -130,7 +131,7 @@ impl Tally {
                 Ok(Exit::Partly)
             }
             (None, Some(one)) if self.dead == 1 => {
-                judge_duplicate(&one, "one message was not added: the queue remembers its dedup id")
+                judge_duplicate(namespace, &one, "one message was not added: the queue remembers its dedup id")
             }
             (None, Some(first)) => Err(Failure::new(
                 Exit::Conflict,
@@ -140,8 +141,8 @@ impl Tally {
                     self.dead
                 ),
                 format!(
-                    "see why with `rail msg get {}`, and the others' ids above; --jsonl --without-dedup adds them anyway",
-                    first.message_id
+                    "see why with `{}`, and the others' ids above; --jsonl --without-dedup adds them anyway",
+                    command_in(namespace, "msg get", &[&first.message_id], "")
                 ),
             )),
             (None, None) => {
