@@ -6,11 +6,14 @@
 //! - `facts`: facts and breaches; `release`: the folder of a release, and its exceptions;
 //! - `program`: runs `rail` and its server; `tour`: runs every command once;
 //! - `commands`, `output`, `settings`, `metrics`, `routes`, `reasons`, `protos`, `stored`, `sdk`: one surface each;
-//! - `schema`: compares protobuf schemas, for `protos` and `stored`.
+//! - `schema`: compares protobuf schemas, for `protos` and `stored`;
+//! - `new_fields`: the test that each addition to a request raises its format.
 
 mod commands;
 mod facts;
 mod metrics;
+#[cfg(test)]
+mod new_fields;
 mod output;
 mod program;
 mod protos;

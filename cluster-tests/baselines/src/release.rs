@@ -50,6 +50,11 @@ impl Release {
         Ok(folder)
     }
 
+    #[cfg(test)]
+    pub(crate) fn name(&self) -> &str {
+        &self.name
+    }
+
     pub(crate) fn is_first(&self) -> bool {
         self.name == FIRST
     }

@@ -61,9 +61,9 @@ impl Renamed {
     }
 }
 
-type Types<'a> = BTreeMap<&'a str, BTreeMap<&'a str, Member<'a>>>;
+pub(crate) type Types<'a> = BTreeMap<&'a str, BTreeMap<&'a str, Member<'a>>>;
 
-fn types(facts: &Facts) -> Types<'_> {
+pub(crate) fn types(facts: &Facts) -> Types<'_> {
     let mut types = Types::new();
     for (name, value) in facts.iter() {
         if let Some((owner, number)) = name.split_once(" #") {
