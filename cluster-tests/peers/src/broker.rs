@@ -3,7 +3,9 @@
 use bytes::Bytes;
 use futures::future::try_join_all;
 use ticketrail_bench::{Answer, Consumer, Figures, Load, Producer};
+use ticketrail_poll::DEADLINE;
 
+use crate::deadline;
 use crate::process::Process;
 
 /// The name of the queue.
@@ -37,15 +39,23 @@ pub(crate) trait Broker {
     /// Sends each message in a request of its own, with at most [`CALLS`] unanswered on each connection. Fails if one is refused.
     async fn call(&self, load: Load) -> anyhow::Result<Figures> {
         let callers = (0..CLIENTS).map(async |number| self.producer(number).await.map(Caller));
-        without_errors(load.run(try_join_all(callers).await?, Vec::<Self::Consumer>::new()).await?)
+        let callers = connected(callers).await?;
+        without_errors(deadline::run(load, callers, Vec::<Self::Consumer>::new()).await?)
     }
 
     /// Runs a load with so many producers and consumers. Fails if a message is refused.
     async fn run(&self, load: Load, producers: usize, consumers: usize) -> anyhow::Result<Figures> {
-        let producers = try_join_all((0..producers).map(|number| self.producer(number))).await?;
-        let consumers = try_join_all((0..consumers).map(|number| self.consumer(number))).await?;
-        without_errors(load.run(producers, consumers).await?)
+        let producers = connected((0..producers).map(|number| self.producer(number))).await?;
+        let consumers = connected((0..consumers).map(|number| self.consumer(number))).await?;
+        without_errors(deadline::run(load, producers, consumers).await?)
     }
+}
+
+/// Opens all `connections` at once.
+pub(crate) async fn connected<C>(
+    connections: impl Iterator<Item = impl Future<Output = anyhow::Result<C>>>,
+) -> anyhow::Result<Vec<C>> {
+    deadline::within(2 * DEADLINE, "all connections", try_join_all(connections)).await
 }
 
 /// A producer of a broker that has only one way to send.

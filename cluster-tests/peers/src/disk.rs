@@ -4,12 +4,12 @@ use std::io::Write as _;
 use std::process::Command;
 use std::time::Duration;
 
-use anyhow::ensure;
 use ticketrail_bench::body;
 use ticketrail_poll::due;
 use tokio::time::Instant;
 
 use crate::args::Args;
+use crate::deadline;
 use crate::table::Run;
 
 /// How many syncs are timed for a figure.
@@ -23,7 +23,7 @@ const STALL: Duration = Duration::from_millis(25);
 
 /// Waits until the disk has recovered from the gigabytes of the last run. Its stalls would count against the next side.
 pub(crate) async fn settle(args: &Args) -> anyhow::Result<()> {
-    if !becomes_quiet(timed_syncs(args)?).await? {
+    if !becomes_quiet(timed_syncs(args).await?).await? {
         eprintln!("the disk still stalls after {PATIENCE:?}: expect that in the tail of the next run");
     }
     Ok(())
@@ -31,7 +31,7 @@ pub(crate) async fn settle(args: &Args) -> anyhow::Result<()> {
 
 /// How long an append of one body and its sync take, on the nodes' disk and at the low rate.
 pub(crate) async fn syncs(args: &Args) -> anyhow::Result<Run> {
-    let (mut sync, mut times) = (timed_syncs(args)?, Vec::new());
+    let (mut sync, mut times) = (timed_syncs(args).await?, Vec::new());
     for _ in 0..SYNCS {
         times.push(sync().await?.as_secs_f64() * 1_000.0);
     }
@@ -40,13 +40,11 @@ pub(crate) async fn syncs(args: &Args) -> anyhow::Result<Run> {
 }
 
 /// Each call of the result pauses as the low rate says, appends a body to a new file, and returns how long that and its sync took.
-fn timed_syncs(args: &Args) -> anyhow::Result<impl AsyncFnMut() -> anyhow::Result<Duration>> {
+async fn timed_syncs(args: &Args) -> anyhow::Result<impl AsyncFnMut() -> anyhow::Result<Duration>> {
     // Otherwise the kernel writes what is left in its cache meanwhile.
-    ensure!(
-        Command::new("sync").arg("-f").arg(&args.dir).status()?.success(),
-        "expected to sync {}",
-        args.dir.display()
-    );
+    let mut sync = Command::new("sync");
+    sync.arg("-f").arg(&args.dir);
+    deadline::output(deadline::START, sync).await?;
     let (mut file, size, pause) = (tempfile::tempfile_in(&args.dir)?, args.size, Duration::from_secs(1) / args.rate);
     Ok(async move || {
         due(Some(Instant::now() + pause)).await;

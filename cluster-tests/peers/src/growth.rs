@@ -1,14 +1,15 @@
 //! How the throughput of Ticketrail changes when one thing grows.
 
 use std::process::Command;
+use std::time::Duration;
 
-use anyhow::{Context as _, ensure};
-use futures::future::try_join_all;
+use anyhow::Context as _;
 use ticketrail_bench::Load;
 use ticketrail_bench::sdk::Calls;
 
 use crate::args::Args;
-use crate::broker::{Broker as _, CLIENTS, NODES, WINDOW, through, without_errors};
+use crate::broker::{Broker as _, CLIENTS, NODES, WINDOW, connected, through, without_errors};
+use crate::deadline::{self, OVERRUN};
 use crate::plot::Panel;
 use crate::process::Usage;
 use crate::rail::Rail;
@@ -55,7 +56,7 @@ pub(crate) async fn all(args: &Args) -> anyhow::Result<Vec<Panel>> {
         })
         .await?,
         panel(args, "sagas/s by sagas in flight (3 steps)", &[1, 32, 1_024], async |rail, count| {
-            sagas(args, rail, count)
+            sagas(args, rail, count).await
         })
         .await?,
     ])
@@ -78,22 +79,22 @@ async fn panel(
 
 /// Messages a second with calls that go to so many queues in turn.
 async fn calls(rail: &Rail, queues: u64, load: Load) -> anyhow::Result<f64> {
-    let clients = try_join_all((0..2 * CLIENTS).map(|number| rail.connect(number))).await?;
+    let clients = connected((0..2 * CLIENTS).map(|number| rail.connect(number))).await?;
     let queues: Vec<String> = (0..queues).map(|number| format!("queue-{number}")).collect();
     let callers = |clients| Calls::spread(clients, &queues, CLIENTS * WINDOW, load.batch);
-    let run =
-        async |load: Load| without_errors(load.run(callers(&clients[..CLIENTS]), callers(&clients[CLIENTS..])).await?);
+    let run = async |load: Load| {
+        without_errors(deadline::run(load, callers(&clients[..CLIENTS]), callers(&clients[CLIENTS..])).await?)
+    };
     // The first message creates its queue.
     run(Load::of_messages(load.size, queues.len() as u64)).await?;
     Ok(through(&run(load).await?))
 }
 
 /// Sagas a second, by `rail bench saga`.
-fn sagas(args: &Args, rail: &Rail, in_flight: u64) -> anyhow::Result<f64> {
+async fn sagas(args: &Args, rail: &Rail, in_flight: u64) -> anyhow::Result<f64> {
     let mut command = Command::new(&args.rail);
     command.args(["bench", "saga", "-o", "json", "--address", &rail.addresses.join(",")]);
-    let output =
-        command.arg(format!("--duration={}s", args.seconds)).arg(format!("--outstanding={in_flight}")).output()?;
-    ensure!(output.status.success(), "expected {command:?} to succeed, but got {output:?}");
-    serde_json::from_slice::<serde_json::Value>(&output.stdout)?["sagas_per_second"].as_f64().context("expected a rate")
+    command.arg(format!("--duration={}s", args.seconds)).arg(format!("--outstanding={in_flight}"));
+    let printed = deadline::output(Duration::from_secs(args.seconds) + OVERRUN, command).await?;
+    serde_json::from_str::<serde_json::Value>(&printed)?["sagas_per_second"].as_f64().context("expected a rate")
 }

@@ -4,12 +4,14 @@
 //! - [`args`]: the command line;
 //! - [`broker`]: the interface of a broker; [`rail`], `nats` and `rabbitmq` implement it;
 //! - [`process`]: the process of a node, with its ports and its log; [`disk`]: the disk that all of them share;
+//! - [`deadline`]: the limits on all waits;
 //! - [`measure`]: what is measured of each broker; [`growth`] and [`neighbours`]: what is measured of Ticketrail alone;
 //! - [`one_node`]: single calls and sagas, beside [`restate`];
 //! - [`table`] and [`plot`]: the results of all runs side by side.
 
 mod args;
 mod broker;
+mod deadline;
 mod disk;
 mod growth;
 mod measure;
@@ -56,8 +58,15 @@ fn main() -> ExitCode {
     }
 }
 
-#[tokio::main]
-async fn run(args: &Args) -> anyhow::Result<()> {
+fn run(args: &Args) -> anyhow::Result<()> {
+    let runtime = tokio::runtime::Runtime::new()?;
+    let ended = runtime.block_on(measure_and_plot(args));
+    // Dropping the runtime would wait for a client that blocks one of its threads.
+    runtime.shutdown_background();
+    ended
+}
+
+async fn measure_and_plot(args: &Args) -> anyhow::Result<()> {
     let panels = if args.growth { growth::all(args).await? } else { tables(args).await? };
     match &args.plot {
         Some(file) => std::fs::write(file, plot::svg(&panels)).with_context(|| format!("write {}", file.display())),

@@ -7,11 +7,12 @@ use anyhow::{Context as _, ensure};
 use futures::stream::unfold;
 use futures::{StreamExt as _, future};
 use ticketrail_bench::{Load, Measured, Producer, body};
-use ticketrail_poll::{DEADLINE, due, poll_async, until_ok};
+use ticketrail_poll::{DEADLINE, due, poll_async};
 use tokio::time::{Instant, timeout};
 
 use crate::args::Args;
 use crate::broker::{Broker, CLIENTS, NODES, through};
+use crate::deadline::{self, until_ok, within};
 use crate::disk;
 use crate::process::{Process, Usage};
 use crate::table::{Run, median};
@@ -106,8 +107,8 @@ async fn kill_leader(broker: &mut impl Broker, load: Load) -> anyhow::Result<f64
     let steady = Load { rate: Some(FAILOVER_RATE), warm_up: Duration::ZERO, duration: Duration::from_secs(1), ..load };
     broker.run(steady, 1, 1).await?;
     let leader = until_ok("a leader", async || broker.leader().await).await?;
-    let mut producer = broker.producer(leader + 1).await?;
-    first_confirm(&mut producer).await;
+    let mut producer = within(DEADLINE, "a connection", broker.producer(leader + 1)).await?;
+    timeout(DEADLINE, first_confirm(&mut producer)).await.context("wait for a confirm before the kill")?;
     broker.nodes()[leader].kill();
     let killed = Instant::now();
     timeout(DEADLINE, first_confirm(&mut producer)).await.context("wait for a confirm")?;
@@ -124,8 +125,7 @@ async fn serves(broker: &impl Broker, node: usize) -> anyhow::Result<()> {
         anyhow::Ok(())
     };
     let confirmed = async || Ok(timeout(Duration::from_secs(5), attempt()).await.ok().and_then(Result::ok));
-    // RabbitMQ needs longer for a restart than the usual deadline.
-    poll_async(10 * DEADLINE, confirmed).await.context("wait for a confirm")
+    poll_async(deadline::START, confirmed).await.context("wait for a confirm")
 }
 
 /// Sends messages at a steady rate until any of them is confirmed.

@@ -13,10 +13,10 @@ use futures::stream::ReadyChunks;
 use futures::{FutureExt as _, StreamExt as _};
 use tempfile::TempDir;
 use ticketrail_bench::{Answer, Consumer, Producer, WAIT, age};
-use ticketrail_poll::until_ok;
 use tokio::time::timeout;
 
 use crate::broker::{Broker, NODES, QUEUE, WINDOW};
+use crate::deadline::until_ok;
 use crate::process::{Process, free_ports};
 
 /// The name of the durable consumer that all connections share.

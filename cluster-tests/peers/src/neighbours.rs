@@ -13,6 +13,7 @@ use tokio::time::Instant;
 
 use crate::args::Args;
 use crate::broker::{Broker as _, QUEUE, WINDOW, without_errors};
+use crate::deadline::{self, OVERRUN, within};
 use crate::rail::Rail;
 use crate::table::Run;
 
@@ -65,12 +66,15 @@ pub(crate) async fn all(start: impl AsyncFn() -> anyhow::Result<Rail>, args: &Ar
         let polite = [rail.connect(0).await?];
         let callers = || Calls::spread(&polite, &["polite".to_owned()], POLITE_CALLS, 1);
         // The first message creates its queue.
-        without_errors(Load::of_messages(load.size, 1).run(callers(), callers()).await?)?;
+        without_errors(deadline::run(Load::of_messages(load.size, 1), callers(), callers()).await?)?;
         // On a runtime of its own, the greedy client cannot hold up the tasks of the polite one.
         let greedy = tokio::task::spawn_blocking(move || {
-            tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(greed.run(&leader, load))
+            let limit = load.warm_up + load.duration + OVERRUN;
+            let greedy = within(limit, "the end of the greedy client", greed.run(&leader, load));
+            tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(greedy)
         });
-        let figures = without_errors(Load { rate: Some(args.rate), ..load }.run(callers(), callers()).await?)?;
+        let figures =
+            without_errors(deadline::run(Load { rate: Some(args.rate), ..load }, callers(), callers()).await?)?;
         let taken = greedy.await?.context(name)?;
         let ms = |quantile| figures.enqueue.ms(quantile).max(figures.ack.ms(quantile));
         eprintln!(

@@ -1,13 +1,16 @@
 //! What is measured on one node: a single call, and sagas beside Restate.
 
 use std::process::Command;
+use std::time::Duration;
 
-use anyhow::{Context as _, ensure};
+use anyhow::Context as _;
 use serde_json::Value;
 use ticketrail_bench::Load;
+use ticketrail_poll::DEADLINE;
 
 use crate::args::Args;
 use crate::broker::Broker as _;
+use crate::deadline::{OVERRUN, output};
 use crate::disk;
 use crate::rail::Rail;
 use crate::restate::Restate;
@@ -24,7 +27,7 @@ pub(crate) async fn all(side: Side, args: &Args) -> anyhow::Result<Run> {
     let mut run = disk::syncs(args).await?;
     let (calls, sagas) = if side == Side::Restate {
         let restate = Restate::start(args.new_dir()?, &args.restate_server).await?;
-        ([f64::NAN; 2], sagas(args, &["restate", &restate.ingress, &restate.admin])?)
+        ([f64::NAN; 2], sagas(args, &["restate", &restate.ingress, &restate.admin]).await?)
     } else {
         let (dir, program) = (args.new_dir()?, args.rail_of(side));
         let file = dir.path().join("saga.yaml");
@@ -32,8 +35,10 @@ pub(crate) async fn all(side: Side, args: &Args) -> anyhow::Result<Run> {
         let rail = Rail::start(dir, program, 1).await?;
         let calls = rail.call(Load { rate: Some(args.rate), ..args.load() }).await.context("calls")?.enqueue;
         let address = &rail.addresses[0];
-        output(Command::new(program).args(["saga", "apply", "--address", address]).arg(file))?;
-        ([calls.ms(0.5), calls.ms(0.99)], sagas(args, &["ticketrail", address])?)
+        let mut apply = Command::new(program);
+        apply.args(["saga", "apply", "--address", address]).arg(file);
+        output(DEADLINE, apply).await?;
+        ([calls.ms(0.5), calls.ms(0.99)], sagas(args, &["ticketrail", address]).await?)
     };
     run.extend([("one call p50 ms", calls[0]), ("one call p99 ms", calls[1])]);
     run.extend(sagas);
@@ -41,8 +46,11 @@ pub(crate) async fn all(side: Side, args: &Args) -> anyhow::Result<Run> {
 }
 
 /// Runs the Node program against a server.
-fn sagas(args: &Args, server: &[&str]) -> anyhow::Result<Run> {
-    let printed = output(Command::new("node").arg(&args.saga_bench).args(server).arg(args.seconds.to_string()))?;
+async fn sagas(args: &Args, server: &[&str]) -> anyhow::Result<Run> {
+    let mut node = Command::new("node");
+    node.arg(&args.saga_bench).args(server).arg(args.seconds.to_string());
+    // It measures the latency, and then the throughput.
+    let printed = output(2 * Duration::from_secs(args.seconds) + OVERRUN, node).await?;
     let figures: Value = serde_json::from_str(printed.lines().last().unwrap_or_default())?;
     let figure = |(title, key): (&'static str, &str)| {
         Ok((title, figures[key].as_f64().with_context(|| format!("expected {key} in {figures}"))?))
@@ -51,14 +59,4 @@ fn sagas(args: &Args, server: &[&str]) -> anyhow::Result<Run> {
         .map(figure)
         .into_iter()
         .collect()
-}
-
-fn output(command: &mut Command) -> anyhow::Result<String> {
-    let output = command.output().with_context(|| format!("start {command:?}"))?;
-    ensure!(
-        output.status.success(),
-        "expected {command:?} to succeed, but {}",
-        String::from_utf8_lossy(&output.stderr)
-    );
-    Ok(String::from_utf8(output.stdout)?)
 }

@@ -13,10 +13,11 @@ use lapin::types::{AMQPValue, FieldTable};
 use lapin::{BasicProperties, Channel, Connection};
 use tempfile::TempDir;
 use ticketrail_bench::{Answer, Consumer, Producer, WAIT, age};
-use ticketrail_poll::until_ok;
+use ticketrail_poll::DEADLINE;
 use tokio::time::timeout;
 
 use crate::broker::{Broker, NODES, QUEUE, WINDOW};
+use crate::deadline::{self, until_ok, within};
 use crate::process::{Process, free_ports};
 
 /// Where Debian's package has the programs. Those in `/usr/sbin` change to another user.
@@ -62,7 +63,11 @@ impl RabbitMq {
         }
         let mut quorum = FieldTable::default();
         quorum.insert("x-queue-type".into(), AMQPValue::LongString("quorum".into()));
-        cluster.connect(0).await?.channel.queue_declare(QUEUE.into(), QueueDeclareOptions::durable(), quorum).await?;
+        within(deadline::START, "a quorum queue", async {
+            let link = cluster.connect(0).await?;
+            Ok(link.channel.queue_declare(QUEUE.into(), QueueDeclareOptions::durable(), quorum).await?)
+        })
+        .await?;
         until_ok("a queue with all its members", async || cluster.leader().await).await?;
         Ok(cluster)
     }
@@ -101,9 +106,10 @@ impl Broker for RabbitMq {
     }
 
     async fn leader(&self) -> anyhow::Result<usize> {
-        let output = self.command("rabbitmq-queues", 0).args(["quorum_status", QUEUE]).output()?;
-        let table = String::from_utf8_lossy(&output.stdout);
-        ensure!(table.matches("follower").count() == NODES - 1, "expected {NODES} members, but got {output:?}");
+        let mut status = self.command("rabbitmq-queues", 0);
+        status.args(["quorum_status", QUEUE]);
+        let table = deadline::output(DEADLINE, status).await?;
+        ensure!(table.matches("follower").count() == NODES - 1, "expected {NODES} members, but got {table}");
         let leader = table.lines().find(|line| line.contains("leader")).unwrap_or_default();
         (0..NODES).find(|node| leader.contains(&format!("n{node}@"))).context("expected a leader")
     }

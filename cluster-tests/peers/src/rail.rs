@@ -5,14 +5,13 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::Context as _;
-use futures::future::try_join_all;
 use tempfile::TempDir;
 use ticketrail_bench::sdk::{Calls, StreamConsumer, StreamProducer};
 use ticketrail_bench::{Figures, Load};
 use ticketrail_client::{Client, QueueSettings, Reason};
-use ticketrail_poll::until_ok;
 
-use crate::broker::{Broker, CALLS, CLIENTS, QUEUE, WINDOW, without_errors};
+use crate::broker::{Broker, CALLS, CLIENTS, QUEUE, WINDOW, connected, without_errors};
+use crate::deadline::{self, until_ok};
 use crate::process::{Process, free_ports};
 
 /// The timeout for a call while the cluster starts.
@@ -85,9 +84,9 @@ impl Broker for Rail {
     }
 
     async fn call(&self, load: Load) -> anyhow::Result<Figures> {
-        let clients = try_join_all((0..CLIENTS).map(|number| self.connect(number))).await?;
+        let clients = connected((0..CLIENTS).map(|number| self.connect(number))).await?;
         let callers = Calls::spread(&clients, &[QUEUE.to_owned()], CLIENTS * CALLS, 1);
-        without_errors(load.run(callers, Vec::<Calls>::new()).await?)
+        without_errors(deadline::run(load, callers, Vec::<Calls>::new()).await?)
     }
 
     async fn producer(&self, number: usize) -> anyhow::Result<StreamProducer> {

@@ -5,10 +5,10 @@ use std::process::Command;
 
 use anyhow::ensure;
 use tempfile::TempDir;
-use ticketrail_poll::until_ok;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
+use crate::deadline::until_ok;
 use crate::process::{Process, free_ports};
 
 /// A node. Dropping it ends its process.
