@@ -103,7 +103,7 @@ enum Ended {
 async fn one(args: &Args, drill: &Drill, seed: u64, run: &Run, home: &Path) -> anyhow::Result<Ended> {
     let mut interrupt = signal(SignalKind::interrupt())?;
     let mut terminate = signal(SignalKind::terminate())?;
-    let mut hangup = signal(SignalKind::hangup())?;
+    let hangup = ticketrail_poll::hangup()?;
     let mut child = inner(args, drill, seed, run, home)?;
     // This stays open. When it closes, the drill knows that this process is gone.
     let _stdin = child.stdin.take();
@@ -112,7 +112,7 @@ async fn one(args: &Args, drill: &Drill, seed: u64, run: &Run, home: &Path) -> a
         () = ticketrail_poll::pass_async(args.length * 3 + BESIDE) => Ended::TooLate,
         _ = interrupt.recv() => Ended::Interrupted(Signal::SIGINT),
         _ = terminate.recv() => Ended::Interrupted(Signal::SIGTERM),
-        _ = hangup.recv() => Ended::Interrupted(Signal::SIGHUP),
+        () = hangup => Ended::Interrupted(Signal::SIGHUP),
     };
     end(&mut child, home).await?;
     Ok(ended)

@@ -14,9 +14,10 @@ use ticketrail_poll::poll;
 
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// A run that would take long, in `dir`, once its nodes are up.
+/// A run that would take long, in `dir`, once its nodes are up. It runs under `nohup`.
 fn start(dir: &Path) -> anyhow::Result<(Child, Vec<u32>)> {
-    let run = Command::new(env!("CARGO_BIN_EXE_chaos"))
+    let run = Command::new("nohup")
+        .arg(env!("CARGO_BIN_EXE_chaos"))
         .args(["--drill", "kill-leader", "--seconds", "600", "--dir"])
         .arg(dir)
         .env("TICKETRAIL_TEST_RAIL_BIN", rail()?)
@@ -70,7 +71,9 @@ fn an_interrupted_run_leaves_nothing() -> anyhow::Result<()> {
     for signal in [Signal::SIGINT, Signal::SIGTERM] {
         let dir = tempfile::tempdir()?;
         let (mut run, nodes) = start(dir.path())?;
-        kill(Pid::from_raw(i32::try_from(run.id())?), signal)?;
+        for signal in [Signal::SIGHUP, signal] {
+            kill(Pid::from_raw(i32::try_from(run.id())?), signal)?;
+        }
         let status = run.wait()?;
         ensure!(status.code() == Some(128 + signal as i32), "expected it to say {signal}, but {status}");
         ensure!(nodes.len() == 3);

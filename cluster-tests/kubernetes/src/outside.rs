@@ -51,7 +51,7 @@ fn prepare(run: &Run) -> anyhow::Result<()> {
 async fn supervise(run: &Run) -> anyhow::Result<ExitCode> {
     let mut interrupt = signal(SignalKind::interrupt())?;
     let mut terminate = signal(SignalKind::terminate())?;
-    let mut hangup = signal(SignalKind::hangup())?;
+    let hangup = ticketrail_poll::hangup()?;
     let cgroups = Cgroups::create()?;
     let mut command = Command::new("sh");
     command.args(["-c", WHEN_TOLD, "sh", "unshare"]).args(host::NAMESPACES);
@@ -76,7 +76,7 @@ async fn supervise(run: &Run) -> anyhow::Result<ExitCode> {
         () = ticketrail_poll::pass_async(LONGEST) => Err(anyhow::anyhow!("expected the run to end within {LONGEST:?}")),
         _ = interrupt.recv() => Err(anyhow::anyhow!("interrupted")),
         _ = terminate.recv() => Err(anyhow::anyhow!("terminated")),
-        _ = hangup.recv() => Err(anyhow::anyhow!("hung up")),
+        () = hangup => Err(anyhow::anyhow!("hung up")),
     };
     drop(stdin);
     let status = child.wait().await?;

@@ -15,6 +15,7 @@ use std::panic::Location;
 use std::time::{Duration, Instant};
 
 use anyhow::anyhow;
+use tokio::signal::unix::{SignalKind, signal};
 
 /// How long a test waits where it has no reason for another time: far longer than anything takes on a busy machine.
 pub const DEADLINE: Duration = Duration::from_secs(30);
@@ -126,6 +127,21 @@ pub async fn due(due: Option<tokio::time::Instant>) -> tokio::time::Instant {
         }
         None => pending().await,
     }
+}
+
+/// Listens for SIGHUP, and returns the wait for it. Under `nohup` that wait never ends: to listen would undo `nohup`.
+pub fn hangup() -> anyhow::Result<impl Future<Output = ()>> {
+    let status = std::fs::read_to_string("/proc/self/status")?;
+    let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:")).unwrap_or_default();
+    // SIGHUP is the lowest bit.
+    let is_ignored = u128::from_str_radix(mask.trim(), 16)? & 1 == 1;
+    let listener = (!is_ignored).then(|| signal(SignalKind::hangup())).transpose()?;
+    Ok(async {
+        match listener {
+            Some(mut listener) => listener.recv().await.unwrap_or_default(),
+            None => pending().await,
+        }
+    })
 }
 
 #[cfg(test)]
