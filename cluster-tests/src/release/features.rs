@@ -13,7 +13,7 @@ use crate::load::{client, runtime};
 /// The name of the definition that these requests store.
 const NAME: &str = "choosy";
 
-/// A definition for each field of a step that needs the newest format.
+/// A definition for each field of a step that needs format 10.
 fn definitions() -> [Value; 3] {
     let steps = [
         json!({"name": "pay", "queue": "choosy.pay", "when": "input.total > 0"}),
@@ -68,6 +68,21 @@ pub fn traced_sagas_go_on(url: &str) -> anyhow::Result<()> {
         ensure!(saga.is_finished(), "expected a rejection to end the saga, but got {saga:?}");
         Ok(())
     })
+}
+
+/// Checks that the upgraded node at `url` refuses `give_up`, which needs format 11, exactly until the upgrade `is_finalized`.
+pub fn giving_up_needs_finalizing(url: &str, is_finalized: bool) -> anyhow::Result<()> {
+    let saga = json!({"definition": "nobody", "id": "o-1"});
+    let request = json!({"saga": saga, "step": "pay", "failure": {"code": "GIVEN_UP"}, "giveUp": true});
+    let answer = Caller::connect(url.to_owned())?.call("CompleteStep", &request)?;
+    let is_right = if is_finalized {
+        answer["error"]["code"] == i32::from(tonic::Code::NotFound)
+    } else {
+        answer["error"]["message"].as_str().is_some_and(|text| text.contains("finalize-upgrade"))
+    };
+    let expected = if is_finalized { "look for the saga" } else { "ask for the upgrade to be finalized" };
+    ensure!(is_right, "expected {url} to {expected} for {request}, but got {answer}");
+    Ok(())
 }
 
 /// Checks that the node at `url` stores each such definition whole.

@@ -18,7 +18,7 @@ fn each_release(check: fn(Fixture) -> anyhow::Result<()>) -> anyhow::Result<()> 
     let _turn = turns::together();
     let mut archives: Vec<PathBuf> =
         fs::read_dir(FIXTURES)?.map(|file| Ok(file?.path())).collect::<anyhow::Result<_>>()?;
-    ensure!(archives.len() >= 2, "expected a fixture for each release, but found {archives:?}");
+    ensure!(archives.len() >= 3, "expected a fixture for each release, but found {archives:?}");
     archives.sort();
     archives
         .iter()
@@ -91,6 +91,24 @@ fn an_upgraded_cluster_keeps_its_format_until_the_upgrade_is_finalized() -> anyh
     features::node_stores_conditions(&url)?;
     says("cluster|finalize-upgrade", true, "the newest already")?;
     says("audit|ls|-A", true, "finalize upgrade")?;
+    ensure!(server.stop()?.success(), "expected a clean stop:\n{}", server.log());
+    replay::check_dir(&server.data_dir()).map(drop)
+}
+
+#[test]
+fn a_cluster_of_0_2_0_keeps_its_features_and_its_format_until_the_upgrade_is_finalized() -> anyhow::Result<()> {
+    let _turn = turns::together();
+    let fixture = Fixture::unpack(&Path::new(FIXTURES).join("0.2.0.tar.gz"))?;
+    let (mut server, http) = start(&fixture, &[])?;
+    let url = server.url();
+    until_metric(http, "ticketrail_upgrade_pending 1")?;
+    let mut caller = Caller::connect(url.clone())?;
+    fixture.compare(&mut caller)?;
+    features::node_stores_conditions(&url)?;
+    features::giving_up_needs_finalizing(&url, false)?;
+    let finalized = caller.call("FinalizeUpgrade", &serde_json::json!({}))?;
+    ensure!(finalized["previousEntryFormat"] == 10, "expected format 10 until now, but got {finalized}");
+    features::giving_up_needs_finalizing(&url, true)?;
     ensure!(server.stop()?.success(), "expected a clean stop:\n{}", server.log());
     replay::check_dir(&server.data_dir()).map(drop)
 }

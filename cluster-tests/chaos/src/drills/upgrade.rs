@@ -42,6 +42,8 @@ pub(super) const STOPPED: Drill = Drill {
 const REPLACED: &str = "programs replaced";
 const KILLED: &str = "leaders killed";
 const FINALIZE: [&str; 3] = ["cluster", "finalize-upgrade", "--yes"];
+/// The format of 0.2.0. A release that has it can finalize an upgrade, and has conditions and the newer cron forms.
+const ORDERS_FORMAT: u64 = 10;
 
 /// The program under test, as `Server::use_program` takes it.
 const NEW: Vec<OsString> = Vec::new();
@@ -55,7 +57,12 @@ fn rolling(scene: &mut Scene) -> anyhow::Result<()> {
     let (ticker, sdk) = (Ticker::start(&addresses)?, release.start_sdk(&addresses)?);
     let kept = format(scene)?;
     clients::new_rail_works(scene)?;
-    refused("a call that the release lacks", &scene.world.cluster.rail(0, &FINALIZE)?, "upgrade")?;
+    let has_orders = kept >= ORDERS_FORMAT;
+    if has_orders {
+        succeeded("finalizing with nothing to do", &scene.world.cluster.rail(0, &FINALIZE)?)?;
+    } else {
+        refused("a call that the release lacks", &scene.world.cluster.rail(0, &FINALIZE)?, "upgrade")?;
+    }
 
     for (what, program) in [("upgraded", NEW), ("rolled back", release.program()), ("upgraded", NEW)] {
         for at in 0..3 {
@@ -67,19 +74,28 @@ fn rolling(scene: &mut Scene) -> anyhow::Result<()> {
                 refused("finalizing beside an old node", &scene.world.cluster.rail(0, &FINALIZE)?, &old)?;
                 // A node that still catches up cannot tell the format.
                 scene.world.cluster.until_level_under_load()?;
-                features::node_refuses_conditions(&url(scene, 0)?)?;
-                features::node_refuses_conditions(&url(scene, 1)?)?;
-                features::sdk_refuses_conditions(&url(scene, 2)?)?;
+                (0..2).try_for_each(|at| features::giving_up_needs_finalizing(&url(scene, at)?, false))?;
+                if has_orders {
+                    let output = scene.world.cluster.rail(2, &FINALIZE)?;
+                    refused("finalizing through an old node", &output, "expected every member to be")?;
+                    (0..3).try_for_each(|at| features::node_stores_conditions(&url(scene, at)?))?;
+                } else {
+                    features::node_refuses_conditions(&url(scene, 0)?)?;
+                    features::node_refuses_conditions(&url(scene, 1)?)?;
+                    features::sdk_refuses_conditions(&url(scene, 2)?)?;
+                }
             }
         }
         if program.is_empty() {
-            refused(
-                "a feature of the new format",
-                &clients::use_new_feature(scene)?,
-                "`rail cluster finalize-upgrade`",
-            )?;
+            let schedule = clients::use_new_feature(scene)?;
             scene.world.cluster.until_level_under_load()?;
-            features::node_refuses_conditions(&url(scene, 2)?)?;
+            features::giving_up_needs_finalizing(&url(scene, 2)?, false)?;
+            if has_orders {
+                succeeded("a feature of the release's format", &schedule)?;
+            } else {
+                refused("a feature of the new format", &schedule, "`rail cluster finalize-upgrade`")?;
+                features::node_refuses_conditions(&url(scene, 2)?)?;
+            }
             clients::released_rail_works(scene, &release)?;
         }
         ensure!(format(scene)? == kept, "expected format {kept} on the {what} nodes, but it has changed");
@@ -93,6 +109,7 @@ fn rolling(scene: &mut Scene) -> anyhow::Result<()> {
     scene.say(format!("finalized: format {newest} after {kept}"));
     succeeded("a feature of the new format", &clients::use_new_feature(scene)?)?;
     features::node_stores_conditions(&url(scene, follower)?)?;
+    features::giving_up_needs_finalizing(&url(scene, follower)?, true)?;
     kill_leader(scene)?;
     clients::released_rail_works(scene, &release)?;
     refuse_rollback(scene, &release)?;

@@ -38,6 +38,14 @@ pub(super) async fn run(admin: &Admin, sure: &Sure, format: Format) -> Result<Ex
         }
         done => done?,
     };
+    // A node that is not upgraded yet takes its own format for the newest.
+    if let Some(pending) = versions.pending_format.filter(|pending| done.entry_format < *pending) {
+        let what = format!(
+            "expected every member to be upgraded to format {pending}, but the node that answered knows only format {}",
+            done.entry_format
+        );
+        return Err(Failure::new(Exit::Conflict, what, "upgrade all nodes first"));
+    }
     output::card(
         format,
         &FinalizedCard { entry_format: done.entry_format, previous_entry_format: done.previous_entry_format },
