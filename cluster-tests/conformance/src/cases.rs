@@ -2,6 +2,7 @@
 
 mod calls;
 mod errors;
+mod hints;
 mod leases;
 mod losses;
 mod participants;
@@ -30,6 +31,8 @@ pub(crate) const ALL: &[Case] = &[
     case("blocked-handler", leases::blocked_handler),
     case("unavailable-or-unknown", errors::unavailable_or_unknown),
     case("lost-writes", losses::writes),
+    case("hint-taken-over", hints::taken_over),
+    case("hint-after-restore", hints::after_restore),
     case("stopped-process", leases::stopped_process),
     case("stop-with-work", stopping::with_work),
     case("full-queue", errors::full_queue),
@@ -46,6 +49,12 @@ pub(crate) const ALL: &[Case] = &[
     case("stop-after-drain", stopping::after_drain),
     case("max-leased", leases::max_leased),
     case("child-process", leases::child_process),
+    case("hint-to-other-cluster", hints::to_other_cluster),
+    case("hint-refused", hints::refused),
+    case("hint-followed", hints::followed),
+    case("hint-without-id", hints::without_id),
+    case("hints-turned-off", hints::turned_off),
+    case("hints-not-given", hints::none_given),
     case("verdicts", verdicts::all),
     case("handler-timeout", verdicts::timeout),
     case("wrong-token", errors::wrong_token),

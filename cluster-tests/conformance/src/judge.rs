@@ -53,6 +53,25 @@ impl Nodes {
         Self { channels, current: AtomicUsize::new(0), token, runtime: Arc::clone(runtime) }
     }
 
+    pub(crate) fn cluster_id(&self) -> anyhow::Result<String> {
+        Ok(self.status()?.cluster_id)
+    }
+
+    /// The index of a node that is a follower now.
+    pub(crate) fn follower(&self) -> anyhow::Result<usize> {
+        let mut at = 0;
+        until("a follower", || {
+            at = (at + 1) % self.channels.len();
+            let (channels, runtime) = (vec![self.channels[at].clone()], Arc::clone(&self.runtime));
+            let node = Self { channels, current: AtomicUsize::new(0), token: self.token.clone(), runtime };
+            same("its role", node.status()?.role(), v1::NodeRole::Follower).map(|()| at)
+        })
+    }
+
+    fn status(&self) -> anyhow::Result<v1::GetStatusResponse> {
+        self.call(v1::GetStatusRequest {}, async |channel, request| Admin::new(channel).get_status(request).await)
+    }
+
     /// Sends `message` to one node after the other, until one says yes or no.
     fn call<M: Clone, R>(
         &self,

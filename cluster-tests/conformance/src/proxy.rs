@@ -1,9 +1,11 @@
 //! A gRPC proxy in front of each node, which loses the answers that a case names. The node has carried the request out by then.
+//! It can also change the leader hints, and the node that a port leads to.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
-use anyhow::{Context as _, ensure};
+use anyhow::{Context as _, bail, ensure};
 use bytes::{Bytes, BytesMut};
 use http_body_util::combinators::UnsyncBoxBody;
 use http_body_util::{BodyExt as _, Empty, StreamBody};
@@ -27,6 +29,8 @@ use crate::world::World;
 
 /// The bytes before each gRPC message: a flag, and its length.
 const PREFIX: usize = 5;
+/// The call with which a client asks a hinted address for its cluster id.
+const PROBE: &str = "/grpc.health.v1.Health/Check";
 
 /// What an answer is about.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -50,10 +54,30 @@ pub(crate) enum Loss {
     CutAll,
 }
 
+/// The leader hints that clients get.
+#[derive(Debug, Clone)]
+pub(crate) enum Hints {
+    /// Those of the nodes, with the leader's front as its address.
+    Fronts,
+    None,
+    /// This one, on every reply.
+    Fixed {
+        address: String,
+        cluster_id: Option<String>,
+    },
+}
+
 /// What has passed the proxy.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Seen {
+    /// Calls other than probes.
     pub(crate) calls: u32,
+    /// Those among them on a connection where no probe had been answered.
+    pub(crate) unprobed: u32,
+    /// Those among them that do not say which cluster they are meant for.
+    pub(crate) without_cluster_id: u32,
+    pub(crate) probes: u32,
+    pub(crate) probes_with_token: u32,
     /// Answers to writes.
     pub(crate) writes: u32,
     /// Answers that refuse the token.
@@ -68,22 +92,54 @@ struct Shared {
     fronts: BTreeMap<String, String>,
     to_lose: Mutex<Option<(Answer, Loss)>>,
     seen: Mutex<Seen>,
+    /// The calls other than probes, by the address of the node that got them.
+    calls_to: Mutex<BTreeMap<String, u32>>,
     is_open: watch::Sender<bool>,
+    hints: Mutex<Hints>,
+    /// The node that all ports lead to, instead of their own.
+    diverted: watch::Sender<Option<String>>,
+    /// The cluster id in the answers to probes, instead of the node's.
+    shown_id: Mutex<Option<String>>,
+}
+
+/// One connection of a client.
+struct Connection {
+    node: String,
+    is_probed: AtomicBool,
+    cut: Notify,
 }
 
 /// The proxy of one case. Dropping this closes its ports and connections.
 pub(crate) struct Proxy {
     shared: Arc<Shared>,
+    addresses: Vec<String>,
     _listeners: JoinSet<()>,
 }
 
 impl Proxy {
+    /// A port for each node.
     pub(crate) fn start(world: &World) -> anyhow::Result<Self> {
-        let (mut fronts, mut ports) = (BTreeMap::new(), Vec::new());
-        for node in &world.nodes {
+        Self::with_ports(world, world.nodes.chunks(1), Hints::Fronts)
+    }
+
+    /// One port that leads to any node that runs, and gives no hints.
+    pub(crate) fn with_one_port(world: &World) -> anyhow::Result<Self> {
+        Self::with_ports(world, [world.nodes.as_slice()], Hints::None)
+    }
+
+    /// Each port leads to the first of its nodes that accepts a connection.
+    fn with_ports<'a>(
+        world: &World,
+        all: impl IntoIterator<Item = &'a [String]>,
+        hints: Hints,
+    ) -> anyhow::Result<Self> {
+        let (mut fronts, mut ports, mut addresses) = (BTreeMap::new(), Vec::new(), Vec::new());
+        for nodes in all {
             let listener = world.runtime.block_on(TcpListener::bind("127.0.0.1:0"))?;
-            fronts.insert(node.clone(), listener.local_addr()?.to_string());
-            ports.push((listener, node.clone()));
+            let front = listener.local_addr()?.to_string();
+            fronts.extend(nodes.iter().map(|node| (node.clone(), front.clone())));
+            addresses.push(format!("https://{front}"));
+            ports.push((listener, nodes.to_vec()));
         }
         let shared = Arc::new(Shared {
             acceptor: world.acceptor.clone(),
@@ -91,18 +147,40 @@ impl Proxy {
             fronts,
             to_lose: Mutex::default(),
             seen: Mutex::default(),
+            calls_to: Mutex::default(),
             is_open: watch::Sender::new(true),
+            hints: Mutex::new(hints),
+            diverted: watch::Sender::new(None),
+            shown_id: Mutex::default(),
         });
         let mut listeners = JoinSet::new();
-        for (listener, node) in ports {
-            listeners.spawn_on(listen(listener, node, Arc::clone(&shared)), world.runtime.handle());
+        for (listener, nodes) in ports {
+            listeners.spawn_on(listen(listener, nodes, Arc::clone(&shared)), world.runtime.handle());
         }
-        Ok(Self { shared, _listeners: listeners })
+        Ok(Self { shared, addresses, _listeners: listeners })
     }
 
     /// Its addresses, as an SDK wants them.
     pub(crate) fn addresses(&self) -> Vec<String> {
-        self.shared.fronts.values().map(|front| format!("https://{front}")).collect()
+        self.addresses.clone()
+    }
+
+    pub(crate) fn give(&self, hints: Hints) {
+        *self.shared.hints.lock() = hints;
+    }
+
+    /// Closes all connections. New ones go to `node`.
+    pub(crate) fn lead_to(&self, node: &str) {
+        self.shared.diverted.send_replace(Some(node.to_owned()));
+    }
+
+    pub(crate) fn answer_probes_with(&self, cluster_id: &str) {
+        *self.shared.shown_id.lock() = Some(cluster_id.to_owned());
+    }
+
+    /// How many calls other than probes have gone to `node`.
+    pub(crate) fn calls_to(&self, node: &str) -> u32 {
+        self.shared.calls_to.lock().get(node).copied().unwrap_or(0)
     }
 
     /// Loses the next such answer.
@@ -129,17 +207,19 @@ impl Proxy {
     }
 }
 
-async fn listen(listener: TcpListener, node: String, shared: Arc<Shared>) {
+async fn listen(listener: TcpListener, nodes: Vec<String>, shared: Arc<Shared>) {
     let mut connections = JoinSet::new();
     while let Ok((client, _)) = listener.accept().await {
-        let (node, shared) = (node.clone(), Arc::clone(&shared));
+        let (mut diverted, shared) = (shared.diverted.subscribe(), Arc::clone(&shared));
+        let nodes = diverted.borrow_and_update().clone().map_or_else(|| nodes.clone(), |node| vec![node]);
         connections.spawn(async move {
             let mut is_open = shared.is_open.subscribe();
             // However it ends, the client sees a closed connection.
             tokio::select! {
                 biased;
                 _ = is_open.wait_for(|is_open| !is_open) => {}
-                _ = relay(client, &node, Arc::clone(&shared)) => {}
+                _ = diverted.changed() => {}
+                _ = relay(client, &nodes, Arc::clone(&shared)) => {}
             }
         });
         while connections.try_join_next().is_some() {}
@@ -147,42 +227,60 @@ async fn listen(listener: TcpListener, node: String, shared: Arc<Shared>) {
 }
 
 /// Passes the calls of one connection on, until either side ends it, or it is cut.
-async fn relay(client: TcpStream, node: &str, shared: Arc<Shared>) -> anyhow::Result<()> {
+async fn relay(client: TcpStream, nodes: &[String], shared: Arc<Shared>) -> anyhow::Result<()> {
     // The node comes first, so that a dead one looks like one: no handshake, and nothing sent.
-    let upstream = TcpStream::connect(node).await?;
+    let (node, upstream) = connect_to_any(nodes).await?;
     upstream.set_nodelay(true)?;
     client.set_nodelay(true)?;
     let upstream = shared.connector.connect(ServerName::try_from("localhost")?, upstream).await?;
     let (sender, upstream) =
         hyper::client::conn::http2::handshake(TokioExecutor::new(), TokioIo::new(upstream)).await?;
     let client = shared.acceptor.accept(client).await?;
-    let cut = Arc::new(Notify::new());
-    let service =
-        hyper::service::service_fn(|request| forward(request, sender.clone(), Arc::clone(&shared), Arc::clone(&cut)));
+    let connection = Arc::new(Connection { node, is_probed: AtomicBool::new(false), cut: Notify::new() });
+    let service = hyper::service::service_fn(|request| {
+        forward(request, sender.clone(), Arc::clone(&shared), Arc::clone(&connection))
+    });
     let serving = hyper::server::conn::http2::Builder::new(TokioExecutor::new());
     tokio::select! {
         _ = upstream => {}
         _ = serving.serve_connection(TokioIo::new(client), service) => {}
-        () = cut.notified() => {}
+        () = connection.cut.notified() => {}
     }
     Ok(())
+}
+
+async fn connect_to_any(nodes: &[String]) -> anyhow::Result<(String, TcpStream)> {
+    for node in nodes {
+        if let Ok(stream) = TcpStream::connect(node).await {
+            return Ok((node.clone(), stream));
+        }
+    }
+    bail!("expected one of {nodes:?} to run")
 }
 
 async fn forward(
     request: Request<Incoming>,
     mut node: SendRequest<Incoming>,
     shared: Arc<Shared>,
-    cut: Arc<Notify>,
+    connection: Arc<Connection>,
 ) -> anyhow::Result<Response<UnsyncBoxBody<Bytes, anyhow::Error>>> {
     let method = request.uri().path().rsplit('/').next().unwrap_or_default().to_owned();
-    shared.seen.lock().calls += 1;
+    let is_probe = request.uri().path() == PROBE;
+    shared.count(request.headers(), is_probe, &connection);
     let (mut head, body) = node.send_request(request).await?.into_parts();
-    shared.pass_metadata(&mut head.headers)?;
+    if is_probe {
+        connection.is_probed.store(true, Ordering::SeqCst);
+        if let Some(id) = &*shared.shown_id.lock() {
+            head.headers.insert(metadata::CLUSTER, id.parse()?);
+        }
+    } else {
+        shared.pass_metadata(&mut head.headers)?;
+    }
     // An error has only headers, and they must end the stream.
     if body.is_end_stream() {
         return Ok(Response::from_parts(head, Empty::new().map_err(anyhow::Error::from).boxed_unsync()));
     }
-    let reply = Reply { method, body, unread: BytesMut::new(), shared, cut };
+    let reply = Reply { method, body, unread: BytesMut::new(), shared, connection };
     let frames =
         futures::stream::try_unfold(
             reply,
@@ -192,13 +290,37 @@ async fn forward(
 }
 
 impl Shared {
-    /// Names the leader by its front, so that no client goes around the proxy.
+    fn count(&self, request: &HeaderMap, is_probe: bool, connection: &Connection) {
+        let mut seen = self.seen.lock();
+        if is_probe {
+            seen.probes += 1;
+            seen.probes_with_token += u32::from(request.contains_key("authorization"));
+            return;
+        }
+        seen.calls += 1;
+        seen.unprobed += u32::from(!connection.is_probed.load(Ordering::SeqCst));
+        seen.without_cluster_id += u32::from(!request.contains_key(metadata::CLUSTER));
+        *self.calls_to.lock().entry(connection.node.clone()).or_default() += 1;
+    }
+
+    /// Replaces the node's hint, so that no client goes around the proxy.
     fn pass_metadata(&self, headers: &mut HeaderMap) -> anyhow::Result<()> {
         if headers.get("grpc-status").is_some_and(|code| code == "16") {
             self.seen.lock().unauthenticated += 1;
         }
-        if let Some(leader) = headers.get_mut(metadata::LEADER) {
-            *leader = self.fronts.get(leader.to_str()?).context("expected one of the nodes as leader")?.parse()?;
+        let (leader, id) = (headers.remove(metadata::LEADER), headers.remove(metadata::CLUSTER));
+        let (leader, id) = match (&*self.hints.lock(), leader) {
+            (Hints::Fronts, Some(leader)) => {
+                (self.fronts.get(leader.to_str()?).context("expected one of the nodes as leader")?.parse()?, id)
+            }
+            (Hints::Fronts, None) | (Hints::None, _) => return Ok(()),
+            (Hints::Fixed { address, cluster_id }, _) => {
+                (address.parse()?, cluster_id.as_deref().map(str::parse).transpose()?)
+            }
+        };
+        headers.insert(metadata::LEADER, leader);
+        if let Some(id) = id {
+            headers.insert(metadata::CLUSTER, id);
         }
         Ok(())
     }
@@ -220,7 +342,7 @@ struct Reply {
     body: Incoming,
     unread: BytesMut,
     shared: Arc<Shared>,
-    cut: Arc<Notify>,
+    connection: Arc<Connection>,
 }
 
 impl Reply {
@@ -230,7 +352,7 @@ impl Reply {
             if let Some(message) = take_message(&mut self.unread) {
                 match about(&self.method, &message[PREFIX..]).and_then(|answer| self.shared.loss_of(answer)) {
                     None => return Ok(Some(Frame::data(message))),
-                    Some(Loss::Cut | Loss::CutAll) => self.cut.notify_one(),
+                    Some(Loss::Cut | Loss::CutAll) => self.connection.cut.notify_one(),
                     Some(Loss::Silence) => {}
                 }
                 return std::future::pending().await;
@@ -238,6 +360,7 @@ impl Reply {
             let Some(frame) = self.body.frame().await else { return Ok(None) };
             match frame?.into_data() {
                 Ok(data) => self.unread.extend_from_slice(&data),
+                Err(trailers) if self.method == "Check" => return Ok(Some(trailers)),
                 Err(mut trailers) => {
                     trailers.trailers_mut().map(|headers| self.shared.pass_metadata(headers)).transpose()?;
                     return Ok(Some(trailers));

@@ -69,6 +69,11 @@ impl<'a> Stage<'a> {
         self.connected(sdk, &[], other)
     }
 
+    /// As [`Stage::driver_with`], with these variables in its environment.
+    pub(crate) fn driver_with_variables(&self, variables: &[(&str, PathBuf)], other: Value) -> anyhow::Result<Driver> {
+        self.connected(self.sdk, variables, other)
+    }
+
     /// A driver with a client certificate instead of a token. It goes around the proxy, which would end its TLS.
     pub(crate) fn driver_with_certificate(&self) -> anyhow::Result<Driver> {
         let file = |name| self.world.dir.path().join(name);

@@ -33,6 +33,8 @@ const LEASE_WITH_KILLS: Duration = Duration::from_secs(8);
 pub(crate) struct World {
     /// The nodes' own addresses, `host:port`.
     pub(crate) nodes: Vec<String>,
+    /// Their flags for TLS and access control.
+    pub(crate) flags: Vec<String>,
     /// The judges' connections to them.
     pub(crate) direct: Nodes,
     pub(crate) nemesis: Nemesis,
@@ -56,7 +58,9 @@ impl World {
         let [cert, key, ca, access] =
             ["node.pem", "node.key", "ca.pem", "access.toml"].map(|file| dir.path().join(file).display().to_string());
         let tls_flags = ["--tls-cert-file", &cert, "--tls-key-file", &key, "--tls-client-ca-file", &ca];
-        let cluster = Cluster::start(&[&tls_flags[..], &["--access-file", &access]].concat())?;
+        let flags = [&tls_flags[..], &["--access-file", &access]].concat();
+        let cluster = Cluster::start(&flags)?;
+        let flags = flags.into_iter().map(str::to_owned).collect();
         let nodes: Vec<_> = cluster.addresses().iter().map(|url| url.replace("http://", "")).collect();
         let direct = Nodes::encrypted(&runtime, &nodes, &fs::read(ca)?, JUDGE_TOKEN)?;
         let (acceptor, connector) = tls(dir.path())?;
@@ -68,7 +72,12 @@ impl World {
         })?;
         let nemesis = Nemesis::start(cluster, sdks, kill_leaders);
         let lease = if kill_leaders { LEASE_WITH_KILLS } else { LEASE };
-        Ok(Self { nodes, direct, nemesis, lease, acceptor, connector, postgres, postgres_port, runtime, dir })
+        Ok(Self { nodes, flags, direct, nemesis, lease, acceptor, connector, postgres, postgres_port, runtime, dir })
+    }
+
+    /// A judge's connection to a node of another cluster, which was started with the same flags.
+    pub(crate) fn connect(&self, node: &str) -> anyhow::Result<Nodes> {
+        Nodes::encrypted(&self.runtime, &[node.to_owned()], &fs::read(self.ca_file())?, JUDGE_TOKEN)
     }
 
     pub(crate) fn ca_file(&self) -> PathBuf {
