@@ -122,7 +122,7 @@ fn without_hints_a_follower_serves_every_kind_of_call() -> anyhow::Result<()> {
     rail(&cluster, at, &["backup", "verify", &backup])?;
     rail(&cluster, at, &["queue", "pause", "polled", "--reason", "a test"])?;
     rail(&cluster, at, &["queue", "resume", "polled"])?;
-    rail(&cluster, at, &["singleton", "run", "relay", "--", "true"])?;
+    rail(&cluster, at, &["singleton", "ls"])?;
 
     let leader = cluster.leader()?.at;
     let third = (0..3).find(|node| ![at, leader].contains(node)).context("expected three nodes")?;

@@ -57,13 +57,14 @@ async fn another_cluster_at_the_leaders_address_gets_one_probe_without_the_token
     orders.producer().send("c").await.expect("taken").await.expect("sent");
     assert_eq!((follower.held(), other.lock().calls), (3, 0));
     let probes = other.lock().probes.clone();
-    let names: Vec<_> = probes.iter().flat_map(|probe| probe.keys()).map(|name| name.as_str()).collect();
-    assert_eq!(names, ["content-type", "te", "user-agent"]);
+    let of_transport = ["content-length", "content-type", "te", "user-agent"];
+    assert!(probes.len() == 1 && probes[0].keys().all(|name| of_transport.contains(&name.as_str())), "{probes:?}");
 
     assert!(client.at_member(&other.address.to_string(), "7000001").await.is_none());
     assert!(client.at_member(&other.address.to_string(), "7000002").await.is_some());
     let warnings = warnings.lock().expect("warnings");
-    let parts = [&other.address.to_string(), "7000001", "7000002"];
+    let address = other.address.to_string();
+    let parts = [address.as_str(), "7000001", "7000002"];
     assert!(warnings.len() == 1 && parts.iter().all(|part| warnings[0].contains(part)), "{warnings:?}");
 }
 

@@ -166,6 +166,7 @@ async fn execute(
         .env("RAIL_EPOCH", held.epoch().to_string())
         // So that `rail` and the SDK, if the command uses them, find the same server and namespace.
         .env("TICKETRAIL_ADDR", connection.addresses.join(","))
+        .env("TICKETRAIL_FOLLOW_HINTS", connection.follow_hints.to_string())
         .env("TICKETRAIL_NAMESPACE", &connection.namespace)
         .env("TICKETRAIL_FENCE", format!("{}:{}", args.singleton, held.epoch()))
         // The command is in a process group of its own, which may not read from a terminal.
