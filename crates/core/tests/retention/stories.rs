@@ -281,6 +281,13 @@ fn each_event_comes_once_and_in_order_or_is_counted_as_missed() {
 fn each_bug_is_caught() -> std::io::Result<()> {
     use ticketrail_core::planted::Bug;
     let test = "retention::stories::each_event_comes_once_and_in_order_or_is_counted_as_missed";
-    let caught: Vec<_> = Bug::OF_RETENTION.iter().map(|bug| (*bug, test)).collect();
+    let waiting = "retention::waiting::a_cursor_sleeps_until_a_request_makes_room";
+    let caught = [
+        (Bug::LiveTooEarly, test),
+        (Bug::MissedUncounted, test),
+        (Bug::RoomUnheard, waiting),
+        (Bug::WaitRepeatsCopy, waiting),
+        (Bug::GapHidden, "retention::gaps::a_range_counts_the_events_that_the_retention_has_removed"),
+    ];
     crate::planting::are_caught(Bug::OF_RETENTION, &caught)
 }
