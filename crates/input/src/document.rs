@@ -7,6 +7,7 @@ mod deserialize;
 mod error;
 mod from_toml;
 mod from_yaml;
+mod yaml_losses;
 
 use serde::de::DeserializeOwned;
 
@@ -62,14 +63,28 @@ pub struct Entry {
     pub node: Node,
 }
 
+/// What a value may contain. In YAML without quotes, this decides whether an `&` before it or a `#` after it can be a part of it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Content {
+    /// A name, a number, a duration or the like: neither character.
+    Word,
+    /// A condition or a path: a `#` only in its strings.
+    Condition,
+    /// Anything.
+    Text,
+}
+
 impl Node {
     /// Parses TOML.
     pub fn from_toml(text: &str) -> Result<Self, Mistake> {
         from_toml::parse(text)
     }
 
-    /// Parses YAML with one document, or JSON.
-    pub fn from_yaml(text: &str) -> Result<Self, Mistake> {
+    /// Parses YAML with one document, or JSON. A value that would lose characters to YAML's syntax is refused. `content` tells
+    /// what a value may contain, from the keys that lead to it.
+    pub fn from_yaml(text: &str, content: fn(&[&str]) -> Content) -> Result<Self, Mistake> {
+        yaml_losses::check(text, content)?;
         from_yaml::parse(text)
     }
 
@@ -89,6 +104,15 @@ impl Node {
         match &self.value {
             Value::Text(text) | Value::Plain(_, text) => Some(text),
             Value::Nothing | Value::List(_) | Value::Table(_) => None,
+        }
+    }
+
+    /// How to write this value so that it is a text, for the end of an error.
+    pub fn how_to_quote(&self) -> &'static str {
+        match &self.value {
+            Value::Nothing => "; put a text such as null, ~ or #1 in quotes",
+            Value::List(_) | Value::Table(_) => "; put a text that begins with { or [ in quotes",
+            Value::Text(_) | Value::Plain(..) => "",
         }
     }
 

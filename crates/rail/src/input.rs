@@ -1,5 +1,7 @@
 //! The files that commands read. The name `-` stands for stdin.
 
+pub(crate) mod yaml;
+
 use std::fs::File;
 use std::io::{self, IsTerminal as _};
 use std::os::fd::AsFd as _;

@@ -10,7 +10,9 @@ use ticketrail_client::saga::{Definition, Events, Review, Step};
 use ticketrail_input::Mistake;
 use ticketrail_input::document::{Entry, Node, Plain, Value, unknown_key};
 
+use crate::input::yaml;
 use crate::parse;
+use crate::settings::precision;
 
 /// A definition, and where each of its fields stands in the file.
 #[derive(Debug, Clone, PartialEq)]
@@ -34,7 +36,7 @@ type Read<T> = Result<T, Mistake>;
 impl SagaFile {
     /// Reads a file.
     pub(crate) fn parse(text: &str) -> Read<Self> {
-        let root = Node::from_yaml(text)?;
+        let root = yaml::parse(text)?;
         Part(&root).of_keys("a definition", &KEYS)?;
         let name = Part(&root).text("saga")?.ok_or_else(|| Part(&root).lacks("saga", "order"))?;
         Self::read(name, root)
@@ -76,6 +78,11 @@ impl SagaFile {
             (node, line) = found;
         }
         line
+    }
+
+    /// A note on each duration that is rounded.
+    pub(crate) fn rounded(&self) -> Vec<Mistake> {
+        self.root.as_ref().map(precision::notes).unwrap_or_default()
     }
 
     /// The queues and topics whose names are empty, which means the same as none. A template may have lacked a value.
@@ -132,16 +139,21 @@ impl<'a> Part<'a> {
     }
 
     fn text(self, key: &str) -> Read<Option<String>> {
-        let text =
-            |part: Part<'_>| part.0.as_text().map(str::to_owned).ok_or_else(|| part.not(&format!("a text for {key}")));
+        let text = |part: Part<'_>| {
+            let (got, fix) = (part.0.show(), part.0.how_to_quote());
+            let wrong = || part.wrong(format!("expected a text for {key}, but got {got}{fix}"));
+            part.0.as_text().map(str::to_owned).ok_or_else(wrong)
+        };
         self.find(key).map(text).transpose()
     }
 
     /// A text that must not be empty. The server takes an empty one for none, so a template that lacked a value would make a step
     /// run always, or not wait.
     fn filled(self, key: &str) -> Read<Option<String>> {
+        // A space is a valid type of an event.
+        let is_type = ["start", "cancel", "done_on", "fail_on"].contains(&key);
         match (self.find(key), self.text(key)?) {
-            (Some(part), Some(text)) if text.trim().is_empty() => {
+            (Some(part), Some(text)) if text.is_empty() || !is_type && text.trim().is_empty() => {
                 Err(part.wrong(format!("expected a value for {key}, but it is empty; to have none, remove `{key}:`")))
             }
             (_, text) => Ok(text),
@@ -166,7 +178,10 @@ impl<'a> Part<'a> {
     fn time(self, key: &str) -> Read<Option<Duration>> {
         let Some(part) = self.find(key) else { return Ok(None) };
         let text = part.0.as_text().ok_or_else(|| part.not(&format!("a duration such as 15m for {key}")))?;
-        parse::duration(text).map(Some).map_err(|wrong| part.wrong(format!("{key}: {wrong}")))
+        parse::duration(text)
+            .map(precision::whole_millis)
+            .map(Some)
+            .map_err(|wrong| part.wrong(format!("{key}: {wrong}")))
     }
 
     fn count(self, key: &str) -> Read<Option<u32>> {

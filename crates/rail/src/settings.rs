@@ -1,6 +1,7 @@
 //! The settings of a queue on the command line, in files and in output. One table has the names for all three.
 
 pub(crate) mod dependency;
+pub(crate) mod precision;
 pub(crate) mod table;
 
 use std::time::Duration;
@@ -264,7 +265,7 @@ fn text(value: &Value) -> Result<&str, String> {
 
 fn duration(value: &Value) -> Result<Duration, String> {
     let wrong = || "expected a duration such as \"30s\" or \"1h 30m\"".to_owned();
-    parse::duration(value.as_str().ok_or_else(wrong)?)
+    parse::duration(value.as_str().ok_or_else(wrong)?).map(precision::whole_millis)
 }
 
 /// A size: a number of bytes, or a text such as `64MiB`.
@@ -308,6 +309,7 @@ fn rate(value: &Value) -> Result<f64, String> {
         .as_f64()
         .or_else(|| value.as_str()?.parse().ok().filter(|rate: &f64| rate.is_finite()))
         .ok_or_else(|| "expected messages per second".to_owned())
+        .and_then(precision::rate)
 }
 
 /// Defines a setting whose value is one of several names.
@@ -456,6 +458,18 @@ pub(crate) fn write(settings: &QueueSettings) -> serde_json::Map<String, Value> 
         Some((setting.name.to_owned(), value))
     };
     SETTINGS.iter().filter_map(pair).collect()
+}
+
+/// The settings of an existing queue, with a value for those that the server leaves absent until they are set.
+pub(crate) fn complete(settings: &QueueSettings) -> QueueSettings {
+    QueueSettings {
+        dependencies: Some(settings.dependencies.clone().unwrap_or_default()),
+        max_leased: settings.max_leased.or(Some(0)),
+        dispatch_rate: settings.dispatch_rate.or(Some(0.0)),
+        dispatch_burst: settings.dispatch_burst.or(Some(0)),
+        max_hold: settings.max_hold.or(Some(Duration::ZERO)),
+        ..settings.clone()
+    }
 }
 
 /// Fills in the settings that are absent from `settings`, with the values of `other`.

@@ -2,6 +2,7 @@
 
 mod compare;
 pub(crate) mod dependencies;
+mod prune;
 mod sagas;
 mod schedules;
 pub(crate) mod topics;
@@ -24,10 +25,11 @@ use self::sagas::Sagas;
 use self::schedules::{ScheduleTable, Schedules};
 use self::topics::{FoundTopic, Topics};
 use self::workflows::Workflows;
+use crate::input::yaml;
 use crate::output::Row;
 use crate::saga_file::SagaFile;
-use crate::settings::SETTINGS;
 use crate::settings::table::Table;
+use crate::settings::{self, SETTINGS, precision};
 use crate::view::queue::dead_letter_queue;
 
 /// The format of a file.
@@ -60,6 +62,9 @@ pub(crate) struct File {
     /// The namespaces, with their defaults and all that is in them.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     namespaces: BTreeMap<String, NamespaceTable>,
+    /// A note on each value that is rounded.
+    #[serde(skip)]
+    pub(crate) rounded: Vec<Mistake>,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -86,10 +91,11 @@ impl File {
     pub(crate) fn of(there: &[There]) -> Self {
         let table = |there: &There| {
             let info = &there.namespace;
-            let queues = there.queues.iter().map(|queue| (queue.name.clone(), Table::of(&queue.settings)));
+            let queues = there.queues.iter().filter(|queue| !prune::is_only_implied(queue, &there.queues));
+            let queues = queues.map(|queue| (queue.name.clone(), Table::of(&queue.settings, &info.defaults)));
             let table = NamespaceTable {
                 auto_create: info.configured.then_some(info.auto_create),
-                defaults: info.configured.then(|| Table::of(&info.defaults)),
+                defaults: info.configured.then(|| Table::of_defaults(&info.defaults)),
                 queues: queues.collect(),
                 dependencies: dependencies::tables(&there.dependencies),
                 topics: topics::tables(&there.topics),
@@ -105,9 +111,10 @@ impl File {
     pub(crate) fn parse(text: &str, syntax: Syntax) -> Result<Self, Mistake> {
         let root = match syntax {
             Syntax::Toml => Node::from_toml(text)?,
-            Syntax::Yaml => Node::from_yaml(text)?,
+            Syntax::Yaml => yaml::parse(text)?,
         };
         let mut file: Self = root.read()?;
+        file.rounded = precision::notes(&root);
         file.sagas = Sagas::read(&root)?;
         for (name, table) in &mut file.namespaces {
             if let Some(entry) = root.entry("namespaces").and_then(|all| all.node.entry(name)) {
@@ -147,7 +154,7 @@ pub(crate) struct Topology {
 impl Topology {
     /// Adds the content of a file. Queues without a namespace belong to `own`.
     pub(crate) fn add(&mut self, file: File, own: &str) -> Result<(), String> {
-        let File { queues, dependencies, topics, sagas, schedules, namespaces } = file;
+        let File { queues, dependencies, topics, sagas, schedules, namespaces, rounded: _ } = file;
         self.add_queues(own, queues)?;
         self.add_dependencies(own, dependencies)?;
         self.add_topics(own, topics)?;
@@ -216,7 +223,7 @@ impl Topology {
 
     /// The changes that turn the current state `there` into the wanted one. Namespaces come first, then dependencies, queues,
     /// topics, sagas and schedules, and deletions last. Settings that the files do not mention stay as they are. With `prune`,
-    /// queues of these namespaces that the files do not mention are deleted, except the dead-letter queues of wanted queues, and
+    /// queues of these namespaces that the files do not mention are deleted, except those that they imply, and
     /// the subscriptions of wanted topics that the files do not mention end. [`Workflows`] says which sagas and schedules go.
     pub(crate) fn changes(&self, there: &[There], prune: bool) -> Vec<Change> {
         let mut changes = Vec::new();
@@ -245,12 +252,16 @@ impl Topology {
         changes.extend(both().flat_map(|(there, wanted)| wanted.workflows.changes(there)));
         if prune {
             for (there, wanted) in both() {
-                let (deletions, used) = wanted.workflows.pruned(there);
-                changes.extend(deletions);
-                changes.extend(unwanted(there, wanted, &used));
+                changes.extend(prune::deletions(there, wanted));
             }
         }
         changes
+    }
+
+    /// The queues that this prune keeps and the next one may delete, such as `shop/mail`.
+    pub(crate) fn kept_for_now(&self, there: &[There]) -> Vec<String> {
+        let of = |there: &There| Some(prune::kept_for_now(there, self.namespaces.get(&there.namespace.name)?));
+        there.iter().filter_map(of).flatten().collect()
     }
 }
 
@@ -365,7 +376,7 @@ fn defaults_change(found: &NamespaceInfo, (defaults, auto_create): &(QueueSettin
         let (from, to) = (Some(found.auto_create.to_string()), Some(auto_create.to_string()));
         differences.insert(0, Difference { setting: "auto_create", from, to });
     }
-    (!differences.is_empty()).then(|| Change {
+    (!found.configured || !differences.is_empty()).then(|| Change {
         action: Action::SetNamespace { defaults: defaults.clone(), auto_create: *auto_create },
         namespace: found.name.clone(),
         differences,
@@ -385,32 +396,15 @@ fn queue_change(namespace: &str, name: &str, found: Option<&QueueInfo>, wanted: 
         let queue = settings.dead_letter_queue.is_some().then(|| dead_letter_queue(name, settings));
         QueueSettings { dead_letter_queue: queue, ..settings.clone() }
     };
-    let differences = differences(&named(&found.settings), &named(wanted), false);
+    let mut differences = differences(&named(&found.settings), &named(wanted), false);
+    // A limit of 0 is no change to a queue that never had one.
+    let complete = self::differences(&named(&settings::complete(&found.settings)), &named(wanted), false);
+    differences.retain(|difference| complete.iter().any(|it| it.setting == difference.setting));
     (!differences.is_empty()).then(|| Change {
         action: Action::UpdateQueue { queue: name.to_owned(), settings: wanted.clone() },
         namespace: namespace.to_owned(),
         differences,
     })
-}
-
-/// Deletions for the queues that exist and are not wanted. `used`: the queues of sagas and schedules.
-fn unwanted(there: &There, wanted: &Wanted, used: &BTreeSet<String>) -> Vec<Change> {
-    let subscribed = wanted.topics.values().flat_map(topics::Wanted::queues);
-    let mut kept: BTreeSet<String> = wanted.queues.keys().chain(subscribed).chain(used).cloned().collect();
-    for (name, settings) in &wanted.queues {
-        kept.insert(dead_letter_queue(name, settings));
-    }
-    for queue in
-        there.queues.iter().filter(|queue| wanted.queues.contains_key(&queue.name) || used.contains(&queue.name))
-    {
-        kept.insert(dead_letter_queue(&queue.name, &queue.settings));
-    }
-    let change = |queue: &QueueInfo| Change {
-        action: Action::DeleteQueue { queue: queue.name.clone(), messages: queue.stats.depth() },
-        namespace: there.namespace.name.clone(),
-        differences: Vec::new(),
-    };
-    there.queues.iter().filter(|queue| !kept.contains(&queue.name)).map(change).collect()
 }
 
 /// A change, as it is printed.

@@ -29,8 +29,10 @@ impl Node {
         let wrong = || self.not(&format!("a whole number of at least {least}"));
         let number = match self.plain() {
             Some(Plain::Whole(number)) => number,
-            // With a zero in front, YAML reads a whole number as a real one.
-            Some(Plain::Real(_)) => self.as_text().and_then(|text| text.parse().ok()).ok_or_else(wrong)?,
+            Some(Plain::Real(_)) => match self.as_text().unwrap_or_default() {
+                text if has_thousands_point(text) => return Err(self.not("a whole number without a point")),
+                text => exactly_whole(text).ok_or_else(wrong)?,
+            },
             Some(Plain::Flag(_)) | None => return Err(wrong()),
         };
         T::try_from(number).map_err(|_| if number < least { wrong() } else { self.not(&format!("at most {most}")) })
@@ -44,6 +46,21 @@ impl Node {
         };
         Ok(Entries { entries: entries.iter(), current: None, has_names })
     }
+}
+
+/// Whether this is a number such as `10.000`, which means ten to some people and ten thousand to others.
+fn has_thousands_point(text: &str) -> bool {
+    text.strip_suffix(".000").is_some_and(|whole| whole.len() <= 3 && whole != "0")
+}
+
+/// The value of `010`, `2400.0` or `1.5e3`, from its digits: as a float, a large one would be rounded.
+fn exactly_whole(text: &str) -> Option<i128> {
+    let text = text.replace('_', "");
+    let (digits, exponent) = text.split_once(['e', 'E']).unwrap_or((&text, "0"));
+    let (whole, fraction) = digits.split_once('.').unwrap_or((digits, ""));
+    let fraction = fraction.trim_end_matches('0');
+    let zeros = exponent.parse::<u32>().ok()?.checked_sub(fraction.len().try_into().ok()?)?;
+    format!("{whole}{fraction}").parse::<i128>().ok()?.checked_mul(10_i128.checked_pow(zeros)?)
 }
 
 macro_rules! whole {
@@ -84,9 +101,9 @@ impl<'de> Deserializer<'de> for &Node {
 
     fn deserialize_f64<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
         match self.plain() {
-            Some(Plain::Real(number)) => visitor.visit_f64(number),
+            Some(Plain::Real(number)) if number.is_finite() => visitor.visit_f64(number),
             Some(Plain::Whole(number)) => visitor.visit_f64(number as f64),
-            Some(Plain::Flag(_)) | None => Err(self.not("a number")),
+            Some(Plain::Real(_) | Plain::Flag(_)) | None => Err(self.not("a number")),
         }
     }
 
@@ -96,7 +113,8 @@ impl<'de> Deserializer<'de> for &Node {
     }
 
     fn deserialize_str<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
-        visitor.visit_str(self.as_text().ok_or_else(|| self.not("a text"))?)
+        let wrong = || Error::new(format!("{}{}", self.not("a text"), self.how_to_quote()));
+        visitor.visit_str(self.as_text().ok_or_else(wrong)?)
     }
 
     fn deserialize_string<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {

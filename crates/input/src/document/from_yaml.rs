@@ -1,17 +1,26 @@
 //! YAML as a tree.
 
+use std::collections::BTreeSet;
 use std::fmt;
 
 use serde::de::{Deserialize, Deserializer, MapAccess, SeqAccess, Visitor};
 use serde_saphyr::{Error, NonFiniteFloatPolicy, Spanned};
 
-use super::{Entry, Node, Plain, Value};
+use super::{Entry, Node, Plain, Value, yaml_losses};
 use crate::{Mistake, quoted};
 
 /// The most values, once aliases are expanded. A few lines of aliases can stand for billions.
 const NODES: usize = 1_000_000;
 
+/// The longest key, in characters as written. YAML allows 1,024, but in JSON the name of a header may be 16 KiB of escapes.
+pub(super) const KEY_CHARACTERS: usize = 128 << 10;
+
 pub(super) fn parse(text: &str) -> Result<Node, Mistake> {
+    // The parser takes this character for the end of the file.
+    if let Some((before, _)) = text.split_once('\0') {
+        let what = "expected YAML, but this line has a NUL character; remove it, or write \\0 in double quotes";
+        return Err(Mistake::new(before.split('\n').count() as u64, what));
+    }
     let options = serde_saphyr::options! {
         // Many queues may share the settings of one anchor.
         budget: serde_saphyr::budget! {
@@ -20,6 +29,7 @@ pub(super) fn parse(text: &str) -> Result<Node, Mistake> {
             max_merge_keys: NODES,
             max_nodes: NODES,
             max_events: 2 * NODES,
+            simple_key_max_lookahead: KEY_CHARACTERS,
         },
         non_finite_float_policy: NonFiniteFloatPolicy::PassThrough,
         with_snippet: false,
@@ -29,11 +39,30 @@ pub(super) fn parse(text: &str) -> Result<Node, Mistake> {
     let mut documents = documents.into_iter().map(|it| node(text, it)).filter(|it| it.value != Value::Nothing);
     let first = documents.next().unwrap_or(Node { line: 1, value: Value::Nothing });
     match documents.next() {
-        None => Ok(first),
+        None => check_keys(&first).map(|()| first),
         Some(second) => {
             Err(Mistake::new(second.line, "expected one document, but a second one begins here; give each a file"))
         }
     }
+}
+
+/// The parser tells `7` from `"7"`, but here they are the same key.
+fn check_keys(node: &Node) -> Result<(), Mistake> {
+    match &node.value {
+        Value::Table(entries) => {
+            let mut keys = BTreeSet::new();
+            entries.iter().try_for_each(|Entry { key, line, node }| match keys.insert(key) {
+                true => check_keys(node),
+                false => Err(Mistake::new(*line, format!("expected YAML, but {}", given_twice(key)))),
+            })
+        }
+        Value::List(items) => items.iter().try_for_each(check_keys),
+        Value::Nothing | Value::Text(_) | Value::Plain(..) => Ok(()),
+    }
+}
+
+fn given_twice(key: &str) -> String {
+    format!("the key {} is given twice; remove one", quoted(key))
 }
 
 fn mistake(text: &str, error: &Error) -> Mistake {
@@ -45,7 +74,7 @@ fn mistake(text: &str, error: &Error) -> Mistake {
         lines.find(|(_, text)| is_wrong(text)).map(|(number, _)| number)
     };
     let what = if let Error::DuplicateMappingKey { key, .. } = error {
-        format!("the key {} is given twice", quoted(key.as_deref().unwrap_or_default()))
+        given_twice(key.as_deref().unwrap_or_default())
     } else if written.is_some_and(|line| line.trim_start_matches(' ').starts_with('\t')) {
         "this line is indented with a tab; use spaces".to_owned()
     } else if let Some(line) = near(|line| line.contains(":\u{a0}")) {
@@ -55,10 +84,12 @@ fn mistake(text: &str, error: &Error) -> Mistake {
         );
     } else if let Some(line) = near(|line| line.trim_start().starts_with("//")) {
         return Mistake::new(line, "expected YAML, but this line begins with //; a comment begins with #");
+    } else if let Some(line) = near(|line| line.contains(": !") && !line.contains(": !!")) {
+        return yaml_losses::loss(line, yaml_losses::TAG);
     } else if matches!(error, Error::ExternalMessage { msg, .. } if msg.contains("mapping values are not allowed")) {
         "a key is out of place here: check the indentation, and put a text with a colon in quotes".to_owned()
     } else if let Error::ExternalMessage { msg, .. } = error {
-        format!("this line is not: {msg}")
+        format!("this line is not: {msg}; a text with punctuation may need quotes around all of it")
     } else if matches!(error, Error::UnknownAnchor { .. }) {
         "this alias has no anchor; put a text that begins with * in quotes".to_owned()
     } else if matches!(error, Error::MergeValueNotMapOrSeqOfMaps { .. }) {
@@ -67,7 +98,7 @@ fn mistake(text: &str, error: &Error) -> Mistake {
     {
         format!("it is nested too deeply, or has more than {NODES} values with its aliases expanded")
     } else {
-        "a key or value here cannot be read; put texts with { } [ ] or : in quotes".to_owned()
+        "a key or value here cannot be read; put null, and texts with { } [ ] or :, in quotes".to_owned()
     };
     Mistake::new(line, format!("expected YAML, but {what}"))
 }
@@ -91,7 +122,8 @@ fn node(text: &str, Spanned { value, referenced, defined, .. }: Spanned<Parsed>)
                 let start = usize::try_from(span.byte_offset()?).ok()?;
                 text.get(start..start + usize::try_from(span.byte_len()?).ok()?)
             };
-            Value::Plain(plain, written().unwrap_or_default().to_owned())
+            // With a tag such as `!!int`, a number may be in quotes.
+            Value::Plain(plain, written().unwrap_or_default().trim_matches(['"', '\'']).to_owned())
         }
         Parsed::List(items) => Value::List(items.into_iter().map(|item| node(text, item)).collect()),
         Parsed::Table(entries) => {

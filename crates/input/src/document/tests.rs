@@ -14,6 +14,7 @@ struct File {
 #[serde(default, deny_unknown_fields)]
 struct Queue {
     owner: String,
+    when: String,
     depth: u8,
     rate: f64,
     open: bool,
@@ -21,7 +22,21 @@ struct Queue {
 }
 
 fn yaml(text: &str) -> Result<File, Mistake> {
-    Node::from_yaml(text)?.read()
+    Node::from_yaml(text, content)?.read()
+}
+
+fn content(keys: &[&str]) -> Content {
+    match keys {
+        [.., "owner" | "tags"] => Content::Text,
+        [.., "when"] => Content::Condition,
+        _ => Content::Word,
+    }
+}
+
+/// A queue with these lines, which begin in line 3.
+fn queue(lines: &str) -> Result<Queue, Mistake> {
+    let mut file = yaml(&format!("queues:\n  a:\n    {}\n", lines.replace('\n', "\n    ")))?;
+    Ok(file.queues.remove("a").expect("a queue"))
 }
 
 fn toml(text: &str) -> Result<File, Mistake> {
@@ -59,7 +74,7 @@ fn many_tables_may_share_an_anchor_but_aliases_do_not_explode() {
     let file = yaml(&format!("queues:\n  q0: &d {{owner: 007, depth: 5}}\n{merges}")).expect("YAML");
     assert_eq!((file.queues.len(), &*file.queues["q499"].owner, file.queues["q499"].depth), (500, "007", 1));
     let deep = format!("{}{}", "[".repeat(200), "]".repeat(200));
-    assert!(Node::from_yaml(&deep).is_err_and(|mistake| mistake.what.contains("nested too deeply")));
+    assert!(Node::from_yaml(&deep, content).is_err_and(|mistake| mistake.what.contains("nested too deeply")));
 }
 
 #[test]
@@ -90,6 +105,91 @@ fn a_mistake_has_its_line_its_keys_and_plain_words() {
         let said = read.expect_err(expected).to_string();
         assert!(said.starts_with(expected), "{said}");
     }
+}
+
+#[test]
+fn a_value_that_yaml_would_cut_is_refused_with_the_cause() {
+    for (lines, cause) in [
+        ("when: ! input.paid", "write `not`"),
+        ("when: !input.paid", "write `not`"),
+        ("when: !!input.paid", "write `not`"),
+        ("when: !input.paid && input.total > 0", "write `not`"),
+        ("when: !(input.a or input.b)", "write `not`"),
+        ("when: !input[\"a\"]", "write `not`"),
+        ("when: ! 'input.paid'", "write `not`"),
+        ("when: !\n  input.paid", "write `not`"),
+        ("owner: !important team", "for a tag"),
+        ("owner: !!null team", "for a tag"),
+        ("tags: [ü, !eu west]", "for a tag"),
+        ("tags: !reset [a]", "for a tag"),
+        ("!not owner: x", "for a tag"),
+        ("when: && input.paid", "for an anchor"),
+        ("when: &a input.paid", "for an anchor"),
+        ("owner: &co team", "for an anchor"),
+        ("owner: &co", "for an anchor"),
+        ("depth: && 5", "for an anchor"),
+        ("when: input.ref == \"a #1\"", "single quotes"),
+        ("when: input.ref == \"ü\\\" # 1\"", "single quotes"),
+        ("owner: slack #payments", "for a comment"),
+        ("owner: press #", "for a comment"),
+        ("owner: 7 #1", "for a comment"),
+        ("{owner: Meier, Anna}", "at a comma"),
+        ("{depth: 1,000}", "at a comma"),
+        ("{when: input.a == \"x, owner: y\"}", "at a comma"),
+        ("tags: [say \"a, b\"]", "at a comma"),
+        ("owner: #payments", "null, ~ or #1 in quotes"),
+        ("owner: ~", "null, ~ or #1 in quotes"),
+        ("owner: {\"a\": 1}", "begins with { or [ in quotes"),
+        ("owner: * * *", "quotes"),
+        ("when: \"a\" == input.b", "quotes"),
+        ("owner: a\0b", "NUL"),
+        ("depth: 10.000", "without a point"),
+        ("depth: 1.0000000000000000001", "a whole number"),
+        ("rate: .nan", "expected a number"),
+    ] {
+        let mistake = queue(lines).expect_err(lines);
+        assert!(mistake.line == 3 && mistake.what.contains(cause), "{lines}: {mistake}");
+    }
+    let merged = queue("<<: [{depth: 1}, {owner: a}]\n<<: {owner: b}").expect_err("two owners");
+    assert!(merged.line == 4 && merged.what.contains("two << give the key \"owner\""), "{merged}");
+    let joined = queue("tags:\n  - a\n    - b").expect_err("one item");
+    assert!(joined.line == 4 && joined.what.contains("indent the items alike"), "{joined}");
+    for twice in ["7:\n  '7':", "null:\n  'null':", "true:\n  \"true\":"] {
+        let mistake = yaml(&format!("queues:\n  {twice}")).expect_err(twice);
+        assert!(mistake.line >= 2, "{twice}: {mistake}");
+    }
+}
+
+#[test]
+fn comments_anchors_and_the_tags_of_yaml_keep_their_meaning() {
+    for (lines, owner) in [
+        ("owner: kitchen # the cooks", "kitchen"),
+        ("owner: kitchen ## the cooks", "kitchen"),
+        ("owner: kitchen   #the cooks", "kitchen"),
+        ("owner: 'a #1' #the cooks", "a #1"),
+        ("owner: a#1, b! && c\ndepth: 5 #five\nwhen: input.a == \"#\" #why", "a#1, b! && c"),
+        ("owner: 5\" nails # \"long\"", "5\" nails"),
+        ("owner: !!str 007", "007"),
+        ("owner: !!int '5'", "5"),
+        ("owner: &o a team\ntags: [*o]", "a team"),
+        ("owner: &unused 'a team'\ndepth: &too 5\ntags: &also !!seq [a]", "a team"),
+        ("!!merge <<: {owner: a, depth: 1}\ndepth: 2", "a"),
+        ("<<: [&m {owner: a}, {owner: b}, *m]\n<<: {depth: 1}", "a"),
+        ("owner: |\n  ! a #1\n  & b", "! a #1\n& b\n"),
+        ("owner: >-\n  a,\n  b", "a, b"),
+        ("owner: a\n  - b", "a - b"),
+    ] {
+        assert_eq!(queue(lines).map(|queue| queue.owner).as_deref(), Ok(owner), "{lines}");
+    }
+    assert_eq!(yaml("queues: {a, b: ~, c, d: {depth: 1}, e}").map(|file| file.queues.len()), Ok(5));
+}
+
+#[test]
+fn a_whole_number_is_never_rounded() {
+    let read = |text: &str| Node::from_toml(&format!("n = {text}"))?.read::<BTreeMap<String, u64>>().map(|it| it["n"]);
+    assert_eq!(read("9007199254740993.0"), Ok(9_007_199_254_740_993));
+    assert_eq!((read("1.5e3"), read("2_400.0"), read("1e+06")), (Ok(1_500), Ok(2_400), Ok(1_000_000)));
+    assert!(read("1.55e1").is_err() && read("1e30").is_err() && read("inf").is_err());
 }
 
 #[test]

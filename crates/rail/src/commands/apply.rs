@@ -26,8 +26,8 @@ struct Files {
     /// A file in TOML (.toml) or YAML (.yaml, .yml, .json); `-` is stdin, in either format; repeatable
     #[arg(short, long = "file", required = true, value_name = "FILE")]
     files: Vec<PathBuf>,
-    /// Delete queues in the file's namespaces that it does not list, with all their messages, except dead-letter queues in use
-    /// and the queues of sagas and schedules. Also remove unlisted subscriptions of its topics, and unlisted saga definitions
+    /// Delete queues in the file's namespaces that it does not list, with all their messages, except the queues of its
+    /// subscriptions, sagas and schedules, and the dead-letter queues of all that stay. Also remove unlisted subscriptions of its topics, and unlisted saga definitions
     /// and schedules if it has a section `sagas` or `schedules`
     #[arg(long)]
     prune: bool,
@@ -185,6 +185,9 @@ async fn plan(client: &Client, files: &Files) -> Result<Vec<Change>, Failure> {
         if read == File::default() {
             output::say(format!("{} names nothing; is it the right file?", input::name(file)));
         }
+        for note in &read.rounded {
+            output::say(note.in_file(input::name(file)));
+        }
         wanted
             .add(read.with_origin(&input::name(file)), client.namespace())
             .map_err(|what| wrong(Mistake::new(0, what)))?;
@@ -197,15 +200,24 @@ async fn plan(client: &Client, files: &Files) -> Result<Vec<Change>, Failure> {
     for namespace in wanted.namespaces() {
         found.push(there(client, namespace, files.prune).await?);
     }
+    for queue in if files.prune { wanted.kept_for_now(&found) } else { Vec::new() } {
+        output::say(format!(
+            "queue {queue} is kept, because it is in use until these changes are made; to keep it from a later --prune, name it \
+             in the file"
+        ));
+    }
     Ok(wanted.changes(&found, files.prune))
 }
 
-/// Parses a file as its name says. Without such a name, as on stdin, it is TOML or else YAML.
+/// Parses a file as TOML or YAML, whichever it is: `rail export > shop.yaml` writes TOML. If it is neither, its name says which
+/// mistake is shown.
 fn parse(path: &Path, text: &str) -> Result<File, Mistake> {
     let extension = path.extension().map(|extension| extension.to_string_lossy().to_lowercase());
+    let either =
+        |named, other| File::parse(text, named).or_else(|mistake| File::parse(text, other).map_err(|_| mistake));
     match extension.as_deref() {
-        Some("toml") => File::parse(text, Syntax::Toml),
-        Some("yaml" | "yml" | "json") => File::parse(text, Syntax::Yaml),
+        Some("toml") => either(Syntax::Toml, Syntax::Yaml),
+        Some("yaml" | "yml" | "json") => either(Syntax::Yaml, Syntax::Toml),
         // The mistake is that of the syntax which the first line has.
         Some(_) | None => File::parse(text, Syntax::Toml).or_else(|toml| {
             let first =

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use ticketrail_client::DependencySettings;
 
-use super::value_text;
+use super::{precision, value_text};
 use crate::parse;
 
 /// The settings as a file has them. Those that are left out stay as they are.
@@ -15,7 +15,7 @@ use crate::parse;
 pub(crate) struct DependencyTable {
     #[serde(skip_serializing_if = "Option::is_none")]
     max_leased: Option<u64>,
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none", deserialize_with = "precision::optional_rate")]
     rate: Option<f64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     burst: Option<u64>,
@@ -40,7 +40,7 @@ impl TryFrom<String> for Span {
     type Error = String;
 
     fn try_from(text: String) -> Result<Self, String> {
-        parse::duration(&text).map(Self)
+        parse::duration(&text).map(precision::whole_millis).map(Self)
     }
 }
 

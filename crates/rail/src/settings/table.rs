@@ -17,8 +17,19 @@ use crate::old_names::FILE_KEYS;
 pub(crate) struct Table(Map<String, Value>);
 
 impl Table {
-    pub(crate) fn of(settings: &QueueSettings) -> Self {
-        Self(super::write(settings))
+    /// The settings of a queue in a namespace with these defaults. An empty or absent one is written only if the queue would
+    /// otherwise get a default in its place.
+    pub(crate) fn of(settings: &QueueSettings, defaults: &QueueSettings) -> Self {
+        let (mut table, complete) = (super::write(settings), super::complete(settings));
+        for setting in SETTINGS.iter().filter(|setting| setting.value(defaults).is_some()) {
+            table.extend(setting.value(&complete).map(|value| (setting.name.to_owned(), value)));
+        }
+        Self(table)
+    }
+
+    /// The defaults of a namespace.
+    pub(crate) fn of_defaults(defaults: &QueueSettings) -> Self {
+        Self::of(defaults, defaults)
     }
 
     pub(crate) fn settings(&self) -> Result<QueueSettings, String> {
@@ -71,10 +82,11 @@ impl<'de> DeserializeSeed<'de> for &Setting {
     type Value = Value;
 
     fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<Value, D::Error> {
-        // A name is read as a text, so that `007` stays as it was written.
+        // A name is read as a text, so that `007` stays as it was written, and a count never passes through a float.
         let value = match self.name {
             "dead_letter_queue" | "owner" | "runbook_url" => String::deserialize(deserializer)?.into(),
             "dependencies" => Vec::<String>::deserialize(deserializer)?.into(),
+            "max_depth" | "max_attempts" | "max_leased" | "dispatch_burst" => u64::deserialize(deserializer)?.into(),
             _ => Value::deserialize(deserializer)?,
         };
         self.try_set(&mut QueueSettings::default(), &value).map_err(D::Error::custom)?;

@@ -1,7 +1,7 @@
 //! Schedules in a file, and how they differ from those of the server.
 
 use std::collections::BTreeMap;
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -17,6 +17,7 @@ use crate::output::timestamp;
 use crate::parse;
 use crate::saga_file::table::{RetryTable, is_default, span};
 use crate::settings::dependency::Span;
+use crate::settings::precision;
 
 /// The schedules of a file, by name.
 pub(super) type Schedules = BTreeMap<String, ScheduleTable>;
@@ -80,7 +81,12 @@ impl TryFrom<String> for Time {
     type Error = String;
 
     fn try_from(text: String) -> Result<Self, String> {
-        parse::time(&text).map(Self)
+        // An export may have the last day of the year 9999, which is beyond the range of the usual parser.
+        let time = parse::time(&text).or_else(|wrong| humantime::parse_rfc3339(&text).map_err(|_| wrong))?;
+        let since = time.duration_since(SystemTime::UNIX_EPOCH);
+        let since = since.map_err(|_| "expected a time from 1970 on, but got an earlier one".to_owned())?;
+        // The server keeps 0 for no time.
+        Ok(Self(SystemTime::UNIX_EPOCH + precision::whole_millis(since).max(Duration::from_millis(1))))
     }
 }
 
@@ -214,9 +220,9 @@ impl ScheduleTable {
         self
     }
 
-    /// The queues that its messages go to.
+    /// The queues that its messages and their replies go to.
     pub(super) fn queues(&self) -> impl Iterator<Item = &String> {
-        [&self.queue, &self.dead_letter_queue].into_iter().filter(|queue| !queue.is_empty())
+        [&self.queue, &self.dead_letter_queue, &self.reply_to].into_iter().filter(|queue| !queue.is_empty())
     }
 
     /// Whether its runs start sagas of this definition.

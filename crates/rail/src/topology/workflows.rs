@@ -16,6 +16,15 @@ pub(super) struct Workflows {
     schedules: Option<Schedules>,
 }
 
+/// The deletions of a prune, and the queues that it must keep for what remains.
+pub(super) struct Pruned {
+    pub(super) deletions: Vec<Change>,
+    /// The queues that are in use after the changes.
+    pub(super) used: BTreeSet<String>,
+    /// The queues that are in use until the files replace their definitions and schedules.
+    pub(super) used_so_far: BTreeSet<String>,
+}
+
 impl Workflows {
     /// Adds the sections of a file.
     pub(super) fn add(
@@ -62,15 +71,15 @@ impl Workflows {
             .collect()
     }
 
-    /// The deletions of a prune, and the queues that what remains still uses.
-    pub(super) fn pruned(&self, there: &There) -> (Vec<Change>, BTreeSet<String>) {
-        let (mut deletions, mut used) = (Vec::new(), there.used.clone());
+    /// What a prune does with definitions and schedules.
+    pub(super) fn pruned(&self, there: &There) -> Pruned {
+        let (mut deletions, mut used, mut used_so_far) = (Vec::new(), there.used.clone(), BTreeSet::new());
         let found = schedules::tables(&there.schedules);
         let remaining = self.schedules.as_ref().unwrap_or(&found);
         for (name, table) in &found {
             if remaining.contains_key(name) {
                 // The last run may have left a message in a queue that the schedule no longer names.
-                used.extend(table.queues().cloned());
+                used_so_far.extend(table.queues().cloned());
             } else {
                 deletions.push(Action::DeleteSchedule { schedule: name.clone() });
             }
@@ -78,8 +87,9 @@ impl Workflows {
         used.extend(remaining.values().flat_map(|table| table.queues().cloned()));
         for definition in &there.sagas {
             let name = definition.name();
-            let is_wanted = self.sagas.as_ref().is_none_or(|wanted| wanted.contains_key(name));
-            if is_wanted || remaining.values().any(|table| table.starts(name)) {
+            if self.sagas.as_ref().is_some_and(|wanted| wanted.contains_key(name)) {
+                used_so_far.extend(SagaTable::of(definition).queues().cloned());
+            } else if self.sagas.is_none() || remaining.values().any(|table| table.starts(name)) {
                 used.extend(SagaTable::of(definition).queues().cloned());
             } else {
                 deletions.push(Action::DeleteSaga { saga: name.to_owned() });
@@ -89,6 +99,6 @@ impl Workflows {
             used.extend(SagaTable::of(&file.definition).queues().cloned());
         }
         let change = |action| Change { action, namespace: there.namespace.name.clone(), differences: Vec::new() };
-        (deletions.into_iter().map(change).collect(), used)
+        Pruned { deletions: deletions.into_iter().map(change).collect(), used, used_so_far }
     }
 }

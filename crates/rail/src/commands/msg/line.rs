@@ -2,6 +2,7 @@
 
 mod json;
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use base64::Engine as _;
@@ -205,6 +206,10 @@ impl<'a> Fields<'a> {
     /// Tags or headers.
     fn pairs(&self, name: &str) -> Result<Vec<(String, String)>, String> {
         let members = self.read(name, Json::members)?.unwrap_or_default();
+        let mut keys = BTreeSet::new();
+        if let Some((key, _)) = members.iter().find(|(key, _)| !keys.insert(key)) {
+            return Err(format!("{name}: expected {} once, but it comes twice", quoted(key)));
+        }
         let pair = |(key, json): (String, Json<'_>)| match json.text() {
             Ok(value) => Ok((key, value)),
             Err(error) => Err(format!("{name} {}: {error}", quoted(&key))),

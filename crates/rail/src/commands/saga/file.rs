@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
+use ticketrail_client::command_line::{command, in_namespace};
 use ticketrail_client::{Client, Error, Reason};
 use ticketrail_input::Mistake;
 
@@ -103,19 +104,17 @@ async fn name_missing(client: &Client, file: &SagaFile) -> Result<(), Error> {
     let topics: Vec<String> = admin.topics().await?.into_iter().map(|info| info.name).collect();
     let missing = |names: Vec<&String>, known: &[String]| {
         let names = names.into_iter().filter(|name| !name.is_empty() && !known.contains(name)).cloned();
-        names.collect::<BTreeSet<String>>().into_iter().collect::<Vec<_>>().join(", ")
+        names.collect::<BTreeSet<String>>().into_iter().collect::<Vec<_>>()
     };
     let events = [&definition.cancelled.publish];
-    let new = missing(definition.step_queues().collect(), &queues);
+    let new = missing(definition.step_queues().collect(), &queues).join(", ");
     let lost = missing(definition.steps.iter().map(|step| &step.publish).chain(events).collect(), &topics);
     if !new.is_empty() {
         output::say(format!("{}: these queues are new, and are created with their first message: {new}", file.origin));
     }
-    if !lost.is_empty() {
-        output::say(format!(
-            "{}: events for {lost} are lost until you create that with `rail topic create`",
-            file.origin
-        ));
+    for topic in lost {
+        let create = command("topic create", &[&topic], in_namespace(client.namespace()).trim_start());
+        output::say(format!("{}: events for {topic} are lost until you create that with `{create}`", file.origin));
     }
     Ok(())
 }
@@ -126,6 +125,9 @@ fn read(path: &Path) -> Result<SagaFile, Failure> {
     let wrong = |mistake: Mistake| Failure::usage(mistake.in_file(path.display()), HELP);
     let mut file = SagaFile::parse(&input::text(path)?).map_err(wrong)?;
     file.origin = path.display().to_string();
+    for note in file.rounded() {
+        output::say(note.in_file(&file.origin));
+    }
     Ok(file)
 }
 
