@@ -1,5 +1,7 @@
 //! `rail apply`, `diff` and `export` with sagas and schedules.
 
+mod round_trip;
+
 use serde_json::Value;
 
 use crate::orders::{blocks, rail};
@@ -122,4 +124,90 @@ fn a_mistake_in_a_saga_or_a_schedule_changes_nothing() {
         with_file(&server, "apply --yes", &ALL.replace(from, to)).ends(code).says(says);
     }
     assert_eq!(rail(&server, "export").ends(0).stdout.trim(), "[namespaces.default]");
+}
+
+#[test]
+fn a_prune_keeps_the_dead_letter_queues_of_all_that_a_file_implies() {
+    let server = Server::start(&[]);
+    let long = "l".repeat(196);
+    let file = format!("{}queues: {{ {long}: }}", ALL.replace("prices: {}", "prices: { subscriptions: { mail: } }"));
+    with_file(&server, "apply --yes", &file).ends(0);
+    rail(&server, "queue update mail --dead-letter-queue returns").ends(0);
+    rail(&server, "queue create returns --dead-letter-queue mail").ends(0);
+    // No message has made the queues of the steps yet, or they were deleted.
+    let implied =
+        "order.events.dlq review.dlq stock.dlq release.dlq.dlq fraud.dlq reports.dlq morgue morgue.dlq r r.dlq";
+    for queue in implied.split(' ').chain(["old", "old.dlq"]) {
+        rail(&server, &format!("queue create {queue}")).ends(0);
+    }
+    rail(&server, &format!("msg send {long} x")).ends(0);
+    rail(&server, &format!("msg nack --permanent {}", crate::token(&server, &long))).ends(0);
+    assert_eq!(pruned(&server, &file), ["delete queue old", "delete queue old.dlq"]);
+
+    // The API would refuse to create the dead-letter queue with the long name.
+    let export = rail(&server, "export").ends(0).stdout;
+    with_file(&server, "diff --prune", &export).ends(0);
+    with_file(&Server::start(&[]), "apply --yes", &export).ends(0);
+}
+
+#[test]
+fn a_prune_names_the_queues_that_the_next_one_would_delete() {
+    let server = Server::start(&[]);
+    let file = "queues: {a: {dead_letter_queue: dead-1}}\nschedules: {s: {expression: '@yearly', queue: work-1}}";
+    with_file(&server, "apply --yes", file).ends(0);
+    rail(&server, "queue create dead-1").ends(0);
+    let moved = file.replace("-1", "-2");
+    with_file(&server, "apply --yes --prune", &moved)
+        .ends(0)
+        .says("default/dead-1 is kept")
+        .says("default/work-1 is kept");
+    assert_eq!(pruned(&server, &moved), ["delete queue dead-1", "delete queue work-1"]);
+}
+
+#[test]
+fn a_value_is_stored_as_it_is_written_or_the_difference_is_named() {
+    let server = Server::start(&[]);
+    for (from, to, says) in [
+        ("'item.kind != \"gift\"'", "! item.gift", "stdin:13: expected a value that is read as it is written"),
+        ("owner: shop,", "owner: &co shop,", "for an anchor"),
+        ("X-Tenant: eu", "X-Tenant: eu, us", "at a comma"),
+        ("status: 007, publish: prices }", "status: level #2\n        }", "for a comment"),
+        (
+            "topics:",
+            "queues: {a: {dispatch_rate: 0.0004}}\ntopics:",
+            "stdin:2: queues.a.dispatch_rate: expected 0, or 0.001",
+        ),
+        ("topics:", "dependencies: {a: {rate: 1e-9}}\ntopics:", "stdin:2: dependencies.a.rate: expected 0, or 0.001"),
+        ("topics:", "queues: {a: {max_depth: 10.000}}\ntopics:", "without a point"),
+    ] {
+        assert!(ALL.contains(from), "{from}");
+        with_file(&server, "apply --yes", &ALL.replace(from, to)).ends(2).says(says);
+    }
+    let saga = "saga: s\ndeadline: 1h\nsteps:\n  - name: a\n    queue: a #the first\n    when: ! input.paid\n";
+    server.rail_with(&["saga", "apply", "-"], saga).ends(2).says(":6: ").says("write `not`");
+    let twice = r#"{"body": "x", "tags": {"a": "1", "a": "2"}}"#;
+    server.rail_with(&["msg", "send", "q", "--jsonl", "-f", "-"], twice).ends(2).says("\"a\" once, but it comes twice");
+    assert_eq!(rail(&server, "export").ends(0).stdout.trim(), "[namespaces.default]");
+
+    let inexact = "queues:\n  a:\n    dispatch_rate: 0.0167\n    lease: 1s 1us\n    max_depth: 9007199254740993.0\n";
+    with_file(&server, "apply --yes", inexact)
+        .ends(0)
+        .says("stdin:3: dispatch_rate is rounded to 0.017")
+        .says("stdin:4: lease is rounded to 1s 1ms");
+    let export = rail(&server, "export").ends(0).stdout;
+    assert!(export.contains("max_depth = 9007199254740993\n"), "{export}");
+    let misnamed = server.dir.path().join("export.yaml");
+    std::fs::write(&misnamed, export).expect("written");
+    server.rail(&["diff", "-f", misnamed.to_str().expect("UTF-8")]).ends(0);
+}
+
+#[test]
+fn the_command_for_a_missing_topic_is_accepted_as_printed() {
+    let server = Server::start(&[]);
+    let saga = "saga: s\ndeadline: 1h\nsteps: [{name: a, publish: -news}]";
+    let apply = || server.rail_with(&["saga", "apply", "-n", "shop", "-"], saga).ends(0).stderr;
+    let said = apply();
+    let command = said.split('`').find_map(|part| part.strip_prefix("rail ")).expect("a command");
+    rail(&server, command).ends(0);
+    assert!(!apply().contains("are lost"));
 }
