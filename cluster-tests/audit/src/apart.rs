@@ -1,12 +1,13 @@
-//! The model of a history knows queues alone. Sagas send messages by themselves, dependencies hold messages back, and redrives
-//! move them. So a history leaves out the requests of sagas, and all requests in a namespace that has a dependency.
+//! The model of a history knows queues alone. Sagas send messages by themselves, dependencies hold messages back, redrives
+//! move them, and cursors copy them. So a history leaves out the requests of sagas, and all requests in a namespace that has a
+//! dependency or a topic with a retention.
 
 use std::collections::BTreeSet;
 
 use anyhow::{bail, ensure};
-use ticketrail_core::command::{Commit, PutSaga, QueueRef, Settle, Verdict};
+use ticketrail_core::command::{Commit, PutSaga, QueueRef, Settle, TopicRef, Verdict};
 use ticketrail_core::query::Clock;
-use ticketrail_core::reply::{EnqueueOutcome, SagaOutcome, SettleOutcome};
+use ticketrail_core::reply::{EnqueueOutcome, PublishOutcome, SagaOutcome, SettleOutcome};
 use ticketrail_core::{
     Answer, Answered, Command, LeaseToken, MemView, Query, QueueId, Rejection, Reply, Write, WriteSet, answer,
 };
@@ -28,7 +29,7 @@ const LIMIT: u8 = b'Y';
 pub(crate) struct Apart {
     /// The queues of all definitions of sagas so far. No other messages may be in them.
     queues: BTreeSet<QueueRef>,
-    /// The namespaces that have had a dependency. It must be there before their queues.
+    /// The namespaces that have had a dependency, or a topic with a retention. It must be there before their queues.
     namespaces: BTreeSet<String>,
     /// The newest queue that `created_queues` has seen.
     newest_queue: Option<QueueId>,
@@ -60,7 +61,17 @@ impl Apart {
                 self.namespaces.extend(put.dependency.as_ref().map(|dependency| dependency.namespace.clone()));
                 Ok(true)
             }
-            Command::DeleteDependency(_) | Command::SetBreaker(_) => Ok(true),
+            Command::DeleteDependency(_) | Command::SetBreaker(_) | Command::AdvanceTopics(_) => Ok(true),
+            Command::CreateTopic(create) => {
+                let keeping = create.topic.as_ref().filter(|_| create.retention.is_some());
+                self.namespaces.extend(keeping.map(|topic| topic.namespace.clone()));
+                Ok(self.has_topic(create.topic.as_ref()))
+            }
+            Command::DeleteTopic(delete) => Ok(self.has_topic(delete.topic.as_ref())),
+            Command::Subscribe(subscribe) => Ok(self.has_topic(subscribe.topic.as_ref())),
+            Command::Unsubscribe(unsubscribe) => Ok(self.has_topic(unsubscribe.topic.as_ref())),
+            Command::StartReplay(start) => Ok(self.has_topic(start.topic.as_ref())),
+            Command::CancelReplay(cancel) => Ok(self.has_topic(cancel.topic.as_ref())),
             Command::Expire(_)
             | Command::Tick(_)
             | Command::FireTimers(_)
@@ -72,13 +83,6 @@ impl Apart {
             | Command::CloseSession(_)
             | Command::SetNamespace(_)
             | Command::DeleteNamespace(_)
-            | Command::CreateTopic(_)
-            | Command::DeleteTopic(_)
-            | Command::Subscribe(_)
-            | Command::Unsubscribe(_)
-            | Command::StartReplay(_)
-            | Command::CancelReplay(_)
-            | Command::AdvanceTopics(_)
             | Command::PutSchedule(_)
             | Command::DeleteSchedule(_)
             | Command::PauseSchedule(_)
@@ -104,6 +108,10 @@ impl Apart {
 
     fn has(&self, queue: Option<&QueueRef>) -> bool {
         queue.is_some_and(|queue| self.queues.contains(queue) || self.namespaces.contains(&queue.namespace))
+    }
+
+    fn has_topic(&self, topic: Option<&TopicRef>) -> bool {
+        topic.is_some_and(|topic| self.namespaces.contains(&topic.namespace))
     }
 
     fn have_settle(&self, view: &MemView, settle: &Settle) -> bool {
@@ -141,6 +149,7 @@ impl Apart {
             let queue = usize::try_from(part.queue).ok().and_then(|number| commit.queues.get(number));
             theirs += usize::from(queue.is_some_and(|queue| self.namespaces.contains(&queue.namespace)));
         }
+        theirs += commit.publish.iter().filter(|part| self.has_topic(part.topic.as_ref())).count();
         let Commit {
             queues: _,
             enqueue,
@@ -247,9 +256,11 @@ pub(crate) fn is_kept(reply: &Reply) -> bool {
             let is_settled = |outcome: &SettleOutcome| !matches!(outcome, SettleOutcome::Rejected(_));
             let is_changed = |outcome: &SagaOutcome| !matches!(outcome, SagaOutcome::Rejected(_));
             let is_enqueued = |outcome: &EnqueueOutcome| !matches!(outcome, EnqueueOutcome::Rejected(_));
+            let is_published = |outcome: &PublishOutcome| !matches!(outcome, PublishOutcome::Rejected(_));
             committed.enqueued.iter().filter_map(|result| result.outcome.as_ref()).any(is_enqueued)
                 || committed.settled.iter().filter_map(|result| result.outcome.as_ref()).any(is_settled)
                 || committed.sagas.iter().filter_map(|result| result.outcome.as_ref()).any(is_changed)
+                || committed.published.iter().filter_map(|result| result.outcome.as_ref()).any(is_published)
         }
         Some(Answered::Received(received)) => !received.handles.is_empty() || !received.taken.is_empty(),
         Some(_) => true,

@@ -68,7 +68,7 @@ impl Lines {
             let (mut c, mut r, replay) = self.one(step, at.lease.0, request, result)?;
             if let Some(Command::Commit(commit)) = &request.command
                 && !commit.publish.is_empty()
-                && c != format::Command::Singleton
+                && !matches!(c, format::Command::Singleton | format::Command::Apart)
             {
                 (c, r) = self.copies.of(step.view, at.cluster.0, rid, commit, result)?;
             }

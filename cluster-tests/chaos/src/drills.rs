@@ -7,6 +7,7 @@ mod black_hole;
 mod clocks;
 mod cuts;
 mod damage;
+mod events;
 mod full_disk;
 mod gray_node;
 mod herds;
@@ -102,6 +103,7 @@ pub static ALL: &[Drill] = &[
     saga_workers::DRILL,
     saga_steps::DRILL,
     many_sagas::DRILL,
+    events::DRILL,
 ];
 
 /// The drills that need the programs of a release. They run only if they are named.

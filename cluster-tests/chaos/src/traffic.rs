@@ -176,7 +176,7 @@ impl Traffic {
 }
 
 /// The connection from a client to a node.
-fn channel(endpoints: &[Endpoint], client: u32, node: usize) -> Channel {
+pub(crate) fn channel(endpoints: &[Endpoint], client: u32, node: usize) -> Channel {
     let from = client_address(usize::try_from(client).unwrap_or(0));
     // There is an endpoint for each node of the load.
     let endpoint = endpoints.get(node).cloned().unwrap_or_else(|| Endpoint::from_static("http://127.0.0.1:1"));

@@ -6,12 +6,14 @@
 //! - [`Plan`] describes the load, and [`Load`] creates its clients: `producer`, `publisher` of events, `worker`, and
 //!   `looker`, which checks the queues; `shape` gives messages groups, priorities and other options; `at_work` counts the clients that may
 //!   still enqueue something;
+//! - [`EventLedger`] runs and judges a load of its own: cursors, and sagas that events drive;
 //! - [`Meter`] measures the longest time without a write; `methods` calls the API, and `wire` converts
 //!   between it and the format of a history.
 
 mod at_work;
 mod attempt;
 mod caller;
+mod events;
 mod load;
 mod looker;
 mod meter;
@@ -26,6 +28,7 @@ mod worker;
 
 pub use attempt::Ended;
 pub use caller::{Caller, Dial, Part, Parts, Patience};
+pub use events::{EventLedger, EventPlan};
 pub use load::{Client, Load, Phase};
 pub use meter::Meter;
 pub use plan::{Mix, Plan};

@@ -6,6 +6,7 @@
 //! - [`nemesis`]: the faults; [`links`]: resets and refusals of connections between nodes;
 //! - [`schedules`]: schedules that run through all faults, and whether each planned time has one run; [`sagas`]: sagas, and
 //!   whether each has ended as it must; [`charges`]: a dependency with outages, redrives, and a singleton;
+//! - [`events`]: catch-ups, replays, and sagas that events drive;
 //! - [`outages`]: whether the lease clock stands still while a leader can commit nothing;
 //! - [`raft_groups`]: a second Raft group through all faults, and what two groups carry;
 //! - [`truth`]: the committed entries, and whether the replicas agree; [`checks`]: what must hold at the end;
@@ -19,6 +20,7 @@ pub mod charges;
 pub mod checks;
 pub mod clients;
 pub mod disk;
+pub mod events;
 pub mod fleet;
 pub mod links;
 pub mod matrix;

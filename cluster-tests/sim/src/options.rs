@@ -48,6 +48,8 @@ pub struct Options {
     pub choices: bool,
     /// The number of charges at a partner with outages. `None`: there are none.
     pub charges: Option<u32>,
+    /// Whether there are topics with a retention: catch-ups, replays, and sagas that events drive.
+    pub cursors: bool,
     /// Whether a second Raft group is added, with a load of its own.
     pub second_group: bool,
     /// Whether many acks race with the end of their lease.
@@ -114,6 +116,8 @@ impl Options {
             choices,
             // One seed in eleven, for the same reason.
             charges: (seed % 11 == 5).then_some(60),
+            // One seed in fifteen, for the same reason.
+            cursors: seed % 15 == 14,
             // Another seed in ten, for the same reason.
             second_group: seed % 10 == 4,
             // One seed in sixteen. None of `seeds/regressions.txt` is among them.
@@ -162,6 +166,9 @@ impl fmt::Display for Options {
         if let Some(charges) = self.charges {
             writeln!(f, "  {charges} charges")?;
         }
+        if self.cursors {
+            writeln!(f, "  catch-ups, replays, and sagas that events drive")?;
+        }
         if self.races {
             writeln!(f, "  acks that race with the end of their lease")?;
         }
@@ -184,5 +191,12 @@ mod tests {
     fn options_follow_from_the_seed() {
         assert_eq!(Options::of(9), Options::of(9));
         assert_ne!(Options::of(9), Options { seed: 9, ..Options::of(10) });
+    }
+
+    #[test]
+    fn no_recorded_regression_gets_the_load_of_cursors() {
+        let lines = include_str!("../seeds/regressions.txt").lines();
+        let seeds: Vec<u64> = lines.filter_map(|line| line.split(' ').next()?.parse().ok()).collect();
+        assert!(!seeds.is_empty() && seeds.iter().all(|seed| !Options::of(*seed).cursors), "{seeds:?}");
     }
 }

@@ -57,9 +57,9 @@ fn plant(bug: Bug) -> Result<(), String> {
     Err(format!("expected a build with the feature `planted` for {}; use `cargo xtask planted`", bug.name()))
 }
 
-/// The bugs that are hunted here. Those of sagas, dead letters, singletons and dependencies are left to the tests of `core`.
+/// The bugs that are hunted here. Those of the steps of sagas, dead letters, singletons and dependencies are left to the tests of `core`.
 fn bugs() -> Vec<Bug> {
-    let elsewhere = [Bug::OF_SAGAS, Bug::OF_EVENTS, Bug::OF_SCRIPTS, Bug::OF_DEPENDENCIES, Bug::OF_RETENTION].concat();
+    let elsewhere = [Bug::OF_SAGAS, Bug::OF_SCRIPTS, Bug::OF_DEPENDENCIES].concat();
     Bug::ALL.iter().copied().filter(|bug| !elsewhere.contains(bug)).collect()
 }
 

@@ -9,11 +9,12 @@ use std::time::Duration;
 
 use ticketrail_history::Recorder;
 use ticketrail_history::format::Kind;
-use ticketrail_load::Phase;
+use ticketrail_load::{EventLedger, Phase};
 
 use crate::charges::Charges;
 use crate::checks;
 use crate::clients::Clients;
+use crate::events;
 use crate::nemesis::Nemesis;
 use crate::options::Options;
 use crate::raft_groups::Orders;
@@ -76,7 +77,8 @@ pub fn run(options: &Options, trace: &Trace, dir: &Path) -> Result<Verdict, Stri
     let sagas = apart.sagas.map(|sagas| ("sagas", sagas.check(&view).map_err(Into::into)));
     let charges = apart.charges.map(|charges| ("charges", checks::charges(&world, &charges, &view)));
     let orders = apart.orders.map(|orders| ("second group", orders.check(&world)));
-    for (load, judged) in sagas.into_iter().chain(charges).chain(orders) {
+    let events = apart.events.map(|ledger| ("events", Ok((ledger.breaches(), ledger.counts()))));
+    for (load, judged) in sagas.into_iter().chain(charges).chain(orders).chain(events) {
         match judged {
             Ok((wrong, found)) => {
                 breaches.extend(wrong);
@@ -101,6 +103,7 @@ struct Apart {
     sagas: Option<Sagas>,
     charges: Option<Charges>,
     orders: Option<Orders>,
+    events: Option<EventLedger>,
 }
 
 impl Apart {
@@ -129,6 +132,7 @@ fn play(
     }
     apart.charges = world.options.charges.map(|count| Charges::start(world, count));
     apart.orders = world.options.second_group.then(|| Orders::start(world));
+    apart.events = world.options.cursors.then(|| events::start(world));
     let result = play_with(world, &clients, apart, healed);
     let tally = clients.load.tally();
     for (kind, count) in tally.calls() {
@@ -185,6 +189,9 @@ fn play_with(
     }
     if !world.until(DONE, |_| apart.orders.as_ref().is_none_or(Orders::are_done))? {
         return Err(format!("expected the second Raft group to serve within {DONE:?}, but {}", positions(world)));
+    }
+    if !world.until(DONE, |_| apart.events.as_ref().is_none_or(EventLedger::is_done))? {
+        return Err(format!("expected all cursors and sagas of events to end within {DONE:?}, but they have not"));
     }
     clients.load.set(Phase::Stop);
     if !world.until(LEVEL, |world| clients.have_ended() && is_level(world))? {
