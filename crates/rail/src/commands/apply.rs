@@ -77,6 +77,7 @@ async fn carry_out(client: &Client, args: ApplyArgs, format: Format) -> Result<E
     for change in &changes {
         if let Action::PutSaga { file, .. } = &change.action {
             super::saga::advise(file);
+            super::saga::advise_of_events(&client.in_namespace(&change.namespace), file).await?;
         }
     }
     if changes.is_empty() || args.dry_run {

@@ -24,7 +24,7 @@ pub(in crate::commands) async fn advise_of_events(client: &Client, file: &SagaFi
     let what = if stored.unfinished == 0 {
         format!("the cluster will no longer take the events in {queue}")
     } else if admin.cluster_with_versions().await?.1.entry_format >= Some(DRAINING_FORMAT) {
-        format!("the events in {queue} are taken until {sagas} have ended, and no longer after that")
+        format!("the events in {queue} are taken until {sagas} have ended; keep its subscriptions until then")
     } else {
         format!(
             "warning: the events in {queue} will no longer reach {sagas}; they do if the upgrade is finalized before this \

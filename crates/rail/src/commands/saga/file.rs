@@ -22,6 +22,7 @@ pub(super) async fn apply(client: &Client, files: &[PathBuf], dry_run: bool, for
     for file in &read {
         check(client, file).await?;
         advise(file);
+        super::advise_of_events(client, file).await?;
         match name_missing(client, file).await {
             // A token for some names cannot list all.
             Err(error) if error.reason() == Some(&Reason::PermissionDenied) => {}
