@@ -2454,6 +2454,7 @@ type CompleteStepRequest struct {
 	Reason        string                        `protobuf:"bytes,6,opt,name=reason,proto3" json:"reason,omitempty"`
 	Shadow        bool                          `protobuf:"varint,7,opt,name=shadow,proto3" json:"shadow,omitempty"`
 	Undo          bool                          `protobuf:"varint,8,opt,name=undo,proto3" json:"undo,omitempty"`
+	GiveUp        bool                          `protobuf:"varint,9,opt,name=give_up,json=giveUp,proto3" json:"give_up,omitempty"`
 	Fences        []*Fence                      `protobuf:"bytes,15,rep,name=fences,proto3" json:"fences,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2552,6 +2553,13 @@ func (x *CompleteStepRequest) GetShadow() bool {
 func (x *CompleteStepRequest) GetUndo() bool {
 	if x != nil {
 		return x.Undo
+	}
+	return false
+}
+
+func (x *CompleteStepRequest) GetGiveUp() bool {
+	if x != nil {
+		return x.GiveUp
 	}
 	return false
 }
@@ -6885,7 +6893,7 @@ const file_ticketrail_gosdk_wire_proto_rawDesc = "" +
 	"\tsingleton\x18\x02 \x01(\tR\tsingleton\x12\x14\n" +
 	"\x05epoch\x18\x03 \x01(\x04R\x05epoch\x12\x17\n" +
 	"\x04note\x18\x04 \x01(\fH\x00R\x04note\x88\x01\x01B\a\n" +
-	"\x05_note\"\xfd\x02\n" +
+	"\x05_note\"\x96\x03\n" +
 	"\x13CompleteStepRequest\x12?\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\v2 .ticketrail.gosdk.wire.RequestIdR\trequestId\x122\n" +
@@ -6895,7 +6903,8 @@ const file_ticketrail_gosdk_wire_proto_rawDesc = "" +
 	"\afailure\x18\x05 \x01(\v2\".ticketrail.gosdk.wire.StepFailureH\x00R\afailure\x12\x16\n" +
 	"\x06reason\x18\x06 \x01(\tR\x06reason\x12\x16\n" +
 	"\x06shadow\x18\a \x01(\bR\x06shadow\x12\x12\n" +
-	"\x04undo\x18\b \x01(\bR\x04undo\x124\n" +
+	"\x04undo\x18\b \x01(\bR\x04undo\x12\x17\n" +
+	"\agive_up\x18\t \x01(\bR\x06giveUp\x124\n" +
 	"\x06fences\x18\x0f \x03(\v2\x1c.ticketrail.gosdk.wire.FenceR\x06fencesB\t\n" +
 	"\aoutcome\"5\n" +
 	"\vStepFailure\x12\x12\n" +

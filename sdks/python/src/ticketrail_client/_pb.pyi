@@ -572,6 +572,7 @@ class CompleteStepRequest(_Message):
     reason: str
     shadow: bool
     undo: bool
+    give_up: bool
     fences: MutableSequence[Fence]
     def __init__(
         self,
@@ -584,6 +585,7 @@ class CompleteStepRequest(_Message):
         reason: str | None = ...,
         shadow: bool | None = ...,
         undo: bool | None = ...,
+        give_up: bool | None = ...,
         fences: Iterable[Fence] | None = ...,
     ) -> None: ...
 
