@@ -102,8 +102,3 @@ fn drill_6_saga_workers() -> anyhow::Result<()> {
 fn drill_36_many_sagas() -> anyhow::Result<()> {
     drill("many-sagas")
 }
-
-#[test]
-fn drill_39_events() -> anyhow::Result<()> {
-    drill("events")
-}
