@@ -175,7 +175,6 @@ impl Calls {
             filter: Some(v1::EventFilter { types, tags: Vec::new() }),
             on_full: on_full.into(),
             from,
-            ..Default::default()
         };
         Ok(call!(self, TopicServiceClient::subscribe, request)?.gap)
     }

@@ -123,9 +123,10 @@ fn the_cursors_of_several_topics_take_turns_at_one_queue() {
         machine.does(take_one());
     }
     machine.settles();
-    let copies = others.map(|topic| match machine.ask(&Query::Topic(topic.expect("a name"))) {
-        Answer::Topic(Some((info, _))) => info.stats.copies,
-        other => panic!("expected a topic, but got {other:?}"),
+    let copies = others.map(|topic| {
+        let shown = machine.ask(&Query::Topic(topic.expect("a name")));
+        let Answer::Topic(Some((info, _))) = shown else { panic!("expected a topic, but got {shown:?}") };
+        info.stats.copies
     });
     assert_eq!((progress(&machine).1, copies), (5, [2, 2]));
     machine.is_whole();
