@@ -1,12 +1,13 @@
 //! Leader hints whose address leads to another cluster, and clusters that give none.
 
+use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 use tempfile::TempDir;
 use ticketrail_client::{Client, Role};
 use ticketrail_cluster_tests::cluster::Cluster;
-use ticketrail_cluster_tests::server::Server;
+use ticketrail_cluster_tests::server::{self, Server};
 use ticketrail_poll::DEADLINE;
 use ticketrail_proto::v1::admin_service_client::AdminServiceClient;
 use ticketrail_proto::{metadata, v1};
@@ -119,7 +120,8 @@ fn without_hints_a_follower_serves_every_kind_of_call() -> anyhow::Result<()> {
     work("at first")?;
     let backup = cluster.beside("backup").display().to_string();
     rail(&cluster, at, &["backup", "create", "--to", &backup])?;
-    rail(&cluster, at, &["backup", "verify", &backup])?;
+    let verified = Command::new(server::rail()?).args(["backup", "verify", &backup]).output()?;
+    ensure!(verified.status.success(), "expected a whole backup, but {verified:?}");
     rail(&cluster, at, &["queue", "pause", "polled", "--reason", "a test"])?;
     rail(&cluster, at, &["queue", "resume", "polled"])?;
     rail(&cluster, at, &["singleton", "ls"])?;
