@@ -19,10 +19,11 @@ pub fn command_in(namespace: &str, verb: &str, arguments: &[&str], options: &str
     command(&format!("{verb}{}", in_namespace(namespace)), arguments, options)
 }
 
-/// The option that names a namespace; empty: it is the default one.
+/// The option that names a namespace; empty: it is the default one, and `TICKETRAIL_NAMESPACE` names no other.
 pub fn in_namespace(namespace: &str) -> String {
+    let is_implied = || std::env::var_os("TICKETRAIL_NAMESPACE").is_none_or(|set| set.is_empty() || set == namespace);
     match namespace {
-        "default" => String::new(),
+        "default" if is_implied() => String::new(),
         dashed if dashed.starts_with('-') => format!(" --namespace={}", quoted(dashed)),
         plain => format!(" -n {}", quoted(plain)),
     }

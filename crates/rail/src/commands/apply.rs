@@ -1,6 +1,7 @@
 //! `rail apply|diff|export`: creates queues, dependencies, topics, sagas, schedules and namespaces from a file, compares them
 //! with it, or writes them to one.
 
+mod draining;
 mod validate;
 
 use std::collections::BTreeSet;
@@ -207,7 +208,7 @@ async fn plan(client: &Client, files: &Files) -> Result<Vec<Change>, Failure> {
              in the file"
         ));
     }
-    Ok(wanted.changes(&found, files.prune))
+    Ok(draining::keep_subscriptions(client, wanted.changes(&found, files.prune)).await?)
 }
 
 /// Parses a file as TOML or YAML, whichever it is: `rail export > shop.yaml` writes TOML. If it is neither, its name says which

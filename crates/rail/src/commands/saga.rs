@@ -61,10 +61,11 @@ enum Verb {
         /// The output of the step, which is passed to later steps
         #[arg(long, value_name = "TEXT", conflicts_with_all = ["fail", "undo", "give_up"])]
         result: Option<String>,
-        /// Record a failure with this code
+        /// Record a failure with this code. This gives up a step that is stuck already, unless the code and the reason are those
+        /// that made it stuck
         #[arg(long, value_name = "CODE")]
         fail: Option<String>,
-        /// Give up a stuck step: the saga goes on without it, or is undone if it is the pivot
+        /// Give up a stuck step: the later steps run without it. If it is the pivot, the saga is undone
         #[arg(long)]
         give_up: bool,
         /// The reason, shown in the timeline

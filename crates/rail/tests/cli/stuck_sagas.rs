@@ -110,3 +110,38 @@ fn a_suggested_command_names_its_namespace() {
     rail(&server, "msg send jobs x -n shop").ends(5).says("`rail queue reopen -n shop jobs`");
     rail(&server, "dlq redrive jobs -n shop --yes").ends(4).says("`rail dlq causes -n shop jobs");
 }
+
+#[test]
+fn a_suggested_command_names_the_default_namespace_if_the_environment_has_another() {
+    let server = Server::start(&[]);
+    server.rail_with(&["saga", "apply", "-"], ORDER).ends(0);
+    make_stuck(&server, "o-1", OUTPUTS[3].0);
+    let mut show = server.command(env!("CARGO_BIN_EXE_rail"));
+    let shown = show.env("TICKETRAIL_NAMESPACE", "eu").args(["saga", "show", "-n", "default", "order", "o-1"]).output();
+    let shown = String::from_utf8(shown.expect("it runs").stdout).expect("text");
+    assert!(shown.contains("rail saga complete -n default order o-1 paid --give-up"), "{shown}");
+}
+
+#[test]
+fn a_prune_keeps_the_subscription_of_an_old_queue_of_events_until_its_sagas_have_ended() {
+    let server = Server::start(&[]);
+    let apply = |queue: &str, event: &str| {
+        let file = format!(
+            "topics: {{payments: {{subscriptions: {{{queue}: {{types: [{event}]}}}}}}}}
+sagas:
+  order: {{deadline: 1h, events: {{queue: {queue}}}, steps: [{{name: paid, signal: true, done_on: {event}}}]}}
+"
+        );
+        server.rail_with(&["apply", "-f", "-", "--prune", "--yes"], &file).ends(0)
+    };
+    apply("old", "Paid");
+    rail(&server, "saga start order o-1 x").ends(0);
+    apply("new", "Settled").says("the subscription of old to payments is kept").says("events must arrive in new");
+    apply("new", "Settled").says("the subscription of old to payments is kept");
+    rail(&server, "topic publish payments x --type Paid --aggregate o-1").ends(0);
+    poll(DEADLINE, || Ok((states(&server, "order o-1") == "completed done").then_some(())))
+        .expect("the event is taken");
+    apply("new", "Settled");
+    rail(&server, "queue show old").ends(4);
+    assert!(!rail(&server, "topic show payments -o json").ends(0).stdout.contains("\"old\""));
+}

@@ -32,5 +32,11 @@ pub(in crate::commands) async fn advise_of_events(client: &Client, file: &SagaFi
         )
     };
     output::say(format!("{}: {what}", file.origin));
+    if let Some(next) = after {
+        output::say(format!(
+            "{}: events must arrive in {next} from now on; subscribe it wherever {queue} is subscribed",
+            file.origin
+        ));
+    }
     Ok(())
 }

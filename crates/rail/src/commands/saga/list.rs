@@ -247,7 +247,10 @@ fn suggest(client: &Client, lines: &[StuckLine]) {
         steps.iter().for_each(|line| output::say(format!("  {}", line.mend)));
         output::say("or record a manual resolution. For the first one:");
         output::say(format!("  {}  # the work is done", first.done));
-        output::say(format!("  {}  # it had no effect, and never will; a pivot's saga is then undone", first.give_up));
+        output::say(format!(
+            "  {}  # the saga goes on without it, and later steps run; a pivot's saga is undone",
+            first.give_up
+        ));
     }
     if !lists.is_empty() {
         output::say("a step whose list cannot be read can only be given up; the saga then goes on without its items:");
