@@ -35,6 +35,8 @@ pub struct Node {
     advertised: Option<String>,
     /// Whether it is out of the cluster for good.
     out: bool,
+    /// How long its page of metrics may take.
+    metrics_timeout: Duration,
 }
 
 /// Where a node of a cluster stands.
@@ -115,7 +117,17 @@ impl Node {
         let [client, peer, http] = [ports::free()?, ports::free()?, ports::free()?];
         let host = Ipv4Addr::LOCALHOST;
         let server = Server::new(home, &format!("{host}:{client}"), Vec::new());
-        Ok(Self { name: name.to_owned(), server, host, client, peer, http, advertised: None, out: false })
+        Ok(Self {
+            name: name.to_owned(),
+            server,
+            host,
+            client,
+            peer,
+            http,
+            advertised: None,
+            out: false,
+            metrics_timeout: HTTP,
+        })
     }
 
     fn at(place: Place) -> anyhow::Result<Self> {
@@ -124,7 +136,7 @@ impl Node {
         let [client, peer, http] = OWN_PORTS;
         let mut server = Server::new(&home, &format!("{host}:{client}"), Vec::new());
         server.through(through);
-        Ok(Self { name, server, host, client, peer, http, advertised, out: false })
+        Ok(Self { name, server, host, client, peer, http, advertised, out: false, metrics_timeout: HTTP })
     }
 
     fn address(&self, port: u16) -> String {
@@ -165,7 +177,7 @@ impl Node {
 
     /// What it tells; `None` where it does not answer.
     pub fn figures(&self) -> Option<Figures> {
-        let page = get(SocketAddr::from((self.host, self.http)), "/metrics").ok()?;
+        let page = get_within(SocketAddr::from((self.host, self.http)), "/metrics", self.metrics_timeout).ok()?;
         page.starts_with("HTTP/1.1 200").then(|| Figures::parse(&page))
     }
 
@@ -443,6 +455,12 @@ impl Cluster {
         self.nodes.iter().enumerate().filter_map(leading).max_by_key(|leader| leader.term)
     }
 
+    /// Lets a page of metrics take as long as any wait. A busy leader with hundreds of queues needs more than the usual time, which
+    /// is short because a frozen node never answers.
+    pub fn allow_slow_metrics(&mut self) {
+        self.nodes.iter_mut().for_each(|node| node.metrics_timeout = DEADLINE);
+    }
+
     /// Waits until a node leads and serves.
     pub fn leader(&self) -> anyhow::Result<Leader> {
         self.until("a leader", |cluster| Ok(cluster.leader_now()))
@@ -550,8 +568,12 @@ impl Member {
 
 /// A page of a server on this machine, its head included.
 pub fn get(address: SocketAddr, path: &str) -> std::io::Result<String> {
+    get_within(address, path, HTTP)
+}
+
+fn get_within(address: SocketAddr, path: &str, timeout: Duration) -> std::io::Result<String> {
     let mut stream = TcpStream::connect_timeout(&address, HTTP)?;
-    stream.set_read_timeout(Some(HTTP))?;
+    stream.set_read_timeout(Some(timeout))?;
     stream.write_all(format!("GET {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n").as_bytes())?;
     let mut page = String::new();
     stream.read_to_string(&mut page)?;

@@ -29,7 +29,11 @@ fn add_at(facts: &mut Facts, path: &str, value: &Value) {
             "array"
         }
         Value::Object(fields) => {
-            fields.iter().for_each(|(key, field)| add_at(facts, &format!("{path}.{key}"), field));
+            for (key, field) in fields {
+                // The keys of this object are data: the versions that the nodes run.
+                let key = if path.ends_with(".versions") { "VERSION" } else { key };
+                add_at(facts, &format!("{path}.{key}"), field);
+            }
             "object"
         }
     };

@@ -59,7 +59,8 @@ impl World {
             ["node.pem", "node.key", "ca.pem", "access.toml"].map(|file| dir.path().join(file).display().to_string());
         let tls_flags = ["--tls-cert-file", &cert, "--tls-key-file", &key, "--tls-client-ca-file", &ca];
         let flags = [&tls_flags[..], &["--access-file", &access]].concat();
-        let cluster = Cluster::start(&flags)?;
+        let mut cluster = Cluster::start(&flags)?;
+        cluster.allow_slow_metrics();
         let flags = flags.into_iter().map(str::to_owned).collect();
         let nodes: Vec<_> = cluster.addresses().iter().map(|url| url.replace("http://", "")).collect();
         let direct = Nodes::encrypted(&runtime, &nodes, &fs::read(ca)?, JUDGE_TOKEN)?;

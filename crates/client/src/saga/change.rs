@@ -36,11 +36,11 @@ impl Saga {
     /// ```
     ///
     /// # Errors
-    /// [`Reason::Leased`](crate::Reason::Leased) while a worker has the step's message;
-    /// [`Reason::TooLate`](crate::Reason::TooLate) if the step has ended in another way, or was skipped: see
+    /// [`Reason::Leased`] while a worker has the step's message;
+    /// [`Reason::TooLate`] if the step has ended in another way, or was skipped: see
     /// [`Refusal::saga_phase`] and [`Refusal::saga_status`];
-    /// [`Reason::StepNotWaiting`](crate::Reason::StepNotWaiting) for the pivot before it is reached;
-    /// [`Reason::SagaNotFound`](crate::Reason::SagaNotFound); otherwise as for every change.
+    /// [`Reason::StepNotWaiting`] for the pivot before it is reached;
+    /// [`Reason::SagaNotFound`]; otherwise as for every change.
     pub fn complete(&self, id: impl Into<String>, step: impl Into<String>) -> CompleteCall {
         let request = v1::CompleteStepRequest {
             saga: Some(self.key(id)),
@@ -82,7 +82,7 @@ impl Saga {
     /// ```
     ///
     /// # Errors
-    /// [`Reason::StepNotWaiting`](crate::Reason::StepNotWaiting) if the step is neither stuck nor in backoff; otherwise as for
+    /// [`Reason::StepNotWaiting`] if the step is neither stuck nor in backoff; otherwise as for
     /// every change.
     pub fn retry(&self, id: impl Into<String>, step: impl Into<String>, reason: impl Into<String>) -> RetryCall {
         let request = v1::RetryStepRequest {
@@ -106,8 +106,8 @@ impl Saga {
     /// ```
     ///
     /// # Errors
-    /// [`Reason::TooLate`](crate::Reason::TooLate) once a worker has had the pivot, or the saga has succeeded;
-    /// [`Reason::SagaDefinitionNotFound`](crate::Reason::SagaDefinitionNotFound) if the definition is not stored; otherwise as for
+    /// [`Reason::TooLate`] once a worker has had the pivot, or the saga has succeeded;
+    /// [`Reason::SagaDefinitionNotFound`] if the definition is not stored; otherwise as for
     /// every change.
     pub fn cancel(&self, id: impl Into<String>, reason: impl Into<String>) -> CancelCall {
         let request = v1::CancelSagaRequest {
@@ -156,7 +156,7 @@ impl CompleteCall {
         self.set(|request| request.outcome = Some(Outcome::Failure(failure)))
     }
 
-    /// It is the undo of the step that has ended, not the step. [`Reason::StepNotWaiting`](crate::Reason::StepNotWaiting) if
+    /// It is the undo of the step that has ended, not the step. [`Reason::StepNotWaiting`] if
     /// the saga does not compensate.
     pub fn undo(self) -> Self {
         self.set(|request| request.undo = true)
