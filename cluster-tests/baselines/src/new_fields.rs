@@ -153,7 +153,7 @@ fn each_addition_to_a_request_raises_its_format() {
     );
 }
 
-/// What is taken out of the release's schema looks like an addition that nobody has guarded.
+/// A field that is removed from the schema of the release looks like a new field that does not raise the format.
 #[test]
 fn a_planted_field_variant_or_value_is_named_on_each_path() {
     let planted = ["= max_hold_ms:", "= wait_until:", "= Release:", "= Shed:"];

@@ -29,7 +29,7 @@ impl Copies {
             return Err(format!("expected the matching events of {range:?} once and in order, but got {got:?}"));
         }
         let v1::Gap { min_events, max_events, .. } = gap.unwrap_or_default();
-        // Nobody knows whether a removed event would have passed the filter.
+        // The topic cannot tell whether a removed event would have passed the filter.
         let (least, most) = (lost.len() as u64, (lost.len() + unwanted.len()) as u64);
         if least > max_events || most < min_events {
             return Err(format!(

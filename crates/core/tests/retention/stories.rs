@@ -215,7 +215,7 @@ impl Story {
             lost.iter().all(|sequence| *sequence < oldest),
             "{name} lacks {lost:?}, but events from {oldest} on are kept"
         );
-        // Nobody knows whether a removed event would have passed the filter.
+        // The topic cannot tell whether a removed event would have passed the filter.
         let others = (*first..=last).count() - due.len();
         assert!(
             (lost.len()..=lost.len() + others).contains(&(missed as usize)),

@@ -23,7 +23,7 @@ pub(crate) struct DrainingQueue {
     pub unfinished: u64,
 }
 
-/// Binds the queue of the version `next`, which is about to follow the newest one of `record`. That one had the queue `before`.
+/// Binds the queue of the version `next`, which is about to become the newest of `record`. `before` is the previous version's queue.
 pub(crate) fn rebind(
     txn: &mut Txn<'_>,
     namespace: &str,
