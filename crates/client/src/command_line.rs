@@ -1,6 +1,20 @@
 //! Commands of `rail` for a person to copy: whatever a queue, a step or a saga is called, a shell and `rail` read them as they are
 //! meant. `rail` prints them, and the console shows them.
 
+use std::sync::OnceLock;
+
+static CONNECTION: OnceLock<String> = OnceLock::new();
+
+/// Makes the commands of this process repeat these options. Without them, a command might act on another cluster.
+pub fn repeat_connection(options: &[String]) {
+    CONNECTION.get_or_init(|| options.iter().map(|option| format!(" {option}")).collect());
+}
+
+/// The options of [`repeat_connection`], each after a space.
+pub fn connection() -> &'static str {
+    CONNECTION.get().map_or("", String::as_str)
+}
+
 /// `rail VERB ARGUMENTS OPTIONS`. An argument that begins with a dash would be read as an option, so then all of them come last,
 /// behind `--`.
 pub fn command(verb: &str, arguments: &[&str], options: &str) -> String {
@@ -19,14 +33,16 @@ pub fn command_in(namespace: &str, verb: &str, arguments: &[&str], options: &str
     command(&format!("{verb}{}", in_namespace(namespace)), arguments, options)
 }
 
-/// The option that names a namespace; empty: it is the default one, and `TICKETRAIL_NAMESPACE` names no other.
+/// The options that lead to a namespace: the [`connection`], and its name unless it is the default one and `TICKETRAIL_NAMESPACE` names
+/// no other.
 pub fn in_namespace(namespace: &str) -> String {
     let is_implied = || std::env::var_os("TICKETRAIL_NAMESPACE").is_none_or(|set| set.is_empty() || set == namespace);
-    match namespace {
+    let name = match namespace {
         "default" if is_implied() => String::new(),
         dashed if dashed.starts_with('-') => format!(" --namespace={}", quoted(dashed)),
         plain => format!(" -n {}", quoted(plain)),
-    }
+    };
+    format!("{}{name}", connection())
 }
 
 /// `--NAME VALUE`.
@@ -37,7 +53,7 @@ pub fn option(name: &str, value: &str) -> String {
 
 /// A word for a shell.
 fn quoted(word: &str) -> String {
-    let is_plain = !word.is_empty() && word.chars().all(|c| c.is_ascii_alphanumeric() || "._-/:@+".contains(c));
+    let is_plain = !word.is_empty() && word.chars().all(|c| c.is_ascii_alphanumeric() || "._-/:@+,".contains(c));
     if is_plain { word.to_owned() } else { format!("'{}'", word.replace('\'', r"'\''")) }
 }
 

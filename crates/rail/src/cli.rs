@@ -134,6 +134,7 @@ pub(crate) fn run() -> Result<Exit, Failure> {
         error.exit()
     });
     let cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
+    ticketrail_client::command_line::repeat_connection(&crate::connect::typed_flags(&matches));
     let format = cli.global.output;
     let done = match cli.verb {
         #[cfg(feature = "server")]

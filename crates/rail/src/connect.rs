@@ -6,7 +6,9 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use clap::builder::{OsStringValueParser, TypedValueParser};
-use clap::{ArgAction, Args};
+use clap::parser::ValueSource;
+use clap::{ArgAction, ArgMatches, Args};
+use ticketrail_client::command_line::option;
 use ticketrail_client::{Admin, Client, ClientBuilder, Error, Fence, ListQueues, QueueInfo, RetryPolicy};
 use ticketrail_input::pem::{self, Content};
 use ticketrail_input::{Mistake, limits, read_file, secret_file_name, text};
@@ -119,6 +121,22 @@ pub(crate) struct Connection {
     pub(crate) reason: Option<String>,
     #[arg(skip)]
     credentials: Arc<OnceLock<Result<Credentials, Error>>>,
+}
+
+/// The flags on the command line that say which cluster is meant, and how to reach it. A suggested command needs them too, whereas
+/// it inherits the environment.
+pub(crate) fn typed_flags(mut matches: &ArgMatches) -> Vec<String> {
+    while let Some((_, inner)) = matches.subcommand() {
+        matches = inner;
+    }
+    let typed = |id: &str, flag: &str| {
+        let values = matches.try_get_raw(id).ok()??;
+        let values: Vec<_> = values.map(|value| value.to_string_lossy()).collect();
+        (matches.value_source(id) == Some(ValueSource::CommandLine)).then(|| option(flag, &values.join(",")))
+    };
+    let others = ["token_file", "tls_ca", "tls_cert", "tls_key", "follow_hints"];
+    let others = others.into_iter().filter_map(|id| typed(id, &id.replace('_', "-")));
+    typed("addresses", "address").into_iter().chain(others).collect()
 }
 
 fn fence(text: &str) -> Result<Fence, String> {

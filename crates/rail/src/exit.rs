@@ -5,7 +5,7 @@ use std::fmt;
 use std::process::ExitCode;
 
 use serde::Serialize;
-use ticketrail_client::command_line::command_in;
+use ticketrail_client::command_line::{command_in, connection};
 use ticketrail_client::{Error, Reason, Refusal};
 
 use crate::output::{continued, millis};
@@ -194,10 +194,17 @@ impl Failure {
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "error: {}", continued(&self.what))?;
-        match &self.next {
-            Some(next) => write!(f, "\n next: {}", continued(next)),
-            None => Ok(()),
+        if let Some(next) = &self.next {
+            write!(f, "\n next: {}", continued(next))?;
         }
+        // A server does not know how it was reached, so the commands in its text lack those flags.
+        let is_refusal = self.said.is_some() && !matches!(self.exit, Exit::Unavailable | Exit::Denied);
+        let texts = [Some(&self.what), self.next.as_ref()].into_iter().flatten();
+        let mut commands = texts.flat_map(|text| text.split("`rail ").skip(1));
+        if is_refusal && commands.any(|command| !command.contains(connection())) {
+            write!(f, "\n note: to reach the same cluster, add{}", continued(connection()))?;
+        }
+        Ok(())
     }
 }
 

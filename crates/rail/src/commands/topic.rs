@@ -9,7 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use clap::{Args, Subcommand};
 use serde::Serialize;
-use ticketrail_client::command_line::{command, in_namespace};
+use ticketrail_client::command_line::command_in;
 use ticketrail_client::{
     Client, Error, EventFilter, EventPosition, NewEvent, OnFull, Published, Reason, TagCondition, TopicDetails,
 };
@@ -183,7 +183,7 @@ impl Verb {
 
 /// A `rail topic` command in the client's namespace, for a person to copy.
 fn suggest(client: &Client, verb: &str, arguments: &[&str], options: &str) -> String {
-    command(&format!("topic {verb}{}", in_namespace(client.namespace())), arguments, options).trim_end().to_owned()
+    command_in(client.namespace(), &format!("topic {verb}"), arguments, options).trim_end().to_owned()
 }
 
 /// Gives the advice of a refusal as a whole command. The general advice knows neither the topic nor its namespace.

@@ -66,6 +66,22 @@ fn every_command_that_is_suggested_for_a_stuck_step_is_accepted() {
 }
 
 #[test]
+fn a_suggested_command_reaches_the_cluster_that_the_flags_named() {
+    let (meant, other) = (Server::start(&[]), Server::start(&[]));
+    meant.rail_with(&["saga", "apply", "-"], ORDER).ends(0);
+    make_stuck(&meant, "o-1", OUTPUTS[2].0);
+    let shown = other.rail(&["saga", "--address", &meant.address, "show", "order", "o-1"]).ends(0).stdout;
+    let line = shown.lines().find_map(|line| line.get(line.find("rail saga")?..)).expect("a command");
+    let line = line.replacen("rail", env!("CARGO_BIN_EXE_rail"), 1);
+    let ran = other.command("sh").args(["-c", &line]).output().expect("a shell");
+    assert!(ran.status.success(), "{line}: {}", String::from_utf8_lossy(&ran.stderr));
+
+    let note = format!("to reach the same cluster, add --address {}", meant.address);
+    other.rail(&["queue", "show", "absent", "--address", &meant.address]).ends(4).says(&note);
+    assert!(!meant.rail(&["queue", "show", "absent"]).ends(4).stderr.contains("note:"));
+}
+
+#[test]
 fn a_repeated_failure_gives_up_nothing() {
     let server = Server::start(&[]);
     server.rail_with(&["saga", "apply", "-"], ORDER).ends(0);

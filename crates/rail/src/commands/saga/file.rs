@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-use ticketrail_client::command_line::{command, in_namespace};
+use ticketrail_client::command_line::command_in;
 use ticketrail_client::{Client, Error, Reason};
 use ticketrail_input::Mistake;
 
@@ -114,7 +114,7 @@ async fn name_missing(client: &Client, file: &SagaFile) -> Result<(), Error> {
         output::say(format!("{}: these queues are new, and are created with their first message: {new}", file.origin));
     }
     for topic in lost {
-        let create = command("topic create", &[&topic], in_namespace(client.namespace()).trim_start());
+        let create = command_in(client.namespace(), "topic create", &[&topic], "");
         output::say(format!("{}: events for {topic} are lost until you create that with `{create}`", file.origin));
     }
     Ok(())
