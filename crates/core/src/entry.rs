@@ -41,6 +41,8 @@ pub(crate) const ORDERS_FORMAT: u32 = 10;
 /// The format in which a step is given up explicitly. It also brings draining queues of events, inputs in pages, and more ways to
 /// write a time.
 pub(crate) const GIVE_UP_FORMAT: u32 = 11;
+/// The format from which cursors sleep until there is room, and count the events that a range of times lacks.
+pub(crate) const CURSOR_FORMAT: u32 = 11;
 /// The format of version 0.3.0.
 const NEWEST_FORMAT: u32 = 11;
 

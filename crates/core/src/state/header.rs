@@ -6,7 +6,8 @@ use bytes::Bytes;
 
 use crate::command::AddRaftGroup;
 use crate::entry::{
-    DIGEST_FORMAT, FAIR_FORMAT, GIVE_UP_FORMAT, ORDERS_FORMAT, PROTECT_FORMAT, RETURN_FORMAT, SAGA_FORMAT,
+    CURSOR_FORMAT, DIGEST_FORMAT, FAIR_FORMAT, GIVE_UP_FORMAT, ORDERS_FORMAT, PROTECT_FORMAT, RETURN_FORMAT,
+    SAGA_FORMAT,
 };
 use crate::fault::Fault;
 use crate::keys::{self, Builder, Key, Tag};
@@ -242,6 +243,17 @@ impl Header {
     /// Whether a large input with a list is stored in pages, and a list keeps excerpts for its conditions.
     pub(crate) fn reads_lists_in_parts(&self) -> bool {
         self.format >= state_format(GIVE_UP_FORMAT)
+    }
+
+    /// Whether all replicas let a cursor sleep until there is room for it. Until then it looks again every second.
+    pub(crate) fn wakes_cursors(&self) -> bool {
+        self.format >= state_format(CURSOR_FORMAT)
+    }
+
+    /// Whether all replicas remember when the events that a topic does not keep were published, and count those of a cursor's range
+    /// as missed. Until then a time stands for a kept event.
+    pub(crate) fn reports_gaps(&self) -> bool {
+        self.format >= state_format(CURSOR_FORMAT)
     }
 
     /// The key of a timer on cluster time.

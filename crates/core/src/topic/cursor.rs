@@ -9,7 +9,7 @@ use crate::ids::QueueId;
 use crate::keys::{Builder, Key, Tag};
 use crate::planted::{Bug, is_planted};
 use crate::queue::freeze;
-use crate::records::{Header, SharedContent};
+use crate::records::SharedContent;
 use crate::rejection::invalid;
 use crate::state::Txn;
 use crate::topic::advance::{self, Budget, Job};
@@ -18,22 +18,6 @@ use crate::topic::log::{self, KeptEventRecord, LogRecord};
 use crate::topic::waiting::{self, WaitingCursor};
 use crate::topic::{self, counters, publish, shared_content};
 use crate::{limits, saga};
-
-/// The format of entries from which cursors sleep until there is room, and count the events that a range of times lacks.
-const CURSOR_FORMAT: u32 = 11;
-
-impl Header {
-    /// Whether all replicas let a cursor sleep until there is room for it. Until then it looks again every second.
-    pub(crate) fn wakes_cursors(&self) -> bool {
-        self.entry_format() >= CURSOR_FORMAT
-    }
-
-    /// Whether all replicas remember when the events that a topic does not keep were published, and count those of a cursor's range
-    /// as missed. Until then a time stands for a kept event.
-    pub(crate) fn reports_gaps(&self) -> bool {
-        self.entry_format() >= CURSOR_FORMAT
-    }
-}
 
 /// What a cursor does.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, prost::Enumeration)]
