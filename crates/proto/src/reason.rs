@@ -157,7 +157,7 @@ reasons! {
     /// A worker has the message of the step.
     LEASED: FailedPrecondition;
     /// The step cannot be retried: it is not stuck, and has no waiting message. Or it is the pivot, which cannot
-    /// be completed before it is reached.
+    /// be completed before it is reached. Or it cannot be given up, because it is not stuck.
     STEP_NOT_WAITING: FailedPrecondition;
     /// The saga is being undone, so the lease of its step cannot be extended.
     SAGA_CANCELLING: FailedPrecondition;

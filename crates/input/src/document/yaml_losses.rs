@@ -11,8 +11,7 @@ use crate::{Mistake, quoted};
 
 const MERGE: &str = "<<";
 
-pub(super) const TAG: &str =
-    "YAML takes a leading ! for a tag, and drops it; write `not` to negate a condition, or put the value in quotes";
+pub(super) const TAG: &str = "YAML takes a leading ! for a tag, and drops it; write `not` to negate a condition, and put any other value in quotes";
 const ANCHOR: &str = "YAML takes a leading & for an anchor, and drops it; put the value in quotes, or remove the anchor, which no \
                       alias uses";
 const COMMENT: &str = "YAML takes its # for a comment, and drops the rest; put the value in quotes, or write a space after the \
