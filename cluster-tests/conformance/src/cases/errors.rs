@@ -17,6 +17,8 @@ pub(super) fn unavailable_or_unknown(stage: &Stage<'_>) -> anyhow::Result<()> {
     same("without a connection", driver.fails(send("orders", "a"))?, ["unavailable", ""])?;
 
     proxy.set_open(true);
+    // On a busy machine, a JVM's first connection can take the whole deadline, and then no attempt reaches a node.
+    until("a connection", || driver.ask(send("other", "first")))?;
     proxy.lose(Answer::Write, Loss::CutAll);
     let [kind, _] = driver.fails(send("orders", "b"))?;
     same("without any answer", kind, "unknown")?;
