@@ -1,6 +1,6 @@
 //! The laws of the machine, over random stories: the naive model explains every reply and every figure after every
 //! entry, the log replayed gives the same state, a batch is its requests one by one, a refusal leaves no trace, and no
-//! message stays overdue. `TICKETRAIL_CASES` raises the number of stories.
+//! message stays overdue. `TICKETRAIL_CASES` sets the number of stories, and draws new ones in each run.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use crate::situations::enqueues;
 use crate::story::{Act, Memory, Scene, commit, held_story, keyed_story, plain_act, scene, story, turn_clock};
 use proptest::prelude::*;
 use proptest::strategy::ValueTree;
-use proptest::test_runner::{Config, FileFailurePersistence};
+use proptest::test_runner::{Config, FileFailurePersistence, RngSeed};
 use ticketrail_core::command::{Command, Commit, Target, Tick};
 use ticketrail_core::query::{Clock, Delivery, MessageState};
 use ticketrail_core::reply::{
@@ -25,6 +25,7 @@ fn cases(usual: u32) -> Config {
     let raised = std::env::var("TICKETRAIL_CASES").ok().and_then(|text| text.parse().ok());
     Config {
         cases: raised.unwrap_or(usual),
+        rng_seed: if raised.is_some() { RngSeed::Random } else { Config::default().rng_seed },
         max_shrink_iters: 20_000,
         failure_persistence: Some(Box::new(FileFailurePersistence::Direct("proptest-regressions/laws.txt"))),
         ..Config::default()

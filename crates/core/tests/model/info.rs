@@ -35,6 +35,7 @@ impl Queue {
         let earlier = |oldest: Option<Timestamp>, since: u64| {
             Some(oldest.map_or(Timestamp(since), |at| at.min(Timestamp(since))))
         };
+        let mut fresh_lanes = std::collections::BTreeSet::new();
         for message in &self.messages {
             match &message.state {
                 State::Delayed(_) => {
@@ -47,7 +48,12 @@ impl Queue {
                 State::Blocked { .. } => stats.blocked += 1,
                 State::Ready(ready) => {
                     stats.ready += 1;
-                    stats.oldest_ready_at = earlier(stats.oldest_ready_at, ready.since);
+                    // Only the first of a lane counts. A dead letter that was put last is older than those before it.
+                    let priority = message.id.origin.priority;
+                    if ready.returned.is_some() || !fresh_lanes.contains(&priority) {
+                        stats.oldest_ready_at = earlier(stats.oldest_ready_at, ready.since);
+                    }
+                    fresh_lanes.extend(ready.returned.is_none().then_some(priority));
                 }
             }
         }

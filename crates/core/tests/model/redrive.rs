@@ -283,13 +283,14 @@ impl Model {
         self.queues[to].following_groups.iter().any(|(following, ..)| Some(following) == group)
     }
 
-    /// A dead letter stays in its queue, but behind all others.
+    /// A dead letter stays in its queue, but behind all others. As in every move, its attempts are counted anew.
     fn put_last(&mut self, index: usize, sequence: u64) {
-        let now = self.clock.cluster;
         let queue = &mut self.queues[index];
         let Some(mut message) = queue.remove(sequence) else { return };
+        (message.receive_count, message.failures, message.holds, message.expiries) = (0, 0, 0, 0);
+        (message.held_since, message.window_opened) = (0, None);
         message.sequence = queue.next_sequence;
-        message.state = State::Ready(Ready { returned: None, since: now });
+        message.state = State::Ready(Ready { returned: None, since: message.enqueued_at });
         queue.next_sequence += 1;
         queue.counters.moved_out += 1;
         queue.counters.moved_in += 1;

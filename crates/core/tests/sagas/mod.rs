@@ -34,17 +34,10 @@ fn cases(usual: u32) -> Config {
     let raised = std::env::var("TICKETRAIL_CASES").ok().and_then(|text| text.parse().ok());
     Config {
         cases: raised.unwrap_or(usual),
+        rng_seed: if raised.is_some() { RngSeed::Random } else { Config::default().rng_seed },
         max_shrink_iters: 20_000,
         failure_persistence: Some(Box::new(FileFailurePersistence::Direct("proptest-regressions/sagas.txt"))),
         ..Config::default()
-    }
-}
-
-/// The same cases in each run, unless more are asked for.
-fn seeded(config: Config) -> Config {
-    match std::env::var("TICKETRAIL_CASES") {
-        Ok(_) => config,
-        Err(_) => Config { rng_seed: RngSeed::Fixed(1), ..config },
     }
 }
 
@@ -65,7 +58,7 @@ proptest! {
 }
 
 proptest! {
-    #![proptest_config(seeded(cases(100)))]
+    #![proptest_config(cases(100))]
 
     /// The same with conditions, items and steps in doubt.
     #[test]

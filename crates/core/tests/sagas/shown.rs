@@ -45,12 +45,16 @@ pub(crate) fn states_of_each(saga: &Saga, each: &str) -> Vec<SagaStepState> {
     }
 }
 
-/// The counts of an `each`, and the first of its open steps. With undos in doubt, an item may have several.
+/// The counts of an `each`, and the first of its open steps, stuck ones before others. With undos in doubt, an item may have several.
 pub(crate) fn items(saga: &Saga, step: &SagaStepInfo) -> Result<(), String> {
     let (each, is_running) = (&step.name, matches!(saga.phase, SagaPhase::Running | SagaPhase::Completed));
     let expected = saga.items.get(each).map(|items| {
         let open = items.open.iter().flat_map(|index| saga.chain(each, *index));
-        let open: Vec<String> = open.filter(|step| saga.is_open(step)).take(OPEN_ITEMS).collect();
+        let mut open: Vec<String> = open.filter(|step| saga.is_open(step)).collect();
+        let mut shown = open.clone();
+        shown.sort_by_key(|step| !saga.stuck.contains(step));
+        shown.truncate(OPEN_ITEMS);
+        open.retain(|step| shown.contains(step));
         let done = (0..items.begun).filter(|index| saga.has_passed(each, *index)).count();
         (items.list.len(), items.begun, Some(done).filter(|_| is_running), open)
     });
