@@ -138,16 +138,23 @@ impl Inner {
         request.set_timeout(timeout);
         #[cfg(feature = "opentelemetry")]
         crate::trace::add_to_call(request.metadata_mut());
-        let route = self.routes().route();
-        let attempt = self.routes().attend(&route, wait, send(route.channel.clone(), request));
+        let lane = (!wait.is_zero()).then(|| self.lanes.enter());
+        let routes = lane.as_ref().map_or(self.routes(), |(routes, _)| routes);
+        let route = routes.route();
+        let attempt = routes.attend(&route, wait, send(route.channel.clone(), request));
         // The transport's timeout ends with the headers of the answer, and the rest may never come.
         let attempt = tokio::time::timeout(timeout.saturating_add(TRANSPORT_FIRST), attempt).await;
         match attempt.unwrap_or_else(|_| Err(Status::deadline_exceeded("the server did not answer in time"))) {
             Ok(response) => {
-                self.routes().answered(&route, response.metadata());
+                routes.answered(&route, response.metadata());
                 Ok(response.into_inner())
             }
-            Err(status) => Err(self.routes().ended(&route, &status)),
+            Err(status) => Err(match routes.ended(&route, &status) {
+                Ended::Refused(refusal) if self.outlasts_proxies && refusal.reason == Reason::None => Ended::Unknown(
+                    format!("a proxy seems to have answered, with {:?}: {}", refusal.code, status.message()),
+                ),
+                ended @ (Ended::NotSent(_) | Ended::Unknown(_) | Ended::Refused(_)) => ended,
+            }),
         }
     }
 

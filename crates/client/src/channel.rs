@@ -1,7 +1,7 @@
 //! Connections to servers: how the client checks who the server is, and tells it who calls.
 
 use std::task::{Context, Poll};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use ticketrail_proto::metadata;
 use tonic::body::Body;
@@ -10,12 +10,14 @@ use tonic::transport::{self, Certificate, ClientTlsConfig, Endpoint, Identity};
 
 use crate::dial::Dialer;
 use crate::error::Error;
+use crate::renewable::Renewable;
 
 /// The timeout for a TLS handshake. The kernel accepts connections for a server that is frozen.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(3);
-/// A silent connection is pinged this often. It is closed if the answer does not come in time.
-const KEEP_ALIVE: Duration = Duration::from_secs(10);
-const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(5);
+/// A silent connection is pinged this often. It is closed if the answer does not come in time. Behind one address for all nodes,
+/// nothing else shows that a node has lost power.
+const KEEP_ALIVE: Duration = Duration::from_secs(1);
+const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_millis(2_500);
 /// The default port of a server.
 const PORT: u16 = 50_000;
 /// The flow-control window of one reply, in bytes. A receive of 4 MiB should not stop and wait.
@@ -29,42 +31,47 @@ const MARK: &str = "\u{feff}";
 /// How the client and the server prove who they are. `Debug` shows no secret.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Security {
-    /// `Bearer` and the token. It is marked as sensitive, so it is never shown.
-    authorization: Option<http::HeaderValue>,
-    /// The token has characters that no header can have.
-    is_bad_token: bool,
-    /// For addresses with `https://`. If it is given, addresses without a scheme mean the same.
-    tls: Option<ClientTlsConfig>,
+    pub(crate) token: Option<Renewable<String>>,
+    /// The authorities to trust, in PEM. With this or an identity, addresses without a scheme mean `https://`.
+    pub(crate) authority: Option<Renewable<Vec<u8>>>,
+    /// A certificate and its key, in PEM.
+    pub(crate) identity: Option<Renewable<(Vec<u8>, Vec<u8>)>>,
 }
 
 impl Security {
-    /// Sends this token with each call.
-    pub(crate) fn set_token(&mut self, token: &str) {
-        let value = http::HeaderValue::try_from(format!("Bearer {}", token.trim_start_matches(MARK).trim())).ok();
-        self.is_bad_token = value.is_none();
-        self.authorization = value.map(|mut value| {
-            value.set_sensitive(true);
-            value
-        });
-    }
-
-    /// Refuses a token that cannot be sent.
+    /// Refuses a token that cannot be read, or cannot be sent.
     pub(crate) fn check(&self) -> Result<(), Error> {
-        if self.is_bad_token {
+        let token = self.token.as_ref().map(Renewable::get).transpose().map_err(unreadable("a token"))?;
+        if token.is_some_and(|token| bearer(&token).is_none()) {
             return Err(Error::Config { expected: "a token of one line", got: "control characters".to_owned() });
         }
         Ok(())
     }
 
-    /// Trusts servers with a certificate from this authority, in PEM.
-    pub(crate) fn set_authority(&mut self, pem: &[u8]) {
-        self.tls = Some(self.tls.take().unwrap_or_default().ca_certificate(Certificate::from_pem(unmarked(pem))));
+    pub(crate) fn has_new_token_since(&self, time: Instant) -> bool {
+        self.token.as_ref().is_some_and(|token| token.has_changed_since(time))
     }
 
-    /// Shows this certificate to servers. Both are in PEM.
-    pub(crate) fn set_identity(&mut self, certificate: &[u8], key: &[u8]) {
-        let identity = Identity::from_pem(unmarked(certificate), unmarked(key));
-        self.tls = Some(self.tls.take().unwrap_or_default().identity(identity));
+    pub(crate) fn has_new_certificates_since(&self, time: Instant) -> bool {
+        let authority = self.authority.as_ref().is_some_and(|authority| authority.has_changed_since(time));
+        self.identity.as_ref().is_some_and(|identity| identity.has_changed_since(time)) || authority
+    }
+
+    /// `None`: neither an authority nor an identity is set.
+    fn tls(&self) -> Result<Option<ClientTlsConfig>, Error> {
+        let mut tls = match &self.authority {
+            Some(authority) => {
+                let pem = authority.get().map_err(unreadable("the certificate of an authority"))?;
+                ClientTlsConfig::new().ca_certificate(Certificate::from_pem(unmarked(&pem)))
+            }
+            None if self.identity.is_some() => ClientTlsConfig::new().with_native_roots(),
+            None => return Ok(None),
+        };
+        if let Some(identity) = &self.identity {
+            let (certificate, key) = identity.get().map_err(unreadable("a client certificate and its key"))?;
+            tls = tls.identity(Identity::from_pem(unmarked(&certificate), unmarked(&key)));
+        }
+        Ok(Some(tls))
     }
 
     /// The endpoint of an address, with the client's timeouts.
@@ -73,12 +80,13 @@ impl Security {
             expected: "a server's address such as http://127.0.0.1:50000",
             got: format!("{address:?}"),
         };
-        let uri = with_scheme(address, if self.tls.is_some() { "https" } else { "http" });
+        let tls = self.tls()?;
+        let uri = with_scheme(address, if tls.is_some() { "https" } else { "http" });
         let mut endpoint = Endpoint::from_shared(uri).map_err(|_| wrong())?;
         if endpoint.uri().host().is_none_or(str::is_empty) {
             return Err(wrong());
         }
-        match (endpoint.uri().scheme_str(), &self.tls) {
+        match (endpoint.uri().scheme_str(), tls) {
             (Some("http"), None) => {}
             (Some("http"), Some(_)) => {
                 let got = format!("{address:?}, which is unencrypted");
@@ -86,7 +94,7 @@ impl Security {
             }
             (Some("https"), tls) => {
                 // Without an authority of its own, the client trusts those of the system.
-                let tls = tls.clone().unwrap_or_else(|| ClientTlsConfig::new().with_native_roots());
+                let tls = tls.unwrap_or_else(|| ClientTlsConfig::new().with_native_roots());
                 endpoint = endpoint.tls_config(tls.timeout(HANDSHAKE_TIMEOUT)).map_err(|error| Error::Config {
                     expected: "certificates and a key in PEM",
                     got: std::error::Error::source(&error).map_or_else(|| error.to_string(), ToString::to_string),
@@ -109,8 +117,19 @@ impl Security {
 
     /// The same over the user's own channel.
     pub(crate) fn over(&self, inner: transport::Channel) -> Channel {
-        Channel { inner, authorization: self.authorization.clone(), cluster: None }
+        Channel { inner, token: self.token.clone(), cluster: None }
     }
+}
+
+fn unreadable(expected: &'static str) -> impl Fn(std::io::Error) -> Error {
+    move |error| Error::Config { expected, got: format!("an error: {error}") }
+}
+
+/// The header for a token, marked as sensitive so that it is never shown. `None`: no header can have its characters.
+fn bearer(token: &str) -> Option<http::HeaderValue> {
+    let mut value = http::HeaderValue::try_from(format!("Bearer {}", token.trim_start_matches(MARK).trim())).ok()?;
+    value.set_sensitive(true);
+    Some(value)
 }
 
 /// `address` as a URI, with `scheme` unless it has its own.
@@ -138,7 +157,7 @@ fn is_without_port(address: &str) -> bool {
 #[derive(Debug, Clone)]
 pub(crate) struct Channel {
     inner: transport::Channel,
-    authorization: Option<http::HeaderValue>,
+    token: Option<Renewable<String>>,
     cluster: Option<http::HeaderValue>,
 }
 
@@ -159,8 +178,8 @@ impl Service<http::Request<Body>> for Channel {
     }
 
     fn call(&mut self, mut request: http::Request<Body>) -> Self::Future {
-        if let Some(value) = &self.authorization {
-            request.headers_mut().insert(http::header::AUTHORIZATION, value.clone());
+        if let Some(value) = self.token.as_ref().and_then(|token| bearer(&token.get().ok()?)) {
+            request.headers_mut().insert(http::header::AUTHORIZATION, value);
         }
         if let Some(id) = &self.cluster {
             request.headers_mut().insert(metadata::CLUSTER, id.clone());

@@ -1,5 +1,7 @@
 //! The client: a connection that comes back by itself, its sessions and its retry policy.
 
+use std::io;
+use std::path::PathBuf;
 use std::sync::atomic::AtomicU32;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -12,7 +14,9 @@ use tonic::transport::Channel;
 use crate::call::close_sessions;
 use crate::cancel::MessageRef;
 use crate::channel::Security;
+use crate::lanes::Lanes;
 use crate::message::Found;
+use crate::renewable::{self, Renewable};
 use crate::retry::Attempts;
 use crate::routes::{HintOptions, Routes};
 use crate::saga::{ListCall, Saga};
@@ -48,6 +52,9 @@ pub struct Client {
 #[derive(Debug)]
 pub(crate) struct Inner {
     routes: Arc<Routes>,
+    pub(crate) lanes: Lanes,
+    /// Whether a refusal without a reason is retried. It comes from a proxy, and a worker must outlast that.
+    pub(crate) outlasts_proxies: bool,
     /// See [`Routes::listed`].
     addresses: Option<Arc<str>>,
     sessions: Sessions,
@@ -69,7 +76,8 @@ pub(crate) struct Changing<'a> {
 impl Inner {
     fn new(routes: Routes, policy: RetryPolicy) -> Self {
         let (addresses, routes, sessions) = (routes.listed(), Arc::new(routes), Sessions::default());
-        Self { routes, addresses, sessions, policy, renewer: Mutex::new(None), known_format: AtomicU32::new(0) }
+        let (lanes, renewer, known_format) = (Lanes::beside(&routes), Mutex::new(None), AtomicU32::new(0));
+        Self { routes, lanes, outlasts_proxies: false, addresses, sessions, policy, renewer, known_format }
     }
 
     pub(crate) fn routes(&self) -> &Arc<Routes> {
@@ -194,9 +202,10 @@ impl Client {
         Client { reason: encoded.filter(|_| !reason.is_empty()), ..self.clone() }
     }
 
-    /// Returns the same client with sessions of its own, and connections that the current runtime drives.
+    /// Returns the same client for a worker: with sessions of its own, and connections that the current runtime drives.
     pub(crate) fn with_own_connections(&self) -> Result<Client, Error> {
-        let inner = Inner::new(self.inner.routes.anew()?, self.inner.policy.clone());
+        let mut inner = Inner::new(self.inner.routes.anew()?, self.inner.policy.clone());
+        inner.outlasts_proxies = true;
         Ok(Client { inner: Arc::new(inner), ..self.clone() })
     }
 
@@ -436,20 +445,59 @@ impl ClientBuilder {
     /// The token that proves to the server who calls, if the server has an access file. Spaces and line ends around it do not
     /// matter, so the content of a file can be given as it is.
     pub fn token(mut self, token: impl Into<String>) -> Self {
-        self.security.set_token(&token.into());
+        self.security.token = Some(Renewable::fixed(token.into()));
+        self
+    }
+
+    /// Reads the token from a file, and again while the client runs, so that it can be rotated.
+    pub fn token_file(self, path: impl Into<PathBuf>) -> Self {
+        let read = renewable::file(path.into());
+        self.token_from(move || String::from_utf8(read()?).map_err(io::Error::other))
+    }
+
+    /// Gets the token from `source`: at most once a second, and when the server has refused it. `source` must return at once. If it
+    /// fails after the first time, the last token stays.
+    pub fn token_from(mut self, source: impl Fn() -> io::Result<String> + Send + Sync + 'static) -> Self {
+        self.security.token = Some(Renewable::from_source(source));
         self
     }
 
     /// Connects with TLS, and trusts servers with a certificate from this authority, in PEM. An address with `https://` alone means
     /// the authorities that the system trusts.
     pub fn tls_authority(mut self, pem: impl AsRef<[u8]>) -> Self {
-        self.security.set_authority(pem.as_ref());
+        self.security.authority = Some(Renewable::fixed(pem.as_ref().to_vec()));
+        self
+    }
+
+    /// As [`ClientBuilder::tls_authority`], from a file that is read again when a connection fails.
+    pub fn tls_authority_file(self, path: impl Into<PathBuf>) -> Self {
+        self.tls_authority_from(renewable::file(path.into()))
+    }
+
+    /// As [`ClientBuilder::tls_authority_file`], from a function.
+    pub fn tls_authority_from(mut self, source: impl Fn() -> io::Result<Vec<u8>> + Send + Sync + 'static) -> Self {
+        self.security.authority = Some(Renewable::from_source(source));
         self
     }
 
     /// Connects with TLS, and shows this certificate to the server, to prove who calls. Both are in PEM.
     pub fn tls_identity(mut self, certificate: impl AsRef<[u8]>, key: impl AsRef<[u8]>) -> Self {
-        self.security.set_identity(certificate.as_ref(), key.as_ref());
+        self.security.identity = Some(Renewable::fixed((certificate.as_ref().to_vec(), key.as_ref().to_vec())));
+        self
+    }
+
+    /// As [`ClientBuilder::tls_identity`], from files that are read again when a connection fails.
+    pub fn tls_identity_files(self, certificate: impl Into<PathBuf>, key: impl Into<PathBuf>) -> Self {
+        let (certificate, key) = (renewable::file(certificate.into()), renewable::file(key.into()));
+        self.tls_identity_from(move || Ok((certificate()?, key()?)))
+    }
+
+    /// As [`ClientBuilder::tls_identity_files`], from a function that returns the certificate and the key.
+    pub fn tls_identity_from(
+        mut self,
+        source: impl Fn() -> io::Result<(Vec<u8>, Vec<u8>)> + Send + Sync + 'static,
+    ) -> Self {
+        self.security.identity = Some(Renewable::from_source(source));
         self
     }
 

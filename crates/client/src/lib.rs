@@ -63,6 +63,8 @@ mod error;
 mod find;
 mod format;
 mod gap;
+mod json;
+mod lanes;
 mod message;
 mod namespace;
 mod old_names;
@@ -74,6 +76,7 @@ mod producer;
 mod queue;
 mod queue_workers;
 mod receive;
+mod renewable;
 mod replay;
 mod retention;
 mod retry;
@@ -139,7 +142,7 @@ pub use topic::{
 };
 pub use upgrade::{ClusterVersions, UpgradeFinalized};
 pub use validate::{Plan, Validate};
-pub use worker::{Output, Task, TaskContext, TaskError, Worked, Worker, stop_signal};
+pub use worker::{Output, Task, TaskContext, TaskError, Worked, Worker, WorkerState, stop_signal};
 
 /// Compiles the program of the tutorial together with the examples of this crate.
 #[cfg(doctest)]

@@ -101,6 +101,9 @@ struct State {
     asked: Option<(Arc<str>, Instant)>,
     /// Whether that question is still unanswered.
     asks: bool,
+    created_at: Instant,
+    /// When the channels were last replaced, for new certificates.
+    renewed_at: Option<Instant>,
 }
 
 impl State {
@@ -117,6 +120,8 @@ impl State {
             deserted: BTreeMap::new(),
             asked: None,
             asks: false,
+            created_at: retry::now(),
+            renewed_at: None,
         }
     }
 
@@ -254,6 +259,13 @@ impl Routes {
         let ended = match Ended::from_status(status) {
             Ended::NotSent(text) => Ended::NotSent(at(text)),
             Ended::Unknown(text) => Ended::Unknown(at(text)),
+            Ended::Refused(refusal) if refusal.reason == Reason::Unauthenticated => {
+                let is_renewed = self.renew_certificates() >= Some(route.since);
+                if self.security.has_new_token_since(route.since) || is_renewed {
+                    return Ended::NotSent(at(refusal.text));
+                }
+                Ended::Refused(refusal)
+            }
             refused @ Ended::Refused(_) => refused,
         };
         if let (Ended::NotSent(_), Some(cluster)) = (&ended, &route.proof) {
@@ -264,7 +276,28 @@ impl Routes {
             }
         }
         self.failed(route, &ended, status.metadata());
+        if !matches!(ended, Ended::Refused(_)) {
+            self.renew_certificates();
+        }
         ended
+    }
+
+    /// Replaces all channels if the certificates have changed, because a channel keeps those that it was made with. Returns when
+    /// that last happened.
+    fn renew_certificates(&self) -> Option<Instant> {
+        let mut state = self.lock();
+        if self.security.has_new_certificates_since(state.renewed_at.unwrap_or(state.created_at)) {
+            let connect = |address: &Arc<str>| {
+                let channel = self.security.connect(&self.security.endpoint(address).ok()?, CONNECT);
+                Some((Arc::clone(address), Some(Route::configured(address, &channel))))
+            };
+            // While the files are being replaced, a key may not match its certificate. The next failure tries again.
+            let known: BTreeMap<_, _> = self.configured.iter().map(connect).collect::<Option<_>>()?;
+            let current = known.get(&state.current.address).or(known.values().next())?.clone()?;
+            (state.known, state.current, state.renewed_at) = (known, current, Some(retry::now()));
+            state.avoided.clear();
+        }
+        state.renewed_at
     }
 
     /// After a failed attempt, the next one may go to another node.

@@ -9,7 +9,7 @@ use crate::Error;
 
 /// `value` as JSON. `expected` says what it should have been, if that fails.
 pub(crate) fn json<T: Serialize + ?Sized>(expected: &'static str, value: &T) -> Result<Bytes, Error> {
-    let json = serde_json::to_vec(value);
+    let json = crate::json::to_vec(value);
     json.map(Bytes::from).map_err(|error| Error::Config { expected, got: error.to_string() })
 }
 

@@ -6,7 +6,9 @@
 mod batcher;
 mod context;
 mod dispatch;
+mod failure;
 mod handler;
+mod health;
 mod job;
 mod lease;
 mod phase;
@@ -27,6 +29,9 @@ use tokio::sync::watch;
 
 pub use self::context::TaskContext;
 use self::dispatch::Dispatch;
+pub use self::health::WorkerState;
+use self::health::{Health, Listener};
+pub(crate) use self::job::UNTIL_AN_OPERATOR;
 use self::job::{Ended, Options};
 use self::phase::{Phase, advance, reached};
 use crate::message::Message;
@@ -111,8 +116,8 @@ impl TaskError {
 }
 
 /// The result of a handler: empty, or at most 64 KiB, kept for a while if the queue retains outcomes. If the message belongs
-/// to a saga, it is the output of the step. A larger output is a permanent failure with the code `OUTPUT`, in a saga one that
-/// is tried again.
+/// to a saga, it is the output of the step. A larger output is a failure with the code `OUTPUT`. The work is done, so the
+/// handler does not run again: the message is dead-lettered, and the step of a saga waits for an operator or for its deadline.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Output {
     pub(crate) bytes: Bytes,
@@ -127,9 +132,10 @@ impl Output {
     /// `output` as JSON.
     ///
     /// # Errors
-    /// [`TaskError::Retry`] with the code `OUTPUT` if it cannot be written as JSON.
+    /// [`TaskError::Retry`] with the code `OUTPUT` if it cannot be written as JSON. A worker treats it as an output that is too
+    /// large.
     pub fn json<T: Serialize + ?Sized>(output: &T) -> Result<Self, TaskError> {
-        let json = serde_json::to_vec(output);
+        let json = crate::json::to_vec(output);
         json.map(Self::from)
             .map_err(|error| TaskError::retry("OUTPUT", format!("expected an output to write as JSON, but {error}")))
     }
@@ -222,6 +228,8 @@ impl Worked {
 /// - Handlers run in the runtime that runs the worker. Receives, extensions and settlements have a thread and connections of
 ///   their own, so a handler that blocks loses no lease. (Not with [your own channel](crate::ClientBuilder::channel), which
 ///   the worker cannot open a second time.)
+/// - If the runtime does not begin a handler within 5 s, the worker releases the messages that wait, and receives no more until the
+///   runtime runs again.
 /// - A receive whose answer is lost is repeated under its request id, and gets the same messages. No failure is counted.
 /// - If a lease is lost all the same, another worker may get the message. The first handler goes on, unless you set
 ///   [`Worker::stop_when_lost`], but its result changes nothing. So make handlers idempotent by the message's id, or fence
@@ -271,6 +279,7 @@ pub struct Worker {
     drain: Duration,
     grace: Duration,
     report: Report,
+    listener: Option<Listener>,
 }
 
 impl Worker {
@@ -288,6 +297,7 @@ impl Worker {
             drain: DRAIN,
             grace: Duration::ZERO,
             report: Report::default(),
+            listener: None,
         }
     }
 
@@ -328,7 +338,7 @@ impl Worker {
     /// Default: no limit.
     ///
     /// A handler that blocks its thread cannot be dropped. Its message is settled a second later all the same, and it keeps its
-    /// slot until it yields.
+    /// slot until it yields. If all slots stay blocked for five timeouts, and at least 5 s, the worker ends with an error.
     pub fn timeout(mut self, timeout: Duration) -> Self {
         self.timeout = Some(timeout);
         self
@@ -360,6 +370,12 @@ impl Worker {
         self
     }
 
+    /// Calls `listener` with the worker's state at its start, and with each change. It must not block.
+    pub fn on_state(mut self, listener: impl Fn(WorkerState) + Send + Sync + 'static) -> Self {
+        self.listener = Some(Listener(Arc::new(listener)));
+        self
+    }
+
     /// Works on JSON bodies until `shutdown` ends. A body that cannot be decoded as `T` is rejected with the code `DECODE`.
     ///
     /// # Errors
@@ -387,7 +403,7 @@ impl Worker {
     /// in which way.
     ///
     /// # Errors
-    /// If the server refuses for good to deliver. The worker has then stopped gracefully too.
+    /// If the server refuses permanently to deliver, or [all handlers hang](Worker::timeout). The worker has then stopped gracefully too.
     pub async fn run<H, F, O>(self, handler: H, shutdown: impl Future<Output = ()>) -> Result<Worked, Error>
     where
         H: Fn(Task) -> F + Send + Sync + 'static,
@@ -436,8 +452,20 @@ impl Worker {
         F: Future<Output = Result<O, TaskError>> + Send + 'static,
         O: Into<Output> + Send + 'static,
     {
-        let Self { queue, also, concurrency, prefetch, lease, stop_when_lost, timeout, name, drain, grace, report } =
-            self;
+        let Self {
+            queue,
+            also,
+            concurrency,
+            prefetch,
+            lease,
+            stop_when_lost,
+            timeout,
+            name,
+            drain,
+            grace,
+            report,
+            listener,
+        } = self;
         let client = queue.client().clone();
         let (phase, mut phases) = watch::channel(Phase::Working);
         let dispatch = Dispatch {
@@ -455,6 +483,7 @@ impl Worker {
             drain,
             options: Options { lease, stop_when_lost, timeout, grace },
             report,
+            health: Health::new(concurrency, listener),
             start: handler::in_this_runtime(handler, phases.clone()),
             phase: phase.clone(),
         };

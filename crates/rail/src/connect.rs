@@ -164,7 +164,7 @@ fn given(file: &Option<PathBuf>) -> Option<&Path> {
     file.as_deref().filter(|path| !path.as_os_str().is_empty())
 }
 
-/// The contents of the files that the flags name. They are read once, because a pipe has nothing the second time.
+/// The contents of the files that the flags name. They are kept, because a pipe has nothing the second time.
 #[derive(Clone, Default)]
 struct Credentials {
     token: Option<String>,
@@ -206,6 +206,38 @@ fn token_in(file: &[u8]) -> Result<String, Mistake> {
 /// Reads a file in PEM.
 pub(crate) fn read_pem(path: &Path, expected: &'static str, content: Content) -> Result<String, Error> {
     read(path, expected, limits::PEM, |file| pem::clean(file, content))
+}
+
+fn read_token(path: &Path) -> Result<String, Error> {
+    read(path, "a file with the token (--token-file)", limits::SECRET, token_in)
+}
+
+fn read_authority(path: &Path) -> Result<String, Error> {
+    read_pem(path, "certificates in PEM (--tls-ca)", Content::Certificates)
+}
+
+fn read_certificate(path: &Path) -> Result<String, Error> {
+    read_pem(path, "a certificate in PEM (--tls-cert)", Content::Certificates)
+}
+
+fn read_key(path: &Path) -> Result<String, Error> {
+    read_pem(path, "a private key in PEM (--tls-key)", Content::PrivateKey)
+}
+
+/// The source of a credential: its file if that is a regular one, which may be replaced while `rail` runs, and otherwise `first`.
+fn renewed(
+    first: String,
+    file: &Option<PathBuf>,
+    read: fn(&Path) -> Result<String, Error>,
+) -> impl Fn() -> std::io::Result<String> + Send + Sync + use<> {
+    // A name below /dev, such as /dev/stdin, may share its position with the first read.
+    let file = given(file).filter(|path| path.is_file() && !path.starts_with("/dev") && !first.is_empty());
+    let file = file.map(Path::to_owned);
+    move || match file.as_deref().map(read) {
+        Some(Ok(content)) if content.is_empty() => Err(std::io::Error::other("the file is empty")),
+        Some(content) => content.map_err(std::io::Error::other),
+        None => Ok(first.clone()),
+    }
 }
 
 /// Which queues to list.
@@ -251,27 +283,26 @@ impl Connection {
         let mut builder = builder.on_wrong_cluster(|text| output::say(format_args!("warning: {text}")));
         let Credentials { token, authority, identity } = self.credentials.get_or_init(|| self.read()).clone()?;
         if let Some(token) = token {
-            builder = builder.token(token);
+            builder = builder.token_from(renewed(token, &self.token_file, read_token));
         }
         if let Some(authority) = authority {
-            builder = builder.tls_authority(authority);
+            let authority = renewed(authority, &self.tls_ca, read_authority);
+            builder = builder.tls_authority_from(move || Ok(authority()?.into()));
         }
         if let Some((certificate, key)) = identity {
-            builder = builder.tls_identity(certificate, key);
+            let certificate = renewed(certificate, &self.tls_cert, read_certificate);
+            let key = renewed(key, &self.tls_key, read_key);
+            builder = builder.tls_identity_from(move || Ok((certificate()?.into(), key()?.into())));
         }
         Ok(builder)
     }
 
     fn read(&self) -> Result<Credentials, Error> {
-        let token = |path| read(path, "a file with the token (--token-file)", limits::SECRET, token_in);
-        let authority = |path| read_pem(path, "certificates in PEM (--tls-ca)", Content::Certificates);
-        let identity = |(certificate, key)| {
-            let certificate = read_pem(certificate, "a certificate in PEM (--tls-cert)", Content::Certificates)?;
-            Ok::<_, Error>((certificate, read_pem(key, "a private key in PEM (--tls-key)", Content::PrivateKey)?))
-        };
+        let identity = |(certificate, key)| Ok::<_, Error>((read_certificate(certificate)?, read_key(key)?));
+        let token = given(&self.token_file).map(read_token).transpose()?;
         Ok(Credentials {
-            token: given(&self.token_file).map(token).transpose()?.or_else(|| std::env::var("TICKETRAIL_TOKEN").ok()),
-            authority: given(&self.tls_ca).map(authority).transpose()?,
+            token: token.or_else(|| std::env::var("TICKETRAIL_TOKEN").ok()),
+            authority: given(&self.tls_ca).map(read_authority).transpose()?,
             identity: given(&self.tls_cert).zip(given(&self.tls_key)).map(identity).transpose()?,
         })
     }

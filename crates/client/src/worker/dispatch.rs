@@ -1,5 +1,6 @@
 //! The main loop on a worker's thread: it makes a job of each delivery.
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,6 +11,7 @@ use tokio::task::JoinSet;
 use super::Worked;
 use super::batcher::Batcher;
 use super::handler::Start;
+use super::health::{Health, WorkerState};
 use super::job::{self, Ended, Options, Shared, Slots};
 use super::phase::{Phase, advance, reached};
 use super::prefetch::Prefetch;
@@ -17,6 +19,10 @@ use super::receiver::Receiver;
 use super::thread::Owned;
 use crate::outage::Report;
 use crate::{Client, Delivery, Error};
+
+/// A worker ends once all its handlers have been overdue for this many timeouts, and for at least [`HUNG_AFTER_MIN`].
+const HUNG_AFTER_TIMEOUTS: u32 = 5;
+const HUNG_AFTER_MIN: Duration = Duration::from_secs(5);
 
 /// All that a worker's thread needs, except for its client.
 pub(super) struct Dispatch {
@@ -26,6 +32,7 @@ pub(super) struct Dispatch {
     pub(super) drain: Duration,
     pub(super) options: Options,
     pub(super) report: Report,
+    pub(super) health: Arc<Health>,
     pub(super) start: Start,
     pub(super) phase: watch::Sender<Phase>,
 }
@@ -33,19 +40,20 @@ pub(super) struct Dispatch {
 impl Dispatch {
     /// Receives until the worker stops or is refused, and then waits for all jobs.
     pub(super) async fn run(self, client: Client) -> Result<Worked, Error> {
-        let Self { request, concurrency, prefetch, drain, options, report, start, phase } = self;
+        let Self { request, concurrency, prefetch, drain, options, report, health, start, phase } = self;
         let _draining = Owned(tokio::spawn(cut_after(drain, phase.clone())));
         let prefetch = Prefetch::new(prefetch, concurrency);
         let shared = Arc::new(Shared {
             options,
             start,
+            health: Arc::clone(&health),
             slots: Slots::new(concurrency),
             settlements: Batcher::start(client.clone()),
             extensions: Batcher::start(client.clone()),
             phases: phase.subscribe(),
             receives: watch::Sender::new(true),
         });
-        let mut receiver = Receiver::new(client, request, Arc::clone(&prefetch), report);
+        let mut receiver = Receiver::new(client, request, Arc::clone(&prefetch), report, Arc::clone(&health));
         let (mut jobs, mut worked, mut phases) = (JoinSet::new(), Worked::default(), phase.subscribe());
         let take_on = |jobs: &mut JoinSet<Ended>, deliveries: Vec<Delivery>| {
             for delivery in deliveries {
@@ -53,8 +61,14 @@ impl Dispatch {
                 jobs.spawn(job::run(Arc::clone(&shared), delivery, place));
             }
         };
+        let mut hung = pin!(hung(&health, options.timeout));
         let refused = loop {
-            match receiver.next(&mut phases).await {
+            let next = tokio::select! {
+                biased;
+                error = &mut hung => Err(error),
+                next = receiver.next(&mut phases) => next,
+            };
+            match next {
                 Ok(Some(deliveries)) => take_on(&mut jobs, deliveries),
                 Ok(None) => {
                     take_on(&mut jobs, receiver.recall().await);
@@ -67,12 +81,21 @@ impl Dispatch {
             }
         };
         advance(&phase, Phase::Draining);
+        health.set_ending(WorkerState::Draining);
         shared.receives.send_replace(false);
         while let Some(ended) = jobs.join_next().await {
             worked.count(ended.unwrap_or(Ended::Lost));
         }
         refused.map_or(Ok(worked), Err)
     }
+}
+
+/// Waits until no slot can be expected to become free again.
+async fn hung(health: &Health, timeout: Option<Duration>) -> Error {
+    let limit = timeout.unwrap_or_default().saturating_mul(HUNG_AFTER_TIMEOUTS).max(HUNG_AFTER_MIN);
+    health.until_hung(limit).await;
+    let got = format!("only handlers that still block their threads {limit:?} later");
+    Error::Config { expected: "handlers that end at their timeout", got }
 }
 
 /// Ends the drain when its time is over.

@@ -1,6 +1,7 @@
 //! A handler, which runs in the user's runtime, as the worker's thread sees it.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use tokio::runtime::Handle;
@@ -27,10 +28,12 @@ where
     let (runtime, shared) = (Handle::current(), Arc::new((handler, phases)));
     Box::new(move |task, context| {
         let (shared, (begins, began)) = (Arc::clone(&shared), oneshot::channel());
+        let claim = Arc::new(AtomicBool::new(false));
+        let is_claimed = Arc::clone(&claim);
         let handling = async move {
             let (handler, phases) = &*shared;
             // Another handler may have blocked the runtime until after the stop.
-            if *phases.borrow() > Phase::Working {
+            if is_claimed.swap(true, Ordering::SeqCst) || *phases.borrow() > Phase::Working {
                 return None;
             }
             let _ = begins.send(retry::now());
@@ -39,7 +42,7 @@ where
             let handle = |task| crate::trace::process(task, handle);
             Some(handle(task).await)
         };
-        Running { task: Some(Owned(runtime.spawn(handling))), began: Some(began) }
+        Running { task: Some(Owned(runtime.spawn(handling))), began: Some(began), claim }
     })
 }
 
@@ -48,6 +51,8 @@ pub(super) struct Running {
     /// `None`: it has ended.
     task: Option<Owned<Handled>>,
     began: Option<oneshot::Receiver<Instant>>,
+    /// Whoever sets it first decides: the handler begins, or the worker withdraws it.
+    claim: Arc<AtomicBool>,
 }
 
 impl Running {
@@ -65,6 +70,17 @@ impl Running {
     /// Drops the handler, once it yields.
     pub(super) fn abort(&self) {
         self.task.iter().for_each(|task| task.0.abort());
+    }
+
+    /// Ends if the runtime has not begun the handler after `limit`. Then it never begins.
+    pub(super) fn withdrawn_after(&self, limit: Duration) -> impl Future<Output = ()> + use<> {
+        let claim = Arc::clone(&self.claim);
+        async move {
+            tokio::time::sleep(limit).await;
+            if claim.swap(true, Ordering::SeqCst) {
+                std::future::pending::<()>().await;
+            }
+        }
     }
 
     /// Ends when the handler has run for `timeout`. The time in which it waits for its runtime to begin does not count.

@@ -9,10 +9,11 @@ use tokio::sync::{Semaphore, SemaphorePermit, watch};
 
 use super::batcher::Batcher;
 use super::handler::{Handled, Running, Start};
+use super::health::{Blockage, Health};
 use super::lease::{Lease, Lost};
 use super::phase::{Phase, reached};
 use super::prefetch::Place;
-use super::{OUTPUT, Output, PAUSE, PAUSE_MAX, Task, TaskContext, TaskError};
+use super::{OUTPUT, Output, PAUSE, PAUSE_MAX, Task, TaskContext, TaskError, failure};
 use crate::error::{Error, Reason};
 use crate::receive::Delivery;
 use crate::settle::settle_one;
@@ -33,6 +34,10 @@ const CODE: usize = 256;
 const TEXT: usize = 512;
 /// How long a settlement waits for its handler to be dropped. A handler that blocks its thread cannot be.
 const DROPPING: Duration = Duration::from_secs(1);
+/// How long the user's runtime may take to begin a handler.
+const BEGIN_TIMEOUT: Duration = Duration::from_secs(5);
+/// The delay of a step that must not be retried without an operator. It outlasts the saga's deadline.
+pub(crate) const UNTIL_AN_OPERATOR: Duration = Duration::from_secs(365 * 24 * 3_600);
 
 /// What a worker sets for all its handlers.
 #[derive(Debug, Clone, Copy)]
@@ -53,6 +58,8 @@ enum Interruption {
     Overdue(TaskError),
     /// The worker stopped before it began, or the drain time is over.
     Cut,
+    /// The runtime has not begun it in time.
+    NotBegun,
     /// Its lease is lost.
     Lost,
 }
@@ -89,6 +96,7 @@ impl Slots {
 pub(super) struct Shared {
     pub(super) options: Options,
     pub(super) start: Start,
+    pub(super) health: Arc<Health>,
     pub(super) slots: Slots,
     pub(super) settlements: Batcher<v1::Settlement>,
     pub(super) extensions: Batcher<v1::Extension>,
@@ -136,10 +144,16 @@ impl<'a> Job<'a> {
         if handler.has_ended() {
             place.settles();
         }
+        let shared = self.shared;
+        let _blocked = match &attended {
+            Err(Interruption::NotBegun) => Some(shared.health.block(Blockage::NotBegun)),
+            Err(Interruption::Overdue(_)) if !handler.has_ended() => Some(shared.health.block(Blockage::Overdue)),
+            Ok(_) | Err(Interruption::Overdue(_) | Interruption::Cut | Interruption::Lost) => None,
+        };
         let ended = match attended {
             Ok(Ok(output)) => self.ack(output).await,
             Ok(Err(error)) | Err(Interruption::Overdue(error)) => self.fail(error).await,
-            Err(Interruption::Cut) => self.release().await,
+            Err(Interruption::Cut | Interruption::NotBegun) => self.release().await,
             Err(Interruption::Lost) => Ended::Lost,
         };
         // A handler that blocks keeps its slot until it returns.
@@ -152,7 +166,7 @@ impl<'a> Job<'a> {
         ended
     }
 
-    /// Keeps the lease until a slot is free. `None`: the worker stops.
+    /// Keeps the lease until a slot is free. `None`: the worker stops, or is stalled.
     async fn slot(&mut self) -> Result<Option<SemaphorePermit<'a>>, Lost> {
         let Self { shared, lease, phases, .. } = self;
         let waiting = async {
@@ -167,6 +181,7 @@ impl<'a> Job<'a> {
             biased;
             () = reached(phases, Phase::Draining) => Ok(None),
             slot = waiting => slot,
+            () = shared.health.until_stalled(true) => Ok(None),
         }
     }
 
@@ -183,11 +198,12 @@ impl<'a> Job<'a> {
                 std::future::pending::<()>().await;
             }
         });
-        let overdue = handler.overdue(timeout);
+        let (overdue, withdrawn) = (handler.overdue(timeout), handler.withdrawn_after(BEGIN_TIMEOUT));
         let mut why = tokio::select! {
             biased;
             handled = handler.ended() => return handled.ok_or(Interruption::Cut),
             timeout = overdue => Interruption::Overdue(too_slow(timeout, delivery.has_dependency())),
+            () = withdrawn => return Err(Interruption::NotBegun),
             () = reached(phases, Phase::Cut) => Interruption::Cut,
             () = &mut lost => Interruption::Lost,
         };
@@ -221,19 +237,26 @@ impl<'a> Job<'a> {
     }
 
     async fn release(&mut self) -> Ended {
-        // The worker's last receive would lease the message again.
-        let mut receives = self.shared.receives.subscribe();
-        self.lease.during(async { drop(receives.wait_for(|receives| !receives).await) }).await;
+        // The last receive of a worker that stops would lease the message again.
+        if *self.phases.borrow() > Phase::Working {
+            let mut receives = self.shared.receives.subscribe();
+            self.lease.during(async { drop(receives.wait_for(|receives| !receives).await) }).await;
+        }
         settled(Ended::Released, self.settle(Settlement::release(&self.delivery)).await)
     }
 
     async fn retry(&mut self, code: impl Into<String>, text: String, delay: Option<Duration>) -> Ended {
-        let retry = Settlement::retry(&self.delivery, cut(code.into(), CODE), cut(text, TEXT), delay);
+        let (code, text) = (cut(code.into(), CODE), cut(text, TEXT));
+        failure::log(&self.delivery, &code, &text);
+        let retry = Settlement::retry(&self.delivery, code, text, delay);
         settled(Ended::Retried, self.settle(retry).await)
     }
 
     async fn reject(&mut self, code: impl Into<String>, text: String, no_effect: bool) -> Ended {
         let (code, text) = (cut(code.into(), CODE), cut(text, TEXT));
+        if matches!(&*code, "DECODE" | "OUTPUT" | "COMMIT" | "NO_SAGA" | "NO_HANDLER") {
+            failure::log(&self.delivery, &code, &text);
+        }
         if no_effect {
             match self.settle_alone(Settlement::no_effect(&self.delivery, &code, &text)).await {
                 // Until the cluster's upgrade is finalized, it is a plain rejection.
@@ -248,6 +271,9 @@ impl<'a> Job<'a> {
     async fn fail(&mut self, error: TaskError) -> Ended {
         let no_effect = self.context.vouches_for(&error);
         match error {
+            TaskError::Retry { code, text, delay: None } if code == "OUTPUT" => {
+                self.fail_after_work("OUTPUT", text).await
+            }
             TaskError::Retry { code, text, delay } => self.retry(code, text, delay).await,
             TaskError::Permanent { code, text } => self.reject(code, text, no_effect).await,
             TaskError::Unavailable { dependency, text, pause } => {
@@ -256,6 +282,9 @@ impl<'a> Job<'a> {
                 let pause = pause.unwrap_or(usual).min(PAUSE_MAX);
                 tracing::warn!(
                     id = self.delivery.message.id,
+                    message_id = self.delivery.message.id,
+                    saga_id = self.delivery.saga.as_ref().map(|part| part.saga.id.as_str()),
+                    trace_id = failure::trace_id(&self.delivery),
                     dependency,
                     text,
                     ?pause,
@@ -287,11 +316,7 @@ impl<'a> Job<'a> {
         let Output { bytes, commit } = output;
         if bytes.len() > OUTPUT {
             let text = format!("expected an output of at most {OUTPUT} bytes, but the handler gave {}", bytes.len());
-            // The work is done. A step of a saga that is rejected would count as one without an effect, and not be undone.
-            return match self.delivery.saga {
-                Some(_) => self.retry("OUTPUT", text, None).await,
-                None => self.reject("OUTPUT", text, false).await,
-            };
+            return self.fail_after_work("OUTPUT", text).await;
         }
         let ack = Settlement::ack_with(&self.delivery, bytes);
         match commit {
@@ -301,7 +326,16 @@ impl<'a> Job<'a> {
                 // Most jobs do without this large future.
                 Box::pin(self.commit(commit)).await
             }
-            Some(Err(wrong)) => self.retry("COMMIT", wrong, None).await,
+            Some(Err(wrong)) => self.fail_after_work("COMMIT", wrong).await,
+        }
+    }
+
+    /// Fails a message whose work is done, but whose result cannot be sent, so that the handler does not run again.
+    async fn fail_after_work(&mut self, code: &str, text: String) -> Ended {
+        match self.delivery.saga {
+            // A step that is rejected would count as one without an effect, and not be undone.
+            Some(_) => self.retry(code, text, Some(UNTIL_AN_OPERATOR)).await,
+            None => self.reject(code, text, false).await,
         }
     }
 

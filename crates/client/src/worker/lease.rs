@@ -10,7 +10,7 @@ use super::batcher::Batcher;
 use crate::{Delivery, Error, Reason, retry, wire};
 
 /// The pause after a failed extension, and the shortest time between two.
-const LEAST: Duration = Duration::from_millis(100);
+const EXTENSION_GAP_MIN: Duration = Duration::from_millis(100);
 /// How long the lease of a step lasts at most once its saga is being undone. The server cuts it to that.
 const LAST_MINUTE: Duration = Duration::from_secs(60);
 
@@ -40,7 +40,7 @@ impl<'a> Lease<'a> {
         extensions: &'a Batcher<v1::Extension>,
         context: TaskContext,
     ) -> Self {
-        let third = (length.unwrap_or_else(|| delivery.lease_remaining()) / 3).max(LEAST);
+        let third = (length.unwrap_or_else(|| delivery.lease_remaining()) / 3).max(EXTENSION_GAP_MIN);
         let (token, ends) = (delivery.token.clone(), delivery.lease_ends());
         Self { extensions, token, length, ends, third, refused: None, context }
     }
@@ -66,7 +66,7 @@ impl<'a> Lease<'a> {
                 return Lost(error.clone());
             }
             // The lease has also run while the delivery was on its way.
-            tokio::time::sleep(self.remaining().saturating_sub(self.third * 2).max(LEAST)).await;
+            tokio::time::sleep(self.remaining().saturating_sub(self.third * 2).max(EXTENSION_GAP_MIN)).await;
             if let Err(lost) = self.extend().await {
                 return lost;
             }
@@ -92,7 +92,7 @@ impl<'a> Lease<'a> {
         let extension = v1::Extension { lease_token: self.token.clone(), lease: self.length.map(wire::to_duration) };
         match self.extensions.send(extension, self.ends).await {
             Ok(left) => {
-                self.third = (left / 3).max(LEAST);
+                self.third = (left / 3).max(EXTENSION_GAP_MIN);
                 self.ends_at(asked_at + left);
             }
             Err(error) if error.reason() == Some(&Reason::LeaseLost) => {

@@ -10,6 +10,7 @@ use ticketrail_proto::v1;
 use tokio::sync::watch;
 use tonic::Request;
 
+use super::health::Health;
 use super::phase::{Phase, reached};
 use super::prefetch::Prefetch;
 use crate::outage::{Outage, Report};
@@ -22,10 +23,10 @@ use crate::{Client, Error, Reason, RetryPolicy, wire};
 /// The most messages of one receive.
 const BATCH: usize = 1_000;
 /// The shortest wait of a long poll, and the least time for its answer.
-const LEAST: Duration = Duration::from_secs(1);
+const WAIT_MIN: Duration = Duration::from_secs(1);
 /// How long a worker that stops tries to learn the outcome of its last receive, and how long the first attempt may take.
-const RECALL: Duration = Duration::from_secs(5);
-const RECALL_FIRST: Duration = Duration::from_secs(2);
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(5);
+const FIRST_RECOVERY_TIMEOUT: Duration = Duration::from_secs(2);
 /// Longer than any pause that a server asks for.
 const FOR_EVER: Duration = Duration::from_secs(24 * 3_600);
 
@@ -42,12 +43,29 @@ pub(super) struct Receiver {
     lease: Option<Duration>,
     outage: Outage,
     report: Report,
+    health: Arc<Health>,
 }
 
 impl Receiver {
-    pub(super) fn new(client: Client, request: v1::ReceiveRequest, prefetch: Arc<Prefetch>, report: Report) -> Self {
+    pub(super) fn new(
+        client: Client,
+        request: v1::ReceiveRequest,
+        prefetch: Arc<Prefetch>,
+        report: Report,
+        health: Arc<Health>,
+    ) -> Self {
         let lease = request.lease.and_then(wire::duration);
-        Self { client, request, prefetch, ticket: None, in_doubt: false, lease, outage: Outage::default(), report }
+        Self {
+            client,
+            request,
+            prefetch,
+            ticket: None,
+            in_doubt: false,
+            lease,
+            outage: Outage::default(),
+            report,
+            health,
+        }
     }
 
     /// Waits for the next answer. `None`: the worker stops. An error: the server refuses for good.
@@ -62,8 +80,8 @@ impl Receiver {
     /// Repeats the receive that the stop has cancelled, without a wait. Its answer may have been on its way.
     pub(super) async fn recall(&mut self) -> Vec<Delivery> {
         // A cluster that has been away for a while gets one attempt.
-        let deadline = retry::now() + if self.outage.is_reported() { LEAST } else { RECALL };
-        let mut timeout = RECALL_FIRST;
+        let deadline = retry::now() + if self.outage.is_reported() { WAIT_MIN } else { RECOVERY_TIMEOUT };
+        let mut timeout = FIRST_RECOVERY_TIMEOUT;
         while self.in_doubt {
             let left = deadline.saturating_duration_since(retry::now());
             let ended = match self.attempt(Duration::ZERO, timeout.min(left)).await {
@@ -74,7 +92,7 @@ impl Receiver {
                 Ok(pause) if retry::now() + pause < deadline => tokio::time::sleep(pause).await,
                 Ok(_) | Err(_) => break,
             }
-            timeout = RECALL;
+            timeout = RECOVERY_TIMEOUT;
         }
         Vec::new()
     }
@@ -84,20 +102,25 @@ impl Receiver {
             // A repeat must be the same request.
             if !self.in_doubt {
                 let wanted = self.prefetch.wanted().await.min(BATCH);
+                self.health.until_stalled(false).await;
                 self.request.max_messages = u32::try_from(wanted).unwrap_or(1);
             }
             // An answer that never comes must be missed while its leases still last. A repeat gets more time: the server may
             // just be slow.
-            let third = self.lease.map_or(WAIT_DEFAULT, |lease| (lease / 3).clamp(LEAST, WAIT_DEFAULT));
+            let third = self.lease.map_or(WAIT_DEFAULT, |lease| (lease / 3).clamp(WAIT_MIN, WAIT_DEFAULT));
             let patience = self.client.reading().policy().attempt_timeout;
             let patience = if self.in_doubt { patience } else { patience.min(third) };
             let ended = match self.attempt(third, third + patience).await {
-                Ok(deliveries) => return Ok(deliveries),
+                Ok(deliveries) => {
+                    self.health.set_disconnected(false);
+                    return Ok(deliveries);
+                }
                 Err(ended) => ended,
             };
             let why = ended.text().to_owned();
             let pause = self.pause_after(ended)?;
             if self.outage.failed(None, retry::now()) {
+                self.health.set_disconnected(true);
                 self.report.say(&why);
             }
             tokio::time::sleep(pause.max(self.client.reading().policy().backoff(self.outage.failures()))).await;
@@ -137,7 +160,7 @@ impl Receiver {
         // A quota may be raised, or other clients may leave room in it.
         if matches!(&ended, Ended::Refused(refusal) if refusal.reason == Reason::Quota && refusal.retry_after.is_none())
         {
-            return Ok(LEAST);
+            return Ok(WAIT_MIN);
         }
         let policy = RetryPolicy { timeout: FOR_EVER, wait_for_room: true, ..self.client.reading().policy().clone() };
         let mut attempts = Attempts::begin(&policy, false, Duration::ZERO);

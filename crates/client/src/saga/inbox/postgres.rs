@@ -1,5 +1,6 @@
 //! An inbox in PostgreSQL, so that a participant's record and its own change can be one transaction.
 
+mod outage;
 mod pool;
 
 use std::borrow::Cow;
@@ -13,6 +14,7 @@ use tokio_postgres::error::SqlState;
 use tokio_postgres::types::{ToSql, Type};
 use tokio_postgres::{Client, Row};
 
+use self::outage::is_outage;
 use self::pool::{Connect, Pool, Pooled};
 use super::{Inbox, InboxError, Record, State};
 use crate::saga::call::{Call, Handling};
@@ -27,6 +29,11 @@ const IDLE: Duration = Duration::from_secs(60);
 const SILENCE: Duration = Duration::from_secs(15);
 /// How long a rollback may take. It waits for the statement of a handler that was dropped.
 const ROLLBACK: Duration = Duration::from_secs(1);
+/// Makes a handler's own `COMMIT` fail and roll back: PostgreSQL runs the query of such a cursor when it commits, and this one
+/// fails. The cursor ends with its transaction, so closing it also shows that the transaction is still the same.
+const OPEN_GUARD: &str = "DECLARE ticketrail_guard NO SCROLL CURSOR WITH HOLD FOR \
+                          SELECT current_setting('a handler must not commit the transaction of the Ticketrail inbox')";
+const CLOSE_GUARD: &str = "CLOSE ticketrail_guard";
 
 /// An inbox in the table `ticketrail_inbox` of a PostgreSQL database. Any number of workers can share it.
 ///
@@ -184,7 +191,7 @@ impl Inbox for PostgresInbox {
 }
 
 /// A transaction, for your own changes. It is committed when the handler has succeeded, and rolled back when it has failed. So
-/// neither commit nor keep it yourself. It has the methods of a [`tokio_postgres::Client`].
+/// neither commit nor keep it yourself: a `COMMIT` fails, and rolls back. It has the methods of a [`tokio_postgres::Client`].
 ///
 /// Behind a pooler, keep no prepared statement beyond the handler. `query_typed` and `execute_typed` prepare none.
 #[derive(Debug, Clone)]
@@ -212,7 +219,37 @@ impl Transaction {
     }
 
     async fn run(&self, sql: &str) -> Result<(), InboxError> {
-        self.within(SILENCE, self.batch_execute(sql)).await?.map_err(store)
+        self.within(SILENCE, self.batch_execute(sql)).await?.map_err(|error| self.failed(error))
+    }
+
+    /// After an outage the pool connects anew. Its connections may lead to a former primary, which is read-only now.
+    fn failed(&self, error: tokio_postgres::Error) -> InboxError {
+        if error.code().is_none_or(|code| is_outage(code.code())) {
+            self.pooled.abandon();
+        }
+        store(error)
+    }
+
+    /// Runs a handler, and makes sure that it leaves the transaction open.
+    async fn guarded(&self, handling: impl Future<Output = Result<Output, TaskError>>) -> Result<Output, TaskError> {
+        self.run(OPEN_GUARD).await.map_err(contract::inbox_failed)?;
+        let output = match handling.await {
+            Err(TaskError::Retry { code, text, .. })
+                if is_outage(&code) || (code == "DATABASE" && self.is_closed()) =>
+            {
+                self.pooled.abandon();
+                return Err(TaskError::unavailable(format!("expected the inbox's database to answer, but {text}")));
+            }
+            handled => handled?,
+        };
+        match self.within(SILENCE, self.batch_execute(CLOSE_GUARD)).await.map_err(contract::inbox_failed)? {
+            Ok(()) => Ok(output),
+            Err(error) if error.code() == Some(&SqlState::INVALID_CURSOR_NAME) => Err(TaskError::retry(
+                "ROLLED_BACK",
+                "expected a handler that leaves its transaction open, but it has ended it; use a savepoint",
+            )),
+            Err(error) => Err(contract::inbox_failed(self.failed(error))),
+        }
     }
 
     /// The key as it is stored: with escapes, if the encoding of the database lacks one of its characters.
@@ -245,7 +282,12 @@ impl Transaction {
     /// Commits what succeeded, and rolls back what failed.
     async fn end<T>(self, done: Result<T, TaskError>) -> Result<T, TaskError> {
         if done.is_ok() {
-            self.commit().await.map_err(contract::inbox_failed)?;
+            match self.within(SILENCE, self.batch_execute("COMMIT")).await.map_err(contract::inbox_failed)? {
+                Ok(()) => self.give_back(),
+                // A deferred constraint is checked only now, and it is the handler that has broken it.
+                Err(error) if error.code().is_some_and(|code| !is_outage(code.code())) => return Err(error.into()),
+                Err(error) => return Err(contract::inbox_failed(self.failed(error))),
+            }
         } else if let Ok(Ok(())) = tokio::time::timeout(ROLLBACK, self.batch_execute("ROLLBACK")).await {
             self.give_back();
         }
@@ -274,8 +316,8 @@ impl Inbox for Transaction {
         F: FnOnce(Option<Record>, SystemTime) -> (Record, T) + Send + 'static,
     {
         let key = self.storable(key).await?;
-        let row =
-            self.within(self.lock_wait, self.query_typed_one(LOCK, &[(&key, Type::TEXT)])).await?.map_err(store)?;
+        let row = self.within(self.lock_wait, self.query_typed_one(LOCK, &[(&key, Type::TEXT)])).await?;
+        let row = row.map_err(|error| self.failed(error))?;
         let before = read(&row)?;
         let (record, told) = change(before, row.try_get(6).map_err(store)?);
         let (mut repeated, mut result, mut since) = (false, None, None);
@@ -306,7 +348,7 @@ impl Inbox for Transaction {
             (&since, Type::TIMESTAMPTZ),
             (&record.changed_at, Type::TIMESTAMPTZ),
         ];
-        self.within(SILENCE, self.execute_typed(WRITE, &values)).await?.map_err(store)?;
+        self.within(SILENCE, self.execute_typed(WRITE, &values)).await?.map_err(|error| self.failed(error))?;
         Ok(told)
     }
 }
@@ -404,15 +446,17 @@ where
     F: Future<Output = Result<O, TaskError>> + Send + 'static,
     O: Into<Output> + Send + 'static,
 {
-    let handling = participant::input(&call).map(|input| handler(input, call, db));
-    Box::pin(async move { handling?.await.map(Into::into) })
+    let handling = participant::input(&call).map(|input| handler(input, call, db.clone()));
+    Box::pin(async move { db.guarded(async { handling?.await.map(Into::into) }).await })
 }
 
 impl From<tokio_postgres::Error> for TaskError {
     /// A failure that is worth another attempt. Its code is that of PostgreSQL.
     fn from(error: tokio_postgres::Error) -> Self {
         let code = error.code().map_or("DATABASE", |code| code.code()).to_owned();
-        let text = error.as_db_error().map_or_else(|| error.to_string(), |error| error.message().to_owned());
-        TaskError::Retry { code, text, delay: None }
+        match error.as_db_error() {
+            Some(error) => TaskError::retry(code, error.message()),
+            None => TaskError::retry_with_causes(code, &error),
+        }
     }
 }

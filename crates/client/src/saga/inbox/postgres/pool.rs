@@ -2,6 +2,7 @@
 
 use std::future::Future;
 use std::pin::Pin;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -38,7 +39,7 @@ impl Pool {
             Some(link) => link,
             None => (self.connect)().await?,
         };
-        Ok(Pooled { link, idle: Arc::clone(&self.idle), _place: place })
+        Ok(Pooled { link, idle: Arc::clone(&self.idle), is_abandoned: AtomicBool::new(false), _place: place })
     }
 }
 
@@ -52,6 +53,7 @@ impl std::fmt::Debug for Pool {
 pub(super) struct Pooled {
     link: Link,
     idle: Arc<Mutex<Vec<Link>>>,
+    is_abandoned: AtomicBool,
     _place: Option<OwnedSemaphorePermit>,
 }
 
@@ -60,8 +62,9 @@ impl Pooled {
         &self.link.0
     }
 
-    /// Ends a connection that has gone silent, and those that are not in use: they lead to the same server.
+    /// Ends a connection that has gone silent or cannot write, and those that are not in use: they lead to the same server.
     pub(super) fn abandon(&self) {
+        self.is_abandoned.store(true, Ordering::Relaxed);
         if let Some(task) = &self.link.1 {
             task.abort();
         }
@@ -70,7 +73,9 @@ impl Pooled {
 
     /// Lets others use the connection. Its transaction must have ended.
     pub(super) fn give_back(self) {
-        self.idle.lock().unwrap_or_else(PoisonError::into_inner).push(self.link);
+        if !self.is_abandoned.load(Ordering::Relaxed) {
+            self.idle.lock().unwrap_or_else(PoisonError::into_inner).push(self.link);
+        }
     }
 }
 
