@@ -12,14 +12,14 @@ func init() { bridge.Judge = judge }
 
 func judge(ctx context.Context, body, anyTask any, handler func(func(any) error) (any, error)) (*wire.Settlement, any, error) {
 	task := anyTask.(*Task)
-	encoded, contentType, err := encode(body)
+	encoded, contentType, err := bodies{}.encode(body)
 	if err != nil {
 		return describe(err).settlement(), Commit{}, err
 	}
 	var returned any
-	done, err := invoke(ctx, "default", encoded, task, func(encoded []byte) (_ any, err error) {
+	done, err := invoke(ctx, &Client{namespace: "default"}, encoded, task, func(encoded []byte) (_ any, err error) {
 		returned, err = handler(func(target any) error {
-			if err := decode(encoded, cmp.Or(task.ContentType, contentType), target); err != nil {
+			if err := (bodies{}).decode(encoded, cmp.Or(task.ContentType, contentType), target); err != nil {
 				return Permanent("DECODE", err)
 			}
 			return nil

@@ -1,10 +1,8 @@
 package ticketrail
 
 import (
-	"bytes"
 	"cmp"
 	"crypto/tls"
-	"crypto/x509"
 	"log/slog"
 	"net"
 	"net/url"
@@ -19,7 +17,6 @@ const (
 	defaultCallTimeout = 30 * time.Second
 	// The server keeps the outcome of a request for this long. A later attempt would take effect again.
 	maxCallTimeout = 5 * time.Minute
-	byteOrderMark  = "\ufeff"
 )
 
 // A Client talks to one namespace of one cluster. It is safe for concurrent use; a program needs only one.
@@ -28,6 +25,8 @@ type Client struct {
 	timeout   time.Duration
 	logger    *slog.Logger
 	routes    *routes
+	lanes     *lanes
+	bodies    bodies
 	format    atomic.Uint32 // of the cluster's log entries, as far as it is known; it never falls
 }
 
@@ -40,6 +39,8 @@ type clientSettings struct {
 	tls                                                    *tls.Config
 	timeout                                                time.Duration
 	logger                                                 *slog.Logger
+	tokenFunc                                              func() (string, error)
+	codec                                                  Codec
 	followHints                                            *bool
 	getenv                                                 func(string) string
 }
@@ -56,8 +57,17 @@ func WithNamespace(name string) ClientOption { return func(s *clientSettings) { 
 // WithToken sets the access token. The default is the file in TICKETRAIL_TOKEN_FILE, or else TICKETRAIL_TOKEN.
 func WithToken(token string) ClientOption { return func(s *clientSettings) { s.token = token } }
 
-// WithTokenFile reads the access token from a file, once.
+// WithTokenFile reads the access token from a file, and again while the client runs, so that it can be rotated.
 func WithTokenFile(path string) ClientOption { return func(s *clientSettings) { s.tokenFile = path } }
+
+// WithTokenFunc gets the access token from a function: at most once a second, and when the server has refused it. Calls wait
+// for the function, so it should cache. If it fails after the first time, the last token stays.
+func WithTokenFunc(token func() (string, error)) ClientOption {
+	return func(s *clientSettings) { s.tokenFunc = token }
+}
+
+// WithCodec replaces JSON for all bodies, inputs and outputs but bytes.
+func WithCodec(codec Codec) ClientOption { return func(s *clientSettings) { s.codec = codec } }
 
 // WithCAFile turns TLS on, and trusts the CAs in this PEM file instead of the system's. The default is TICKETRAIL_TLS_CA.
 func WithCAFile(path string) ClientOption { return func(s *clientSettings) { s.caFile = path } }
@@ -128,7 +138,7 @@ func NewClient(options ...ClientOption) (*Client, error) {
 		if scheme == "http" {
 			plain = address
 		} else if scheme == "https" && config == nil {
-			config = &tls.Config{}
+			config = fixedTLS(&tls.Config{})
 		}
 		hosts = append(hosts, host)
 	}
@@ -140,10 +150,12 @@ func NewClient(options ...ClientOption) (*Client, error) {
 		return nil, err
 	}
 	namespace := cmp.Or(s.namespace, s.getenv("TICKETRAIL_NAMESPACE"), "default")
-	c := &Client{namespace: namespace, timeout: s.timeout, logger: s.logger}
-	if c.routes, err = newRoutes(hosts, config, token, followHints, c.log); err != nil {
+	c := &Client{namespace: namespace, timeout: s.timeout, logger: s.logger, bodies: bodies{s.codec}}
+	open := func() (*routes, error) { return newRoutes(hosts, config, token, followHints, c.log) }
+	if c.routes, err = open(); err != nil {
 		return nil, err
 	}
+	c.lanes = &lanes{open: open, all: []*lane{{c.routes, pollsOnMain}}}
 	return c, nil
 }
 
@@ -151,27 +163,9 @@ func NewClient(options ...ClientOption) (*Client, error) {
 func (c *Client) Namespace() string { return c.namespace }
 
 // Close closes the connections, which ends all calls. Stop the client's workers first.
-func (c *Client) Close() error { return c.routes.close() }
+func (c *Client) Close() error { return c.lanes.close() }
 
 func (c *Client) log() *slog.Logger { return cmp.Or(c.logger, slog.Default()) }
-
-func (s *clientSettings) readToken() (string, error) {
-	token := s.token
-	if path := cmp.Or(s.tokenFile, s.getenv("TICKETRAIL_TOKEN_FILE")); token == "" && path != "" {
-		content, err := readFile("a token", path)
-		if err != nil {
-			return "", err
-		}
-		token = string(content)
-	} else if token == "" {
-		token = s.getenv("TICKETRAIL_TOKEN")
-	}
-	token = strings.TrimSpace(strings.TrimPrefix(token, byteOrderMark))
-	if strings.ContainsFunc(token, func(r rune) bool { return r < ' ' || r > '~' }) {
-		return "", invalid("expected a token of printable ASCII on one line, but it has other characters")
-	}
-	return token, nil
-}
 
 func (s *clientSettings) readFollowHints() (bool, error) {
 	if s.followHints != nil {
@@ -185,50 +179,6 @@ func (s *clientSettings) readFollowHints() (bool, error) {
 		return false, nil
 	}
 	return false, invalid("expected true, false, 1 or 0 in TICKETRAIL_FOLLOW_HINTS, but got %q", value)
-}
-
-// readTLS returns nil if no setting asks for TLS.
-func (s *clientSettings) readTLS() (*tls.Config, error) {
-	caFile := cmp.Or(s.caFile, s.getenv("TICKETRAIL_TLS_CA"))
-	certFile, keyFile := cmp.Or(s.certFile, s.getenv("TICKETRAIL_TLS_CERT")), cmp.Or(s.keyFile, s.getenv("TICKETRAIL_TLS_KEY"))
-	if s.tls != nil || caFile+certFile+keyFile == "" {
-		return s.tls, nil
-	}
-	config := &tls.Config{}
-	if caFile != "" {
-		pem, err := readFile("a CA certificate", caFile)
-		if err != nil {
-			return nil, err
-		}
-		if config.RootCAs = x509.NewCertPool(); !config.RootCAs.AppendCertsFromPEM(pem) {
-			return nil, invalid("expected a CA certificate in PEM, but %q has none", caFile)
-		}
-	}
-	if certFile+keyFile != "" {
-		cert, certErr := readFile("a client certificate", certFile)
-		key, keyErr := readFile("the key of the client certificate", keyFile)
-		if err := cmp.Or(certErr, keyErr); err != nil {
-			return nil, err
-		}
-		pair, err := tls.X509KeyPair(cert, key)
-		if err != nil {
-			return nil, invalid("expected a client certificate and its key in PEM, but %w", err)
-		}
-		config.Certificates = []tls.Certificate{pair}
-	}
-	return config, nil
-}
-
-func readFile(what, path string) ([]byte, error) {
-	content, err := os.ReadFile(path)
-	if err != nil {
-		return nil, invalid("expected %s in the file %q, but %w", what, path, err)
-	}
-	content = bytes.TrimPrefix(content, []byte(byteOrderMark))
-	if len(bytes.TrimSpace(content)) == 0 {
-		return nil, invalid("expected %s in the file %q, but it is empty", what, path)
-	}
-	return content, nil
 }
 
 // parseAddress returns the scheme of an address, which may be empty, and its HOST:PORT.

@@ -50,7 +50,7 @@ type Committed struct {
 
 // Commit makes all the changes in one atomic step. If one is refused, the call is, and nothing happens.
 func (c *Client) Commit(ctx context.Context, commit Commit) (Committed, error) {
-	in, err := commit.toWire(ctx, c.namespace)
+	in, err := commit.toWire(ctx, c.namespace, c.bodies)
 	if err != nil || commit.isEmpty() {
 		return Committed{}, err
 	}
@@ -88,23 +88,23 @@ func (c *Commit) isEmpty() bool {
 	return len(c.Enqueue)+len(c.Publish)+len(c.Start)+len(c.Signal)+len(c.Cancel) == 0
 }
 
-func (c *Commit) toWire(ctx context.Context, namespace string) (*wire.CommitRequest, error) {
+func (c *Commit) toWire(ctx context.Context, namespace string, b bodies) (*wire.CommitRequest, error) {
 	in := &wire.CommitRequest{Namespace: namespace}
 	var errs []error
 	for _, part := range c.Enqueue {
-		message, err := part.Message.toWire(ctx)
+		message, err := part.Message.toWire(ctx, b)
 		in.Enqueue, errs = append(in.Enqueue, &wire.Enqueue{Queue: part.Queue, Message: message}), append(errs, err)
 	}
 	for _, part := range c.Publish {
-		event, err := part.Event.toWire(ctx)
+		event, err := part.Event.toWire(ctx, b)
 		in.Publish, errs = append(in.Publish, &wire.Publish{Topic: part.Topic, Event: event}), append(errs, err)
 	}
 	for _, part := range c.Start {
-		start, err := part.toWire(ctx, namespace)
+		start, err := part.toWire(ctx, namespace, b)
 		in.Saga, errs = append(in.Saga, &wire.SagaPart{Change: &wire.SagaPart_Start{Start: start}}), append(errs, err)
 	}
 	for _, part := range c.Signal {
-		signal, err := part.toWire(namespace)
+		signal, err := part.toWire(namespace, b)
 		in.Saga, errs = append(in.Saga, &wire.SagaPart{Change: &wire.SagaPart_Complete{Complete: signal}}), append(errs, err)
 	}
 	for _, part := range c.Cancel {

@@ -143,11 +143,11 @@ func encodeResult(done outcome) ([]byte, error) {
 	commit.Settle = []*wire.Settlement{ack(done.output)}
 	result, err := proto.Marshal(commit)
 	if err != nil {
-		return nil, Retry("COMMIT", err)
+		return nil, afterWork("COMMIT", err, true)
 	}
 	if len(result) > maxResultBytes {
-		return nil, Retry("OUTPUT",
-			fmt.Errorf("expected an output and a commit of at most %d bytes, but they have %d", maxResultBytes, len(result)))
+		return nil, afterWork("OUTPUT",
+			fmt.Errorf("expected an output and a commit of at most %d bytes, but they have %d", maxResultBytes, len(result)), true)
 	}
 	return result, nil
 }

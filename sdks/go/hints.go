@@ -6,10 +6,7 @@ package ticketrail
 import (
 	"cmp"
 	"context"
-	"errors"
-	"net"
 	"slices"
-	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
@@ -104,7 +101,7 @@ func (r *routes) follow(from *node, leader hint) bool {
 
 // startProbe adds a node for the hint. It replaces former, an earlier node at that address, unless that is nil.
 func (r *routes) startProbe(leader hint, former *node) {
-	added, err := r.newNode(leader.address, hintConnectTimeout, dialOnce(leader.address))
+	added, err := r.newNode(leader.address, hintConnectTimeout, true)
 	if err != nil {
 		return
 	}
@@ -120,17 +117,6 @@ func (r *routes) startProbe(leader hint, former *node) {
 	}
 	r.nodes = append(r.nodes, added)
 	go r.probe(added)
-}
-
-// dialOnce keeps gRPC from reconnecting: a probe says nothing about whoever accepts the next connection.
-func dialOnce(address string) grpc.DialOption {
-	var dialed atomic.Bool
-	return grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) {
-		if dialed.Swap(true) {
-			return nil, errors.New("the connection to the leader has ended")
-		}
-		return new(net.Dialer).DialContext(ctx, "tcp", address)
-	})
 }
 
 // probe asks a hinted node for its cluster id, without the token or any other metadata.

@@ -90,7 +90,7 @@ func TestOptionsComeBeforeTheEnvironment(t *testing.T) {
 		}
 		defer client.Close()
 		same(t, "a token in the printed client", strings.Contains(fmt.Sprintf("%+v", client), "filed"), false)
-		return []any{client.routes.configured, client.Namespace(), client.routes.token}
+		return []any{client.routes.configured, client.Namespace(), client.routes.token.get()}
 	}
 	same(t, "the environment", settings(), []any{2, "shop", "filed"})
 	same(t, "options", settings(WithAddresses("127.0.0.1:1"), WithNamespace("own"), WithToken("own")), []any{1, "own", "own"})
@@ -98,17 +98,17 @@ func TestOptionsComeBeforeTheEnvironment(t *testing.T) {
 }
 
 func TestBodies(t *testing.T) {
-	encoded, contentType, _ := encode("a<b")
+	encoded, contentType, _ := bodies{}.encode("a<b")
 	same(t, "a string", []any{string(encoded), contentType}, []any{`"a<b"`, "application/json"})
-	encoded, contentType, _ = encode([]byte("raw"))
+	encoded, contentType, _ = bodies{}.encode([]byte("raw"))
 	same(t, "bytes", []any{string(encoded), contentType}, []any{"raw", ""})
-	encoded, _ = encodeOutput((*int)(nil))
+	encoded, _ = bodies{}.encodeOutput((*int)(nil))
 	same(t, "the output of a nil pointer", len(encoded), 0)
 	for _, c := range [][3]string{
 		{`"a"`, "", "a"}, {`"a"`, "text/plain", `"a"`}, {"espresso", "", "espresso"}, {"null", "", "null"},
 	} {
 		var text string
-		err := decode([]byte(c[0]), c[1], &text)
+		err := bodies{}.decode([]byte(c[0]), c[1], &text)
 		same(t, c[0], []any{text, err}, []any{c[2], nil})
 	}
 	number := 7

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"strings"
 	"time"
 
 	"github.com/ticketrail/ticketrail/sdks/go/internal/wire"
@@ -15,16 +16,16 @@ const restTime = time.Second
 
 // A job is one delivery, from its arrival to its settlement.
 type job struct {
-	worker        *worker
-	id            string
-	task          *Task // belongs to the handler
-	body          []byte
-	token         []byte
-	limited       bool // the queue has limits that count leases
-	hasDependency bool
+	worker                  *worker
+	id, sagaID, traceParent string
+	task                    *Task // belongs to the handler
+	body                    []byte
+	token                   []byte
+	limited                 bool // the queue has limits that count leases
+	hasDependency           bool
 
-	ctx  context.Context
-	tell context.CancelCauseFunc // tells the handler to stop
+	ctx    context.Context
+	cancel context.CancelCauseFunc // of the handler
 
 	// The worker's lock guards the rest.
 	lease
@@ -36,9 +37,10 @@ type job struct {
 func (w *worker) newJob(delivery *wire.Delivery, leasedAt time.Time) *job {
 	j := &job{
 		worker: w, id: delivery.Message.GetId(), task: newTask(delivery), body: delivery.Message.GetBody(),
+		sagaID: delivery.Saga.GetSaga().GetId(), traceParent: delivery.Message.GetHeaders()[traceParent],
 		token: delivery.LeaseToken, limited: delivery.Limited, hasDependency: delivery.Limited && !delivery.OwnLimitsOnly,
 	}
-	j.ctx, j.tell = context.WithCancelCause(w.handling)
+	j.ctx, j.cancel = context.WithCancelCause(w.handling)
 	j.renew(leasedAt, delivery.LeaseRemaining.AsDuration())
 	return j
 }
@@ -51,7 +53,7 @@ func (j *job) run() {
 			w.busy--
 		}
 	})
-	defer j.tell(nil)
+	defer j.cancel(nil)
 	if w.running.Err() != nil {
 		j.decide(release(), nil)
 		return
@@ -80,21 +82,34 @@ func (j *job) run() {
 var errExited = errors.New("the handler's goroutine exited")
 
 // The codes of the SDK's own permanent failures. No handler has chosen them, so they are logged as warnings.
-var unfit = map[string]bool{"DECODE": true, "OUTPUT": true, "NO_SAGA": true, "NO_HANDLER": true}
+var sdkFailureCodes = map[string]bool{"DECODE": true, "OUTPUT": true, "COMMIT": true, "NO_SAGA": true, "NO_HANDLER": true}
 
 // fail makes an error the verdict, and logs it.
 func (j *job) fail(err error) failureKind {
 	f := describe(err)
 	if j.decide(f.settlement(), nil) {
 		level, attributes := slog.LevelDebug, []any{"queue", j.task.Queue, "id", j.id, "code", f.code, "error", f.text}
+		attributes = append(attributes, j.logFields()...)
 		if panicked, ok := f.cause.(*panicError); ok {
 			level, attributes = slog.LevelError, append(attributes, "stack", string(panicked.stack))
-		} else if f.kind == kindUnavailable || f.kind == kindRetry || unfit[f.code] {
+		} else if f.kind == kindUnavailable || f.kind == kindRetry || sdkFailureCodes[f.code] {
 			level = slog.LevelWarn
 		}
 		j.worker.client.log().Log(j.ctx, level, "ticketrail: a handler failed", attributes...)
 	}
 	return f.kind
+}
+
+// logFields returns the ids that lead to the message, its saga and its trace.
+func (j *job) logFields() []any {
+	fields := []any{"message_id", j.id}
+	if j.sagaID != "" {
+		fields = append(fields, "saga_id", j.sagaID)
+	}
+	if parts := strings.Split(j.traceParent, "-"); len(parts) > 1 {
+		fields = append(fields, "trace_id", parts[1])
+	}
+	return fields
 }
 
 // decide sends a verdict, unless the job has one already or is over, and reports whether it does.
@@ -146,13 +161,19 @@ func within[T any](
 ) (result T, err error) {
 	ctx, cancel := context.WithDeadline(ctx, deadline)
 	defer cancel()
-	defer time.AfterFunc(time.Until(deadline), func() {
+	expiry := time.AfterFunc(time.Until(deadline), func() {
+		j.worker.update(func() { j.worker.overdue++ })
 		if j.ctx.Err() != nil {
 			j.decide(release(), nil)
 		} else {
 			j.fail(overdue)
 		}
-	}).Stop()
+	})
+	defer func() {
+		if !expiry.Stop() {
+			j.worker.update(func() { j.worker.overdue-- })
+		}
+	}()
 	if err = ctx.Err(); err == nil {
 		result, err = handle(ctx)
 	}

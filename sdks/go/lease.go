@@ -42,10 +42,13 @@ func (w *worker) keepLeases() {
 		var due []*job
 		now := time.Now()
 		w.mu.Lock()
+		if w.isHung() {
+			w.stop(ErrStalled)
+		}
 		for j := range w.jobs {
 			// The cluster's clock stands still while it has no leader. So the lease may be alive, and is still extended.
 			if now.After(j.ends) {
-				j.tell(ErrLeaseLost)
+				j.cancel(ErrLeaseLost)
 			}
 			if !j.final && now.After(j.extendAt) {
 				// The next extension does not wait for the answer to this one, which may be lost.
@@ -83,7 +86,7 @@ func (w *worker) extend(jobs []*job) {
 				// If there is a verdict, it has probably overtaken the extension. Its own answer ends the job.
 				if j.final = true; j.verdict == nil && !j.settled {
 					lost = append(lost, j.id)
-					j.tell(ErrLeaseLost)
+					j.cancel(ErrLeaseLost)
 					j.end()
 				}
 			case reason == "SAGA_CANCELLING" || reason == "STEP_OVERDUE":

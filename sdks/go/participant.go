@@ -179,15 +179,19 @@ type boundHandler = func(context.Context) (outcome, error)
 func bind[T, O any](c *contract, handler func(context.Context, T, *Call) (O, error)) boundHandler {
 	return func(ctx context.Context) (outcome, error) {
 		handle := func(body T) (O, error) { return handler(ctx, body, c.call) }
-		return invoke(ctx, c.participant.client.namespace, c.job.body, c.job.task, handle)
+		return invoke(ctx, c.participant.client, c.job.body, c.job.task, handle)
 	}
 }
 
 func bindTx[T, O any](c *contract, t *transaction, handler func(context.Context, T, *Call, *sql.Tx) (O, error)) boundHandler {
-	return bind(c, func(ctx context.Context, body T, call *Call) (O, error) {
+	return bind(c, func(ctx context.Context, body T, call *Call) (output O, err error) {
 		// A handler that ignores its deadline must not keep the record locked.
 		deadline, _ := ctx.Deadline()
 		defer time.AfterFunc(time.Until(deadline), func() { t.abort(context.DeadlineExceeded) }).Stop()
-		return handler(ctx, body, call, t.tx)
+		err = t.guarded(func() (err error) {
+			output, err = handler(ctx, body, call, t.tx)
+			return err
+		})
+		return output, err
 	})
 }

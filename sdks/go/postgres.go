@@ -1,12 +1,15 @@
 package ticketrail
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
+	"database/sql/driver"
 	_ "embed"
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 	"strings"
 	"time"
 )
@@ -27,7 +30,19 @@ const (
 	// A record that PostgreSQL forgets in a crash would have a step carried out twice, or not undone.
 	settingsSQL = `SET LOCAL idle_in_transaction_session_timeout = %d;
 		SELECT set_config('synchronous_commit', 'on', true) WHERE current_setting('synchronous_commit') = 'off'`
+	// This makes a handler's own COMMIT fail and roll back: PostgreSQL runs the query of such a cursor when it commits, and
+	// this one fails. The cursor ends with its transaction, so closing it also shows that the transaction is still the same.
+	openGuardSQL = `DECLARE ticketrail_guard NO SCROLL CURSOR WITH HOLD FOR
+		SELECT current_setting('a handler must not commit the transaction of the Ticketrail inbox')`
+	closeGuardSQL = `CLOSE ticketrail_guard`
 )
+
+// The beginnings of the SQLSTATEs that no message is to blame for. All SDKs have this table.
+var outageStates = []string{"080", "25006", "53", "57P", "58", "XX"}
+
+func isOutage(state string) bool {
+	return slices.ContainsFunc(outageStates, func(outage string) bool { return strings.HasPrefix(state, outage) })
+}
 
 //go:embed postgres.sql
 var schemaSQL string
@@ -81,13 +96,30 @@ func (p *PostgresInbox) transact(ctx context.Context, idle time.Duration, work f
 	t := &transaction{lockWait: idle + inboxSilence}
 	t.ctx, t.abort = context.WithCancelCause(ctx)
 	defer t.abort(nil)
+	var conn *sql.Conn
 	err := t.within(inboxSilence, func() (err error) {
-		t.tx, err = p.db.BeginTx(t.ctx, &sql.TxOptions{Isolation: sql.LevelReadCommitted})
+		// Unlike the pool's BeginTx, that of a connection does not pass over one that the server has closed.
+		for range 1 + p.db.Stats().Idle {
+			if conn, err = p.db.Conn(t.ctx); err != nil {
+				return err
+			}
+			if t.tx, err = conn.BeginTx(t.ctx, &sql.TxOptions{Isolation: sql.LevelReadCommitted}); err == nil {
+				return nil
+			}
+			discard(conn)
+		}
 		return err
 	})
 	if err != nil {
 		return err
 	}
+	defer func() {
+		// It may lead to a former primary, which is read-only now.
+		if t.metOutage {
+			discard(conn)
+		}
+		conn.Close()
+	}()
 	// After a commit this does nothing. If it fails, the connection is closed, and PostgreSQL rolls back.
 	defer t.within(time.Second, t.tx.Rollback)
 	if err := t.exec(inboxSilence, fmt.Sprintf(settingsSQL, min(max(idle.Milliseconds(), 1), math.MaxInt32))); err != nil {
@@ -96,15 +128,47 @@ func (p *PostgresInbox) transact(ctx context.Context, idle time.Duration, work f
 	if err := work(t); err != nil {
 		return err
 	}
-	return t.within(inboxSilence, t.tx.Commit)
+	var refusal error
+	err = t.within(inboxSilence, func() error {
+		err := t.tx.Commit()
+		// A deferred constraint is checked only now, and it is the handler that has broken it.
+		if state := sqlState(err); state != "" && !isOutage(state) {
+			refusal, err = err, nil
+		}
+		return err
+	})
+	return cmp.Or(err, refusal)
 }
+
+// discard closes a connection instead of returning it to its pool.
+func discard(conn *sql.Conn) { _ = conn.Raw(func(any) error { return driver.ErrBadConn }) }
 
 // A transaction is an inbox whose changes commit together with those of a handler.
 type transaction struct {
-	tx       *sql.Tx
-	ctx      context.Context
-	abort    context.CancelCauseFunc // rolls back
-	lockWait time.Duration
+	tx        *sql.Tx
+	ctx       context.Context
+	abort     context.CancelCauseFunc // rolls back
+	lockWait  time.Duration
+	metOutage bool
+}
+
+// guarded runs a handler, and makes sure that it leaves the transaction open.
+func (t *transaction) guarded(handle func() error) error {
+	if err := t.exec(inboxSilence, openGuardSQL); err != nil {
+		return err
+	}
+	err := handle()
+	if err != nil && (verdictIn(err) != nil || t.ctx.Err() != nil) {
+		return err
+	} else if isOutage(sqlState(err)) {
+		return t.failed(err)
+	}
+	closed := t.exec(inboxSilence, closeGuardSQL)
+	if t.metOutage && sqlState(err) == "" {
+		// The handler's error, if it has one, comes from the lost connection.
+		return closed
+	}
+	return cmp.Or(err, closed)
 }
 
 // within waits for the database, but not for ever: a firewall can forget a connection.
@@ -130,9 +194,12 @@ func (t *transaction) failed(err error) error {
 	case sqlState(err) == "25P02":
 		return Retry("ROLLED_BACK", errors.New("expected a handler that returns the error of its failed statement, but it "+
 			"went on, and its changes are rolled back; put a statement that may fail between SAVEPOINT and ROLLBACK TO"))
-	case errors.Is(err, sql.ErrTxDone):
+	case errors.Is(err, sql.ErrTxDone), sqlState(err) == "34000":
 		return Retry("ROLLED_BACK", errors.New("expected a handler that leaves its transaction open, but it has ended it"))
+	case sqlState(err) == "42P05", sqlState(err) == "26000":
+		err = fmt.Errorf("%w; behind a pooler, give pgx default_query_exec_mode=exec", err)
 	}
+	t.metOutage = true
 	return Unavailable(fmt.Errorf("expected the inbox's database to answer, but %w", err))
 }
 

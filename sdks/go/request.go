@@ -64,7 +64,6 @@ func (c *Client) do(ctx context.Context, r *request) error {
 		deadline, overdue = callers, context.DeadlineExceeded
 	}
 	lastStart := deadline.Add(-min(leastAttempt, deadline.Sub(began)/4))
-	ctx = c.routes.outgoing(ctx)
 	var last *Error
 	for failures := 1; ctx.Err() == nil; failures++ {
 		failed, err := c.attempt(ctx, r, max(r.wait-time.Since(began), 0), deadline)
@@ -121,6 +120,11 @@ func checkSendable(in proto.Message) error {
 	return nil
 }
 
+func (r *request) isOfWorker() bool {
+	commit, _ := r.in.(*wire.CommitRequest)
+	return r.method == wire.MethodReceive || r.method == wire.MethodSettle || len(commit.GetSettle()) > 0
+}
+
 func (r *request) refusedItem() *Error {
 	if r.refusal == nil {
 		return nil
@@ -159,9 +163,15 @@ func (c *Client) attempt(ctx context.Context, r *request, wait time.Duration, de
 	}
 	r.sentAt = time.Now()
 	timeout := min(attemptTimeout+wait, deadline.Sub(r.sentAt))
-	limited, cancel := context.WithTimeout(ctx, timeout)
+	routes := c.routes
+	if wait > 0 {
+		var leave func()
+		routes, leave = c.lanes.enter()
+		defer leave()
+	}
+	limited, cancel := context.WithTimeout(routes.outgoing(ctx), timeout)
 	defer cancel()
-	a, err := c.routes.begin(wait, cancel)
+	a, err := routes.begin(wait, cancel)
 	if err != nil {
 		return nil, err
 	}
@@ -169,7 +179,7 @@ func (c *Client) attempt(ctx context.Context, r *request, wait time.Duration, de
 	var reached peer.Peer
 	err = a.node.invoke(limited, r.method, r.in, r.out, grpc.Header(&header), grpc.Trailer(&trailer), grpc.Peer(&reached))
 	if err == nil {
-		c.routes.end(a, nodeFine, header)
+		routes.end(a, nodeFine, header)
 		return nil, nil
 	}
 	answer := status.Convert(err)
@@ -178,6 +188,13 @@ func (c *Client) attempt(ctx context.Context, r *request, wait time.Duration, de
 	sent := reached.Addr != nil
 	if !sent {
 		failed = &Error{Kind: ErrUnavailable, Text: answer.Message()}
+	}
+	if failed.Reason == "UNAUTHENTICATED" && routes.renew(a.node, r.sentAt) {
+		failed.final = false
+	}
+	if failed.Kind == ErrRefused && failed.Reason == "" && r.isOfWorker() {
+		// The server gives a reason, so this is a proxy's answer. A worker must outlast it.
+		failed.Kind, failed.final = ErrUnknown, false
 	}
 	if failed.Reason == "" {
 		failed.Text = a.node.address + ": " + failed.Text
@@ -193,7 +210,7 @@ func (c *Client) attempt(ctx context.Context, r *request, wait time.Duration, de
 		// The caller's deadline ended a long poll before its answer was due.
 		health = nodeFine
 	}
-	c.routes.end(a, health, metadata.Join(header, trailer))
+	routes.end(a, health, metadata.Join(header, trailer))
 	return failed, nil
 }
 

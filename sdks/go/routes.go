@@ -8,6 +8,7 @@ import (
 	"net/url"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
@@ -37,7 +38,8 @@ var errClosed = invalid("expected an open client, but it is closed")
 // routes decides where calls go: to the leader, as replies name it, or else to the configured addresses in turn.
 type routes struct {
 	credentials credentials.TransportCredentials
-	token       string
+	tls         *renewable[*tls.Config] // nil: plaintext
+	token       *renewable[string]
 	addresses   []string // as they were configured
 	configured  int      // how many of the nodes, from the first on
 	followHints bool
@@ -55,6 +57,7 @@ type routes struct {
 type node struct {
 	address      string
 	conn         *grpc.ClientConn
+	socket       atomic.Pointer[socket] // the latest
 	avoidedUntil time.Time
 	attempts     map[*attempt]struct{}
 	trust        trust
@@ -65,21 +68,23 @@ type node struct {
 
 // An attempt is a request that waits at a node.
 type attempt struct {
-	node   *node
-	cancel context.CancelFunc
-	late   *time.Timer
+	node           *node
+	cancel         context.CancelFunc
+	late, liveness *time.Timer
 }
 
-func newRoutes(addresses []string, config *tls.Config, token string, followHints bool, log func() *slog.Logger) (*routes, error) {
+func newRoutes(
+	addresses []string, config *renewable[*tls.Config], token *renewable[string], followHints bool, log func() *slog.Logger,
+) (*routes, error) {
 	r := &routes{credentials: insecure.NewCredentials(), token: token, addresses: addresses, followHints: followHints, log: log}
 	if config != nil {
-		r.credentials = credentials.NewTLS(config)
+		r.tls, r.credentials = config, renewedTLS{credentials.NewTLS(config.get()), config}
 	}
 	for _, address := range addresses {
 		if r.find(address) != nil {
 			continue
 		}
-		added, err := r.newNode(address, 3*time.Second)
+		added, err := r.newNode(address, 3*time.Second, false)
 		if err != nil {
 			return nil, errors.Join(err, r.close())
 		}
@@ -97,9 +102,11 @@ func (r *routes) find(address string) *node {
 	return nil
 }
 
-func (r *routes) newNode(address string, connectTimeout time.Duration, options ...grpc.DialOption) (*node, error) {
+func (r *routes) newNode(address string, connectTimeout time.Duration, once bool) (*node, error) {
+	n := &node{address: address, attempts: map[*attempt]struct{}{}}
 	// With passthrough, each connection looks the name up again. gRPC's own resolver would keep a moved node's address for 30 s.
-	conn, err := grpc.NewClient("passthrough:///"+url.PathEscape(address), append(options,
+	conn, err := grpc.NewClient("passthrough:///"+url.PathEscape(address),
+		grpc.WithContextDialer(n.dialer(once)),
 		grpc.WithTransportCredentials(r.credentials),
 		grpc.WithNoProxy(),
 		grpc.WithDisableRetry(),
@@ -114,11 +121,12 @@ func (r *routes) newNode(address string, connectTimeout time.Duration, options .
 			},
 			MinConnectTimeout: connectTimeout,
 		}),
-	)...)
+	)
 	if err != nil {
 		return nil, invalid("expected the address of a server, but got %q: %w", address, err)
 	}
-	return &node{address: address, conn: conn, attempts: map[*attempt]struct{}{}}, nil
+	n.conn = conn
+	return n, nil
 }
 
 func (r *routes) close() (err error) {
@@ -141,8 +149,8 @@ func (r *routes) close() (err error) {
 // outgoing returns a context with the token and the current span. It drops gRPC metadata that was meant for other servers.
 func (r *routes) outgoing(ctx context.Context) context.Context {
 	md := metadata.New(withSpan(ctx, nil))
-	if r.token != "" {
-		md.Set("authorization", "Bearer "+r.token)
+	if token := r.token.get(); token != "" {
+		md.Set("authorization", "Bearer "+token)
 	}
 	return metadata.NewOutgoingContext(ctx, md)
 }
@@ -160,7 +168,27 @@ func (r *routes) begin(wait time.Duration, cancel context.CancelFunc) (*attempt,
 	a := &attempt{node: r.current, cancel: cancel}
 	a.node.attempts[a] = struct{}{}
 	a.late = time.AfterFunc(wait+patience, func() { r.askForLeader(a) })
+	a.liveness = time.AfterFunc(livenessInterval, func() {
+		r.mu.Lock()
+		_, waits := a.node.attempts[a]
+		if waits {
+			a.liveness.Reset(livenessInterval)
+		}
+		r.mu.Unlock()
+		if waits {
+			a.node.checkLiveness()
+		}
+	})
 	return a, nil
+}
+
+// renew reports whether a request that was sent to n would have other credentials now.
+func (r *routes) renew(n *node, sentAt time.Time) bool {
+	if s := n.socket.Load(); s != nil && r.tls.changedSince(s.openedAt) {
+		s.Close()
+		return true
+	}
+	return r.token.changedSince(sentAt)
 }
 
 // A nodeHealth is what an attempt has found out about its node.
@@ -177,6 +205,7 @@ func (r *routes) end(a *attempt, health nodeHealth, reply metadata.MD) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	a.late.Stop()
+	a.liveness.Stop()
 	delete(a.node.attempts, a)
 	// A late answer of a node that the client has left may name a former leader.
 	if r.current == a.node && (health == nodeDown || !r.follow(a.node, hintIn(reply)) && health != nodeFine) {

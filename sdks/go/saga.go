@@ -85,7 +85,7 @@ type Saga struct {
 // StartSaga starts a saga. A second start with the same id and input changes nothing; with another input it is refused with
 // SAGA_EXISTS.
 func (c *Client) StartSaga(ctx context.Context, start Start) (Started, error) {
-	in, err := start.toWire(ctx, c.namespace)
+	in, err := start.toWire(ctx, c.namespace, c.bodies)
 	if err == nil {
 		err = c.checkFormat(ctx, in)
 	}
@@ -100,7 +100,7 @@ func (c *Client) StartSaga(ctx context.Context, start Start) (Started, error) {
 
 // SignalSaga ends a step that waits for a signal.
 func (c *Client) SignalSaga(ctx context.Context, signal Signal) error {
-	in, err := signal.toWire(c.namespace)
+	in, err := signal.toWire(c.namespace, c.bodies)
 	if err != nil {
 		return err
 	}
@@ -187,8 +187,8 @@ func (c *Client) checkFormat(ctx context.Context, start *wire.StartSagaRequest) 
 	return nil
 }
 
-func (s *Start) toWire(ctx context.Context, namespace string) (*wire.StartSagaRequest, error) {
-	input, contentType, inputErr := encode(s.Input)
+func (s *Start) toWire(ctx context.Context, namespace string, b bodies) (*wire.StartSagaRequest, error) {
+	input, contentType, inputErr := b.encode(s.Input)
 	priority, priorityErr := priorityToWire(s.Priority)
 	return &wire.StartSagaRequest{
 		Saga:  &wire.SagaKey{Namespace: namespace, Definition: s.Definition, Id: s.ID},
@@ -196,14 +196,14 @@ func (s *Start) toWire(ctx context.Context, namespace string) (*wire.StartSagaRe
 	}, cmp.Or(inputErr, priorityErr)
 }
 
-func (s *Signal) toWire(namespace string) (*wire.CompleteStepRequest, error) {
+func (s *Signal) toWire(namespace string, b bodies) (*wire.CompleteStepRequest, error) {
 	in := &wire.CompleteStepRequest{Saga: &wire.SagaKey{Namespace: namespace, Definition: s.Definition, Id: s.ID}, Step: s.Step}
 	if s.Err != nil {
 		failure := describe(s.Err)
 		in.Outcome = &wire.CompleteStepRequest_Failure{Failure: &wire.StepFailure{Code: failure.code, Text: failure.text}}
 		return in, nil
 	}
-	output, err := encodeOutput(s.Output)
+	output, err := b.encodeOutput(s.Output)
 	in.Outcome = &wire.CompleteStepRequest_Output{Output: output}
 	return in, err
 }

@@ -118,7 +118,7 @@ func (c *Client) SendMany(ctx context.Context, queue string, messages []Message)
 
 // Publish publishes an event, and returns when the queues of all matching subscriptions have it.
 func (c *Client) Publish(ctx context.Context, topic string, event Event) (Published, error) {
-	encoded, err := event.toWire(ctx)
+	encoded, err := event.toWire(ctx, c.bodies)
 	if err != nil {
 		return Published{}, err
 	}
@@ -137,7 +137,7 @@ func (c *Client) Publish(ctx context.Context, topic string, event Event) (Publis
 func (c *Client) enqueue(ctx context.Context, queue string, messages []Message) (*request, *wire.EnqueueResponse, error) {
 	in, out := &wire.EnqueueRequest{RequestId: newRequestID(), Namespace: c.namespace, Queue: queue}, &wire.EnqueueResponse{}
 	for _, message := range messages {
-		encoded, err := message.toWire(ctx)
+		encoded, err := message.toWire(ctx, c.bodies)
 		if err != nil {
 			return nil, nil, err
 		}
@@ -146,8 +146,8 @@ func (c *Client) enqueue(ctx context.Context, queue string, messages []Message) 
 	return &request{method: wire.MethodEnqueue, in: in, out: out, id: in.RequestId}, out, nil
 }
 
-func (m *Message) toWire(ctx context.Context) (*wire.NewMessage, error) {
-	body, contentType, bodyErr := encode(m.Body)
+func (m *Message) toWire(ctx context.Context, b bodies) (*wire.NewMessage, error) {
+	body, contentType, bodyErr := b.encode(m.Body)
 	priority, priorityErr := priorityToWire(m.Priority)
 	message := &wire.NewMessage{
 		Body: body, ContentType: cmp.Or(m.ContentType, contentType), Type: m.Type, Headers: withSpan(ctx, m.Headers),
@@ -160,8 +160,8 @@ func (m *Message) toWire(ctx context.Context) (*wire.NewMessage, error) {
 	return message, cmp.Or(bodyErr, priorityErr)
 }
 
-func (e *Event) toWire(ctx context.Context) (*wire.NewEvent, error) {
-	body, contentType, err := encode(e.Body)
+func (e *Event) toWire(ctx context.Context, b bodies) (*wire.NewEvent, error) {
+	body, contentType, err := b.encode(e.Body)
 	return &wire.NewEvent{
 		Body: body, ContentType: cmp.Or(e.ContentType, contentType), Type: e.Type, Headers: withSpan(ctx, e.Headers),
 		Tags: e.Tags, EventId: e.ID, AggregateId: e.AggregateID, Version: e.Version,

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"reflect"
 	"runtime/debug"
 	"strings"
 	"time"
@@ -32,7 +33,8 @@ type Result struct {
 }
 
 // A TaskError tells a worker what to do with a message whose handler failed. It may be wrapped. Any other error asks for a
-// retry, with the code ERROR or, if it comes from PostgreSQL, with its SQLSTATE.
+// retry, with PostgreSQL's SQLSTATE, the name of a network error such as ECONNREFUSED, or else ERROR as its code. Joined errors
+// get the mildest verdict among them.
 type TaskError struct {
 	kind       failureKind
 	code       string
@@ -116,10 +118,10 @@ func describe(err error) (f failure) {
 		f.code = cut(cmp.Or(f.code, "ERROR"), maxCodeBytes)
 	}()
 	f.text = cut(fmt.Sprint(err), maxTextBytes)
-	if known := (*TaskError)(nil); errors.As(err, &known) {
+	if known := verdictIn(err); known != nil {
 		f.TaskError = *known
 	}
-	f.code = cmp.Or(f.code, sqlState(err))
+	f.text, f.code = textWithRootCause(err), cmp.Or(f.code, causeCode(err))
 	return f
 }
 
@@ -155,36 +157,47 @@ func recoverAsRetry(err *error) {
 
 // invoke decodes the body, runs a handler and encodes its result.
 func invoke[T, O any](
-	ctx context.Context, namespace string, body []byte, task *Task, handle func(T) (O, error),
+	ctx context.Context, client *Client, body []byte, task *Task, handle func(T) (O, error),
 ) (_ outcome, err error) {
 	defer recoverAsRetry(&err)
 	var decoded T
-	if err := decode(body, task.ContentType, &decoded); err != nil {
+	if err := client.bodies.decode(body, task.ContentType, &decoded); err != nil {
 		return outcome{}, Permanent("DECODE", err)
 	}
 	returned, err := handle(decoded)
+	if asOutput, ok := any(returned).(error); ok && err == nil && !reflect.ValueOf(asOutput).IsZero() {
+		err = asOutput
+	}
 	if err != nil {
 		return outcome{}, err
 	}
 	result := asResult(returned)
 	var done outcome
-	// From here on the work is done. In a saga, a permanent failure would say that there is nothing to undo.
-	if done.output, err = encodeOutput(result.Output); err != nil {
-		return outcome{}, Retry("OUTPUT", err)
+	if done.output, err = client.bodies.encodeOutput(result.Output); errors.Is(err, errLossy) && task.Saga == nil {
+		// A handler may pass on what its last call has returned. Outside a saga, no later step needs that.
+		client.log().WarnContext(ctx, "ticketrail: a message is acked without its output", "message_id", task.ID, "error", err)
+	} else if err != nil {
+		return outcome{}, afterWork("OUTPUT", err, task.Saga != nil)
 	}
 	if len(done.output) > maxOutputBytes {
 		err := fmt.Errorf("expected an output of at most %d bytes, but the handler gave %d", maxOutputBytes, len(done.output))
-		if task.Saga != nil {
-			return outcome{}, Retry("OUTPUT", err)
-		}
-		return outcome{}, Permanent("OUTPUT", err)
+		return outcome{}, afterWork("OUTPUT", err, task.Saga != nil)
 	}
 	if !result.Commit.isEmpty() {
-		if done.commit, err = result.Commit.toWire(ctx, namespace); err != nil {
-			return outcome{}, Retry("COMMIT", err)
+		if done.commit, err = result.Commit.toWire(ctx, client.namespace, client.bodies); err != nil {
+			return outcome{}, afterWork("COMMIT", err, task.Saga != nil)
 		}
 	}
 	return done, nil
+}
+
+// afterWork is the failure of a handler whose work is done, but whose result cannot be sent. It does not run again. In a saga,
+// a permanent failure would say that there is nothing to undo, so the step waits for an operator or for its deadline.
+func afterWork(code string, cause error, inSaga bool) *TaskError {
+	if inSaga {
+		return Retry(code, cause).After(365 * 24 * time.Hour)
+	}
+	return Permanent(code, cause)
 }
 
 func asResult(returned any) Result {
@@ -194,6 +207,12 @@ func asResult(returned any) Result {
 	case *Result:
 		if result != nil {
 			return *result
+		}
+	case Commit:
+		return Result{Commit: result}
+	case *Commit:
+		if result != nil {
+			return Result{Commit: *result}
 		}
 	}
 	return Result{Output: returned}

@@ -40,6 +40,7 @@ type workerSettings struct {
 	concurrency           int
 	lease, timeout, drain time.Duration
 	name                  string
+	listener              func(WorkerState)
 }
 
 // WithConcurrency sets how many handlers run at a time, from 1 to 5,000. The default is 8.
@@ -52,7 +53,7 @@ func WithConcurrency(handlers int) WorkerOption {
 func WithLease(lease time.Duration) WorkerOption { return func(s *workerSettings) { s.lease = lease } }
 
 // WithTimeout sets the deadline of each handler's context. When it passes, the message is retried with the code TIMEOUT, and
-// the handler keeps its slot until it returns.
+// the handler keeps its slot until it returns. If no handler does, the worker ends with [ErrStalled].
 //
 // For [Work] the default is none; if the queue names a dependency, a timeout counts as [Unavailable]. For a [Participant] the
 // default is 60 s, and a step must have no effect after it.
@@ -85,7 +86,7 @@ func (s *workerSettings) apply(options []WorkerOption) error {
 
 // Work calls handler for each message of a queue, each time in a goroutine of its own, until ctx ends.
 //
-// If the handler returns no error, the message is acked with its output: nil, any value, or a [Result]. An error or a panic
+// If the handler returns no error, the message is acked with its output: nil, any value, a [Commit] or a [Result]. An error or a panic
 // has the message retried; see [Permanent] and [Unavailable] for other verdicts. A body that cannot be decoded as a T is
 // dead-lettered with the code DECODE.
 //
@@ -93,8 +94,8 @@ func (s *workerSettings) apply(options []WorkerOption) error {
 // fails after one of the last two, its message is released, and no failure is counted.
 //
 // When ctx ends, as with [os/signal.NotifyContext], Work stops gracefully and returns nil. That takes at most 6 s more than
-// the drain time. It waits for a cluster that is unavailable, and returns an error only for a wrong setting or a refusal,
-// such as that of a wrong token.
+// the drain time. It waits for a cluster that is unavailable, and returns an error only for a wrong setting, for the server's
+// refusal, such as that of a wrong token, or for handlers that all hang.
 func Work[T, O any](
 	ctx context.Context, client *Client, queue string, handler func(context.Context, T, *Task) (O, error),
 	options ...WorkerOption,
@@ -105,7 +106,7 @@ func Work[T, O any](
 	}
 	return runWorker(ctx, client, []string{queue}, settings, func(ctx context.Context, j *job) (outcome, error) {
 		handle := func(ctx context.Context) (outcome, error) {
-			return invoke(ctx, client.namespace, j.body, j.task, func(body T) (O, error) { return handler(ctx, body, j.task) })
+			return invoke(ctx, client, j.body, j.task, func(body T) (O, error) { return handler(ctx, body, j.task) })
 		}
 		if settings.timeout == 0 {
 			return handle(ctx)
@@ -128,6 +129,7 @@ type worker struct {
 	tracer trace.Tracer
 
 	running    context.Context // ends when the worker is asked to stop
+	stop       context.CancelCauseFunc
 	handling   context.Context // ends with the drain
 	committing context.Context // ends when commits that still wait are given up, and their messages released
 	alive      context.Context // ends when the last requests are given up
@@ -137,14 +139,15 @@ type worker struct {
 	mu   sync.Mutex
 	busy int               // slots that are taken
 	jobs map[*job]struct{} // that are not settled
+	health
 }
 
 func runWorker(
 	ctx context.Context, client *Client, queues []string, settings workerSettings,
 	handle func(context.Context, *job) (outcome, error),
 ) error {
-	running, stop := context.WithCancel(ctx)
-	defer stop()
+	running, stop := context.WithCancelCause(ctx)
+	defer stop(nil)
 	handling, endDrain := context.WithCancelCause(context.WithoutCancel(ctx))
 	defer endDrain(ErrStopped)
 	alive, abandon := context.WithCancel(context.Background())
@@ -152,9 +155,11 @@ func runWorker(
 	defer endCommits()
 	w := &worker{
 		workerSettings: settings, client: client, queues: queues, handle: handle, tracer: newTracer(),
-		running: running, handling: handling, committing: committing, alive: alive,
+		running: running, stop: stop, handling: handling, committing: committing, alive: alive,
 		verdicts: make(chan *job, heldPerSlot*settings.concurrency), changed: make(chan struct{}, 1), jobs: map[*job]struct{}{},
 	}
+	w.update(func() {})
+	defer w.update(func() { w.ending = WorkerStopped })
 	// With two senders, one request that hangs does not hold up all acks.
 	var background sync.WaitGroup
 	for _, loop := range []func(){w.keepLeases, w.sendVerdicts, w.sendVerdicts} {
@@ -165,10 +170,15 @@ func runWorker(
 	defer abandon()
 
 	open, err := w.receive()
-	stop()
+	stop(nil)
+	w.update(func() { w.ending = WorkerDraining })
+	drain := w.drain
+	if context.Cause(running) == ErrStalled {
+		drain, err = 0, ErrStalled
+	}
 	recovered := make(chan struct{})
 	go func() { defer close(recovered); w.recoverReceive(open) }()
-	if !w.await(alive, w.drain, func() bool { return w.busy == 0 && len(w.jobs) == 0 }) {
+	if !w.await(alive, drain, func() bool { return w.busy == 0 && len(w.jobs) == 0 }) {
 		endDrain(ErrStopped)
 		w.await(alive, graceTime, func() bool { return w.busy == 0 })
 	}
@@ -199,6 +209,7 @@ func (w *worker) receive() (open *request, _ error) {
 			open.failed = func(err *Error) {
 				if !warned && !err.final && w.running.Err() == nil {
 					warned = true
+					w.update(func() { w.disconnected = true })
 					w.client.log().Warn("ticketrail: the worker cannot receive, and keeps trying",
 						"queue", w.queues[0], "error", err.Text)
 				}
@@ -270,6 +281,7 @@ func (w *worker) accept(received *request) {
 		jobs[i] = w.newJob(delivery, leasedAt)
 	}
 	w.update(func() {
+		w.disconnected = false
 		w.busy += len(jobs)
 		for _, j := range jobs {
 			w.jobs[j] = struct{}{}
@@ -284,6 +296,7 @@ func (w *worker) accept(received *request) {
 func (w *worker) update(change func()) {
 	w.mu.Lock()
 	change()
+	w.report()
 	w.mu.Unlock()
 	select {
 	case w.changed <- struct{}{}:

@@ -10,9 +10,11 @@ import (
 	"fmt"
 	"io"
 	"log"
+	"math"
 	"os"
 	"os/exec"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"go.opentelemetry.io/otel/propagation"
@@ -26,22 +28,22 @@ type object = map[string]any
 type command struct {
 	commit
 	start
-	Do          string
-	Addresses   []string
-	Namespace   string
-	Token       string
-	CAFile      string `json:"ca_file"`
-	TimeoutMS   *int   `json:"timeout_ms"`
-	Traceparent string
-	Queue       string
-	Message     message
-	Messages    []message
-	Times       int
-	Topic       string
-	Event       event
-	Step        string
-	Output      any
-	Reason      string
+	Do           string
+	Addresses    []string
+	Namespace    string
+	Token        string
+	CAFile       string `json:"ca_file"`
+	TimeoutMS    *int   `json:"timeout_ms"`
+	Traceparent  string
+	Queue        string
+	Message      message
+	Messages     []message
+	Times, Count int
+	Topic        string
+	Event        event
+	Step         string
+	Output       any
+	Reason       string
 
 	Concurrency   *int
 	LeaseMS       *int `json:"lease_ms"`
@@ -166,6 +168,7 @@ func main() {
 type driver struct {
 	client  *ticketrail.Client
 	connect json.RawMessage
+	state   atomic.Value
 }
 
 func (d *driver) run(line json.RawMessage) (object, error) {
@@ -204,6 +207,20 @@ func (d *driver) run(line json.RawMessage) (object, error) {
 		err = d.client.CancelSaga(ctx, ticketrail.Cancel{Definition: c.Definition, ID: c.ID, Reason: c.Reason})
 	case "wait":
 		return d.wait(ctx, c)
+	case "wait_many":
+		for range c.Count {
+			go d.client.WaitSaga(ctx, c.Definition, c.ID)
+		}
+	case "send_lossy":
+		sent := []string{}
+		for _, value := range []any{[]float64{math.NaN()}, []string{"a\xffb"}, struct{ cents int }{7}} {
+			if _, err := d.client.Send(ctx, c.Queue, ticketrail.Message{Body: value}); err == nil {
+				sent = append(sent, fmt.Sprint(value))
+			}
+		}
+		return object{"sent": sent}, nil
+	case "state":
+		return object{"state": d.state.Load()}, nil
 	case "work":
 		d.work(c)
 	case "participate":

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"math"
 	"os"
 	"os/signal"
 	"syscall"
@@ -34,10 +35,10 @@ type body struct {
 }
 
 type script struct {
-	Gate, Waits, Then, Code, Text string
-	DelayMS                       *int `json:"delay_ms"`
-	Output                        any
-	Commit                        commit
+	Gate, Waits, Then, Code, Text, SQL string
+	DelayMS                            *int `json:"delay_ms"`
+	Output                             any
+	Commit                             commit
 }
 
 func (c *command) workerOptions() (options []ticketrail.WorkerOption) {
@@ -70,6 +71,7 @@ func background(run func(context.Context) error) {
 }
 
 func (d *driver) work(c command) {
+	listener := ticketrail.WithStateListener(func(state ticketrail.WorkerState) { d.state.Store(state) })
 	background(func(ctx context.Context) error {
 		if c.Empty {
 			nothing := func(context.Context, []byte, *ticketrail.Task) (any, error) { return nil, nil }
@@ -78,7 +80,7 @@ func (d *driver) work(c command) {
 		return ticketrail.Work(ctx, d.client, c.Queue, func(ctx context.Context, b body, task *ticketrail.Task) (any, error) {
 			began(ctx, b, task, nil)
 			return follow(ctx, b.Attempts, task, object{"event": "ended", "key": b.Key})
-		}, c.workerOptions()...)
+		}, append(c.workerOptions(), listener)...)
 	})
 }
 
@@ -129,14 +131,19 @@ func handleCall(ctx context.Context, b body, call *ticketrail.Call, tx *sql.Tx) 
 		"in_doubt": call.InDoubt, "epoch": call.Epoch, "own_output": asJSON(call.OwnOutput),
 		"earlier": asJSON(call.Outputs["first"]),
 	})
+	scripts := b.Attempts
+	if call.Undo {
+		scripts = b.UndoAttempts
+	}
 	if tx != nil {
 		if _, err := tx.ExecContext(ctx, "INSERT INTO effects (key) VALUES ($1)", call.IdempotencyKey); err != nil {
 			return nil, err
 		}
-	}
-	scripts := b.Attempts
-	if call.Undo {
-		scripts = b.UndoAttempts
+		if statement := scriptOf(scripts, call.Task).SQL; statement != "" {
+			if _, err := tx.ExecContext(ctx, statement); err != nil {
+				return nil, err
+			}
+		}
 	}
 	return follow(ctx, scripts, call.Task, object{"event": "ended", "key": b.Key, "undo": call.Undo})
 }
@@ -145,6 +152,7 @@ func began(ctx context.Context, b body, task *ticketrail.Task, more object) {
 	headers := map[string]string{}
 	maps.Copy(headers, task.Headers)
 	line := object{"event": "began", "key": b.Key, "receive_count": task.ReceiveCount, "headers": headers, "trace_id": ""}
+	line["inherited"] = nil // a goroutine has no storage of its own
 	if span := trace.SpanContextFromContext(ctx); span.IsValid() {
 		line["trace_id"] = span.TraceID().String()
 	}
@@ -152,12 +160,16 @@ func began(ctx context.Context, b body, task *ticketrail.Task, more object) {
 	emit(line)
 }
 
+func scriptOf(scripts []script, task *ticketrail.Task) script {
+	if len(scripts) == 0 {
+		return script{}
+	}
+	return scripts[min(task.ReceiveCount, len(scripts))-1]
+}
+
 // follow carries out the script of this attempt.
 func follow(ctx context.Context, scripts []script, task *ticketrail.Task, ended object) (any, error) {
-	var s script
-	if len(scripts) > 0 {
-		s = scripts[min(task.ReceiveCount, len(scripts))-1]
-	}
+	s := scriptOf(scripts, task)
 	told := ctx.Done()
 	if s.Waits == "blocking" {
 		told = nil
@@ -193,6 +205,27 @@ func follow(ctx context.Context, scripts []script, task *ticketrail.Task, ended 
 		return nil, ticketrail.NoEffect(s.Code, cause)
 	case "unavailable":
 		return nil, ticketrail.Unavailable(cause)
+	case "future":
+		return make(chan error), nil
+	case "lazy":
+		return maps.Keys(ended), nil
+	case "unencodable":
+		return math.NaN(), nil
+	case "bare_commit":
+		return s.Commit.convert(), nil
+	case "returned_error":
+		return ticketrail.Permanent(s.Code, cause), nil
+	case "wrapped":
+		return nil, fmt.Errorf("charging: %w", ticketrail.Permanent(s.Code, cause))
+	case "grouped":
+		return nil, errors.Join(ticketrail.Permanent(s.Code, cause), errors.New("no answer"))
+	case "caused":
+		if s.Code == "outage" {
+			return nil, fmt.Errorf("%s: %w", s.Text, os.NewSyscallError("connect", syscall.ECONNREFUSED))
+		}
+		return nil, fmt.Errorf("%s: %w", s.Text, errors.New("a bug"))
+	case "exit":
+		os.Exit(3)
 	}
 	return ticketrail.Result{Output: s.Output, Commit: s.Commit.convert()}, nil
 }

@@ -14,18 +14,21 @@ import (
 func TestRunJudgesAsAWorkerDoes(t *testing.T) {
 	commit := ticketrail.Commit{Enqueue: []ticketrail.Enqueue{{Queue: "next"}}}
 	unsendable := ticketrail.Commit{Enqueue: []ticketrail.Enqueue{{Message: ticketrail.Message{Body: func() {}}}}}
-	for want, c := range map[string]struct{ body, returns any }{
-		`ack||0s|"done"|1`:         {1, ticketrail.Result{Output: "done", Commit: commit}},
-		"ack||0s||0":               {1, nil},
-		"retry|ERROR|0s||0":        {1, errors.New("no")},
-		"retry|BUSY|1m0s||0":       {1, ticketrail.Retry("BUSY", nil).After(time.Minute)},
-		"retry|PANIC|0s||0":        {0, nil},
-		"retry|OUTPUT|0s||0":       {1, func() {}},
-		"retry|COMMIT|0s||0":       {1, &ticketrail.Result{Commit: unsendable}},
-		"permanent|DECODE|0s||0":   {"one", nil},
-		"permanent|OUTPUT|0s||0":   {1, strings.Repeat("x", 70_000)},
-		"no effect|DECLINED|0s||0": {1, ticketrail.NoEffect("DECLINED", nil)},
-		"unavailable||1s||0":       {1, ticketrail.Unavailable(nil).After(time.Second)},
+	for _, c := range []struct {
+		want          string
+		body, returns any
+	}{
+		{`ack||0s|"done"|1`, 1, ticketrail.Result{Output: "done", Commit: commit}},
+		{"ack||0s||0", 1, nil},
+		{"retry|ERROR|0s||0", 1, errors.New("no")},
+		{"retry|BUSY|1m0s||0", 1, ticketrail.Retry("BUSY", nil).After(time.Minute)},
+		{"retry|PANIC|0s||0", 0, nil},
+		{"permanent|OUTPUT|0s||0", 1, func() {}},
+		{"permanent|COMMIT|0s||0", 1, &ticketrail.Result{Commit: unsendable}},
+		{"permanent|DECODE|0s||0", "one", nil},
+		{"permanent|OUTPUT|0s||0", 1, strings.Repeat("x", 70_000)},
+		{"no effect|DECLINED|0s||0", 1, ticketrail.NoEffect("DECLINED", nil)},
+		{"unavailable||1s||0", 1, ticketrail.Unavailable(nil).After(time.Second)},
 	} {
 		o := Run(t.Context(), func(_ context.Context, divisor int, _ *ticketrail.Task) (any, error) {
 			if err, ok := c.returns.(error); 1/divisor == 1 && ok {
@@ -33,8 +36,8 @@ func TestRunJudgesAsAWorkerDoes(t *testing.T) {
 			}
 			return c.returns, nil
 		}, c.body, nil)
-		if got := fmt.Sprintf("%s|%s|%v|%s|%d", o.Verdict, o.Code, o.Delay, o.Output, len(o.Commit.Enqueue)); got != want {
-			t.Errorf("expected %s, but got %s", want, got)
+		if got := fmt.Sprintf("%s|%s|%v|%s|%d", o.Verdict, o.Code, o.Delay, o.Output, len(o.Commit.Enqueue)); got != c.want {
+			t.Errorf("expected %s, but got %s", c.want, got)
 		}
 	}
 }

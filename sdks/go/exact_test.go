@@ -1,0 +1,66 @@
+package ticketrail
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"math/big"
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+	"time"
+)
+
+func TestAValueThatJSONWouldChangeIsRefused(t *testing.T) {
+	type hidden struct{ cents int }
+	type locked struct {
+		sync.Mutex
+		At    time.Time
+		Empty struct{}
+		Raw   json.RawMessage
+	}
+	for _, value := range []any{hidden{7}, []any{&hidden{7}}, map[string]string{"name": "a\xffb"}, *big.NewInt(7)} {
+		_, _, err := bodies{}.encode(value)
+		same(t, fmt.Sprintf("%T is refused", value), err != nil, true)
+	}
+	_, _, err := bodies{}.encode(&locked{At: time.Now(), Raw: []byte(`"\ufffd"`)})
+	same(t, "an ordinary value", err, nil)
+}
+
+func TestOnlyANumberThatAFloatCannotHoldIsNoFloat(t *testing.T) {
+	var order struct{ Lines map[string]any }
+	body := `{"Lines": {"id": 9007199254740993, "amounts": [1.000000000000000001, 0.10000000000000001, 2]}}`
+	same(t, "the error", bodies{}.decode([]byte(body), "", &order), nil)
+	same(t, "the numbers", order.Lines, map[string]any{
+		"id": json.Number("9007199254740993"), "amounts": []any{json.Number("1.000000000000000001"), 0.1, 2.0},
+	})
+}
+
+type shouting struct{}
+
+func (shouting) ContentType() string { return "text/x-loud" }
+
+func (shouting) Marshal(value any) ([]byte, error) {
+	return []byte(strings.ToUpper(value.(string))), nil
+}
+
+func (shouting) Unmarshal(body []byte, target any) error {
+	*target.(*string) = strings.ToLower(string(body))
+	return nil
+}
+
+func TestACodecReplacesJSON(t *testing.T) {
+	own := bodies{shouting{}}
+	encoded, contentType, _ := own.encode("tea")
+	var decoded string
+	same(t, "the error", own.decode(encoded, contentType, &decoded), nil)
+	same(t, "both ways", []string{string(encoded), contentType, decoded}, []string{"TEA", "text/x-loud", "tea"})
+}
+
+func TestALongErrorKeepsItsRootCause(t *testing.T) {
+	f := describe(fmt.Errorf("%s: %w", strings.Repeat("x", 600), syscall.ECONNREFUSED))
+	same(t, "code and end", []any{f.code, strings.HasSuffix(f.text, ": connection refused")}, []any{"ECONNREFUSED", true})
+	final := Permanent("NO", errors.New("no"))
+	same(t, "a group of permanent errors", describe(errors.Join(final, NoEffect("NEVER", nil))).kind, kindPermanent)
+}
