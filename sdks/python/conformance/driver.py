@@ -4,9 +4,12 @@ It uses `Client` with `def` handlers or, given the argument `asyncio`, `AsyncCli
 """
 
 import asyncio
+import builtins
 import contextlib
+import contextvars
 import inspect
 import json
+import math
 import os
 import signal
 import sys
@@ -28,6 +31,8 @@ INSERT = "INSERT INTO effects (key) VALUES (%s)"
 KINDS: dict[type, str] = {rail.RefusedError: "refused", rail.UnavailableError: "unavailable", rail.UnknownOutcomeError: "unknown"}
 printing = threading.Lock()
 ended = threading.Event()
+in_context: contextvars.ContextVar[str | None] = contextvars.ContextVar("key", default=None)
+in_thread = threading.local()
 
 
 @dataclass
@@ -88,6 +93,10 @@ class Attempt:
         self.waits = self.script.get("waits", "politely")
         span = trace.get_current_span().get_span_context()
         more.update(trace_id=f"{span.trace_id:032x}" if span.is_valid else "", headers=self.task.headers)
+        more.update(inherited=in_context.get() or getattr(in_thread, "key", None))
+        in_context.set(body.key)
+        # All `async def` handlers share their loop's thread.
+        in_thread.key = None if ASYNC else body.key
         say(event="began", receive_count=self.task.receive_count, **self.names, **more)
 
     def is_shut(self) -> bool:
@@ -132,14 +141,38 @@ class Attempt:
                 raise rail.NoEffectError(code, text)
             case "unavailable":
                 raise rail.DependencyUnavailableError(text)
+            case "future":
+                return fail_later(rail.PermanentError(code, text))
+            case "lazy":
+                return (letter for letter in text)
+            case "unencodable":
+                return object()
+            case "bare_commit":
+                return commit_of(script["commit"])
+            case "returned_error":
+                return rail.PermanentError(code, text)
+            case "wrapped":
+                raise RuntimeError("charging") from rail.PermanentError(code, text)
+            case "grouped" if "ExceptionGroup" in vars(builtins):
+                raise vars(builtins)["ExceptionGroup"]("both", [rail.PermanentError(code, text), RuntimeError("no answer")])
+            case "caused":
+                raise RuntimeError(text) from (ConnectionRefusedError("refused") if code == "outage" else KeyError("a bug"))
+            case "exit":
+                sys.exit(3)
             case _:
                 raise RuntimeError(text)
+
+
+async def fail_later(error: Exception) -> None:
+    await asyncio.sleep(0.05)
+    raise error
 
 
 def handle(body: Body, given: Any, db: Any = None) -> object:
     attempt = Attempt(body, given)
     if db is not None:
         db.execute(INSERT, [given.idempotency_key])
+        db.execute(attempt.script.get("sql", "SELECT"))
     attempt.block()
     return attempt.end()
 
@@ -148,6 +181,7 @@ async def handle_async(body: Body, given: Any, db: Any = None) -> object:
     attempt = Attempt(body, given)
     if db is not None:
         await db.execute(INSERT, [given.idempotency_key])
+        await db.execute(attempt.script.get("sql", "SELECT"))
     await attempt.wait()
     return attempt.end()
 
@@ -217,6 +251,24 @@ class Driver:
         if saga is None:
             return {}
         return {"phase": saga.phase, "status": saga.status, "outputs": {step: saga.output(step) for step in saga.outputs}}
+
+    async def wait_many(self, c: Json) -> None:
+        def wait() -> None:
+            asyncio.run(result(self.client.saga(c["definition"]).wait(c["id"], timeout=60)))
+
+        for _ in range(c["count"]):
+            threading.Thread(target=wait, daemon=True).start()
+
+    async def send_lossy(self, c: Json) -> Json:
+        accepted = []
+        for value in ([math.nan], {"lines": iter([1])}, ["\ud800"], {"data": b"x"}):
+            with contextlib.suppress(TypeError, ValueError):
+                await result(self.client.queue(c["queue"]).send(value))
+                accepted.append(ascii(value))
+        return {"sent": accepted}
+
+    async def state(self, c: Json) -> Json:
+        return {"state": self.worker.state}
 
     async def work(self, c: Json) -> None:
         handler: object = nothing_async if ASYNC else nothing

@@ -66,7 +66,7 @@ def test_settings_come_from_the_environment(monkeypatch, tmp_path):
     monkeypatch.setenv("TICKETRAIL_ADDR", "a, https://[::1]:7")
     monkeypatch.setenv("TICKETRAIL_NAMESPACE", "shop")
     settings = Client()._core.settings
-    assert (settings.addresses, settings.namespace, settings.token) == ([("a", 50_000), ("::1", 7)], "shop", "abc")
+    assert (settings.addresses, settings.namespace, settings.token.get()) == ([("a", 50_000), ("::1", 7)], "shop", "abc")
     assert settings.tls is not None
 
 

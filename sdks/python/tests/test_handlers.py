@@ -40,9 +40,9 @@ def test_a_large_output_is_final_except_in_a_saga():
     assert run_handler(lambda _: b"x" * 65_537, 1, step="pay").verdict == "retry"
 
 
-def test_an_output_that_is_not_json_is_retried():
+def test_an_output_that_is_not_json_ends_the_message():
     handled = run_handler(lambda _: object(), 1)
-    assert (handled.verdict, handled.code) == ("retry", "OUTPUT")
+    assert (handled.verdict, handled.code) == ("permanent", "OUTPUT")
 
 
 def test_a_call_has_its_keys_and_outputs():

@@ -5,6 +5,7 @@
 """
 
 from ._aio import AsyncClient, AsyncQueue, AsyncSaga, AsyncTopic
+from ._bodies import Codec
 from ._changes import Commit, EventOptions, Message, MessageOptions, StartOptions
 from ._client import Client, Queue, Saga, Topic
 from ._errors import (
@@ -21,6 +22,7 @@ from ._errors import (
 from ._inbox import Inbox, MemoryInbox
 from ._participant import AsyncParticipant, Participant
 from ._results import Cancelled, Phase, Published, SagaInfo, Sent, Started, Worked
+from ._run import WorkerState
 from ._settings import ClientOptions, WorkerOptions
 from ._task import Call, EventHeader, Output, SagaKey, SagaStep, Task
 from ._worker import AsyncWorker, Worker
@@ -38,6 +40,7 @@ __all__ = [
     "Cancelled",
     "Client",
     "ClientOptions",
+    "Codec",
     "Commit",
     "DependencyUnavailableError",
     "EventHeader",
@@ -71,4 +74,5 @@ __all__ = [
     "Worked",
     "Worker",
     "WorkerOptions",
+    "WorkerState",
 ]

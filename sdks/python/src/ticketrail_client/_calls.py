@@ -7,6 +7,7 @@ from collections.abc import Iterable
 from time import monotonic
 
 from . import _changes, _pb
+from ._bodies import Codec
 from ._core import Core
 from ._errors import RefusedError, item_error
 from ._results import Cancelled, Published, SagaInfo, Sent, Started, phase
@@ -14,10 +15,13 @@ from ._results import Cancelled, Published, SagaInfo, Sent, Started, phase
 _LONGEST_HOLD = 30
 
 
-def messages(given: Iterable[object]) -> list[_pb.NewMessage]:
+def messages(given: Iterable[object], codec: Codec | None) -> list[_pb.NewMessage]:
     if isinstance(given, str | bytes | dict):
         raise TypeError(f"expected a list of messages, but got a {type(given).__name__}")
-    return [_changes.message(m.body, m.options) if isinstance(m, _changes.Message) else _changes.message(m, {}) for m in given]
+    return [
+        _changes.message(m.body, m.options, codec) if isinstance(m, _changes.Message) else _changes.message(m, {}, codec)
+        for m in given
+    ]
 
 
 def _refusal(reply: _pb.EnqueueResponse | _pb.PublishResponse) -> RefusedError | None:

@@ -7,6 +7,7 @@ from datetime import timedelta
 from typing import TYPE_CHECKING, TypedDict
 
 from . import _bodies, _pb, _time, _trace
+from ._bodies import Codec
 from ._settings import check_keywords
 
 if TYPE_CHECKING:
@@ -73,9 +74,9 @@ def cut(text: str, size: int) -> str:
     return text.encode(errors="replace")[:size].decode(errors="ignore")
 
 
-def message(body: object, options: MessageOptions) -> _pb.NewMessage:
+def message(body: object, options: MessageOptions, codec: Codec | None) -> _pb.NewMessage:
     check_keywords(options, MessageOptions)
-    data, content_type = _bodies.encode(body)
+    data, content_type = _bodies.encode(body, codec)
     delay = options.get("delay")
     return _pb.NewMessage(
         body=data,
@@ -89,9 +90,9 @@ def message(body: object, options: MessageOptions) -> _pb.NewMessage:
     )
 
 
-def event(body: object, options: EventOptions) -> _pb.NewEvent:
+def event(body: object, options: EventOptions, codec: Codec | None) -> _pb.NewEvent:
     check_keywords(options, EventOptions)
-    data, content_type = _bodies.encode(body)
+    data, content_type = _bodies.encode(body, codec)
     return _pb.NewEvent(
         body=data,
         content_type=options.get("content_type") or content_type,
@@ -104,9 +105,9 @@ def event(body: object, options: EventOptions) -> _pb.NewEvent:
     )
 
 
-def start(key: _pb.SagaKey, input: object, options: StartOptions) -> _pb.StartSagaRequest:
+def start(key: _pb.SagaKey, input: object, options: StartOptions, codec: Codec | None) -> _pb.StartSagaRequest:
     check_keywords(options, StartOptions)
-    data, content_type = _bodies.encode(input)
+    data, content_type = _bodies.encode(input, codec)
     keys = options.get("search_keys")
     return _pb.StartSagaRequest(
         saga=key,
@@ -118,8 +119,8 @@ def start(key: _pb.SagaKey, input: object, options: StartOptions) -> _pb.StartSa
     )
 
 
-def signal(key: _pb.SagaKey, step: str, output: object) -> _pb.CompleteStepRequest:
-    return _pb.CompleteStepRequest(saga=key, step=step, output=_bodies.encode_output(output))
+def signal(key: _pb.SagaKey, step: str, output: object, codec: Codec | None) -> _pb.CompleteStepRequest:
+    return _pb.CompleteStepRequest(saga=key, step=step, output=_bodies.encode_output(output, codec))
 
 
 def signal_failure(key: _pb.SagaKey, step: str, code: str, text: str) -> _pb.CompleteStepRequest:
@@ -141,30 +142,33 @@ class Message:
 class Commit:
     """Changes that take effect together or not at all. Give it to `Client.commit`, or return it from a handler.
 
-    Each method adds a change and returns the commit.
+    Each method adds a change and returns the commit. If the client has a codec, give the commit the same.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, codec: Codec | None = None) -> None:
+        self._codec = codec
         self._parts = _pb.CommitRequest()
 
     def enqueue(self, queue: str, body: object, **options: Unpack[MessageOptions]) -> Commit:
         """Sends a message, as `Queue.send` does."""
-        self._parts.enqueue.append(_pb.Enqueue(queue=queue, message=message(body, options)))
+        self._parts.enqueue.append(_pb.Enqueue(queue=queue, message=message(body, options, self._codec)))
         return self
 
     def publish(self, topic: str, body: object, **options: Unpack[EventOptions]) -> Commit:
         """Publishes an event, as `Topic.publish` does."""
-        self._parts.publish.append(_pb.Publish(topic=topic, event=event(body, options)))
+        self._parts.publish.append(_pb.Publish(topic=topic, event=event(body, options, self._codec)))
         return self
 
     def start(self, definition: str, id: str, input: object, **options: Unpack[StartOptions]) -> Commit:
         """Starts a saga, as `Saga.start` does."""
-        self._parts.saga.append(_pb.SagaPart(start=start(_pb.SagaKey(definition=definition, id=id), input, options)))
+        self._parts.saga.append(_pb.SagaPart(start=start(_pb.SagaKey(definition=definition, id=id), input, options, self._codec)))
         return self
 
     def signal(self, definition: str, id: str, step: str, output: object = None) -> Commit:
         """Completes a step that no worker has, as `Saga.signal` does."""
-        self._parts.saga.append(_pb.SagaPart(complete=signal(_pb.SagaKey(definition=definition, id=id), step, output)))
+        self._parts.saga.append(
+            _pb.SagaPart(complete=signal(_pb.SagaKey(definition=definition, id=id), step, output, self._codec))
+        )
         return self
 
     def signal_failure(self, definition: str, id: str, step: str, code: str, text: str = "") -> Commit:
@@ -179,7 +183,9 @@ class Commit:
         self._parts.saga.append(_pb.SagaPart(cancel=cancel(_pb.SagaKey(definition=definition, id=id), reason)))
         return self
 
-    def _request(self, namespace: str) -> _pb.CommitRequest:
+    def _request(self, namespace: str, codec: Codec | None) -> _pb.CommitRequest:
+        if codec is not None and self._codec is None:
+            raise TypeError("expected Commit(codec), since the client has a codec, but the commit has none")
         request = _pb.CommitRequest(namespace=namespace)
         request.MergeFrom(self._parts)
         return request

@@ -48,7 +48,7 @@ class Client:
 
     def commit(self, commit: Commit) -> None:
         """Makes all changes of the commit, or none."""
-        _io.block(_calls.commit(self._core, commit._request(self._core.namespace)))
+        _io.block(_calls.commit(self._core, commit._request(self._core.namespace, self._core.codec)))
 
     def close(self) -> None:
         """Closes the connections. A later call opens new ones."""
@@ -70,11 +70,11 @@ class Queue:
 
     def send(self, body: object, **options: Unpack[MessageOptions]) -> Sent:
         """Sends bytes as they are, and any other body as JSON. If the queue is full, it waits for room until its deadline."""
-        return _io.block(_calls.send(self._core, self.name, _changes.message(body, options)))
+        return _io.block(_calls.send(self._core, self.name, _changes.message(body, options, self._core.codec)))
 
     def send_many(self, messages: Iterable[object]) -> list[Sent | RefusedError]:
         """Sends up to 1,000 bodies or `Message`s in one call. Each has its own result: a refusal is returned, not raised."""
-        return _io.block(_calls.send_many(self._core, self.name, _calls.messages(messages)))
+        return _io.block(_calls.send_many(self._core, self.name, _calls.messages(messages, self._core.codec)))
 
     def worker(self, handler: Callable[..., object], **options: Unpack[WorkerOptions]) -> Worker:
         """A worker that calls `handler(body)` or `handler(body, task)`. The annotation of `body` says how it is decoded."""
@@ -90,7 +90,7 @@ class Topic:
 
     def publish(self, body: object, **options: Unpack[EventOptions]) -> Published:
         """Publishes an event to the queues that subscribe to it."""
-        return _io.block(_calls.publish(self._core, self.name, _changes.event(body, options)))
+        return _io.block(_calls.publish(self._core, self.name, _changes.event(body, options, self._core.codec)))
 
 
 class Saga:
@@ -105,11 +105,11 @@ class Saga:
 
     def start(self, id: str, input: object, **options: Unpack[StartOptions]) -> Started:
         """Starts a saga. A second start with the same id and input does nothing."""
-        return _io.block(_calls.start(self._core, _changes.start(self._key(id), input, options)))
+        return _io.block(_calls.start(self._core, _changes.start(self._key(id), input, options, self._core.codec)))
 
     def signal(self, id: str, step: str, output: object = None) -> None:
         """Completes a step that no worker has, such as a signal."""
-        _io.block(self._core.call(_changes.signal(self._key(id), step, output)))
+        _io.block(self._core.call(_changes.signal(self._key(id), step, output, self._core.codec)))
 
     def signal_failure(self, id: str, step: str, code: str, text: str = "") -> None:
         """Fails a step that no worker has."""

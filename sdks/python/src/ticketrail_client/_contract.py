@@ -17,7 +17,7 @@ from google.protobuf.message import DecodeError
 from . import _inbox, _pb
 from ._core import log
 from ._errors import PermanentError, RetryError, TaskError
-from ._handler import OUTPUT_BYTES, Function, Result
+from ._handler import OUTPUT_BYTES, Function, Result, after_work
 from ._inbox import Change, Record
 from ._task import Call
 
@@ -107,9 +107,8 @@ def encode(result: Result) -> bytes:
         stored.MergeFrom(commit)
     encoded = stored.SerializeToString(deterministic=True)
     if len(output) > OUTPUT_BYTES or len(encoded) > _RESULT_BYTES:
-        # After an effect there is no permanent failure: the step must be undone.
         limits = f"at most {OUTPUT_BYTES} bytes, and {_RESULT_BYTES} with its commit"
-        raise RetryError("OUTPUT", f"expected an output of {limits}, but they have {len(output)} and {len(encoded)}")
+        raise after_work(f"expected an output of {limits}, but they have {len(output)} and {len(encoded)}", in_saga=True)
     return encoded
 
 

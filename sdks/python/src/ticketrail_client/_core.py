@@ -7,7 +7,7 @@ import logging
 import os
 import random
 import weakref
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Mapping
 from time import monotonic
 from typing import Any
 
@@ -21,6 +21,11 @@ log = logging.getLogger("ticketrail_client")
 _REQUEST_BYTES = 16 << 20
 # The format of saga starts with headers or a priority.
 _ORDERS_FORMAT = 10
+# A proxy may allow only 100 calls at a time on a connection, and makes the others wait. So long polls fill only a part of the
+# main connection, and those beyond that get connections of their own.
+_POLLS_ON_MAIN = 32
+_POLLS_PER_LANE = 90
+_MAX_LANES = 64
 _FULL = {"QUEUE_FULL", "TOPIC_FULL", "QUOTA"}
 _BUSY = {"RATE_LIMITED", "DISK_LOW", "TOO_MANY_REQUEST_IDS"}
 # These refusals are made without a look at the request id's outcome, so they say nothing about an earlier attempt.
@@ -37,29 +42,56 @@ def waiting_helps(error: TicketrailError) -> bool:
     return error.reason in _BUSY or (error.reason in _FULL and error.retry_after is not None)
 
 
-def _discard(routes: dict[_io.Loop, Routes], pid: int) -> None:
+def _discard(loop: _io.Loop, lanes: list[Routes], pid: int) -> None:
     if os.getpid() == pid:
-        for loop, route in routes.items():
-            loop.call_soon_threadsafe(route.close)
+        for routes in lanes:
+            loop.call_soon_threadsafe(routes.close)
+
+
+def _is_of_worker(request: object) -> bool:
+    is_ack = isinstance(request, _pb.CommitRequest) and len(request.settle) > 0
+    return is_ack or isinstance(request, _pb.ReceiveRequest | _pb.SettleRequest)
 
 
 class Core:
     def __init__(self, settings: ClientSettings) -> None:
         self.settings = settings
         self.namespace = settings.namespace
+        self.codec = settings.codec
         self._format = 0
-        # By I/O loop, and so by process.
-        self._routes: dict[_io.Loop, Routes] = {}
+        # By I/O loop, and so by process. The first routes are the main ones.
+        self._lanes: dict[_io.Loop, list[Routes]] = {}
 
-    def _route(self) -> Routes:
+    def _route(self, *, for_poll: bool = False) -> Routes:
         loop = _io.loop()
-        if loop not in self._routes:
-            self._routes[loop] = Routes(self.settings)
-            weakref.finalize(self, _discard, {loop: self._routes[loop]}, os.getpid()).atexit = False
-        return self._routes[loop]
+        if loop not in self._lanes:
+            self._lanes[loop] = [Routes(self.settings)]
+            weakref.finalize(self, _discard, loop, self._lanes[loop], os.getpid()).atexit = False
+        lanes = self._lanes[loop]
+        if not for_poll or lanes[0].polls < _POLLS_ON_MAIN:
+            return lanes[0]
+        if free := next((lane for lane in lanes[1:] if lane.polls < _POLLS_PER_LANE), None):
+            return free
+        if len(lanes) <= _MAX_LANES:
+            lanes.append(Routes(self.settings))
+        return lanes[-1]
 
     async def close(self) -> None:
-        self._route().close()
+        for routes in self._lanes.get(_io.loop(), []):
+            routes.close()
+
+    async def _attempt(self, request: Any, wait: float, deadline: float, headers: Mapping[str, str]) -> tuple[Any, float]:
+        routes, polls = self._route(for_poll=wait > 0), int(wait > 0)
+        routes.polls += polls
+        try:
+            return await routes.attempt(request, wait, deadline, headers)
+        except RefusedError as error:
+            if not error.reason and _is_of_worker(request):
+                # The server gives a reason, so this is a proxy's answer. A worker must outlast it.
+                raise UnknownOutcomeError(str(error)) from None
+            raise
+        finally:
+            routes.polls -= polls
 
     async def call(self, request: Any, *, refusal: Callable[[Any], RefusedError | None] | None = None, wait: float = 0) -> Any:
         """A user's call. `refusal` finds the refusal of the only item in a reply."""
@@ -67,7 +99,13 @@ class Core:
         return reply
 
     async def exchange(
-        self, request: Any, timeout: float, *, refusal: Callable[[Any], RefusedError | None] | None = None, wait: float = 0
+        self,
+        request: Any,
+        timeout: float,
+        *,
+        refusal: Callable[[Any], RefusedError | None] | None = None,
+        wait: float = 0,
+        on_failure: Callable[[], object] | None = None,
     ) -> tuple[Any, float]:
         """Returns the reply, and when the attempt that got it was sent. A request that has an id keeps it."""
         changes = hasattr(request, "request_id")
@@ -75,7 +113,7 @@ class Core:
             request.request_id.token = os.urandom(16)
         if (size := request.ByteSize()) > _REQUEST_BYTES:
             raise RefusedError(f"expected a request of at most {_REQUEST_BYTES} bytes, but this one has {size}", reason="INVALID")
-        routes, headers, started = self._route(), _trace.headers(), monotonic()
+        headers, started = _trace.headers(), monotonic()
         deadline = started + timeout + wait
         in_doubt, failed, wait_left = False, 0, wait
         told: TicketrailError | None = None
@@ -83,7 +121,7 @@ class Core:
             if wait:
                 request.wait.CopyFrom(_time.to_wire(wait_left))
             try:
-                reply, sent = await routes.attempt(request, wait_left, deadline, headers)
+                reply, sent = await self._attempt(request, wait_left, deadline, headers)
                 refused = refusal(reply) if refusal else None
                 if refused is None:
                     return reply, sent
@@ -93,6 +131,8 @@ class Core:
             except TicketrailError as ended:
                 error = ended
             failed += 1
+            if on_failure:
+                on_failure()
             pause = backoff(failed)
             if isinstance(error, RefusedError):
                 if not waiting_helps(error):

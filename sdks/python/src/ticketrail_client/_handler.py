@@ -6,8 +6,10 @@ The coroutines here never suspend for a `def` handler, so `_io.drive` runs them 
 from __future__ import annotations
 
 import asyncio
+import concurrent.futures
 import functools
 import inspect
+import logging
 import sys
 import types
 import typing
@@ -15,13 +17,16 @@ from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from typing import Any
 
-from . import _bodies, _io, _pb, _time, _trace
+from . import _bodies, _causes, _io, _isolation, _pb, _time, _trace
 from ._changes import Commit, cut
 from ._core import log
 from ._errors import DependencyUnavailableError, NoEffectError, PermanentError, RetryError, TaskError
 from ._task import Job, Output
 
 OUTPUT_BYTES = 64 << 10
+_SDK_FAILURE_CODES = ("DECODE", "OUTPUT", "NO_SAGA", "NO_HANDLER")
+# The delay of a step that must not be retried without an operator. It outlasts the saga's deadline.
+_UNTIL_AN_OPERATOR = 365 * 24 * 3_600
 CANCELLED = "CancelledError"
 # An output, and the changes that go with it.
 Result = tuple[bytes, _pb.CommitRequest | None]
@@ -34,6 +39,24 @@ class Route:
 
     work: Callable[[Job], Awaitable[Result]]
     is_async: bool
+
+
+def _is_pending(value: object) -> bool:
+    return value is not None and (inspect.isawaitable(value) or isinstance(value, concurrent.futures.Future))
+
+
+async def _resolve(value: Any) -> Any:
+    while _is_pending(value):
+        value = await (asyncio.wrap_future(value) if isinstance(value, concurrent.futures.Future) else value)
+    return value
+
+
+def after_work(text: str, *, in_saga: bool) -> TaskError:
+    """The failure of a handler whose work is done, but whose result cannot be sent. It does not run again.
+
+    A step that is rejected would count as one without an effect, so it waits for an operator or for its deadline.
+    """
+    return RetryError("OUTPUT", text, delay=_UNTIL_AN_OPERATOR) if in_saga else PermanentError("OUTPUT", text)
 
 
 class Function:
@@ -56,10 +79,36 @@ class Function:
         raise TypeError(f"expected a handler that takes ({', '.join(offered)}), but got {self.name}{self._signature}")
 
     async def call(self, job: Job, *arguments: object) -> Any:
-        if job.told:
+        if job.stop_requested:
             raise RetryError("STOPPED", "the handler was told to stop before it began")
-        if not self.is_async:
-            return self._function(*arguments[: self._count])
+        try:
+            returned = await self._call_async(job, arguments) if self.is_async else await self._call_blocking(job, arguments)
+            if isinstance(returned, Exception):
+                raise returned
+            return returned
+        except Exception as error:
+            verdict = _causes.verdict_in(error)
+            if verdict is None or verdict is error:
+                raise
+        raise verdict
+
+    async def _call_blocking(self, job: Job, arguments: tuple[object, ...]) -> Any:
+        returned = self._function(*arguments[: self._count])
+        # A decorator can hide that a handler is `async def`.
+        if not _is_pending(returned):
+            return returned
+        if asyncio._get_running_loop() is not None:
+            return await _resolve(returned)
+        if job.caller_loop is None:
+            return asyncio.run(_resolve(returned))
+        future = asyncio.run_coroutine_threadsafe(_resolve(returned), job.caller_loop)
+        job.cancel = future.cancel
+        try:
+            return future.result()
+        finally:
+            job.cancel = None
+
+    async def _call_async(self, job: Job, arguments: tuple[object, ...]) -> Any:
         task = asyncio.current_task()
         assert task is not None
         cancelled = False
@@ -72,9 +121,9 @@ class Function:
 
         post = job.cancel = functools.partial(_io.post, task.get_loop(), cancel)
         try:
-            if job.told:
+            if job.stop_requested:
                 post()
-            return await self._function(*arguments[: self._count])
+            return await _resolve(self._function(*arguments[: self._count]))
         except asyncio.CancelledError:
             raise RetryError(CANCELLED, "the handler was cancelled") from None
         finally:
@@ -86,8 +135,11 @@ class Function:
 class Handler(Function):
     """A function whose first argument is the decoded body."""
 
-    def __init__(self, function: Callable[..., Any], offered: tuple[str, ...], least: int = 1) -> None:
+    def __init__(
+        self, function: Callable[..., Any], offered: tuple[str, ...], least: int = 1, *, codec: _bodies.Codec | None = None
+    ) -> None:
         super().__init__(function, offered, least)
+        self._codec = codec
         annotation = next(iter(self._signature.parameters.values())).annotation
         inner = inspect.unwrap(function)
         while isinstance(inner, functools.partial):
@@ -96,7 +148,7 @@ class Handler(Function):
         # Only this annotation is resolved: the others may name types that are imported for the type checker alone.
         holder = types.SimpleNamespace(__annotations__={"body": Any if annotation is inspect.Parameter.empty else annotation})
         try:
-            self._decode = _bodies.decoder(typing.get_type_hints(holder, names)["body"])
+            self._decode = _bodies.decoder(typing.get_type_hints(holder, names)["body"], codec)
         except NameError as error:
             raise TypeError(f"expected the body's type in the module of {self.name} at run time, but {error}") from None
 
@@ -113,9 +165,13 @@ class Handler(Function):
         if not isinstance(returned, Output):
             returned = Output(None, returned) if isinstance(returned, Commit) else Output(returned)
         try:
-            return _bodies.encode_output(returned.value), returned.commit._request(namespace) if returned.commit else None
-        except (TypeError, ValueError) as error:
-            raise RetryError("OUTPUT", f"the output of {self.name} cannot be sent: {error}") from None
+            if type(returned.value).__module__.endswith("ticketrail_client._task"):
+                raise TypeError("expected an Output of this copy of ticketrail_client, and none inside another")
+            commit = returned.commit._request(namespace, self._codec) if returned.commit else None
+            return _bodies.encode_output(returned.value, self._codec), commit
+        except Exception as error:
+            text = f"the output of {self.name} cannot be sent: {error}"
+            raise after_work(text, in_saga=job.delivery.HasField("saga")) from None
 
     def require_blocking(self) -> None:
         if self.is_async:
@@ -123,7 +179,7 @@ class Handler(Function):
 
 
 def failure(error: TaskError) -> _pb.Settlement:
-    code, text = cut(error.code, 256), cut(error.text, 512)
+    code, text = cut(error.code, 256), cut(_causes.text_of(error), 512)
     if isinstance(error, PermanentError):
         return _pb.Settlement(reject=_pb.Reject(code=code, text=text, no_effect=isinstance(error, NoEffectError)))
     seconds = getattr(error, "delay", None)
@@ -133,31 +189,39 @@ def failure(error: TaskError) -> _pb.Settlement:
     return _pb.Settlement(retry=_pb.Retry(code=code, text=text, delay=delay))
 
 
-def _describe(error: BaseException) -> str:
-    try:
-        return str(error)
-    except Exception:
-        return ""
+def log_failure(job: Job, level: int, problem: object, *, with_stack: bool = False) -> None:
+    """The ids that lead to the message, its saga and its trace are in the text, and are attributes of the record."""
+    message = job.delivery.message
+    trace_id = "".join(message.headers.get("traceparent", "").split("-")[1:2])
+    given = {"message_id": message.id, "saga_id": job.delivery.saga.saga.id, "trace_id": trace_id}
+    ids = {name: value for name, value in given.items() if value}
+    fields = " ".join(f"{name}={value}" for name, value in ids.items())
+    log.log(level, "message %s of %s: %s (%s)", message.id, message.queue, problem, fields, exc_info=with_stack, extra=ids)
 
 
 async def judge(route: Route, job: Job) -> Verdict:
+    # The failure is logged in the job's scope, so that an error reporter has that job's user and tags.
+    with _isolation.error_scope():
+        return await _judge(route, job)
+
+
+async def _judge(route: Route, job: Job) -> Verdict:
     try:
         with _trace.process(job.delivery):
             output, commit = await route.work(job)
         if len(output) > OUTPUT_BYTES:
-            # The work is done. A step that is rejected would count as one without an effect, and not be undone.
-            kind = RetryError if job.delivery.HasField("saga") else PermanentError
-            raise kind("OUTPUT", f"expected an output of at most {OUTPUT_BYTES} bytes, but the handler gave {len(output)}")
+            text = f"expected an output of at most {OUTPUT_BYTES} bytes, but the handler gave {len(output)}"
+            raise after_work(text, in_saga=job.delivery.HasField("saga"))
         return _pb.Settlement(ack=_pb.Ack(output=output)), commit
     except TaskError as error:
         # The SDK's own failures would otherwise show only in the message's history.
-        ours = error.code in ("DECODE", "OUTPUT", "NO_SAGA", "NO_HANDLER") or isinstance(error, DependencyUnavailableError)
-        (log.warning if ours else log.info)("message %s of %s: %s", job.delivery.message.id, job.delivery.message.queue, error)
+        ours = error.code in _SDK_FAILURE_CODES or isinstance(error, DependencyUnavailableError)
+        log_failure(job, logging.WARNING if ours else logging.INFO, f"{error.code}: {_causes.text_of(error)}")
         return failure(error), None
     except BaseException as error:
-        # On the caller's loop, these end the program or the task. On a thread of the pool, they would only lose the slot.
-        if route.is_async and isinstance(error, KeyboardInterrupt | SystemExit | GeneratorExit | asyncio.CancelledError):
+        # These are meant for the caller's loop. A SystemExit is the handler's own: released, its message would never die.
+        if route.is_async and isinstance(error, KeyboardInterrupt | GeneratorExit | asyncio.CancelledError):
             raise
-        if not job.told:
-            log.exception("the handler of message %s of %s failed", job.delivery.message.id, job.delivery.message.queue)
-        return failure(RetryError(type(error).__name__, _describe(error))), None
+        if not job.stop_requested:
+            log_failure(job, logging.ERROR, "the handler failed", with_stack=True)
+        return failure(RetryError(_causes.code_of(error), _causes.text_of(error))), None

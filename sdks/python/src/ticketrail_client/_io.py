@@ -9,14 +9,17 @@ from __future__ import annotations
 import asyncio
 import concurrent.futures
 import contextlib
+import ipaddress
 import os
 import selectors
 import socket
 import sys
 import threading
 import weakref
-from collections.abc import Callable, Collection, Coroutine
+from collections.abc import Callable, Collection, Coroutine, Iterator
 from typing import Any, TypeVar
+
+from ._dial import dial
 
 T = TypeVar("T")
 
@@ -29,6 +32,17 @@ else:
 _SETTINGS_FRAME = b"\x04"
 
 
+@contextlib.contextmanager
+def hidden_loop() -> Iterator[None]:
+    """For a wait on the I/O thread. Under gevent that is a greenlet, and the others must not take its loop for their own."""
+    running = asyncio._get_running_loop()
+    asyncio._set_running_loop(None)
+    try:
+        yield
+    finally:
+        asyncio._set_running_loop(running)
+
+
 class _Selector(_StatelessSelector):
     """Holds `busy` except while it waits, so that a fork can wait until the thread has no lock of OpenSSL's, for example."""
 
@@ -37,11 +51,23 @@ class _Selector(_StatelessSelector):
         self.busy = threading.Lock()
 
     def select(self, timeout: float | None = None) -> list[tuple[selectors.SelectorKey, int]]:
-        self.busy.release()
-        try:
-            return super().select(timeout)
-        finally:
-            self.busy.acquire()
+        with hidden_loop():
+            self.busy.release()
+            try:
+                return super().select(timeout)
+            finally:
+                self.busy.acquire()
+
+
+class _AbortingTransport:
+    """Closes at once. TLS would wait for the peer's farewell, and so would the calls on a dead connection."""
+
+    def __init__(self, inner: Any) -> None:
+        self._inner = inner
+        self.write, self.is_closing, self.close = inner.write, inner.is_closing, inner.abort
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self._inner, name)
 
 
 class _Greeting(asyncio.Protocol):
@@ -53,7 +79,8 @@ class _Greeting(asyncio.Protocol):
         self.heard = asyncio.Event()
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        self.inner.connection_made(transport)
+        aborting: Any = _AbortingTransport(transport)
+        self.inner.connection_made(aborting)
 
     def data_received(self, data: bytes) -> None:
         if len(self.first) < 4:
@@ -91,7 +118,9 @@ class Loop(asyncio.SelectorEventLoop):
 
     async def create_connection(self, protocol_factory: Any, *args: Any, **options: Any) -> Any:
         """Waits for the server's greeting. So nothing is sent to a frozen node or a wrong port, and no call is in doubt there."""
-        transport, greeting = await super().create_connection(lambda: _Greeting(protocol_factory()), *args, **options)
+        host, port = args
+        options.update(sock=await dial(host, port), server_hostname=host if options.get("ssl") else None)
+        transport, greeting = await super().create_connection(lambda: _Greeting(protocol_factory()), **options)
         try:
             await greeting.heard.wait()
             if greeting.first[3:4] != _SETTINGS_FRAME:
@@ -112,7 +141,11 @@ class Loop(asyncio.SelectorEventLoop):
                 except Exception as error:
                     found.set_exception(error)
 
-        threading.Thread(target=resolve, name="ticketrail-resolver", daemon=True).start()
+        with contextlib.suppress(ValueError):
+            family = socket.AF_INET6 if ipaddress.ip_address(host).version == 6 else socket.AF_INET
+            return [(family, socket.SOCK_STREAM, socket.IPPROTO_TCP, "", (host, port))]
+        with hidden_loop():
+            threading.Thread(target=resolve, name="ticketrail-resolver", daemon=True).start()
         return await asyncio.wrap_future(found)
 
 

@@ -65,7 +65,7 @@ class Leases:
         for job in self.held:
             if now >= job.lease_ends:
                 # The cluster's clock stands still while it has no leader, so the lease may still be good, and is still extended.
-                job.tell()
+                job.request_stop()
             if now >= job.extend_at:
                 # If no answer has come by then, another extension goes out beside this one.
                 job.extend_at = now + min(max(job.lease_third / 2, 0.25), ATTEMPT)
@@ -92,7 +92,7 @@ class Leases:
                     self._renewed(job, ends, left)
             elif result.error.reason == "LEASE_LOST":
                 job.extend_at = math.inf
-                job.tell()
+                job.request_stop()
             elif result.error.reason in ("SAGA_CANCELLING", "STEP_OVERDUE"):
                 job.extend_at, job.lease_ends = math.inf, min(job.lease_ends, sent + _LAST_MINUTE)
 

@@ -59,7 +59,8 @@ class BaseParticipant(BaseWorker):
         return partial(self._add, queue, True, transaction, None if ask is None else Function(ask, ("call",)))
 
     def _add(self, queue: str, undo: bool, transaction: bool, ask: Function | None, function: F) -> F:
-        handler = Handler(function, ("input", "call", "db"), 3) if transaction else Handler(function, ("input", "call"))
+        offered, least = (("input", "call", "db"), 3) if transaction else (("input", "call"), 1)
+        handler = Handler(function, offered, least, codec=self._core.codec)
         if not isinstance(self, AsyncWorker):
             handler.require_blocking()
         if ask is not None and ask.is_async != handler.is_async:
@@ -106,7 +107,7 @@ class BaseParticipant(BaseWorker):
         postgres: Any = self._inbox
         async with postgres._begin(self._timeout, handler.is_async) as db:
             store = partial(db.change, call.forward_key)
-            handle = partial(handler.handle, job, self._core.namespace, call, db.connection)
+            handle = partial(db.guarded, partial(handler.handle, job, self._core.namespace, call, db.connection))
             if not call.undo:
                 return await _contract.step(store, self._timeout, call, handle)
             # Two workers may have come this far.

@@ -11,6 +11,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
+import ssl
 from collections.abc import Mapping
 from time import monotonic
 from typing import Any, NamedTuple
@@ -25,6 +26,7 @@ from grpclib.exceptions import GRPCError
 from grpclib.protocol import H2Protocol
 
 from . import _pb, _time
+from ._credentials import Renewable
 from ._errors import RefusedError, TicketrailError, UnavailableError, UnknownOutcomeError
 from ._settings import Address, ClientSettings, format_address, parse_address
 
@@ -54,12 +56,13 @@ _REFUSING = {
     Status.UNIMPLEMENTED,
     Status.UNAUTHENTICATED,
 }
-# grpclib's defaults would allow a ping only every five minutes.
+# Behind one address for all nodes, only a ping shows that a node has lost power. grpclib's defaults would allow one only every
+# five minutes.
 _KEEPALIVE = Configuration(
-    _keepalive_time=5.0,
-    _keepalive_timeout=5.0,
+    _keepalive_time=1.0,
+    _keepalive_timeout=2.0,
     _http2_max_pings_without_data=0,
-    _http2_min_sent_ping_interval_without_data=1.0,
+    _http2_min_sent_ping_interval_without_data=0.5,
 )
 
 
@@ -82,6 +85,15 @@ class _RawDetails(StatusDetailsCodecBase):
 
 
 class _Channel(Channel):
+    tls: Renewable[ssl.SSLContext] | None = None
+    opened_at = 0.0
+
+    async def _create_connection(self) -> H2Protocol:
+        if self.tls is not None:
+            self._ssl = self.tls.get(0)
+        self.opened_at = monotonic()
+        return await super()._create_connection()
+
     def __del__(self) -> None:
         """grpclib would close the connection here, from any thread, and even in a forked child."""
 
@@ -150,9 +162,11 @@ class _Node:
         self.left_at = 0.0
         # The leader for which late attempts here were last moved to a follower.
         self.left_for = 0
+        tls = None if settings.tls is None else settings.tls.get()
         self.channel = (_SingleConnection if cluster else _Channel)(
-            host, port, ssl=settings.tls, codec=_Codec(), status_details_codec=_RawDetails(), config=_KEEPALIVE
+            host, port, ssl=tls, codec=_Codec(), status_details_codec=_RawDetails(), config=_KEEPALIVE
         )
+        self.channel.tls = settings.tls
         self._patience = _CONNECT_TO_LEADER if cluster else _CONNECT
         self._protocol: H2Protocol | None = None
         self._connecting: asyncio.Task[str] | None = None
@@ -207,6 +221,8 @@ class Routes:
         self._settings = settings
         self._nodes = {address: _Node(address, settings) for address in settings.addresses}
         self._current = self._nodes[settings.addresses[0]]
+        # How many long polls wait on these connections.
+        self.polls = 0
         self._asked = 0
         self._asking: asyncio.Task[None] | None = None
         self._probes: dict[Address, asyncio.Task[None]] = {}
@@ -248,17 +264,27 @@ class Routes:
         followed = self._follow(node, leader)
         if error is None:
             return reply, sent
+        if error.reason == "UNAUTHENTICATED" and self._renew(node, sent):
+            raise UnavailableError(str(error))
         if not followed and not isinstance(error, RefusedError) and error.reason != "UPGRADING":
             self._leave(node)
             if not error.reason and monotonic() - sent >= ATTEMPT + wait - 0.01:
                 node.close()
         raise error
 
+    def _renew(self, node: _Node, sent: float) -> bool:
+        """Whether a request that was sent to the node would have other credentials now."""
+        if self._settings.tls is not None and self._settings.tls.changed_since(node.channel.opened_at):
+            node.close()
+            return True
+        return self._settings.token.changed_since(sent)
+
     async def _exchange(
         self, node: _Node, request: Message, timeout: float, headers: Mapping[str, str]
     ) -> tuple[Any, _Hint | None, TicketrailError | None]:
         path, reply_type = _pb.CALLS[type(request)]
-        metadata = {**headers, "authorization": f"Bearer {self._settings.token}"} if self._settings.token else headers
+        token = self._settings.token.get()
+        metadata = {**headers, "authorization": f"Bearer {token}"} if token else headers
         if node.cluster:
             # A proxy may switch servers behind one connection.
             metadata = {**metadata, _CLUSTER: node.cluster}

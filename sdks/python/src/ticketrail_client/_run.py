@@ -10,24 +10,25 @@ import collections
 import concurrent.futures
 import contextlib
 import contextvars
+import logging
 import os
 import queue
 import threading
 from collections.abc import Callable, Coroutine
 from dataclasses import dataclass
 from time import monotonic
-from typing import Any
+from typing import Any, Literal
 
-from . import _io, _pb, _time
+from . import _io, _isolation, _pb, _time
 from ._core import Core, log, waiting_helps
 from ._errors import DependencyUnavailableError, RefusedError, RetryError, TicketrailError
-from ._handler import CANCELLED, Route, Verdict, failure, judge
+from ._handler import CANCELLED, Route, Verdict, failure, judge, log_failure
 from ._leases import Leases, release
 from ._results import Worked
 from ._settings import WorkerSettings
 from ._task import Job
 
-_POLL = 10
+_RECEIVE_WAIT = 10
 # A receive keeps its request id for this long. The server forgets one after five minutes.
 _RECEIVE_TIMEOUT = 240
 _TICK = 0.05
@@ -36,6 +37,14 @@ _REST = 1
 # In a stop: the time for handlers that were told to stop, and for each of the last calls.
 _GRACE = 1
 _LAST_CALLS = 5
+# How long the caller's loop may take to begin a handler.
+_BEGIN_TIMEOUT = 5
+# A worker ends once all its handlers have been overdue for this many timeouts, and for at least this many seconds.
+_HUNG_AFTER_TIMEOUTS = 5
+_HUNG_AFTER_MIN = 5
+
+WorkerState = Literal["working", "disconnected", "stalled", "draining", "stopped"]
+"""`disconnected`: its receives fail, and it keeps trying. `stalled`: its loop is blocked, or all its handlers are overdue."""
 
 
 @dataclass(frozen=True)
@@ -53,14 +62,14 @@ def _has_dependency(job: Job) -> bool:
 
 
 class Run:
-    def __init__(self, core: Core, settings: WorkerSettings, plan: Plan, home: asyncio.AbstractEventLoop | None) -> None:
+    def __init__(self, core: Core, settings: WorkerSettings, plan: Plan, caller_loop: asyncio.AbstractEventLoop | None) -> None:
         self._core, self._settings, self._plan = core, settings, plan
         self._pid = os.getpid()
         self._timeout = None if plan.is_participant else settings.timeout
         # The caller's loop, and the context variables that each handler starts with.
-        self._home = home
+        self._caller_loop = caller_loop
         self._context = contextvars.copy_context()
-        self._home_tasks: set[asyncio.Task[None]] = set()
+        self._caller_tasks: set[asyncio.Task[None]] = set()
         self._pool: queue.SimpleQueue[tuple[Route, Job] | None] = queue.SimpleQueue()
         self._threads = 0
         self._returned: collections.deque[tuple[Job, Verdict]] = collections.deque()
@@ -75,6 +84,10 @@ class Run:
         self._ticker: asyncio.TimerHandle | None = None
         self._waiters: list[tuple[Callable[[], object], asyncio.Event]] = []
         self._stopping = self._cut = self._over = False
+        self._disconnected = self._loop_is_blocked = False
+        self._all_overdue_since: float | None = None
+        # The jobs that wait for the caller's loop, and since when.
+        self._not_begun: collections.deque[tuple[float, Job]] = collections.deque()
         self._error: BaseException | None = None
         # In an empty context, or the worker's own calls would belong to the caller's trace.
         self.ended: concurrent.futures.Future[Worked] = contextvars.Context().run(_io.submit, self._run())
@@ -83,6 +96,16 @@ class Run:
     def inherited(self) -> bool:
         """Whether this is a forked child, where nothing runs and nothing will end."""
         return os.getpid() != self._pid
+
+    @property
+    def state(self) -> WorkerState:
+        if self._over or self.inherited or self.ended.done():
+            return "stopped"
+        if self._stopping:
+            return "draining"
+        if self._loop_is_blocked or self._all_overdue_since is not None:
+            return "stalled"
+        return "disconnected" if self._disconnected else "working"
 
     def stop(self, *, cut: bool = False) -> None:
         """Safe on any thread, and in a signal handler."""
@@ -99,10 +122,20 @@ class Run:
     def _reap(self, task: asyncio.Task[None]) -> None:
         self._tasks.discard(task)
         if not task.cancelled() and (error := task.exception()):
-            if self._error is None:
-                log.error("the worker of %s stops: %s", ", ".join(self._plan.queues), error)
-                self._error = error
-            self.stop()
+            self._fail(error)
+
+    def _fail(self, error: BaseException, *, cut: bool = False) -> None:
+        if self._error is None:
+            log.error("the worker of %s stops: %s", ", ".join(self._plan.queues), error)
+            self._error = error
+        self.stop(cut=cut)
+
+    def _watched(self, callback: Callable[[], None]) -> None:
+        """The loop would only log the error of a callback, and the worker would live on without it."""
+        try:
+            callback()
+        except Exception as error:
+            self._fail(error)
 
     def _changed(self) -> None:
         for condition, met in self._waiters:
@@ -126,17 +159,17 @@ class Run:
         receiver = self._spawn(self._receive())
         await self._until(lambda: self._stopping)
         await _io.cancel([receiver])
-        recall = self._spawn(self._recall())
+        recovery = self._spawn(self._recover_receive())
         for job in [job for job in self._running if job.claim()]:
             self._running.discard(job)
             leases.settle(job, release())
         await self._until(lambda: not self._running or self._cut, self._settings.drain)
         for job in self._running:
-            job.tell()
+            job.request_stop()
         await self._until(lambda: not self._running, _GRACE)
         for job in self._running:
             leases.settle(job, release())
-        await asyncio.wait([recall])
+        await asyncio.wait([recovery])
         await self._until(lambda: not leases.held, _LAST_CALLS)
         if await leases.release_commits():
             await self._until(lambda: not leases.held, _LAST_CALLS)
@@ -152,7 +185,7 @@ class Run:
         return Worked(**leases.ended)
 
     def _has_room(self) -> bool:
-        return self._free > 0 and self._leases.unanswered < 2 * self._settings.concurrency
+        return not self._loop_is_blocked and self._free > 0 and self._leases.unanswered < 2 * self._settings.concurrency
 
     async def _receive(self) -> None:
         (first, *more), lease, name = self._plan.queues, self._settings.lease, self._settings.name()
@@ -169,7 +202,9 @@ class Run:
                 worker=name,
             )
             try:
-                reply, sent = await self._core.exchange(self._poll, _RECEIVE_TIMEOUT, wait=_POLL)
+                reply, sent = await self._core.exchange(
+                    self._poll, _RECEIVE_TIMEOUT, wait=_RECEIVE_WAIT, on_failure=self._on_receive_failure
+                )
             except TicketrailError as error:
                 self._poll = None
                 if isinstance(error, RefusedError) and not waiting_helps(error):
@@ -177,10 +212,13 @@ class Run:
                 log.warning("nothing was received from %s: %s", first, error)
                 await asyncio.sleep(1)
             else:
-                self._poll = None
+                self._poll, self._disconnected = None, False
                 self._dispatch(self._hold(reply, sent))
 
-    async def _recall(self) -> None:
+    def _on_receive_failure(self) -> None:
+        self._disconnected = True
+
+    async def _recover_receive(self) -> None:
         """The reply to the cancelled receive may have been on its way. A repeat gets its messages, to release them."""
         if self._poll is not None:
             self._poll.request_id.repeat = True
@@ -193,62 +231,111 @@ class Run:
         since = min(sent + _time.from_wire(reply.waited), monotonic())
         jobs = [Job(delivery) for delivery in reply.deliveries]
         for job in jobs:
+            job.codec, job.caller_loop = self._core.codec, self._caller_loop
             self._leases.hold(job, since)
         if jobs and self._ticker is None:
-            self._ticker = self._loop.call_later(_TICK, self._tick)
+            self._ticker = self._loop.call_later(_TICK, self._watched, self._tick)
         return jobs
 
     def _tick(self) -> None:
         self._ticker = None
         if self._over or not (self._leases.held or self._running):
+            self._all_overdue_since = None
+            self._not_begun.clear()
             return
-        self._ticker = self._loop.call_later(_TICK, self._tick)
+        self._ticker = self._loop.call_later(_TICK, self._watched, self._tick)
         self._collect()
         now = monotonic()
-        for job in self._running:
-            deadline = job.deadline
-            if deadline is not None and now >= deadline:
-                self._time_out(job)
+        overdue = [job for job in self._running if (deadline := job.deadline) is not None and now >= deadline]
+        for job in overdue:
+            self._time_out(job)
         self._leases.keep(now)
+        self._give_back_not_begun(now)
+        self._watch_for_hang(len(overdue), now)
+
+    def _give_back_not_begun(self, now: float) -> None:
+        while self._not_begun:
+            since, job = self._not_begun[0]
+            if job in self._running and now < since + _BEGIN_TIMEOUT and not self._loop_is_blocked:
+                return
+            self._not_begun.popleft()
+            if job.claim():
+                self._running.discard(job)
+                self._leases.settle(job, release())
+                self._pause_until_loop_runs()
+                self._release_slot(job)
+
+    def _pause_until_loop_runs(self) -> None:
+        def resume() -> None:
+            self._loop_is_blocked = False
+            self._changed()
+
+        if not self._loop_is_blocked and self._caller_loop is not None:
+            log.warning("the event loop is blocked, so the worker of %s gives messages back", ", ".join(self._plan.queues))
+            self._loop_is_blocked = True
+            _io.post(self._caller_loop, self._loop.call_soon_threadsafe, resume)
+
+    def _watch_for_hang(self, overdue: int, now: float) -> None:
+        if overdue < self._settings.concurrency:
+            self._all_overdue_since = None
+        elif self._all_overdue_since is None:
+            self._all_overdue_since = now
+        elif now - self._all_overdue_since >= max(_HUNG_AFTER_TIMEOUTS * (self._settings.timeout or 0), _HUNG_AFTER_MIN):
+            self._fail(RuntimeError("expected handlers that end at their timeout, but all of them hang"), cut=True)
 
     def _time_out(self, job: Job) -> None:
         if job.settlement is None:
             text = f"expected the handler to end within {self._settings.timeout:g} s, but it did not"
-            log.warning("message %s of %s: %s", job.delivery.message.id, job.delivery.message.queue, text)
+            log_failure(job, logging.WARNING, text)
             # Without a breaker, nothing would ever end the holds of a message that always hangs.
             held = _has_dependency(job) and not self._plan.is_participant
             self._leases.settle(job, failure(DependencyUnavailableError(text) if held else RetryError("TIMEOUT", text)))
-        job.tell()
+        job.request_stop()
 
     def _dispatch(self, jobs: list[Job]) -> None:
         self._free -= len(jobs)
         self._running.update(jobs)
-        for_home = []
+        for_caller_loop = []
         for job in jobs:
             # The limits of a queue count leases, so such a slot stays taken until the lease has ended.
             job.holds += job.delivery.limited
             route = self._plan.route(job)
             if route.is_async:
-                for_home.append((route, job))
+                for_caller_loop.append((route, job))
+                self._not_begun.append((monotonic(), job))
                 continue
             self._pool.put((route, job))
             if self._threads < len(self._running):
                 self._threads += 1
-                threading.Thread(target=self._serve, name=f"ticketrail-handler-{self._threads}", daemon=True).start()
-        if for_home:
-            assert self._home is not None
-            self._home.call_soon_threadsafe(self._start_at_home, for_home, context=self._context.copy())
+                with _io.hidden_loop():
+                    self._start_thread(f"ticketrail-handler-{self._threads}")
+        if for_caller_loop:
+            assert self._caller_loop is not None
+            self._caller_loop.call_soon_threadsafe(self._start_on_caller_loop, for_caller_loop, context=self._context.copy())
+
+    def _start_thread(self, name: str) -> None:
+        threading.Thread(target=self._serve, name=name, daemon=True).start()
 
     def _serve(self) -> None:
         # The child of a handler that forks must not go on with its parent's messages.
         while not self.inherited and (work := self._pool.get()):
-            self._context.copy().run(_io.drive, self._handle(*work))
+            self._context.copy().run(self._handle_blocking, *work)
+            if not self._settings.reuse_threads and not self.inherited:
+                # Thread locals end with their thread. While the interpreter exits, no new one can start.
+                with contextlib.suppress(RuntimeError):
+                    return self._start_thread(threading.current_thread().name)
 
-    def _start_at_home(self, batch: list[tuple[Route, Job]]) -> None:
+    def _handle_blocking(self, route: Route, job: Job) -> None:
+        _isolation.close_django_connections()
+        _io.drive(self._handle(route, job))
+        if not self.inherited:
+            _isolation.close_django_connections(thread_ends=not self._settings.reuse_threads)
+
+    def _start_on_caller_loop(self, batch: list[tuple[Route, Job]]) -> None:
         for work in batch:
             task = asyncio.create_task(self._handle(*work))
-            self._home_tasks.add(task)
-            task.add_done_callback(self._home_tasks.discard)
+            self._caller_tasks.add(task)
+            task.add_done_callback(self._caller_tasks.discard)
 
     async def _handle(self, route: Route, job: Job) -> None:
         """Runs on a thread of the pool, or on the caller's loop."""
@@ -256,12 +343,14 @@ class Run:
             return
         verdict: Verdict | None = None
         try:
+            if route.is_async:
+                await _isolation.close_django_connections_of_loop()
             if not self._stopping:
                 if self._timeout is not None:
                     job.deadline = monotonic() + self._timeout
                 verdict = await judge(route, job)
                 # The failure of a handler that was told to stop says nothing about its message.
-                if job.told and not verdict[0].HasField("ack"):
+                if job.stop_requested and not verdict[0].HasField("ack"):
                     verdict = None
                 elif route.is_async and verdict[0].retry.code == CANCELLED:
                     # A loop that shuts down cancels its tasks in any order. The worker's must have its turn before `_collect`.
@@ -271,7 +360,7 @@ class Run:
             # One wake-up serves all handlers that end before the I/O thread gets to them.
             if not self._collecting:
                 self._collecting = True
-                self._loop.call_soon_threadsafe(self._collect, context=contextvars.Context())
+                self._loop.call_soon_threadsafe(self._watched, self._collect, context=contextvars.Context())
 
     def _collect(self) -> None:
         self._collecting = False
@@ -283,18 +372,19 @@ class Run:
                 settlement = release()
             self._leases.settle(job, settlement, commit)
             if settlement.HasField("unavailable") and not _has_dependency(job):
-                self._loop.call_later(_REST, self._let_go, job)
+                self._loop.call_later(_REST, self._release_slot, job)
                 self._changed()
             else:
-                self._let_go(job)
+                self._release_slot(job)
 
     def _settled(self, job: Job) -> None:
         if job.delivery.limited:
-            self._let_go(job)
+            self._release_slot(job)
         else:
             self._changed()
 
-    def _let_go(self, job: Job) -> None:
+    def _release_slot(self, job: Job) -> None:
         job.holds -= 1
-        self._free += job.holds == 0
+        if job.holds == 0:
+            self._free += 1
         self._changed()

@@ -6,11 +6,12 @@ import os
 import re
 import socket
 import ssl
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from datetime import timedelta
-from pathlib import Path
 from typing import Any, TypedDict
 
+from ._bodies import Codec
+from ._credentials import Renewable, checked_token, tls_files, token_file
 from ._time import seconds
 
 Address = tuple[str, int]
@@ -26,7 +27,11 @@ class ClientOptions(TypedDict, total=False):
     token: str | None
     """Default: `TICKETRAIL_TOKEN`."""
     token_file: str | os.PathLike[str] | None
-    """A file with the token. Default: `TICKETRAIL_TOKEN_FILE`."""
+    """A file with the token, which is read again while the client runs. Default: `TICKETRAIL_TOKEN_FILE`."""
+    token_function: Callable[[], str] | None
+    """Returns the token. It is called at most once a second, and after a refusal. All calls wait for it, so it should cache."""
+    codec: Codec | None
+    """Replaces JSON for all bodies, inputs and outputs but bytes."""
     ca_file: str | os.PathLike[str] | None
     """The CAs to trust, as PEM. Default: `TICKETRAIL_TLS_CA`, or the system's."""
     cert_file: str | os.PathLike[str] | None
@@ -53,6 +58,8 @@ class WorkerOptions(TypedDict, total=False):
     """How long running handlers may go on after a stop. Default: 20 s."""
     name: str
     """The worker's name in histories. Default: the host's name and the process id."""
+    reuse_threads: bool
+    """Whether a thread runs many `def` handlers. That is faster, but they share its thread locals. Default: False."""
 
 
 def check_keywords(given: Mapping[str, object], known: Any) -> None:
@@ -79,43 +86,22 @@ def _setting(given: str | os.PathLike[str] | None, variable: str) -> str:
     return os.environ.get(variable, "") if given is None else os.fspath(given)
 
 
-def _token(options: ClientOptions) -> str:
+def _token(options: ClientOptions) -> Renewable[str]:
+    if function := options.get("token_function"):
+        return Renewable(lambda: checked_token(function()))
     token, file = options.get("token"), options.get("token_file")
     if token is None and file is None:
         token, file = os.environ.get("TICKETRAIL_TOKEN"), os.environ.get("TICKETRAIL_TOKEN_FILE")
-    if file and not token:
-        try:
-            token = Path(file).read_text(encoding="utf-8-sig", errors="replace").strip()
-        except OSError as error:
-            raise ValueError(f"expected a token in {os.fspath(file)!r}, but it cannot be read: {error.strerror}") from None
-        if not token:
-            raise ValueError(f"expected a token in {os.fspath(file)!r}, but the file is empty")
-    if token and not re.fullmatch("[!-~]+", token):
-        raise ValueError("expected a token of visible ASCII characters, but it has a line end, a space or another character")
-    return token or ""
+    return Renewable(token_file(os.fspath(file)) if file and not token else lambda: checked_token(token or ""))
 
 
-def _tls(options: ClientOptions, wanted: bool) -> ssl.SSLContext | None:
+def _tls(options: ClientOptions, wanted: bool) -> Renewable[ssl.SSLContext] | None:
     ca = _setting(options.get("ca_file"), "TICKETRAIL_TLS_CA")
     cert = _setting(options.get("cert_file"), "TICKETRAIL_TLS_CERT")
     key = _setting(options.get("key_file"), "TICKETRAIL_TLS_KEY")
     if bool(cert) != bool(key):
         raise ValueError("expected a client certificate together with its key, but got only one of them")
-    if not (wanted or ca or cert):
-        return None
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    context.set_alpn_protocols(["h2"])
-    try:
-        context.load_verify_locations(ca) if ca else context.load_default_certs()
-    except OSError as error:
-        raise ValueError(f"expected CA certificates in {ca!r}, but they cannot be read: {error}") from None
-    if cert:
-        try:
-            # Without a password, OpenSSL would ask for one on the terminal.
-            context.load_cert_chain(cert, key, password="")
-        except OSError as error:
-            raise ValueError(f"expected a certificate in {cert!r} and its key in {key!r}, but {error}") from None
-    return context
+    return Renewable(tls_files(ca, cert, key)) if wanted or ca or cert else None
 
 
 def _follow_hints(given: object) -> bool:
@@ -141,6 +127,7 @@ class ClientSettings:
         self.namespace = _setting(options.get("namespace"), "TICKETRAIL_NAMESPACE") or "default"
         self.token = _token(options)
         self.tls = _tls(options, any(text.strip().startswith("https://") for text in texts))
+        self.codec = options.get("codec")
         timeout = options.get("timeout")
         self.timeout = 30 if timeout is None else seconds("timeout", timeout, 0.001, 300)
         self.follow_hints = _follow_hints(options.get("follow_hints"))
@@ -156,6 +143,7 @@ class WorkerSettings:
         self.lease = None if lease is None else seconds("lease", lease, 1, 12 * 3_600)
         self.timeout = None if timeout is None else seconds("timeout", timeout, 0.001)
         self.drain = seconds("drain", options.get("drain", 20))
+        self.reuse_threads = options.get("reuse_threads", False)
         self._name = options.get("name")
 
     def name(self) -> str:

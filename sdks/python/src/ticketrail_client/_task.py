@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import re
 import threading
 from collections.abc import Callable, Mapping
@@ -23,7 +24,9 @@ class Job:
     deadline: float | None = None
     cancel: Callable[[], object] | None = None
     # Set by the I/O thread.
-    told = False
+    codec: _bodies.Codec | None = None
+    caller_loop: asyncio.AbstractEventLoop | None = None
+    stop_requested = False
     lease_ends = 0.0
     lease_third = 0.0
     extend_at = 0.0
@@ -36,24 +39,24 @@ class Job:
         self.token = delivery.lease_token
         self._unclaimed = threading.Lock()
         # A lock is much cheaper than an Event, and few handlers ever wait.
-        self._untold = threading.Lock()
-        self._untold.acquire()
+        self._unstopped = threading.Lock()
+        self._unstopped.acquire()
 
     def claim(self) -> bool:
         """True for whoever comes first: the thread that begins the handler, or the stop that releases the message."""
         return self._unclaimed.acquire(blocking=False)
 
-    def tell(self) -> None:
-        if not self.told:
-            self.told = True
-            self._untold.release()
+    def request_stop(self) -> None:
+        if not self.stop_requested:
+            self.stop_requested = True
+            self._unstopped.release()
             if cancel := self.cancel:
                 cancel()
 
-    def wait_until_told(self, timeout: float | None) -> bool:
-        if self._untold.acquire(timeout=-1 if timeout is None else max(0, timeout)):
-            self._untold.release()
-        return self.told
+    def wait_for_stop(self, timeout: float | None) -> bool:
+        if self._unstopped.acquire(timeout=-1 if timeout is None else max(0, timeout)):
+            self._unstopped.release()
+        return self.stop_requested
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -179,11 +182,11 @@ class Task:
     @property
     def stop_requested(self) -> bool:
         """Whether the lease is lost, or the timeout or the drain is over. An `async def` handler is also cancelled then."""
-        return self._job.told
+        return self._job.stop_requested
 
     def wait_for_stop(self, timeout: float | None = None) -> bool:
         """Blocks for `timeout` seconds, or until a stop is requested, and returns `stop_requested`. For `def` handlers."""
-        return self._job.wait_until_told(timeout)
+        return self._job.wait_for_stop(timeout)
 
 
 class Call:
@@ -230,7 +233,7 @@ class Call:
     def output(self, step: str, kind: type[T]) -> T | None: ...
     def output(self, step: str, kind: Any = Any) -> Any:
         """The output of an earlier step, decoded like a body of the type `kind`; None if it has none."""
-        return _decode(self._job.delivery.saga.outputs.get(step), step, kind)
+        return _decode(self._job.delivery.saga.outputs.get(step), step, kind, self._job.codec)
 
     @overload
     def own_output(self) -> Any: ...
@@ -238,12 +241,12 @@ class Call:
     def own_output(self, kind: type[T]) -> T | None: ...
     def own_output(self, kind: Any = Any) -> Any:
         """In an undo, the output of the call that is undone; None if it has none, or if the call did not end."""
-        return _decode(self._own_output, self.step, kind)
+        return _decode(self._own_output, self.step, kind, self._job.codec)
 
 
-def _decode(output: bytes | None, step: str, kind: Any) -> Any:
+def _decode(output: bytes | None, step: str, kind: Any, codec: _bodies.Codec | None) -> Any:
     try:
-        return _bodies.decode_output(output, kind)
+        return _bodies.decode_output(output, kind, codec)
     except (ValueError, ArithmeticError) as error:
         # Not permanent: the handler may have had an effect by now.
         raise RetryError("DECODE", f"expected an output of {step} that fits its type, but {error}") from error

@@ -12,7 +12,7 @@ from . import _signals
 from ._core import Core
 from ._handler import Handler, Result, Route
 from ._results import Worked
-from ._run import Plan, Run
+from ._run import Plan, Run, WorkerState
 from ._settings import WorkerOptions, WorkerSettings
 from ._task import Job, Task
 
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
 
 def plain(core: Core, queue: str, function: Callable[..., object], *, allow_async: bool) -> Callable[[], Plan]:
-    handler = Handler(function, ("body", "task"))
+    handler = Handler(function, ("body", "task"), codec=core.codec)
     if not allow_async:
         handler.require_blocking()
 
@@ -39,6 +39,11 @@ class BaseWorker:
         self._plan = plan
         self._run: Run | None = None
         self._stopped = False
+
+    @property
+    def state(self) -> WorkerState:
+        """What the worker does, for a health check. It is `stopped` before its start too."""
+        return "stopped" if self._run is None else self._run.state
 
     def stop(self) -> None:
         """Begins a graceful stop, and returns at once. Any thread may call it, and a signal handler too."""
@@ -72,8 +77,9 @@ class Worker(BaseWorker):
     def run(self, *, signals: bool = False) -> Worked:
         """Works until `stop` is called. With `signals`, Ctrl-C and SIGTERM do that, and a second one ends the drain.
 
-        Raises `RefusedError` if the server refuses to deliver, as for a wrong token. It has then stopped gracefully, as it has
-        before any other exception, such as KeyboardInterrupt.
+        Raises `RefusedError` if the server refuses to deliver, as for a wrong token, and `RuntimeError` if all its
+        handlers hang past their timeout. It has then stopped gracefully, as it has before any other exception, such as
+        KeyboardInterrupt.
         """
         with self._signals(signals):
             run = self._start(None)

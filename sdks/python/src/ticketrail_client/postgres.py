@@ -7,13 +7,14 @@ import contextlib
 import os
 import socket
 import threading
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable
 from datetime import datetime, timedelta, timezone
 from importlib import resources
 from typing import Any
 
 from . import _io, _time
 from ._errors import DependencyUnavailableError, RetryError, TaskError
+from ._handler import Result
 from ._inbox import Change, Inbox, Record
 
 try:
@@ -42,6 +43,13 @@ _WRITE = """UPDATE ticketrail_inbox SET state = %s, repeated = %s, epoch = %s, r
     WHERE key = %s"""
 _FORGET = """DELETE FROM ticketrail_inbox WHERE changed_at < now() - make_interval(secs => %s)
     AND (state IN ('failed', 'done', 'undone') OR changed_at < now() - interval '400 days')"""
+# This makes a handler's own COMMIT fail and roll back: PostgreSQL runs the query of such a cursor when it commits, and this one
+# fails. The cursor ends with its transaction, so closing it also shows that the transaction is still the same.
+_OPEN_GUARD = """DECLARE ticketrail_guard NO SCROLL CURSOR WITH HOLD FOR
+    SELECT current_setting('a handler must not commit the transaction of the Ticketrail inbox')"""
+_CLOSE_GUARD = "CLOSE ticketrail_guard"
+# The beginnings of the SQLSTATEs that no message is to blame for. All SDKs have this table.
+_OUTAGES = ("080", "25006", "53", "57P", "58", "XX")
 _ESCAPES = {"\t": r"\t", "\r": r"\r", "\n": r"\n", "'": r"\'", '"': r"\"", "\\": r"\\"}
 
 
@@ -103,13 +111,16 @@ class PostgresInbox(Inbox):
             db = await self._open(pool, idle, is_async)
             try:
                 yield db
-                await db.run("COMMIT")
+                await db.commit()
             except Exception:
                 with contextlib.suppress(TaskError):
                     await db.run("ROLLBACK", limit=1)
                 raise
             finally:
                 pool.give_back(db.connection)
+                if db.met_outage:
+                    # They may all lead to a former primary, which is read-only now.
+                    pool.close()
         finally:
             pool.room.release()
 
@@ -156,6 +167,8 @@ def _failed(error: Exception) -> TaskError:
             "expected a handler that raises the error of its failed statement, but it went on, and its changes are rolled back; "
             "put a statement that may fail into `db.transaction()`",
         )
+    if isinstance(error, psycopg.errors.InvalidCursorName):
+        return RetryError("ROLLED_BACK", "expected a handler that leaves its transaction open, but it has ended it")
     return DependencyUnavailableError(f"expected the inbox to answer, but {error}")
 
 
@@ -204,6 +217,39 @@ class _Transaction:
         self.connection = connection
         self._is_async = isinstance(connection, psycopg.AsyncConnection)
         self._lock_wait = idle + _SILENCE
+        self.met_outage = False
+
+    def _note_outage(self, error: BaseException | None) -> bool:
+        """Returns whether the error, or the driver's error that it wraps, is an outage."""
+        cause = error if isinstance(error, psycopg.Error) else error and error.__cause__
+        if isinstance(cause, psycopg.Error) and (self.connection.broken or (cause.sqlstate or "").startswith(_OUTAGES)):
+            self.met_outage = True
+            return True
+        return False
+
+    async def guarded(self, handler: Callable[[], Awaitable[Result]]) -> Result:
+        """Runs a handler, and makes sure that it leaves the transaction open."""
+        await self.run(_OPEN_GUARD)
+        watchdog = _io.submit(self._hang_up(self._lock_wait))
+        try:
+            result = await handler()
+        except Exception as error:
+            if not isinstance(error, TaskError) and self._note_outage(error):
+                raise _failed(error) from error
+            raise
+        finally:
+            watchdog.cancel()
+        await self.run(_CLOSE_GUARD)
+        return result
+
+    async def commit(self) -> None:
+        try:
+            await self.run("COMMIT")
+        except TaskError as error:
+            # A deferred constraint is checked only now, and it is the handler that has broken it.
+            if not self._note_outage(error) and (state := getattr(error.__cause__, "sqlstate", None)):
+                raise RetryError(state, str(error.__cause__)) from error.__cause__
+            raise
 
     async def run(self, sql: str, values: list[object] | None = None, *, limit: float = _SILENCE) -> Any:
         watchdog = _io.submit(self._hang_up(limit))
@@ -213,6 +259,7 @@ class _Transaction:
             running = cursor.execute(sql, values)
             return await running if self._is_async else running
         except psycopg.Error as error:
+            self._note_outage(error)
             raise _failed(error) from error
         finally:
             watchdog.cancel()

@@ -1,0 +1,65 @@
+"""What an exception's chain of causes says about a failure."""
+
+from __future__ import annotations
+
+import builtins
+
+from ._errors import DependencyUnavailableError, NoEffectError, PermanentError, TaskError
+
+_MAX_CAUSES = 16
+# The most characters of a text that leave room for its root cause.
+_OUTER_TEXT = 300
+
+
+def _members(error: BaseException) -> tuple[BaseException, ...]:
+    # Before Python 3.11, groups come from a package.
+    is_group = isinstance(error, getattr(builtins, "BaseExceptionGroup", ())) or type(error).__name__ == "ExceptionGroup"
+    return tuple(getattr(error, "exceptions", ())) if is_group else ()
+
+
+def _severity(error: TaskError) -> int:
+    kinds = (DependencyUnavailableError, PermanentError, NoEffectError)
+    return max((rank for rank, kind in enumerate(kinds, 1) if isinstance(error, kind)), default=0)
+
+
+def verdict_in(error: BaseException | None, depth: int = 0) -> TaskError | None:
+    """The outermost TaskError. A group gets the mildest verdict of its members: a permanent one says that nothing took effect."""
+    if error is None or isinstance(error, TaskError):
+        return error
+    if depth == _MAX_CAUSES:
+        return None
+    verdicts = [verdict_in(inner, depth + 1) for inner in _members(error) or (error.__cause__,)]
+    known = [verdict for verdict in verdicts if verdict is not None]
+    return min(known, key=_severity) if len(known) == len(verdicts) else None
+
+
+def _chain(error: BaseException) -> list[BaseException]:
+    chain = [error]
+    while len(chain) < _MAX_CAUSES:
+        last = chain[-1]
+        causes = [*_members(last), last.__cause__, None if last.__suppress_context__ else last.__context__]
+        cause = next((cause for cause in causes if cause is not None), None)
+        if cause is None or any(cause is known for known in chain):
+            break
+        chain.append(cause)
+    return chain
+
+
+def _text(error: BaseException) -> str:
+    try:
+        return error.text if isinstance(error, TaskError) else str(error)
+    except Exception:
+        return ""
+
+
+def code_of(error: BaseException) -> str:
+    """The class of the deepest OSError, so that an outage is told from a bug under any wrapper; or else the error's own."""
+    return type(next((cause for cause in reversed(_chain(error)) if isinstance(cause, OSError)), error)).__name__
+
+
+def text_of(error: BaseException) -> str:
+    texts = [_text(error)]
+    for cause in _chain(error)[1:]:
+        if not (text := _text(cause)) or not any(text in known for known in texts):
+            texts.append(": ".join(filter(None, (type(cause).__name__, text))))
+    return ": ".join(filter(None, (": ".join(filter(None, texts[:-1]))[:_OUTER_TEXT], texts[-1])))
