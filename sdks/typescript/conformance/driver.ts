@@ -2,16 +2,27 @@
 
 import { spawnSync } from "node:child_process";
 import { createInterface } from "node:readline";
+import { inspect } from "node:util";
 
 import { context, ROOT_CONTEXT, trace } from "@opentelemetry/api";
 import { AsyncLocalStorageContextManager } from "@opentelemetry/context-async-hooks";
-import { Client, MemoryInbox, Participant, PostgresInbox, RefusedError, stopSignal, type Call } from "@ticketrail/client";
+import {
+  Client,
+  MemoryInbox,
+  Participant,
+  PostgresInbox,
+  RefusedError,
+  stopSignal,
+  type Call,
+  type StandardSchema,
+} from "@ticketrail/client";
 import { Pool, type PoolClient } from "pg";
 
 import { commitOf, errorOf, eventOf, messageOf, print, type Command, type Input } from "./protocol.js";
 import { follow, participate } from "./script.js";
 
 let connected: { client: Client; command: Command } | undefined;
+let state = "stopped";
 
 async function obey(command: Command): Promise<object> {
   if (command.do === "connect") {
@@ -52,9 +63,19 @@ async function obey(command: Command): Promise<object> {
       const outputs = Object.fromEntries([...saga.outputs.keys()].map((step) => [step, saga.output(step)]));
       return { phase: saga.phase, status: saga.status, outputs };
     }
+    case "wait_many":
+      for (let n = 0; n < command.count; n++) void client.saga(command.definition).wait(command.id);
+      return {};
+    case "send_lossy": {
+      const values = [[NaN], new Set([1]), { lines: new Map() }, { data: new Uint8Array(1) }, [new Date(NaN)], [1n]];
+      const results = await Promise.allSettled(values.map((value) => client.queue(command.queue).send(value)));
+      return { sent: values.filter((_, index) => results[index]?.status === "fulfilled").map((value) => inspect(value)) };
+    }
+    case "state":
+      return { state };
     case "work": {
       const { concurrency, lease_ms: leaseMs, drain_ms: drainMs, timeout_ms: timeoutMs } = command;
-      const options = { concurrency, leaseMs, drainMs, timeoutMs, signal: stopSignal() };
+      const options = { concurrency, leaseMs, drainMs, timeoutMs, signal: stopSignal(), onState: (now: string) => (state = now) };
       const queue = client.queue<Input>(command.queue);
       const working = command.empty
         ? queue.work<Uint8Array>(() => undefined, { ...options, decode: "bytes" })
@@ -73,12 +94,15 @@ async function obey(command: Command): Promise<object> {
   }
 }
 
-/** TypeScript's types are gone at run time, so a decoder checks the body. */
-function checked(body: Uint8Array): Input {
-  const input = JSON.parse(Buffer.from(body).toString()) as Partial<Input> | null;
-  if (typeof input?.key !== "string") throw new Error("it has no key");
-  return input as Input;
-}
+/** TypeScript's types are gone at run time, so a schema checks the body. */
+const checked: StandardSchema<Input> = {
+  "~standard": {
+    validate: (value) =>
+      typeof (value as Partial<Input> | null)?.key === "string"
+        ? { value: value as Input }
+        : { issues: [{ message: "it has no key" }] },
+  },
+};
 
 async function participantOf(client: Client, command: Extract<Command, { do: "participate" }>) {
   const inbox = command.postgres ? new PostgresInbox(new Pool(command.postgres)) : new MemoryInbox();
@@ -91,7 +115,10 @@ async function participantOf(client: Client, command: Extract<Command, { do: "pa
   };
   const options = { decode: checked, ask: answer === undefined ? undefined : ask };
   const inTransaction = (input: Input, call: Call, db: PoolClient) =>
-    participate(input, call, () => db.query("INSERT INTO effects (key) VALUES ($1)", [call.idempotencyKey]));
+    participate(input, call, async (sql) => {
+      await db.query("INSERT INTO effects (key) VALUES ($1)", [call.idempotencyKey]);
+      if (sql !== undefined) await db.query(sql);
+    });
   for (const queue of command.steps) {
     if (command.in_transaction) participant.stepInTransaction(queue, inTransaction, options);
     else participant.step(queue, participate, options);

@@ -38,6 +38,9 @@ export type Command = { traceparent?: string } & (
   | { do: "signal"; definition: string; id: string; step: string; output?: unknown }
   | { do: "cancel"; definition: string; id: string; reason: string }
   | { do: "wait"; definition: string; id: string; timeout_ms: number }
+  | { do: "wait_many"; definition: string; id: string; count: number }
+  | { do: "send_lossy"; queue: string }
+  | { do: "state" }
   | {
       do: "work";
       queue: string;
@@ -62,7 +65,24 @@ export type Command = { traceparent?: string } & (
 export interface Script {
   gate?: string;
   waits?: "politely" | "stubbornly" | "blocking";
-  then?: "return" | "throw" | "panic" | "retry" | "permanent" | "no_effect" | "unavailable";
+  then?:
+    | "return"
+    | "throw"
+    | "panic"
+    | "retry"
+    | "permanent"
+    | "no_effect"
+    | "unavailable"
+    | "future"
+    | "lazy"
+    | "unencodable"
+    | "bare_commit"
+    | "returned_error"
+    | "wrapped"
+    | "grouped"
+    | "caused"
+    | "exit";
+  sql?: string;
   output?: unknown;
   commit?: Changes;
   code?: string;

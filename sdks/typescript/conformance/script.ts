@@ -1,5 +1,6 @@
 // The handlers: they do what their message says.
 
+import { AsyncLocalStorage } from "node:async_hooks";
 import { existsSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
 
@@ -8,7 +9,11 @@ import { TaskError, withCommit, type Call, type Task } from "@ticketrail/client"
 
 import { block, commitOf, print, type Input, type Script } from "./protocol.js";
 
-export function participate(input: Input, call: Call, effect?: () => Promise<unknown>): Promise<unknown> {
+type Effect = (sql: string | undefined) => Promise<unknown>;
+
+const stored = new AsyncLocalStorage<string>();
+
+export function participate(input: Input, call: Call, effect?: Effect): Promise<unknown> {
   const began = {
     undo: call.undo,
     step: call.step,
@@ -22,14 +27,23 @@ export function participate(input: Input, call: Call, effect?: () => Promise<unk
   return follow(input, call.task, began, effect);
 }
 
-export async function follow(input: Input, task: Task, more?: { undo: boolean }, effect?: () => Promise<unknown>) {
+export async function follow(input: Input, task: Task, more?: { undo: boolean }, effect?: Effect) {
   const { key } = input;
   const scripts = (more?.undo ? input.undo_attempts : input.attempts) ?? [];
   const script = scripts[task.receiveCount - 1] ?? scripts.at(-1) ?? {};
   const span = trace.getSpanContext(context.active());
   const traceId = span && isSpanContextValid(span) ? span.traceId : "";
-  print({ event: "began", key, receive_count: task.receiveCount, headers: task.headers, trace_id: traceId, ...more });
-  if (effect) await effect();
+  print({
+    event: "began",
+    key,
+    receive_count: task.receiveCount,
+    headers: task.headers,
+    trace_id: traceId,
+    inherited: stored.getStore() ?? null,
+    ...more,
+  });
+  stored.enterWith(key);
+  if (effect) await effect(script.sql);
   let wasTold = false;
   while (script.gate !== undefined && !existsSync(script.gate)) {
     if (script.waits === "blocking") {
@@ -50,6 +64,7 @@ export async function follow(input: Input, task: Task, more?: { undo: boolean },
 function end({ then = "return", output, commit, code = "", text = "", delay_ms: delayMs }: Script): unknown {
   switch (then) {
     case "return":
+    case "bare_commit":
       return commit ? withCommit(commitOf(commit), output) : output;
     case "throw":
     case "panic":
@@ -62,5 +77,25 @@ function end({ then = "return", output, commit, code = "", text = "", delay_ms: 
       throw TaskError.noEffect(code, text);
     case "unavailable":
       throw TaskError.unavailable(text);
+    case "future":
+      return sleep(50).then(() => Promise.reject(TaskError.permanent(code, text)));
+    case "lazy":
+      return (function* () {
+        yield text;
+      })();
+    case "unencodable":
+      return { id: 1n };
+    case "returned_error":
+      return TaskError.permanent(code, text);
+    case "wrapped":
+      throw new Error("charging", { cause: TaskError.permanent(code, text) });
+    case "grouped":
+      throw new AggregateError([TaskError.permanent(code, text), new Error("no answer")]);
+    case "caused":
+      throw new TypeError(text, {
+        cause: code === "outage" ? Object.assign(new Error("refused"), { code: "ECONNREFUSED" }) : new Error("a bug"),
+      });
+    case "exit":
+      process.exit(3);
   }
 }

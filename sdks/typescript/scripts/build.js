@@ -23,6 +23,12 @@ function keeper() {
 function library() {
   const options = { format: "esm", packages: "external", splitting: true, chunkNames: "shared", outdir: "target/lib" };
   buildSync({ ...common, ...options, entryPoints: ["src/index.ts", "src/testing.ts"] });
+  // For Jest, and for a Node.js that cannot require() an ES module. One bundle, so that both entry points have the same classes.
+  const names = ["index", "testing"];
+  const stdin = { contents: names.map((name) => `export * as ${name} from "./src/${name}.ts";`).join(""), resolveDir: "." };
+  buildSync({ ...common, stdin, format: "cjs", packages: "external", outfile: "target/lib/cjs/shared.js" });
+  for (const name of names) writeFileSync(`target/lib/cjs/${name}.js`, `module.exports = require("./shared.js").${name};\n`);
+  writeFileSync("target/lib/cjs/package.json", '{ "type": "commonjs" }\n');
 }
 
 /** Each is one minified file, so the conformance suite runs on a bundle. They are CommonJS because `pg` is. */

@@ -16,8 +16,10 @@ for (const path of wanted) {
   if (!path.startsWith("src/")) throw new Error(`expected a public API without generated types, but it needs ${path}`);
   const { emitSkipped } = program.emit(program.getSourceFile(path), (_, text) => {
     const target = join("target/lib", relative("src", path)).replace(/\.ts$/, ".d.ts");
-    mkdirSync(dirname(target), { recursive: true });
-    writeFileSync(target, text);
+    for (const copy of [target, target.replace("target/lib", "target/lib/cjs")]) {
+      mkdirSync(dirname(copy), { recursive: true });
+      writeFileSync(copy, text);
+    }
     for (const { fileName } of ts.preProcessFile(text).importedFiles) {
       if (!fileName.startsWith(".")) throw new Error(`expected only our own types in ${target}, but it needs ${fileName}`);
       wanted.add(join(dirname(path), fileName).replace(/\.js$/, ".ts"));

@@ -1,4 +1,15 @@
 import { ConfigError, textOf } from "./errors.js";
+import { parse, stringify } from "./json.js";
+
+/** Turns values into bodies and back, in place of JSON. Give it to a client as `codec`. */
+export interface Codec {
+  /** The content type of what `encode` returns. */
+  readonly contentType: string;
+  /** Encodes a body, an input or an output. */
+  encode(value: unknown): Uint8Array;
+  /** Decodes one. */
+  decode(body: Uint8Array): unknown;
+}
 
 /** What the SDK uses of a [Standard Schema](https://standardschema.dev), as Zod, Valibot and ArkType make them. */
 export interface StandardSchema<T> {
@@ -29,7 +40,7 @@ export type Decode<T> = Format<T> | StandardSchema<T> | ((body: Uint8Array, cont
 
 /** The option of a handler that says how its body is decoded. */
 export interface DecodeOptions<T> {
-  /** Default: `json`. A body that cannot be decoded is dead-lettered with the code `DECODE`. */
+  /** Default: the client's codec, or `json`. A body that cannot be decoded is dead-lettered with the code `DECODE`. */
   decode?: Decode<T> | undefined;
 }
 
@@ -37,15 +48,16 @@ const encoder = new TextEncoder();
 const decoder = new TextDecoder("utf-8", { fatal: true });
 
 /** @internal Bytes as they are, anything else as JSON. Bytes are copied, so that each attempt sends the same. */
-export function encode(value: unknown, contentType?: string): { body: Uint8Array; contentType: string } {
+export function encode(value: unknown, contentType?: string, codec?: Codec): { body: Uint8Array; contentType: string } {
   if (value instanceof ArrayBuffer) value = new Uint8Array(value);
   if (ArrayBuffer.isView(value)) {
     return { body: new Uint8Array(value.buffer, value.byteOffset, value.byteLength).slice(), contentType: contentType ?? "" };
   }
   if (typeof value === "string" && contentType?.startsWith("text/")) return { body: encoder.encode(value), contentType };
+  if (codec) return { body: codec.encode(value), contentType: contentType ?? codec.contentType };
   let json;
   try {
-    json = JSON.stringify(value) as string | undefined;
+    json = stringify(value);
   } catch (cause) {
     throw new ConfigError(`expected a value that can be written as JSON, but ${textOf(cause)}`, { cause });
   }
@@ -54,8 +66,8 @@ export function encode(value: unknown, contentType?: string): { body: Uint8Array
 }
 
 /** @internal An output is optional. */
-export function encodeOutput(value: unknown): Uint8Array {
-  return value === undefined ? new Uint8Array() : encode(value).body;
+export function encodeOutput(value: unknown, codec?: Codec): Uint8Array {
+  return value === undefined ? new Uint8Array() : encode(value, undefined, codec).body;
 }
 
 /** @internal */
@@ -63,7 +75,7 @@ export function decodeAs(format: Format<unknown>, body: Uint8Array, contentType:
   if (format === "bytes") return body;
   const text = decoder.decode(body);
   if (contentType.startsWith("text/")) return text;
-  if (format === "json") return JSON.parse(text);
+  if (format === "json") return parse(text);
   try {
     return text.trimStart().startsWith('"') ? JSON.parse(text) : text;
   } catch {
@@ -72,19 +84,26 @@ export function decodeAs(format: Format<unknown>, body: Uint8Array, contentType:
 }
 
 /** @internal The output of a step; `undefined` if it has none. */
-export function decodeOutput(output: Uint8Array | undefined, format: Format<unknown> = "json"): unknown {
-  return output?.length ? decodeAs(format, output, "") : undefined;
+export function decodeOutput(output: Uint8Array | undefined, format?: Format<unknown>, codec?: Codec): unknown {
+  if (!output?.length) return undefined;
+  return codec && format === undefined ? codec.decode(output) : decodeAs(format ?? "json", output, "");
 }
 
 /** @internal The function that a `decode` option stands for. It returns a promise only if the user's code does. */
-export function decoderOf<T>(option: Decode<T> | undefined): (body: Uint8Array, contentType: string) => T | Promise<T> {
+export function decoderOf<T>(
+  option: Decode<T> | undefined,
+  codec?: Codec,
+): (body: Uint8Array, contentType: string) => T | Promise<T> {
+  if (codec && option === undefined) return (body) => codec.decode(body) as T;
   const decode = (option ?? "json") as Decode<unknown>;
   if (typeof decode === "string") {
     if (["json", "text", "bytes"].includes(decode)) return (body, type) => decodeAs(decode, body, type) as T;
   } else if ("~standard" in decode) {
     // Some schemas are functions too, so this comes first.
     return (body, type) => {
-      const result = (decode as StandardSchema<T>)["~standard"].validate(decodeAs("json", body, type));
+      const result = (decode as StandardSchema<T>)["~standard"].validate(
+        codec ? codec.decode(body) : decodeAs("json", body, type),
+      );
       return result instanceof Promise ? result.then(valid) : valid(result);
     };
   } else if (typeof decode === "function") {

@@ -17,7 +17,7 @@ export class Client {
   constructor(options: ClientOptions = {}) {
     const settings = resolveSettings(options);
     this.namespace = settings.namespace;
-    this.#core = new Core(settings, options.logger ?? console);
+    this.#core = new Core(settings, options);
   }
 
   /** @internal It is no property, so that logging a client does not show its token. */
@@ -42,7 +42,11 @@ export class Client {
 
   /** Makes several changes in one atomic step. If one is refused, nothing happens. */
   async commit(commit: Commit, options: CallOptions = {}): Promise<Committed> {
-    const reply = await sendCommit(this.#core.rpc, commitRequest(this.namespace, commit), callOptions(options));
+    const reply = await sendCommit(
+      this.#core.rpc,
+      commitRequest(this.namespace, commit, this.#core.rpc.codec),
+      callOptions(options),
+    );
     return {
       enqueued: reply.enqueued.map((result) => orThrow(sentOf(result))),
       published: reply.published.map((result) => orThrow(publishedOf(result))),

@@ -40,6 +40,15 @@ export class WithCommit {
   }
 }
 
+/** @internal Takes apart what a handler has returned. It may come from another copy of this package, even a minified one. */
+export function partsOf(returned: unknown): { output: unknown; commit: Commit | undefined } {
+  if (returned instanceof WithCommit) return returned;
+  const isInstance =
+    typeof returned === "object" && returned !== null && Object.getPrototypeOf(Object.getPrototypeOf(returned) ?? {}) !== null;
+  const isCopy = isInstance && "commit" in returned && Object.keys(returned).sort().join() === "commit,output";
+  return isCopy && typeof returned.commit === "object" ? (returned as WithCommit) : { output: returned, commit: undefined };
+}
+
 /** Return this from a handler to make changes in one atomic step with the ack. */
 export function withCommit(commit: Commit, output?: unknown): WithCommit {
   return new WithCommit(commit, output);

@@ -1,4 +1,4 @@
-export type { Decode, DecodeOptions, Format, StandardSchema } from "./body.js";
+export type { Codec, Decode, DecodeOptions, Format, StandardSchema } from "./body.js";
 export { Client } from "./client.js";
 export { withCommit, type Commit, type Committed, type WithCommit } from "./commit.js";
 export { ClientError, ConfigError, RefusedError, UnavailableError, UnknownError } from "./errors.js";
@@ -13,4 +13,4 @@ export { PostgresInbox, type PostgresConnection, type PostgresPool } from "./sag
 export type { CallOptions, ClientOptions, Logger } from "./settings.js";
 export type { EventOptions, Published, Topic } from "./topic.js";
 export { stopSignal, TaskError } from "./worker/task.js";
-export type { EventHeader, Handler, SagaKey, SagaStep, Task, WorkerOptions } from "./worker/task.js";
+export type { EventHeader, Handler, SagaKey, SagaStep, Task, WorkerOptions, WorkerState } from "./worker/task.js";

@@ -66,7 +66,7 @@ export class Queue<Body = unknown> {
   /** Sends a message: bytes as they are, anything else as JSON. If the queue is full, it waits for room until its deadline. */
   async send(body: Body, options: MessageOptions & CallOptions = {}): Promise<Sent> {
     const { rpc } = this.#core;
-    const request = { namespace: rpc.settings.namespace, queue: this.name, messages: [newMessage(body, options)] };
+    const request = { namespace: rpc.settings.namespace, queue: this.name, messages: [newMessage(body, options, rpc.codec)] };
     return rpc.write(QueueService.method.enqueue, request, ({ results }) => orThrow(sentOf(results[0])), callOptions(options));
   }
 
@@ -77,7 +77,7 @@ export class Queue<Body = unknown> {
   async sendMany(messages: readonly NewMessage<Body>[], options: CallOptions = {}): Promise<(Sent | RefusedError)[]> {
     if (messages.length === 0) return [];
     const { rpc } = this.#core;
-    const encoded = messages.map((message) => newMessage(message.body, message));
+    const encoded = messages.map((message) => newMessage(message.body, message, this.#core.rpc.codec));
     return rpc.write(
       QueueService.method.enqueue,
       { namespace: rpc.settings.namespace, queue: this.name, messages: encoded },
@@ -92,6 +92,11 @@ export class Queue<Body = unknown> {
    */
   async work<T = Body>(handler: Handler<T>, options: WorkOptions<T> = {}): Promise<void> {
     const timeoutMs = inRange("timeoutMs", options.timeoutMs, 1, TIMER_MAX_MS);
-    return runWorker(this.#core, [this.name], options, plainWork(handler, decoderOf(options.decode), timeoutMs));
+    return runWorker(
+      this.#core,
+      [this.name],
+      options,
+      plainWork(handler, decoderOf(options.decode, this.#core.rpc.codec), timeoutMs),
+    );
   }
 }

@@ -2,7 +2,7 @@
 
 import { create } from "@bufbuild/protobuf";
 
-import { encode, encodeOutput } from "./body.js";
+import { encode, encodeOutput, type Codec } from "./body.js";
 import type { Commit } from "./commit.js";
 import { UnknownError, type RefusedError } from "./errors.js";
 import type { MessageOptions, Sent } from "./queue.js";
@@ -26,10 +26,10 @@ export function callOptions({ signal, timeoutMs }: CallOptions): Options {
   return { signal, timeoutMs, headers: withSpan() };
 }
 
-export function newMessage(body: unknown, options: MessageOptions): wire.NewMessage {
+export function newMessage(body: unknown, options: MessageOptions, codec: Codec | undefined): wire.NewMessage {
   const delay = toDuration(inRange("delayMs", options.delayMs, 0, DELAY_MAX_MS));
   return create(wire.NewMessageSchema, {
-    ...encode(body, options.contentType),
+    ...encode(body, options.contentType, codec),
     type: options.type,
     tags: { ...options.tags },
     headers: withSpan(options.headers),
@@ -41,9 +41,9 @@ export function newMessage(body: unknown, options: MessageOptions): wire.NewMess
   });
 }
 
-export function newEvent(body: unknown, options: EventOptions): wire.NewEvent {
+export function newEvent(body: unknown, options: EventOptions, codec: Codec | undefined): wire.NewEvent {
   return create(wire.NewEventSchema, {
-    ...encode(body, options.contentType),
+    ...encode(body, options.contentType, codec),
     type: options.type,
     tags: { ...options.tags },
     headers: withSpan(options.headers),
@@ -53,8 +53,8 @@ export function newEvent(body: unknown, options: EventOptions): wire.NewEvent {
   });
 }
 
-export function startRequest(saga: Key, input: unknown, options: StartOptions): wire.StartSagaRequest {
-  const { body, contentType } = encode(input, options.contentType);
+export function startRequest(saga: Key, input: unknown, options: StartOptions, codec: Codec | undefined): wire.StartSagaRequest {
+  const { body, contentType } = encode(input, options.contentType, codec);
   return create(wire.StartSagaRequestSchema, {
     saga,
     input: body,
@@ -65,13 +65,18 @@ export function startRequest(saga: Key, input: unknown, options: StartOptions): 
   });
 }
 
-export function signalRequest(saga: Key, step: string, { output, failure }: SignalOptions): wire.CompleteStepRequest {
+export function signalRequest(
+  saga: Key,
+  step: string,
+  { output, failure }: SignalOptions,
+  codec: Codec | undefined,
+): wire.CompleteStepRequest {
   return create(wire.CompleteStepRequestSchema, {
     saga,
     step,
     outcome: failure
       ? { case: "failure", value: { code: cut(failure.code, CODE_MAX), text: cut(failure.text ?? "", TEXT_MAX) } }
-      : { case: "output", value: encodeOutput(output) },
+      : { case: "output", value: encodeOutput(output, codec) },
   });
 }
 
@@ -79,18 +84,18 @@ export function cancelRequest(saga: Key, { reason }: CancelOptions): wire.Cancel
   return create(wire.CancelSagaRequestSchema, { saga, reason });
 }
 
-export function commitRequest(namespace: string, commit: Commit): wire.CommitRequest {
+export function commitRequest(namespace: string, commit: Commit, codec: Codec | undefined): wire.CommitRequest {
   const { enqueue = [], publish = [], start = [], signal = [], cancel = [] } = commit;
   const key = ({ definition, id }: Omit<Key, "namespace">) => ({ namespace, definition, id });
   const changes: wire.SagaPart["change"][] = [
-    ...start.map((part) => ({ case: "start" as const, value: startRequest(key(part), part.input, part) })),
-    ...signal.map((part) => ({ case: "complete" as const, value: signalRequest(key(part), part.step, part) })),
+    ...start.map((part) => ({ case: "start" as const, value: startRequest(key(part), part.input, part, codec) })),
+    ...signal.map((part) => ({ case: "complete" as const, value: signalRequest(key(part), part.step, part, codec) })),
     ...cancel.map((part) => ({ case: "cancel" as const, value: cancelRequest(key(part), part) })),
   ];
   return create(wire.CommitRequestSchema, {
     namespace,
-    enqueue: enqueue.map((part) => ({ queue: part.queue, message: newMessage(part.body, part) })),
-    publish: publish.map((part) => ({ topic: part.topic, event: newEvent(part.body, part) })),
+    enqueue: enqueue.map((part) => ({ queue: part.queue, message: newMessage(part.body, part, codec) })),
+    publish: publish.map((part) => ({ topic: part.topic, event: newEvent(part.body, part, codec) })),
     saga: changes.map((change) => ({ change })),
   });
 }

@@ -88,14 +88,14 @@ export class Saga<Input = unknown> {
 
   /** Starts a saga. A second start with the same id and input changes nothing; one with another input is refused. */
   async start(id: string, input: Input, options: StartOptions & CallOptions = {}): Promise<Started> {
-    const request = startRequest(this.#key(id), input, options);
+    const request = startRequest(this.#key(id), input, options, this.#rpc.codec);
     await checkStart(this.#rpc, request, callOptions(options));
     return this.#rpc.write(SagaService.method.startSaga, request, startedOf, callOptions(options));
   }
 
   /** Ends a step that waits for a signal: as done, or as failed with `options.failure`. */
   async signal(id: string, step: string, options: SignalOptions & CallOptions = {}): Promise<void> {
-    const request = signalRequest(this.#key(id), step, options);
+    const request = signalRequest(this.#key(id), step, options, this.#rpc.codec);
     await this.#rpc.write(SagaService.method.completeStep, request, () => undefined, callOptions(options));
   }
 
@@ -129,7 +129,8 @@ export class Saga<Input = unknown> {
     const read = ({ saga }: GetSagaResponse): SagaInfo => {
       if (!saga) throw unreadable("a saga");
       const outputs = new Map(saga.steps.filter((step) => step.output.length > 0).map((step) => [step.name, step.output]));
-      const output = <T>(step: string, format?: Format<T>) => decodeOutput(outputs.get(step), format) as T | undefined;
+      const output = <T>(step: string, format?: Format<T>) =>
+        decodeOutput(outputs.get(step), format, this.#rpc.codec) as T | undefined;
       return { id, phase: phaseOf(saga.phase), status: saga.status, outputs, output };
     };
     return this.#rpc.call({ method: SagaService.method.getSaga, request, read }, { ...callOptions(options), waitMs });

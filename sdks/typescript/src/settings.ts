@@ -1,7 +1,8 @@
 import { X509Certificate } from "node:crypto";
-import { readFileSync } from "node:fs";
+import { readFileSync, statSync } from "node:fs";
 import { createSecureContext } from "node:tls";
 
+import type { Codec } from "./body.js";
 import { ConfigError, textOf } from "./errors.js";
 import { inRange } from "./time.js";
 
@@ -24,8 +25,12 @@ export interface ClientOptions {
   namespace?: string | undefined;
   /** Default: `TICKETRAIL_TOKEN`. */
   token?: string | undefined;
-  /** A file with the token; it is read once. Default: `TICKETRAIL_TOKEN_FILE`. */
+  /** A file with the token; it is read again while the client runs. Default: `TICKETRAIL_TOKEN_FILE`. */
   tokenFile?: string | undefined;
+  /** Returns the token, in place of the other two. It is called at most once a second, and when the server has refused it. */
+  tokenFunction?: (() => string | Promise<string>) | undefined;
+  /** Replaces JSON for all bodies, inputs and outputs but bytes. */
+  codec?: Codec | undefined;
   /** A PEM file with the CAs to trust. Default: `TICKETRAIL_TLS_CA`, or the CAs that Node.js trusts. */
   caFile?: string | undefined;
   /** A PEM file with the client's certificate. Default: `TICKETRAIL_TLS_CERT`. */
@@ -57,6 +62,9 @@ export interface Settings {
   /** Present if TLS is on. */
   tls: { ca?: string; cert?: string; key?: string } | undefined;
   timeoutMs: number;
+  /** Where `token` and `tls` come from. */
+  files: Record<"token" | "ca" | "cert" | "key", string | undefined>;
+  hasTokenFunction: boolean;
 }
 
 /** @internal The server remembers a request id for no longer. */
@@ -70,15 +78,19 @@ export function resolveSettings(options: ClientOptions): Settings {
   const addresses = (typeof given === "string" ? given.split(",") : given).map((address) => address.trim()).filter(Boolean);
   if (addresses.length === 0) throw new ConfigError("expected at least one address of a server, but got none");
 
-  const ca = readText("a CA file", options.caFile ?? variable("TLS_CA"));
-  const cert = readText("a certificate file", options.certFile ?? variable("TLS_CERT"));
-  const key = readText("a key file", options.keyFile ?? variable("TLS_KEY"));
+  const hasTokenFunction = options.tokenFunction !== undefined;
+  const fixedToken = options.token ?? (options.tokenFile === undefined ? variable("TOKEN") : undefined);
+  const files = {
+    token: hasTokenFunction || fixedToken !== undefined ? undefined : (options.tokenFile ?? variable("TOKEN_FILE")),
+    ca: options.caFile ?? variable("TLS_CA"),
+    cert: options.certFile ?? variable("TLS_CERT"),
+    key: options.keyFile ?? variable("TLS_KEY"),
+  };
+  const ca = readText("a CA file", files.ca);
+  const cert = readText("a certificate file", files.cert);
+  const key = readText("a key file", files.key);
   const isEncrypted = (ca ?? cert ?? key) !== undefined || addresses.some((address) => /^https:/i.test(address));
-  const token =
-    options.token ??
-    readText("a token file", options.tokenFile) ??
-    variable("TOKEN") ??
-    readText("a token file", variable("TOKEN_FILE"));
+  const token = hasTokenFunction ? undefined : (fixedToken ?? readText("a token file", files.token));
   const namespace = options.namespace ?? variable("NAMESPACE") ?? "";
   return {
     origins: [...new Set(addresses.map((address) => originOf(address, isEncrypted)))],
@@ -87,7 +99,29 @@ export function resolveSettings(options: ClientOptions): Settings {
     token: token === undefined ? undefined : checkToken(token),
     tls: isEncrypted ? checkTls(ca, cert, key) : undefined,
     timeoutMs: inRange("timeoutMs", options.timeoutMs, 1, TIMEOUT_MAX_MS) ?? 30_000,
+    files,
+    hasTokenFunction,
   };
+}
+
+/** @internal Renews `token` and `tls`. Each stays as it is while its files are missing or half written. */
+export function readFilesAgain(settings: Settings): void {
+  const { files, tls } = settings;
+  // A pipe would block, or be empty, the second time.
+  const read = (path: string | undefined) =>
+    path !== undefined && statSync(path).isFile() ? readText("a file", path) : undefined;
+  try {
+    const token = read(files.token);
+    if (token !== undefined) settings.token = checkToken(token);
+  } catch {
+    // The next read may succeed.
+  }
+  try {
+    const [ca, cert, key] = [read(files.ca) ?? tls?.ca, read(files.cert) ?? tls?.cert, read(files.key) ?? tls?.key];
+    if (tls && (ca !== tls.ca || cert !== tls.cert || key !== tls.key)) settings.tls = checkTls(ca, cert, key);
+  } catch {
+    // As above.
+  }
 }
 
 /** @internal An address as `scheme://host:port`. */
@@ -125,7 +159,8 @@ function checkFollowHints(option: unknown, variable = "true"): boolean {
   throw new ConfigError(`expected true, false, 1 or 0 in TICKETRAIL_FOLLOW_HINTS, but got ${JSON.stringify(variable)}`);
 }
 
-function checkToken(given: string): string {
+/** @internal */
+export function checkToken(given: string): string {
   const token = given.trim();
   if (/^[ -~]+$/.test(token)) return token;
   const found = token === "" ? "it is empty" : "it has a line end or other characters";

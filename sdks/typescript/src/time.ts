@@ -1,4 +1,6 @@
-import { setTimeout as delay } from "node:timers/promises";
+import { performance } from "node:perf_hooks";
+import nodeTimers from "node:timers";
+import nodeTimerPromises from "node:timers/promises";
 
 import { ConfigError } from "./errors.js";
 
@@ -7,6 +9,11 @@ interface Duration {
   nanos: number;
 }
 
+/** The timers as they were when the SDK was loaded. A test's fake timers are for the program, and would stop the SDK. */
+export const timers = { ...nodeTimers };
+const delay = nodeTimerPromises.setTimeout;
+const clock = performance.now.bind(performance);
+
 /** `setTimeout` fires at once for anything longer. */
 export const TIMER_MAX_MS = 2 ** 31 - 1;
 /** The server takes no longer delay. */
@@ -14,7 +21,7 @@ export const DELAY_MAX_MS = 366 * 24 * 3_600_000;
 
 /** The monotonic clock, in milliseconds. */
 export function now(): number {
-  return performance.now();
+  return clock();
 }
 
 /** Waits for `ms`, or until the signal is aborted. It never rejects. */
@@ -28,12 +35,12 @@ export async function within<T>(promise: Promise<T>, ms: number, late: () => Err
   const over = new Promise<never>((_, reject) => {
     giveUp = () => reject(late());
   });
-  const timer = setTimeout(giveUp, Math.min(ms, TIMER_MAX_MS));
+  const timer = timers.setTimeout(giveUp, Math.min(ms, TIMER_MAX_MS));
   signal?.addEventListener("abort", giveUp);
   try {
     return await Promise.race([promise, over]);
   } finally {
-    clearTimeout(timer);
+    timers.clearTimeout(timer);
     signal?.removeEventListener("abort", giveUp);
   }
 }

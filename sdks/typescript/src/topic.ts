@@ -45,7 +45,7 @@ export class Topic {
   async publish(body: unknown, options: EventOptions & CallOptions = {}): Promise<Published> {
     return this.#rpc.write(
       TopicService.method.publish,
-      { namespace: this.#rpc.settings.namespace, topic: this.name, events: [newEvent(body, options)] },
+      { namespace: this.#rpc.settings.namespace, topic: this.name, events: [newEvent(body, options, this.#rpc.codec)] },
       ({ results }) => orThrow(publishedOf(results[0])),
       callOptions(options),
     );

@@ -13,7 +13,7 @@ import {
 } from "@opentelemetry/api";
 
 import type { Task } from "./worker/task.js";
-import { codeOf } from "./worker/verdict.js";
+import { codeOf } from "./worker/causes.js";
 
 const PARENT = /^(?!ff)([0-9a-f]{2})-([0-9a-f]{32})-([0-9a-f]{16})-([0-9a-f]{2})(-.*)?$/;
 

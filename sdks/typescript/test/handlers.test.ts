@@ -37,13 +37,13 @@ test("a schema checks the body, and gives the handler its type", async () => {
   assert.equal((await runHandler(echo, { cents: 0 }, { decode: slow })).code, "DECODE");
 });
 
-test("integers above 2^53 are rounded, unless a function decodes them", async () => {
+test("integers above 2^53 are refused, unless a function decodes them", async () => {
   const body = bytes("9007199254740993");
-  assert.equal((await runHandler(String, body)).output, "9007199254740992");
+  assert.equal((await runHandler(String, body)).code, "DECODE");
   const decode = (digits: Uint8Array) => BigInt(Buffer.from(digits).toString());
   assert.equal((await runHandler(String, body, { decode })).output, "9007199254740993");
   const { verdict, code } = await runHandler(echo, body, { decode });
-  assert.deepEqual([verdict, code], ["retry", "OUTPUT"]);
+  assert.deepEqual([verdict, code], ["permanent", "OUTPUT"]);
 });
 
 test("whatever is thrown becomes a verdict within the server's limits", async () => {

@@ -6,13 +6,14 @@ import { ClientError, ConfigError, RefusedError } from "../errors.js";
 import { Ticket, waitingHelps, type Options, type Rpc } from "../rpc/rpc.js";
 import { now, sleep, TIMER_MAX_MS, toDuration, toMs } from "../time.js";
 import { QueueService, type Delivery } from "../wire.js";
-import type { FromKeeper, Start, ToKeeper } from "../worker/protocol.js";
+import { claim, type FromKeeper, type Start, type ToKeeper } from "../worker/protocol.js";
+import type { WorkerState } from "../worker/task.js";
 import type { Verdict } from "../worker/verdict.js";
 import { deliveredOf } from "./delivered.js";
 import { BATCH_MAX, Leases, type Lease } from "./leases.js";
 import { Settler } from "./settler.js";
 
-const POLL_MS = 10_000;
+const RECEIVE_WAIT_MS = 10_000;
 /** The least time between two receives that bring nothing. */
 const EMPTY_PAUSE_MS = 100;
 /** How long a slot rests after a dependency was unavailable. A breaker slows its workers down by itself. */
@@ -24,6 +25,11 @@ const FLUSH_MS = 5_000;
 /** An outage is reported once it has lasted this long, and then once in a while. */
 const QUIET_MS = 3_000;
 const REPORT_EVERY_MS = 30_000;
+/** How long the program's event loop may take to begin a handler. */
+const BEGIN_TIMEOUT_MS = 5_000;
+/** A worker ends once all its handlers have been overdue for this many timeouts, and for at least this long. */
+const HUNG_AFTER_TIMEOUTS = 5;
+const HUNG_AFTER_MIN_MS = 5_000;
 const RELEASE: Verdict = { kind: "release" };
 
 /** A delivery whose handler has not returned, or whose lease is not settled. */
@@ -53,6 +59,13 @@ export class Keeper {
   #running = 0;
   #settling = 0;
   #reportAt: number | undefined;
+  /** The deliveries whose handlers are past their timeout. */
+  readonly #overdue = new Set<number>();
+  #hungTimer: NodeJS.Timeout | undefined;
+  #isHung = false;
+  #isLoopBlocked = false;
+  #isDisconnected = false;
+  #state: WorkerState = "working";
 
   constructor(rpc: Rpc, start: Start) {
     this.#rpc = rpc;
@@ -61,9 +74,9 @@ export class Keeper {
     const ended = this.#ended.signal;
     setMaxListeners(0, ended);
     this.#settler = new Settler(rpc, ended);
-    const events = { over: (held: Held) => this.#over(held), lost: (held: Held) => this.#lost(held) };
+    const events = { over: (held: Held) => this.#onLeaseExpired(held), lost: (held: Held) => this.#lost(held) };
     this.#leases = new Leases(rpc, start.leaseMs, events, ended);
-    start.port.on("message", (message: ToKeeper) => this.#hear(message));
+    start.port.on("message", (message: ToKeeper) => this.#onMessage(message));
   }
 
   async run(): Promise<void> {
@@ -73,7 +86,7 @@ export class Keeper {
     await this.#until(() => this.#settling === 0, Math.max(drainEnds - now(), 0) + FLUSH_MS);
     if (this.#settling > 0) this.#warn(`stopped with ${this.#settling} messages unsettled; they will be delivered again`);
     this.#ended.abort();
-    this.#post({ type: "ended", refusal });
+    this.#post({ type: "ended", refusal, isHung: this.#isHung });
   }
 
   /** Receives until the stop. Returns the refusal that makes it pointless to go on. */
@@ -82,11 +95,13 @@ export class Keeper {
     const onRetry = (why: string) => this.#report(why);
     for (;;) {
       // While settlements pile up, more messages would only add to them.
-      await this.#until(() => signal.aborted || (this.#free > 0 && this.#settling < 2 * this.#start.concurrency));
+      await this.#until(
+        () => signal.aborted || (!this.#isLoopBlocked && this.#free > 0 && this.#settling < 2 * this.#start.concurrency),
+      );
       if (signal.aborted) return undefined;
       const [ticket, count, askedAt] = [new Ticket(), Math.min(this.#free, BATCH_MAX), now()];
       try {
-        if (await this.#receive(ticket, count, { signal, waitMs: POLL_MS, timeoutMs: 60_000, onRetry })) continue;
+        if (await this.#receive(ticket, count, { signal, waitMs: RECEIVE_WAIT_MS, timeoutMs: 60_000, onRetry })) continue;
       } catch (error) {
         if (error instanceof ConfigError) return { message: error.message, reason: "INVALID", metadata: {} };
         if (error instanceof RefusedError && !waitingHelps(error)) {
@@ -117,6 +132,8 @@ export class Keeper {
         request: (waitMs) => ({ ...request, requestId: ticket.id, wait: toDuration(waitMs) }),
         read: ({ deliveries, waited }, sentAt) => {
           this.#reportAt = undefined;
+          this.#isDisconnected = false;
+          this.#reportState();
           this.#take(deliveries, sentAt + (toMs(waited) ?? 0));
           return deliveries.length;
         },
@@ -127,7 +144,7 @@ export class Keeper {
 
   /** Keeps the leases, before any handler hears of them. */
   #take(deliveries: Delivery[], leasedAt: number): void {
-    const isWanted = !this.#stopping.signal.aborted;
+    const isWanted = !this.#stopping.signal.aborted && !this.#isLoopBlocked;
     const batch = [];
     for (const delivery of deliveries) {
       const delivered = deliveredOf(delivery, ++this.#serial);
@@ -154,11 +171,52 @@ export class Keeper {
       if (isWanted) batch.push(delivered);
       else this.#returned(serial, RELEASE);
     }
-    if (batch.length > 0) this.#post({ type: "delivered", batch });
+    if (batch.length === 0) return;
+    const claims = new Int32Array(new SharedArrayBuffer(batch.length * Int32Array.BYTES_PER_ELEMENT));
+    this.#post({ type: "delivered", batch, claims });
+    const serials = batch.map(({ serial }) => serial);
+    setTimeout(() => this.#giveBackNotBegun(serials, claims), BEGIN_TIMEOUT_MS);
   }
 
-  #hear(message: ToKeeper): void {
+  /** Releases the messages that the event loop has not begun, and receives no more until that runs again. */
+  #giveBackNotBegun(serials: number[], claims: Int32Array): void {
+    const notBegun = serials.filter((_, index) => claim(claims, index));
+    if (notBegun.length === 0 || this.#ended.signal.aborted) return;
+    if (!this.#isLoopBlocked) {
+      this.#warn(`the event loop was blocked, so messages of ${this.#start.queues.join(", ")} were given back`);
+      this.#post({ type: "ping" });
+    }
+    this.#isLoopBlocked = true;
+    for (const serial of notBegun) this.#returned(serial, RELEASE);
+    this.#wake();
+  }
+
+  #onTimeout(held: Held, { ms, failure }: Extract<ToKeeper, { type: "limit" }>): void {
+    this.#settle(held, failure);
+    if (this.#overdue.add(held.serial).size >= this.#start.concurrency) {
+      const end = () => {
+        this.#isHung = true;
+        this.#stop();
+      };
+      this.#hungTimer ??= setTimeout(end, Math.min(Math.max(HUNG_AFTER_TIMEOUTS * ms, HUNG_AFTER_MIN_MS), TIMER_MAX_MS));
+    }
+    this.#reportState();
+  }
+
+  #reportState(): void {
+    let state: WorkerState = this.#isDisconnected ? "disconnected" : "working";
+    if (this.#isLoopBlocked || this.#hungTimer) state = "stalled";
+    if (this.#stopping.signal.aborted) state = "draining";
+    if (state !== this.#state) this.#post({ type: "state", state });
+    this.#state = state;
+  }
+
+  #onMessage(message: ToKeeper): void {
     if (message.type === "stop") return this.#stop();
+    if (message.type === "pong") {
+      this.#isLoopBlocked = false;
+      return this.#wake();
+    }
     if (message.type === "returned") {
       for (const [serial, verdict] of message.verdicts) this.#returned(serial, verdict);
       return this.#wake();
@@ -166,7 +224,7 @@ export class Keeper {
     const held = this.#held.get(message.serial);
     if (held?.state !== "open") return;
     clearTimeout(held.limit);
-    held.limit = setTimeout(() => this.#settle(held, message.failure), message.ms);
+    held.limit = setTimeout(() => this.#onTimeout(held, message), message.ms);
   }
 
   #returned(serial: number, verdict: Verdict): void {
@@ -174,6 +232,10 @@ export class Keeper {
     if (!held) return;
     held.hasReturned = true;
     this.#running--;
+    if (this.#overdue.delete(serial)) {
+      clearTimeout(this.#hungTimer);
+      this.#hungTimer = undefined;
+    }
     if (verdict.kind === "unavailable" && !held.hasDependency) {
       this.#free--;
       setTimeout(() => {
@@ -182,7 +244,7 @@ export class Keeper {
       }, REST_MS);
     }
     this.#settle(held, verdict);
-    this.#tidy(held);
+    this.#releaseIfDone(held);
   }
 
   /** Only the first verdict counts. The lease is kept until it is answered. */
@@ -202,11 +264,11 @@ export class Keeper {
   #settled(held: Held): void {
     held.state = "settled";
     this.#leases.drop(held);
-    this.#tidy(held);
+    this.#releaseIfDone(held);
     this.#wake();
   }
 
-  #tidy(held: Held): void {
+  #releaseIfDone(held: Held): void {
     if (!held.hasReturned) return;
     if (held.hasSlot && (held.state === "settled" || !held.isLimited)) {
       held.hasSlot = false;
@@ -215,7 +277,7 @@ export class Keeper {
     if (held.state === "settled") this.#held.delete(held.serial);
   }
 
-  #over(held: Held): void {
+  #onLeaseExpired(held: Held): void {
     if (held.state === "open") this.#post({ type: "interrupt", serials: [held.serial], why: "the lease has run out" });
   }
 
@@ -235,8 +297,9 @@ export class Keeper {
 
   /** Gives handlers the drain time, and releases the messages of those that go on. Returns when that time ends. */
   async #drain(): Promise<number> {
-    const ends = now() + this.#start.drainMs;
-    await this.#until(() => this.#running === 0, this.#start.drainMs);
+    const drainMs = this.#isHung ? 0 : this.#start.drainMs;
+    const ends = now() + drainMs;
+    await this.#until(() => this.#running === 0, drainMs);
     if (this.#running > 0) this.#post({ type: "interrupt", serials: [...this.#held.keys()], why: "the worker is stopping" });
     await this.#until(() => this.#running === 0, GRACE_MS);
     for (const held of this.#held.values()) this.#settle(held, RELEASE);
@@ -259,6 +322,7 @@ export class Keeper {
   }
 
   #wake(): void {
+    this.#reportState();
     for (const check of this.#waiters) check();
   }
 
@@ -266,6 +330,8 @@ export class Keeper {
     this.#reportAt ??= now() + QUIET_MS;
     if (now() < this.#reportAt) return;
     this.#reportAt = now() + REPORT_EVERY_MS;
+    this.#isDisconnected = true;
+    this.#reportState();
     this.#warn(`cannot receive from ${this.#start.queues.join(", ")}, and keeps trying: ${why}`);
   }
 

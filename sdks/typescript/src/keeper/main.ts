@@ -4,12 +4,29 @@ import { parentPort, workerData } from "node:worker_threads";
 
 import { Rpc } from "../rpc/rpc.js";
 import type { Settings } from "../settings.js";
-import type { Start } from "../worker/protocol.js";
+import type { FromThread, Start, ToThread } from "../worker/protocol.js";
 import { Keeper } from "./keeper.js";
 
-const rpc = new Rpc(workerData as Settings, (warning) => parentPort?.postMessage(warning));
+const settings = workerData as Settings;
+const post = (message: FromThread) => parentPort?.postMessage(message);
+let onToken: ((answer: Exclude<ToThread, Start>) => void) | undefined;
 
-parentPort?.on("message", (start: Start) => {
+/** The program's function runs on its own event loop. */
+function askForToken(): Promise<string> {
+  return new Promise((resolve, reject) => {
+    onToken = (answer) => ("token" in answer ? resolve(answer.token) : reject(new Error(answer.error)));
+    post({ type: "token" });
+  });
+}
+
+const rpc = new Rpc(settings, {
+  onOtherCluster: (text) => post({ type: "warning", text }),
+  tokenSource: settings.hasTokenFunction ? askForToken : undefined,
+  outlastsProxies: true,
+});
+
+parentPort?.on("message", (start: ToThread) => {
+  if (!("port" in start)) return onToken?.(start);
   // Thrown outside the promise, a bug ends the thread whatever --unhandled-rejections says, and the workers reject with it.
   new Keeper(rpc, start).run().catch((error: unknown) =>
     setImmediate(() => {

@@ -1,7 +1,7 @@
 import { fromBinary } from "@bufbuild/protobuf";
 
 import type { Settings } from "../settings.js";
-import { now, sleep, within } from "../time.js";
+import { now, sleep, timers, within } from "../time.js";
 import { ClusterService } from "../wire.js";
 import { hintOf, type Hint } from "./hint.js";
 import type { Route, Routes } from "./routes.js";
@@ -30,12 +30,12 @@ export class LeaderProbe {
   /** Watches an attempt until the returned function is called. If another node leads, all calls on its connection fail. */
   watch(route: Route, waitMs: number): () => void {
     let late: AbortController | undefined;
-    const timer = setTimeout(() => {
+    const timer = timers.setTimeout(() => {
       late = new AbortController();
       void this.#askUntil(late.signal, route);
     }, waitMs + PATIENCE_MS);
     return () => {
-      clearTimeout(timer);
+      timers.clearTimeout(timer);
       late?.abort();
     };
   }

@@ -12,10 +12,12 @@ import {
 } from "@bufbuild/protobuf";
 import { Code, ConnectError } from "@connectrpc/connect";
 
+import type { Codec } from "../body.js";
 import { RefusedError, textOf, UnavailableError, UnknownError } from "../errors.js";
 import { TIMEOUT_MAX_MS, type CallOptions, type Settings } from "../settings.js";
 import { inRange, now, sleep, within } from "../time.js";
 import { RequestIdSchema, type RequestId } from "../wire.js";
+import { Credentials, type TokenSource } from "./credentials.js";
 import { CLUSTER, hintOf } from "./hint.js";
 import { LeaderProbe } from "./probe.js";
 import { Routes } from "./routes.js";
@@ -27,6 +29,12 @@ const BACKOFF_BASE_MS = 25;
 const BACKOFF_CAP_MS = 1_000;
 /** A retry with less time than this could only turn "nothing happened" into "unknown". */
 const LEAST_ATTEMPT_MS = 50;
+
+// A proxy may allow only 100 calls at a time on a connection, and makes the others wait. So long polls fill only a part of the main
+// connection, and those beyond that get connections of their own.
+const POLLS_ON_MAIN = 32;
+const POLLS_PER_LANE = 90;
+const MAX_LANES = 64;
 
 /** Waiting helps after these, even if the server names no time. */
 const BUSY = new Set(["RATE_LIMITED", "DISK_LOW", "TOO_MANY_REQUEST_IDS"]);
@@ -75,23 +83,55 @@ export interface Call<I extends DescMessage, O extends DescMessage, T> {
   read: (reply: MessageShape<O>, sentAt: number) => T;
 }
 
+/** Connections to the cluster, and how many more long polls they take. */
+interface Lane {
+  routes: Routes;
+  probe: LeaderProbe;
+  room: number;
+}
+
+export interface RpcOptions {
+  /** Gets a warning each time that a hinted address shows another cluster id. */
+  onOtherCluster: (warning: string) => void;
+  tokenSource: TokenSource | undefined;
+  codec?: Codec | undefined;
+  /** Whether a refusal without a reason is retried. It comes from a proxy, and a worker must outlast that. */
+  outlastsProxies?: boolean;
+}
+
 /** The calls of one client, or of its thread. */
 export class Rpc {
   readonly settings: Settings;
+  readonly codec: Codec | undefined;
   /** The highest entry format that a node has reported. It never falls. */
   format = 0;
-  readonly #routes: Routes;
-  readonly #probe: LeaderProbe;
+  readonly #options: RpcOptions;
+  readonly #credentials: Credentials;
+  readonly #lanes: Lane[] = [];
+  readonly #main: Lane;
 
-  /** `onOtherCluster` gets a warning each time that a hinted address shows another cluster id. */
-  constructor(settings: Settings, onOtherCluster: (warning: string) => void) {
+  constructor(settings: Settings, options: RpcOptions) {
     this.settings = settings;
-    this.#routes = new Routes(settings, onOtherCluster);
-    this.#probe = new LeaderProbe(settings, this.#routes);
+    this.codec = options.codec;
+    this.#options = options;
+    this.#credentials = new Credentials(settings, options.tokenSource);
+    this.#main = this.#addLane(POLLS_ON_MAIN);
   }
 
   close(): void {
-    this.#routes.close();
+    for (const { routes } of this.#lanes) routes.close();
+  }
+
+  #addLane(room: number): Lane {
+    const routes = new Routes(this.settings, this.#options.onOtherCluster);
+    const lane = { routes, probe: new LeaderProbe(this.settings, routes), room };
+    this.#lanes.push(lane);
+    return lane;
+  }
+
+  #laneForPoll(): Lane {
+    const free = this.#lanes.find(({ room }) => room > 0);
+    return free ?? this.#lanes[MAX_LANES] ?? this.#addLane(POLLS_PER_LANE);
   }
 
   /** Makes a write under one request id. */
@@ -116,12 +156,19 @@ export class Rpc {
     let told: RefusedError | undefined;
     for (let failed = 1; ; failed++) {
       if (signal?.aborted) throw ticket?.inDoubt ? unknown("the call was cancelled", signal.reason) : signal.reason;
+      const firstToken = this.#credentials.refresh();
+      if (firstToken)
+        await within(firstToken, deadline - now(), () => new UnavailableError("tokenFunction gave no token in time"));
+      const [lane, polls] = waitMs > 0 ? [this.#laneForPoll(), 1] : [this.#main, 0];
+      lane.room -= polls;
       let failure;
       try {
-        return await this.#attempt(call, options, Math.max(waitEnds - now(), 0), deadline);
+        return await this.#attempt(lane, call, options, Math.max(waitEnds - now(), 0), deadline);
       } catch (error) {
         if (!(error instanceof NoAnswer || error instanceof RefusedError)) throw error;
         failure = error;
+      } finally {
+        lane.room += polls;
       }
       if (ticket) {
         ticket.repeat = true;
@@ -152,12 +199,12 @@ export class Rpc {
   }
 
   async #attempt<I extends DescMessage, O extends DescMessage, T>(
+    { routes, probe }: Lane,
     { method, request, read }: Call<I, O, T>,
     { signal, headers, attemptMs = ATTEMPT_MS }: Options,
     waitMs: number,
     deadline: number,
   ): Promise<T> {
-    const routes = this.#routes;
     const route = routes.route();
     const { origin, connection, cluster } = route;
     if (!connection.isReady) {
@@ -172,9 +219,10 @@ export class Rpc {
     if (connection.isClosed || sentAt >= deadline || signal?.aborted) throw new NoAnswer(`${origin} was not reached`, false);
     const timeoutMs = Math.ceil(Math.min(attemptMs + waitMs, deadline - sentAt));
     // A proxy can change the server behind a connection. One of another cluster then refuses the request.
-    const metadata = withToken(this.settings.token, cluster === undefined ? headers : { ...headers, [CLUSTER]: cluster });
+    const { token } = this.settings;
+    const metadata = withToken(token, cluster === undefined ? headers : { ...headers, [CLUSTER]: cluster });
     const body = encodeRequest(method.input, request(waitMs));
-    const unwatch = this.#probe.watch(route, waitMs);
+    const unwatch = probe.watch(route, waitMs);
     let reply, message;
     try {
       reply = await connection.call({ method, body, metadata, timeoutMs, signal });
@@ -182,6 +230,15 @@ export class Rpc {
     } catch (thrown) {
       const error = ConnectError.from(thrown);
       const refusal = isReply(error) && refusalOf(error);
+      if (refusal && refusal.reason === "" && this.#options.outlastsProxies) {
+        routes.leave(origin);
+        throw new NoAnswer(`${origin}: ${refusal.message}`, true);
+      }
+      if (refusal && refusal.reason === "UNAUTHENTICATED") {
+        await within(this.#credentials.renew(), ATTEMPT_MS, () => new NoAnswer("tokenFunction gave no token in time", false));
+        if (this.settings.tls !== connection.tls) connection.close();
+        if (this.settings.tls !== connection.tls || this.settings.token !== token) throw new NoAnswer(refusal.message, false);
+      }
       if (refusal) {
         if (refusal.reason === "WRONG_CLUSTER") {
           connection.close();

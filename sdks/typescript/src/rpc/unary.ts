@@ -9,6 +9,7 @@ import { encodeEnvelope } from "@connectrpc/connect/protocol";
 import { validateResponse, validateTrailer } from "@connectrpc/connect/protocol-grpc";
 
 import { ConfigError, RefusedError, textOf } from "../errors.js";
+import { timers } from "../time.js";
 
 /** The largest request and reply. */
 const MESSAGE_MAX = 16 << 20;
@@ -64,7 +65,7 @@ export async function exchange(stream: ClientHttp2Stream, { body, timeoutMs, sig
   let length = 0;
   await new Promise<void>((resolve, reject) => {
     const end = () => {
-      clearTimeout(timer);
+      timers.clearTimeout(timer);
       signal?.removeEventListener("abort", cancel);
       resolve();
     };
@@ -74,7 +75,7 @@ export async function exchange(stream: ClientHttp2Stream, { body, timeoutMs, sig
       stream.close(constants.NGHTTP2_CANCEL);
     };
     const cancel = () => fail(new Error("the call was cancelled"));
-    const timer = setTimeout(() => fail(new ConnectError("the operation timed out", Code.DeadlineExceeded)), timeoutMs);
+    const timer = timers.setTimeout(() => fail(new ConnectError("the operation timed out", Code.DeadlineExceeded)), timeoutMs);
     signal?.addEventListener("abort", cancel);
     stream.on("error", fail).on("close", end);
     stream.on("response", (received) => (headers = received));

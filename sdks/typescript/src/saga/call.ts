@@ -1,4 +1,4 @@
-import { decodeOutput, type Format } from "../body.js";
+import { decodeOutput, type Codec, type Format } from "../body.js";
 import { textOf } from "../errors.js";
 import { TaskError, type SagaKey, type SagaStep, type Task } from "../worker/task.js";
 
@@ -47,12 +47,12 @@ export function keyOf({ namespace, definition, step, id }: Omit<SagaStep, "idemp
 }
 
 /** @internal */
-export function callOf(task: Task, saga: SagaStep, { epoch, inDoubt = false, ownOutput }: Attempt): Call {
+export function callOf(task: Task, saga: SagaStep, { epoch, inDoubt = false, ownOutput }: Attempt, codec?: Codec): Call {
   const { namespace, definition, id, step, undo, outputs } = saga;
   const index = /\[(\d+)\]$/.exec(step)?.[1];
   const decode = <T>(of: string, output: Uint8Array | undefined, format?: Format<T>) => {
     try {
-      return decodeOutput(output, format) as T | undefined;
+      return decodeOutput(output, format, codec) as T | undefined;
     } catch (cause) {
       // Not a permanent failure: the handler may have had an effect by now.
       throw TaskError.retry("DECODE", `expected the output of ${of} as ${format ?? "json"}, but ${textOf(cause)}`, { cause });

@@ -7,7 +7,7 @@ import { now } from "../time.js";
 import { CommitRequestSchema, SettlementSchema } from "../wire.js";
 import type { Job, Result } from "../worker/job.js";
 import { TaskError, type SagaStep } from "../worker/task.js";
-import { OUTPUT_MAX } from "../worker/verdict.js";
+import { afterWork, OUTPUT_MAX } from "../worker/verdict.js";
 import { callOf, keyOf, type Call } from "./call.js";
 import * as record from "./record.js";
 import type { Store } from "./record.js";
@@ -48,7 +48,7 @@ export class Contract {
     }
     let result;
     try {
-      result = await this.job.limited(deadline, LATE, () => handle(callOf(task, this.saga, begun)), onLate);
+      result = await this.job.limited(deadline, LATE, () => handle(callOf(task, this.saga, begun, host.codec)), onLate);
     } catch (error) {
       if (error instanceof TaskError && (error.kind === "permanent" || error.kind === "noEffect")) {
         // Without this record, an undo takes the call for one that did not end. That is safe.
@@ -67,12 +67,13 @@ export class Contract {
 
   /** Bars all further calls, and finds out whether there is something to undo. It throws if that cannot be known yet. */
   async beginUndo(store: Store, ask: ((call: Call) => boolean | Promise<boolean>) | undefined): Promise<Call | undefined> {
-    const { task } = this.job;
+    const { task, host } = this.job;
     const toUndo = await store.change(this.#key, record.beginUndo(task.receiveCount));
     if (toUndo.is === "nothing") return undefined;
     const { epoch } = toUndo;
-    if (toUndo.is === "call") return callOf(task, this.saga, { epoch, ownOutput: decodeResult(toUndo.result).output });
-    const call = callOf(task, this.saga, { epoch, inDoubt: true });
+    if (toUndo.is === "call")
+      return callOf(task, this.saga, { epoch, ownOutput: decodeResult(toUndo.result).output }, host.codec);
+    const call = callOf(task, this.saga, { epoch, inDoubt: true }, host.codec);
     // No call has begun for as long as calls have been refused, and each call ends within the timeout.
     const leftMs = Math.ceil(this.timeoutMs - toUndo.refusedForMs);
     if (ask) {
@@ -108,9 +109,8 @@ export function encodeResult({ output, commit }: Result): Uint8Array {
   request.settle.unshift(create(SettlementSchema, { verdict: { case: "ack", value: { output } } }));
   const result = toBinary(CommitRequestSchema, request);
   if (output.length <= OUTPUT_MAX && result.length <= RESULT_MAX) return result;
-  // After an effect there is no permanent failure: the step must be undone.
   const expected = `expected an output of at most ${OUTPUT_MAX} bytes, and ${RESULT_MAX} with its commit`;
-  throw TaskError.retry("OUTPUT", `${expected}, but they have ${output.length} and ${result.length}`);
+  throw afterWork("OUTPUT", `${expected}, but they have ${output.length} and ${result.length}`, true);
 }
 
 export function decodeResult(result: Uint8Array): Result {

@@ -52,7 +52,7 @@ export class Participant<Db = never> {
 
   /** Carries out the steps that come from this queue. */
   step<T = unknown>(queue: string, handler: StepHandler<T>, options: DecodeOptions<T> = {}): this {
-    const decode = decoderOf(options.decode);
+    const decode = this.#decoderOf(options);
     return this.#add(queue, "step", (job, contract) =>
       contract.step(this.#inbox, (call) => job.handle(decode, (input) => handler(input, call))),
     );
@@ -60,7 +60,7 @@ export class Participant<Db = never> {
 
   /** Undoes the steps that come from this queue. The handler must succeed if there is nothing left to undo. */
   undo<T = unknown>(queue: string, handler: StepHandler<T>, options: UndoOptions<T> = {}): this {
-    const decode = decoderOf(options.decode);
+    const decode = this.#decoderOf(options);
     return this.#add(queue, "undo", async (job, contract) => {
       const call = await contract.beginUndo(this.#inbox, options.ask);
       return call ? contract.undo(this.#inbox, () => job.handle(decode, (input) => handler(input, call))) : NOTHING;
@@ -69,10 +69,10 @@ export class Participant<Db = never> {
 
   /** As {@link step}, but the handler's changes in the database and the record commit together. So it is never in doubt. */
   stepInTransaction<T = unknown>(queue: string, handler: TransactionHandler<T, Db>, options: DecodeOptions<T> = {}): this {
-    const [inbox, decode] = [this.#postgres(), decoderOf(options.decode)];
+    const [inbox, decode] = [this.#postgres(), this.#decoderOf(options)];
     return this.#add(queue, "step", (job, contract) =>
       inbox.transact(this.#timeoutMs, (transaction) => {
-        const handle = (call: Call) => job.handle(decode, (input) => handler(input, call, transaction.db));
+        const handle = (call: Call) => transaction.guarded((db) => job.handle(decode, (input) => handler(input, call, db)));
         return contract.step(transaction, handle, () => transaction.abandon());
       }),
     );
@@ -80,7 +80,7 @@ export class Participant<Db = never> {
 
   /** As {@link undo}, but the handler's changes in the database and the record commit together. */
   undoInTransaction<T = unknown>(queue: string, handler: TransactionHandler<T, Db>, options: UndoOptions<T> = {}): this {
-    const [inbox, decode] = [this.#postgres(), decoderOf(options.decode)];
+    const [inbox, decode] = [this.#postgres(), this.#decoderOf(options)];
     return this.#add(queue, "undo", async (job, contract) => {
       // Calls must stay refused even if the handler fails. So this is a transaction of its own.
       const call = await contract.beginUndo(inbox, options.ask);
@@ -88,7 +88,7 @@ export class Participant<Db = never> {
       return inbox.transact(this.#timeoutMs, async (transaction) => {
         // Two workers may have come this far.
         if (!(await contract.isUndoing(transaction))) return NOTHING;
-        const handle = () => job.handle(decode, (input) => handler(input, call, transaction.db));
+        const handle = () => transaction.guarded((db) => job.handle(decode, (input) => handler(input, call, db)));
         return contract.undo(transaction, handle, () => transaction.abandon());
       });
     });
@@ -108,6 +108,10 @@ export class Participant<Db = never> {
       const what = saga.undo ? "an undo" : "a step";
       throw TaskError.permanent("NO_HANDLER", `expected a handler for ${what} on ${queue}, but this worker has none`);
     });
+  }
+
+  #decoderOf<T>({ decode }: DecodeOptions<T>): (body: Uint8Array, contentType: string) => T | Promise<T> {
+    return decoderOf(decode, Client.coreOf(this.#client).rpc.codec);
   }
 
   #add(queue: string, direction: "step" | "undo", handle: Handle): this {

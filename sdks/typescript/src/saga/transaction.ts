@@ -1,7 +1,8 @@
 import { textOf } from "../errors.js";
 import { TIMER_MAX_MS, within } from "../time.js";
+import { chainOf, codeOf } from "../worker/causes.js";
 import { TaskError } from "../worker/task.js";
-import { codeOf } from "../worker/verdict.js";
+import { lend } from "./nested.js";
 import type { PostgresConnection, PostgresPool } from "./postgres.js";
 import type { State, StepRecord, Store, Transition } from "./record.js";
 
@@ -10,6 +11,14 @@ const SILENCE_MS = 15_000;
 /** A rollback waits behind any statement that the handler has left running. */
 const ROLLBACK_MS = 1_000;
 const IN_FAILED_TRANSACTION = "25P02";
+const NO_SUCH_CURSOR = "34000";
+/** The beginnings of the SQLSTATEs that no message is to blame for. All SDKs have this table. */
+const OUTAGES = ["080", "25006", "53", "57P", "58", "XX"];
+// This makes a handler's own COMMIT fail and roll back: PostgreSQL runs the query of such a cursor when it commits, and this one
+// fails. The cursor ends with its transaction, so closing it also shows that the transaction is still the same.
+const OPEN_GUARD = `DECLARE ticketrail_guard NO SCROLL CURSOR WITH HOLD FOR
+  SELECT current_setting('a handler must not commit the transaction of the Ticketrail inbox')`;
+const CLOSE_GUARD = "CLOSE ticketrail_guard";
 /** The database's encoding lacks a character. */
 const LACKING = new Set(["22P05", "22021"]);
 
@@ -36,13 +45,14 @@ export class Transaction<Db> implements Store {
   readonly db: Db & PostgresConnection;
   readonly #idleMs: number;
   #isReleased = false;
+  #isLost = false;
   // PostgreSQL may end the connection between two statements. The next one then fails.
-  readonly #ignore = () => undefined;
+  readonly #onLost = () => (this.#isLost = true);
 
   private constructor(db: Db & PostgresConnection, idleMs: number) {
     this.db = db;
     this.#idleMs = idleMs;
-    db.on("error", this.#ignore);
+    db.on("error", this.#onLost);
   }
 
   /**
@@ -68,14 +78,37 @@ export class Transaction<Db> implements Store {
           "SELECT set_config('synchronous_commit', 'on', true) WHERE current_setting('synchronous_commit') = 'off'",
       );
       const done = await work(transaction);
-      await transaction.query("COMMIT");
+      await transaction.query("COMMIT").catch((cause: unknown) => {
+        // A deferred constraint is checked only now, and it is the handler that has broken it.
+        const state = sqlStateOf(cause);
+        throw state === undefined || isOutage(cause) ? cause : TaskError.retry(state, textOf(cause), { cause });
+      });
       return done;
     } catch (error) {
+      // The connection may lead to a former primary, which is read-only now.
+      if (isOutage(error)) transaction.abandon();
       await transaction.query("ROLLBACK", undefined, ROLLBACK_MS).catch(() => transaction.abandon());
       throw error;
     } finally {
       transaction.#release(false);
     }
+  }
+
+  /** Runs a handler, and makes sure that it leaves the transaction open. */
+  async guarded<T>(handle: (db: Db) => Promise<T>): Promise<T> {
+    const run = (sql: string) => this.query(sql).catch((error: unknown) => Promise.reject(asTaskError(error)));
+    await run(OPEN_GUARD);
+    const [db, takeBack] = lend(this.db);
+    let done;
+    try {
+      done = await handle(db);
+    } catch (error) {
+      throw !(error instanceof TaskError) && (this.#isLost || isOutage(error)) ? asTaskError(error) : error;
+    } finally {
+      takeBack();
+    }
+    await run(CLOSE_GUARD);
+    return done;
   }
 
   /** Closes the connection, so that PostgreSQL rolls back and no later statement has an effect. */
@@ -129,7 +162,7 @@ export class Transaction<Db> implements Store {
   #release(destroy: boolean): void {
     if (this.#isReleased) return;
     this.#isReleased = true;
-    if (!destroy) this.db.off("error", this.#ignore);
+    if (!destroy) this.db.off("error", this.#onLost);
     this.db.release(destroy);
   }
 }
@@ -141,8 +174,23 @@ export function escapeKey(key: string): string {
   return `\\${key.replace(/['"\\]|[^ -~]/gu, escape)}`;
 }
 
+/** PostgreSQL's code in an error of `pg`, or in one that an ORM has wrapped. */
+function sqlStateOf(error: unknown): string | undefined {
+  const reported = chainOf(error).find((cause) => typeof cause === "object" && cause !== null && "severity" in cause);
+  return reported === undefined ? undefined : codeOf(reported);
+}
+
+function isOutage(error: unknown): boolean {
+  const state = sqlStateOf(error) ?? "";
+  return OUTAGES.some((outage) => state.startsWith(outage));
+}
+
 /** An error of the inbox counts no failure, unless the handler has caused it: nothing is wrong with the message. */
 export function asTaskError(cause: unknown): TaskError {
+  if (cause instanceof TaskError) return cause;
+  if (codeOf(cause) === NO_SUCH_CURSOR) {
+    return TaskError.retry("ROLLED_BACK", "expected a handler that leaves its transaction open, but it has ended it");
+  }
   if (codeOf(cause) !== IN_FAILED_TRANSACTION) {
     return TaskError.unavailable(`expected the store of the inbox to answer, but ${textOf(cause)}`, { cause });
   }

@@ -1,5 +1,5 @@
 import { decodeOutput, decoderOf, encode, encodeOutput, type DecodeOptions } from "../body.js";
-import { WithCommit, type Commit } from "../commit.js";
+import { partsOf, type Commit } from "../commit.js";
 import { callOf, keyOf } from "../saga/call.js";
 import type { StepHandler } from "../saga/participant.js";
 import { Job, plainWork } from "../worker/job.js";
@@ -62,7 +62,7 @@ export async function runHandler<T>(handler: Handler<T>, body: unknown, options:
     const { kind, code, text, delayMs } = verdict;
     return { verdict: kind, code, text, ...(delayMs !== undefined && { delayMs }) };
   }
-  const { output, commit } = returned instanceof WithCommit ? returned : { output: returned, commit: undefined };
+  const { output, commit } = partsOf(returned);
   const format = ArrayBuffer.isView(output) || output instanceof ArrayBuffer ? "bytes" : "json";
   return {
     verdict: "ack",

@@ -1,9 +1,10 @@
 import { Worker } from "node:worker_threads";
 
 import { KEEPER_SOURCE } from "../../target/generated/keeper-source.js";
+import { textOf } from "../errors.js";
 import { Rpc } from "../rpc/rpc.js";
-import type { Logger, Settings } from "../settings.js";
-import type { Start } from "./protocol.js";
+import type { ClientOptions, Logger, Settings } from "../settings.js";
+import type { FromThread, Start, ToThread } from "./protocol.js";
 
 /** The most warnings about other clusters that are remembered, so as not to repeat them. */
 const REMEMBERED_WARNINGS = 64;
@@ -18,11 +19,13 @@ interface Thread {
 export class Core {
   readonly rpc: Rpc;
   readonly #logger: Logger;
+  readonly #tokenFunction: ClientOptions["tokenFunction"];
   readonly #warned = new Set<string>();
   #thread: Thread | undefined;
 
-  constructor(settings: Settings, logger: Logger) {
-    this.rpc = new Rpc(settings, (warning) => this.#warnOnce(warning));
+  constructor(settings: Settings, { logger = console, tokenFunction, codec }: ClientOptions) {
+    this.rpc = new Rpc(settings, { onOtherCluster: (warning) => this.#warnOnce(warning), tokenSource: tokenFunction, codec });
+    this.#tokenFunction = tokenFunction;
     this.#logger = logger;
   }
 
@@ -56,15 +59,28 @@ export class Core {
   }
 
   #spawn(): Thread {
-    // The source is a string, so bundlers have no file to lose. The program's loaders and its --input-type are not for it.
-    const worker = new Worker(KEEPER_SOURCE, { eval: true, workerData: this.rpc.settings, execArgv: [] });
+    // The source is a string, so bundlers have no file to lose. The program's loaders and its --input-type are not for it,
+    // and neither is what NODE_OPTIONS preloads.
+    const env = { ...process.env, NODE_OPTIONS: "" };
+    const worker = new Worker(KEEPER_SOURCE, { eval: true, workerData: this.rpc.settings, execArgv: [], env });
     const thread: Thread = { worker, users: new Set() };
     const die = (cause: unknown) => {
       if (this.#thread === thread) this.#thread = undefined;
       for (const user of thread.users) user(new Error("expected the thread that keeps leases to run, but it ended", { cause }));
     };
     worker.on("error", die).on("exit", die);
-    worker.on("message", (warning: string) => this.#warnOnce(warning));
+    worker.on("message", (message: FromThread) => {
+      if (message.type === "warning") this.#warnOnce(message.text);
+      else void this.#askForToken().then((answer) => worker.postMessage(answer));
+    });
     return thread;
+  }
+
+  async #askForToken(): Promise<ToThread> {
+    try {
+      return { token: String(await this.#tokenFunction?.()) };
+    } catch (error) {
+      return { error: textOf(error) };
+    }
   }
 }

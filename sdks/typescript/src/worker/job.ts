@@ -1,22 +1,24 @@
 // One delivery, from its body to its verdict.
 
-import { inspect } from "node:util";
+import { inspect, types } from "node:util";
 
 import { toBinary } from "@bufbuild/protobuf";
 
-import { encodeOutput } from "../body.js";
-import { WithCommit } from "../commit.js";
+import { encodeOutput, type Codec } from "../body.js";
+import { partsOf } from "../commit.js";
 import { textOf } from "../errors.js";
+import { LossyValueError } from "../json.js";
 import { commitRequest } from "../requests.js";
-import { now } from "../time.js";
+import { now, timers } from "../time.js";
 import { inSpan } from "../trace.js";
 import { CommitRequestSchema } from "../wire.js";
+import { textWithCauses, verdictIn } from "./causes.js";
 import type { Delivered } from "./protocol.js";
 import { TaskError, type Handler, type Task } from "./task.js";
-import { failureOf, OUTPUT_MAX, type Failure, type Verdict } from "./verdict.js";
+import { afterWork, failureOf, OUTPUT_MAX, type Failure, type Verdict } from "./verdict.js";
 
-/** The codes of the SDK's own permanent failures. No handler has chosen them, so they are logged. */
-const UNFIT = new Set(["DECODE", "NO_SAGA", "NO_HANDLER"]);
+/** The codes of the SDK's own failures. No handler has chosen them, so they are logged. */
+const SDK_FAILURE_CODES = new Set(["DECODE", "OUTPUT", "COMMIT", "NO_SAGA", "NO_HANDLER"]);
 
 /** What a handler has returned, encoded. */
 export interface Result {
@@ -31,6 +33,7 @@ export type Decoder<T> = (body: Uint8Array, contentType: string) => T | Promise<
 /** What a job needs of its worker. */
 export interface Host {
   namespace: string;
+  codec?: Codec | undefined;
   warn(text: string): void;
   /** Has the keeper settle with this failure after `ms`, even if the handler blocks the event loop then. */
   limit(serial: number, ms: number, failure: Failure): void;
@@ -78,14 +81,14 @@ export class Job {
     const failure = failureOf(late);
     this.deadline = deadline;
     this.host.limit(this.serial, ms, failure);
-    const timer = setTimeout(() => {
+    const timer = timers.setTimeout(() => {
       this.interrupt(new DOMException(late.message, "TimeoutError"), failure);
       onLate?.();
     }, ms);
     try {
       return await handle();
     } finally {
-      clearTimeout(timer);
+      timers.clearTimeout(timer);
     }
   }
 
@@ -96,16 +99,53 @@ export class Job {
       body = decode(this.task.body, this.task.contentType);
       if (body instanceof Promise) body = await body;
     } catch (cause) {
-      if (cause instanceof TaskError) throw cause;
-      throw TaskError.permanent("DECODE", `expected a body that the handler can read, but ${textOf(cause)}`, { cause });
+      throw (
+        verdictIn(cause) ??
+        TaskError.permanent("DECODE", `expected a body that the handler can read, but ${textOf(cause)}`, { cause })
+      );
     }
-    const returned = await handler(body);
-    const { output, commit } = returned instanceof WithCommit ? returned : { output: returned, commit: undefined };
-    // The work is done, so neither failure is permanent: a saga would take the step for one without an effect.
+    let returned;
+    try {
+      returned = await handler(body);
+      if (types.isNativeError(returned)) throw returned;
+    } catch (error) {
+      throw verdictIn(error) ?? error;
+    }
+    const { output, commit } = partsOf(returned);
+    const { namespace, codec } = this.host;
     return {
-      output: orRetry("OUTPUT", () => encodeOutput(output)),
-      commit: commit && orRetry("COMMIT", () => toBinary(CommitRequestSchema, commitRequest(this.host.namespace, commit))),
+      output: this.#afterWork("OUTPUT", () => this.#encodeOutput(output)),
+      commit: commit && this.#afterWork("COMMIT", () => toBinary(CommitRequestSchema, commitRequest(namespace, commit, codec))),
     };
+  }
+
+  #encodeOutput(output: unknown): Uint8Array {
+    if (isLazy(output))
+      throw new Error("expected a handler that has done its work, but it returned a generator, stream or promise");
+    try {
+      return encodeOutput(output, this.host.codec);
+    } catch (error) {
+      // `() => fetch(…)` returns a value by accident. Outside a saga, no later step needs it.
+      if (this.task.saga || !((error as Error).cause instanceof LossyValueError)) throw error;
+      this.#warn(`is acked without its output: ${textOf(error)}`);
+      return new Uint8Array();
+    }
+  }
+
+  #afterWork<T>(code: string, encode: () => T): T {
+    try {
+      return encode();
+    } catch (error) {
+      throw afterWork(code, textOf(error), this.task.saga !== undefined);
+    }
+  }
+
+  /** Logs with the ids that lead to the message, its saga and its trace. */
+  #warn(text: string): void {
+    const { id, queue, saga, headers } = this.task;
+    const ids = Object.entries({ message_id: id, saga_id: saga?.id, trace_id: headers.traceparent?.split("-")[1] });
+    const fields = ids.flatMap(([name, value]) => (value === undefined ? [] : [`${name}=${value}`]));
+    this.host.warn(`${fields.join(" ")} on ${queue} ${text}`);
   }
 
   /** It never rejects. */
@@ -114,15 +154,13 @@ export class Job {
       const { output, commit } = await inSpan(this.task, () => work(this));
       if (output.length <= OUTPUT_MAX) return output.length > 0 || commit ? { kind: "ack", output, commit } : { kind: "ack" };
       const text = `expected an output of at most ${OUTPUT_MAX} bytes, but the handler gave ${output.length}`;
-      return { kind: this.task.saga ? "retry" : "permanent", code: "OUTPUT", text };
+      throw afterWork("OUTPUT", text, this.task.saga !== undefined);
     } catch (error) {
       if (this.interruption) return this.interruption;
-      const { id, queue } = this.task;
       // The server keeps the code and the text, but not the stack.
-      if (!(error instanceof TaskError)) this.host.warn(`the handler of ${id} on ${queue} failed: ${inspect(error)}`);
-      else if (error.kind === "unavailable") this.host.warn(`${id} on ${queue} is held: ${error.message}`);
-      else if (error.kind === "permanent" && UNFIT.has(error.code))
-        this.host.warn(`${id} on ${queue} is rejected: ${error.message}`);
+      if (!(error instanceof TaskError)) this.#warn(`failed: ${inspect(error)}`);
+      else if (error.kind === "unavailable") this.#warn(`is held: ${textWithCauses(error)}`);
+      else if (SDK_FAILURE_CODES.has(error.code)) this.#warn(`is rejected: ${error.message}`);
       return failureOf(error);
     }
   }
@@ -138,10 +176,10 @@ export function plainWork<T>(handler: Handler<T>, decode: Decoder<T>, timeoutMs?
   return (job) => job.limited(now() + timeoutMs, job.hasDependency ? held : retried, () => handle(job));
 }
 
-function orRetry<T>(code: string, make: () => T): T {
-  try {
-    return make();
-  } catch (cause) {
-    throw TaskError.retry(code, textOf(cause), { cause });
-  }
+/** Whether a value stands for work that may not have been done yet. */
+function isLazy(value: unknown): boolean {
+  if (Array.isArray(value)) return value.some((item) => types.isPromise(item));
+  if (typeof value !== "object" || value === null || ArrayBuffer.isView(value)) return false;
+  const { next, subscribe, then } = value as Record<string, unknown>;
+  return Symbol.asyncIterator in value || [next, subscribe, then].some((method) => typeof method === "function");
 }

@@ -3,7 +3,7 @@
 
 import type { MessagePort } from "node:worker_threads";
 
-import type { Task } from "./task.js";
+import type { Task, WorkerState } from "./task.js";
 import type { Failure, Verdict } from "./verdict.js";
 
 /** Starts a keeper in the thread. Everything else goes over its port. */
@@ -14,6 +14,15 @@ export interface Start {
   leaseMs: number | undefined;
   drainMs: number;
   name: string;
+}
+
+/** What the thread gets outside any keeper's port: a start, or the answer to its request for a token. */
+export type ToThread = Start | { token: string } | { error: string };
+export type FromThread = { type: "warning"; text: string } | { type: "token" };
+
+/** Whoever claims a delivery first decides: the handler begins, or the keeper gives the message back. */
+export function claim(claims: Int32Array, index: number): boolean {
+  return Atomics.exchange(claims, index, 1) === 0;
 }
 
 /** A received message. */
@@ -30,12 +39,16 @@ export type ToKeeper =
   | { type: "returned"; verdicts: [serial: number, verdict: Verdict][] }
   /** Settle with this failure, unless the handler returns in time. */
   | { type: "limit"; serial: number; ms: number; failure: Failure }
+  /** The answer to a ping: the event loop runs. */
+  | { type: "pong" }
   | { type: "stop" };
 
 export type FromKeeper =
-  | { type: "delivered"; batch: Delivered[] }
+  | { type: "delivered"; batch: Delivered[]; claims: Int32Array }
+  | { type: "ping" }
+  | { type: "state"; state: WorkerState }
   /** These handlers are to stop. */
   | { type: "interrupt"; serials: number[]; why: string }
   | { type: "warning"; text: string }
-  /** The last message. It has a refusal if that ended the worker. */
-  | { type: "ended"; refusal?: { message: string; reason: string; metadata: Readonly<Record<string, string>> } };
+  /** The last message. It says so if a refusal or hung handlers have ended the worker. */
+  | { type: "ended"; isHung: boolean; refusal?: { message: string; reason: string; metadata: Readonly<Record<string, string>> } };

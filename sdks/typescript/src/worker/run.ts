@@ -1,21 +1,22 @@
 // The half of a worker that runs on the program's event loop.
 
+import { AsyncResource } from "node:async_hooks";
 import { hostname } from "node:os";
 import { MessageChannel, type MessagePort } from "node:worker_threads";
 
-import { RefusedError } from "../errors.js";
-import { inRange, now, TIMER_MAX_MS, wholeInRange } from "../time.js";
+import { RefusedError, textOf } from "../errors.js";
+import { inRange, now, TIMER_MAX_MS, timers, wholeInRange } from "../time.js";
 import type { Core } from "./core.js";
 import { Job, type Host, type Work } from "./job.js";
-import type { FromKeeper, ToKeeper } from "./protocol.js";
-import type { WorkerOptions } from "./task.js";
+import { claim, type FromKeeper, type ToKeeper } from "./protocol.js";
+import type { WorkerOptions, WorkerState } from "./task.js";
 import type { Verdict } from "./verdict.js";
 
 /** Handlers are started for this long at a time. Then the event loop gets a turn, for verdicts, signals and timers. */
 const SLICE_MS = 5;
 const RELEASE: Verdict = { kind: "release" };
 
-/** Works on these queues until the signal is aborted, or the server refuses. */
+/** Works on these queues until the signal is aborted, the server refuses, or all handlers hang. */
 export async function runWorker(core: Core, queues: string[], options: WorkerOptions, work: Work): Promise<void> {
   const { signal, name = `${hostname()}:${process.pid}` } = options;
   const concurrency = wholeInRange("concurrency", options.concurrency, 1, 5_000) ?? 8;
@@ -23,6 +24,14 @@ export async function runWorker(core: Core, queues: string[], options: WorkerOpt
   const drainMs = inRange("drainMs", options.drainMs, 0, TIMER_MAX_MS) ?? 20_000;
   if (signal?.aborted) return;
 
+  const report = (state: WorkerState) => {
+    try {
+      options.onState?.(state);
+    } catch (error) {
+      core.warn(`onState failed: ${textOf(error)}`);
+    }
+  };
+  report("working");
   const { port1, port2 } = new MessageChannel();
   const handlers = new Handlers(core, port1, work);
   const stop = () => handlers.stop();
@@ -31,7 +40,9 @@ export async function runWorker(core: Core, queues: string[], options: WorkerOpt
   try {
     await new Promise<void>((resolve, reject) => {
       port1.on("message", (message: FromKeeper) => {
-        if (message.type !== "ended") handlers.hear(message);
+        if (message.type === "state") report(message.state);
+        else if (message.type !== "ended") handlers.onMessage(message);
+        else if (message.isHung) reject(new Error("expected handlers that end at their timeout, but all of them hang"));
         else if (message.refusal) reject(new RefusedError(message.refusal.message, message.refusal));
         else resolve();
       });
@@ -42,6 +53,7 @@ export async function runWorker(core: Core, queues: string[], options: WorkerOpt
     handlers.interruptAll("the worker has ended");
     port1.close();
     await leaveThread?.();
+    report("stopped");
   }
 }
 
@@ -51,8 +63,8 @@ class Handlers {
   readonly #host: Host;
   /** All whose handler has not returned. */
   readonly #jobs = new Map<number, Job>();
-  /** Those that have not begun, in the order of their delivery. */
-  readonly #waiting = new Set<Job>();
+  /** Those that have not begun, in the order of their delivery, each with the function that claims it. */
+  readonly #waiting = new Map<Job, () => boolean>();
   #verdicts: [number, Verdict][] = [];
   #isStopping = false;
   #hasTurn = false;
@@ -62,23 +74,26 @@ class Handlers {
     this.#work = work;
     this.#host = {
       namespace: core.rpc.settings.namespace,
+      codec: core.rpc.codec,
       warn: (text) => core.warn(text),
       limit: (serial, ms, failure) => this.#post({ type: "limit", serial, ms, failure }),
     };
   }
 
-  hear(message: Exclude<FromKeeper, { type: "ended" }>): void {
+  onMessage(message: Exclude<FromKeeper, { type: "ended" | "state" }>): void {
     switch (message.type) {
       case "delivered":
-        for (const delivered of message.batch) {
+        for (const [index, delivered] of message.batch.entries()) {
           const job = new Job(delivered, this.#host);
           this.#jobs.set(job.serial, job);
-          this.#waiting.add(job);
+          this.#waiting.set(job, () => claim(message.claims, index));
         }
         // Not at once: after a blocked loop, news of these very leases may be next on the port.
         return this.#askForTurn();
       case "interrupt":
         return this.#interrupt(message.serials, message.why);
+      case "ping":
+        return this.#post({ type: "pong" });
       case "warning":
         return this.#host.warn(message.text);
     }
@@ -100,17 +115,24 @@ class Handlers {
   #askForTurn(): void {
     if (this.#hasTurn) return;
     this.#hasTurn = true;
-    setImmediate(() => {
+    timers.setImmediate(() => {
       this.#hasTurn = false;
       this.#flush();
       const ends = now() + SLICE_MS;
-      for (const job of this.#waiting) {
+      for (const [job, claimJob] of this.#waiting) {
         if (now() > ends) return this.#askForTurn();
         this.#waiting.delete(job);
-        if (this.#isStopping || job.interruption) this.#returned(job, RELEASE);
-        else void job.run(this.#work).then((verdict) => this.#returned(job, verdict));
+        if (!claimJob()) this.#jobs.delete(job.serial);
+        else if (this.#isStopping || job.interruption) this.#returned(job, RELEASE);
+        else this.#begin(job);
       }
     });
+  }
+
+  #begin(job: Job): void {
+    // In a context of its own, so that what a handler stores with `enterWith` reaches no other.
+    const running = new AsyncResource("TicketrailJob").runInAsyncScope(() => job.run(this.#work));
+    void running.then((verdict) => this.#returned(job, verdict));
   }
 
   #returned(job: Job, verdict: Verdict): void {

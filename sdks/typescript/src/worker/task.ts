@@ -73,6 +73,14 @@ export interface SagaStep extends SagaKey {
   readonly outputs: ReadonlyMap<string, Uint8Array>;
 }
 
+/**
+ * What a worker does, for a health check.
+ *
+ * - `disconnected`: its receives fail, and it keeps trying.
+ * - `stalled`: the event loop was blocked, or all handlers are past their timeout.
+ */
+export type WorkerState = "working" | "disconnected" | "stalled" | "draining" | "stopped";
+
 /** The options of any worker. */
 export interface WorkerOptions {
   /** Stops the worker gracefully. {@link stopSignal} makes one for SIGINT and SIGTERM. */
@@ -85,6 +93,8 @@ export interface WorkerOptions {
   drainMs?: number | undefined;
   /** The worker's name in the history of messages. Default: the host's name and the process id. */
   name?: string | undefined;
+  /** Is called with the worker's state at its start, and with each change. */
+  onState?: ((state: WorkerState) => void) | undefined;
 }
 
 /** Throw this from a handler to say what becomes of its message. Any other error is a retry. */

@@ -1,5 +1,5 @@
-import { textOf } from "../errors.js";
 import { DELAY_MAX_MS } from "../time.js";
+import { codeOf, textWithCauses } from "./causes.js";
 import { TaskError } from "./task.js";
 
 export const CODE_MAX = 256;
@@ -23,14 +23,16 @@ export function cut(text: string, max: number): string {
   return text.length * 3 <= max ? text : text.slice(0, new TextEncoder().encodeInto(text, new Uint8Array(max)).read);
 }
 
-/** The `code` of an error, as Node.js and most drivers set it, or else its name. */
-export function codeOf(error: unknown): string {
-  const { code, name } = (error ?? {}) as { code?: unknown; name?: unknown };
-  return typeof code === "string" ? code : typeof name === "string" ? name : "Error";
+/**
+ * The failure of a handler whose work is done, but whose result cannot be sent. It does not run again. A step that is rejected
+ * would count as one without an effect, so it waits for an operator or for its deadline.
+ */
+export function afterWork(code: string, text: string, isInSaga: boolean): TaskError {
+  return isInSaga ? TaskError.retry(code, text, { delayMs: 365 * 24 * 3_600_000 }) : TaskError.permanent(code, text);
 }
 
 export function failureOf(error: unknown): Failure {
-  const failure = { code: cut(codeOf(error), CODE_MAX), text: cut(textOf(error), TEXT_MAX) };
+  const failure = { code: cut(codeOf(error), CODE_MAX), text: cut(textWithCauses(error), TEXT_MAX) };
   if (!(error instanceof TaskError)) return { kind: "retry", ...failure };
   const { kind, dependency, delayMs = NaN } = error;
   return { kind, ...failure, dependency, delayMs: delayMs >= 0 ? Math.min(delayMs, DELAY_MAX_MS) : undefined };

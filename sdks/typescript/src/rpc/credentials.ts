@@ -1,0 +1,48 @@
+import { ConfigError, textOf } from "../errors.js";
+import { checkToken, readFilesAgain, type Settings } from "../settings.js";
+import { now } from "../time.js";
+
+/** How long credentials are used before their sources are asked again. */
+const MAX_AGE_MS = 1_000;
+
+export type TokenSource = () => string | Promise<string>;
+
+/** Keeps the token and the certificates in the settings up to date. The last ones stay if their source fails. */
+export class Credentials {
+  readonly #settings: Settings;
+  readonly #source: TokenSource | undefined;
+  #readAt = now();
+  #asking: Promise<void> | undefined;
+
+  constructor(settings: Settings, source: TokenSource | undefined) {
+    this.#settings = settings;
+    this.#source = source;
+  }
+
+  /** Returns a promise only while there is no token yet. Later, a slow source delays no call. */
+  refresh(): Promise<void> | undefined {
+    if (this.#source && this.#settings.token === undefined) return this.#ask();
+    if (now() - this.#readAt >= MAX_AGE_MS) void this.renew();
+    return undefined;
+  }
+
+  /** Asks all sources now. */
+  async renew(): Promise<void> {
+    this.#readAt = now();
+    readFilesAgain(this.#settings);
+    await this.#ask().catch(() => undefined);
+  }
+
+  #ask(): Promise<void> {
+    const source = this.#source;
+    if (!source) return Promise.resolve();
+    const ask = async () => {
+      try {
+        this.#settings.token = checkToken(await source());
+      } catch (cause) {
+        throw new ConfigError(`expected a token from tokenFunction, but ${textOf(cause)}`, { cause });
+      }
+    };
+    return (this.#asking ??= ask().finally(() => (this.#asking = undefined)));
+  }
+}

@@ -1,0 +1,51 @@
+// The connection that a handler gets. An ORM's transaction on it becomes a savepoint in the inbox's.
+
+import type { PostgresConnection } from "./postgres.js";
+
+const CONTROL = /^\s*(begin|start|commit|end|rollback|abort)\b(?:\s+(?:work|transaction))?\s*([^;]*?)\s*;?\s*$/i;
+/** The modes that the inbox's transaction has anyway. */
+const SAME_MODES = /^(?:(?:isolation\s+level\s+read\s+committed|read\s+write)[\s,]*)*$/i;
+
+/** The connection for one handler, and the function that ends its use. */
+export function lend<Db extends PostgresConnection>(db: Db): [Db, () => void] {
+  let depth = 0;
+  let isOver = false;
+  const translate = (sql: string): string => {
+    const [, given = "", rest = ""] = (sql.length < 200 && CONTROL.exec(sql)) || [];
+    const verb = given.toLowerCase();
+    if (verb === "begin" || verb === "start") {
+      if (!SAME_MODES.test(rest)) throw new Error(`expected a plain BEGIN in the transaction of the inbox, but got ${sql}`);
+      depth++;
+      return "SAVEPOINT ticketrail_nested";
+    }
+    if (verb === "" || rest !== "") return sql;
+    if (depth === 0) throw new Error(`expected a handler that leaves the transaction of the inbox open, but it sent ${sql}`);
+    depth--;
+    return `${verb === "commit" || verb === "end" ? "" : "ROLLBACK TO ticketrail_nested; "}RELEASE ticketrail_nested`;
+  };
+  const send = db.query.bind(db) as (...parts: unknown[]) => unknown;
+  const query = (first: unknown, ...more: unknown[]): unknown => {
+    try {
+      if (isOver) throw new Error("expected a statement while the handler runs, but its transaction has ended");
+      if (typeof first === "string") return send(translate(first), ...more);
+      const { text } = first as { text?: unknown };
+      const sql = typeof text === "string" ? translate(text) : text;
+      return send(sql === text ? first : { ...(first as object), text: sql, name: undefined }, ...more);
+    } catch (error) {
+      const callback = more.at(-1);
+      if (typeof callback !== "function") return Promise.reject(error as Error);
+      queueMicrotask(() => (callback as (error: unknown) => void)(error));
+      return undefined;
+    }
+  };
+  const lent = new Proxy(db, {
+    get(_, name): unknown {
+      if (name === "query") return query;
+      // Only the inbox gives the connection back.
+      if (name === "release") return () => undefined;
+      const value: unknown = Reflect.get(db, name);
+      return typeof value === "function" && name !== "constructor" ? value.bind(db) : value;
+    },
+  });
+  return [lent, () => (isOver = true)];
+}
