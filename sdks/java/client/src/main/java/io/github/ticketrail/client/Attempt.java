@@ -52,11 +52,13 @@ final class Attempt<R> {
         long connectBy = began + node.connectTimeout();
         while (true) {
             try {
-                long pause = sent ? Time.left(sentAt + wait + PATIENCE) : Math.min(Time.left(connectBy), PATIENCE);
-                return ended.get(Math.max(pause, Routes.ASK_EVERY), TimeUnit.NANOSECONDS);
+                return ended.get(Routes.ASK_EVERY, TimeUnit.NANOSECONDS);
             } catch (TimeoutException slow) {
                 if (!sent && Time.isOver(connectBy)) {
                     return cancel("no connection within " + Time.text(Duration.ofNanos(node.connectTimeout())));
+                }
+                if (sent) {
+                    node.liveness().watch(routes, node, sentAt);
                 }
                 if (sent && Time.isOver(sentAt + wait + PATIENCE)) {
                     routes.doubt(node);
@@ -131,6 +133,9 @@ final class Attempt<R> {
         @Override
         public void onClose(Status status, Metadata trailers) {
             metadata.merge(trailers);
+            if (status.isOk() || !metadata.keys().isEmpty()) {
+                node.liveness().heard();
+            }
             ended.complete(status);
         }
     }

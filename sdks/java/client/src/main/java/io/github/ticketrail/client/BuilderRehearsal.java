@@ -39,7 +39,7 @@ final class BuilderRehearsal extends Rehearsal {
             delivery.setSaga(given.getSaga().toBuilder().setSaga(wire.key(key.getDefinition(), key.getId())));
         }
         try {
-            return work.apply(new Task(delivery.build(), new Attention(), wire)).asCommit();
+            return work.apply(new Task(delivery.build(), new Cancellation(), wire)).asCommit();
         } catch (TaskException error) {
             return Verdict.failed(error).asCommit();
         }

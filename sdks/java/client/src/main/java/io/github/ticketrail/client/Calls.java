@@ -113,12 +113,14 @@ final class Calls {
 
     Exchange<ReceiveRequest, ReceiveResponse> receiving(ReceiveRequest request) {
         return new Exchange<>(routes, RECEIVE,
-                (id, wait) -> request.toBuilder().setRequestId(id).setWait(Wire.duration(Duration.ofNanos(wait))).build());
+                (id, wait) -> request.toBuilder().setRequestId(id).setWait(Wire.duration(Duration.ofNanos(wait))).build())
+                .ofWorker();
     }
 
     Exchange<SettleRequest, SettleResponse> settling(List<Settlement> settlements) {
         return new Exchange<>(routes, SETTLE,
-                (id, wait) -> SettleRequest.newBuilder().setRequestId(id).addAllSettlements(settlements).build());
+                (id, wait) -> SettleRequest.newBuilder().setRequestId(id).addAllSettlements(settlements).build())
+                .ofWorker();
     }
 
     void commit(CommitRequest request) {

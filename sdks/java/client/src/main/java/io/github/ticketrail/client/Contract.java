@@ -29,13 +29,14 @@ record Contract(Inbox inbox, Duration timeout, Map<String, AskHandler> asks) {
     record Plain<T>(TypeRef<T> type, StepHandler<T> handler) implements Step<T> {
         Verdict run(Call call) {
             T input = call.task.body(type);
-            return Verdict.returned(limited(call, () -> handler.handle(input, call)), call.task);
+            return Verdict.returned(limited(call, () -> Returned.finished(handler.handle(input, call))), call.task);
         }
     }
 
     record InTransaction<T>(TypeRef<T> type, TransactionHandler<T> handler, PostgresInbox inbox) implements Step<T> {
         Plain<T> on(InboxTable db) {
-            return new Plain<>(type, (input, call) -> handler.handle(input, call, db.connection()));
+            return new Plain<>(type, (input, call) ->
+                    db.guarded(() -> Returned.finished(handler.handle(input, call, db.connection()))));
         }
     }
 
@@ -150,6 +151,6 @@ record Contract(Inbox inbox, Duration timeout, Map<String, AskHandler> asks) {
     private static <T extends @Nullable Object> T limited(Call call, Callable<T> handler) {
         Supplier<TaskException> late = () -> TaskException.retry(
                 "TIMEOUT", "expected the handler to end within the participant's timeout, but it did not");
-        return call.task.attention.run(new Attention.Limit(call.until, late), handler);
+        return call.task.cancellation.run(new Cancellation.Limit(call.until, late), handler);
     }
 }

@@ -3,6 +3,7 @@ package io.github.ticketrail.client;
 import com.google.protobuf.ByteString;
 import com.google.protobuf.MessageLite;
 import io.github.ticketrail.v1.RequestId;
+import io.grpc.Metadata;
 import io.grpc.MethodDescriptor;
 import io.grpc.Status;
 import java.security.SecureRandom;
@@ -27,16 +28,18 @@ final class Exchange<Q extends MessageLite, R> {
     /** The only item of a reply is refused. {@code logged}: by the state machine, which has looked up the request id. */
     record RefusedItem(Refusal refusal, boolean logged) {}
 
-    private final Routes routes;
+    private final Routes main;
     private final MethodDescriptor<Q, R> method;
     private final Maker<Q> maker;
     private Function<R, @Nullable RefusedItem> item = reply -> null;
     private ByteString token = newToken();
     private boolean repeat;
     private long sentAt;
+    private boolean isOfWorker;
+    private volatile boolean hasFailed;
 
     Exchange(Routes routes, MethodDescriptor<Q, R> method, Maker<Q> maker) {
-        this.routes = routes;
+        main = routes;
         this.method = method;
         this.maker = maker;
     }
@@ -45,6 +48,17 @@ final class Exchange<Q extends MessageLite, R> {
     Exchange<Q, R> withOneItem(Function<R, @Nullable RefusedItem> item) {
         this.item = item;
         return this;
+    }
+
+    /** The server gives a reason, so a refusal without one is a proxy's. A worker must outlast it. */
+    Exchange<Q, R> ofWorker() {
+        isOfWorker = true;
+        return this;
+    }
+
+    /** Whether an attempt has failed. */
+    boolean hasFailed() {
+        return hasFailed;
     }
 
     /** Whether an attempt may have taken effect, and its answer did not arrive. */
@@ -59,6 +73,18 @@ final class Exchange<Q extends MessageLite, R> {
 
     /** Tries for {@code timeout}, plus the time for which the server may hold the call. */
     R run(long timeout, long wait) {
+        if (wait == 0) {
+            return run(main, timeout, 0);
+        }
+        Lanes.Lane lane = main.lanes.enter();
+        try {
+            return run(lane.routes, timeout, wait);
+        } finally {
+            main.lanes.leave(lane);
+        }
+    }
+
+    private R run(Routes routes, long timeout, long wait) {
         // A program's first call loads gRPC here, which must not use up a short deadline.
         routes.current();
         long began = System.nanoTime();
@@ -74,7 +100,9 @@ final class Exchange<Q extends MessageLite, R> {
                 checkSize(request);
             }
             Routes.Node node = routes.current();
-            Attempt<R> attempt = new Attempt<>(routes, node, method, request, routes.headers(node), limit);
+            Metadata headers = routes.headers(node);
+            String authorization = headers.get(Routes.AUTHORIZATION);
+            Attempt<R> attempt = new Attempt<>(routes, node, method, request, headers, limit);
             Status status = attempt.await(hold);
             R reply = attempt.reply();
             Refusal said;
@@ -90,8 +118,12 @@ final class Exchange<Q extends MessageLite, R> {
                 repeat &= !refused.logged;
             } else {
                 said = attempt.wasSent() ? Refusal.of(status, attempt.metadata) : null;
-                reroute(node, attempt, said, limit - hold);
+                if (said != null && said.reason().isEmpty() && isOfWorker) {
+                    said = null;
+                }
+                reroute(routes, node, attempt, said, limit - hold);
             }
+            hasFailed = true;
             long pause = ThreadLocalRandom.current().nextLong(Math.min(BACKOFF << Math.min(failed - 1, 16), Time.SECOND));
             if (said == null) {
                 last = attempt.failure();
@@ -100,7 +132,7 @@ final class Exchange<Q extends MessageLite, R> {
             } else {
                 refusal = said;
                 last = said.text();
-                if (!said.passes()) {
+                if (!said.passes() && !(said.reason().equals("UNAUTHENTICATED") && routes.renew(node, authorization))) {
                     throw failure(said, inDoubt && said.leavesDoubt(), last, began);
                 }
                 pause += said.retryAfter() == null ? 0 : Time.nanos(said.retryAfter());
@@ -118,7 +150,7 @@ final class Exchange<Q extends MessageLite, R> {
         throw failure(null, inDoubt, "the thread was interrupted; " + last, began);
     }
 
-    private void reroute(Routes.Node node, Attempt<R> attempt, @Nullable Refusal said, long allowed) {
+    private void reroute(Routes routes, Routes.Node node, Attempt<R> attempt, @Nullable Refusal said, long allowed) {
         if (Thread.currentThread().isInterrupted()) {
             return;
         }
@@ -145,7 +177,7 @@ final class Exchange<Q extends MessageLite, R> {
             return refusal.exception();
         }
         // A reason that a server gave earlier says more than a failed connection at the end.
-        String why = refusal == null ? routes.withAddresses(last) : refusal.text();
+        String why = refusal == null ? main.withAddresses(last) : refusal.text();
         String text = "expected a node that accepts the call" + waited + "none did: " + why;
         return new UnavailableException(text, refusal == null ? "" : refusal.reason());
     }

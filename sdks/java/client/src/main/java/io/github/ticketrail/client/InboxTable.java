@@ -14,6 +14,7 @@ import java.time.OffsetDateTime;
 import java.time.ZoneOffset;
 import java.util.Locale;
 import java.util.Set;
+import java.util.concurrent.Callable;
 import java.util.stream.Collectors;
 import org.jspecify.annotations.Nullable;
 
@@ -35,6 +36,22 @@ record InboxTable(Connection connection, Duration lockWait) {
             AND (state IN ('failed', 'done', 'undone') OR changed_at < now() - interval '400 days')""";
     private static final String ROLLED_BACK = "expected a handler that throws the error of its failed statement, "
             + "but it went on, and its changes are rolled back; give a statement that may fail a savepoint";
+    private static final String ENDED = "expected a handler that leaves its transaction open, but it has ended it";
+    /**
+     * Makes a handler's own COMMIT fail and roll back: PostgreSQL runs the query of such a cursor when it commits, and this one
+     * fails. The cursor ends with its transaction, so closing it also shows that the transaction is still the same.
+     */
+    private static final String OPEN_GUARD = """
+            DECLARE ticketrail_guard NO SCROLL CURSOR WITH HOLD FOR
+            SELECT current_setting('a handler must not commit the transaction of the Ticketrail inbox')""";
+    private static final String CLOSE_GUARD = "CLOSE ticketrail_guard";
+    static final String READ_ONLY = "25006";
+    /** The beginnings of the SQLSTATEs that no message is to blame for. All SDKs have this table. */
+    private static final Set<String> OUTAGES = Set.of("080", READ_ONLY, "53", "57P", "58", "XX");
+    private static final String IN_FAILED_TRANSACTION = "25P02";
+    private static final String NO_SUCH_CURSOR = "34000";
+    /** A prepared statement is missing, or exists already. */
+    private static final Set<String> UNPREPARED = Set.of("26000", "42P05");
     /** The database's encoding lacks a character, or the text has a NUL. */
     private static final Set<String> NOT_STORABLE = Set.of("22P05", "22021");
 
@@ -71,6 +88,27 @@ record InboxTable(Connection connection, Duration lockWait) {
             StepRecord record = change.apply(locked.record(), locked.now());
             within(connection, SILENCE, () -> write(stored, record));
             return new StepRecord.Changed(record, locked.now());
+        } catch (SQLException error) {
+            throw failed(error);
+        }
+    }
+
+    /** Runs a handler, and makes sure that it leaves the transaction open. */
+    @Nullable Object guarded(Callable<@Nullable Object> handler) throws Exception {
+        guard(OPEN_GUARD);
+        Object result;
+        try {
+            result = handler.call();
+        } catch (Exception error) {
+            throw TaskException.within(error) == null && isOutage(error) ? failed(error) : error;
+        }
+        guard(CLOSE_GUARD);
+        return result;
+    }
+
+    private void guard(String sql) {
+        try {
+            execute(SILENCE, sql);
         } catch (SQLException error) {
             throw failed(error);
         }
@@ -175,16 +213,25 @@ record InboxTable(Connection connection, Duration lockWait) {
 
     /** An error of the inbox counts no failure, unless the handler has caused it: nothing is wrong with the message. */
     static TaskException failed(Exception error) {
-        for (Throwable cause = error; cause != null; cause = cause.getCause()) {
-            String state = cause instanceof SQLException sql ? String.valueOf(sql.getSQLState()) : "";
-            if (state.equals("25P02")) {
-                return TaskException.retry("ROLLED_BACK", ROLLED_BACK).because(error);
-            }
-            // A constraint that is deferred, or a change that a framework sends with the commit.
-            if (state.startsWith("23")) {
-                return TaskException.retry(state, cause.getMessage()).because(error);
-            }
+        String state = Causes.sqlState(error);
+        if (state.equals(IN_FAILED_TRANSACTION) || state.equals(NO_SUCH_CURSOR)) {
+            return TaskException.retry("ROLLED_BACK", state.equals(NO_SUCH_CURSOR) ? ENDED : ROLLED_BACK);
         }
-        return TaskException.unavailable("expected the store of the inbox to answer, but " + error.getMessage()).because(error);
+        String hint = UNPREPARED.contains(state) ? "; behind a pooler, give the driver prepareThreshold=0" : "";
+        return TaskException.unavailable("expected the store of the inbox to answer, but " + error.getMessage() + hint)
+                .because(error);
+    }
+
+    /** A commit checks deferred constraints, and may carry a framework's changes. Those are the handler's. */
+    static TaskException commitFailed(Exception error) {
+        String state = Causes.sqlState(error);
+        if (state.isEmpty() || isOutage(error) || state.equals(IN_FAILED_TRANSACTION) || UNPREPARED.contains(state)) {
+            return failed(error);
+        }
+        return TaskException.retry(state, String.valueOf(error.getMessage())).because(error);
+    }
+
+    static boolean isOutage(Throwable error) {
+        return OUTAGES.stream().anyMatch(Causes.sqlState(error)::startsWith);
     }
 }

@@ -1,5 +1,6 @@
 package io.github.ticketrail.client;
 
+import com.fasterxml.jackson.core.JsonParser;
 import com.fasterxml.jackson.databind.DeserializationFeature;
 import com.fasterxml.jackson.databind.ObjectMapper;
 import com.fasterxml.jackson.databind.SerializationFeature;
@@ -50,6 +51,8 @@ public final class JacksonCodec implements JsonCodec {
 
     @Override
     public @Nullable Object decode(byte[] json, Type type) throws IOException {
-        return mapper.readValue(json, mapper.constructType(type));
+        try (JsonParser parser = new ExactNumbers(mapper.getFactory().createParser(json))) {
+            return mapper.readValue(parser, mapper.constructType(type));
+        }
     }
 }

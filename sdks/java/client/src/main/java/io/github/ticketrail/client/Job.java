@@ -13,8 +13,6 @@ final class Job {
     private static final long LAST_MINUTE = 60 * Time.SECOND;
 
     final Task task;
-    /** Guarded by the {@link Slots}. */
-    boolean hasReturned;
     private volatile @Nullable Verdict verdict;
     private boolean concluded;
     private long leaseEnds;
@@ -24,7 +22,7 @@ final class Job {
 
     /** The lease is counted from {@code since}. */
     Job(Delivery delivery, Wire wire, long since) {
-        task = new Task(delivery, new Attention(), wire);
+        task = new Task(delivery, new Cancellation(), wire);
         leaseEnds = since;
         leased(since, Wire.nanos(delivery.getLeaseRemaining()));
     }

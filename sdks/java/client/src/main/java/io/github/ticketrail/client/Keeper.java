@@ -9,6 +9,7 @@ import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.concurrent.Executor;
+import java.util.function.Consumer;
 import java.util.function.Function;
 import org.jspecify.annotations.Nullable;
 
@@ -21,36 +22,50 @@ final class Keeper implements Runnable {
     private final Slots slots;
     private final Settler settler;
     private final Executor background;
+    private final Consumer<Throwable> failed;
     private final Extend extend;
 
-    Keeper(Calls calls, Slots slots, Settler settler, Executor background, @Nullable Duration lease) {
+    Keeper(Calls calls, Slots slots, Settler settler, Executor background, @Nullable Duration lease, Consumer<Throwable> failed) {
         this.calls = calls;
         this.slots = slots;
         this.settler = settler;
         this.background = background;
+        this.failed = failed;
         extend = lease == null ? Extend.getDefaultInstance() : Extend.newBuilder().setLease(Wire.duration(lease)).build();
     }
 
+    /** It goes on after an error, because handlers that drain still need their leases. */
     @Override
     public void run() {
         while (Time.sleep(TICK)) {
-            List<Job> due = new ArrayList<>();
-            for (Job job : slots.unsettled()) {
-                TaskException overdue = job.task.attention.overdue();
-                if (overdue != null) {
-                    settler.conclude(job, Verdict.failed(overdue));
-                }
-                if (overdue != null || job.isLeaseOver()) {
-                    job.task.attention.tell();
-                }
-                if (job.takeExtension()) {
-                    due.add(job);
-                }
+            try {
+                tick();
+            } catch (RuntimeException | Error error) {
+                failed.accept(error);
             }
-            for (int from = 0; from < due.size(); from += Settler.BATCH) {
-                List<Job> batch = due.subList(from, Math.min(from + Settler.BATCH, due.size()));
-                background.execute(() -> extend(batch));
+        }
+    }
+
+    private void tick() {
+        List<Job> due = new ArrayList<>();
+        for (Job job : slots.unsettled()) {
+            TaskException overdue = job.task.cancellation.overdue();
+            if (overdue != null) {
+                settler.conclude(job, Verdict.failed(overdue));
             }
+            if (overdue != null || job.isLeaseOver()) {
+                job.task.cancellation.cancel();
+            }
+            if (job.takeExtension()) {
+                due.add(job);
+            }
+        }
+        for (int from = 0; from < due.size(); from += Settler.BATCH) {
+            List<Job> batch = due.subList(from, Math.min(from + Settler.BATCH, due.size()));
+            background.execute(() -> extend(batch));
+        }
+        if (slots.areAll(Cancellation::isHung)) {
+            throw new IllegalStateException("expected handlers that end at their timeout, but all of them hang");
         }
     }
 
@@ -84,7 +99,7 @@ final class Keeper implements Runnable {
         job.stopExtending();
         // Otherwise its own settlement may have ended the lease.
         if (job.conclude(null)) {
-            job.task.attention.tell();
+            job.task.cancellation.cancel();
             slots.settled(List.of(job));
             Log.LOG.log(Level.WARNING, "the lease of " + job.task.id() + " is lost: another worker may have the message");
         }

@@ -6,6 +6,7 @@ import java.io.UncheckedIOException;
 import java.nio.charset.StandardCharsets;
 import java.sql.SQLException;
 import java.time.Duration;
+import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.function.Function;
 import javax.sql.DataSource;
 
@@ -13,8 +14,9 @@ import javax.sql.DataSource;
  * An inbox in the table {@code ticketrail_inbox} of a PostgreSQL database. Any number of workers can share it, in any language.
  * Your program brings the JDBC driver, and a pool with a connection for each handler.
  *
- * <p>It works through a pooler in transaction mode. Its transactions are {@code READ COMMITTED}, and are on disk when they end,
- * whatever the defaults of the database say.
+ * <p>It works through a pooler in transaction mode. If that keeps no prepared statements, give the driver
+ * {@code prepareThreshold=0}. Its transactions are {@code READ COMMITTED}, and are on disk when they end, whatever the defaults
+ * of the database say.
  */
 public final class PostgresInbox extends Inbox {
     /** How long the inbox may stand still between two statements of its own. */
@@ -85,12 +87,25 @@ public final class PostgresInbox extends Inbox {
 
     /** Commits what returns, and rolls back what throws. PostgreSQL ends a transaction that stands still for {@code idle}. */
     <T> T inTransaction(Duration idle, Function<InboxTable, T> work) {
+        AtomicBoolean isCommitting = new AtomicBoolean();
         try {
-            return transactions.run(db -> work.apply(InboxTable.begin(db, idle)));
+            return transactions.run(db -> {
+                try {
+                    T result = work.apply(InboxTable.begin(db, idle));
+                    isCommitting.set(true);
+                    return result;
+                } catch (TaskException error) {
+                    // A pool would keep a connection to a former primary, which answers but is read-only.
+                    if (Causes.sqlState(error).equals(InboxTable.READ_ONLY)) {
+                        db.abort(Runnable::run);
+                    }
+                    throw error;
+                }
+            });
         } catch (TaskException verdict) {
-            throw verdict;
+            throw isCommitting.get() && InboxTable.isOutage(verdict) ? InboxTable.failed(verdict) : verdict;
         } catch (Exception error) {
-            throw InboxTable.failed(error);
+            throw isCommitting.get() ? InboxTable.commitFailed(error) : InboxTable.failed(error);
         }
     }
 }

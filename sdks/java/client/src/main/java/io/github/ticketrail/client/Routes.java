@@ -7,6 +7,7 @@ import io.grpc.ConnectivityState;
 import io.grpc.ManagedChannel;
 import io.grpc.Metadata;
 import io.grpc.netty.NettyChannelBuilder;
+import io.netty.channel.ChannelOption;
 import io.netty.handler.ssl.SslContext;
 import java.lang.System.Logger.Level;
 import java.util.ArrayList;
@@ -25,11 +26,13 @@ import org.jspecify.annotations.Nullable;
 final class Routes {
     static final int MESSAGE_BYTES = 16 << 20;
 
-    private static final Metadata.Key<String> AUTHORIZATION = Metadata.Key.of("authorization", Metadata.ASCII_STRING_MARSHALLER);
+    static final Metadata.Key<String> AUTHORIZATION = Metadata.Key.of("authorization", Metadata.ASCII_STRING_MARSHALLER);
     /** How long a node that could not be reached is avoided. If it leads, another node forwards the calls. */
     private static final long AVOID = 10 * Time.SECOND;
     static final long ASK_EVERY = 300 * Time.MILLISECOND;
     private static final long ASK_TIMEOUT = 700 * Time.MILLISECOND;
+    /** A name or a load balancer may lead to a node without power, and the next try to another. */
+    private static final int DIAL_MILLIS = 1_000;
     /** The most connections beside those to the configured addresses. */
     private static final int LEARNED = 8;
     /** How long a hinted address has to connect and show its cluster id. No call waits for that. */
@@ -41,11 +44,14 @@ final class Routes {
      * A connection. It is replaced after a failure, so that gRPC's own backoff, which grows to minutes, never applies.
      * {@code cluster} is the id that a hinted address must have, and null for a configured one.
      */
-    record Node(Address address, ManagedChannel channel, long connectTimeout, long created, @Nullable String cluster) {}
+    record Node(Address address, ManagedChannel channel, long connectTimeout, long created, @Nullable String cluster,
+            @Nullable SslContext tls, Liveness liveness) {}
+
+    final Lanes lanes = new Lanes(this);
 
     private final List<Address> configured;
-    private final @Nullable SslContext tls;
-    private final @Nullable String token;
+    private final Renewable<SslContext> tls;
+    private final Renewable<String> token;
     private final boolean followsHints;
     /** The connections that may get requests: to configured addresses, and to hinted ones that have shown their id. */
     private final Map<Address, Node> nodes = new HashMap<>();
@@ -61,7 +67,7 @@ final class Routes {
     private long warnAt = System.nanoTime();
     private boolean closed;
 
-    Routes(List<Address> configured, @Nullable SslContext tls, @Nullable String token, boolean followsHints) {
+    Routes(List<Address> configured, Renewable<SslContext> tls, Renewable<String> token, boolean followsHints) {
         this.configured = configured;
         this.tls = tls;
         this.token = token;
@@ -69,10 +75,28 @@ final class Routes {
         current = configured.get(0);
     }
 
+    /** Routes to the same cluster, with connections of their own. */
+    Routes another() {
+        return new Routes(configured, tls, token, followsHints);
+    }
+
+    /** Reads the credentials again, after {@code node} has refused those in {@code sent}. Returns whether they have changed. */
+    boolean renew(Node node, @Nullable String sent) {
+        if (tls.renewed() != node.tls) {
+            synchronized (this) {
+                drop(node);
+            }
+            return true;
+        }
+        String bearer = token.renewed();
+        return bearer != null && !("Bearer " + bearer).equals(sent);
+    }
+
     Metadata headers(Node node) {
         Metadata headers = new Metadata();
-        if (token != null) {
-            headers.put(AUTHORIZATION, "Bearer " + token);
+        String bearer = token.get();
+        if (bearer != null) {
+            headers.put(AUTHORIZATION, "Bearer " + bearer);
         }
         if (node.cluster != null) {
             // A proxy can change the server behind a connection. One of another cluster then refuses the request.
@@ -117,7 +141,10 @@ final class Routes {
     }
 
     private Node connect(Address address, @Nullable String cluster) {
-        NettyChannelBuilder channel = NettyChannelBuilder.forTarget("dns:///" + address)
+        // The address is the path of a URI, where the brackets of IPv6 need escapes.
+        String target = "dns:///" + address.toString().replace("[", "%5B").replace("]", "%5D");
+        NettyChannelBuilder channel = NettyChannelBuilder.forTarget(target)
+                .withOption(ChannelOption.CONNECT_TIMEOUT_MILLIS, DIAL_MILLIS)
                 .disableRetry()
                 .disableServiceConfigLookUp()
                 .directExecutor()
@@ -130,8 +157,9 @@ final class Routes {
         }
         // DNS may still have the old address of a leader that has moved, and any node forwards calls.
         long timeout = (configured.contains(address) ? 3 : 1) * Time.SECOND;
-        ManagedChannel built = (tls == null ? channel.usePlaintext() : channel.sslContext(tls)).build();
-        return new Node(address, built, timeout, System.nanoTime(), cluster);
+        SslContext context = tls.get();
+        ManagedChannel built = (context == null ? channel.usePlaintext() : channel.sslContext(context)).build();
+        return new Node(address, built, timeout, System.nanoTime(), cluster, context, new Liveness());
     }
 
     /** Follows the leader that a reply of {@code from} names. Returns whether the next call goes there already. */
@@ -332,6 +360,7 @@ final class Routes {
     }
 
     void close() {
+        lanes.close();
         List<Node> open;
         synchronized (this) {
             closed = true;

@@ -1,19 +1,19 @@
 package io.github.ticketrail.client;
 
+import com.google.protobuf.ByteString;
 import io.grpc.netty.GrpcSslContexts;
 import io.netty.handler.ssl.SslContext;
 import io.netty.handler.ssl.SslContextBuilder;
-import java.io.ByteArrayInputStream;
 import java.io.IOException;
-import java.io.InputStream;
-import java.nio.charset.StandardCharsets;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.time.Duration;
+import java.util.HashMap;
 import java.util.List;
 import java.util.Locale;
 import java.util.Map;
 import java.util.Objects;
+import java.util.function.Supplier;
 import java.util.stream.Stream;
 import javax.net.ssl.SSLException;
 import org.jspecify.annotations.Nullable;
@@ -25,6 +25,7 @@ final class Settings {
     @Nullable String namespace;
     @Nullable String token;
     @Nullable Path tokenFile;
+    @Nullable Supplier<String> tokenSupplier;
     @Nullable Path caFile;
     @Nullable Path certificate;
     @Nullable Path key;
@@ -42,9 +43,9 @@ final class Settings {
             throw new IllegalArgumentException("expected at least one address of a server, but there is none");
         }
         List<Address> parsed = given.stream().map(Address::parse).distinct().toList();
-        SslContext tls = tls(given.stream().anyMatch(address -> address.startsWith("https://")));
+        Renewable<SslContext> tls = new Renewable<>(tls(given.stream().anyMatch(address -> address.startsWith("https://"))));
         for (String address : given) {
-            if (tls != null && address.startsWith("http://")) {
+            if (tls.get() != null && address.startsWith("http://")) {
                 throw new IllegalArgumentException("expected an address with https:// since TLS is on, but it is " + address);
             }
         }
@@ -64,20 +65,30 @@ final class Settings {
         };
     }
 
-    @Nullable String bearer() {
+    Renewable<String> bearer() {
+        Supplier<String> own = tokenSupplier;
+        if (own != null) {
+            return new Renewable<>(() -> checked(Objects.toString(own.get(), "").strip()));
+        }
         String value = tokenFile == null ? text(token, "TICKETRAIL_TOKEN") : null;
         Path file = value == null ? file(tokenFile, "TICKETRAIL_TOKEN_FILE") : null;
-        if (file != null) {
-            value = new String(read("a token file", file), StandardCharsets.UTF_8).replaceFirst("^\uFEFF", "").strip();
+        if (file == null) {
+            return new Renewable<>(() -> value == null ? null : checked(value));
         }
-        if (value != null && !value.matches("[!-~]+")) {
-            String found = value.isEmpty() ? "it is empty" : "it has a space, a line end or another character";
-            throw new IllegalArgumentException("expected a token of visible ASCII characters, but " + found);
-        }
-        return value;
+        Supplier<ByteString> content = reader("a token file", file);
+        return new Renewable<>(() -> checked(content.get().toStringUtf8().replaceFirst("^\uFEFF", "").strip()));
     }
 
-    private @Nullable SslContext tls(boolean https) {
+    private static String checked(String token) {
+        if (!token.matches("[!-~]+")) {
+            String found = token.isEmpty() ? "it is empty" : "it has a space, a line end or another character";
+            throw new IllegalArgumentException("expected a token of visible ASCII characters, but " + found);
+        }
+        return token;
+    }
+
+    /** Returns the same context for as long as the files are the same. */
+    private Supplier<@Nullable SslContext> tls(boolean https) {
         Path authorities = file(caFile, "TICKETRAIL_TLS_CA");
         Path chain = file(certificate, "TICKETRAIL_TLS_CERT");
         Path secret = file(key, "TICKETRAIL_TLS_KEY");
@@ -85,25 +96,46 @@ final class Settings {
             throw new IllegalArgumentException("expected both TICKETRAIL_TLS_CERT and TICKETRAIL_TLS_KEY, but only one is set");
         }
         if (!https && authorities == null && chain == null) {
-            return null;
+            return () -> null;
         }
-        SslContextBuilder context = GrpcSslContexts.forClient();
-        if (authorities != null) {
-            InputStream pem = new ByteArrayInputStream(read("a CA file", authorities));
-            parse("certificates in PEM in " + authorities, () -> context.trustManager(pem));
-        }
-        if (chain != null) {
-            InputStream chainPem = new ByteArrayInputStream(read("a client certificate", chain));
-            InputStream keyPem = new ByteArrayInputStream(read("a client key", secret));
-            parse("a certificate in PEM in " + chain + ", and its key in " + secret
-                    + " as `openssl pkcs8 -topk8 -nocrypt` writes it",
-                    () -> context.keyManager(chainPem, keyPem));
-        }
+        List<Supplier<ByteString>> files =
+                List.of(reader("a CA file", authorities), reader("a client certificate", chain), reader("a client key", secret));
+        Map<List<ByteString>, SslContext> last = new HashMap<>();
+        return () -> {
+            List<ByteString> pems = files.stream().map(Supplier::get).toList();
+            if (!last.containsKey(pems)) {
+                SslContextBuilder builder = GrpcSslContexts.forClient();
+                if (authorities != null) {
+                    parse("certificates in PEM in " + authorities, () -> builder.trustManager(pems.get(0).newInput()));
+                }
+                if (chain != null) {
+                    parse("a certificate in PEM in " + chain + ", and its key in " + secret
+                            + " as `openssl pkcs8 -topk8 -nocrypt` writes it",
+                            () -> builder.keyManager(pems.get(1).newInput(), pems.get(2).newInput()));
+                }
+                SslContext context = build(builder);
+                last.clear();
+                last.put(pems, context);
+            }
+            return last.get(pems);
+        };
+    }
+
+    private static SslContext build(SslContextBuilder context) {
         try {
             return context.build();
         } catch (SSLException error) {
             throw new IllegalArgumentException("expected usable TLS settings, but " + error.getMessage(), error);
         }
+    }
+
+    /** Reads a file each time. A pipe has its content only once. */
+    private static Supplier<ByteString> reader(String what, @Nullable Path file) {
+        if (file != null && Files.isRegularFile(file)) {
+            return () -> ByteString.copyFrom(read(what, file));
+        }
+        ByteString content = file == null ? ByteString.EMPTY : ByteString.copyFrom(read(what, file));
+        return () -> content;
     }
 
     private static void parse(String expected, Runnable parser) {

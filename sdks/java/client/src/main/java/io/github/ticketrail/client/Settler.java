@@ -16,7 +16,7 @@ import java.util.function.Supplier;
 final class Settler implements Runnable {
     static final int BATCH = 1_000;
     private static final int BATCH_BYTES = 1 << 20;
-    private static final long PAUSE = 100 * Time.MILLISECOND;
+    private static final long RETRY_DELAY = 100 * Time.MILLISECOND;
 
     private final Calls calls;
     private final Slots slots;
@@ -92,7 +92,7 @@ final class Settler implements Runnable {
     }
 
     private void commit(Job job, CommitRequest parts) {
-        var exchange = calls.committing(parts.toBuilder().addSettle(job.settlement()).build());
+        var exchange = calls.committing(parts.toBuilder().addSettle(job.settlement()).build()).ofWorker();
         try {
             persist(() -> {
                 calls.checkFormat(parts);
@@ -117,7 +117,7 @@ final class Settler implements Runnable {
             try {
                 return call.get();
             } catch (UnavailableException | UnknownOutcomeException error) {
-                if (error.reason().equals("UPGRADING") || !Time.sleep(PAUSE)) {
+                if (error.reason().equals("UPGRADING") || !Time.sleep(RETRY_DELAY)) {
                     throw error;
                 }
             }

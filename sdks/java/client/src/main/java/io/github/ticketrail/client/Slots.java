@@ -1,10 +1,12 @@
 package io.github.ticketrail.client;
 
+import java.util.HashSet;
 import java.util.LinkedHashSet;
 import java.util.List;
 import java.util.Set;
 import java.util.concurrent.TimeUnit;
 import java.util.function.BooleanSupplier;
+import java.util.function.Predicate;
 
 /** Counts a worker's free handlers and unsettled messages, and lets its receiver wait for them. */
 final class Slots {
@@ -15,7 +17,7 @@ final class Slots {
     private final int concurrency;
     private final Set<Job> unsettled = new LinkedHashSet<>();
     private int taken;
-    private int running;
+    private final Set<Job> running = new HashSet<>();
     /** What the receiver waits for. It is woken only when that is so, not for each message. */
     private BooleanSupplier awaited = () -> false;
 
@@ -35,7 +37,7 @@ final class Slots {
     }
 
     synchronized boolean awaitReturned(long nanos) {
-        return await(() -> running == 0, nanos);
+        return await(running::isEmpty, nanos);
     }
 
     synchronized boolean awaitSettled(long nanos) {
@@ -61,13 +63,14 @@ final class Slots {
     synchronized void admit(List<Job> jobs) {
         unsettled.addAll(jobs);
         taken += jobs.size();
-        running += jobs.size();
+        running.addAll(jobs);
     }
 
     /** The handler has returned, or will not run. The limits of a queue count leases, so there the slot waits for the ack. */
     synchronized void returned(Job job) {
-        job.hasReturned = true;
-        running--;
+        if (!running.remove(job)) {
+            return;
+        }
         if (!job.task.delivery.getLimited() || !unsettled.contains(job)) {
             taken--;
         }
@@ -76,7 +79,7 @@ final class Slots {
 
     synchronized void settled(List<Job> jobs) {
         for (Job job : jobs) {
-            if (unsettled.remove(job) && job.task.delivery.getLimited() && job.hasReturned) {
+            if (unsettled.remove(job) && job.task.delivery.getLimited() && !running.contains(job)) {
                 taken--;
             }
         }
@@ -85,6 +88,11 @@ final class Slots {
 
     synchronized List<Job> unsettled() {
         return List.copyOf(unsettled);
+    }
+
+    /** Whether each slot has a handler of which this is true. */
+    synchronized boolean areAll(Predicate<Cancellation> test) {
+        return running.size() >= concurrency && running.stream().allMatch(job -> test.test(job.task.cancellation));
     }
 
     private void wake() {

@@ -9,12 +9,12 @@ import java.util.Optional;
 /** What a handler gets beside the decoded body: the message, its counters, and whether to stop. */
 public final class Task {
     final Delivery delivery;
-    final Attention attention;
+    final Cancellation cancellation;
     final Wire wire;
 
-    Task(Delivery delivery, Attention attention, Wire wire) {
+    Task(Delivery delivery, Cancellation cancellation, Wire wire) {
         this.delivery = delivery;
-        this.attention = attention;
+        this.cancellation = cancellation;
         this.wire = wire;
     }
 
@@ -95,12 +95,12 @@ public final class Task {
      * thread is also interrupted then.
      */
     public boolean isStopRequested() {
-        return attention.isTold();
+        return cancellation.isCancelled();
     }
 
     /** Returns when the handler's timeout is over, if it has one. */
     public Optional<Instant> deadline() {
-        return attention.deadline();
+        return cancellation.deadline();
     }
 
     /** The decoded body. One that cannot be decoded never will be. */

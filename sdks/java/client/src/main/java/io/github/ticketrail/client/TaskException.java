@@ -10,7 +10,8 @@ import org.jspecify.annotations.Nullable;
 
 /**
  * What a handler throws to say what becomes of its message. Any other exception is a {@linkplain #retry retry}, with the name of
- * its class as the code. A code is cut to 256 bytes, and a text to 512.
+ * its class as the code, or that of the network's exception that has caused it. One that wraps a {@code TaskException} counts as
+ * that. A code is cut to 256 bytes, and a text, with that of its root cause, to 512.
  */
 public final class TaskException extends RuntimeException {
     private static final long serialVersionUID = 1L;
@@ -68,7 +69,7 @@ public final class TaskException extends RuntimeException {
         return new TaskException(Kind.UNAVAILABLE, "", text, dependency, null);
     }
 
-    /** Sets the cause, for the log, and returns this exception. */
+    /** Sets the cause, for the log and the message's history, and returns this exception. */
     public TaskException because(Throwable cause) {
         initCause(cause);
         return this;
@@ -89,11 +90,16 @@ public final class TaskException extends RuntimeException {
                         || error instanceof UndeclaredThrowableException)) {
             error = error.getCause();
         }
-        if (error instanceof TaskException meant) {
+        TaskException meant = within(error);
+        if (meant != null) {
             return meant;
         }
-        String name = error.getClass().getName();
-        String code = name.substring(Math.max(name.lastIndexOf('.'), name.lastIndexOf('$')) + 1);
-        return retry(code, Objects.requireNonNullElse(error.getMessage(), name)).because(error);
+        return retry(Causes.code(error), Objects.requireNonNullElse(error.getMessage(), error.getClass().getName())).because(error);
+    }
+
+    /** The outermost one in a chain of causes. */
+    static @Nullable TaskException within(Throwable error) {
+        return Causes.chain(error).stream().filter(TaskException.class::isInstance).map(TaskException.class::cast).findFirst()
+                .orElse(null);
     }
 }

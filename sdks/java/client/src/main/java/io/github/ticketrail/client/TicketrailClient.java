@@ -6,6 +6,7 @@ import java.util.List;
 import java.util.Map;
 import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
+import java.util.function.Supplier;
 import org.jspecify.annotations.Nullable;
 
 /**
@@ -133,13 +134,21 @@ public final class TicketrailClient implements AutoCloseable {
         public Builder token(String token) {
             settings.token = token;
             settings.tokenFile = null;
+            settings.tokenSupplier = null;
             return this;
         }
 
-        /** Reads the token from a file, when the client is built. */
+        /** Reads the token from a file: when the client is built, then at most once a second, and when it is refused. */
         public Builder tokenFile(Path file) {
             settings.token = null;
             settings.tokenFile = file;
+            settings.tokenSupplier = null;
+            return this;
+        }
+
+        /** Asks {@code supplier} for the token, as often as a {@link #tokenFile} is read. If it throws, the last one is used. */
+        public Builder tokenSupplier(Supplier<String> supplier) {
+            settings.tokenSupplier = supplier;
             return this;
         }
 

@@ -11,9 +11,9 @@ public interface Transactions {
      * Begins a new transaction, and calls {@code work} on this thread before any query. Commits if it returns. If it throws,
      * rolls back and throws the same exception.
      *
-     * <p>The inbox does not commit, roll back or close the connection. A {@link TaskException} from here decides what becomes of
-     * the message. A commit that fails for a constraint counts as a failure of the handler; any other error means that the inbox
-     * is down.
+     * <p>The inbox does not commit, roll back or close the connection; it aborts one that has become read-only. A
+     * {@link TaskException} from here decides what becomes of the message. A commit that fails counts as a failure of the handler,
+     * unless its SQLSTATE is that of an outage.
      */
     <T> T run(Work<T> work) throws Exception;
 

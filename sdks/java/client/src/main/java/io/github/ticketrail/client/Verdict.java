@@ -35,26 +35,33 @@ record Verdict(Settlement settlement, @Nullable CommitRequest commit) {
         Output output = value instanceof Output both ? both
                 : value instanceof Commit commit ? Output.of(null).with(commit)
                 : Output.of(value);
-        ByteString bytes = encoded("OUTPUT", () -> task.wire.bodies.encode(output.value));
+        ByteString bytes = encoded("OUTPUT", task, () -> task.wire.bodies.encode(output.value));
         if (bytes.size() > OUTPUT_BYTES) {
             String text = "expected an output of at most " + OUTPUT_BYTES + " bytes, but the handler gave " + bytes.size();
-            // The work is done. A step that is rejected would count as one without an effect, and not be undone.
-            throw task.delivery.hasSaga() ? TaskException.retry("OUTPUT", text) : TaskException.permanent("OUTPUT", text);
+            throw afterWork("OUTPUT", text, task.delivery.hasSaga());
         }
-        return ack(bytes, output.commit == null ? null : encoded("COMMIT", () -> output.commit.toWire(task.wire)));
+        return ack(bytes, output.commit == null ? null : encoded("COMMIT", task, () -> output.commit.toWire(task.wire)));
     }
 
-    private static <T> T encoded(String code, Supplier<T> encoder) {
+    private static <T> T encoded(String code, Task task, Supplier<T> encoder) {
         try {
             return encoder.get();
         } catch (IllegalArgumentException error) {
-            throw TaskException.retry(code, error.getMessage()).because(error);
+            throw afterWork(code, error.getMessage(), task.delivery.hasSaga()).because(error);
         }
+    }
+
+    /**
+     * The work is done, so the handler must not run again. A step that is rejected would count as one without an effect, and not
+     * be undone, so it waits for an operator or for its deadline.
+     */
+    private static TaskException afterWork(String code, String text, boolean inSaga) {
+        return inSaga ? TaskException.retry(code, text, Duration.ofDays(365)) : TaskException.permanent(code, text);
     }
 
     static Verdict failed(TaskException error) {
         String code = Wire.code(error.code);
-        String text = Wire.text(error.getMessage());
+        String text = Wire.text(Causes.text(error));
         Settlement.Builder settlement = Settlement.newBuilder();
         switch (error.kind) {
             case RETRY -> {
@@ -80,8 +87,8 @@ record Verdict(Settlement settlement, @Nullable CommitRequest commit) {
     ByteString toResult() {
         ByteString result = asCommit().toByteString();
         if (result.size() > RESULT_BYTES) {
-            throw TaskException.retry(
-                    "OUTPUT", "expected at most " + RESULT_BYTES + " bytes of output and commit, but they have " + result.size());
+            String text = "expected at most " + RESULT_BYTES + " bytes of output and commit, but they have " + result.size();
+            throw afterWork("OUTPUT", text, true);
         }
         return result;
     }

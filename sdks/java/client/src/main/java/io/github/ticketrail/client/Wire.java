@@ -60,7 +60,7 @@ final class Wire {
     }
 
     /** Cuts between characters. */
-    private static String cut(String text, int most) {
+    static String cut(String text, int most) {
         byte[] bytes = text.getBytes(StandardCharsets.UTF_8);
         int end = Math.min(bytes.length, most);
         while (end < bytes.length && (bytes[end] & 0xC0) == 0x80) {

@@ -11,6 +11,7 @@ import java.util.List;
 import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentLinkedQueue;
+import java.util.concurrent.Executor;
 import java.util.concurrent.ExecutorService;
 import java.util.concurrent.SynchronousQueue;
 import java.util.concurrent.ThreadFactory;
@@ -25,16 +26,16 @@ import org.jspecify.annotations.Nullable;
 /** The life of a worker: it receives for its free slots, hands the messages to handlers, and stops in order. */
 final class WorkLoop {
     private static final int QUEUES = 16;
-    private static final long POLL = 20 * Time.SECOND;
-    private static final long PAUSE = 200 * Time.MILLISECOND;
+    private static final long RECEIVE_WAIT = 10 * Time.SECOND;
+    static final long RETRY_DELAY = 200 * Time.MILLISECOND;
     /** How long a slot rests after its handler found something unavailable, if no breaker slows the worker down. */
     private static final long REST = Time.SECOND;
     /** The times of a stop: for the last receive, for handlers that were told to stop, and for the last settlements. */
-    private static final long RECALL = 2 * Time.SECOND;
+    private static final long LAST_RECEIVE = 2 * Time.SECOND;
     private static final long GRACE = Time.SECOND;
     private static final long FLUSH = 5 * Time.SECOND;
     /** The codes of the SDK's own failures, which no handler has chosen. */
-    private static final Set<String> UNFIT = Set.of("DECODE", "OUTPUT", "NO_SAGA", "NO_HANDLER");
+    private static final Set<String> OWN_CODES = Set.of("DECODE", "OUTPUT", "NO_SAGA", "NO_HANDLER");
 
     private final Calls calls;
     private final Wire wire;
@@ -45,12 +46,16 @@ final class WorkLoop {
     private final Settler settler;
     private final Keeper keeper;
     private final ExecutorService background = pool(daemons("ticketrail-keeper-"));
-    private final ExecutorService handlers;
+    private final ThreadFactory threads;
+    /** Null if each message has a new thread. */
+    private final @Nullable ExecutorService handlers;
     private final ConcurrentLinkedQueue<Job> waiting = new ConcurrentLinkedQueue<>();
-    private final AtomicBoolean summoned = new AtomicBoolean();
+    private final AtomicBoolean isWaking = new AtomicBoolean();
     private final CompletableFuture<Long> stoppedAt = new CompletableFuture<>();
     /** The thread that a stop interrupts, while it receives. */
     private @Nullable Thread receiver;
+    private volatile @Nullable Exchange<ReceiveRequest, ReceiveResponse> open;
+    private volatile @Nullable Throwable failure;
 
     WorkLoop(WorkerBuilder<?> options) {
         calls = options.client.calls;
@@ -65,23 +70,61 @@ final class WorkLoop {
         }
         drain = options.drain.toNanos();
         slots = new Slots(options.concurrency);
-        settler = new Settler(calls, slots, background);
-        keeper = new Keeper(calls, slots, settler, background, options.lease);
-        handlers = pool(options.threads == null ? daemons("ticketrail-" + queues.get(0) + "-") : options.threads);
+        Executor watching = task -> background.execute(watched(task));
+        settler = new Settler(calls, slots, watching);
+        keeper = new Keeper(calls, slots, settler, watching, options.lease, this::fail);
+        threads = options.threads == null ? daemons("ticketrail-" + queues.get(0) + "-") : options.threads;
+        handlers = options.reuseThreads ? pool(threads) : null;
     }
 
     void run() {
         try {
-            background.execute(settler);
-            background.execute(keeper);
-            Exchange<ReceiveRequest, ReceiveResponse> open = receive();
+            background.execute(watched(settler));
+            background.execute(watched(keeper));
+            receive();
+            stop();
             if (open != null && open.isInDoubt()) {
-                recall(open);
+                receiveLast(open);
             }
         } finally {
-            stop();
-            finish();
+            finishDespiteFullHeap();
         }
+        if (failure instanceof Error error) {
+            throw error;
+        } else if (failure instanceof RuntimeException error) {
+            throw error;
+        }
+    }
+
+    /** A worker whose own thread has failed would look alive while its leases lapse, so it ends. */
+    private Runnable watched(Runnable task) {
+        return () -> {
+            try {
+                task.run();
+            } catch (RuntimeException | Error error) {
+                fail(error);
+            }
+        };
+    }
+
+    /** This needs no memory. */
+    private synchronized void fail(Throwable error) {
+        if (failure == null && !isStopping()) {
+            failure = error;
+            if (receiver != null) {
+                receiver.interrupt();
+            }
+        }
+    }
+
+    Worker.State state() {
+        Exchange<ReceiveRequest, ReceiveResponse> receive = open;
+        if (isStopping()) {
+            return Worker.State.DRAINING;
+        } else if (slots.areAll(Cancellation::isOverdue)) {
+            return Worker.State.STALLED;
+        }
+        return receive != null && receive.hasFailed() ? Worker.State.DISCONNECTED : Worker.State.WORKING;
     }
 
     synchronized void stop() {
@@ -94,12 +137,11 @@ final class WorkLoop {
         return stoppedAt.isDone();
     }
 
-    /** Receives until the stop. Returns the receive that it cut short, if any. */
-    private @Nullable Exchange<ReceiveRequest, ReceiveResponse> receive() {
-        Exchange<ReceiveRequest, ReceiveResponse> open = null;
+    /** Receives until the stop. A receive that it cuts short stays {@link #open}. */
+    private void receive() {
         interruptible(Thread.currentThread());
         try {
-            while (!isStopping() && !Thread.currentThread().isInterrupted()) {
+            while (!isStopping() && failure == null && !Thread.currentThread().isInterrupted()) {
                 if (open == null) {
                     int room = slots.awaitRoom();
                     open = room == 0 ? null : calls.receiving(request.setMaxMessages(room).build());
@@ -107,7 +149,6 @@ final class WorkLoop {
                     open = null;
                 }
             }
-            return open;
         } finally {
             interruptible(null);
             Thread.interrupted();
@@ -121,21 +162,21 @@ final class WorkLoop {
     /** Returns whether there was an answer. If not, the receive is repeated under its id: it may have leased messages. */
     private boolean poll(Exchange<ReceiveRequest, ReceiveResponse> receive) {
         try {
-            admit(receive.run(calls.timeout, POLL), receive.sentAt());
+            admit(receive.run(calls.timeout, RECEIVE_WAIT), receive.sentAt());
             return true;
         } catch (TicketrailException error) {
             if (error instanceof RefusedException refused && refused.retryAfter().isEmpty()) {
                 throw error;
             }
-            Time.sleep(PAUSE);
+            Time.sleep(RETRY_DELAY);
             return false;
         }
     }
 
     /** Fetches what a cancelled receive has leased, to release it. Otherwise a reply in flight would cost a failure. */
-    private void recall(Exchange<ReceiveRequest, ReceiveResponse> receive) {
+    private void receiveLast(Exchange<ReceiveRequest, ReceiveResponse> receive) {
         try {
-            admit(receive.run(RECALL, 0), receive.sentAt());
+            admit(receive.run(LAST_RECEIVE, 0), receive.sentAt());
         } catch (TicketrailException error) {
             Log.LOG.log(Level.DEBUG, "the last receive has no answer", error);
         }
@@ -145,31 +186,39 @@ final class WorkLoop {
         long since = sentAt + Wire.nanos(reply.getWaited());
         List<Job> jobs = reply.getDeliveriesList().stream().map(delivery -> new Job(delivery, wire, since)).toList();
         slots.admit(jobs);
-        waiting.addAll(jobs);
-        summon();
+        if (handlers == null) {
+            jobs.forEach(job -> threads.newThread(watched(() -> handle(job))).start());
+        } else {
+            waiting.addAll(jobs);
+            wakeHandler(handlers);
+        }
     }
 
     /**
      * Wakes one more thread if messages wait and none is on its way. Each does the same before it runs a handler. So handlers
      * that block get a thread each, and a batch of quick ones costs few wake-ups.
      */
-    private void summon() {
-        if (!waiting.isEmpty() && summoned.compareAndSet(false, true)) {
-            handlers.execute(() -> {
-                summoned.set(false);
+    private void wakeHandler(Executor pool) {
+        if (!waiting.isEmpty() && isWaking.compareAndSet(false, true)) {
+            pool.execute(watched(() -> {
+                isWaking.set(false);
                 for (Job job = waiting.poll(); job != null; job = waiting.poll()) {
-                    summon();
-                    try {
-                        handle(job);
-                    } finally {
-                        slots.returned(job);
-                    }
+                    wakeHandler(pool);
+                    handle(job);
                 }
-            });
+            }));
         }
     }
 
     private void handle(Job job) {
+        try {
+            conclude(job);
+        } finally {
+            slots.returned(job);
+        }
+    }
+
+    private void conclude(Job job) {
         Task task = job.task;
         if (isStopping() || task.isStopRequested()) {
             settler.conclude(job, Verdict.RELEASE);
@@ -187,8 +236,9 @@ final class WorkLoop {
             boolean held = error.kind == TaskException.Kind.UNAVAILABLE;
             String what = held ? " is held: " : " failed with " + error.code + ": ";
             // A verdict that the handler chose is no surprise.
-            Level level = held || error.getCause() != null || UNFIT.contains(error.code) ? Level.WARNING : Level.DEBUG;
-            Log.LOG.log(level, task.id() + " of " + task.queue() + what + error.getMessage(), held ? null : error.getCause());
+            Level level = held || error.getCause() != null || OWN_CODES.contains(error.code) ? Level.WARNING : Level.DEBUG;
+            String text = task.id() + " of " + task.queue() + what + Causes.text(error);
+            Log.LOG.log(level, Log.withIds(text, task), held ? null : error.getCause());
             if (held && !Job.hasDependency(task.delivery)) {
                 rest();
             }
@@ -198,13 +248,32 @@ final class WorkLoop {
     private void rest() {
         long until = System.nanoTime() + REST;
         while (!isStopping() && !Time.isOver(until)) {
-            LockSupport.parkNanos(Math.min(PAUSE, Time.left(until)));
+            LockSupport.parkNanos(Math.min(RETRY_DELAY, Time.left(until)));
+        }
+    }
+
+    private void finishDespiteFullHeap() {
+        while (true) {
+            try {
+                stop();
+                finish();
+                return;
+            } catch (OutOfMemoryError full) {
+                Time.sleep(RETRY_DELAY);
+            }
         }
     }
 
     private void finish() {
-        if (!slots.awaitReturned(Time.left(stoppedAt.join() + drain))) {
-            slots.unsettled().forEach(job -> job.task.attention.tell());
+        for (Job job : slots.unsettled()) {
+            // Released, such a message would end one process after another.
+            if (job.task.cancellation.isExiting()) {
+                settler.conclude(job, Verdict.failed(TaskException.retry("EXIT", "the handler has ended the process")));
+                slots.returned(job);
+            }
+        }
+        if (!slots.areAll(Cancellation::isHung) && !slots.awaitReturned(Time.left(stoppedAt.join() + drain))) {
+            slots.unsettled().forEach(job -> job.task.cancellation.cancel());
             slots.awaitReturned(GRACE);
             slots.unsettled().forEach(job -> settler.conclude(job, Verdict.RELEASE));
         }
@@ -212,7 +281,9 @@ final class WorkLoop {
             Log.LOG.log(Level.WARNING, slots.unsettled().size() + " messages are not settled, and will be delivered again");
         }
         background.shutdownNow();
-        handlers.shutdown();
+        if (handlers != null) {
+            handlers.shutdown();
+        }
     }
 
     /** The slots bound the threads. What comes after the end is dropped. */

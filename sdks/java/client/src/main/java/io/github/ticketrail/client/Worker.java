@@ -12,9 +12,24 @@ import org.jspecify.annotations.Nullable;
 
 /**
  * A running worker: it calls a handler for each message, keeps the leases, and sends the acks in batches. It waits for a cluster
- * that is down, and ends only if it is stopped or refused, as for a wrong token.
+ * that is down. It ends if it is stopped, if it is refused, as for a wrong token, or if it can no longer work: all its handlers
+ * hang, or one of its own threads has failed.
  */
 public final class Worker implements AutoCloseable {
+    /** What a worker does, for a health check. Later releases may add states. */
+    public enum State {
+        /** It receives and handles messages. */
+        WORKING,
+        /** Its receives fail, and it keeps trying. */
+        DISCONNECTED,
+        /** All its handlers are past their timeout. If that lasts for five timeouts, and at least 5 s, the worker ends. */
+        STALLED,
+        /** It receives no more, and waits for its handlers. */
+        DRAINING,
+        /** It has ended. */
+        STOPPED
+    }
+
     private final WorkLoop loop;
     private final CompletableFuture<@Nullable Void> ended = new CompletableFuture<>();
     private volatile @Nullable Throwable failure;
@@ -41,9 +56,20 @@ public final class Worker implements AutoCloseable {
         try {
             loop.run();
         } catch (RuntimeException | Error error) {
-            Log.LOG.log(Level.ERROR, "the worker has ended", error);
             failure = error;
         }
+        // Not a lambda, which could need memory.
+        while (true) {
+            try {
+                end(running, hook);
+                return;
+            } catch (OutOfMemoryError full) {
+                Time.sleep(WorkLoop.RETRY_DELAY);
+            }
+        }
+    }
+
+    private void end(Set<Worker> running, Thread hook) {
         running.remove(this);
         try {
             Runtime.getRuntime().removeShutdownHook(hook);
@@ -52,9 +78,18 @@ public final class Worker implements AutoCloseable {
         }
         if (failure == null) {
             ended.complete(null);
-        } else {
+            return;
+        }
+        try {
+            Log.LOG.log(Level.ERROR, "the worker has ended", failure);
+        } finally {
             ended.completeExceptionally(failure);
         }
+    }
+
+    /** Returns what the worker does. */
+    public State state() {
+        return ended.isDone() ? State.STOPPED : loop.state();
     }
 
     /** Returns whether the worker receives messages, or waits for the cluster: it was neither stopped nor refused. */
@@ -84,6 +119,7 @@ public final class Worker implements AutoCloseable {
      * Waits until the worker has ended. If this thread is interrupted, it closes the worker, and keeps its interrupt flag.
      *
      * @throws TicketrailException if the server refused the worker
+     * @throws IllegalStateException if all its handlers hang
      */
     public void await() {
         try {
@@ -116,7 +152,7 @@ public final class Worker implements AutoCloseable {
             queues.add(queue);
             decoding = task -> {
                 T body = task.body(type);
-                return () -> handler.handle(body, task);
+                return () -> Returned.finished(handler.handle(body, task));
             };
         }
 
@@ -145,13 +181,13 @@ public final class Worker implements AutoCloseable {
             Duration limit = timeout;
             return task -> {
                 Callable<@Nullable Object> handler = decoding.apply(task);
-                Attention.Limit until = limit == null ? null : overdue(task, limit);
-                return Verdict.returned(task.attention.run(until, handler), task);
+                Cancellation.Limit until = limit == null ? null : overdue(task, limit);
+                return Verdict.returned(task.cancellation.run(until, handler), task);
             };
         }
 
-        private static Attention.Limit overdue(Task task, Duration timeout) {
-            return new Attention.Limit(System.nanoTime() + Time.nanos(timeout), () -> {
+        private static Cancellation.Limit overdue(Task task, Duration timeout) {
+            return new Cancellation.Limit(System.nanoTime() + Time.nanos(timeout), () -> {
                 String text = "the handler gave no answer within " + Time.text(timeout);
                 // Without a breaker, nothing would ever end the holds of a message that always hangs.
                 return Job.hasDependency(task.delivery) ? TaskException.unavailable(text) : TaskException.retry("TIMEOUT", text);

@@ -26,6 +26,7 @@ public abstract sealed class WorkerBuilder<B extends WorkerBuilder<B>> permits W
     Duration drain = Duration.ofSeconds(20);
     @Nullable String name;
     @Nullable ThreadFactory threads;
+    boolean reuseThreads;
     boolean stopOnShutdown;
 
     WorkerBuilder(TicketrailClient client) {
@@ -64,6 +65,15 @@ public abstract sealed class WorkerBuilder<B extends WorkerBuilder<B>> permits W
     /** Sets where the handlers' threads come from, such as {@code Thread.ofVirtual().factory()}. Default: daemon threads. */
     public B threadFactory(ThreadFactory threads) {
         this.threads = threads;
+        return self();
+    }
+
+    /**
+     * Sets whether a thread runs one handler after another. That is faster for very short handlers, but what one leaves in a
+     * thread local or in the MDC reaches the next. Default: each message has a new thread.
+     */
+    public B reuseThreads(boolean reuse) {
+        reuseThreads = reuse;
         return self();
     }
 

@@ -10,6 +10,7 @@ import io.github.ticketrail.v1.Delivery;
 import io.github.ticketrail.v1.NewMessage;
 import io.opentelemetry.api.trace.Span;
 import java.io.IOException;
+import java.math.BigDecimal;
 import java.nio.charset.StandardCharsets;
 import java.time.Duration;
 import java.time.Instant;
@@ -18,8 +19,10 @@ import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Optional;
+import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionException;
 import java.util.function.BiFunction;
+import java.util.stream.Stream;
 import org.junit.jupiter.api.Test;
 
 class HandlerTest {
@@ -96,6 +99,26 @@ class HandlerTest {
     }
 
     @Test
+    void workThatIsLeftInAResultIsFinished() {
+        Handler<String> later = (body, task) -> Output.of(CompletableFuture.completedStage(Stream.of(1, 2)));
+        assertEquals(Optional.of("[1,2]"), TestTask.of("a").run(String.class, later).output(String.class));
+        Handler<String> declined = (body, task) -> CompletableFuture.failedStage(TaskException.permanent("NO", "no"));
+        assertEquals("PERMANENT NO no", TestTask.of("a").run(String.class, declined).toString());
+        Handler<String> never = (body, task) -> (Runnable) () -> {};
+        assertEquals("OUTPUT", TestTask.of("a").run(String.class, never).code());
+    }
+
+    @Test
+    void aNumberKeepsItsDigits() {
+        assertEquals(Optional.of(5), raw("5.0").run(Integer.class, (cents, task) -> cents).output(Integer.class));
+        assertEquals("DECODE", raw("19.99").run(Integer.class, (cents, task) -> cents).code());
+        assertEquals("DECODE", raw("[19.99]").run(long[].class, (cents, task) -> cents).code());
+        ByteString numbers = ByteString.copyFromUtf8("[0.1, 12345678901234567.89]");
+        assertEquals(
+                List.of(0.1, new BigDecimal("12345678901234567.89")), new Bodies(null).decode(numbers, "", TypeRef.of(Object.class)));
+    }
+
+    @Test
     void aTextIsCutBetweenCharacters() {
         Outcome outcome = throwing(TaskException.retry("ä".repeat(200), "a" + "🧀".repeat(200)));
         assertEquals("ä".repeat(128), outcome.code());
@@ -133,7 +156,7 @@ class HandlerTest {
         String parent = "00-" + "a1".repeat(16) + "-00f067aa0ba902b7-01";
         var message = io.github.ticketrail.v1.Message.newBuilder().putHeaders("traceparent", parent);
         Wire wire = new Wire("default", new Bodies(null), Tracing.global());
-        Task task = new Task(Delivery.newBuilder().setMessage(message).build(), new Attention(), wire);
+        Task task = new Task(Delivery.newBuilder().setMessage(message).build(), new Cancellation(), wire);
         NewMessage next = wire.tracing.process(task, () -> Message.of("b").toWire(wire));
         assertEquals(Map.of("traceparent", parent), next.getHeadersMap());
         NewMessage own = wire.tracing.process(task, () -> Message.of("b").header("traceparent", "own").toWire(wire));

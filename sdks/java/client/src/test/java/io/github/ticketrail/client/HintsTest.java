@@ -195,7 +195,8 @@ class HintsTest {
     @Test
     void aCallThatRacesWithAReconnectIsNotSent() throws InterruptedException {
         FakeNode leader = leader(OURS);
-        Routes routes = new Routes(List.of(Address.parse(follower(leader).address)), null, "secret", true);
+        Routes routes = new Routes(List.of(Address.parse(follower(leader).address)), new Renewable<>(() -> null),
+                new Renewable<>(() -> "secret"), true);
         try {
             Calls calls = new Calls(routes, Duration.ofSeconds(30));
             Poll.until("the route to the leader", () -> {

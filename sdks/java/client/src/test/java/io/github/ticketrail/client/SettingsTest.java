@@ -44,10 +44,10 @@ class SettingsTest {
     void theCodeComesBeforeTheEnvironment() throws IOException {
         Settings settings = new Settings();
         settings.environment = Map.of("TICKETRAIL_NAMESPACE", "shop", "TICKETRAIL_TOKEN", "inherited");
-        assertEquals(List.of("shop", "inherited"), List.of(settings.namespace(), settings.bearer()));
+        assertEquals(List.of("shop", "inherited"), List.of(settings.namespace(), settings.bearer().get()));
         settings.namespace = "own";
         settings.tokenFile = Files.writeString(directory.resolve("token"), "\uFEFFsecret\r\n");
-        assertEquals(List.of("own", "secret"), List.of(settings.namespace(), settings.bearer()));
+        assertEquals(List.of("own", "secret"), List.of(settings.namespace(), settings.bearer().get()));
     }
 
     @Test

@@ -26,8 +26,11 @@ import java.io.InputStreamReader;
 import java.io.OutputStream;
 import java.nio.charset.StandardCharsets;
 import java.nio.file.Path;
+import java.time.Duration;
 import java.util.List;
 import java.util.Locale;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.SubmissionPublisher;
 import java.util.stream.Stream;
 import org.postgresql.ds.PGSimpleDataSource;
 
@@ -35,6 +38,7 @@ import org.postgresql.ds.PGSimpleDataSource;
 public final class Driver {
     private JsonNode connect;
     private TicketrailClient client;
+    private Worker running;
 
     private Driver() {}
 
@@ -87,6 +91,15 @@ public final class Driver {
             case "wait" -> saga(command).await(id, Json.millis(command.get("timeout_ms"))).ifPresent(saga -> ended(reply, saga));
             case "work" -> work(command);
             case "participate" -> participate(command);
+            case "state" -> reply.put("state", running.state().name().toLowerCase(Locale.ROOT));
+            case "wait_many" -> {
+                for (int left = command.get("count").asInt(); left > 0; left--) {
+                    Thread waiter = new Thread(() -> saga(command).await(id, Duration.ofMinutes(1)));
+                    waiter.setDaemon(true);
+                    waiter.start();
+                }
+            }
+            case "send_lossy" -> sendLossy(command, reply.putArray("sent"));
             case "send_from_child" -> sendFromChild(command);
             default -> throw new IllegalArgumentException("expected a known command, but it is " + command);
         }
@@ -128,6 +141,17 @@ public final class Driver {
             ObjectNode item = reply.addObject();
             result.sent().ifPresent(sent -> sent(item, sent));
             result.refusal().ifPresent(refusal -> item.put("reason", refusal.reason()));
+        }
+    }
+
+    private void sendLossy(JsonNode command, ArrayNode sent) {
+        for (Object value : List.of(new CompletableFuture<>(), new SubmissionPublisher<>(), List.of(new CompletableFuture<>()))) {
+            try {
+                client.queue(command.get("queue").asText()).send(value);
+                sent.add(value.toString());
+            } catch (IllegalArgumentException refused) {
+                // It is left out of the reply.
+            }
         }
     }
 
@@ -178,11 +202,12 @@ public final class Driver {
         return inbox;
     }
 
-    private static void start(JsonNode command, WorkerBuilder<?> worker) {
+    private void start(JsonNode command, WorkerBuilder<?> worker) {
         Json.with(command, "concurrency", value -> worker.concurrency(value.asInt()));
         Json.with(command, "lease_ms", value -> worker.lease(Json.millis(value)));
         Json.with(command, "drain_ms", value -> worker.drain(Json.millis(value)));
         Worker running = worker.stopOnShutdown().start();
+        this.running = running;
         running.ended().whenComplete((nothing, wrapped) -> running.failure()
                 .ifPresent(error -> Json.print(Json.object().put("event", "failed").set("error", Json.error(error)))));
     }

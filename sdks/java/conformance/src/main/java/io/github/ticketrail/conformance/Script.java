@@ -10,21 +10,27 @@ import io.github.ticketrail.client.TaskException;
 import io.opentelemetry.api.trace.Span;
 import io.opentelemetry.api.trace.SpanContext;
 import java.io.IOException;
+import java.net.ConnectException;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.sql.Connection;
 import java.sql.PreparedStatement;
+import java.sql.Statement;
 import java.util.List;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.SubmissionPublisher;
 
 /** The handlers: they do what their message says. */
 final class Script {
     record Body(String key, List<JsonNode> attempts, @JsonProperty("undo_attempts") List<JsonNode> undoAttempts) {}
 
+    private static final ThreadLocal<String> CUSTOMER = new InheritableThreadLocal<>();
+
     private Script() {}
 
     static Object handle(Body body, Task task) throws Exception {
         Json.print(began(body, task));
-        return follow(body.attempts(), body, task, event("ended", body));
+        return follow(pick(body.attempts(), task), body, task, event("ended", body));
     }
 
     static Object participate(Body body, Call call, Connection db) throws Exception {
@@ -38,14 +44,19 @@ final class Script {
         began.set("own_output", call.ownOutput(JsonNode.class).orElse(null));
         began.set("earlier", call.output("first", JsonNode.class).orElse(null));
         Json.print(began);
+        JsonNode script = pick(call.isUndo() ? body.undoAttempts() : body.attempts(), call.task());
         if (db != null) {
             try (PreparedStatement insert = db.prepareStatement("INSERT INTO effects (key) VALUES (?)")) {
                 insert.setString(1, call.idempotencyKey());
                 insert.executeUpdate();
             }
+            if (script.hasNonNull("sql")) {
+                try (Statement statement = db.createStatement()) {
+                    statement.execute(script.get("sql").asText());
+                }
+            }
         }
-        List<JsonNode> scripts = call.isUndo() ? body.undoAttempts() : body.attempts();
-        return follow(scripts, body, call.task(), event("ended", body).put("undo", call.isUndo()));
+        return follow(script, body, call.task(), event("ended", body).put("undo", call.isUndo()));
     }
 
     private static ObjectNode event(String name, Body body) {
@@ -56,12 +67,17 @@ final class Script {
         SpanContext span = Span.current().getSpanContext();
         ObjectNode began = event("began", body).put("receive_count", task.receiveCount());
         task.headers().forEach(began.putObject("headers")::put);
+        began.put("inherited", CUSTOMER.get());
+        CUSTOMER.set(body.key());
         return began.put("trace_id", span.isValid() ? span.getTraceId() : "");
     }
 
-    private static Object follow(List<JsonNode> scripts, Body body, Task task, ObjectNode ended) throws Exception {
+    private static JsonNode pick(List<JsonNode> scripts, Task task) {
         boolean hasScript = scripts != null && !scripts.isEmpty();
-        JsonNode script = hasScript ? scripts.get(Math.min(task.receiveCount(), scripts.size()) - 1) : Json.object();
+        return hasScript ? scripts.get(Math.min(task.receiveCount(), scripts.size()) - 1) : Json.object();
+    }
+
+    private static Object follow(JsonNode script, Body body, Task task, ObjectNode ended) throws Exception {
         if (script.hasNonNull("gate")) {
             await(Path.of(script.get("gate").asText()), script.path("waits").asText("politely"), body);
         }
@@ -81,6 +97,25 @@ final class Script {
             case "permanent" -> throw TaskException.permanent(code, text);
             case "no_effect" -> throw TaskException.noEffect(code, text);
             case "unavailable" -> throw TaskException.unavailable(text);
+            case "future" -> CompletableFuture.supplyAsync(() -> {
+                throw TaskException.permanent(code, text);
+            });
+            case "lazy" -> new SubmissionPublisher<String>();
+            case "unencodable" -> new Object();
+            case "bare_commit" -> Json.commit(script.get("commit"));
+            case "returned_error" -> TaskException.permanent(code, text);
+            case "wrapped" -> throw new IllegalStateException("the charge failed", TaskException.permanent(code, text));
+            case "grouped" -> {
+                IOException group = new IOException("the mail failed");
+                group.addSuppressed(TaskException.permanent(code, text));
+                throw group;
+            }
+            case "caused" -> throw new IllegalStateException(
+                    text, code.equals("outage") ? new ConnectException("Connection refused") : new ArithmeticException("a bug"));
+            case "exit" -> {
+                System.exit(3);
+                yield null;
+            }
             default -> throw new IllegalArgumentException("expected a known script, but it is " + script);
         };
     }

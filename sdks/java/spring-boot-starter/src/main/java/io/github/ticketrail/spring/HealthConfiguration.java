@@ -2,6 +2,7 @@ package io.github.ticketrail.spring;
 
 import io.github.ticketrail.client.TicketrailClient;
 import io.github.ticketrail.client.TicketrailException;
+import io.github.ticketrail.client.Worker;
 import java.time.Duration;
 import java.util.LinkedHashMap;
 import java.util.Map;
@@ -38,8 +39,13 @@ class HealthConfiguration {
     private static Report workers(WorkerLifecycle lifecycle) {
         Map<String, String> states = new LinkedHashMap<>();
         lifecycle.workers().forEach((name, worker) -> states.put(
-                name, worker.failure().map(error -> "failed: " + error).orElse(worker.isRunning() ? "running" : "stopped")));
-        return new Report(states.values().stream().anyMatch(state -> state.startsWith("failed")) ? "DOWN" : "UP", states);
+                name, worker.failure().map(error -> "failed: " + error).orElseGet(() -> state(worker))));
+        boolean isDown = states.values().stream().anyMatch(state -> state.startsWith("failed") || state.equals("stalled"));
+        return new Report(isDown ? "DOWN" : "UP", states);
+    }
+
+    private static String state(Worker worker) {
+        return worker.state() == Worker.State.STALLED ? "stalled" : worker.isRunning() ? "running" : "stopped";
     }
 
     @Configuration(proxyBeanMethods = false)

@@ -4,19 +4,25 @@ import java.time.Instant;
 import java.util.Optional;
 import java.util.concurrent.Callable;
 import java.util.function.Supplier;
+import java.util.stream.Stream;
 import org.jspecify.annotations.Nullable;
 
 /**
  * Runs the user's code for one message, and tells it to stop. Only that code is interrupted: the inbox must still be able to
  * record what it did.
  */
-final class Attention {
+final class Cancellation {
     /** When a handler's time is over, and what then becomes of its message. */
     record Limit(long until, Supplier<TaskException> error) {}
 
+    /** A handler hangs when it is overdue for so many timeouts, and at least for so long. */
+    private static final int HUNG_TIMEOUTS = 5;
+    private static final long HUNG_LEAST = 5 * Time.SECOND;
+
     private @Nullable Thread thread;
     private volatile @Nullable Limit limit;
-    private volatile boolean told;
+    private volatile long hungAt;
+    private volatile boolean cancelled;
 
     /** Whatever the handler throws comes out as a {@link TaskException}. */
     <T extends @Nullable Object> T run(@Nullable Limit within, Callable<T> handler) {
@@ -25,10 +31,14 @@ final class Attention {
             if (within != null && Time.isOver(within.until)) {
                 throw within.error.get();
             }
-            if (told) {
+            if (cancelled) {
                 throw TaskException.retry("STOPPED", "the handler was told to stop before it began");
             }
             thread = Thread.currentThread();
+            if (within != null) {
+                long timeout = Math.min(Time.left(within.until), Long.MAX_VALUE / 16);
+                hungAt = within.until + Math.max(HUNG_TIMEOUTS * timeout, HUNG_LEAST);
+            }
             limit = within;
         }
         try {
@@ -44,21 +54,36 @@ final class Attention {
         }
     }
 
-    synchronized void tell() {
-        if (!told) {
-            told = true;
+    synchronized void cancel() {
+        if (!cancelled) {
+            cancelled = true;
             if (thread != null) {
                 thread.interrupt();
             }
         }
     }
 
-    boolean isTold() {
-        return told;
+    boolean isCancelled() {
+        return cancelled;
     }
 
     Optional<Instant> deadline() {
         return Optional.ofNullable(limit).map(within -> Time.instant(within.until));
+    }
+
+    boolean isOverdue() {
+        Limit within = limit;
+        return within != null && Time.isOver(within.until);
+    }
+
+    boolean isHung() {
+        return limit != null && Time.isOver(hungAt);
+    }
+
+    /** Whether the handler has called {@link System#exit}, which waits for the shutdown hooks and never returns. */
+    synchronized boolean isExiting() {
+        return thread != null && Stream.of(thread.getStackTrace())
+                .anyMatch(frame -> frame.getClassName().equals("java.lang.Runtime") && frame.getMethodName().equals("exit"));
     }
 
     /** The failure of a handler that is still running after its time; otherwise null. */

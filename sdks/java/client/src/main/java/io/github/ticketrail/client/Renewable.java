@@ -1,0 +1,42 @@
+package io.github.ticketrail.client;
+
+import java.lang.System.Logger.Level;
+import java.util.function.Supplier;
+import org.jspecify.annotations.Nullable;
+
+/** A credential that can change while the program runs. While its source fails, as in the middle of a renewal, it stays as it is. */
+final class Renewable<T> {
+    private static final long MAX_AGE = Time.SECOND;
+
+    private final Supplier<@Nullable T> source;
+    private volatile @Nullable T value;
+    private volatile long readAt = System.nanoTime();
+    private boolean isFailing;
+
+    /** An error of this first reading is the caller's. */
+    Renewable(Supplier<@Nullable T> source) {
+        this.source = source;
+        value = source.get();
+    }
+
+    @Nullable T get() {
+        return Time.isOver(readAt + MAX_AGE) ? renewed() : value;
+    }
+
+    @Nullable T renewed() {
+        // Other calls go on with the old value meanwhile.
+        readAt = System.nanoTime();
+        synchronized (this) {
+            try {
+                value = source.get();
+                isFailing = false;
+            } catch (RuntimeException error) {
+                if (!isFailing) {
+                    Log.LOG.log(Level.WARNING, "the last credentials stay in use: " + error.getMessage());
+                }
+                isFailing = true;
+            }
+            return value;
+        }
+    }
+}
