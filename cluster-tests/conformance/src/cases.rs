@@ -1,11 +1,16 @@
 //! The cases. `README.md` says in a line what each one shows.
 
 mod calls;
+mod credentials;
+mod database;
 mod errors;
+mod health;
 mod hints;
 mod leases;
 mod losses;
+mod networks;
 mod participants;
+mod results;
 mod stopping;
 mod transitions;
 mod verdicts;
@@ -29,6 +34,14 @@ const fn case(name: &'static str, play: fn(&Stage<'_>) -> anyhow::Result<()>) ->
 /// Those that wait longest come first.
 pub(crate) const ALL: &[Case] = &[
     case("blocked-handler", leases::blocked_handler),
+    case("hung-handlers", health::hung_handlers),
+    case("blocked-worker", health::blocked_worker),
+    case("proxy-answers", networks::proxy_answers),
+    case("silent-connection", networks::silent_connection),
+    case("inbox-failover", database::failover),
+    case("inbox-bad-order", database::bad_order),
+    case("handler-exits", health::handler_exits),
+    case("certificates-renewed", credentials::certificates),
     case("unavailable-or-unknown", errors::unavailable_or_unknown),
     case("lost-writes", losses::writes),
     case("hint-taken-over", hints::taken_over),
@@ -56,6 +69,14 @@ pub(crate) const ALL: &[Case] = &[
     case("hints-turned-off", hints::turned_off),
     case("hints-not-given", hints::none_given),
     case("verdicts", verdicts::all),
+    case("odd-results", results::odd_results),
+    case("bodies", results::bodies),
+    case("causes", results::causes),
+    case("job-state", health::job_state),
+    case("quiet", health::quiet),
+    case("token-renewed", credentials::token),
+    case("many-waits", networks::many_waits),
+    case("ipv6", networks::ipv6),
     case("handler-timeout", verdicts::timeout),
     case("wrong-token", errors::wrong_token),
     case("untrusted-certificate", errors::untrusted_certificate),

@@ -15,6 +15,7 @@ mod nemesis;
 mod proxy;
 mod stage;
 mod suite;
+mod tunnel;
 mod tutorial;
 mod wait;
 mod world;

@@ -1,7 +1,7 @@
 //! A gRPC proxy in front of each node, which loses the answers that a case names. The node has carried the request out by then.
-//! It can also change the leader hints, and the node that a port leads to.
+//! It can also change the leader hints and the node that a port leads to, and answer in the nodes' place.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -31,6 +31,17 @@ use crate::world::World;
 const PREFIX: usize = 5;
 /// The call with which a client asks a hinted address for its cluster id.
 const PROBE: &str = "/grpc.health.v1.Health/Check";
+/// The most calls at a time on a connection, as with HAProxy.
+const STREAMS: u32 = 100;
+
+/// An answer of the proxy itself.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum StandIn {
+    /// An HTTP status, without gRPC.
+    Http(u16),
+    /// A gRPC status without a reason.
+    Grpc(u16),
+}
 
 /// What an answer is about.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -83,6 +94,9 @@ pub(crate) struct Seen {
     /// Answers that refuse the token.
     pub(crate) unauthenticated: u32,
     pub(crate) lost: u32,
+    /// Reads of a saga that are unanswered, now and at most.
+    open_waits: u32,
+    pub(crate) most_open_waits: u32,
 }
 
 struct Shared {
@@ -100,6 +114,10 @@ struct Shared {
     diverted: watch::Sender<Option<String>>,
     /// The cluster id in the answers to probes, instead of the node's.
     shown_id: Mutex<Option<String>>,
+    /// The answer to all calls, and the methods that have got it.
+    stand_in: Mutex<Option<(StandIn, BTreeSet<String>)>>,
+    /// A token that does not reach the nodes.
+    revoked: Mutex<Option<String>>,
 }
 
 /// One connection of a client.
@@ -152,6 +170,8 @@ impl Proxy {
             hints: Mutex::new(hints),
             diverted: watch::Sender::new(None),
             shown_id: Mutex::default(),
+            stand_in: Mutex::default(),
+            revoked: Mutex::default(),
         });
         let mut listeners = JoinSet::new();
         for (listener, nodes) in ports {
@@ -176,6 +196,22 @@ impl Proxy {
 
     pub(crate) fn answer_probes_with(&self, cluster_id: &str) {
         *self.shared.shown_id.lock() = Some(cluster_id.to_owned());
+    }
+
+    /// Closes all connections, and answers all calls like this. `None`: the nodes answer again.
+    pub(crate) fn answer_with(&self, stand_in: Option<StandIn>) {
+        *self.shared.stand_in.lock() = stand_in.map(|stand_in| (stand_in, BTreeSet::new()));
+        self.shared.diverted.send_if_modified(|_| stand_in.is_some());
+    }
+
+    /// The methods that have got that answer.
+    pub(crate) fn answered_itself(&self) -> BTreeSet<String> {
+        self.shared.stand_in.lock().clone().map(|(_, methods)| methods).unwrap_or_default()
+    }
+
+    /// From now on, the nodes refuse calls with this token.
+    pub(crate) fn revoke(&self, token: &str) {
+        *self.shared.revoked.lock() = Some(format!("Bearer {token}"));
     }
 
     /// How many calls other than probes have gone to `node`.
@@ -240,7 +276,8 @@ async fn relay(client: TcpStream, nodes: &[String], shared: Arc<Shared>) -> anyh
     let service = hyper::service::service_fn(|request| {
         forward(request, sender.clone(), Arc::clone(&shared), Arc::clone(&connection))
     });
-    let serving = hyper::server::conn::http2::Builder::new(TokioExecutor::new());
+    let mut serving = hyper::server::conn::http2::Builder::new(TokioExecutor::new());
+    serving.max_concurrent_streams(STREAMS);
     tokio::select! {
         _ = upstream => {}
         _ = serving.serve_connection(TokioIo::new(client), service) => {}
@@ -259,7 +296,7 @@ async fn connect_to_any(nodes: &[String]) -> anyhow::Result<(String, TcpStream)>
 }
 
 async fn forward(
-    request: Request<Incoming>,
+    mut request: Request<Incoming>,
     mut node: SendRequest<Incoming>,
     shared: Arc<Shared>,
     connection: Arc<Connection>,
@@ -267,7 +304,23 @@ async fn forward(
     let method = request.uri().path().rsplit('/').next().unwrap_or_default().to_owned();
     let is_probe = request.uri().path() == PROBE;
     shared.count(request.headers(), is_probe, &connection);
+    if let Some((stand_in, methods)) = &mut *shared.stand_in.lock() {
+        methods.insert(method);
+        let answer = match *stand_in {
+            StandIn::Http(status) => Response::builder().status(status),
+            StandIn::Grpc(code) => {
+                Response::builder().header("content-type", "application/grpc").header("grpc-status", code)
+            }
+        };
+        return Ok(answer.body(Empty::new().map_err(anyhow::Error::from).boxed_unsync())?);
+    }
+    let token = request.headers().get("authorization").and_then(|token| token.to_str().ok());
+    if token.is_some() && token == shared.revoked.lock().as_deref() {
+        request.headers_mut().insert("authorization", "Bearer a-token-that-has-been-revoked".parse()?);
+    }
+    let waiting = (method == "GetSaga").then(|| OpenWait::new(&shared));
     let (mut head, body) = node.send_request(request).await?.into_parts();
+    drop(waiting);
     if is_probe {
         connection.is_probed.store(true, Ordering::SeqCst);
         if let Some(id) = &*shared.shown_id.lock() {
@@ -287,6 +340,24 @@ async fn forward(
             |mut reply| async move { Ok(reply.next().await?.map(|frame| (frame, reply))) },
         );
     Ok(Response::from_parts(head, StreamBody::new(frames).boxed_unsync()))
+}
+
+/// Counts a read of a saga until it is answered or cancelled.
+struct OpenWait(Arc<Shared>);
+
+impl OpenWait {
+    fn new(shared: &Arc<Shared>) -> Self {
+        let mut seen = shared.seen.lock();
+        seen.open_waits += 1;
+        seen.most_open_waits = seen.most_open_waits.max(seen.open_waits);
+        Self(Arc::clone(shared))
+    }
+}
+
+impl Drop for OpenWait {
+    fn drop(&mut self) {
+        self.0.seen.lock().open_waits -= 1;
+    }
 }
 
 impl Shared {

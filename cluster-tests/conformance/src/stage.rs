@@ -52,7 +52,11 @@ impl<'a> Stage<'a> {
     }
 
     pub(crate) fn gate(&self, name: &str) -> Gate {
-        Gate(self.dir.join(name))
+        Gate(self.file(name))
+    }
+
+    pub(crate) fn file(&self, name: &str) -> PathBuf {
+        self.dir.join(name)
     }
 
     /// A driver that is connected through the proxy.
@@ -102,9 +106,14 @@ impl<'a> Stage<'a> {
         Ok(driver)
     }
 
-    /// The end of what the drivers have logged.
+    /// What the drivers have logged.
+    pub(crate) fn whole_log(&self) -> String {
+        String::from_utf8_lossy(&fs::read(self.file("stderr")).unwrap_or_default()).into_owned()
+    }
+
+    /// The end of that.
     pub(crate) fn log(&self) -> String {
-        let log = String::from_utf8_lossy(&fs::read(self.dir.join("stderr")).unwrap_or_default()).into_owned();
+        let log = self.whole_log();
         let lines: Vec<String> = log.lines().map(|line| line.chars().take(300).collect()).collect();
         lines[lines.len().saturating_sub(LOG_LINES)..].join("\n")
     }

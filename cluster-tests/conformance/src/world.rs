@@ -21,6 +21,8 @@ use crate::nemesis::Nemesis;
 
 /// The token of the SDKs. It may not configure or operate anything.
 pub(crate) const SDK_TOKEN: &str = "the-token-of-the-sdks-in-this-test";
+/// Another token with the same rights.
+pub(crate) const NEXT_SDK_TOKEN: &str = "the-next-token-of-the-sdks-in-this-test";
 const JUDGE_TOKEN: &str = "the-token-of-the-judge-in-this-test";
 /// The name in the client certificate, which stands for the SDKs' token.
 const CLIENT_NAME: &str = "spiffe://shop/kitchen";
@@ -29,6 +31,10 @@ const CLIENT_NAME: &str = "spiffe://shop/kitchen";
 const LEASE: Duration = Duration::from_secs(3);
 /// The same while leaders are killed: two thirds of it must outlast an election.
 const LEASE_WITH_KILLS: Duration = Duration::from_secs(8);
+
+/// What handlers change. The key of `line` is checked only at a commit.
+const TABLES: &str = "CREATE TABLE effects (key text); CREATE TABLE item (id int PRIMARY KEY); \
+                      CREATE TABLE line (item int REFERENCES item DEFERRABLE INITIALLY DEFERRED)";
 
 pub(crate) struct World {
     /// The nodes' own addresses, `host:port`.
@@ -52,8 +58,10 @@ impl World {
     pub(crate) fn start(sdks: usize, kill_leaders: bool) -> anyhow::Result<Self> {
         let (dir, runtime) = (tempfile::tempdir()?, Arc::new(Runtime::new()?));
         ticketrail_certificates::authority(dir.path(), "ca");
-        ticketrail_certificates::certificate(dir.path(), "ca", "node", "DNS:localhost,IP:127.0.0.1");
+        ticketrail_certificates::certificate(dir.path(), "ca", "node", "DNS:localhost,IP:127.0.0.1,IP:::1");
         ticketrail_certificates::certificate(dir.path(), "ca", "client", &format!("URI:{CLIENT_NAME}"));
+        ticketrail_certificates::authority(dir.path(), "other-ca");
+        ticketrail_certificates::certificate(dir.path(), "other-ca", "stranger", &format!("URI:{CLIENT_NAME}"));
         fs::write(dir.path().join("access.toml"), access())?;
         let [cert, key, ca, access] =
             ["node.pem", "node.key", "ca.pem", "access.toml"].map(|file| dir.path().join(file).display().to_string());
@@ -69,7 +77,7 @@ impl World {
             let mut postgres = Database::start().await;
             let admitted = "local all all trust\nhost all all 127.0.0.1/32 trust\n";
             let port = postgres.listen(admitted, &["max_connections=400", "fsync=off"]).await;
-            postgres.connect().await.batch_execute("CREATE TABLE effects (key text)").await.map(|()| (postgres, port))
+            postgres.connect().await.batch_execute(TABLES).await.map(|()| (postgres, port))
         })?;
         let nemesis = Nemesis::start(cluster, sdks, kill_leaders);
         let lease = if kill_leaders { LEASE_WITH_KILLS } else { LEASE };
@@ -98,6 +106,7 @@ fn access() -> String {
     "open_metrics = true\n".to_owned()
         + &identity("sdk", SDK_TOKEN, &verbs[..4])
         + &format!("certificates = [{CLIENT_NAME:?}]\n")
+        + &identity("next-sdk", NEXT_SDK_TOKEN, &verbs[..4])
         + &identity("judge", JUDGE_TOKEN, &verbs)
 }
 

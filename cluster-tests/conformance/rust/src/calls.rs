@@ -11,7 +11,7 @@ use serde_json::{Map, Value, json};
 use ticketrail_client::saga::StartCall;
 use ticketrail_client::{Client, Error, NewEvent, NewMessage, Sent};
 
-use crate::protocol::{Cancel, Commit, Event, Message, Publish, Send, SendMany, Signal, Start, Wait};
+use crate::protocol::{Cancel, Commit, Event, Message, Publish, Send, SendMany, Signal, Start, Wait, WaitMany};
 
 pub(crate) async fn send(client: &Client, send: Send) -> anyhow::Result<Value> {
     let span = span(send.traceparent.as_deref())?;
@@ -74,6 +74,24 @@ pub(crate) async fn wait(client: &Client, wait: Wait) -> anyhow::Result<Value> {
         outputs.insert(step.name, serde_json::from_slice(&step.output)?);
     }
     Ok(json!({ "phase": saga.phase.as_str(), "status": saga.status, "outputs": outputs }))
+}
+
+pub(crate) fn wait_many(client: &Client, waits: &WaitMany) -> Value {
+    for _ in 0..waits.count {
+        tokio::spawn(client.saga(&waits.definition).wait(&waits.id).into_future());
+    }
+    json!({})
+}
+
+pub(crate) async fn send_lossy(client: &Client, queue: &str) -> anyhow::Result<Value> {
+    let mut sent = Vec::new();
+    for number in [f64::NAN, f64::INFINITY] {
+        if let Ok(message) = NewMessage::json(&[number]) {
+            client.queue(queue).send(message).await?;
+            sent.push(number.to_string());
+        }
+    }
+    Ok(json!({ "sent": sent }))
 }
 
 pub(crate) fn new_message(message: Message) -> Result<NewMessage, Error> {

@@ -1,5 +1,6 @@
 //! The handler that follows the script in its message.
 
+use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -31,6 +32,7 @@ pub(crate) struct Body {
 struct Script {
     gate: Option<PathBuf>,
     waits: Waits,
+    sql: Option<String>,
     then: Then,
     output: Option<Value>,
     commit: Option<Commit>,
@@ -59,6 +61,15 @@ enum Then {
     Permanent,
     NoEffect,
     Unavailable,
+    Future,
+    Lazy,
+    Unencodable,
+    BareCommit,
+    ReturnedError,
+    Wrapped,
+    Grouped,
+    Caused,
+    Exit,
 }
 
 /// Who runs a handler.
@@ -88,6 +99,9 @@ pub(crate) async fn handle(client: &Client, body: Body, task: &Task, caller: Cal
     print(&began(&body.key, task, caller)?);
     if let Caller::Participant(call, Some(db)) = caller {
         db.execute("INSERT INTO effects (key) VALUES ($1)", &[&call.idempotency_key]).await?;
+        if let Some(sql) = &script.sql {
+            db.batch_execute(sql).await?;
+        }
     }
     if let Some(gate) = &script.gate {
         wait(gate, script.waits, &body.key, caller).await?;
@@ -103,6 +117,8 @@ fn began(key: &str, task: &Task, caller: Caller<'_>) -> Result<Value, TaskError>
         "key": key,
         "receive_count": task.receive_count,
         "headers": task.message.headers,
+        // A task-local value cannot outlive its scope.
+        "inherited": null,
         "trace_id": if span.is_valid() { span.trace_id().to_string() } else { String::new() },
     });
     if let Caller::Participant(call, _) = caller {
@@ -157,22 +173,28 @@ async fn wait(gate: &Path, waits: Waits, key: &str, caller: Caller<'_>) -> Resul
 fn end(client: &Client, script: Script, caller: Caller<'_>) -> Result<Output, TaskError> {
     let Script { then, output, commit, code, text, delay_ms, .. } = script;
     Err(match then {
-        Then::Return => {
+        Then::Return | Then::BareCommit => {
             let output = output.as_ref().map(Output::json).transpose()?.unwrap_or_default();
             let Some(commit) = commit else { return Ok(output) };
             let commit = new_commit(client, commit).map_err(|error| TaskError::retry("COMMIT", error))?;
             return Ok(output.with(commit));
         }
         // A Rust handler has no error but the SDK's.
-        Then::Throw => TaskError::retry("ERROR", text),
+        Then::Throw | Then::Grouped => TaskError::retry("ERROR", text),
         Then::Panic => panic!("{text}"),
         Then::Retry => TaskError::Retry { code, text, delay: delay_ms.map(Duration::from_millis) },
-        Then::Permanent => TaskError::permanent(code, text),
+        Then::Permanent | Then::Future | Then::ReturnedError | Then::Wrapped => TaskError::permanent(code, text),
         Then::NoEffect => match caller {
             Caller::Worker(context) => context.no_effect(code, text),
             Caller::Participant(call, _) => call.no_effect(code, text),
             Caller::Loop => TaskError::permanent(code, text),
         },
         Then::Unavailable => TaskError::unavailable(text),
+        Then::Lazy | Then::Unencodable => return Output::json(&f64::NAN),
+        Then::Caused => {
+            let cause = if code == "outage" { ErrorKind::ConnectionRefused.into() } else { io::Error::other("a bug") };
+            TaskError::retry_with_causes(code, anyhow::Error::new(cause).context(text).as_ref())
+        }
+        Then::Exit => std::process::exit(3),
     })
 }

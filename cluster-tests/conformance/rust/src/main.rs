@@ -23,6 +23,7 @@ use crate::protocol::{Command, Connect, failure, print};
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> anyhow::Result<()> {
     let without = Without::from_arguments(std::env::args().skip(1))?;
+    tracing_subscriber::fmt().with_max_level(tracing::Level::WARN).with_ansi(false).with_writer(std::io::stderr).init();
     let mut lines = read_stdin();
     let mut driver = None;
     while let Some(line) = lines.recv().await {
@@ -74,11 +75,14 @@ impl Driver {
         if let Some(token) = &connect.token {
             builder = builder.token(token);
         }
+        if let Some(file) = std::env::var_os("TICKETRAIL_TOKEN_FILE") {
+            builder = builder.token_file(file);
+        }
         if let Some(file) = &connect.ca_file {
-            builder = builder.tls_authority(std::fs::read(file).context("read the CA file")?);
+            builder = builder.tls_authority_file(file);
         }
         if let [Some(cert), Some(key)] = ["TICKETRAIL_TLS_CERT", "TICKETRAIL_TLS_KEY"].map(std::env::var_os) {
-            builder = builder.tls_identity(std::fs::read(cert)?, std::fs::read(key)?);
+            builder = builder.tls_identity_files(cert, key);
         }
         if let Some(timeout) = connect.timeout_ms {
             builder = builder.timeout(Duration::from_millis(timeout));
@@ -103,6 +107,9 @@ impl Driver {
             Command::Work(work) => workers::work(client, work).await,
             Command::Participate(part) if *without == Some(Without::Contract) => naive::participate(client, part).await,
             Command::Participate(part) => workers::participate(client, part).await,
+            Command::SendLossy { queue } => calls::send_lossy(client, &queue).await,
+            Command::WaitMany(waits) => Ok(calls::wait_many(client, &waits)),
+            Command::State => Ok(json!({ "state": workers::STATE.lock().ok().map(|state| state.as_str()) })),
             Command::SendFromChild => send_from_child(first_command, serde_json::from_str(line)?).await,
         }
     }

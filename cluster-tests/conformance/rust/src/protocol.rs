@@ -22,6 +22,9 @@ pub(crate) enum Command {
     Work(Work),
     Participate(Participate),
     SendFromChild,
+    SendLossy { queue: String },
+    WaitMany(WaitMany),
+    State,
 }
 
 #[derive(Debug, Deserialize)]
@@ -111,6 +114,13 @@ pub(crate) struct Wait {
     pub(crate) definition: String,
     pub(crate) id: String,
     pub(crate) timeout_ms: u64,
+}
+
+#[derive(Debug, Deserialize)]
+pub(crate) struct WaitMany {
+    pub(crate) definition: String,
+    pub(crate) id: String,
+    pub(crate) count: u32,
 }
 
 #[derive(Debug, Deserialize)]

@@ -2,18 +2,22 @@
 
 use std::future::{pending, poll_fn};
 use std::pin::Pin;
+use std::sync::Mutex;
 use std::task::Poll;
 use std::time::Duration;
 
 use serde_json::{Value, json};
 use ticketrail_client::saga::{Call, Inbox, MemoryInbox, Participant, PostgresInbox, Transaction};
-use ticketrail_client::{Client, Error, Task, TaskContext, TaskError, Worker, stop_signal};
+use ticketrail_client::{Client, Error, Task, TaskContext, TaskError, Worker, WorkerState, stop_signal};
 
 use crate::handler::{Body, Caller, handle};
 use crate::protocol::{Participate, Postgres, Work, failure, print};
 
 /// How long a handler goes on after it is told to stop. Then the SDK drops it.
 const GRACE: Duration = Duration::from_secs(10);
+
+/// What the worker has reported last.
+pub(crate) static STATE: Mutex<WorkerState> = Mutex::new(WorkerState::Stopped);
 
 /// Ends on SIGTERM.
 pub(crate) type Stop = Pin<Box<dyn Future<Output = ()> + Send>>;
@@ -40,6 +44,7 @@ where
 
 pub(crate) async fn work(client: &Client, work: Work) -> anyhow::Result<Value> {
     let mut worker = leased_for(client.queue(work.queue).worker(), work.lease_ms).stop_when_lost().grace(GRACE);
+    worker = worker.on_state(|state| STATE.lock().iter_mut().for_each(|last| **last = state));
     if let Some(concurrency) = work.concurrency {
         worker = worker.concurrency(concurrency);
     }

@@ -63,7 +63,6 @@ pub(super) fn undo_after_step(stage: &Stage<'_>) -> anyhow::Result<()> {
 
     // The work was done, so an output that is too large is no rejection: that would say that there is nothing to undo.
     judge.start(("order", "large"), &body("large", [json!({"output": {"text": "x".repeat(70_000)}}), json!({})]))?;
-    judge.step_is(("order", "large"), "pay", State::Done)?;
     judge.step_fails(("order", "large"), "pay", "OUTPUT")?;
 
     // After a failed attempt, a step is undone unless its worker vouches for all attempts.
@@ -72,7 +71,12 @@ pub(super) fn undo_after_step(stage: &Stage<'_>) -> anyhow::Result<()> {
     judge.start(ORDER, &body("vouched", declined("no_effect")))?;
     judge.step_is(ORDER, "pay", State::Failed)?;
     judge.start(("order", "o-2"), &body("doubtful", declined("permanent")))?;
-    judge.step_fails(("order", "o-2"), "pay", "CALL_OPEN").map(drop)
+    judge.step_fails(("order", "o-2"), "pay", "CALL_OPEN")?;
+
+    // Only an operator has finished work run again.
+    same("runs of the step with the large output", driver.events("began", "large").len(), 1)?;
+    judge.retry(("order", "large"), "pay")?;
+    judge.step_is(("order", "large"), "pay", State::Done).map(drop)
 }
 
 pub(super) fn undo_before_step(stage: &Stage<'_>) -> anyhow::Result<()> {
