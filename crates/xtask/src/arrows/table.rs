@@ -382,7 +382,7 @@ pub(super) const ONLY: &[(&str, &[&str])] = &[
     ("tonic-prost-build", &["ticketrail-proto"]),
     ("tonic-health", &["ticketrail-server"]),
     ("tonic-reflection", &["ticketrail-server"]),
-    ("tracing-subscriber", &["ticketrail-server", "ticketrail", "ticketrail-sim"]),
+    ("tracing-subscriber", &["ticketrail-server", "ticketrail", "ticketrail-sim", "ticketrail-rust-driver"]),
     ("turmoil", &["ticketrail-sim"]),
     (
         "tonic",
