@@ -102,6 +102,9 @@ record InboxTable(Connection connection, Duration lockWait) {
         } catch (Exception error) {
             throw TaskException.within(error) == null && isOutage(error) ? failed(error) : error;
         }
+        if (connection.isClosed()) {
+            throw TaskException.retry("ROLLED_BACK", "expected a handler that leaves its connection open, but it is closed");
+        }
         guard(CLOSE_GUARD);
         return result;
     }

@@ -50,6 +50,9 @@ final class Keeper implements Runnable {
         List<Job> due = new ArrayList<>();
         for (Job job : slots.unsettled()) {
             TaskException overdue = job.task.cancellation.overdue();
+            if (overdue != null && !job.task.isStopRequested()) {
+                Log.LOG.log(Level.WARNING, Log.withIds("a handler of " + job.task.queue() + " is past its timeout", job.task));
+            }
             if (overdue != null) {
                 settler.conclude(job, Verdict.failed(overdue));
             }

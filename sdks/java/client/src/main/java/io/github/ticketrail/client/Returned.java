@@ -1,8 +1,12 @@
 package io.github.ticketrail.client;
 
 import java.util.ArrayList;
+import java.util.Arrays;
+import java.util.Collection;
 import java.util.Iterator;
 import java.util.List;
+import java.util.Map;
+import java.util.Optional;
 import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionStage;
@@ -31,6 +35,8 @@ final class Returned {
             "kotlinx.coroutines.Job",
             "kotlinx.coroutines.flow.Flow",
             "org.reactivestreams.Publisher",
+            "org.springframework.web.context.request.async.DeferredResult",
+            "org.springframework.web.context.request.async.WebAsyncTask",
             Commit.class.getName(),
             Output.class.getName());
     private static final ClassValue<Boolean> IS_DATA = new ClassValue<>() {
@@ -42,6 +48,9 @@ final class Returned {
                     && Stream.of(type.getInterfaces()).allMatch(this::get);
         }
     };
+
+    /** A collection can contain itself. */
+    private static final int DEPTH = 8;
 
     private Returned() {}
 
@@ -82,17 +91,27 @@ final class Returned {
         }
     }
 
-    /** A codec would write such a value's fields, and report success. */
-    static void requireData(Object value) {
-        if (value instanceof List<?> items) {
-            for (Object item : items) {
-                if (item != null) {
-                    requireData(item);
-                }
-            }
-        } else if (!IS_DATA.get(value.getClass())) {
-            throw new IllegalArgumentException("expected data, but it is a " + value.getClass().getName()
-                    + ", whose work may not be done; wait for it, and pass its result");
+    static boolean isData(Class<?> type) {
+        return IS_DATA.get(type);
+    }
+
+    static IllegalArgumentException notData(Class<?> type) {
+        return new IllegalArgumentException(
+                "expected data, but it has a " + type.getName() + ", whose work may not be done; wait for it, and pass its result");
+    }
+
+    /** A codec would write such a value's fields, and report success. Only a codec knows which fields of a class it writes. */
+    static void requireData(@Nullable Object value, int depth) {
+        if (value == null || depth > DEPTH) {
+            return;
+        } else if (!isData(value.getClass())) {
+            throw notData(value.getClass());
         }
+        Collection<?> parts = value instanceof Collection<?> items ? items
+                : value instanceof Map<?, ?> map ? map.values()
+                : value instanceof Optional<?> optional ? optional.stream().toList()
+                : value instanceof Object[] array ? Arrays.asList(array)
+                : List.of();
+        parts.forEach(part -> requireData(part, depth + 1));
     }
 }

@@ -35,7 +35,7 @@ final class WorkLoop {
     private static final long GRACE = Time.SECOND;
     private static final long FLUSH = 5 * Time.SECOND;
     /** The codes of the SDK's own failures, which no handler has chosen. */
-    private static final Set<String> OWN_CODES = Set.of("DECODE", "OUTPUT", "NO_SAGA", "NO_HANDLER");
+    private static final Set<String> OWN_CODES = Set.of("DECODE", "OUTPUT", "NO_SAGA", "NO_HANDLER", "ROLLED_BACK");
 
     private final Calls calls;
     private final Wire wire;

@@ -104,8 +104,11 @@ class HandlerTest {
         assertEquals(Optional.of("[1,2]"), TestTask.of("a").run(String.class, later).output(String.class));
         Handler<String> declined = (body, task) -> CompletableFuture.failedStage(TaskException.permanent("NO", "no"));
         assertEquals("PERMANENT NO no", TestTask.of("a").run(String.class, declined).toString());
-        Handler<String> never = (body, task) -> (Runnable) () -> {};
-        assertEquals("OUTPUT", TestTask.of("a").run(String.class, never).code());
+        record Receipt(CompletableFuture<String> charge) {}
+        CompletableFuture<String> open = new CompletableFuture<>();
+        for (Object never : List.of((Runnable) () -> {}, Map.of("charge", Optional.of(open)), new Receipt(open))) {
+            assertEquals("OUTPUT", TestTask.of("a").run(String.class, (body, task) -> never).code(), never.toString());
+        }
     }
 
     @Test
