@@ -51,6 +51,11 @@ async def _resolve(value: Any) -> Any:
     return value
 
 
+async def _resolve_for_thread(value: Any) -> Any:
+    await _isolation.close_django_connections_of_loop()
+    return await _resolve(value)
+
+
 def after_work(text: str, *, in_saga: bool) -> TaskError:
     """The failure of a handler whose work is done, but whose result cannot be sent. It does not run again.
 
@@ -100,8 +105,8 @@ class Function:
         if asyncio._get_running_loop() is not None:
             return await _resolve(returned)
         if job.caller_loop is None:
-            return asyncio.run(_resolve(returned))
-        future = asyncio.run_coroutine_threadsafe(_resolve(returned), job.caller_loop)
+            return asyncio.run(_resolve_for_thread(returned))
+        future = asyncio.run_coroutine_threadsafe(_resolve_for_thread(returned), job.caller_loop)
         job.cancel = future.cancel
         try:
             return future.result()
@@ -216,7 +221,7 @@ async def _judge(route: Route, job: Job) -> Verdict:
     except TaskError as error:
         # The SDK's own failures would otherwise show only in the message's history.
         ours = error.code in _SDK_FAILURE_CODES or isinstance(error, DependencyUnavailableError)
-        log_failure(job, logging.WARNING if ours else logging.INFO, f"{error.code}: {_causes.text_of(error)}")
+        log_failure(job, logging.WARNING if ours else logging.INFO, f"{error.code or 'held'}: {_causes.text_of(error)}")
         return failure(error), None
     except BaseException as error:
         # These are meant for the caller's loop. A SystemExit is the handler's own: released, its message would never die.

@@ -34,7 +34,7 @@ _IDLE = 60
 # How long the database may take for a statement that waits for no lock.
 _SILENCE = 15
 # A record that PostgreSQL forgets in a crash would have a step carried out twice, or not undone.
-_BEGIN = """BEGIN ISOLATION LEVEL READ COMMITTED; SET LOCAL idle_in_transaction_session_timeout = {idle};
+_BEGIN = """SET TRANSACTION ISOLATION LEVEL READ COMMITTED; SET LOCAL idle_in_transaction_session_timeout = {idle};
     SELECT set_config('synchronous_commit', 'on', true) WHERE current_setting('synchronous_commit') = 'off'"""
 _LOCK = """INSERT INTO ticketrail_inbox AS inbox (key, state) VALUES (%s, 'new')
     ON CONFLICT (key) DO UPDATE SET epoch = inbox.epoch
@@ -149,7 +149,8 @@ class PostgresInbox(Inbox):
     async def _connect(self, is_async: bool) -> Any:
         try:
             conninfo = self._conninfo if isinstance(self._conninfo, str) else self._conninfo()
-            options: dict[str, Any] = {"autocommit": True, "prepare_threshold": None, "client_encoding": "utf8"}
+            # With autocommit, what a handler runs after its own ROLLBACK would stay.
+            options: dict[str, Any] = {"autocommit": False, "prepare_threshold": None, "client_encoding": "utf8"}
             if "connect_timeout" not in conninfo_to_dict(conninfo) and "PGCONNECT_TIMEOUT" not in os.environ:
                 options["connect_timeout"] = _SILENCE
             return (
