@@ -21,6 +21,8 @@ const (
 	byteOrderMark = "\ufeff"
 	// How long a credential is used before its source is asked again.
 	credentialMaxAge = time.Second
+	// How long the nodes may take to learn of a new token.
+	newTokenGrace = 10 * time.Second
 )
 
 // A renewable is a credential and its source. It keeps its last value when the source fails: a file may be missing or half

@@ -189,7 +189,8 @@ func (c *Client) attempt(ctx context.Context, r *request, wait time.Duration, de
 	if !sent {
 		failed = &Error{Kind: ErrUnavailable, Text: answer.Message()}
 	}
-	if failed.Reason == "UNAUTHENTICATED" && routes.renew(a.node, r.sentAt) {
+	// A token that is revoked during a long poll gets the second.
+	if (failed.Reason == "UNAUTHENTICATED" || failed.Reason == "PERMISSION_DENIED") && routes.renew(a.node, r.sentAt) {
 		failed.final = false
 	}
 	if failed.Kind == ErrRefused && failed.Reason == "" && r.isOfWorker() {

@@ -188,7 +188,7 @@ func (r *routes) renew(n *node, sentAt time.Time) bool {
 		s.Close()
 		return true
 	}
-	return r.token.changedSince(sentAt)
+	return r.token.changedSince(sentAt.Add(-newTokenGrace))
 }
 
 // A nodeHealth is what an attempt has found out about its node.

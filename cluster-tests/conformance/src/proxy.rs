@@ -116,8 +116,6 @@ struct Shared {
     shown_id: Mutex<Option<String>>,
     /// The answer to all calls, and the methods that have got it.
     stand_in: Mutex<Option<(StandIn, BTreeSet<String>)>>,
-    /// A token that does not reach the nodes.
-    revoked: Mutex<Option<String>>,
 }
 
 /// One connection of a client.
@@ -171,7 +169,6 @@ impl Proxy {
             diverted: watch::Sender::new(None),
             shown_id: Mutex::default(),
             stand_in: Mutex::default(),
-            revoked: Mutex::default(),
         });
         let mut listeners = JoinSet::new();
         for (listener, nodes) in ports {
@@ -207,11 +204,6 @@ impl Proxy {
     /// The methods that have got that answer.
     pub(crate) fn answered_itself(&self) -> BTreeSet<String> {
         self.shared.stand_in.lock().clone().map(|(_, methods)| methods).unwrap_or_default()
-    }
-
-    /// From now on, the nodes refuse calls with this token.
-    pub(crate) fn revoke(&self, token: &str) {
-        *self.shared.revoked.lock() = Some(format!("Bearer {token}"));
     }
 
     /// How many calls other than probes have gone to `node`.
@@ -296,7 +288,7 @@ async fn connect_to_any(nodes: &[String]) -> anyhow::Result<(String, TcpStream)>
 }
 
 async fn forward(
-    mut request: Request<Incoming>,
+    request: Request<Incoming>,
     mut node: SendRequest<Incoming>,
     shared: Arc<Shared>,
     connection: Arc<Connection>,
@@ -313,10 +305,6 @@ async fn forward(
             }
         };
         return Ok(answer.body(Empty::new().map_err(anyhow::Error::from).boxed_unsync())?);
-    }
-    let token = request.headers().get("authorization").and_then(|token| token.to_str().ok());
-    if token.is_some() && token == shared.revoked.lock().as_deref() {
-        request.headers_mut().insert("authorization", "Bearer a-token-that-has-been-revoked".parse()?);
     }
     let waiting = (method == "GetSaga").then(|| OpenWait::new(&shared));
     let (mut head, body) = node.send_request(request).await?.into_parts();

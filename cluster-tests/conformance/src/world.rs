@@ -1,10 +1,12 @@
 //! What all cases of a run share: three nodes with TLS and tokens, and a PostgreSQL server.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use sha2::{Digest as _, Sha256};
 use tempfile::TempDir;
 use ticketrail_cluster_tests::cluster::Cluster;
@@ -21,8 +23,6 @@ use crate::nemesis::Nemesis;
 
 /// The token of the SDKs. It may not configure or operate anything.
 pub(crate) const SDK_TOKEN: &str = "the-token-of-the-sdks-in-this-test";
-/// Another token with the same rights.
-pub(crate) const NEXT_SDK_TOKEN: &str = "the-next-token-of-the-sdks-in-this-test";
 const JUDGE_TOKEN: &str = "the-token-of-the-judge-in-this-test";
 /// The name in the client certificate, which stands for the SDKs' token.
 const CLIENT_NAME: &str = "spiffe://shop/kitchen";
@@ -51,6 +51,8 @@ pub(crate) struct World {
     pub(crate) postgres_port: u16,
     pub(crate) runtime: Arc<Runtime>,
     pub(crate) dir: TempDir,
+    /// Further identities with the rights of the SDKs, and their tokens.
+    tokens: Mutex<BTreeMap<String, String>>,
 }
 
 impl World {
@@ -62,7 +64,7 @@ impl World {
         ticketrail_certificates::certificate(dir.path(), "ca", "client", &format!("URI:{CLIENT_NAME}"));
         ticketrail_certificates::authority(dir.path(), "other-ca");
         ticketrail_certificates::certificate(dir.path(), "other-ca", "stranger", &format!("URI:{CLIENT_NAME}"));
-        fs::write(dir.path().join("access.toml"), access())?;
+        fs::write(dir.path().join("access.toml"), access(&BTreeMap::new()))?;
         let [cert, key, ca, access] =
             ["node.pem", "node.key", "ca.pem", "access.toml"].map(|file| dir.path().join(file).display().to_string());
         let tls_flags = ["--tls-cert-file", &cert, "--tls-key-file", &key, "--tls-client-ca-file", &ca];
@@ -81,7 +83,21 @@ impl World {
         })?;
         let nemesis = Nemesis::start(cluster, sdks, kill_leaders);
         let lease = if kill_leaders { LEASE_WITH_KILLS } else { LEASE };
-        Ok(Self { nodes, flags, direct, nemesis, lease, acceptor, connector, postgres, postgres_port, runtime, dir })
+        let tokens = Mutex::default();
+        Ok(Self {
+            nodes,
+            flags,
+            direct,
+            nemesis,
+            lease,
+            acceptor,
+            connector,
+            postgres,
+            postgres_port,
+            runtime,
+            dir,
+            tokens,
+        })
     }
 
     /// A judge's connection to a node of another cluster, which was started with the same flags.
@@ -89,12 +105,20 @@ impl World {
         Nodes::encrypted(&self.runtime, &[node.to_owned()], &fs::read(self.ca_file())?, JUDGE_TOKEN)
     }
 
+    /// Makes `token` the only one of the identity `name`. The nodes notice that a little later.
+    pub(crate) fn set_token(&self, name: &str, token: &str) -> anyhow::Result<()> {
+        let (mut tokens, next) = (self.tokens.lock(), self.dir.path().join("access.next"));
+        tokens.insert(name.to_owned(), token.to_owned());
+        fs::write(&next, access(&tokens))?;
+        Ok(fs::rename(next, self.dir.path().join("access.toml"))?)
+    }
+
     pub(crate) fn ca_file(&self) -> PathBuf {
         self.dir.path().join("ca.pem")
     }
 }
 
-fn access() -> String {
+fn access(tokens: &BTreeMap<String, String>) -> String {
     let identity = |name: &str, token: &str, verbs: &[&str]| {
         let hash = Sha256::digest(token).iter().map(|byte| format!("{byte:02x}")).collect::<Vec<_>>().concat();
         format!(
@@ -106,7 +130,7 @@ fn access() -> String {
     "open_metrics = true\n".to_owned()
         + &identity("sdk", SDK_TOKEN, &verbs[..4])
         + &format!("certificates = [{CLIENT_NAME:?}]\n")
-        + &identity("next-sdk", NEXT_SDK_TOKEN, &verbs[..4])
+        + &tokens.iter().map(|(name, token)| identity(name, token, &verbs[..4])).collect::<String>()
         + &identity("judge", JUDGE_TOKEN, &verbs)
 }
 

@@ -27,6 +27,8 @@ use crate::error::{Error, Reason, Refusal};
 use crate::retry::{self, Ended};
 use crate::stream::until;
 
+/// How long the nodes may take to learn of a new token.
+const NEW_TOKEN_GRACE: Duration = Duration::from_secs(10);
 /// How long the client avoids a leader that it could not reach, or that was of another cluster. Meanwhile, another node forwards its calls.
 const AVOID: Duration = Duration::from_secs(10);
 /// If an answer takes longer than this, the client asks the other nodes for the leader. A quorum and its disks are
@@ -259,9 +261,11 @@ impl Routes {
         let ended = match Ended::from_status(status) {
             Ended::NotSent(text) => Ended::NotSent(at(text)),
             Ended::Unknown(text) => Ended::Unknown(at(text)),
-            Ended::Refused(refusal) if refusal.reason == Reason::Unauthenticated => {
+            // A token that is revoked during a long poll gets the second.
+            Ended::Refused(refusal) if matches!(refusal.reason, Reason::Unauthenticated | Reason::PermissionDenied) => {
                 let is_renewed = self.renew_certificates() >= Some(route.since);
-                if self.security.has_new_token_since(route.since) || is_renewed {
+                let lately = route.since.checked_sub(NEW_TOKEN_GRACE).unwrap_or(route.since);
+                if self.security.has_new_token_since(lately) || is_renewed {
                     return Ended::NotSent(at(refusal.text));
                 }
                 Ended::Refused(refusal)

@@ -1,28 +1,43 @@
 //! Credentials that change while a program runs.
 
 use std::fs;
+use std::time::{Duration, Instant};
 
+use anyhow::ensure;
 use serde_json::json;
 
-use super::send;
+use super::{body, send};
 use crate::stage::Stage;
 use crate::wait::until;
-use crate::world::{NEXT_SDK_TOKEN, SDK_TOKEN};
+use crate::world::SDK_TOKEN;
+
+const READ_AGAIN_WITHIN: Duration = Duration::from_secs(1);
 
 pub(super) fn token(stage: &Stage<'_>) -> anyhow::Result<()> {
     let (judge, file) = (&stage.judge, stage.file("token"));
-    judge.queues(&["orders"])?;
+    judge.queues(&["orders", "other"])?;
     fs::write(&file, SDK_TOKEN)?;
     let driver = stage.driver_with_variables(&[("TICKETRAIL_TOKEN_FILE", file.clone())], json!({"token": null}))?;
     driver.ask(json!({"do": "work", "queue": "orders"}))?;
     driver.ask(send("orders", "before"))?;
     judge.acked_cleanly("orders", 1)?;
 
-    // The old token ends at once, so the SDK may learn of the new one only from a refusal.
-    fs::write(&file, format!("{NEXT_SDK_TOKEN}\n"))?;
-    stage.proxy.revoke(SDK_TOKEN);
-    driver.ask(send("orders", "after"))?;
-    judge.acked_cleanly("orders", 2)
+    // The SDK may use a token before the nodes know it. The second round also revokes that of the open receive.
+    for round in 1..=2 {
+        let token = format!("{}-token-{round}", judge.namespace);
+        fs::write(&file, format!("{token}\n"))?;
+        stage.world.set_token(&judge.namespace, &token)?;
+        let replaced_at = Instant::now();
+        until("a send that must have the new token", || {
+            let is_new = replaced_at.elapsed() > READ_AGAIN_WITHIN;
+            let sent = driver.ask(send("other", "during"));
+            ensure!(is_new || sent.is_err(), "it may have had the old one");
+            Ok(sent)
+        })??;
+        judge.send("orders", body("after", []))?;
+        judge.acked_cleanly("orders", 1 + round)?;
+    }
+    Ok(())
 }
 
 pub(super) fn certificates(stage: &Stage<'_>) -> anyhow::Result<()> {

@@ -37,6 +37,8 @@ _CONNECT = 3.0
 _CONNECT_TO_LEADER = 1.0
 _PROBE_TIMEOUT = 1.0
 _AVOID = 10.0
+# How long the nodes may take to learn of a new token.
+_NEW_TOKEN_GRACE = 10.0
 # After this much silence, the other nodes are asked whether the leader has changed.
 _PATIENCE = 1.0
 _ASK_EVERY = 0.3
@@ -264,7 +266,8 @@ class Routes:
         followed = self._follow(node, leader)
         if error is None:
             return reply, sent
-        if error.reason == "UNAUTHENTICATED" and self._renew(node, sent):
+        # A token that is revoked during a long poll gets the second.
+        if error.reason in ("UNAUTHENTICATED", "PERMISSION_DENIED") and self._renew(node, sent):
             raise UnavailableError(str(error))
         if not followed and not isinstance(error, RefusedError) and error.reason != "UPGRADING":
             self._leave(node)
@@ -273,11 +276,11 @@ class Routes:
         raise error
 
     def _renew(self, node: _Node, sent: float) -> bool:
-        """Whether a request that was sent to the node would have other credentials now."""
+        """Whether a request that was sent to the node would have other credentials now, or had a very new token."""
         if self._settings.tls is not None and self._settings.tls.changed_since(node.channel.opened_at):
             node.close()
             return True
-        return self._settings.token.changed_since(sent)
+        return self._settings.token.changed_since(sent - _NEW_TOKEN_GRACE)
 
     async def _exchange(
         self, node: _Node, request: Message, timeout: float, headers: Mapping[str, str]

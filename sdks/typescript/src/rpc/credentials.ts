@@ -4,6 +4,8 @@ import { now } from "../time.js";
 
 /** How long credentials are used before their sources are asked again. */
 const MAX_AGE_MS = 1_000;
+/** How long the nodes may take to learn of a new token. */
+const NEW_TOKEN_GRACE_MS = 10_000;
 
 export type TokenSource = () => string | Promise<string>;
 
@@ -12,6 +14,7 @@ export class Credentials {
   readonly #settings: Settings;
   readonly #source: TokenSource | undefined;
   #readAt = now();
+  #changedAt = -Infinity;
   #asking: Promise<void> | undefined;
 
   constructor(settings: Settings, source: TokenSource | undefined) {
@@ -26,11 +29,18 @@ export class Credentials {
     return undefined;
   }
 
+  /** Whether the token has replaced another so lately that a node may not know it yet. */
+  get isTokenNew(): boolean {
+    return now() - this.#changedAt < NEW_TOKEN_GRACE_MS;
+  }
+
   /** Asks all sources now. */
   async renew(): Promise<void> {
     this.#readAt = now();
+    const { token } = this.#settings;
     readFilesAgain(this.#settings);
     await this.#ask().catch(() => undefined);
+    if (token !== undefined && token !== this.#settings.token) this.#changedAt = now();
   }
 
   #ask(): Promise<void> {

@@ -234,10 +234,12 @@ export class Rpc {
         routes.leave(origin);
         throw new NoAnswer(`${origin}: ${refusal.message}`, true);
       }
-      if (refusal && refusal.reason === "UNAUTHENTICATED") {
+      // A token that is revoked during a long poll gets the second.
+      if (refusal && (refusal.reason === "UNAUTHENTICATED" || refusal.reason === "PERMISSION_DENIED")) {
         await within(this.#credentials.renew(), ATTEMPT_MS, () => new NoAnswer("tokenFunction gave no token in time", false));
         if (this.settings.tls !== connection.tls) connection.close();
-        if (this.settings.tls !== connection.tls || this.settings.token !== token) throw new NoAnswer(refusal.message, false);
+        const isNew = this.settings.token !== token || this.#credentials.isTokenNew;
+        if (isNew || this.settings.tls !== connection.tls) throw new NoAnswer(refusal.message, false);
       }
       if (refusal) {
         if (refusal.reason === "WRONG_CLUSTER") {

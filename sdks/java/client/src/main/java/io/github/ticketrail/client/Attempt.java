@@ -58,7 +58,7 @@ final class Attempt<R> {
                     return cancel("no connection within " + Time.text(Duration.ofNanos(node.connectTimeout())));
                 }
                 if (sent) {
-                    node.liveness().watch(routes, node, sentAt);
+                    node.liveness().watch(routes, node);
                 }
                 if (sent && Time.isOver(sentAt + wait + PATIENCE)) {
                     routes.doubt(node);

@@ -132,7 +132,7 @@ final class Exchange<Q extends MessageLite, R> {
             } else {
                 refusal = said;
                 last = said.text();
-                if (!said.passes() && !(said.reason().equals("UNAUTHENTICATED") && routes.renew(node, authorization))) {
+                if (!said.passes() && !(said.isAboutCredentials() && routes.renew(node, authorization))) {
                     throw failure(said, inDoubt && said.leavesDoubt(), last, began);
                 }
                 pause += said.retryAfter() == null ? 0 : Time.nanos(said.retryAfter());

@@ -17,9 +17,9 @@ final class Liveness {
         heardAt = System.nanoTime();
     }
 
-    /** A call has waited for this node since {@code sentAt}. */
-    void watch(Routes routes, Routes.Node node, long sentAt) {
-        if (!Time.isOver(sentAt + QUIET) || !Time.isOver(heardAt + QUIET) || !isChecking.compareAndSet(false, true)) {
+    /** A call waits for this node. */
+    void watch(Routes routes, Routes.Node node) {
+        if (!Time.isOver(heardAt + QUIET) || !isChecking.compareAndSet(false, true)) {
             return;
         }
         long before = heardAt;

@@ -95,6 +95,11 @@ record Refusal(Status.Code code, String reason, String text, Map<String, String>
         return NOT_SERVING.contains(reason);
     }
 
+    /** A token that is revoked during a long poll gets the second. */
+    boolean isAboutCredentials() {
+        return reason.equals("UNAUTHENTICATED") || reason.equals("PERMISSION_DENIED");
+    }
+
     boolean isWrongCluster() {
         return reason.equals("WRONG_CLUSTER");
     }

@@ -17,6 +17,7 @@ import java.util.List;
 import java.util.Map;
 import java.util.Set;
 import java.util.concurrent.TimeUnit;
+import java.util.concurrent.atomic.AtomicInteger;
 import org.jspecify.annotations.Nullable;
 
 /**
@@ -31,8 +32,10 @@ final class Routes {
     private static final long AVOID = 10 * Time.SECOND;
     static final long ASK_EVERY = 300 * Time.MILLISECOND;
     private static final long ASK_TIMEOUT = 700 * Time.MILLISECOND;
-    /** A name or a load balancer may lead to a node without power, and the next try to another. */
-    private static final int DIAL_MILLIS = 1_000;
+    /** A name or a load balancer may lead to a node without power, and the next dial to another. Later dials suit a slow link. */
+    private static final int QUICK_DIALS = 5;
+    private static final int QUICK_DIAL_MILLIS = 350;
+    private static final int DIAL_MILLIS = 3_000;
     /** The most connections beside those to the configured addresses. */
     private static final int LEARNED = 8;
     /** How long a hinted address has to connect and show its cluster id. No call waits for that. */
@@ -60,6 +63,8 @@ final class Routes {
     private final Map<Address, Long> foreign = new HashMap<>();
     private final Set<String> warnings = new HashSet<>();
     private final Map<Address, Long> avoided = new HashMap<>();
+    /** Since the last reply. */
+    private final AtomicInteger failedDials = new AtomicInteger();
     private Address current;
     private int turn;
     private int askTurn;
@@ -80,7 +85,7 @@ final class Routes {
         return new Routes(configured, tls, token, followsHints);
     }
 
-    /** Reads the credentials again, after {@code node} has refused those in {@code sent}. Returns whether they have changed. */
+    /** Reads the credentials again, after {@code node} has refused those in {@code sent}. Returns whether to try again. */
     boolean renew(Node node, @Nullable String sent) {
         if (tls.renewed() != node.tls) {
             synchronized (this) {
@@ -89,7 +94,7 @@ final class Routes {
             return true;
         }
         String bearer = token.renewed();
-        return bearer != null && !("Bearer " + bearer).equals(sent);
+        return bearer != null && (token.isNew() || !("Bearer " + bearer).equals(sent));
     }
 
     Metadata headers(Node node) {
@@ -143,8 +148,9 @@ final class Routes {
     private Node connect(Address address, @Nullable String cluster) {
         // The address is the path of a URI, where the brackets of IPv6 need escapes.
         String target = "dns:///" + address.toString().replace("[", "%5B").replace("]", "%5D");
+        boolean isQuick = cluster == null && failedDials.get() < QUICK_DIALS;
         NettyChannelBuilder channel = NettyChannelBuilder.forTarget(target)
-                .withOption(ChannelOption.CONNECT_TIMEOUT_MILLIS, DIAL_MILLIS)
+                .withOption(ChannelOption.CONNECT_TIMEOUT_MILLIS, isQuick ? QUICK_DIAL_MILLIS : DIAL_MILLIS)
                 .disableRetry()
                 .disableServiceConfigLookUp()
                 .directExecutor()
@@ -164,6 +170,7 @@ final class Routes {
 
     /** Follows the leader that a reply of {@code from} names. Returns whether the next call goes there already. */
     boolean follow(Node from, Metadata reply) {
+        failedDials.set(0);
         Hint hint = followsHints ? Hint.of(reply) : null;
         // Only a configured address may bring in a new cluster id.
         if (hint == null || (from.cluster != null && !from.cluster.equals(hint.cluster()))) {
@@ -265,6 +272,7 @@ final class Routes {
     synchronized void unreachable(Node node) {
         // Otherwise another call has found that out, and the node may be back by now.
         if (drop(node)) {
+            failedDials.incrementAndGet();
             avoid(node);
         }
     }
