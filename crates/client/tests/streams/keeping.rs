@@ -1,5 +1,6 @@
 //! A worker costs no message an attempt: not when answers are lost, and not when handlers block.
 
+use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -9,7 +10,8 @@ use ticketrail_client::{Client, Error, Task, TaskError, Worked, Worker};
 use ticketrail_poll::{pass, until};
 use tokio::sync::{Semaphore, oneshot};
 use tokio::task::JoinHandle;
-use tonic::Status;
+use tonic::{Code, Status};
+use tonic_types::{ErrorDetails, StatusExt as _};
 
 use crate::server::{Loss, Server, State, client};
 use crate::working::shutdown;
@@ -120,13 +122,15 @@ async fn a_handler_that_blocks_past_its_timeout_fails_and_keeps_its_slot() {
     server.fill(["x".to_owned()]);
     let (blockers, working) =
         Blockers::start(&server, 2, |worker| worker.concurrency(1).timeout(Duration::from_millis(500)));
-    until("the message to come again", || receive_counts(&server) == [2]).await;
+    // The receive that was open gets the message again, and the worker has no slot for it.
+    until("the message to be given back", || server.verdicts().len() == 2).await;
     ticketrail_poll::pass_async(Duration::from_millis(100)).await;
-    assert_eq!((server.verdicts(), blockers.begun()), (vec!["retry TIMEOUT".to_owned()], 1));
+    assert_eq!(server.verdicts(), ["retry TIMEOUT", "release"]);
+    assert_eq!((receive_counts(&server), blockers.begun()), (vec![2], 1));
     blockers.end();
     until("an ack", || acked(&server) == 1).await;
     let worked = working.end().await;
-    assert_eq!((worked.retried, worked.acked), (1, 1));
+    assert_eq!((worked.retried, worked.released, worked.acked), (1, 1, 1));
 }
 
 #[tokio::test]
@@ -239,7 +243,10 @@ async fn a_worker_reports_an_outage_and_ends_on_a_refusal() {
     server.lock().refuse = None;
     server.fill(["x".to_owned()]);
     until("an ack", || acked(&server) == 1).await;
-    server.lock().refuse = Some(Status::permission_denied("not yours"));
+    // Without a reason, it would be a proxy's.
+    let details = ErrorDetails::with_error_info("PERMISSION_DENIED", "ticketrail", HashMap::new());
+    server.lock().refuse = Some(Status::with_error_details(Code::PermissionDenied, "not yours", details));
+    until("its end", || working.working.is_finished()).await;
     let error = working.working.await.expect("joined").expect_err("refused");
     assert!(matches!(&error, Error::Refused(refusal) if refusal.text == "not yours"), "{error}");
 }
