@@ -350,14 +350,23 @@ def main() -> None:
     reader = threading.Thread(target=read_commands, args=(driver, has_worker))
     reader.start()
     has_worker.wait()
-    try:
-        running = driver.worker.run(signals=True)
-        if ASYNC:
-            asyncio.run(running)
-    except Exception as error:
+
+    def report(error: Exception) -> None:
         ended.set()
         say(event="failed", error=describe(error))
         reader.join()
+
+    async def run_async() -> None:
+        # Outside the loop it would be too late: asyncio.run waits for a handler that swallows its cancellation.
+        try:
+            await driver.worker.run(signals=True)
+        except Exception as error:
+            report(error)
+
+    try:
+        asyncio.run(run_async()) if ASYNC else driver.worker.run(signals=True)
+    except Exception as error:
+        report(error)
     os._exit(0)
 
 
