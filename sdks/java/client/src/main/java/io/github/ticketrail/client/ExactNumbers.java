@@ -4,9 +4,8 @@ import com.fasterxml.jackson.core.JsonParseException;
 import com.fasterxml.jackson.core.JsonParser;
 import com.fasterxml.jackson.core.JsonToken;
 import com.fasterxml.jackson.core.util.JsonParserDelegate;
+import io.github.ticketrail.client.internal.Decimals;
 import java.io.IOException;
-import java.math.BigDecimal;
-import java.math.MathContext;
 
 /** Keeps Jackson from cutting off a fraction for an integer field, and from rounding a number whose type is open. */
 final class ExactNumbers extends JsonParserDelegate {
@@ -33,6 +32,12 @@ final class ExactNumbers extends JsonParserDelegate {
     }
 
     @Override
+    public byte getByteValue() throws IOException {
+        requireWhole();
+        return super.getByteValue();
+    }
+
+    @Override
     public Number getNumberValue() throws IOException {
         return exceedsDouble() ? getDecimalValue() : super.getNumberValue();
     }
@@ -42,25 +47,13 @@ final class ExactNumbers extends JsonParserDelegate {
         return exceedsDouble() ? NumberTypeFP.BIG_DECIMAL : super.getNumberTypeFP();
     }
 
-    private boolean isFraction() throws IOException {
-        // The parser's own isNaN is also true for a number that is too large for a double.
-        return hasToken(JsonToken.VALUE_NUMBER_FLOAT) && Character.isDigit(getText().charAt(getTextLength() - 1));
-    }
-
     private void requireWhole() throws IOException {
-        if (isFraction() && new BigDecimal(getText()).stripTrailingZeros().scale() > 0) {
+        if (hasToken(JsonToken.VALUE_NUMBER_FLOAT) && Decimals.hasFraction(getText())) {
             throw new JsonParseException(this, "expected a whole number, but it is " + getText());
         }
     }
 
     private boolean exceedsDouble() throws IOException {
-        if (!isFraction()) {
-            return false;
-        }
-        BigDecimal exact = new BigDecimal(getText());
-        double nearest = exact.doubleValue();
-        // A sender may print a double with other digits than Java does, so round to as many as it has printed.
-        MathContext digits = new MathContext(exact.stripTrailingZeros().precision());
-        return Double.isInfinite(nearest) || new BigDecimal(nearest).round(digits).compareTo(exact) != 0;
+        return hasToken(JsonToken.VALUE_NUMBER_FLOAT) && Decimals.exceedsDouble(getText());
     }
 }

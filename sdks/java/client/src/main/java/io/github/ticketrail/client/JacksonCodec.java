@@ -1,19 +1,13 @@
 package io.github.ticketrail.client;
 
-import com.fasterxml.jackson.core.JsonGenerator;
 import com.fasterxml.jackson.core.JsonParser;
-import com.fasterxml.jackson.databind.BeanDescription;
 import com.fasterxml.jackson.databind.DeserializationFeature;
-import com.fasterxml.jackson.databind.JsonSerializer;
 import com.fasterxml.jackson.databind.ObjectMapper;
-import com.fasterxml.jackson.databind.SerializationConfig;
 import com.fasterxml.jackson.databind.SerializationFeature;
-import com.fasterxml.jackson.databind.SerializerProvider;
 import com.fasterxml.jackson.databind.json.JsonMapper;
-import com.fasterxml.jackson.databind.module.SimpleModule;
-import com.fasterxml.jackson.databind.ser.BeanSerializerModifier;
 import com.fasterxml.jackson.datatype.jdk8.Jdk8Module;
 import com.fasterxml.jackson.datatype.jsr310.JavaTimeModule;
+import io.github.ticketrail.client.internal.OnlyData;
 import java.io.IOException;
 import java.lang.reflect.Type;
 import org.jspecify.annotations.Nullable;
@@ -21,21 +15,6 @@ import org.jspecify.annotations.Nullable;
 /** JSON with Jackson 2. */
 public final class JacksonCodec implements JsonCodec {
     private static final String KOTLIN = "com.fasterxml.jackson.module.kotlin.KotlinModule";
-
-    /** Refuses a field that holds a future, or other work that is not done. */
-    private static final class OnlyData extends BeanSerializerModifier {
-        private static final long serialVersionUID = 1L;
-
-        @Override
-        public JsonSerializer<?> modifySerializer(SerializationConfig config, BeanDescription bean, JsonSerializer<?> usual) {
-            return Returned.isData(bean.getBeanClass()) ? usual : new JsonSerializer<Object>() {
-                @Override
-                public void serialize(Object value, JsonGenerator json, SerializerProvider serializers) {
-                    throw Returned.notData(value.getClass());
-                }
-            };
-        }
-    }
 
     private final ObjectMapper mapper;
 
@@ -49,7 +28,7 @@ public final class JacksonCodec implements JsonCodec {
      */
     public static JacksonCodec create() {
         JsonMapper.Builder mapper = JsonMapper.builder()
-                .addModules(new Jdk8Module(), new JavaTimeModule(), new SimpleModule().setSerializerModifier(new OnlyData()))
+                .addModules(new Jdk8Module(), new JavaTimeModule(), OnlyData.module())
                 .disable(DeserializationFeature.FAIL_ON_UNKNOWN_PROPERTIES)
                 .disable(DeserializationFeature.ADJUST_DATES_TO_CONTEXT_TIME_ZONE)
                 .enable(DeserializationFeature.FAIL_ON_TRAILING_TOKENS)
