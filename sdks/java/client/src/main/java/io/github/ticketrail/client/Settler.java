@@ -103,9 +103,19 @@ final class Settler implements Runnable {
             if (error.reason().equals("LEASE_LOST")) {
                 refused(job, error.reason(), error.getMessage());
             } else {
-                instead(job, TaskException.retry(error.reason().isEmpty() ? "COMMIT" : error.reason(), error.getMessage()));
+                TaskException failure = commitFailure(job.task, error);
+                Log.failure(job.task, failure);
+                instead(job, failure);
             }
         }
+    }
+
+    /** An invalid commit can never succeed. One that is too large to be sent has that reason too. */
+    private static TaskException commitFailure(Task task, TicketrailException error) {
+        if (error.reason().equals("INVALID")) {
+            return Verdict.afterWork("COMMIT", error.getMessage(), task.delivery.hasSaga());
+        }
+        return TaskException.retry(error.reason().isEmpty() ? "COMMIT" : error.reason(), error.getMessage());
     }
 
     /**

@@ -55,7 +55,7 @@ record Verdict(Settlement settlement, @Nullable CommitRequest commit) {
      * The work is done, so the handler must not run again. A step that is rejected would count as one without an effect, and not
      * be undone, so it waits for an operator or for its deadline.
      */
-    private static TaskException afterWork(String code, String text, boolean inSaga) {
+    static TaskException afterWork(String code, String text, boolean inSaga) {
         return inSaga ? TaskException.retry(code, text, Duration.ofDays(365)) : TaskException.permanent(code, text);
     }
 

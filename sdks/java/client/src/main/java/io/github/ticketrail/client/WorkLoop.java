@@ -8,7 +8,6 @@ import java.net.InetAddress;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.util.List;
-import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentLinkedQueue;
 import java.util.concurrent.Executor;
@@ -34,8 +33,6 @@ final class WorkLoop {
     private static final long LAST_RECEIVE = 2 * Time.SECOND;
     private static final long GRACE = Time.SECOND;
     private static final long FLUSH = 5 * Time.SECOND;
-    /** The codes of the SDK's own failures, which no handler has chosen. */
-    private static final Set<String> OWN_CODES = Set.of("DECODE", "OUTPUT", "NO_SAGA", "NO_HANDLER", "ROLLED_BACK");
 
     private final Calls calls;
     private final Wire wire;
@@ -233,13 +230,8 @@ final class WorkLoop {
             }
             TaskException error = TaskException.of(thrown);
             settler.conclude(job, Verdict.failed(error));
-            boolean held = error.kind == TaskException.Kind.UNAVAILABLE;
-            String what = held ? " is held: " : " failed with " + error.code + ": ";
-            // A verdict that the handler chose is no surprise.
-            Level level = held || error.getCause() != null || OWN_CODES.contains(error.code) ? Level.WARNING : Level.DEBUG;
-            String text = task.id() + " of " + task.queue() + what + Causes.text(error);
-            Log.LOG.log(level, Log.withIds(text, task), held ? null : error.getCause());
-            if (held && !Job.hasDependency(task.delivery)) {
+            Log.failure(task, error);
+            if (error.kind == TaskException.Kind.UNAVAILABLE && !Job.hasDependency(task.delivery)) {
                 rest();
             }
         }

@@ -42,8 +42,13 @@ final class Json {
         return Duration.ofMillis(value.asLong());
     }
 
+    /** With {@code pad}, a short script stands for a large body. */
+    private static Object body(JsonNode given) {
+        return given.hasNonNull("pad") ? "x".repeat(given.get("pad").asInt()) : given.get("body");
+    }
+
     static Message message(JsonNode given) {
-        Message message = Message.of(given.get("body"));
+        Message message = Message.of(body(given));
         with(given, "delay_ms", value -> message.delay(millis(value)));
         with(given, "group", value -> message.group(value.asText()));
         with(given, "dedup_id", value -> message.dedupId(value.asText()));
@@ -53,7 +58,7 @@ final class Json {
     }
 
     static Event event(JsonNode given) {
-        Event event = Event.of(given.get("type").asText(), given.get("body"));
+        Event event = Event.of(given.get("type").asText(), body(given));
         with(given, "id", value -> event.id(value.asText()));
         with(given, "aggregate_id", value -> event.aggregateId(value.asText()));
         return event;
