@@ -130,6 +130,19 @@ class PostgresInboxTest {
     }
 
     @Test
+    void aClosedConnectionIsAFailureOfTheHandler() throws SQLException {
+        participant.stepInTransaction("reserve", String.class, (item, call, db) -> {
+            sql(db, "INSERT INTO stock VALUES ('kettle')");
+            db.close();
+            return null;
+        });
+        assertEquals(
+                "RETRY ROLLED_BACK expected a handler that leaves its connection open, but it is closed",
+                STEP.run(participant).toString());
+        assertEquals("0", sql("SELECT (SELECT count(*) FROM stock) + (SELECT count(*) FROM ticketrail_inbox)"));
+    }
+
+    @Test
     void aConstraintThatFailsAtTheCommitIsAFailureOfTheHandler() {
         participant.stepInTransaction(
                 "reserve", String.class, (item, call, db) -> sql(db, "INSERT INTO stock VALUES ('a'), ('a')"));
