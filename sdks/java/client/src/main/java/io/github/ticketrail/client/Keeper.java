@@ -50,13 +50,9 @@ final class Keeper implements Runnable {
         List<Job> due = new ArrayList<>();
         for (Job job : slots.unsettled()) {
             TaskException overdue = job.task.cancellation.overdue();
-            if (overdue != null && !job.task.isStopRequested()) {
-                Log.LOG.log(Level.WARNING, Log.withIds("a handler of " + job.task.queue() + " is past its timeout", job.task));
-            }
             if (overdue != null) {
-                settler.conclude(job, Verdict.failed(overdue));
-            }
-            if (overdue != null || job.isLeaseOver()) {
+                timeOut(job, overdue);
+            } else if (job.isLeaseOver()) {
                 job.task.cancellation.cancel();
             }
             if (job.takeExtension()) {
@@ -70,6 +66,14 @@ final class Keeper implements Runnable {
         if (slots.areAll(Cancellation::isHung)) {
             throw new IllegalStateException("expected handlers that end at their timeout, but all of them hang");
         }
+    }
+
+    private void timeOut(Job job, TaskException failure) {
+        if (!job.task.isStopRequested()) {
+            Log.LOG.log(Level.WARNING, Log.withIds("a handler of " + job.task.queue() + " is past its timeout", job.task));
+        }
+        settler.conclude(job, Verdict.failed(failure));
+        job.task.cancellation.cancel();
     }
 
     private void extend(List<Job> jobs) {

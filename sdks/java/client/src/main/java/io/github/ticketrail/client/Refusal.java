@@ -95,7 +95,7 @@ record Refusal(Status.Code code, String reason, String text, Map<String, String>
         return NOT_SERVING.contains(reason);
     }
 
-    /** A token that is revoked during a long poll gets the second. */
+    /** A token that is revoked during a long poll gets PERMISSION_DENIED. */
     boolean isAboutCredentials() {
         return reason.equals("UNAUTHENTICATED") || reason.equals("PERMISSION_DENIED");
     }
