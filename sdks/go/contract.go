@@ -146,7 +146,8 @@ func encodeResult(done outcome) ([]byte, error) {
 		return nil, afterWork("COMMIT", err, true)
 	}
 	if len(result) > maxResultBytes {
-		return nil, afterWork("OUTPUT",
+		// The output is within its own limit by now, so the commit is too large.
+		return nil, afterWork("COMMIT",
 			fmt.Errorf("expected an output and a commit of at most %d bytes, but they have %d", maxResultBytes, len(result)), true)
 	}
 	return result, nil

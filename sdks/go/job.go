@@ -81,23 +81,29 @@ func (j *job) run() {
 
 var errExited = errors.New("the handler's goroutine exited")
 
-// The codes of the SDK's own permanent failures. No handler has chosen them, so they are logged as warnings.
-var sdkFailureCodes = map[string]bool{"DECODE": true, "OUTPUT": true, "COMMIT": true, "NO_SAGA": true, "NO_HANDLER": true}
+// The codes of the SDK's own failures. No handler has chosen them, so they are logged as warnings.
+var sdkFailureCodes = map[string]bool{
+	"DECODE": true, "OUTPUT": true, "COMMIT": true, "ROLLED_BACK": true, "NO_SAGA": true, "NO_HANDLER": true,
+}
 
 // fail makes an error the verdict, and logs it.
 func (j *job) fail(err error) failureKind {
 	f := describe(err)
 	if j.decide(f.settlement(), nil) {
-		level, attributes := slog.LevelDebug, []any{"queue", j.task.Queue, "id", j.id, "code", f.code, "error", f.text}
-		attributes = append(attributes, j.logFields()...)
-		if panicked, ok := f.cause.(*panicError); ok {
-			level, attributes = slog.LevelError, append(attributes, "stack", string(panicked.stack))
-		} else if f.kind == kindUnavailable || f.kind == kindRetry || sdkFailureCodes[f.code] {
-			level = slog.LevelWarn
-		}
-		j.worker.client.log().Log(j.ctx, level, "ticketrail: a handler failed", attributes...)
+		j.logFailure(f)
 	}
 	return f.kind
+}
+
+func (j *job) logFailure(f failure) {
+	level, attributes := slog.LevelDebug, []any{"queue", j.task.Queue, "id", j.id, "code", f.code, "error", f.text}
+	attributes = append(attributes, j.logFields()...)
+	if panicked, ok := f.cause.(*panicError); ok {
+		level, attributes = slog.LevelError, append(attributes, "stack", string(panicked.stack))
+	} else if f.kind == kindUnavailable || f.kind == kindRetry || sdkFailureCodes[f.code] {
+		level = slog.LevelWarn
+	}
+	j.worker.client.log().Log(j.ctx, level, "ticketrail: a handler failed", attributes...)
 }
 
 // logFields returns the ids that lead to the message, its saga and its trace.

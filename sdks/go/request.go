@@ -189,7 +189,7 @@ func (c *Client) attempt(ctx context.Context, r *request, wait time.Duration, de
 	if !sent {
 		failed = &Error{Kind: ErrUnavailable, Text: answer.Message()}
 	}
-	// A token that is revoked during a long poll gets the second.
+	// A long poll ends with PERMISSION_DENIED if its token is revoked.
 	if (failed.Reason == "UNAUTHENTICATED" || failed.Reason == "PERMISSION_DENIED") && routes.renew(a.node, r.sentAt) {
 		failed.final = false
 	}

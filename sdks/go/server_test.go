@@ -2,6 +2,7 @@ package ticketrail_test
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -98,6 +99,53 @@ func TestAHandlerThatExitsIsRetried(t *testing.T) {
 	})
 	if got := next(ctx, t, failures); got != 1 {
 		t.Errorf("expected one failure, but got %d", got)
+	}
+}
+
+// failureCodes is a log handler that passes on the code of each warning.
+type failureCodes struct {
+	slog.Handler
+	codes chan<- string
+}
+
+func (failureCodes) Enabled(_ context.Context, level slog.Level) bool { return level >= slog.LevelWarn }
+
+func (f failureCodes) Handle(_ context.Context, record slog.Record) error {
+	for attribute := range record.Attrs {
+		if attribute.Key == "code" {
+			f.codes <- attribute.Value.String()
+		}
+	}
+	return nil
+}
+
+func TestACommitThatCanNeverSucceedIsNotRetried(t *testing.T) {
+	ctx, server, _ := start(t, "queues: { orders: {}, next: {} }")
+	codes := make(chan string, 16)
+	client := server.Client(ticketrail.WithLogger(slog.New(failureCodes{slog.DiscardHandler, codes})))
+	messages := []ticketrail.Message{{Body: make([]byte, 2_000_000)}, {Body: make([]byte, 20_000_000)}, {Group: "\xff"}}
+	background(t, func(ctx context.Context) error {
+		return ticketrail.Work(ctx, client, "orders", func(_ context.Context, index int, _ *ticketrail.Task) (any, error) {
+			return ticketrail.Commit{Enqueue: []ticketrail.Enqueue{{Queue: "next", Message: messages[index]}}}, nil
+		})
+	})
+	for index := range messages {
+		_, err := client.Send(ctx, "orders", ticketrail.Message{Body: index})
+		check(t, err)
+		if code := next(ctx, t, codes); code != "COMMIT" {
+			t.Errorf("expected a warning with the code COMMIT, but got %s", code)
+		}
+	}
+	var shown struct {
+		Dead  int
+		Stats struct{ Failed int }
+	}
+	for shown.Dead < len(messages) {
+		check(t, ctx.Err())
+		check(t, json.Unmarshal([]byte(server.Rail("queue", "show", "orders", "-o", "json")), &shown))
+	}
+	if shown.Stats.Failed != len(messages) {
+		t.Errorf("expected one failure for each message, but got %d in all", shown.Stats.Failed)
 	}
 }
 

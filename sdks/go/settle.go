@@ -98,7 +98,8 @@ func (w *worker) settleAlone(j *job, verdict *wire.Settlement) {
 	}
 }
 
-// settleWithCommit acks a message together with other changes. If they are refused, the message is retried.
+// settleWithCommit acks a message together with other changes. If they are refused, the message is retried, unless
+// they can never succeed.
 func (w *worker) settleWithCommit(j *job, commit *wire.CommitRequest) {
 	commit.Settle = slices.Concat([]*wire.Settlement{j.verdict}, commit.Settle)
 	for {
@@ -112,14 +113,26 @@ func (w *worker) settleWithCommit(j *job, commit *wire.CommitRequest) {
 			continue
 		case err == nil, Reason(err) == "LEASE_LOST", isTransient(err) && !errors.Is(err, ErrRefused):
 			w.finish(j, err)
-		case errors.As(err, &refusal) && refusal.Reason != "":
+		case !errors.As(err, &refusal):
+			// The request cannot be encoded.
+			w.failCommit(j, afterWork("COMMIT", err, j.sagaID != ""))
+		case refusal.Reason == "INVALID":
+			w.failCommit(j, afterWork("COMMIT", errors.New(refusal.Text), j.sagaID != ""))
+		case refusal.Reason != "":
 			w.client.log().Warn("ticketrail: the commit of a handler was refused", "id", j.id, "error", err)
 			w.settleAlone(j, describe(Retry(refusal.Reason, errors.New(refusal.Text))).settlement())
 		default:
-			w.settleAlone(j, describe(Retry("COMMIT", err)).settlement())
+			w.failCommit(j, Retry("COMMIT", err))
 		}
 		return
 	}
+}
+
+// failCommit logs a failure, and sends it in place of the job's ack.
+func (w *worker) failCommit(j *job, err *TaskError) {
+	f := describe(err)
+	j.logFailure(f)
+	w.settleAlone(j, f.settlement())
 }
 
 func (w *worker) settleCall(settlements []*wire.Settlement, timeout time.Duration) ([]*wire.SettleResult, error) {

@@ -24,7 +24,8 @@ const (
 )
 
 // A Result is what a handler returns to make further changes together with its ack. If one of them is refused, nothing
-// happens, and the message is retried with the reason as its code.
+// happens, and the message is retried with the reason as its code. A commit that is invalid or too large fails with the code
+// COMMIT instead, and the handler does not run again.
 type Result struct {
 	// Output is the handler's output, if it has one.
 	Output any

@@ -13,6 +13,7 @@ import (
 	"math"
 	"os"
 	"os/exec"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -55,8 +56,21 @@ type command struct {
 	Ask           *bool
 }
 
+// A payload is the body of a message or an event.
+type payload struct {
+	Body json.RawMessage
+	Pad  *int
+}
+
+func (p payload) value() any {
+	if p.Pad != nil {
+		return strings.Repeat("x", *p.Pad)
+	}
+	return p.Body
+}
+
 type message struct {
-	Body     json.RawMessage
+	payload
 	DelayMS  int `json:"delay_ms"`
 	Group    string
 	DedupID  string `json:"dedup_id"`
@@ -66,18 +80,18 @@ type message struct {
 
 func (m message) convert() ticketrail.Message {
 	return ticketrail.Message{
-		Body: m.Body, Delay: millis(m.DelayMS), Group: m.Group, DedupID: m.DedupID, Priority: m.Priority, Headers: m.Headers,
+		Body: m.value(), Delay: millis(m.DelayMS), Group: m.Group, DedupID: m.DedupID, Priority: m.Priority, Headers: m.Headers,
 	}
 }
 
 type event struct {
-	Body        json.RawMessage
+	payload
 	Type, ID    string
 	AggregateID string `json:"aggregate_id"`
 }
 
 func (e event) convert() ticketrail.Event {
-	return ticketrail.Event{Body: e.Body, Type: e.Type, ID: e.ID, AggregateID: e.AggregateID}
+	return ticketrail.Event{Body: e.value(), Type: e.Type, ID: e.ID, AggregateID: e.AggregateID}
 }
 
 type start struct {
