@@ -6,8 +6,12 @@ import { ClientError, type Commit, type EventOptions, type NewMessage } from "@t
 
 type Headers = Record<string, string>;
 
-interface Message {
-  body: unknown;
+interface Payload {
+  body?: unknown;
+  pad?: number;
+}
+
+interface Message extends Payload {
   delay_ms?: number;
   group?: string;
   dedup_id?: string;
@@ -15,8 +19,7 @@ interface Message {
   headers?: Headers;
 }
 
-interface Event {
-  body: unknown;
+interface Event extends Payload {
   type: string;
   id?: string;
   aggregate_id?: string;
@@ -104,10 +107,14 @@ export function eventOf({ type, id, aggregate_id }: Event): EventOptions {
   return { type, id, aggregateId: aggregate_id };
 }
 
+function bodyOf({ body, pad }: Payload): unknown {
+  return pad === undefined ? body : "x".repeat(pad);
+}
+
 export function commitOf({ enqueue, publish, start }: Changes): Commit {
   return {
-    enqueue: enqueue?.map(({ queue, message }) => ({ queue, ...messageOf(message) })),
-    publish: publish?.map(({ topic, event }) => ({ topic, body: event.body, ...eventOf(event) })),
+    enqueue: enqueue?.map(({ queue, message }) => ({ queue, ...messageOf(message), body: bodyOf(message) })),
+    publish: publish?.map(({ topic, event }) => ({ topic, body: bodyOf(event), ...eventOf(event) })),
     start,
   };
 }

@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { after, describe, it } from "node:test";
 import { promisify } from "node:util";
 
-import { TaskError, type Task } from "@ticketrail/client";
+import { TaskError, withCommit, type Task } from "@ticketrail/client";
 import { TestServer } from "@ticketrail/client/testing";
 import { build } from "esbuild";
 
@@ -81,6 +81,27 @@ describe("with a real server", { concurrency: true }, () => {
       },
     );
   });
+
+  for (const size of [2_000_000, 20_000_000]) {
+    it(`a commit of ${size} bytes is logged and dead-lettered at once`, async () => {
+      const name = `commits-${size}`;
+      const warnings: string[] = [];
+      const queue = server.client({ logger: { warn: (text) => warnings.push(text) } }).queue(name);
+      const { id } = await queue.send(1);
+      const handler = () => withCommit({ enqueue: [{ queue: name, body: new Uint8Array(size) }] });
+      const stats = await during(
+        (signal) => queue.work(handler, { signal }),
+        () =>
+          until("a dead letter", async () => {
+            const shown = await server.rail(["queue", "show", name, "-o", "json"]);
+            const { dead, stats } = JSON.parse(shown) as { dead: number; stats: { failed: number } };
+            return dead > 0 ? stats : undefined;
+          }),
+      );
+      assert.equal(stats.failed, 1);
+      assert.match(warnings.join("\n"), new RegExp(`message_id=${id} on ${name} failed with COMMIT: .*at most`));
+    });
+  }
 
   it("a message is held even if its handler names no valid dependency", async () => {
     await client.queue("held").send(1);

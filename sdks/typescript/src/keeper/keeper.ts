@@ -6,6 +6,7 @@ import { ClientError, ConfigError, RefusedError } from "../errors.js";
 import { Ticket, waitingHelps, type Options, type Rpc } from "../rpc/rpc.js";
 import { now, sleep, TIMER_MAX_MS, toDuration, toMs } from "../time.js";
 import { QueueService, type Delivery } from "../wire.js";
+import { originOf, type Origin } from "../worker/origin.js";
 import { claim, type FromKeeper, type Start, type ToKeeper } from "../worker/protocol.js";
 import type { WorkerState } from "../worker/task.js";
 import type { Verdict } from "../worker/verdict.js";
@@ -36,6 +37,7 @@ const RELEASE: Verdict = { kind: "release" };
 interface Held extends Lease {
   readonly serial: number;
   readonly name: string;
+  readonly origin: Origin;
   /** The queue's limits count leases, so the slot stays taken until the settlement. */
   readonly isLimited: boolean;
   readonly hasDependency: boolean;
@@ -73,7 +75,7 @@ export class Keeper {
     this.#free = start.concurrency;
     const ended = this.#ended.signal;
     setMaxListeners(0, ended);
-    this.#settler = new Settler(rpc, ended);
+    this.#settler = new Settler(rpc, ended, (text) => this.#warn(text));
     const events = { over: (held: Held) => this.#onLeaseExpired(held), lost: (held: Held) => this.#lost(held) };
     this.#leases = new Leases(rpc, start.leaseMs, events, ended);
     start.port.on("message", (message: ToKeeper) => this.#onMessage(message));
@@ -152,6 +154,7 @@ export class Keeper {
       const held: Held = {
         serial,
         name: `${task.id} on ${task.queue}`,
+        origin: originOf(task),
         // A copy, so that the lease does not keep the whole reply in memory.
         token: delivery.leaseToken.slice(),
         isLimited: delivery.limited,
@@ -258,7 +261,7 @@ export class Keeper {
       this.#settling--;
       this.#settled(held);
     };
-    this.#settler.settle({ token: held.token, verdict, done });
+    this.#settler.settle({ token: held.token, origin: held.origin, verdict, done });
   }
 
   #settled(held: Held): void {

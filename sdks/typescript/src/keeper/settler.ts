@@ -6,7 +6,9 @@ import { waitingHelps, type Rpc } from "../rpc/rpc.js";
 import { itemRefusal } from "../rpc/status.js";
 import { sleep, toDuration } from "../time.js";
 import { CommitRequestSchema, QueueService, SettlementSchema } from "../wire.js";
-import { CODE_MAX, cut, TEXT_MAX, type Verdict } from "../worker/verdict.js";
+import { logLine, type Origin } from "../worker/origin.js";
+import { TaskError } from "../worker/task.js";
+import { afterWork, CODE_MAX, failureOf, TEXT_MAX, type Verdict } from "../worker/verdict.js";
 import { BATCH_MAX } from "./leases.js";
 
 const BATCH_BYTES = 1 << 20;
@@ -18,6 +20,7 @@ const CALL_MS = 30_000;
 
 interface Item {
   token: Uint8Array;
+  origin: Origin;
   verdict: Verdict;
   /** Called once, with the reason if the server did not take the verdict. */
   done: (refused?: string) => void;
@@ -35,6 +38,7 @@ export class Settler {
   constructor(
     private readonly rpc: Rpc,
     private readonly ended: AbortSignal,
+    private readonly warn: (text: string) => void,
   ) {}
 
   settle(item: Item): void {
@@ -110,8 +114,13 @@ export class Settler {
       if (isPassing(error)) return this.#again([item], error);
       const reason = error instanceof ClientError ? error.reason : "";
       if (reason === "LEASE_LOST") return item.done(textOf(error));
-      const code = cut(reason || "COMMIT", CODE_MAX);
-      this.settle({ ...item, verdict: { kind: "retry", code, text: cut(textOf(error), TEXT_MAX) } });
+      // An invalid commit can never succeed. That includes one that is too large for a request.
+      const failure =
+        reason === "INVALID"
+          ? afterWork("COMMIT", textOf(error), item.origin.sagaId !== undefined)
+          : TaskError.retry(reason || "COMMIT", textOf(error));
+      if (failure.code === "COMMIT") this.warn(logLine(item.origin, `failed with COMMIT: ${failure.message}`));
+      this.settle({ ...item, verdict: failureOf(failure) });
     }
   }
 }

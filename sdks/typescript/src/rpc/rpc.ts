@@ -234,7 +234,7 @@ export class Rpc {
         routes.leave(origin);
         throw new NoAnswer(`${origin}: ${refusal.message}`, true);
       }
-      // A token that is revoked during a long poll gets the second.
+      // A long poll ends with PERMISSION_DENIED if its token is revoked.
       if (refusal && (refusal.reason === "UNAUTHENTICATED" || refusal.reason === "PERMISSION_DENIED")) {
         await within(this.#credentials.renew(), ATTEMPT_MS, () => new NoAnswer("tokenFunction gave no token in time", false));
         if (this.settings.tls !== connection.tls) connection.close();

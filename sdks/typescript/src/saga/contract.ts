@@ -110,7 +110,8 @@ export function encodeResult({ output, commit }: Result): Uint8Array {
   const result = toBinary(CommitRequestSchema, request);
   if (output.length <= OUTPUT_MAX && result.length <= RESULT_MAX) return result;
   const expected = `expected an output of at most ${OUTPUT_MAX} bytes, and ${RESULT_MAX} with its commit`;
-  throw afterWork("OUTPUT", `${expected}, but they have ${output.length} and ${result.length}`, true);
+  const code = output.length > OUTPUT_MAX ? "OUTPUT" : "COMMIT";
+  throw afterWork(code, `${expected}, but they have ${output.length} and ${result.length}`, true);
 }
 
 export function decodeResult(result: Uint8Array): Result {

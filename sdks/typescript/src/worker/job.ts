@@ -13,12 +13,13 @@ import { now, timers } from "../time.js";
 import { inSpan } from "../trace.js";
 import { CommitRequestSchema } from "../wire.js";
 import { textWithCauses, verdictIn } from "./causes.js";
+import { logLine, originOf } from "./origin.js";
 import type { Delivered } from "./protocol.js";
 import { TaskError, type Handler, type Task } from "./task.js";
 import { afterWork, failureOf, OUTPUT_MAX, type Failure, type Verdict } from "./verdict.js";
 
 /** The codes of the SDK's own failures. No handler has chosen them, so they are logged. */
-const SDK_FAILURE_CODES = new Set(["DECODE", "OUTPUT", "COMMIT", "NO_SAGA", "NO_HANDLER"]);
+const SDK_FAILURE_CODES = new Set(["DECODE", "OUTPUT", "COMMIT", "ROLLED_BACK", "NO_SAGA", "NO_HANDLER"]);
 
 /** What a handler has returned, encoded. */
 export interface Result {
@@ -140,12 +141,8 @@ export class Job {
     }
   }
 
-  /** Logs with the ids that lead to the message, its saga and its trace. */
   #warn(text: string): void {
-    const { id, queue, saga, headers } = this.task;
-    const ids = Object.entries({ message_id: id, saga_id: saga?.id, trace_id: headers.traceparent?.split("-")[1] });
-    const fields = ids.flatMap(([name, value]) => (value === undefined ? [] : [`${name}=${value}`]));
-    this.host.warn(`${fields.join(" ")} on ${queue} ${text}`);
+    this.host.warn(logLine(originOf(this.task), text));
   }
 
   /** It never rejects. */
@@ -160,7 +157,7 @@ export class Job {
       // The server keeps the code and the text, but not the stack.
       if (!(error instanceof TaskError)) this.#warn(`failed: ${inspect(error)}`);
       else if (error.kind === "unavailable") this.#warn(`is held: ${textWithCauses(error)}`);
-      else if (SDK_FAILURE_CODES.has(error.code)) this.#warn(`is rejected: ${error.message}`);
+      else if (SDK_FAILURE_CODES.has(error.code)) this.#warn(`failed with ${error.code}: ${error.message}`);
       return failureOf(error);
     }
   }

@@ -20,7 +20,7 @@ export interface Start {
 export type ToThread = Start | { token: string } | { error: string };
 export type FromThread = { type: "warning"; text: string } | { type: "token" };
 
-/** Whoever claims a delivery first decides: the handler begins, or the keeper gives the message back. */
+/** Returns true only for the first claim of a delivery, so either its handler begins or the keeper releases it, never both. */
 export function claim(claims: Int32Array, index: number): boolean {
   return Atomics.exchange(claims, index, 1) === 0;
 }
