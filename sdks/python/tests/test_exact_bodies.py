@@ -96,6 +96,15 @@ def test_a_codec_replaces_json_in_commits_too():
         Commit().enqueue("next", "tea")._request("shop", codec)
 
 
+def test_a_codec_decodes_the_outputs_of_a_saga(server, name):
+    server.apply(f"sagas: {{ {name}: {{ deadline: 1h, steps: [{{ name: a, signal: true }}] }} }}")
+    with server.client(codec=Shouting()) as client:
+        client.saga(name).start("1", "order")
+        client.saga(name).signal("1", "a", "tea")
+        saga = client.saga(name).wait("1")
+    assert (saga.outputs["a"], saga.output("a", str)) == (b"TEA", "tea")
+
+
 def test_a_coroutine_behind_a_decorator_is_awaited():
     async def charge(body):
         raise PermanentError("DECLINED")

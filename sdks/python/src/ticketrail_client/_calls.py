@@ -10,7 +10,7 @@ from . import _changes, _pb
 from ._bodies import Codec
 from ._core import Core
 from ._errors import RefusedError, item_error
-from ._results import Cancelled, Published, SagaInfo, Sent, Started, phase
+from ._results import Cancelled, Published, SagaInfo, Sent, Started, phase, with_codec
 
 _LONGEST_HOLD = 30
 
@@ -69,7 +69,7 @@ async def cancel(core: Core, request: _pb.CancelSagaRequest) -> Cancelled:
 async def get(core: Core, key: _pb.SagaKey, hold: float = 0, while_status: str | None = None) -> SagaInfo:
     saga = (await core.call(_pb.GetSagaRequest(saga=key, with_payloads=True, while_status=while_status), wait=hold)).saga
     outputs = {step.name: step.output for step in saga.steps if step.output}
-    return SagaInfo(id=key.id, phase=phase(saga.phase), status=saga.status, outputs=outputs)
+    return with_codec(SagaInfo(id=key.id, phase=phase(saga.phase), status=saga.status, outputs=outputs), core.codec)
 
 
 async def wait(core: Core, key: _pb.SagaKey, timeout: float, while_status: str | None) -> SagaInfo | None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass
-from typing import Any, Literal, TypeVar, overload
+from typing import Any, ClassVar, Literal, TypeVar, overload
 
 from . import _bodies
 
@@ -72,6 +72,8 @@ class SagaInfo:
     """Its status, in the words of its definition."""
     outputs: Mapping[str, bytes]
     """The outputs of the steps that have one, by step."""
+    # Not a field, so that the constructor, `==` and `asdict` leave it out. `with_codec` sets it on an instance.
+    _codec: ClassVar[_bodies.Codec | None] = None
 
     @overload
     def output(self, step: str) -> Any: ...
@@ -79,7 +81,12 @@ class SagaInfo:
     def output(self, step: str, kind: type[T]) -> T | None: ...
     def output(self, step: str, kind: Any = Any) -> Any:
         """The output of a step, decoded like a body of the type `kind`; None if it has none."""
-        return _bodies.decode_output(self.outputs.get(step), kind)
+        return _bodies.decode_output(self.outputs.get(step), kind, self._codec)
+
+
+def with_codec(info: SagaInfo, codec: _bodies.Codec | None) -> SagaInfo:
+    object.__setattr__(info, "_codec", codec)
+    return info
 
 
 @dataclass(frozen=True, kw_only=True)
