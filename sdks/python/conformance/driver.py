@@ -65,12 +65,16 @@ def event_options(event: Json) -> Json:
     return pick(event, "type", "id", "aggregate_id")
 
 
+def body_of(given: Json) -> object:
+    return "x" * given["pad"] if "pad" in given else given["body"]
+
+
 def commit_of(parts: Json) -> rail.Commit:
     commit = rail.Commit()
     for part in parts.get("enqueue", []):
-        commit.enqueue(part["queue"], part["message"]["body"], **message_options(part["message"]))
+        commit.enqueue(part["queue"], body_of(part["message"]), **message_options(part["message"]))
     for part in parts.get("publish", []):
-        commit.publish(part["topic"], part["event"]["body"], **event_options(part["event"]))
+        commit.publish(part["topic"], body_of(part["event"]), **event_options(part["event"]))
     for part in parts.get("start", []):
         commit.start(part["definition"], part["id"], part["input"])
     return commit

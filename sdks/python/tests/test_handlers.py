@@ -1,5 +1,7 @@
 import asyncio
 import pickle
+import sys
+from types import SimpleNamespace
 
 import pytest
 
@@ -43,6 +45,49 @@ def test_a_large_output_is_final_except_in_a_saga():
 def test_an_output_that_is_not_json_ends_the_message():
     handled = run_handler(lambda _: object(), 1)
     assert (handled.verdict, handled.code) == ("permanent", "OUTPUT")
+
+
+@pytest.mark.parametrize(
+    ("add", "kind"),
+    [
+        (lambda: Commit().enqueue("next", object()), TypeError),
+        (lambda: Commit().publish("news", float("nan")), ValueError),
+        (lambda: Commit().start("order", "o-1", object()), TypeError),
+        (lambda: Commit().signal("order", "o-1", "paid", object()), TypeError),
+    ],
+)
+def test_a_commit_that_cannot_be_encoded_is_final_except_in_a_saga(add, kind, caplog):
+    def wraps(body):
+        try:
+            add()
+        except kind as error:
+            raise RuntimeError("shipping") from error
+
+    def decides(body):
+        try:
+            add()
+        except kind as error:
+            raise RetryError("MINE") from error
+
+    ends = [run_handler(lambda _: add(), 1), run_handler(wraps, 1), run_handler(lambda _: add(), 1, step="pay")]
+    assert [(end.verdict, end.code) for end in ends] == [("permanent", "COMMIT"), ("permanent", "COMMIT"), ("retry", "COMMIT")]
+    assert [record.levelname for record in caplog.records] == ["WARNING"] * 3
+    assert run_handler(decides, 1).code == "MINE"
+
+
+def test_djangos_connections_are_refreshed_for_a_def_handler_that_returns_a_coroutine(monkeypatch):
+    log = []
+
+    def sync_to_async(function):
+        return lambda: asyncio.to_thread(function)
+
+    async def query():
+        log.append("queried")
+
+    monkeypatch.setitem(sys.modules, "django.db", SimpleNamespace(close_old_connections=lambda: log.append("refreshed")))
+    monkeypatch.setitem(sys.modules, "asgiref.sync", SimpleNamespace(sync_to_async=sync_to_async))
+    assert run_handler(lambda _: query(), 1).verdict == "ack"
+    assert log == ["refreshed", "queried"]
 
 
 def test_a_call_has_its_keys_and_outputs():

@@ -3,12 +3,19 @@
 from __future__ import annotations
 
 import builtins
+from collections.abc import Callable
 
 from ._errors import DependencyUnavailableError, NoEffectError, PermanentError, TaskError
 
 _MAX_CAUSES = 16
 # The most characters of a text that leave room for its root cause.
 _OUTER_TEXT = 300
+_COMMIT_MARK = "_ticketrail_commit"
+
+
+def blame_commit(error: Exception) -> None:
+    """Marks the error as that of a change that cannot be encoded. It keeps its type, which a codec may have chosen."""
+    vars(error)[_COMMIT_MARK] = True
 
 
 def _members(error: BaseException) -> tuple[BaseException, ...]:
@@ -22,13 +29,18 @@ def _severity(error: TaskError) -> int:
     return max((rank for rank, kind in enumerate(kinds, 1) if isinstance(error, kind)), default=0)
 
 
-def verdict_in(error: BaseException | None, depth: int = 0) -> TaskError | None:
-    """The outermost TaskError. A group gets the mildest verdict of its members: a permanent one says that nothing took effect."""
+def verdict_in(error: BaseException | None, of_commit: Callable[[str], TaskError], depth: int = 0) -> TaskError | None:
+    """The outermost TaskError. A group gets the mildest verdict of its members: a permanent one says that nothing took effect.
+
+    `of_commit` makes the verdict for the text of an error that `blame_commit` has marked.
+    """
     if error is None or isinstance(error, TaskError):
         return error
+    if _COMMIT_MARK in vars(error):
+        return of_commit(f"a change of the commit cannot be encoded: {text_of(error)}")
     if depth == _MAX_CAUSES:
         return None
-    verdicts = [verdict_in(inner, depth + 1) for inner in _members(error) or (error.__cause__,)]
+    verdicts = [verdict_in(inner, of_commit, depth + 1) for inner in _members(error) or (error.__cause__,)]
     known = [verdict for verdict in verdicts if verdict is not None]
     return min(known, key=_severity) if len(known) == len(verdicts) else None
 

@@ -2,16 +2,19 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+import functools
+from collections.abc import Callable, Mapping, Sequence
 from datetime import timedelta
-from typing import TYPE_CHECKING, TypedDict
+from typing import TYPE_CHECKING, ParamSpec, TypedDict
 
-from . import _bodies, _pb, _time, _trace
+from . import _bodies, _causes, _pb, _time, _trace
 from ._bodies import Codec
 from ._settings import check_keywords
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack
+
+P = ParamSpec("P")
 
 
 class MessageOptions(TypedDict, total=False):
@@ -139,31 +142,49 @@ class Message:
         self.options = options
 
 
+def _encodes(add: Callable[P, Commit]) -> Callable[P, Commit]:
+    @functools.wraps(add)
+    def marking(*arguments: P.args, **keywords: P.kwargs) -> Commit:
+        try:
+            return add(*arguments, **keywords)
+        except Exception as error:
+            _causes.blame_commit(error)
+            raise
+
+    return marking
+
+
 class Commit:
     """Changes that take effect together or not at all. Give it to `Client.commit`, or return it from a handler.
 
     Each method adds a change and returns the commit. If the client has a codec, give the commit the same.
+    A method raises if its change cannot be encoded. If that error leaves a handler, the message fails with the code `COMMIT`,
+    and the handler does not run again.
     """
 
     def __init__(self, codec: Codec | None = None) -> None:
         self._codec = codec
         self._parts = _pb.CommitRequest()
 
+    @_encodes
     def enqueue(self, queue: str, body: object, **options: Unpack[MessageOptions]) -> Commit:
         """Sends a message, as `Queue.send` does."""
         self._parts.enqueue.append(_pb.Enqueue(queue=queue, message=message(body, options, self._codec)))
         return self
 
+    @_encodes
     def publish(self, topic: str, body: object, **options: Unpack[EventOptions]) -> Commit:
         """Publishes an event, as `Topic.publish` does."""
         self._parts.publish.append(_pb.Publish(topic=topic, event=event(body, options, self._codec)))
         return self
 
+    @_encodes
     def start(self, definition: str, id: str, input: object, **options: Unpack[StartOptions]) -> Commit:
         """Starts a saga, as `Saga.start` does."""
         self._parts.saga.append(_pb.SagaPart(start=start(_pb.SagaKey(definition=definition, id=id), input, options, self._codec)))
         return self
 
+    @_encodes
     def signal(self, definition: str, id: str, step: str, output: object = None) -> Commit:
         """Completes a step that no worker has, as `Saga.signal` does."""
         self._parts.saga.append(
@@ -171,6 +192,7 @@ class Commit:
         )
         return self
 
+    @_encodes
     def signal_failure(self, definition: str, id: str, step: str, code: str, text: str = "") -> Commit:
         """Fails a step that no worker has, as `Saga.signal_failure` does."""
         self._parts.saga.append(
@@ -178,6 +200,7 @@ class Commit:
         )
         return self
 
+    @_encodes
     def cancel(self, definition: str, id: str, reason: str = "") -> Commit:
         """Cancels a saga, as `Saga.cancel` does."""
         self._parts.saga.append(_pb.SagaPart(cancel=cancel(_pb.SagaKey(definition=definition, id=id), reason)))

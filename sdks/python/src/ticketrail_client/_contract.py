@@ -108,7 +108,8 @@ def encode(result: Result) -> bytes:
     encoded = stored.SerializeToString(deterministic=True)
     if len(output) > OUTPUT_BYTES or len(encoded) > _RESULT_BYTES:
         limits = f"at most {OUTPUT_BYTES} bytes, and {_RESULT_BYTES} with its commit"
-        raise after_work(f"expected an output of {limits}, but they have {len(output)} and {len(encoded)}", in_saga=True)
+        code = "OUTPUT" if len(output) > OUTPUT_BYTES else "COMMIT"
+        raise after_work(code, f"expected an output of {limits}, but they have {len(output)} and {len(encoded)}", in_saga=True)
     return encoded
 
 

@@ -24,7 +24,7 @@ from ._errors import DependencyUnavailableError, NoEffectError, PermanentError, 
 from ._task import Job, Output
 
 OUTPUT_BYTES = 64 << 10
-_SDK_FAILURE_CODES = ("DECODE", "OUTPUT", "NO_SAGA", "NO_HANDLER")
+_SDK_FAILURE_CODES = ("DECODE", "OUTPUT", "COMMIT", "ROLLED_BACK", "NO_SAGA", "NO_HANDLER")
 # The delay of a step that must not be retried without an operator. It outlasts the saga's deadline.
 _UNTIL_AN_OPERATOR = 365 * 24 * 3_600
 CANCELLED = "CancelledError"
@@ -56,12 +56,12 @@ async def _resolve_for_thread(value: Any) -> Any:
     return await _resolve(value)
 
 
-def after_work(text: str, *, in_saga: bool) -> TaskError:
+def after_work(code: str, text: str, *, in_saga: bool) -> TaskError:
     """The failure of a handler whose work is done, but whose result cannot be sent. It does not run again.
 
     A step that is rejected would count as one without an effect, so it waits for an operator or for its deadline.
     """
-    return RetryError("OUTPUT", text, delay=_UNTIL_AN_OPERATOR) if in_saga else PermanentError("OUTPUT", text)
+    return RetryError(code, text, delay=_UNTIL_AN_OPERATOR) if in_saga else PermanentError(code, text)
 
 
 class Function:
@@ -92,7 +92,7 @@ class Function:
                 raise returned
             return returned
         except Exception as error:
-            verdict = _causes.verdict_in(error)
+            verdict = _causes.verdict_in(error, functools.partial(after_work, "COMMIT", in_saga=job.delivery.HasField("saga")))
             if verdict is None or verdict is error:
                 raise
         raise verdict
@@ -169,14 +169,17 @@ class Handler(Function):
             return b"", None
         if not isinstance(returned, Output):
             returned = Output(None, returned) if isinstance(returned, Commit) else Output(returned)
+        in_saga = job.delivery.HasField("saga")
         try:
             if type(returned.value).__module__.endswith("ticketrail_client._task"):
                 raise TypeError("expected an Output of this copy of ticketrail_client, and none inside another")
-            commit = returned.commit._request(namespace, self._codec) if returned.commit else None
-            return _bodies.encode_output(returned.value, self._codec), commit
+            output = _bodies.encode_output(returned.value, self._codec)
         except Exception as error:
-            text = f"the output of {self.name} cannot be sent: {error}"
-            raise after_work(text, in_saga=job.delivery.HasField("saga")) from None
+            raise after_work("OUTPUT", f"the output of {self.name} cannot be sent: {error}", in_saga=in_saga) from None
+        try:
+            return output, returned.commit._request(namespace, self._codec) if returned.commit else None
+        except Exception as error:
+            raise after_work("COMMIT", f"the commit of {self.name} cannot be sent: {error}", in_saga=in_saga) from None
 
     def require_blocking(self) -> None:
         if self.is_async:
@@ -216,7 +219,7 @@ async def _judge(route: Route, job: Job) -> Verdict:
             output, commit = await route.work(job)
         if len(output) > OUTPUT_BYTES:
             text = f"expected an output of at most {OUTPUT_BYTES} bytes, but the handler gave {len(output)}"
-            raise after_work(text, in_saga=job.delivery.HasField("saga"))
+            raise after_work("OUTPUT", text, in_saga=job.delivery.HasField("saga"))
         return _pb.Settlement(ack=_pb.Ack(output=output)), commit
     except TaskError as error:
         # The SDK's own failures would otherwise show only in the message's history.

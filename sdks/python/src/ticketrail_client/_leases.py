@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import collections
+import logging
 import math
 from collections.abc import Callable, Coroutine
 from time import monotonic
@@ -12,7 +13,7 @@ from typing import Any
 from . import _io, _pb, _time
 from ._core import Core, backoff, log, waiting_helps
 from ._errors import RefusedError, RetryError, TicketrailError, item_error
-from ._handler import failure
+from ._handler import after_work, failure, log_failure
 from ._routes import ATTEMPT
 from ._task import Job
 
@@ -171,6 +172,11 @@ class Leases:
             except TicketrailError as error:
                 if error.reason == "LEASE_LOST":
                     self._end(job, "lost", error)
+                elif error.reason == "INVALID":
+                    # It can never succeed. That includes a commit that is too large for a request.
+                    failed = after_work("COMMIT", str(error), in_saga=job.delivery.HasField("saga"))
+                    log_failure(job, logging.WARNING, failed)
+                    self._send_later(job, failure(failed))
                 elif _is_final(error):
                     log.warning("the commit of message %s was refused: %s", job.delivery.message.id, error)
                     self._send_later(job, failure(RetryError(error.reason or "COMMIT", str(error))))

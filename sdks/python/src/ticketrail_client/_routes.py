@@ -266,7 +266,7 @@ class Routes:
         followed = self._follow(node, leader)
         if error is None:
             return reply, sent
-        # A token that is revoked during a long poll gets the second.
+        # A long poll ends with PERMISSION_DENIED if its token is revoked.
         if error.reason in ("UNAUTHENTICATED", "PERMISSION_DENIED") and self._renew(node, sent):
             raise UnavailableError(str(error))
         if not followed and not isinstance(error, RefusedError) and error.reason != "UPGRADING":
