@@ -5,7 +5,7 @@ import threading
 import pytest
 
 from support import stats, until
-from ticketrail_client import Client, Task, Worked, _run
+from ticketrail_client import Client, Commit, Task, Worked, _run
 
 
 def test_a_handler_sees_the_event(server, client, name):
@@ -43,6 +43,25 @@ def test_a_worker_stops_while_the_cluster_is_down(dead_address, monkeypatch):
     worker = Client(dead_address).queue("q").worker(lambda _: None)
     threading.Timer(0.1, worker.stop).start()
     assert worker.run() == Worked()
+
+
+def test_a_worker_is_not_stopped_before_its_start(client, name):
+    worker, unused = (client.queue(name).worker(lambda _: None) for _ in range(2))
+    assert worker.state == "starting"
+    with worker:
+        assert worker.state == "working"
+    unused.stop()
+    assert (worker.state, unused.state) == ("stopped", "stopped")
+
+
+@pytest.mark.parametrize("size", [2_000_000, 20_000_000])
+def test_a_commit_that_is_too_large_is_dead_lettered_at_once(server, client, name, size, caplog):
+    sent = client.queue(name).send(1)
+    with client.queue(name).worker(lambda _: Commit().enqueue(name, bytes(size))):
+        until(lambda: stats(server, name)["failed"])
+    assert (stats(server, name)["failed"], stats(server, f"{name}.dlq")["ready"]) == (1, 1)
+    (logged,) = [record.getMessage() for record in caplog.records if getattr(record, "message_id", "") == sent.id]
+    assert "COMMIT: " in logged and "at most" in logged
 
 
 def test_handlers_run_where_they_belong(server, name):

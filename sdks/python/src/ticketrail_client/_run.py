@@ -43,8 +43,10 @@ _BEGIN_TIMEOUT = 5
 _HUNG_AFTER_TIMEOUTS = 5
 _HUNG_AFTER_MIN = 5
 
-WorkerState = Literal["working", "disconnected", "stalled", "draining", "stopped"]
-"""`disconnected`: its receives fail, and it keeps trying. `stalled`: its loop is blocked, or all its handlers are overdue."""
+WorkerState = Literal["starting", "working", "disconnected", "stalled", "draining", "stopped"]
+"""`starting`: it has not run yet. `disconnected`: its receives fail, and it keeps trying. `stalled`: its loop is blocked, or all
+its handlers are overdue.
+"""
 
 
 @dataclass(frozen=True)

@@ -42,8 +42,10 @@ class BaseWorker:
 
     @property
     def state(self) -> WorkerState:
-        """What the worker does, for a health check. It is `stopped` before its start too."""
-        return "stopped" if self._run is None else self._run.state
+        """What the worker does, for a health check."""
+        if self._run is None:
+            return "stopped" if self._stopped else "starting"
+        return self._run.state
 
     def stop(self) -> None:
         """Begins a graceful stop, and returns at once. Any thread may call it, and a signal handler too."""
