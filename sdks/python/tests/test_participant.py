@@ -1,12 +1,15 @@
 import asyncio
 import contextlib
+import logging
+import subprocess
+import sys
 from functools import partial
 
 import psycopg
 import pytest
 
 from support import stats, until
-from ticketrail_client import DependencyUnavailableError, MemoryInbox, RetryError, _contract, _inbox, _io, _pb
+from ticketrail_client import Commit, DependencyUnavailableError, MemoryInbox, RetryError, _contract, _inbox, _io, _pb
 from ticketrail_client.postgres import PostgresInbox
 
 
@@ -92,6 +95,92 @@ def test_a_transaction_commits_with_its_record_or_not_at_all(server, inbox, conn
     assert query(conninfo, "SELECT key FROM effects ORDER BY key") == [("attempt 3",), ("undo",)]
     assert query(conninfo, "SELECT key, state FROM ticketrail_inbox") == [(f"default|{name}|a|do|1", "undone")]
     assert stats(server, name)["failed"] == 2
+
+
+@pytest.mark.parametrize("is_participant", [False, True])
+@pytest.mark.parametrize("size", [2_000_000, 20_000_000])
+def test_a_step_whose_commit_is_too_large_waits_for_an_operator(server, client, name, size, is_participant, caplog):
+    def step(input):
+        return Commit().enqueue(f"{name}.next", bytes(size))
+
+    define(server, name)
+    if is_participant:
+        worker = client.participant(MemoryInbox())
+        worker.step(name)(step)
+    else:
+        worker = client.queue(name).worker(step)
+    with worker:
+        client.saga(name).start("1", {})
+        until(lambda: stats(server, name)["failed"])
+    assert [stats(server, name)[count] for count in ("failed", "delayed", "moved_out")] == [1, 1, 0]
+    assert client.saga(name).get("1").phase == "running"
+    assert "COMMIT: " in caplog.text
+
+
+def test_writes_after_a_handlers_own_rollback_are_discarded(server, client, inbox, conninfo, name, caplog):
+    define(server, name)
+    participant = client.participant(inbox)
+
+    @participant.step(name, transaction=True)
+    def step(input, call, db):
+        if call.task.receive_count == 1:
+            db.execute("ROLLBACK")
+        db.execute("INSERT INTO effects VALUES (%s)", [f"attempt {call.task.receive_count}"])
+
+    with participant:
+        client.saga(name).start("1", {})
+        client.saga(name).signal("1", "b")
+        assert client.saga(name).wait("1").phase == "completed"
+    assert query(conninfo, "SELECT key FROM effects") == [("attempt 2",)]
+    assert "ROLLED_BACK: " in caplog.text
+
+
+@pytest.mark.parametrize("goes_on", [False, True])
+def test_a_timeout_in_a_transaction_is_no_outage(server, client, inbox, conninfo, name, goes_on, caplog):
+    define(server, name)
+    caplog.set_level(logging.INFO, "ticketrail_client")
+    participant = client.participant(inbox, timeout=1, concurrency=1)
+
+    @participant.step(name, transaction=True)
+    def step(input, call, db):
+        participant.stop()
+        until(lambda: not query(conninfo, f"SELECT 1 FROM pg_stat_activity WHERE pid = {db.info.backend_pid}"))
+        if goes_on:
+            db.execute("SELECT 1")
+
+    client.saga(name).start("1", {})
+    assert participant.run().retried == 1
+    assert "its transaction is rolled back" in caplog.text
+    assert "expected the inbox to answer" not in caplog.text
+
+
+def test_only_an_outage_at_the_commit_counts_as_unavailable(inbox):
+    async def commit_after(sql):
+        async with inbox._begin(60, is_async=False) as db:
+            await db.run(sql)
+
+    twice = "CREATE TABLE seats (n int UNIQUE INITIALLY DEFERRED); INSERT INTO seats VALUES (1), (1)"
+    with pytest.raises(RetryError, match="23505"):
+        _io.drive(commit_after(twice))
+    disk_full = """CREATE FUNCTION fail() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RAISE disk_full; END';
+        CREATE CONSTRAINT TRIGGER fails AFTER INSERT ON effects INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION fail();
+        INSERT INTO effects VALUES ('x')"""
+    with pytest.raises(DependencyUnavailableError):
+        _io.drive(commit_after(disk_full))
+
+
+@pytest.mark.parametrize("last", ["", "del inbox; gc.collect()"])
+def test_an_inbox_that_is_not_closed_causes_no_warning(conninfo, last):
+    program = [
+        "import gc, sys",
+        "from ticketrail_client.postgres import PostgresInbox",
+        "inbox = PostgresInbox(sys.argv[1])",
+        "inbox.create_table()",
+        last,
+    ]
+    command = [sys.executable, "-Wa", "-c", "\n".join(program), conninfo]
+    done = subprocess.run(command, capture_output=True, text=True, timeout=60)
+    assert (done.returncode, done.stderr) == (0, "")
 
 
 def test_a_key_is_escaped_if_the_database_cannot_store_it(postgres, name):

@@ -7,9 +7,11 @@ import contextlib
 import os
 import socket
 import threading
+import weakref
 from collections.abc import AsyncIterator, Awaitable, Callable
 from datetime import datetime, timedelta, timezone
 from importlib import resources
+from time import monotonic
 from typing import Any
 
 from . import _io, _time
@@ -51,6 +53,8 @@ _CLOSE_GUARD = "CLOSE ticketrail_guard"
 # The beginnings of the SQLSTATEs that no message is to blame for. All SDKs have this table.
 _OUTAGES = ("080", "25006", "53", "57P", "58", "XX")
 _ESCAPES = {"\t": r"\t", "\r": r"\r", "\n": r"\n", "'": r"\'", '"': r"\"", "\\": r"\\"}
+# A process id, and the loop of async connections.
+_PoolKey = tuple[int, asyncio.AbstractEventLoop | None]
 
 
 class PostgresInbox(Inbox):
@@ -71,7 +75,9 @@ class PostgresInbox(Inbox):
                 raise ValueError("expected a PostgreSQL URL or `name=value` pairs, but the conninfo is neither") from None
         self._conninfo = conninfo
         self._connections = connections
-        self._pools: dict[tuple[int, asyncio.AbstractEventLoop | None], _Pool] = {}
+        self._pools: dict[_PoolKey, _Pool] = {}
+        # psycopg warns about a connection that is still open when it is collected. This also runs at exit.
+        weakref.finalize(self, _close_pools, self._pools)
 
     def create_table(self) -> None:
         """Creates the table, unless it exists. It blocks, and raises psycopg's errors."""
@@ -87,9 +93,7 @@ class PostgresInbox(Inbox):
 
     def close(self) -> None:
         """Closes the idle connections. A later use opens new ones."""
-        for (pid, _), pool in list(self._pools.items()):
-            if pid == os.getpid():
-                pool.close()
+        _close_pools(self._pools)
 
     async def _administer(self, sql: str, values: list[object] | None) -> int:
         try:
@@ -203,6 +207,12 @@ class _Pool:
             connection.pgconn.finish()
 
 
+def _close_pools(pools: dict[_PoolKey, _Pool]) -> None:
+    for (pid, _), pool in list(pools.items()):
+        if pid == os.getpid():
+            pool.close()
+
+
 def _escape(key: str) -> str:
     """As Rust's `escape_default`. No namespace has a backslash, so this is no other step's key."""
     return "\\" + "".join(_ESCAPES.get(c) or (c if " " <= c <= "~" else f"\\u{{{ord(c):x}}}") for c in key)
@@ -217,6 +227,7 @@ class _Transaction:
     def __init__(self, connection: Any, idle: float) -> None:
         self.connection = connection
         self._is_async = isinstance(connection, psycopg.AsyncConnection)
+        self._idle = idle
         self._lock_wait = idle + _SILENCE
         self.met_outage = False
 
@@ -230,6 +241,18 @@ class _Transaction:
 
     async def guarded(self, handler: Callable[[], Awaitable[Result]]) -> Result:
         """Runs a handler, and makes sure that it leaves the transaction open."""
+        ends = monotonic() + self._idle
+        try:
+            return await self._guard(handler)
+        except DependencyUnavailableError as error:
+            # PostgreSQL ends a session that is idle for this long. Its last error, 25P03, may be lost with the connection.
+            is_cut_off = isinstance(error.__cause__, psycopg.Error) and error.__cause__.sqlstate in ("25P03", None)
+            if is_cut_off and self.connection.broken and monotonic() >= ends:
+                text = f"expected the handler to end within {self._idle:g} s, but it did not, so its transaction is rolled back"
+                raise RetryError("TIMEOUT", text) from None
+            raise
+
+    async def _guard(self, handler: Callable[[], Awaitable[Result]]) -> Result:
         await self.run(_OPEN_GUARD)
         watchdog = _io.submit(self._hang_up(self._lock_wait))
         try:
@@ -248,7 +271,7 @@ class _Transaction:
             await self.run("COMMIT")
         except TaskError as error:
             # A deferred constraint is checked only now, and it is the handler that has broken it.
-            if not self._note_outage(error) and (state := getattr(error.__cause__, "sqlstate", None)):
+            if not self.met_outage and (state := getattr(error.__cause__, "sqlstate", None)):
                 raise RetryError(state, str(error.__cause__)) from error.__cause__
             raise
 
