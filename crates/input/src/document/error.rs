@@ -52,7 +52,8 @@ impl Error {
 
     /// The mistake is in the value of this entry. `is_name`: the user has chosen its key.
     pub(super) fn within(mut self, entry: &Entry, is_name: bool) -> Self {
-        match self.rest_of_name.take().filter(|_| is_name) {
+        // A name that has a dot was not split.
+        match self.rest_of_name.take().filter(|_| is_name && !entry.key.contains('.')) {
             Some(rest) => {
                 let name = format!("{}.{rest}", entry.key);
                 self.what = format!("expected a name with dots in quotes, but it has none; write it as here: {name:?}");

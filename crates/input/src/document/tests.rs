@@ -89,6 +89,7 @@ fn a_mistake_has_its_line_its_keys_and_plain_words() {
         (toml("[queues.a]\nowner = “x”"), "line 2: expected TOML, but this line has typographic quotes"),
         (toml("[queues.a]\n[queues.a]"), "line 2: expected TOML, but this key is given twice"),
         (toml("\n[queues.a.b.c]\ndepth = 1"), "line 2: queues.\"a.b.c\": expected a name with dots in quotes"),
+        (yaml("queues:\n  a.b:\n    retry: {}"), "line 3: queues.\"a.b\": expected one of owner,"),
         (yaml("queues:\n  a:\n    open: perhaps"), "line 3: queues.a.open: expected true or false, but got a text"),
         (
             yaml("queues:\n  a:\n    tags:\n      - x\n      - [y]"),
