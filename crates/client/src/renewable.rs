@@ -10,7 +10,7 @@ use crate::retry;
 /// How long a value is used before its source is asked again.
 const FRESH_FOR: Duration = Duration::from_secs(1);
 
-type Source<T> = Box<dyn Fn() -> io::Result<T> + Send + Sync>;
+type Source<T> = dyn Fn() -> io::Result<T> + Send + Sync;
 
 /// A value and its source. Clones share both.
 pub(crate) struct Renewable<T> {
@@ -33,7 +33,7 @@ impl<T: Clone + PartialEq> Renewable<T> {
     }
 
     pub(crate) fn from_source(source: impl Fn() -> io::Result<T> + Send + Sync + 'static) -> Self {
-        Self { source: Some(Arc::new(Box::new(source))), last: Arc::default() }
+        Self { source: Some(Arc::new(source)), last: Arc::default() }
     }
 
     /// The current value. Only the first read can fail: a file may be missing or half written while it is replaced.

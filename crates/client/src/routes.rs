@@ -261,7 +261,7 @@ impl Routes {
         let ended = match Ended::from_status(status) {
             Ended::NotSent(text) => Ended::NotSent(at(text)),
             Ended::Unknown(text) => Ended::Unknown(at(text)),
-            // A token that is revoked during a long poll gets the second.
+            // A token that is revoked during a long poll gets `PERMISSION_DENIED`.
             Ended::Refused(refusal) if matches!(refusal.reason, Reason::Unauthenticated | Reason::PermissionDenied) => {
                 let is_renewed = self.renew_certificates() >= Some(route.since);
                 let lately = route.since.checked_sub(NEW_TOKEN_GRACE).unwrap_or(route.since);

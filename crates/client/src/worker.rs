@@ -31,7 +31,6 @@ pub use self::context::TaskContext;
 use self::dispatch::Dispatch;
 pub use self::health::WorkerState;
 use self::health::{Health, Listener};
-pub(crate) use self::job::UNTIL_AN_OPERATOR;
 use self::job::{Ended, Options};
 use self::phase::{Phase, advance, reached};
 use crate::message::Message;
@@ -132,16 +131,16 @@ impl Output {
     /// `output` as JSON.
     ///
     /// # Errors
-    /// [`TaskError::Retry`] with the code `OUTPUT` if it cannot be written as JSON. A worker treats it as an output that is too
-    /// large.
+    /// [`TaskError::unsendable_output`] if it cannot be written as JSON.
     pub fn json<T: Serialize + ?Sized>(output: &T) -> Result<Self, TaskError> {
         let json = crate::json::to_vec(output);
         json.map(Self::from)
-            .map_err(|error| TaskError::retry("OUTPUT", format!("expected an output to write as JSON, but {error}")))
+            .map_err(|error| TaskError::unsendable_output(format!("expected an output to write as JSON, but {error}")))
     }
 
     /// Makes these changes in one atomic step with the ack. If one of them is refused, nothing happens: a failure is
-    /// counted, with the refusal's reason as its code, and the message is tried again.
+    /// counted, with the refusal's reason as its code, and the message is tried again. A commit that is invalid or too large can
+    /// never succeed, so it fails with the code `COMMIT`, and the handler does not run again.
     ///
     /// ```no_run
     /// # use ticketrail_client::{Client, Output, Task, TaskError, stop_signal};

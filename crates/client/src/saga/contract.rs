@@ -13,7 +13,7 @@ use ticketrail_proto::v1::settlement::Verdict;
 
 use super::call::{Ask, Call, Handling};
 use super::inbox::{self, Begun, Inbox, InboxError, ToUndo};
-use crate::worker::{OUTPUT, UNTIL_AN_OPERATOR};
+use crate::worker::OUTPUT;
 use crate::{Output, TaskError, retry};
 
 /// The maximum size of an output and the changes that go with it, in bytes, as the inbox keeps them.
@@ -145,8 +145,7 @@ fn encode(output: Output) -> Result<Bytes, TaskError> {
     let len = bytes.len();
     // After an effect there is no permanent failure: the step must be undone.
     let commit = commit.unwrap_or_else(|| Ok(v1::CommitRequest::default()));
-    let mut commit =
-        commit.map_err(|text| TaskError::Retry { code: "COMMIT".to_owned(), text, delay: Some(UNTIL_AN_OPERATOR) })?;
+    let mut commit = commit.map_err(|text| TaskError::after_work("COMMIT", text))?;
     let ack = v1::Settlement { lease_token: Bytes::new(), verdict: Some(Verdict::Ack(v1::Ack { output: bytes })) };
     commit.settle.insert(0, ack);
     let result = Bytes::from(commit.encode_to_vec());
@@ -155,7 +154,7 @@ fn encode(output: Output) -> Result<Bytes, TaskError> {
         let text = format!(
             "expected an output of at most {OUTPUT} bytes, and {RESULT} with its commit, but they have {len} and {all}"
         );
-        return Err(TaskError::retry("OUTPUT", text));
+        return Err(TaskError::after_work(if len > OUTPUT { "OUTPUT" } else { "COMMIT" }, text));
     }
     Ok(result)
 }

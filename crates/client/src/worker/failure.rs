@@ -1,14 +1,28 @@
 //! How a handler's failure is described and logged.
 
 use std::error::Error;
+use std::time::Duration;
 
 use super::TaskError;
 use crate::Delivery;
 
 /// The most bytes of a text that leave room for its root cause.
 const OUTER_TEXT: usize = 300;
+/// The delay of a step that must not be retried without an operator. It outlasts the saga's deadline.
+pub(super) const UNTIL_AN_OPERATOR: Duration = Duration::from_secs(365 * 24 * 3_600);
 
 impl TaskError {
+    /// The work is done, but its output cannot be sent, so the handler must not run again. The message is dead-lettered with the
+    /// code `OUTPUT`, and the step of a saga waits for an operator or for its deadline.
+    pub fn unsendable_output(text: impl ToString) -> Self {
+        Self::after_work("OUTPUT", text.to_string())
+    }
+
+    /// The same with the code `OUTPUT` or `COMMIT`. The delay tells it from a handler's own retry with such a code.
+    pub(crate) fn after_work(code: &str, text: String) -> Self {
+        Self::Retry { code: code.to_owned(), text, delay: Some(UNTIL_AN_OPERATOR) }
+    }
+
     /// As [`TaskError::retry`], with the texts of `error` and of all its sources.
     pub fn retry_with_causes(code: impl Into<String>, error: &dyn Error) -> Self {
         let mut texts = vec![error.to_string()];

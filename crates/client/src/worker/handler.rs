@@ -51,7 +51,7 @@ pub(super) struct Running {
     /// `None`: it has ended.
     task: Option<Owned<Handled>>,
     began: Option<oneshot::Receiver<Instant>>,
-    /// Whoever sets it first decides: the handler begins, or the worker withdraws it.
+    /// Set once: by the handler when it begins, or by the worker when it withdraws the handler.
     claim: Arc<AtomicBool>,
 }
 

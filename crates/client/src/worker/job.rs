@@ -8,6 +8,7 @@ use ticketrail_proto::v1;
 use tokio::sync::{Semaphore, SemaphorePermit, watch};
 
 use super::batcher::Batcher;
+use super::failure::UNTIL_AN_OPERATOR;
 use super::handler::{Handled, Running, Start};
 use super::health::{Blockage, Health};
 use super::lease::{Lease, Lost};
@@ -36,8 +37,6 @@ const TEXT: usize = 512;
 const DROPPING: Duration = Duration::from_secs(1);
 /// How long the user's runtime may take to begin a handler.
 const BEGIN_TIMEOUT: Duration = Duration::from_secs(5);
-/// The delay of a step that must not be retried without an operator. It outlasts the saga's deadline.
-pub(crate) const UNTIL_AN_OPERATOR: Duration = Duration::from_secs(365 * 24 * 3_600);
 
 /// What a worker sets for all its handlers.
 #[derive(Debug, Clone, Copy)]
@@ -271,7 +270,7 @@ impl<'a> Job<'a> {
     async fn fail(&mut self, error: TaskError) -> Ended {
         let no_effect = self.context.vouches_for(&error);
         match error {
-            TaskError::Retry { code, text, delay: None } if code == "OUTPUT" => {
+            TaskError::Retry { code, text, delay: Some(UNTIL_AN_OPERATOR) } if code == "OUTPUT" => {
                 self.fail_after_work("OUTPUT", text).await
             }
             TaskError::Retry { code, text, delay } => self.retry(code, text, delay).await,
@@ -348,6 +347,9 @@ impl<'a> Job<'a> {
                 // after the first time the lease is over.
                 Err(Error::Unavailable { .. } | Error::Unknown { .. }) if !self.lease.remaining().is_zero() => {
                     tracing::debug!(id = self.delivery.message.id, "no answer to the commit with the ack: retrying");
+                }
+                Err(Error::Refused(refusal)) if refusal.reason == Reason::Invalid => {
+                    return self.fail_after_work("COMMIT", refusal.text).await;
                 }
                 Err(Error::Refused(refusal)) if refusal.reason != Reason::LeaseLost => {
                     return self.retry(refusal.reason.as_str(), refusal.text, None).await;

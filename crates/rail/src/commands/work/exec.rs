@@ -142,7 +142,7 @@ fn finished(mut output: Vec<u8>) -> Result<Output, TaskError> {
     if output.len() > OUTPUT {
         let text =
             format!("expected at most {OUTPUT} bytes on stdout, which are the step's output, but there are more");
-        return Err(TaskError::retry("OUTPUT", text));
+        return Err(TaskError::unsendable_output(text));
     }
     // As a shell does with `$(…)`.
     while output.last() == Some(&b'\n') {

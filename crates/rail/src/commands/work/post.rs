@@ -65,7 +65,7 @@ pub(super) async fn post(
         Some(step) if step.undo => Ok(Output::default()),
         _ if bytes.len() <= OUTPUT => Ok(Output::from(bytes)),
         // Later steps need it. The step has had its effect, so this is no rejection.
-        Some(_) => Err(TaskError::retry("OUTPUT", too_long())),
+        Some(_) => Err(TaskError::unsendable_output(too_long())),
         None => {
             output::say(format!("{}: acked without an output: {}", task.message.id, too_long()));
             Ok(Output::default())
