@@ -70,6 +70,7 @@ pub(crate) const ALL: &[Case] = &[
     case("hints-not-given", hints::none_given),
     case("verdicts", verdicts::all),
     case("odd-results", results::odd_results),
+    case("large-commit", results::large_commit),
     case("bodies", results::bodies),
     case("causes", results::causes),
     case("job-state", health::job_state),
@@ -86,6 +87,10 @@ pub(crate) const ALL: &[Case] = &[
     case("traces", calls::traces),
     Case { name: "leader-lost", play: losses::leader, disturbs: true },
 ];
+
+/// The cases that apply to `rail work` too: those about credentials and networks.
+pub(crate) const OF_RAIL_WORK: &[&str] =
+    &["proxy-answers", "silent-connection", "certificates-renewed", "token-renewed", "ipv6"];
 
 pub(crate) fn find(name: &str) -> anyhow::Result<&'static Case> {
     ALL.iter().find(|case| case.name == name).with_context(|| format!("expected a case of --list, but got `{name}`"))

@@ -4,6 +4,7 @@ use anyhow::Context as _;
 use serde_json::{Value, json};
 use tokio_postgres::Client;
 
+use crate::stage::with;
 use crate::world::World;
 
 /// A row of `ticketrail_inbox`.
@@ -27,6 +28,12 @@ impl<'a> Inbox<'a> {
     /// The field `postgres` of `participate`.
     pub(crate) fn settings(&self) -> Value {
         json!({"host": "127.0.0.1", "port": self.world.postgres_port, "user": "postgres", "database": "postgres"})
+    }
+
+    /// Creates a database for one case, and returns the field `postgres` for it.
+    pub(crate) fn create_database(&self, name: &str) -> anyhow::Result<Value> {
+        self.execute(&format!("CREATE DATABASE \"{name}\""))?;
+        Ok(with(self.settings(), json!({"database": name})))
     }
 
     pub(crate) fn execute(&self, sql: &str) -> anyhow::Result<()> {

@@ -55,6 +55,7 @@ impl Tally {
 /// Runs each case against each SDK, all SDKs side by side.
 pub(crate) fn run(sdks: &[Sdk], cases: &[&Case], kill_leaders: bool) -> anyhow::Result<Tally> {
     let (mut world, tally) = (World::start(sdks.len(), kill_leaders)?, Tally::default());
+    let rail_work = sdks.iter().find(|sdk| sdk.name == "rust").map(rail_work).transpose()?;
     for disturbs in [false, true] {
         let chosen = cases.iter().filter(|case| case.disturbs == disturbs);
         let queues: Vec<_> = sdks.iter().map(|_| Mutex::new(chosen.clone())).collect();
@@ -68,10 +69,24 @@ pub(crate) fn run(sdks: &[Sdk], cases: &[&Case], kill_leaders: bool) -> anyhow::
             for at in (0..sdks.len()).cycle().take(LANES * sdks.len()) {
                 scope.spawn(move || lane(at));
             }
+            if let Some(sdk) = &rail_work {
+                let (world, tally) = (&world, &tally);
+                for case in chosen.clone().filter(|case| cases::OF_RAIL_WORK.contains(&case.name)) {
+                    scope.spawn(move || {
+                        tally.count(&format!("{}: {}", sdk.name, case.name), || play(world, case, sdk, sdk))
+                    });
+                }
+            }
         });
     }
     println!("leaders killed or frozen: {}", world.nemesis.finish()?);
     Ok(tally)
+}
+
+/// The Rust driver with `rail work` as its worker.
+fn rail_work(rust: &Sdk) -> anyhow::Result<Sdk> {
+    let rail = ticketrail_cluster_tests::server::rail()?.display().to_string();
+    Ok(Sdk { name: "rail-work".to_owned(), program: rust.program.clone(), args: vec!["--rail".to_owned(), rail] })
 }
 
 /// Each test passes if a driver that lacks something fails the case for it.

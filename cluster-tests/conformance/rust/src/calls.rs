@@ -95,7 +95,7 @@ pub(crate) async fn send_lossy(client: &Client, queue: &str) -> anyhow::Result<V
 }
 
 pub(crate) fn new_message(message: Message) -> Result<NewMessage, Error> {
-    let mut new = NewMessage::json(&message.body)?;
+    let mut new = NewMessage::json(&message.pad.map_or(message.body, |letters| json!("x".repeat(letters))))?;
     if let Some(delay) = message.delay_ms {
         new = new.delay(Duration::from_millis(delay));
     }

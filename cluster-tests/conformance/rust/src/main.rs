@@ -6,8 +6,10 @@ mod calls;
 mod handler;
 mod naive;
 mod protocol;
+mod rail_work;
 mod workers;
 
+use std::path::PathBuf;
 use std::process::Stdio;
 use std::time::Duration;
 
@@ -22,13 +24,18 @@ use crate::protocol::{Command, Connect, failure, print};
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> anyhow::Result<()> {
-    let without = Without::from_arguments(std::env::args().skip(1))?;
+    let arguments: Vec<_> = std::env::args().skip(1).collect();
+    let (without, rail) = match &arguments[..] {
+        [flag, events] if flag == "--handle" => return rail_work::handle(events.as_ref()).await,
+        [flag, rail] if flag == "--rail" => (None, Some(PathBuf::from(rail))),
+        _ => (Without::from_arguments(arguments.into_iter())?, None),
+    };
     tracing_subscriber::fmt().with_max_level(tracing::Level::WARN).with_ansi(false).with_writer(std::io::stderr).init();
     let mut lines = read_stdin();
     let mut driver = None;
     while let Some(line) = lines.recv().await {
         let done = match &driver {
-            None => Driver::connect(&line, without).map(|connected| {
+            None => Driver::connect(&line, without, rail.clone()).map(|connected| {
                 driver = Some(connected);
                 json!({})
             }),
@@ -64,10 +71,12 @@ struct Driver {
     /// The same as it came, for a child.
     first_command: Value,
     without: Option<Without>,
+    /// The `rail` whose `work` stands in for the SDK's worker.
+    rail: Option<PathBuf>,
 }
 
 impl Driver {
-    fn connect(line: &str, without: Option<Without>) -> anyhow::Result<Self> {
+    fn connect(line: &str, without: Option<Without>, rail: Option<PathBuf>) -> anyhow::Result<Self> {
         let Command::Connect(connect) = serde_json::from_str(line)? else {
             bail!("expected `connect` as the first command, but got {line}");
         };
@@ -87,11 +96,11 @@ impl Driver {
         if let Some(timeout) = connect.timeout_ms {
             builder = builder.timeout(Duration::from_millis(timeout));
         }
-        Ok(Self { client: builder.connect()?, connect, first_command: serde_json::from_str(line)?, without })
+        Ok(Self { client: builder.connect()?, connect, first_command: serde_json::from_str(line)?, without, rail })
     }
 
     async fn carry_out(&self, line: &str) -> anyhow::Result<Value> {
-        let Self { client, connect, first_command, without } = self;
+        let Self { client, connect, first_command, without, rail } = self;
         match serde_json::from_str(line)? {
             Command::Connect(_) => bail!("expected one `connect`, but got a second"),
             Command::Send(send) if *without == Some(Without::RequestIds) => naive::send(connect, send).await,
@@ -104,7 +113,10 @@ impl Driver {
             Command::Cancel(cancel) => calls::cancel(client, cancel).await,
             Command::Wait(wait) => calls::wait(client, wait).await,
             Command::Work(work) if *without == Some(Without::LeaseExtension) => naive::work(client, work).await,
-            Command::Work(work) => workers::work(client, work).await,
+            Command::Work(work) => match rail {
+                Some(rail) => rail_work::start(rail, connect, &work),
+                None => workers::work(client, work).await,
+            },
             Command::Participate(part) if *without == Some(Without::Contract) => naive::participate(client, part).await,
             Command::Participate(part) => workers::participate(client, part).await,
             Command::SendLossy { queue } => calls::send_lossy(client, &queue).await,

@@ -39,6 +39,7 @@ pub(crate) struct Connect {
 #[derive(Debug, Clone, Deserialize)]
 pub(crate) struct Message {
     pub(crate) body: Value,
+    pub(crate) pad: Option<usize>,
     pub(crate) delay_ms: Option<u64>,
     pub(crate) group: Option<String>,
     pub(crate) dedup_id: Option<String>,

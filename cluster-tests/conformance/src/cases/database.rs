@@ -38,8 +38,7 @@ pub(super) fn failover(stage: &Stage<'_>) -> anyhow::Result<()> {
     let (judge, inbox) = (&stage.judge, Inbox::open(stage.world));
     let database = &judge.namespace;
     define(stage)?;
-    inbox.execute(&format!("CREATE DATABASE \"{database}\""))?;
-    let settings = with(inbox.settings(), json!({"database": database}));
+    let settings = inbox.create_database(database)?;
     let _driver =
         stage.worker(json!({"do": "participate", "steps": ["reserve"], "undos": [], "postgres": settings}))?;
     // Connections that are made now stay read-only, like those to a primary that has come back as a standby.

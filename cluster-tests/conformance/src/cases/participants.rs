@@ -181,8 +181,7 @@ pub(super) fn inbox_down(stage: &Stage<'_>) -> anyhow::Result<()> {
     let (judge, inbox) = (&stage.judge, Inbox::open(stage.world));
     let database = &judge.namespace;
     define(stage)?;
-    inbox.execute(&format!("CREATE DATABASE \"{database}\""))?;
-    let settings = with(inbox.settings(), json!({"database": database}));
+    let settings = inbox.create_database(database)?;
     let driver = stage.worker(participate(stage, json!({"postgres": settings})))?;
     inbox.execute(&format!("ALTER DATABASE \"{database}\" ALLOW_CONNECTIONS false"))?;
     inbox.execute(&format!(
