@@ -42,3 +42,31 @@ queue.send_many(["first", "last"])
 print(queue.worker(handle, concurrency=1).run(signals=True).acked, signal.getsignal(signal.SIGTERM) is signal.SIG_DFL)
 """
     assert run(server, "-c", program, name).split() == [str(-signal.SIGTERM), str(-signal.SIGTERM), "2", "True"]
+
+
+def test_a_child_that_is_patched_after_the_fork_starts_its_thread_under_a_patched_lock(server: object, name: str) -> None:
+    # As gevent does, this replaces the locks. There, `Thread.start` yields, and an older lock would block every greenlet.
+    program = """
+import os, sys, threading
+from ticketrail_client import Client
+
+client = Client()
+if os.fork() == 0:
+    make_lock, start, patched = threading.Lock, threading.Thread.start, []
+
+    def lock():
+        made = make_lock()
+        patched.append(made)
+        return made
+
+    def start_and_report(thread):
+        if thread.name == "ticketrail-io":
+            print(any(made.locked() for made in patched), flush=True)
+        start(thread)
+
+    threading.Lock, threading.Thread.start = lock, start_and_report
+    client.queue(sys.argv[1]).send(1)
+    os._exit(0)
+os.wait()
+"""
+    assert run(server, "-c", program, name).split() == ["True"]

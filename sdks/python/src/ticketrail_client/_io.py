@@ -150,7 +150,8 @@ class Loop(asyncio.SelectorEventLoop):
 
 
 _loop: Loop | None = None
-_starting = threading.Lock()
+# The lock of each process is made at first use. One from before gevent's patch would block all greenlets, and so its holder.
+_starting: dict[int, threading.Lock] = {}
 _forking = threading.local()
 # What a child has inherited must stay referenced: its finalizers would try to end the parent's calls.
 _inherited: list[object] = []
@@ -159,7 +160,7 @@ _inherited: list[object] = []
 def loop() -> Loop:
     global _loop
     if _loop is None:
-        with _starting:
+        with _starting.setdefault(os.getpid(), threading.Lock()):
             if _loop is None:
                 started = Loop()
                 threading.Thread(target=started.serve, name="ticketrail-io", daemon=True).start()
@@ -217,8 +218,9 @@ def _in_parent() -> None:
 
 
 def _in_child() -> None:
-    global _loop, _starting
-    old, _loop, _starting = _loop, None, threading.Lock()
+    global _loop
+    old, _loop = _loop, None
+    _starting.clear()
     if old is None:
         return
     _inherited.extend((old, asyncio.all_tasks(old)))
