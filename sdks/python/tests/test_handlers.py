@@ -1,4 +1,5 @@
 import asyncio
+import concurrent.futures
 import pickle
 import sys
 from types import SimpleNamespace
@@ -10,6 +11,7 @@ from ticketrail_client import (
     Commit,
     DependencyUnavailableError,
     NoEffectError,
+    Output,
     PermanentError,
     RefusedError,
     RetryError,
@@ -116,3 +118,22 @@ def test_a_call_has_its_keys_and_outputs():
 def test_errors_cross_process_borders(error):
     copy = pickle.loads(pickle.dumps(error))
     assert (type(copy), str(copy), vars(copy)) == (type(error), str(error), vars(error))
+
+
+@pytest.mark.parametrize("hidden", [Output(1), Commit().enqueue("next", 1), concurrent.futures.Future()])
+def test_work_and_commits_are_refused_at_any_depth(hidden: object) -> None:
+    output = {"a": [(hidden,)]}
+    handled = run_handler(lambda _: output, 1)
+    assert (handled.verdict, handled.code) == ("permanent", "OUTPUT")
+    assert f"expected data, but it has a {type(hidden).__name__}" in handled.text
+
+
+def test_an_output_that_contains_itself_ends_the_message() -> None:
+    cycle: list[object] = []
+    cycle.append(cycle)
+    assert run_handler(lambda _: cycle, 1).code == "OUTPUT"
+
+
+def test_an_error_as_the_output_of_a_commit_is_raised() -> None:
+    both = Output(RetryError("BUSY", "later"), Commit().enqueue("next", 1))
+    assert run_handler(lambda _: both, 1) == Handled(verdict="retry", code="BUSY", text="later")

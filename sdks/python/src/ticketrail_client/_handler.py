@@ -7,13 +7,15 @@ from __future__ import annotations
 
 import asyncio
 import concurrent.futures
+import dataclasses
 import functools
 import inspect
 import logging
 import sys
 import types
 import typing
-from collections.abc import Awaitable, Callable
+from collections import deque
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Set
 from dataclasses import dataclass
 from typing import Any
 
@@ -27,6 +29,7 @@ OUTPUT_BYTES = 64 << 10
 _SDK_FAILURE_CODES = ("DECODE", "OUTPUT", "COMMIT", "ROLLED_BACK", "NO_SAGA", "NO_HANDLER")
 # The delay of a step that must not be retried without an operator. It outlasts the saga's deadline.
 _UNTIL_AN_OPERATOR = 365 * 24 * 3_600
+_OWN_MODULES = ("ticketrail_client._task", "ticketrail_client._changes")
 CANCELLED = "CancelledError"
 # An output, and the changes that go with it.
 Result = tuple[bytes, _pb.CommitRequest | None]
@@ -43,6 +46,39 @@ class Route:
 
 def _is_pending(value: object) -> bool:
     return value is not None and (inspect.isawaitable(value) or isinstance(value, concurrent.futures.Future))
+
+
+def _parts(value: Any) -> Iterable[object]:
+    if isinstance(value, Mapping):
+        return (*value.keys(), *value.values())
+    if isinstance(value, list | tuple | deque | Set):
+        return value
+    if dataclasses.is_dataclass(value):
+        return [getattr(value, field.name, None) for field in dataclasses.fields(value)]
+    if hasattr(value, "model_dump"):
+        return (*getattr(value, "__dict__", {}).values(), getattr(value, "model_extra", None))
+    return ()
+
+
+def _require_data(output: object) -> None:
+    """Refuses unfinished work and commits at any depth. A codec might write them as data, and report success."""
+    unchecked = [output]
+    # A value can contain itself. Each is kept, so that no other gets its id.
+    seen: dict[int, object] = {}
+    while unchecked:
+        value = unchecked.pop()
+        if value is None or type(value) in (str, int, float, bool, bytes) or id(value) in seen:
+            continue
+        seen[id(value)] = value
+        kind = type(value)
+        if _is_pending(value) or inspect.isgenerator(value) or inspect.isasyncgen(value):
+            raise TypeError(f"expected data, but it has a {kind.__name__}, whose work may not be done")
+        # By module too, because it may come from another copy of this package.
+        if isinstance(value, Commit | Output) or kind.__module__.endswith(_OWN_MODULES):
+            raise TypeError(
+                f"expected data, but it has a {kind.__name__}; return one Commit or Output, of this copy of ticketrail_client"
+            )
+        unchecked.extend(_parts(value))
 
 
 async def _resolve(value: Any) -> Any:
@@ -88,8 +124,9 @@ class Function:
             raise RetryError("STOPPED", "the handler was told to stop before it began")
         try:
             returned = await self._call_async(job, arguments) if self.is_async else await self._call_blocking(job, arguments)
-            if isinstance(returned, Exception):
-                raise returned
+            output = returned.value if isinstance(returned, Output) else returned
+            if isinstance(output, Exception):
+                raise output
             return returned
         except Exception as error:
             verdict = _causes.verdict_in(error, functools.partial(after_work, "COMMIT", in_saga=job.delivery.HasField("saga")))
@@ -171,8 +208,7 @@ class Handler(Function):
             returned = Output(None, returned) if isinstance(returned, Commit) else Output(returned)
         in_saga = job.delivery.HasField("saga")
         try:
-            if type(returned.value).__module__.endswith("ticketrail_client._task"):
-                raise TypeError("expected an Output of this copy of ticketrail_client, and none inside another")
+            _require_data(returned.value)
             output = _bodies.encode_output(returned.value, self._codec)
         except Exception as error:
             raise after_work("OUTPUT", f"the output of {self.name} cannot be sent: {error}", in_saga=in_saga) from None
