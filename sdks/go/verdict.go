@@ -27,7 +27,7 @@ const (
 // happens, and the message is retried with the reason as its code. A commit that is invalid or too large fails with the code
 // COMMIT instead, and the handler does not run again.
 type Result struct {
-	// Output is the handler's output, if it has one.
+	// Output is the handler's output, if it has one. An error counts as the handler's error, and the commit is not made.
 	Output any
 	// Commit has the changes.
 	Commit Commit
@@ -166,13 +166,16 @@ func invoke[T, O any](
 		return outcome{}, Permanent("DECODE", err)
 	}
 	returned, err := handle(decoded)
-	if asOutput, ok := any(returned).(error); ok && err == nil && !reflect.ValueOf(asOutput).IsZero() {
+	result := asResult(returned)
+	if asOutput, ok := result.Output.(error); ok && err == nil && !reflect.ValueOf(asOutput).IsZero() {
 		err = asOutput
 	}
 	if err != nil {
 		return outcome{}, err
 	}
-	result := asResult(returned)
+	if err := checkOutput(result.Output); err != nil {
+		return outcome{}, afterWork("OUTPUT", err, task.Saga != nil)
+	}
 	var done outcome
 	if done.output, err = client.bodies.encodeOutput(result.Output); errors.Is(err, errLossy) && task.Saga == nil {
 		// A handler may pass on what its last call has returned. Outside a saga, no later step needs that.

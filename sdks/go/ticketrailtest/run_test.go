@@ -14,6 +14,8 @@ import (
 func TestRunJudgesAsAWorkerDoes(t *testing.T) {
 	commit := ticketrail.Commit{Enqueue: []ticketrail.Enqueue{{Queue: "next"}}}
 	unsendable := ticketrail.Commit{Enqueue: []ticketrail.Enqueue{{Message: ticketrail.Message{Body: func() {}}}}}
+	cycle := map[string]any{}
+	cycle["self"] = cycle
 	for _, c := range []struct {
 		want          string
 		body, returns any
@@ -24,6 +26,13 @@ func TestRunJudgesAsAWorkerDoes(t *testing.T) {
 		{"retry|BUSY|1m0s||0", 1, ticketrail.Retry("BUSY", nil).After(time.Minute)},
 		{"retry|PANIC|0s||0", 0, nil},
 		{"permanent|OUTPUT|0s||0", 1, func() {}},
+		{"permanent|OUTPUT|0s||0", 1, ticketrail.Result{Output: commit}},
+		{"permanent|OUTPUT|0s||0", 1, commit.Enqueue[0]},
+		{"permanent|OUTPUT|0s||0", 1, &ticketrail.Cancel{}},
+		{"permanent|OUTPUT|0s||0", 1, map[string]any{"a": []any{struct{ R *ticketrail.Result }{&ticketrail.Result{}}}}},
+		{"permanent|OUTPUT|0s||0", 1, cycle},
+		{"retry|BUSY|0s||0", 1, ticketrail.Result{Output: ticketrail.Retry("BUSY", nil), Commit: commit}},
+		{"ack||0s||0", 1, []error{errors.New("no")}},
 		{"permanent|COMMIT|0s||0", 1, &ticketrail.Result{Commit: unsendable}},
 		{"permanent|DECODE|0s||0", "one", nil},
 		{"permanent|OUTPUT|0s||0", 1, strings.Repeat("x", 70_000)},
