@@ -164,12 +164,23 @@ func (t *transaction) guarded(handle func() error) error {
 		return t.failed(err)
 	}
 	closed := t.exec(inboxSilence, closeGuardSQL)
+	if t.metOutage && sqlState(closed) == "" && t.wasOnlyBusy() {
+		if err != nil && !errors.Is(err, driver.ErrBadConn) {
+			return err
+		}
+		return Retry("ROLLED_BACK", errors.New("expected a handler that closes its sql.Rows, but it left some open, and its "+
+			"changes are rolled back; call Close on them before the next statement, and before you return"))
+	}
 	if t.metOutage && sqlState(err) == "" {
 		// The handler's error, if it has one, comes from the lost connection.
 		return closed
 	}
 	return cmp.Or(err, closed)
 }
+
+// wasOnlyBusy rolls back, and reports whether the connection still works. A driver gives the same error for a connection with
+// unread rows as for a lost one, but a rollback closes the rows first.
+func (t *transaction) wasOnlyBusy() bool { return t.within(inboxSilence, t.tx.Rollback) == nil }
 
 // within waits for the database, but not for ever: a firewall can forget a connection.
 func (t *transaction) within(limit time.Duration, call func() error) error {
@@ -245,7 +256,8 @@ func (t *transaction) storable(key string) (string, error) {
 		return t.tx.QueryRowContext(t.ctx, "SELECT convert_from($1, 'UTF8')", []byte(key)).Scan(&stored)
 	})
 	if state := sqlState(err); state == "22P05" || state == "22021" {
-		stored = escapeKey(key)
+		// This error is an answer, not an outage.
+		stored, t.metOutage = escapeKey(key), false
 	} else if err != nil {
 		return "", err
 	}

@@ -5,6 +5,7 @@ package main
 import (
 	"context"
 	"database/sql"
+	"errors"
 	"fmt"
 	"log/slog"
 	"os"
@@ -90,6 +91,10 @@ func TestThePostgresInbox(t *testing.T) {
 			_, err = tx.ExecContext(ctx, "SELECT 1/0")
 		case "swallows":
 			_, _ = tx.ExecContext(ctx, "SELECT 1/0")
+		case "leaves rows open":
+			_, err = tx.QueryContext(ctx, "SELECT generate_series(1, 10)")
+		case "declines":
+			err = errors.New("the bank declines")
 		case "panics":
 			panic("a bug")
 		case "hangs":
@@ -106,6 +111,7 @@ func TestThePostgresInbox(t *testing.T) {
 	orders := [][3]string{
 		{"é", "succeeds", "completed"}, {"€", "succeeds", "completed"}, {"1", "fails", "22012"},
 		{"2", "swallows", "ROLLED_BACK"}, {"3", "panics", "PANIC"}, {"4", "hangs", "TIMEOUT"},
+		{"5", "leaves rows open", "closes its sql.Rows"}, {"€6", "declines", "the bank declines"},
 	}
 	for _, order := range orders {
 		_, err := client.StartSaga(ctx, ticketrail.Start{Definition: "order", ID: order[0], Input: order[1]})
