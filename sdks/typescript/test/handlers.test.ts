@@ -70,6 +70,32 @@ test("a commit is returned, unless it cannot be sent", async () => {
   assert.equal((await runHandler(() => withCommit({ enqueue: [{ queue: "next", body: 1, priority: 10 }] }), {})).code, "COMMIT");
 });
 
+test("work and commits are refused at any depth of an output", async () => {
+  const [promise, commit] = [Promise.resolve(1), withCommit({ enqueue: [{ queue: "next", body: 1 }] })];
+  const cycle: unknown[] = [];
+  cycle.push(cycle);
+  const outputs = [
+    { r: promise },
+    [[promise]],
+    new Set([promise]),
+    new Map([[1, promise]]),
+    [commit],
+    withCommit({}, commit),
+    cycle,
+  ];
+  for (const output of outputs) {
+    const { verdict, code } = await runHandler(() => output, {});
+    assert.deepEqual([verdict, code], ["permanent", "OUTPUT"]);
+  }
+  assert.deepEqual(await runHandler(() => ({ promise, toJSON: () => 1 }), {}), { verdict: "ack", output: 1 });
+});
+
+test("an error as the output of a commit is thrown, and a deeper one is not", async () => {
+  const both = withCommit({ enqueue: [{ queue: "next", body: 1 }] }, new RangeError("no"));
+  assert.deepEqual(await runHandler(() => both, {}), { verdict: "retry", code: "RangeError", text: "no" });
+  assert.equal((await runHandler(() => Promise.allSettled([Promise.reject(new Error("no"))]), {})).verdict, "ack");
+});
+
 test("a step gets its keys and outputs", async () => {
   const look = (_: unknown, call: Call) => [
     call.idempotencyKey,

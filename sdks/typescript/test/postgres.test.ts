@@ -91,6 +91,26 @@ describe("an inbox in PostgreSQL", { concurrency: true }, () => {
     assert.deepEqual([wasCut, await column("SELECT id FROM effects WHERE id = 'late'")], [true, []]);
   });
 
+  it("ends the connection of a handler that outlasts the drain", async () => {
+    await server.apply("sagas: { deaf: { deadline: 10m, steps: [{ name: s, queue: deaf }] } }");
+    await client.saga("deaf").start("1", {});
+    const own = new pg.Pool(pool.options);
+    let hasBegun = false;
+    const participant = new Participant(client, new PostgresInbox(own), { timeoutMs: 600_000 });
+    participant.stepInTransaction("deaf", async (_, __, db) => {
+      await db.query("INSERT INTO effects VALUES ('deaf')");
+      hasBegun = true;
+      await new Promise(() => undefined);
+    });
+    await during(
+      (signal) => participant.run({ signal, drainMs: 0 }),
+      () => until("the handler", () => hasBegun),
+    );
+    await until("the end of the connection", () => own.totalCount === 0);
+    await own.end();
+    assert.deepEqual(await column("SELECT id FROM effects WHERE id = 'deaf'"), []);
+  });
+
   it("forgets old records, and those that did not end much later", async () => {
     await pool.query(`INSERT INTO ticketrail_inbox (key, state, changed_at) VALUES
       ('old a', 'done', now() - interval '31 days'), ('old b', 'done', now() - interval '29 days'),

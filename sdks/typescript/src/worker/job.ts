@@ -50,6 +50,7 @@ export class Job {
   deadline = Infinity;
   /** Made on first use: most handlers never look at their signal. */
   #controller: AbortController | undefined;
+  #timer: NodeJS.Timeout | undefined;
 
   constructor({ serial, task, hasDependency, enqueuedAtMs }: Delivered, host: Host) {
     this.serial = serial;
@@ -69,6 +70,8 @@ export class Job {
   /** Tells the handler to stop. */
   interrupt(reason: Error, verdict: Verdict): void {
     this.interruption ??= verdict;
+    // The deadline of a handler that ignores its signal must not keep the process alive.
+    this.#timer?.unref();
     (this.#controller ??= new AbortController()).abort(reason);
   }
 
@@ -86,6 +89,7 @@ export class Job {
       this.interrupt(new DOMException(late.message, "TimeoutError"), failure);
       onLate?.();
     }, ms);
+    this.#timer = this.interruption ? timer.unref() : timer;
     try {
       return await handle();
     } finally {
@@ -107,12 +111,12 @@ export class Job {
     }
     let returned;
     try {
-      returned = await handler(body);
-      if (types.isNativeError(returned)) throw returned;
+      returned = partsOf(await handler(body));
+      if (types.isNativeError(returned.output)) throw returned.output;
     } catch (error) {
       throw verdictIn(error) ?? error;
     }
-    const { output, commit } = partsOf(returned);
+    const { output, commit } = returned;
     const { namespace, codec } = this.host;
     return {
       output: this.#afterWork("OUTPUT", () => this.#encodeOutput(output)),
@@ -123,6 +127,7 @@ export class Job {
   #encodeOutput(output: unknown): Uint8Array {
     if (isLazy(output))
       throw new Error("expected a handler that has done its work, but it returned a generator, stream or promise");
+    requireData(output, new Set());
     try {
       return encodeOutput(output, this.host.codec);
     } catch (error) {
@@ -175,8 +180,24 @@ export function plainWork<T>(handler: Handler<T>, decode: Decoder<T>, timeoutMs?
 
 /** Whether a value stands for work that may not have been done yet. */
 function isLazy(value: unknown): boolean {
-  if (Array.isArray(value)) return value.some((item) => types.isPromise(item));
   if (typeof value !== "object" || value === null || ArrayBuffer.isView(value)) return false;
   const { next, subscribe, then } = value as Record<string, unknown>;
   return Symbol.asyncIterator in value || [next, subscribe, then].some((method) => typeof method === "function");
+}
+
+/** Refuses unfinished work and commits at any depth. An encoder would write them as data, or drop them. */
+function requireData(value: unknown, seen: Set<object>): void {
+  if (typeof value !== "object" || value === null || ArrayBuffer.isView(value) || seen.has(value)) return;
+  seen.add(value);
+  const { then, toJSON } = value as Record<string, unknown>;
+  if (typeof then === "function" || types.isGeneratorObject(value)) {
+    throw new Error("expected a handler that has done its work, but its output has a promise or a generator");
+  }
+  if (partsOf(value).commit) {
+    throw new Error("expected data as the output, but it has a commit; return one withCommit(…), and put the output in it");
+  }
+  if (types.isMap(value) || types.isSet(value)) for (const entry of value) requireData(entry, seen);
+  // An object with `toJSON` chooses what it shows. The rest, such as the connection of an ORM's row, is no output.
+  const shown: unknown = typeof toJSON === "function" ? toJSON.call(value, "") : value;
+  for (const part of shown === value ? Object.values(value) : [shown]) requireData(part, seen);
 }
