@@ -29,7 +29,7 @@ final class Bodies {
         if (value == null || value.getClass().getName().equals("kotlin.Unit")) {
             return ByteString.EMPTY;
         }
-        Returned.requireData(value, 0);
+        Returned.requireData(value);
         try {
             return ByteString.copyFrom(value instanceof byte[] bytes ? bytes : codec().encode(value));
         } catch (Exception error) {

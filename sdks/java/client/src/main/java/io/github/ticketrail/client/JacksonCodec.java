@@ -8,6 +8,7 @@ import com.fasterxml.jackson.databind.json.JsonMapper;
 import com.fasterxml.jackson.datatype.jdk8.Jdk8Module;
 import com.fasterxml.jackson.datatype.jsr310.JavaTimeModule;
 import io.github.ticketrail.client.internal.OnlyData;
+import io.github.ticketrail.client.internal.WholeBigIntegers;
 import java.io.IOException;
 import java.lang.reflect.Type;
 import org.jspecify.annotations.Nullable;
@@ -28,7 +29,7 @@ public final class JacksonCodec implements JsonCodec {
      */
     public static JacksonCodec create() {
         JsonMapper.Builder mapper = JsonMapper.builder()
-                .addModules(new Jdk8Module(), new JavaTimeModule(), OnlyData.module())
+                .addModules(new Jdk8Module(), new JavaTimeModule(), OnlyData.module(), WholeBigIntegers.module())
                 .disable(DeserializationFeature.FAIL_ON_UNKNOWN_PROPERTIES)
                 .disable(DeserializationFeature.ADJUST_DATES_TO_CONTEXT_TIME_ZONE)
                 .enable(DeserializationFeature.FAIL_ON_TRAILING_TOKENS)

@@ -1,25 +1,29 @@
 package io.github.ticketrail.client;
 
 import io.github.ticketrail.client.internal.DataTypes;
+import java.util.ArrayDeque;
 import java.util.ArrayList;
 import java.util.Arrays;
 import java.util.Collection;
+import java.util.Collections;
+import java.util.Deque;
+import java.util.IdentityHashMap;
 import java.util.Iterator;
 import java.util.List;
 import java.util.Map;
+import java.util.Objects;
 import java.util.Optional;
+import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionStage;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.Future;
 import java.util.stream.BaseStream;
+import java.util.stream.Stream;
 import org.jspecify.annotations.Nullable;
 
 /** The values that stand for work instead of holding data. */
 final class Returned {
-    /** A collection can contain itself. */
-    private static final int DEPTH = 8;
-
     private Returned() {}
 
     /** Finishes the work that a handler has left in its result. An exception that it has returned is thrown. */
@@ -60,17 +64,27 @@ final class Returned {
     }
 
     /** A codec would write such a value's fields, and report success. Only a codec knows which fields of a class it writes. */
-    static void requireData(@Nullable Object value, int depth) {
-        if (value == null || depth > DEPTH) {
-            return;
-        } else if (!DataTypes.isData(value.getClass())) {
-            throw DataTypes.notData(value.getClass());
+    static void requireData(Object output) {
+        Deque<Object> open = new ArrayDeque<>(List.of(output));
+        // A collection can contain itself.
+        Set<Object> seen = Collections.newSetFromMap(new IdentityHashMap<>());
+        while (!open.isEmpty()) {
+            Object value = open.pop();
+            if (!DataTypes.isData(value.getClass())) {
+                throw DataTypes.notData(value.getClass());
+            }
+            Collection<?> parts = partsOf(value);
+            if (!parts.isEmpty() && seen.add(value)) {
+                parts.stream().filter(Objects::nonNull).forEach(open::push);
+            }
         }
-        Collection<?> parts = value instanceof Collection<?> items ? items
-                : value instanceof Map<?, ?> map ? map.values()
+    }
+
+    private static Collection<?> partsOf(Object value) {
+        return value instanceof Collection<?> items ? items
+                : value instanceof Map<?, ?> map ? Stream.concat(map.keySet().stream(), map.values().stream()).toList()
                 : value instanceof Optional<?> optional ? optional.stream().toList()
                 : value instanceof Object[] array ? Arrays.asList(array)
                 : List.of();
-        parts.forEach(part -> requireData(part, depth + 1));
     }
 }

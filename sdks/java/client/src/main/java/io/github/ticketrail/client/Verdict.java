@@ -88,7 +88,8 @@ record Verdict(Settlement settlement, @Nullable CommitRequest commit) {
         ByteString result = asCommit().toByteString();
         if (result.size() > RESULT_BYTES) {
             String text = "expected at most " + RESULT_BYTES + " bytes of output and commit, but they have " + result.size();
-            throw afterWork("OUTPUT", text, true);
+            // The output is within its own limit, so the commit is to blame.
+            throw afterWork("COMMIT", text, true);
         }
         return result;
     }

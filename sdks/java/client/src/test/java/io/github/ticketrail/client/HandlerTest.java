@@ -2,7 +2,10 @@ package io.github.ticketrail.client;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertThrows;
 
+import com.fasterxml.jackson.databind.ObjectMapper;
+import com.fasterxml.jackson.databind.SerializationFeature;
 import com.google.protobuf.ByteString;
 import io.github.ticketrail.client.testing.Outcome;
 import io.github.ticketrail.client.testing.TestTask;
@@ -11,6 +14,7 @@ import io.github.ticketrail.v1.NewMessage;
 import io.opentelemetry.api.trace.Span;
 import java.io.IOException;
 import java.math.BigDecimal;
+import java.math.BigInteger;
 import java.nio.charset.StandardCharsets;
 import java.time.Duration;
 import java.time.Instant;
@@ -112,7 +116,26 @@ class HandlerTest {
     }
 
     @Test
+    void workAndCommitsAreRefusedAtAnyDepth() {
+        Bodies lenient = new Bodies(JacksonCodec.of(new ObjectMapper().disable(SerializationFeature.FAIL_ON_EMPTY_BEANS)));
+        for (Object hidden : List.of(
+                new CompletableFuture<String>(), Commit.create(), Output.of(1), Message.of(1), Event.of("placed", 1))) {
+            Object deep = Stream.iterate(hidden, inner -> List.of(inner)).skip(20).findFirst().orElseThrow();
+            assertThrows(IllegalArgumentException.class, () -> lenient.encode(deep), hidden.toString());
+            assertEquals("OUTPUT", TestTask.of("a").run(String.class, (body, task) -> deep).code(), hidden.toString());
+        }
+    }
+
+    @Test
+    void anErrorAsTheOutputOfACommitIsThrown() {
+        Output both = Output.of(TaskException.permanent("NO", "no")).with(Commit.create().enqueue("mail", "m"));
+        assertEquals("PERMANENT NO no", TestTask.of("a").run(String.class, (body, task) -> both).toString());
+    }
+
+    @Test
     void aNumberKeepsItsDigits() {
+        assertEquals("DECODE", raw("19.99").run(BigInteger.class, (cents, task) -> cents).code());
+        assertEquals(Optional.of(5), raw("5.0").run(BigInteger.class, (cents, task) -> cents).output(Integer.class));
         assertEquals(Optional.of(5), raw("5.0").run(Integer.class, (cents, task) -> cents).output(Integer.class));
         assertEquals("DECODE", raw("19.99").run(Integer.class, (cents, task) -> cents).code());
         assertEquals("DECODE", raw("[19.99]").run(long[].class, (cents, task) -> cents).code());

@@ -64,6 +64,13 @@ class ParticipantTest {
     }
 
     @Test
+    void aResultThatIsTooLargeForTheInboxBlamesItsLargePart() {
+        Commit large = Commit.create().enqueue("mail", new byte[600_000]).enqueue("mail", new byte[600_000]);
+        assertEquals("COMMIT", STEP.run(charging((input, call) -> Output.of(1).with(large))).code());
+        assertEquals("OUTPUT", STEP.run(charging((input, call) -> Output.of(new byte[70_000]).with(large))).code());
+    }
+
+    @Test
     void aPermanentFailureIsNotUndone() {
         Participant participant = charging((input, call) -> {
             throw TaskException.permanent("DECLINED", "no");

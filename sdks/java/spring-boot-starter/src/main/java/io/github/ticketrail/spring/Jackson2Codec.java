@@ -5,6 +5,7 @@ import com.fasterxml.jackson.databind.SerializationFeature;
 import io.github.ticketrail.client.JacksonCodec;
 import io.github.ticketrail.client.JsonCodec;
 import io.github.ticketrail.client.internal.OnlyData;
+import io.github.ticketrail.client.internal.WholeBigIntegers;
 import java.io.IOException;
 import java.lang.reflect.Type;
 import org.jspecify.annotations.Nullable;
@@ -17,7 +18,8 @@ final class Jackson2Codec implements JsonCodec {
 
     Jackson2Codec(ObjectMapper original) {
         codec = SingletonSupplier.of(() -> JacksonCodec.of(
-                new Copy(original).registerModule(OnlyData.module()).enable(SerializationFeature.ORDER_MAP_ENTRIES_BY_KEYS)));
+                new Copy(original).registerModules(OnlyData.module(), WholeBigIntegers.module())
+                        .enable(SerializationFeature.ORDER_MAP_ENTRIES_BY_KEYS)));
     }
 
     @Override

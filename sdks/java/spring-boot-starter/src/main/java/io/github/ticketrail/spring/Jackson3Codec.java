@@ -4,6 +4,7 @@ import io.github.ticketrail.client.JsonCodec;
 import io.github.ticketrail.client.internal.DataTypes;
 import io.github.ticketrail.client.internal.Decimals;
 import java.lang.reflect.Type;
+import java.math.BigInteger;
 import org.jspecify.annotations.Nullable;
 import org.springframework.beans.factory.ListableBeanFactory;
 import tools.jackson.core.JsonGenerator;
@@ -12,10 +13,15 @@ import tools.jackson.core.JsonToken;
 import tools.jackson.core.exc.StreamReadException;
 import tools.jackson.core.util.JsonParserDelegate;
 import tools.jackson.databind.BeanDescription;
+import tools.jackson.databind.DeserializationConfig;
+import tools.jackson.databind.DeserializationContext;
 import tools.jackson.databind.SerializationConfig;
 import tools.jackson.databind.SerializationContext;
 import tools.jackson.databind.SerializationFeature;
+import tools.jackson.databind.ValueDeserializer;
 import tools.jackson.databind.ValueSerializer;
+import tools.jackson.databind.deser.ValueDeserializerModifier;
+import tools.jackson.databind.deser.jdk.NumberDeserializers.BigIntegerDeserializer;
 import tools.jackson.databind.json.JsonMapper;
 import tools.jackson.databind.module.SimpleModule;
 import tools.jackson.databind.ser.ValueSerializerModifier;
@@ -27,6 +33,7 @@ final class Jackson3Codec implements JsonCodec {
     private Jackson3Codec(JsonMapper original) {
         mapper = original.rebuild()
                 .addModule(new SimpleModule(OnlyData.class.getName()).setSerializerModifier(new OnlyData()))
+                .addModule(new SimpleModule(WholeBigIntegers.class.getName()).setDeserializerModifier(new WholeBigIntegers()))
                 .enable(SerializationFeature.ORDER_MAP_ENTRIES_BY_KEYS)
                 .build();
     }
@@ -64,6 +71,29 @@ final class Jackson3Codec implements JsonCodec {
         }
     }
 
+    private static void requireWhole(JsonParser json) {
+        if (json.hasToken(JsonToken.VALUE_NUMBER_FLOAT) && Decimals.hasFraction(json.getString())) {
+            throw new StreamReadException(json, "expected a whole number, but it is " + json.getString());
+        }
+    }
+
+    /** Refuses a fraction for a {@link BigInteger}. A parser cannot: it is asked for a decimal, which is cut off later. */
+    private static final class WholeBigIntegers extends ValueDeserializerModifier {
+        private static final long serialVersionUID = 1L;
+
+        @Override
+        public ValueDeserializer<?> modifyDeserializer(
+                DeserializationConfig config, BeanDescription.Supplier bean, ValueDeserializer<?> usual) {
+            return usual.getClass() != BigIntegerDeserializer.class ? usual : new BigIntegerDeserializer() {
+                @Override
+                public BigInteger deserialize(JsonParser json, DeserializationContext context) {
+                    requireWhole(json);
+                    return super.deserialize(json, context);
+                }
+            };
+        }
+    }
+
     /** Keeps Jackson from cutting off a fraction for an integer field, and from rounding a number whose type is open. */
     private static final class ExactNumbers extends JsonParserDelegate {
         ExactNumbers(JsonParser parser) {
@@ -72,25 +102,25 @@ final class Jackson3Codec implements JsonCodec {
 
         @Override
         public int getValueAsInt() {
-            requireWhole();
+            requireWhole(this);
             return super.getValueAsInt();
         }
 
         @Override
         public long getValueAsLong() {
-            requireWhole();
+            requireWhole(this);
             return super.getValueAsLong();
         }
 
         @Override
         public short getShortValue() {
-            requireWhole();
+            requireWhole(this);
             return super.getShortValue();
         }
 
         @Override
         public byte getByteValue() {
-            requireWhole();
+            requireWhole(this);
             return super.getByteValue();
         }
 
@@ -102,12 +132,6 @@ final class Jackson3Codec implements JsonCodec {
         @Override
         public NumberTypeFP getNumberTypeFP() {
             return exceedsDouble() ? NumberTypeFP.BIG_DECIMAL : super.getNumberTypeFP();
-        }
-
-        private void requireWhole() {
-            if (hasToken(JsonToken.VALUE_NUMBER_FLOAT) && Decimals.hasFraction(getString())) {
-                throw new StreamReadException(this, "expected a whole number, but it is " + getString());
-            }
         }
 
         private boolean exceedsDouble() {

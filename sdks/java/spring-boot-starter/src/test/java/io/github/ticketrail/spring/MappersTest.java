@@ -7,6 +7,7 @@ import static org.assertj.core.api.Assertions.assertThatThrownBy;
 import com.fasterxml.jackson.databind.ObjectMapper;
 import io.github.ticketrail.client.JsonCodec;
 import java.math.BigDecimal;
+import java.math.BigInteger;
 import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
@@ -58,7 +59,7 @@ class MappersTest {
             assertThat(read("{\"total_cents\": 12.0}", Price.class)).isEqualTo(new Price(12));
             assertThatThrownBy(() -> read("{\"total_cents\": 12.5}", Price.class)).hasMessageContaining("expected a whole number");
             for (Class<?> type : List.of(byte[].class, short[].class, int[].class, long[].class,
-                    Byte[].class, Short[].class, Integer[].class, Long[].class)) {
+                    Byte[].class, Short[].class, Integer[].class, Long[].class, BigInteger[].class)) {
                 assertThatThrownBy(() -> read("[12.5]", type), type.getSimpleName()).hasMessageContaining("expected a whole number");
             }
         }

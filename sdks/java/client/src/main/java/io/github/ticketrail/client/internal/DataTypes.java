@@ -1,13 +1,15 @@
 package io.github.ticketrail.client.internal;
 
 import io.github.ticketrail.client.Commit;
+import io.github.ticketrail.client.Event;
+import io.github.ticketrail.client.Message;
 import io.github.ticketrail.client.Output;
 import java.util.Set;
 import java.util.stream.Stream;
 
 /** Tells the types that hold data from those that stand for work. */
 public final class DataTypes {
-    /** By name, because the libraries are optional. Our own types arrive here only from another copy of the SDK. */
+    /** By name, because the libraries are optional. Our own types may come from another copy of the SDK. */
     private static final Set<String> NOT_DATA = Set.of(
             "java.lang.Runnable",
             "java.util.concurrent.Callable",
@@ -27,6 +29,8 @@ public final class DataTypes {
             "org.springframework.web.context.request.async.DeferredResult",
             "org.springframework.web.context.request.async.WebAsyncTask",
             Commit.class.getName(),
+            Event.class.getName(),
+            Message.class.getName(),
             Output.class.getName());
     private static final ClassValue<Boolean> IS_DATA = new ClassValue<>() {
         @Override
