@@ -44,18 +44,17 @@ pub(super) fn odd_results(stage: &Stage<'_>) -> anyhow::Result<()> {
 pub(super) fn large_commit(stage: &Stage<'_>) -> anyhow::Result<()> {
     let judge = &stage.judge;
     judge.queues(&["orders", "next"])?;
-    let send = |key: &str, script: Value| judge.send("orders", body(key, [script, ends("permanent")]));
-    let commit =
-        |bytes: u32| json!({"commit": {"enqueue": [{"queue": "next", "message": {"body": {}, "pad": bytes}}]}});
-    // The server refuses the first, and the second fits into no request.
-    let large = [("refused", send("refused", commit(2 << 20))?), ("unsent", send("unsent", commit(20 << 20))?)];
-    let own = send("own", json!({"then": "retry", "code": "OUTPUT", "text": "the printer has no paper"}))?;
     let driver = stage.worker(json!({"do": "work", "queue": "orders"}))?;
-    for (key, id) in large {
+    // The server refuses the first, and the second fits into no request. One at a time, since encoding may block an event loop.
+    for (key, bytes) in [("refused", 2 << 20), ("unsent", 17 << 20)] {
+        let commit = json!({"enqueue": [{"queue": "next", "message": {"body": {}, "pad": bytes}}]});
+        let id = judge.send("orders", body(key, [json!({"commit": commit})]))?;
         let first = judge.failed(&id, 1)?.history.remove(0);
         same(key, (first.code.as_str(), first.class()), ("COMMIT", Permanent))?;
         same("its runs", driver.events("began", key).len(), 1)?;
     }
+    let retry = json!({"then": "retry", "code": "OUTPUT", "text": "the printer has no paper"});
+    let own = judge.send("orders", body("own", [retry, ends("permanent")]))?;
     same("committed messages", judge.stats("next")?.enqueued, 0)?;
     same("a handler's own retry with the code OUTPUT", judge.failed(&own, 2)?.history[0].class(), Transient)
 }
