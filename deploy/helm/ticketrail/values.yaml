@@ -103,6 +103,40 @@ restore:
   # Pause all queues and schedules in the restored cluster.
   paused: false
 
+# Outbox relays (`rail outbox run`): a Deployment for each PostgreSQL database.
+outbox:
+  relays: []
+  # - name: shop
+  #   database:
+  #     # The name of a Secret with the database's URL, and its key.
+  #     secret: shop-database
+  #     key: url
+  #     # Optional: the name of a Secret with certificates and keys for PostgreSQL. Its files are in /run/secrets/postgres.
+  #     filesSecret: shop-database-tls
+  #     # Optional: PG* variables, for what the URL does not say.
+  #     env:
+  #       PGSSLMODE: verify-full
+  #       PGSSLROOTCERT: /run/secrets/postgres/ca.crt
+  #   # Required with access.secret: the name of a Secret with a token that has `send` on what the rows name, `receive` on the sagas
+  #   # that they signal, and `receive` and `view` on the singleton.
+  #   token:
+  #     secret: shop-relay
+  #     key: token
+  #   # One pod works, and the others stand by.
+  #   replicas: 2
+  #   # Ticketrail's namespace, and the singleton: by default NAME-outbox. To change either later, run `rail outbox move`.
+  #   namespace: default
+  #   singleton: shop-outbox
+  #   # Optional: ttl, poll, probe, rate and keep, as `rail outbox run --help` explains them.
+  #   keep: 7d
+  # Of each relay's pod.
+  resources:
+    requests:
+      cpu: 100m
+      memory: 64Mi
+    limits:
+      memory: 512Mi
+
 # The Service for clients.
 service:
   # NodePort and LoadBalancer turn leader hints off, unless settings.leader_hints is given.
@@ -114,7 +148,7 @@ networkPolicy:
   enabled: true
   # Who may reach the port for clients (gRPC), as the `from` of a NetworkPolicy. Empty: everybody.
   clients: []
-  # Who may reach the HTTP port: metrics, the console, calls in JSON. Probes always may. Empty: everybody.
+  # Who may reach the HTTP port (metrics, the console, calls in JSON) and the relays' metrics. Probes always may. Empty: everybody.
   http: []
 
 # For the Prometheus operator, which must be there first.
@@ -137,6 +171,7 @@ dashboards:
   labels:
     grafana_dashboard: "1"
 
+# For the pods of servers and relays. Jobs get only nodeSelector and tolerations.
 pod:
   annotations: {}
   labels: {}

@@ -15,34 +15,9 @@ Services, the disruption budget and a selector for the data volumes do not match
 {{ .Values.backup.storage.existingClaim | default (printf "%s-backup" (include "ticketrail.name" .)) }}
 {{- end }}
 
-{{/* A job's pod runs where the servers may run, and as their user. */}}
 {{- define "ticketrail.jobPod" -}}
 restartPolicy: Never
-serviceAccountName: {{ include "ticketrail.name" . }}
-automountServiceAccountToken: false
-enableServiceLinks: false
-{{- with .Values.image.pullSecrets }}
-imagePullSecrets:
-  {{- range . }}
-  - name: {{ . }}
-  {{- end }}
-{{- end }}
-{{- with .Values.pod.nodeSelector }}
-nodeSelector:
-  {{- toYaml . | nindent 2 }}
-{{- end }}
-{{- with .Values.pod.tolerations }}
-tolerations:
-  {{- toYaml . | nindent 2 }}
-{{- end }}
-securityContext:
-  runAsNonRoot: true
-  runAsUser: 65532
-  runAsGroup: 65532
-  fsGroup: 65532
-  fsGroupChangePolicy: OnRootMismatch
-  seccompProfile:
-    type: RuntimeDefault
+{{ include "ticketrail.clientPod" . }}
 {{- end }}
 
 {{/* A job's container, which runs the script given as (list . "backup"). */}}
@@ -63,9 +38,5 @@ resources:
     memory: 128Mi
   limits:
     memory: {{ $top.Values.resources.limits.memory }}
-securityContext:
-  allowPrivilegeEscalation: false
-  readOnlyRootFilesystem: true
-  capabilities:
-    drop: [ALL]
+{{ include "ticketrail.clientSecurity" . }}
 {{- end }}

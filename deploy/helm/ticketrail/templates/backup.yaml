@@ -1,6 +1,7 @@
 {{- if (.Values.backup).enabled }}
 {{- $name := include "ticketrail.name" . }}
 {{- $labels := include "ticketrail.jobLabels" (list . "backup") }}
+{{- $client := list . .Values.backup.token }}
 {{- if and .Values.access.secret (not .Values.backup.token.secret) }}
 {{- fail (printf "expected a token for the backup job, since access.secret is set, but the values have no backup.token.secret. See %s#back-up" (include "ticketrail.howTo" .)) }}
 {{- end }}
@@ -57,49 +58,18 @@ spec:
               env:
                 - name: KEEP
                   value: {{ int .Values.backup.keep | quote }}
-                - name: TICKETRAIL_ADDR
-                  value: {{ include "ticketrail.address" . }}
-                # Long enough for an election or a restart.
-                - name: TICKETRAIL_TIMEOUT
-                  value: 30s
-                {{- if .Values.tls.secret }}
-                - name: TICKETRAIL_TLS_CA
-                  value: /run/secrets/tls/ca.crt
-                {{- end }}
-                {{- if .Values.backup.token.secret }}
-                - name: TICKETRAIL_TOKEN_FILE
-                  value: /run/secrets/token/{{ .Values.backup.token.key }}
-                {{- end }}
+                {{- include "ticketrail.clientEnv" $client | nindent 16 }}
               volumeMounts:
                 - name: backups
                   mountPath: /backups
-                {{- if .Values.tls.secret }}
-                - name: tls
-                  mountPath: /run/secrets/tls
-                  readOnly: true
-                {{- end }}
-                {{- if .Values.backup.token.secret }}
-                - name: token
-                  mountPath: /run/secrets/token
-                  readOnly: true
+                {{- with include "ticketrail.clientMounts" $client }}
+                {{- trim . | nindent 16 }}
                 {{- end }}
           volumes:
             - name: backups
               persistentVolumeClaim:
                 claimName: {{ include "ticketrail.backupClaim" . }}
-            {{- with .Values.tls.secret }}
-            # The authority only, not the servers' key.
-            - name: tls
-              secret:
-                secretName: {{ . }}
-                items:
-                  - key: ca.crt
-                    path: ca.crt
-            {{- end }}
-            {{- with .Values.backup.token.secret }}
-            - name: token
-              secret:
-                secretName: {{ . }}
-                defaultMode: 0440
+            {{- with include "ticketrail.clientVolumes" $client }}
+            {{- trim . | nindent 12 }}
             {{- end }}
 {{- end }}

@@ -35,6 +35,12 @@ spec:
               - key: app.kubernetes.io/name
                 operator: In
                 values: [{{ include "ticketrail.name" $ }}, {{ include "ticketrail.name" $ }}-backup]
+        {{- if ($.Values.outbox).relays }}
+        # The outbox relays.
+        - podSelector:
+            matchLabels:
+              {{- include "ticketrail.relayPods" $ | nindent 14 }}
+        {{- end }}
         {{- end }}
       {{- end }}
     {{- end }}
