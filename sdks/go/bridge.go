@@ -5,19 +5,19 @@ import (
 	"context"
 
 	"github.com/ticketrail/ticketrail/sdks/go/internal/bridge"
-	"github.com/ticketrail/ticketrail/sdks/go/internal/wire"
 )
 
 func init() { bridge.Judge = judge }
 
-func judge(ctx context.Context, body, anyTask any, handler func(func(any) error) (any, error)) (*wire.Settlement, any, error) {
-	task := anyTask.(*Task)
+func judge(ctx context.Context, body, anyTask any, handler func(func(any) error) (any, error)) (bridge.Judgement, error) {
+	task, reported := anyTask.(*Task), &progress{}
+	task.progress = reported
 	encoded, contentType, err := bodies{}.encode(body)
 	if err != nil {
-		return describe(err).settlement(), Commit{}, err
+		return bridge.Judgement{Verdict: describe(err).settlement(), Commit: Commit{}}, err
 	}
 	var returned any
-	done, err := invoke(ctx, &Client{namespace: "default"}, encoded, task, func(encoded []byte) (_ any, err error) {
+	done, err := invoke(ctx, &Client{namespace: "default", hooks: &hooks{}}, encoded, task, func(encoded []byte) (_ any, err error) {
 		returned, err = handler(func(target any) error {
 			if err := (bodies{}).decode(encoded, cmp.Or(task.ContentType, contentType), target); err != nil {
 				return Permanent("DECODE", err)
@@ -26,8 +26,9 @@ func judge(ctx context.Context, body, anyTask any, handler func(func(any) error)
 		})
 		return returned, err
 	})
+	verdict, commit := ack(done.output), asResult(returned).Commit
 	if err != nil {
-		return describe(err).settlement(), Commit{}, err
+		verdict, commit = describe(err).settlement(), Commit{}
 	}
-	return ack(done.output), asResult(returned).Commit, nil
+	return bridge.Judgement{Verdict: verdict, Commit: commit, Progress: reported.value()}, err
 }

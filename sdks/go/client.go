@@ -21,13 +21,15 @@ const (
 
 // A Client talks to one namespace of one cluster. It is safe for concurrent use; a program needs only one.
 type Client struct {
-	namespace string
-	timeout   time.Duration
-	logger    *slog.Logger
-	routes    *routes
-	lanes     *lanes
-	bodies    bodies
-	format    atomic.Uint32 // of the cluster's log entries, as far as it is known; it never falls
+	namespace    string
+	timeout      time.Duration
+	logger       *slog.Logger
+	routes       *routes
+	lanes        *lanes
+	bodies       bodies
+	format       atomic.Uint32 // of the cluster's log entries, as far as it is known; it never falls
+	hooks        *hooks
+	maxBodyBytes int
 }
 
 // A ClientOption is a setting for [NewClient].
@@ -43,6 +45,8 @@ type clientSettings struct {
 	codec                                                  Codec
 	followHints                                            *bool
 	getenv                                                 func(string) string
+	hooks                                                  hooks
+	maxBodyBytes                                           int
 }
 
 // WithAddresses names the nodes, each as HOST:PORT, http://HOST:PORT or https://HOST:PORT. The default is the list in
@@ -107,12 +111,15 @@ func WithoutEnvironment() ClientOption {
 
 // NewClient checks the settings and returns a client, which connects when it is first used.
 func NewClient(options ...ClientOption) (*Client, error) {
-	s := clientSettings{timeout: defaultCallTimeout, getenv: os.Getenv}
+	s := clientSettings{timeout: defaultCallTimeout, getenv: os.Getenv, hooks: telemetryHooks(), maxBodyBytes: maxInputBytes}
 	for _, option := range options {
 		option(&s)
 	}
 	if s.timeout <= 0 || s.timeout > maxCallTimeout {
 		return nil, invalid("expected a call timeout above 0 and of at most %v, but got %v", maxCallTimeout, s.timeout)
+	}
+	if s.maxBodyBytes <= 0 {
+		return nil, invalid("expected a limit for bodies above 0, but got %d", s.maxBodyBytes)
 	}
 	token, err := s.readToken()
 	if err != nil {
@@ -150,7 +157,10 @@ func NewClient(options ...ClientOption) (*Client, error) {
 		return nil, err
 	}
 	namespace := cmp.Or(s.namespace, s.getenv("TICKETRAIL_NAMESPACE"), "default")
-	c := &Client{namespace: namespace, timeout: s.timeout, logger: s.logger, bodies: bodies{s.codec}}
+	c := &Client{
+		namespace: namespace, timeout: s.timeout, logger: s.logger, bodies: bodies{s.codec}, hooks: &s.hooks,
+		maxBodyBytes: s.maxBodyBytes,
+	}
 	open := func() (*routes, error) { return newRoutes(hosts, config, token, followHints, c.log) }
 	if c.routes, err = open(); err != nil {
 		return nil, err

@@ -50,11 +50,17 @@ type Committed struct {
 
 // Commit makes all the changes in one atomic step. If one is refused, the call is, and nothing happens.
 func (c *Client) Commit(ctx context.Context, commit Commit) (Committed, error) {
-	in, err := commit.toWire(ctx, c.namespace, c.bodies)
-	if err != nil || commit.isEmpty() {
-		return Committed{}, err
+	if commit.parts() == 0 {
+		return Committed{}, nil
 	}
-	out, err := c.commit(ctx, in)
+	var out *wire.CommitResponse
+	err := c.hooks.aroundSend(ctx, direct(OperationCommit, "", commit.parts()), func(ctx context.Context, added headers) error {
+		in, err := commit.toWire(ctx, c.namespace, c.bodies, added)
+		if err == nil {
+			out, err = c.commit(ctx, in)
+		}
+		return err
+	})
 	if err != nil {
 		return Committed{}, err
 	}
@@ -84,23 +90,26 @@ func (c *Client) commit(ctx context.Context, in *wire.CommitRequest) (*wire.Comm
 	return out, c.do(ctx, &request{method: wire.MethodCommit, in: in, out: out, id: in.RequestId})
 }
 
-func (c *Commit) isEmpty() bool {
-	return len(c.Enqueue)+len(c.Publish)+len(c.Start)+len(c.Signal)+len(c.Cancel) == 0
+func (c *Commit) parts() int {
+	return len(c.Enqueue) + len(c.Publish) + len(c.Start) + len(c.Signal) + len(c.Cancel)
 }
 
-func (c *Commit) toWire(ctx context.Context, namespace string, b bodies) (*wire.CommitRequest, error) {
+func (c *Commit) toWire(ctx context.Context, namespace string, b bodies, added headers) (*wire.CommitRequest, error) {
 	in := &wire.CommitRequest{Namespace: namespace}
 	var errs []error
 	for _, part := range c.Enqueue {
 		message, err := part.Message.toWire(ctx, b)
+		message.Headers = added.under(message.Headers)
 		in.Enqueue, errs = append(in.Enqueue, &wire.Enqueue{Queue: part.Queue, Message: message}), append(errs, err)
 	}
 	for _, part := range c.Publish {
 		event, err := part.Event.toWire(ctx, b)
+		event.Headers = added.under(event.Headers)
 		in.Publish, errs = append(in.Publish, &wire.Publish{Topic: part.Topic, Event: event}), append(errs, err)
 	}
 	for _, part := range c.Start {
 		start, err := part.toWire(ctx, namespace, b)
+		start.Headers = added.under(start.Headers)
 		in.Saga, errs = append(in.Saga, &wire.SagaPart{Change: &wire.SagaPart_Start{Start: start}}), append(errs, err)
 	}
 	for _, part := range c.Signal {

@@ -64,7 +64,7 @@ func (c *contract) step(ctx context.Context, inbox Inbox, handler boundHandler) 
 	}
 	result, err := encodeResult(done)
 	if err != nil {
-		return outcome{}, err
+		return outcome{}, afterWork("COMMIT", err, true)
 	}
 	ended, err := c.change(inbox, func(r *record, now time.Time) { r.succeed(result, now) })
 	if err != nil {
@@ -143,12 +143,11 @@ func encodeResult(done outcome) ([]byte, error) {
 	commit.Settle = []*wire.Settlement{ack(done.output)}
 	result, err := proto.Marshal(commit)
 	if err != nil {
-		return nil, afterWork("COMMIT", err, true)
+		return nil, err
 	}
 	if len(result) > maxResultBytes {
 		// The output is within its own limit by now, so the commit is too large.
-		return nil, afterWork("COMMIT",
-			fmt.Errorf("expected an output and a commit of at most %d bytes, but they have %d", maxResultBytes, len(result)), true)
+		return nil, fmt.Errorf("expected an output and a commit of at most %d bytes, but they have %d", maxResultBytes, len(result))
 	}
 	return result, nil
 }

@@ -52,7 +52,7 @@ func (e *Error) Error() string {
 // Is reports whether target is the error's kind.
 func (e *Error) Is(target error) bool { return target == e.Kind }
 
-// Unwrap returns the error of the call's context, if that ended the call.
+// Unwrap returns the error of the call's context or of a hook, if that ended the call.
 func (e *Error) Unwrap() error { return e.cause }
 
 // Reason returns the server's reason in err, such as QUEUE_FULL, or "" if there is none.
@@ -70,6 +70,11 @@ func isTransient(err error) bool {
 }
 
 func invalid(format string, args ...any) error { return fmt.Errorf("ticketrail: "+format, args...) }
+
+// refused is the error for a value that the server would refuse.
+func refused(format string, args ...any) error {
+	return &Error{Kind: ErrRefused, Reason: "INVALID", Text: fmt.Sprintf(format, args...), final: true}
+}
 
 func unexpected(expected string) *Error {
 	return &Error{Kind: ErrUnknown, final: true,

@@ -1,6 +1,7 @@
 package ticketrail
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -23,12 +24,16 @@ type job struct {
 	token                   []byte
 	limited                 bool // the queue has limits that count leases
 	hasDependency           bool
+	queue                   string
+	firstEnqueuedAt         time.Time
+	progress                *progress
 
 	ctx    context.Context
 	cancel context.CancelCauseFunc // of the handler
 
 	// The worker's lock guards the rest.
 	lease
+	progressSender
 	verdict *wire.Settlement // set once
 	// A slot is freed when the handler has returned and, for a limited queue, the message is settled.
 	returned, settled bool
@@ -39,7 +44,10 @@ func (w *worker) newJob(delivery *wire.Delivery, leasedAt time.Time) *job {
 		worker: w, id: delivery.Message.GetId(), task: newTask(delivery), body: delivery.Message.GetBody(),
 		sagaID: delivery.Saga.GetSaga().GetId(), traceParent: delivery.Message.GetHeaders()[traceParent],
 		token: delivery.LeaseToken, limited: delivery.Limited, hasDependency: delivery.Limited && !delivery.OwnLimitsOnly,
+		queue: delivery.Message.GetQueue(), progress: &progress{bodies: w.client.bodies},
+		firstEnqueuedAt: cmp.Or(delivery.FirstEnqueuedAt, delivery.Message.GetEnqueuedAt()).AsTime(),
 	}
+	j.task.progress = j.progress
 	j.ctx, j.cancel = context.WithCancelCause(w.handling)
 	j.renew(leasedAt, delivery.LeaseRemaining.AsDuration())
 	return j
@@ -58,12 +66,10 @@ func (j *job) run() {
 		j.decide(release(), nil)
 		return
 	}
-	ctx, span := startSpan(j.ctx, w.tracer, j.task)
 	var done outcome
 	err := errExited
 	// This is deferred so that it also runs after runtime.Goexit.
 	defer func() {
-		endSpan(span, err)
 		switch {
 		case err == nil:
 			j.decide(ack(done.output), done.commit)
@@ -75,8 +81,7 @@ func (j *job) run() {
 			}
 		}
 	}()
-	defer recoverAsRetry(&err)
-	done, err = w.handle(ctx, j)
+	done, err = w.client.hooks.aroundHandler(j.ctx, j.task, func(ctx context.Context) (outcome, error) { return w.handle(ctx, j) })
 }
 
 var errExited = errors.New("the handler's goroutine exited")
@@ -121,7 +126,7 @@ func (j *job) logFields() []any {
 // decide sends a verdict, unless the job has one already or is over, and reports whether it does.
 func (j *job) decide(verdict *wire.Settlement, commit *wire.CommitRequest) bool {
 	w := j.worker
-	verdict.LeaseToken = j.token
+	j.fillIn(verdict)
 	w.mu.Lock()
 	isFirst := j.verdict == nil && !j.settled
 	if isFirst {
@@ -144,6 +149,21 @@ func (j *job) decide(verdict *wire.Settlement, commit *wire.CommitRequest) bool 
 	return isFirst
 }
 
+// fillIn adds the lease token to a verdict, and the latest progress if the message may come again.
+func (j *job) fillIn(verdict *wire.Settlement) {
+	verdict.LeaseToken = j.token
+	switch progress := j.progress.value(); verdict := verdict.Verdict.(type) {
+	case *wire.Settlement_Retry:
+		verdict.Retry.Progress = progress
+	case *wire.Settlement_Reject:
+		verdict.Reject.Progress = progress
+	case *wire.Settlement_Unavailable:
+		verdict.Unavailable.Progress = progress
+	case *wire.Settlement_Release:
+		verdict.Release.Progress = progress
+	}
+}
+
 // end forgets a job whose message is settled or lost. The worker's lock must be held.
 func (j *job) end() {
 	if j.settled {
@@ -158,6 +178,20 @@ func (j *job) end() {
 
 func timedOut(timeout time.Duration) *TaskError {
 	return Retry("TIMEOUT", fmt.Errorf("expected the handler to end within %v, but it did not", timeout))
+}
+
+// timed runs a plain handler under the worker's timeout, if there is one.
+func (j *job) timed(ctx context.Context, handle boundHandler) (outcome, error) {
+	timeout := j.worker.timeout
+	if timeout == 0 {
+		return handle(ctx)
+	}
+	// Without a breaker, nothing would ever end the holds of a message that always hangs.
+	overdue := timedOut(timeout)
+	if j.hasDependency {
+		overdue = Unavailable(overdue)
+	}
+	return within(ctx, j, time.Now().Add(timeout), overdue, handle)
 }
 
 // within runs a handler under a deadline. At the deadline, overdue becomes the job's verdict, although the handler may go on.

@@ -39,7 +39,7 @@ func (w *worker) keepLeases() {
 		case <-w.alive.Done():
 			return
 		}
-		var due []*job
+		var due []extension
 		now := time.Now()
 		w.mu.Lock()
 		if w.isHung() {
@@ -50,10 +50,13 @@ func (w *worker) keepLeases() {
 			if now.After(j.ends) {
 				j.cancel(ErrLeaseLost)
 			}
-			if !j.final && now.After(j.extendAt) {
+			if j.final {
+				continue
+			}
+			if progress := j.dueProgress(now); progress != nil || now.After(j.extendAt) {
 				// The next extension does not wait for the answer to this one, which may be lost.
 				j.extendAt = now.Add(j.third)
-				due = append(due, j)
+				due = append(due, extension{j, progress})
 			}
 		}
 		w.mu.Unlock()
@@ -63,21 +66,32 @@ func (w *worker) keepLeases() {
 	}
 }
 
-func (w *worker) extend(jobs []*job) {
-	more := &wire.Settlement_Extend{Extend: &wire.Extend{Lease: optionalDuration(w.lease)}}
-	extensions := make([]*wire.Settlement, len(jobs))
+// An extension is a job whose lease is to be extended, and the progress to send with that, if any.
+type extension struct {
+	*job
+	newProgress *[]byte
+}
+
+func (w *worker) extend(jobs []extension) {
+	in, out := &wire.ExtendRequest{RequestId: newRequestID(), Extensions: make([]*wire.Extension, len(jobs))}, &wire.ExtendResponse{}
 	for i, j := range jobs {
-		extensions[i] = &wire.Settlement{LeaseToken: j.token, Verdict: more}
+		in.Extensions[i] = &wire.Extension{LeaseToken: j.token, Lease: optionalDuration(w.lease)}
+		if j.newProgress != nil {
+			in.Extensions[i].Progress = *j.newProgress
+		}
 	}
 	// A repeat may get the outcome of the first attempt, so the new leases count from that.
 	sentAt := time.Now()
-	results, err := w.settleCall(extensions, 2*attemptTimeout)
+	err := w.client.do(w.alive, &request{method: wire.MethodExtend, in: in, out: out, id: in.RequestId, timeout: 2 * attemptTimeout})
 	var lost []string
 	w.update(func() {
 		for i, j := range jobs {
-			var result *wire.SettleResult
-			if err == nil {
-				result = results[i]
+			var result *wire.ExtendResult
+			if err == nil && len(out.Results) == len(jobs) {
+				result = out.Results[i]
+			}
+			if j.newProgress != nil {
+				j.progressAnswered(j.newProgress, result.GetExtended() != nil)
 			}
 			switch reason := result.GetError().GetReason(); {
 			case result.GetExtended() != nil:

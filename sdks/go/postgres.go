@@ -11,6 +11,7 @@ import (
 	"math"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 )
 
@@ -25,7 +26,7 @@ const (
 		RETURNING state, repeated, epoch, result, undoing_since, changed_at, clock_timestamp()`
 	writeSQL = `UPDATE ticketrail_inbox SET state = $2, repeated = $3, epoch = $4, result = $5, undoing_since = $6,
 		changed_at = $7 WHERE key = $1`
-	forgetSQL = `DELETE FROM ticketrail_inbox WHERE changed_at < now() - make_interval(secs => $1) AND
+	forgetSQL = `DELETE FROM ticketrail_inbox WHERE key NOT LIKE '|%' AND changed_at < now() - make_interval(secs => $1) AND
 		(state IN ('failed', 'done', 'undone') OR changed_at < now() - interval '400 days')`
 	// A record that PostgreSQL forgets in a crash would have a step carried out twice, or not undone.
 	settingsSQL = `SET LOCAL idle_in_transaction_session_timeout = %d;
@@ -72,6 +73,7 @@ func (p *PostgresInbox) CreateTable(ctx context.Context) error {
 
 // Forget deletes the records that changed last longer than keep ago, and returns their number. Call it once a day or so.
 // Make keep longer than the longest saga, such as 30 days. Records of calls that did not end are kept for at least 400 days.
+// It leaves the markers of [WorkTx] to their workers.
 func (p *PostgresInbox) Forget(ctx context.Context, keep time.Duration) (forgotten int64, err error) {
 	if keep < 0 {
 		return 0, invalid("expected a time of 0 or more to keep records for, but got %v", keep)
@@ -152,12 +154,28 @@ type transaction struct {
 	metOutage bool
 }
 
-// guarded runs a handler, and makes sure that it leaves the transaction open.
-func (t *transaction) guarded(handle func() error) error {
+// inTransaction is the key that marks the context of a handler in the inbox's transaction.
+type inTransaction struct{}
+
+var warnedOfDirectCall atomic.Bool
+
+// warnInTransaction warns of the first direct call that a handler makes in the inbox's transaction.
+func (c *Client) warnInTransaction(ctx context.Context, method string) {
+	if ctx.Value(inTransaction{}) != nil && !warnedOfDirectCall.Swap(true) {
+		c.log().WarnContext(ctx, "ticketrail: a direct call inside a transaction takes effect even if the transaction rolls back; "+
+			"use client.Outbox(tx), or return a Commit", "method", method)
+	}
+}
+
+// guarded runs a handler, whose context has a deadline, and makes sure that it leaves the transaction open.
+func (t *transaction) guarded(ctx context.Context, handle func(context.Context) error) error {
+	// A handler that ignores its deadline must not keep the record locked.
+	deadline, _ := ctx.Deadline()
+	defer time.AfterFunc(time.Until(deadline), func() { t.abort(context.DeadlineExceeded) }).Stop()
 	if err := t.exec(inboxSilence, openGuardSQL); err != nil {
 		return err
 	}
-	err := handle()
+	err := handle(context.WithValue(ctx, inTransaction{}, true))
 	if err != nil && (verdictIn(err) != nil || t.ctx.Err() != nil) {
 		return err
 	} else if isOutage(sqlState(err)) {

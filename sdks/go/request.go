@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/rand"
-	"fmt"
+	"errors"
 	random "math/rand/v2"
 	"strings"
 	"time"
@@ -56,6 +56,9 @@ func newRequestID() *wire.RequestId {
 func (c *Client) do(ctx context.Context, r *request) error {
 	if err := checkSendable(r.in); err != nil {
 		return err
+	}
+	if r.id != nil {
+		c.warnInTransaction(ctx, r.method)
 	}
 	began := time.Now()
 	deadline := began.Add(cmp.Or(r.timeout, c.timeout) + r.wait)
@@ -114,15 +117,15 @@ func checkSendable(in proto.Message) error {
 		return invalid("expected texts in UTF-8, but %w", err)
 	}
 	if len(encoded) > maxMessageBytes {
-		text := fmt.Sprintf("expected a request of at most %d bytes, but this one has %d", maxMessageBytes, len(encoded))
-		return &Error{Kind: ErrRefused, Reason: "INVALID", Text: text, final: true}
+		return refused("expected a request of at most %d bytes, but this one has %d", maxMessageBytes, len(encoded))
 	}
 	return nil
 }
 
 func (r *request) isOfWorker() bool {
 	commit, _ := r.in.(*wire.CommitRequest)
-	return r.method == wire.MethodReceive || r.method == wire.MethodSettle || len(commit.GetSettle()) > 0
+	return r.method == wire.MethodReceive || r.method == wire.MethodSettle || r.method == wire.MethodExtend ||
+		len(commit.GetSettle()) > 0
 }
 
 func (r *request) refusedItem() *Error {
@@ -213,6 +216,25 @@ func (c *Client) attempt(ctx context.Context, r *request, wait time.Duration, de
 	}
 	routes.end(a, health, metadata.Join(header, trailer))
 	return failed, nil
+}
+
+// poll repeats a long poll until it reports its end, or fails. If ctx ends first, the error matches that of ctx.
+func poll(ctx context.Context, expected string, ask func(wait time.Duration) (ended bool, _ error)) error {
+	// An old server answers at once. The pauses keep those reads apart.
+	for pause := 50 * time.Millisecond; ; pause = min(pause*3/2, time.Second) {
+		asked := time.Now()
+		// Proxies cut calls that are silent for a minute.
+		ended, err := ask(30 * time.Second)
+		if err == nil && ended {
+			return nil
+		}
+		if err != nil && ctx.Err() == nil && !errors.Is(err, context.DeadlineExceeded) {
+			return err
+		}
+		if sleep(ctx, pause-time.Since(asked)); ctx.Err() != nil {
+			return invalid("expected %s, but the wait ended first: %w", expected, ctx.Err())
+		}
+	}
 }
 
 // sleep waits until the time is over or ctx ends.

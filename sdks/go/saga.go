@@ -40,6 +40,8 @@ type Start struct {
 	Priority *int
 	// SearchKeys are up to three more keys by which the saga can be found, such as a customer number.
 	SearchKeys []string
+	// Deadline replaces that of the definition. It is at most 366 days ahead.
+	Deadline time.Time
 }
 
 // Started is a saga that has started.
@@ -80,73 +82,94 @@ type Saga struct {
 	Status string
 	// Outputs has the outputs of its steps, by name. Steps without one are left out.
 	Outputs map[string]Payload
+	// Failure says why it is being undone, or was. Otherwise it is nil.
+	Failure *SagaFailure
+}
+
+// A SagaFailure is what has made a saga compensate.
+type SagaFailure struct {
+	// Step is the step that failed. It is empty if the saga was cancelled, or its deadline passed.
+	Step string `json:"step"`
+	// Code is that of the step's failure. Without a step, it is "cancelled" or "deadline".
+	Code string `json:"code"`
+	// Text is that of the step's failure, or the reason of the cancel.
+	Text string `json:"text"`
 }
 
 // StartSaga starts a saga. A second start with the same id and input changes nothing; with another input it is refused with
 // SAGA_EXISTS.
 func (c *Client) StartSaga(ctx context.Context, start Start) (Started, error) {
-	in, err := start.toWire(ctx, c.namespace, c.bodies)
-	if err == nil {
-		err = c.checkFormat(ctx, in)
-	}
-	if err != nil {
-		return Started{}, err
-	}
-	in.RequestId = newRequestID()
 	out := &wire.StartSagaResponse{}
-	err = c.do(ctx, &request{method: wire.MethodStartSaga, in: in, out: out, id: in.RequestId})
+	err := c.hooks.aroundSend(ctx, direct(OperationStart, start.Definition, 1), func(ctx context.Context, added headers) error {
+		in, err := start.toWire(ctx, c.namespace, c.bodies)
+		if err != nil {
+			return err
+		}
+		in.Headers = added.under(in.Headers)
+		if err := c.checkFormat(ctx, in); err != nil {
+			return err
+		}
+		in.RequestId = newRequestID()
+		return c.do(ctx, &request{method: wire.MethodStartSaga, in: in, out: out, id: in.RequestId})
+	})
 	return started(out), err
 }
 
 // SignalSaga ends a step that waits for a signal.
 func (c *Client) SignalSaga(ctx context.Context, signal Signal) error {
-	in, err := signal.toWire(c.namespace, c.bodies)
-	if err != nil {
-		return err
-	}
-	in.RequestId = newRequestID()
-	return c.do(ctx, &request{method: wire.MethodCompleteStep, in: in, out: &wire.CompleteStepResponse{}, id: in.RequestId})
+	return c.hooks.aroundSend(ctx, direct(OperationSignal, signal.Definition, 1), func(ctx context.Context, _ headers) error {
+		in, err := signal.toWire(c.namespace, c.bodies)
+		if err != nil {
+			return err
+		}
+		in.RequestId = newRequestID()
+		return c.do(ctx, &request{method: wire.MethodCompleteStep, in: in, out: &wire.CompleteStepResponse{}, id: in.RequestId})
+	})
 }
 
 // CancelSaga cancels a saga. Once its pivot has begun, that is refused with TOO_LATE.
 func (c *Client) CancelSaga(ctx context.Context, cancel Cancel) error {
-	in := cancel.toWire(c.namespace)
-	in.RequestId = newRequestID()
-	return c.do(ctx, &request{method: wire.MethodCancelSaga, in: in, out: &wire.CancelSagaResponse{}, id: in.RequestId})
+	return c.hooks.aroundSend(ctx, direct(OperationCancel, cancel.Definition, 1), func(ctx context.Context, _ headers) error {
+		in := cancel.toWire(c.namespace)
+		in.RequestId = newRequestID()
+		return c.do(ctx, &request{method: wire.MethodCancelSaga, in: in, out: &wire.CancelSagaResponse{}, id: in.RequestId})
+	})
 }
 
-// GetSaga returns the state of a saga.
+// GetSaga returns the state of a saga. Its outputs need the permission read.
 func (c *Client) GetSaga(ctx context.Context, definition, id string) (Saga, error) {
-	return c.getSaga(ctx, definition, id, 0)
+	return c.getSaga(ctx, definition, id, true, 0)
+}
+
+// GetSagaStatus is like [Client.GetSaga] without the outputs, and needs only the permission view.
+func (c *Client) GetSagaStatus(ctx context.Context, definition, id string) (Saga, error) {
+	return c.getSaga(ctx, definition, id, false, 0)
 }
 
 // WaitSaga waits until a saga is [Completed] or [Compensated]. If ctx ends first, the error matches that of ctx, and the saga
 // goes on.
 func (c *Client) WaitSaga(ctx context.Context, definition, id string) (Saga, error) {
-	// An old server answers at once. The pauses keep those reads apart.
-	for pause := 50 * time.Millisecond; ; pause = min(pause*3/2, time.Second) {
-		asked := time.Now()
-		// Proxies cut calls that are silent for a minute.
-		saga, err := c.getSaga(ctx, definition, id, 30*time.Second)
-		if err == nil && (saga.Phase == Completed || saga.Phase == Compensated) {
-			return saga, nil
-		}
-		if err != nil && ctx.Err() == nil && !errors.Is(err, context.DeadlineExceeded) {
-			return Saga{}, err
-		}
-		if sleep(ctx, pause-time.Since(asked)); ctx.Err() != nil {
-			return Saga{}, invalid("expected the saga %s of %s to end, but the wait ended first: %w", id, definition, ctx.Err())
-		}
+	var saga Saga
+	err := poll(ctx, fmt.Sprintf("the saga %s of %s to end", id, definition), func(wait time.Duration) (_ bool, err error) {
+		saga, err = c.getSaga(ctx, definition, id, true, wait)
+		return saga.Phase == Completed || saga.Phase == Compensated, err
+	})
+	if err != nil {
+		return Saga{}, err
 	}
+	return saga, nil
 }
 
-func (c *Client) getSaga(ctx context.Context, definition, id string, wait time.Duration) (Saga, error) {
-	in := &wire.GetSagaRequest{Saga: &wire.SagaKey{Namespace: c.namespace, Definition: definition, Id: id}, WithPayloads: true}
+func (c *Client) getSaga(ctx context.Context, definition, id string, outputs bool, wait time.Duration) (Saga, error) {
+	in := &wire.GetSagaRequest{Saga: &wire.SagaKey{Namespace: c.namespace, Definition: definition, Id: id}, WithPayloads: outputs}
 	out := &wire.GetSagaResponse{}
 	if err := c.do(ctx, &request{method: wire.MethodGetSaga, in: in, out: out, wait: wait, waitField: &in.Wait}); err != nil {
 		return Saga{}, err
 	}
 	saga := Saga{Definition: definition, ID: id, Phase: phase(out.Saga.GetPhase()), Status: out.Saga.GetStatus()}
+	if failure := out.Saga.GetFailure(); failure != nil {
+		saga.Failure = &SagaFailure{Step: failure.Step, Code: failure.Code, Text: failure.Text}
+	}
 	saga.Outputs = map[string]Payload{}
 	for _, step := range out.Saga.GetSteps() {
 		if len(step.Output) > 0 {
@@ -193,6 +216,7 @@ func (s *Start) toWire(ctx context.Context, namespace string, b bodies) (*wire.S
 	return &wire.StartSagaRequest{
 		Saga:  &wire.SagaKey{Namespace: namespace, Definition: s.Definition, Id: s.ID},
 		Input: input, ContentType: contentType, Headers: withSpan(ctx, s.Headers), Priority: priority, SearchKeys: s.SearchKeys,
+		Deadline: optionalTime(s.Deadline),
 	}, cmp.Or(inputErr, priorityErr)
 }
 

@@ -3,11 +3,11 @@ package ticketrail
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"time"
 
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/durationpb"
+	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/ticketrail/ticketrail/sdks/go/internal/wire"
 )
@@ -34,7 +34,15 @@ type Message struct {
 	DedupID string
 	// Priority is from 0 to 9, the highest. The default is 4. Set it with [Priority].
 	Priority *int
+	// MaxAttempts is the number of failures, from 1 to 100, after which the message is dead-lettered, or [UnlimitedAttempts].
+	// The default is the queue's.
+	MaxAttempts int
+	// BackoffBase and BackoffCap bound the backoff, which doubles with each failure. The defaults are the queue's.
+	BackoffBase, BackoffCap time.Duration
 }
+
+// UnlimitedAttempts, as the MaxAttempts of a [Message], has it retried for ever.
+const UnlimitedAttempts = -1
 
 // Priority returns the value for the Priority field of a [Message] or a [Start].
 func Priority(level int) *int { return &level }
@@ -82,65 +90,83 @@ type Published struct {
 	Duplicate bool
 }
 
-// Send sends a message, and returns when it is stored. If the queue is full, it waits for room until its deadline.
-func (c *Client) Send(ctx context.Context, queue string, message Message) (Sent, error) {
-	r, out, err := c.enqueue(ctx, queue, []Message{message})
-	if err != nil {
-		return Sent{}, err
-	}
-	r.refusal = func() (*wire.ItemError, *wire.Position) { return first(out.Results).GetError(), out.Position }
-	if err := c.do(ctx, r); err != nil {
-		return Sent{}, err
-	}
-	result := sendResult(first(out.Results))
-	return result.Sent, result.Err
+// Send sends a message, and returns when it is stored. If the queue is full, it waits for room until its deadline. To send in a
+// database transaction, use [Client.Outbox].
+func (c *Client) Send(ctx context.Context, queue string, message Message) (sent Sent, err error) {
+	err = c.hooks.aroundSend(ctx, direct(OperationSend, queue, 1), func(ctx context.Context, added headers) error {
+		r, out, err := c.enqueue(ctx, queue, []Message{message}, added)
+		if err != nil {
+			return err
+		}
+		r.refusal = func() (*wire.ItemError, *wire.Position) { return first(out.Results).GetError(), out.Position }
+		if err := c.do(ctx, r); err != nil {
+			return err
+		}
+		result := sendResult(first(out.Results))
+		sent = result.Sent
+		return result.Err
+	})
+	return sent, err
 }
 
 // SendMany sends up to 1,000 messages of 4 MiB together in one request. It returns a result for each, in order: the queue
 // may refuse some, for example because it is full. To send all or none, use [Client.Commit].
-func (c *Client) SendMany(ctx context.Context, queue string, messages []Message) ([]SendResult, error) {
-	r, out, err := c.enqueue(ctx, queue, messages)
-	if err != nil || len(messages) == 0 {
-		return nil, err
+func (c *Client) SendMany(ctx context.Context, queue string, messages []Message) (results []SendResult, err error) {
+	if len(messages) == 0 {
+		return nil, nil
 	}
-	if err := c.do(ctx, r); err != nil {
-		return nil, err
-	}
-	if len(out.Results) != len(messages) {
-		return nil, unexpected("a result for each message")
-	}
-	results := make([]SendResult, len(messages))
-	for i, result := range out.Results {
-		results[i] = sendResult(result)
-	}
-	return results, nil
+	err = c.hooks.aroundSend(ctx, direct(OperationSend, queue, len(messages)), func(ctx context.Context, added headers) error {
+		r, out, err := c.enqueue(ctx, queue, messages, added)
+		if err != nil {
+			return err
+		}
+		if err := c.do(ctx, r); err != nil {
+			return err
+		}
+		if len(out.Results) != len(messages) {
+			return unexpected("a result for each message")
+		}
+		results = make([]SendResult, len(messages))
+		for i, result := range out.Results {
+			results[i] = sendResult(result)
+		}
+		return nil
+	})
+	return results, err
 }
 
 // Publish publishes an event, and returns when the queues of all matching subscriptions have it.
 func (c *Client) Publish(ctx context.Context, topic string, event Event) (Published, error) {
-	encoded, err := event.toWire(ctx, c.bodies)
-	if err != nil {
-		return Published{}, err
-	}
-	in := &wire.PublishRequest{RequestId: newRequestID(), Namespace: c.namespace, Topic: topic, Events: []*wire.NewEvent{encoded}}
 	out := &wire.PublishResponse{}
-	refusal := func() (*wire.ItemError, *wire.Position) { return first(out.Results).GetError(), out.Position }
-	if err := c.do(ctx, &request{method: wire.MethodPublish, in: in, out: out, id: in.RequestId, refusal: refusal}); err != nil {
-		return Published{}, err
-	}
-	if first(out.Results).GetPublished() == nil {
-		return Published{}, unexpected("a result for the event")
-	}
-	return published(out.Results[0]), nil
+	err := c.hooks.aroundSend(ctx, direct(OperationPublish, topic, 1), func(ctx context.Context, added headers) error {
+		encoded, err := event.toWire(ctx, c.bodies)
+		if err != nil {
+			return err
+		}
+		encoded.Headers = added.under(encoded.Headers)
+		in := &wire.PublishRequest{RequestId: newRequestID(), Namespace: c.namespace, Topic: topic, Events: []*wire.NewEvent{encoded}}
+		refusal := func() (*wire.ItemError, *wire.Position) { return first(out.Results).GetError(), out.Position }
+		if err := c.do(ctx, &request{method: wire.MethodPublish, in: in, out: out, id: in.RequestId, refusal: refusal}); err != nil {
+			return err
+		}
+		if first(out.Results).GetPublished() == nil {
+			return unexpected("a result for the event")
+		}
+		return nil
+	})
+	return published(first(out.Results)), err
 }
 
-func (c *Client) enqueue(ctx context.Context, queue string, messages []Message) (*request, *wire.EnqueueResponse, error) {
+func (c *Client) enqueue(
+	ctx context.Context, queue string, messages []Message, added headers,
+) (*request, *wire.EnqueueResponse, error) {
 	in, out := &wire.EnqueueRequest{RequestId: newRequestID(), Namespace: c.namespace, Queue: queue}, &wire.EnqueueResponse{}
 	for _, message := range messages {
 		encoded, err := message.toWire(ctx, c.bodies)
 		if err != nil {
 			return nil, nil, err
 		}
+		encoded.Headers = added.under(encoded.Headers)
 		in.Messages = append(in.Messages, encoded)
 	}
 	return &request{method: wire.MethodEnqueue, in: in, out: out, id: in.RequestId}, out, nil
@@ -149,15 +175,31 @@ func (c *Client) enqueue(ctx context.Context, queue string, messages []Message) 
 func (m *Message) toWire(ctx context.Context, b bodies) (*wire.NewMessage, error) {
 	body, contentType, bodyErr := b.encode(m.Body)
 	priority, priorityErr := priorityToWire(m.Priority)
+	retry, retryErr := m.retryToWire()
 	message := &wire.NewMessage{
 		Body: body, ContentType: cmp.Or(m.ContentType, contentType), Type: m.Type, Headers: withSpan(ctx, m.Headers),
-		Tags: m.Tags, Ttl: optionalDuration(m.TTL), Group: m.Group, DedupId: m.DedupID, Priority: priority,
+		Tags: m.Tags, Ttl: optionalDuration(m.TTL), Group: m.Group, DedupId: m.DedupID, Priority: priority, Retry: retry,
 	}
 	// A negative delay, as from time.Until, means now.
 	if m.Delay > 0 {
 		message.Available = &wire.NewMessage_Delay{Delay: durationpb.New(m.Delay)}
 	}
-	return message, cmp.Or(bodyErr, priorityErr)
+	return message, cmp.Or(bodyErr, priorityErr, retryErr)
+}
+
+func (m *Message) retryToWire() (*wire.RetryPolicy, error) {
+	if m.MaxAttempts == 0 && m.BackoffBase == 0 && m.BackoffCap == 0 {
+		return nil, nil
+	}
+	if m.MaxAttempts < UnlimitedAttempts || m.MaxAttempts > 100 {
+		return nil, refused("expected 1 to 100 attempts, or UnlimitedAttempts, but got %d", m.MaxAttempts)
+	}
+	retry := &wire.RetryPolicy{BackoffBase: optionalDuration(m.BackoffBase), BackoffCap: optionalDuration(m.BackoffCap)}
+	if m.MaxAttempts != 0 {
+		// To the server, 0 means no limit.
+		retry.MaxAttempts = proto.Uint32(uint32(max(m.MaxAttempts, 0)))
+	}
+	return retry, nil
 }
 
 func (e *Event) toWire(ctx context.Context, b bodies) (*wire.NewEvent, error) {
@@ -187,8 +229,7 @@ func priorityToWire(priority *int) (*uint32, error) {
 		return nil, nil
 	}
 	if *priority < 0 || *priority > 9 {
-		text := fmt.Sprintf("expected a priority from 0 to 9, but got %d", *priority)
-		return nil, &Error{Kind: ErrRefused, Reason: "INVALID", Text: text, final: true}
+		return nil, refused("expected a priority from 0 to 9, but got %d", *priority)
 	}
 	return proto.Uint32(uint32(*priority)), nil
 }
@@ -198,6 +239,13 @@ func optionalDuration(duration time.Duration) *durationpb.Duration {
 		return nil
 	}
 	return durationpb.New(duration)
+}
+
+func optionalTime(at time.Time) *timestamppb.Timestamp {
+	if at.IsZero() {
+		return nil
+	}
+	return timestamppb.New(at)
 }
 
 func first[T any](items []*T) *T {

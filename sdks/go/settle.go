@@ -5,6 +5,8 @@ import (
 	"slices"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/ticketrail/ticketrail/sdks/go/internal/wire"
 )
 
@@ -24,10 +26,10 @@ func (w *worker) sendVerdicts() {
 			time.Sleep(linger)
 		}
 	fill:
-		for size := len(batch[0].verdict.GetAck().GetOutput()); len(batch) < maxBatch && size < maxBatchBytes; {
+		for size := proto.Size(batch[0].verdict); len(batch) < maxBatch && size < maxBatchBytes; {
 			select {
 			case j := <-w.verdicts:
-				batch, size = append(batch, j), size+len(j.verdict.GetAck().GetOutput())
+				batch, size = append(batch, j), size+proto.Size(j.verdict)
 			default:
 				break fill
 			}
@@ -80,8 +82,8 @@ func (w *worker) settleBatch(jobs []*job) {
 
 // settleAlone sends a verdict in a request of its own. If that is refused, it sends a plainer one.
 func (w *worker) settleAlone(j *job, verdict *wire.Settlement) {
+	j.fillIn(verdict)
 	for {
-		verdict.LeaseToken = j.token
 		results, err := w.settleCall([]*wire.Settlement{verdict}, defaultCallTimeout)
 		if err == nil && results[0].GetError() != nil {
 			err = fromItem(results[0].GetError())
@@ -89,6 +91,7 @@ func (w *worker) settleAlone(j *job, verdict *wire.Settlement) {
 		reason := Reason(err)
 		if plain := plainer(verdict); plain != nil && (reason == "UPGRADING" || reason == "INVALID") {
 			verdict = plain
+			j.fillIn(verdict)
 		} else if w.worthRetrying(j, err) {
 			sleep(w.alive, keepEvery)
 		} else {

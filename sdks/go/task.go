@@ -33,6 +33,10 @@ type Task struct {
 	Event *EventHeader
 	// Saga is set if the message belongs to a saga.
 	Saga *SagaStep
+	// Progress is the last one that an earlier attempt has reported with [Task.ReportProgress]. It is empty if there is none.
+	Progress Payload
+
+	progress *progress // of this attempt
 }
 
 // An EventHeader describes the event that a message is a copy of. The event's aggregate id is the message's group.
@@ -79,7 +83,7 @@ func newTask(delivery *wire.Delivery) *Task {
 		ID: m.GetId(), Queue: m.GetQueue(), ContentType: m.GetContentType(), Type: m.GetType(), Group: m.GetGroup(),
 		CorrelationID: m.GetCorrelationId(), ReplyTo: m.GetReplyTo(), Headers: m.GetHeaders(), Tags: m.GetTags(),
 		Priority: int(m.GetPriority()), EnqueuedAt: m.GetEnqueuedAt().AsTime(),
-		ReceiveCount: int(delivery.ReceiveCount), Failures: int(delivery.Failures),
+		ReceiveCount: int(delivery.ReceiveCount), Failures: int(delivery.Failures), Progress: delivery.Progress,
 	}
 	if e := m.GetEvent(); e != nil {
 		task.Event = &EventHeader{Topic: e.Topic, ID: e.EventId, Version: e.Version, Sequence: e.Sequence, Replayed: e.Replayed}

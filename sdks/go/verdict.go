@@ -109,7 +109,7 @@ func (e *TaskError) Unwrap() error { return e.cause }
 // A failure is any error of a handler, cut to the server's limits.
 type failure struct {
 	TaskError
-	text string
+	text, stackTrace string
 }
 
 func describe(err error) (f failure) {
@@ -123,6 +123,7 @@ func describe(err error) (f failure) {
 		f.TaskError = *known
 	}
 	f.text, f.code = textWithRootCause(err), cmp.Or(f.code, causeCode(err))
+	f.stackTrace = stackTraceOf(err)
 	return f
 }
 
@@ -187,8 +188,13 @@ func invoke[T, O any](
 		err := fmt.Errorf("expected an output of at most %d bytes, but the handler gave %d", maxOutputBytes, len(done.output))
 		return outcome{}, afterWork("OUTPUT", err, task.Saga != nil)
 	}
-	if !result.Commit.isEmpty() {
-		if done.commit, err = result.Commit.toWire(ctx, client.namespace, client.bodies); err != nil {
+	if parts := result.Commit.parts(); parts > 0 {
+		outgoing := Outgoing{Operation: OperationCommit, Count: parts, Via: ViaAck}
+		err := client.hooks.aroundSend(ctx, outgoing, func(ctx context.Context, added headers) (err error) {
+			done.commit, err = result.Commit.toWire(ctx, client.namespace, client.bodies, added)
+			return err
+		})
+		if err != nil {
 			return outcome{}, afterWork("COMMIT", err, task.Saga != nil)
 		}
 	}
@@ -238,13 +244,14 @@ func (f failure) settlement() *wire.Settlement {
 	}
 	switch f.kind {
 	case kindPermanent, kindNoEffect:
-		reject := &wire.Reject{Code: f.code, Text: f.text, NoEffect: f.kind == kindNoEffect}
+		reject := &wire.Reject{Code: f.code, Text: f.text, NoEffect: f.kind == kindNoEffect, StackTrace: f.stackTrace}
 		return &wire.Settlement{Verdict: &wire.Settlement_Reject{Reject: reject}}
 	case kindUnavailable:
 		unavailable := &wire.Unavailable{Dependency: cut(f.dependency, maxCodeBytes), Text: f.text, Delay: delay}
 		return &wire.Settlement{Verdict: &wire.Settlement_Unavailable{Unavailable: unavailable}}
 	default:
-		return &wire.Settlement{Verdict: &wire.Settlement_Retry{Retry: &wire.Retry{Code: f.code, Text: f.text, Delay: delay}}}
+		retry := &wire.Retry{Code: f.code, Text: f.text, Delay: delay, StackTrace: f.stackTrace}
+		return &wire.Settlement{Verdict: &wire.Settlement_Retry{Retry: retry}}
 	}
 }
 
@@ -252,12 +259,12 @@ func (f failure) settlement() *wire.Settlement {
 // nil if there are none.
 func plainer(verdict *wire.Settlement) *wire.Settlement {
 	if reject := verdict.GetReject(); reject.GetNoEffect() {
-		return failure{TaskError{kind: kindPermanent, code: reject.Code}, reject.Text}.settlement()
+		return failure{TaskError{kind: kindPermanent, code: reject.Code}, reject.Text, reject.StackTrace}.settlement()
 	}
 	if held := verdict.GetUnavailable(); held.GetDelay() != nil {
-		return failure{TaskError{kind: kindUnavailable, dependency: held.Dependency}, held.Text}.settlement()
+		return failure{TaskError{kind: kindUnavailable, dependency: held.Dependency}, held.Text, ""}.settlement()
 	} else if held.GetDependency() != "" {
-		return failure{TaskError{kind: kindUnavailable}, held.Text}.settlement()
+		return failure{TaskError{kind: kindUnavailable}, held.Text, ""}.settlement()
 	}
 	return nil
 }

@@ -8,8 +8,6 @@ import (
 	"sync"
 	"time"
 
-	"go.opentelemetry.io/otel/trace"
-
 	"github.com/ticketrail/ticketrail/sdks/go/internal/wire"
 )
 
@@ -33,7 +31,7 @@ var (
 	ErrStopped = errors.New("ticketrail: the worker has stopped")
 )
 
-// A WorkerOption is a setting for [Work] or [NewParticipant].
+// A WorkerOption is a setting for [Work], [WorkTx] or [NewParticipant].
 type WorkerOption func(*workerSettings)
 
 type workerSettings struct {
@@ -41,6 +39,8 @@ type workerSettings struct {
 	lease, timeout, drain time.Duration
 	name                  string
 	listener              func(WorkerState)
+	marks                 bool // the worker writes processed markers
+	markerRetention       *time.Duration
 }
 
 // WithConcurrency sets how many handlers run at a time, from 1 to 5,000. The default is 8.
@@ -55,8 +55,8 @@ func WithLease(lease time.Duration) WorkerOption { return func(s *workerSettings
 // WithTimeout sets the deadline of each handler's context. When it passes, the message is retried with the code TIMEOUT, and
 // the handler keeps its slot until it returns. If no handler does, the worker ends with [ErrStalled].
 //
-// For [Work] the default is none; if the queue names a dependency, a timeout counts as [Unavailable]. For a [Participant] the
-// default is 60 s, and a step must have no effect after it.
+// For [Work] the default is none; if the queue names a dependency, a timeout counts as [Unavailable]. For [WorkTx] and a
+// [Participant] the default is 60 s, and a step must have no effect after it.
 func WithTimeout(timeout time.Duration) WorkerOption {
 	return func(s *workerSettings) { s.timeout = timeout }
 }
@@ -80,6 +80,10 @@ func (s *workerSettings) apply(options []WorkerOption) error {
 		return invalid("expected a lease from 1s to 12h, but got %v", s.lease)
 	case s.timeout < 0 || s.drain < 0:
 		return invalid("expected a timeout and a drain time of 0 or more, but got %v and %v", s.timeout, s.drain)
+	case s.markerRetention != nil && !s.marks:
+		return invalid("expected WithMarkerRetention only for WorkTx, but this worker writes no markers")
+	case s.markerRetention != nil && *s.markerRetention <= 0:
+		return invalid("expected a time above 0 to keep markers for, but got %v", *s.markerRetention)
 	}
 	return nil
 }
@@ -105,18 +109,9 @@ func Work[T, O any](
 		return err
 	}
 	return runWorker(ctx, client, []string{queue}, settings, func(ctx context.Context, j *job) (outcome, error) {
-		handle := func(ctx context.Context) (outcome, error) {
+		return j.timed(ctx, func(ctx context.Context) (outcome, error) {
 			return invoke(ctx, client, j.body, j.task, func(body T) (O, error) { return handler(ctx, body, j.task) })
-		}
-		if settings.timeout == 0 {
-			return handle(ctx)
-		}
-		// Without a breaker, nothing would ever end the holds of a message that always hangs.
-		overdue := timedOut(settings.timeout)
-		if j.hasDependency {
-			overdue = Unavailable(overdue)
-		}
-		return within(ctx, j, time.Now().Add(settings.timeout), overdue, handle)
+		})
 	})
 }
 
@@ -126,7 +121,6 @@ type worker struct {
 	client *Client
 	queues []string
 	handle func(context.Context, *job) (outcome, error)
-	tracer trace.Tracer
 
 	running    context.Context // ends when the worker is asked to stop
 	stop       context.CancelCauseFunc
@@ -154,7 +148,7 @@ func runWorker(
 	committing, endCommits := context.WithCancel(alive)
 	defer endCommits()
 	w := &worker{
-		workerSettings: settings, client: client, queues: queues, handle: handle, tracer: newTracer(),
+		workerSettings: settings, client: client, queues: queues, handle: handle,
 		running: running, stop: stop, handling: handling, committing: committing, alive: alive,
 		verdicts: make(chan *job, heldPerSlot*settings.concurrency), changed: make(chan struct{}, 1), jobs: map[*job]struct{}{},
 	}

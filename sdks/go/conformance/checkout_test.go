@@ -42,6 +42,12 @@ func TestTheTableIsThatOfTheRustSDK(t *testing.T) {
 	}
 }
 
+func TestTheOutboxIsThatOfTheRustSDK(t *testing.T) {
+	if ticketrail.OutboxSchema() != read(t, "crates/client/src/outbox/schema.sql") {
+		t.Error("expected sdks/go/outbox.sql to be a copy of the Rust SDK's, but they differ")
+	}
+}
+
 func TestTheVersionIsThatOfTheWorkspace(t *testing.T) {
 	if !strings.Contains(read(t, "Cargo.toml"), "\nversion = \""+ticketrail.Version+"\"\n") {
 		t.Errorf("expected the version of Cargo.toml, but the SDK has %s", ticketrail.Version)

@@ -54,6 +54,27 @@ type command struct {
 	Postgres      *postgres
 	InTransaction bool `json:"in_transaction"`
 	Ask           *bool
+
+	Hooks                  bool
+	Calls                  []command
+	End                    string
+	DedupID                string `json:"dedup_id"`
+	DelayMS                int    `json:"delay_ms"`
+	Name, Verb, Expression string
+	TimeZone               string `json:"time_zone"`
+	Body                   json.RawMessage
+}
+
+func (c *command) context() context.Context {
+	return propagation.TraceContext{}.Extract(context.Background(), propagation.MapCarrier{"traceparent": c.Traceparent})
+}
+
+func (c *command) signal() ticketrail.Signal {
+	return ticketrail.Signal{Definition: c.Definition, ID: c.ID, Step: c.Step, Output: c.Output}
+}
+
+func (c *command) cancel() ticketrail.Cancel {
+	return ticketrail.Cancel{Definition: c.Definition, ID: c.ID, Reason: c.Reason}
 }
 
 // A payload is the body of a message or an event.
@@ -71,16 +92,18 @@ func (p payload) value() any {
 
 type message struct {
 	payload
-	DelayMS  int `json:"delay_ms"`
-	Group    string
-	DedupID  string `json:"dedup_id"`
-	Priority *int
-	Headers  map[string]string
+	DelayMS     int `json:"delay_ms"`
+	Group       string
+	DedupID     string `json:"dedup_id"`
+	Priority    *int
+	MaxAttempts int `json:"max_attempts"`
+	Headers     map[string]string
 }
 
 func (m message) convert() ticketrail.Message {
 	return ticketrail.Message{
 		Body: m.value(), Delay: millis(m.DelayMS), Group: m.Group, DedupID: m.DedupID, Priority: m.Priority, Headers: m.Headers,
+		MaxAttempts: m.MaxAttempts,
 	}
 }
 
@@ -99,10 +122,15 @@ type start struct {
 	Input          json.RawMessage
 	Headers        map[string]string
 	Priority       *int
+	DeadlineMS     *int64 `json:"deadline_ms"`
 }
 
 func (s start) convert() ticketrail.Start {
-	return ticketrail.Start{Definition: s.Definition, ID: s.ID, Input: s.Input, Headers: s.Headers, Priority: s.Priority}
+	converted := ticketrail.Start{Definition: s.Definition, ID: s.ID, Input: s.Input, Headers: s.Headers, Priority: s.Priority}
+	if s.DeadlineMS != nil {
+		converted.Deadline = time.UnixMilli(*s.DeadlineMS)
+	}
+	return converted
 }
 
 type commit struct {
@@ -190,7 +218,7 @@ func (d *driver) run(line json.RawMessage) (object, error) {
 	if err := json.Unmarshal(line, &c); err != nil {
 		return nil, err
 	}
-	ctx := propagation.TraceContext{}.Extract(context.Background(), propagation.MapCarrier{"traceparent": c.Traceparent})
+	ctx := c.context()
 	var err error
 	switch c.Do {
 	case "connect":
@@ -200,6 +228,9 @@ func (d *driver) run(line json.RawMessage) (object, error) {
 		}
 		if c.TimeoutMS != nil {
 			options = append(options, ticketrail.WithCallTimeout(millis(*c.TimeoutMS)))
+		}
+		if c.Hooks {
+			options = append(options, ticketrail.WithSendHook(printSend), ticketrail.WithHandlerHook(printHandled))
 		}
 		d.connect = line
 		d.client, err = ticketrail.NewClient(options...)
@@ -216,9 +247,9 @@ func (d *driver) run(line json.RawMessage) (object, error) {
 		started, err := d.client.StartSaga(ctx, c.start.convert())
 		return object{"already_started": started.AlreadyStarted}, err
 	case "signal":
-		err = d.client.SignalSaga(ctx, ticketrail.Signal{Definition: c.Definition, ID: c.ID, Step: c.Step, Output: c.Output})
+		err = d.client.SignalSaga(ctx, c.signal())
 	case "cancel":
-		err = d.client.CancelSaga(ctx, ticketrail.Cancel{Definition: c.Definition, ID: c.ID, Reason: c.Reason})
+		err = d.client.CancelSaga(ctx, c.cancel())
 	case "wait":
 		return d.wait(ctx, c)
 	case "wait_many":
@@ -236,11 +267,29 @@ func (d *driver) run(line json.RawMessage) (object, error) {
 	case "state":
 		return object{"state": d.state.Load()}, nil
 	case "work":
-		d.work(c)
+		err = d.work(c)
 	case "participate":
 		err = d.participate(ctx, c)
 	case "send_from_child":
 		err = d.sendFromChild(line)
+	case "install":
+		err = install(ctx, c)
+	case "outbox":
+		err = d.outbox(ctx, c)
+	case "failure":
+		return d.failure(ctx, c)
+	case "counts":
+		counts, err := d.client.QueueCounts(ctx, c.Queue)
+		return object{"ready": counts.Ready, "delayed": counts.Delayed, "blocked": counts.Blocked, "leased": counts.Leased}, err
+	case "result":
+		return d.result(ctx, c)
+	case "cancel_message":
+		cancelled, err := d.client.CancelMessage(ctx, c.messageRef())
+		return object{"cancelled": cancelled}, err
+	case "reschedule":
+		err = d.client.RescheduleMessage(ctx, c.messageRef(), millis(c.DelayMS))
+	case "schedule":
+		return d.schedule(ctx, c)
 	default:
 		err = fmt.Errorf("expected a command, but got %q", c.Do)
 	}

@@ -6,53 +6,18 @@ import (
 	"context"
 	"database/sql"
 	"errors"
-	"fmt"
 	"log/slog"
-	"os"
-	"os/exec"
-	"os/user"
-	"path/filepath"
-	"strconv"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
 	ticketrail "github.com/ticketrail/ticketrail/sdks/go"
+	"github.com/ticketrail/ticketrail/sdks/go/internal/pgtest"
 	"github.com/ticketrail/ticketrail/sdks/go/ticketrailtest"
 )
 
-// startPostgres starts a server that listens only on a socket in its own folder. Its databases are in LATIN1.
-func startPostgres(t *testing.T) *sql.DB {
-	initdb, err := exec.LookPath("initdb")
-	if installed, _ := filepath.Glob("/usr/lib/postgresql/*/bin/initdb"); len(installed) > 0 {
-		initdb = installed[len(installed)-1]
-	} else if err != nil {
-		t.Skip("PostgreSQL is not installed")
-	}
-	dir, err := os.MkdirTemp("", "ticketrail-pg-")
-	check(t, err)
-	t.Cleanup(func() { check(t, os.RemoveAll(dir)) })
-	attributes := &syscall.SysProcAttr{}
-	// PostgreSQL refuses to run as root.
-	if os.Geteuid() == 0 {
-		nobody, err := user.Lookup("nobody")
-		check(t, err)
-		uid, _ := strconv.Atoi(nobody.Uid)
-		gid, _ := strconv.Atoi(nobody.Gid)
-		check(t, os.Chown(dir, uid, gid))
-		attributes.Credential = &syscall.Credential{Uid: uint32(uid), Gid: uint32(gid)}
-	}
-	command := func(name string, args ...string) *exec.Cmd {
-		command := exec.Command(filepath.Join(filepath.Dir(initdb), name), append(args, "-D", filepath.Join(dir, "data"))...)
-		command.Dir, command.SysProcAttr = dir, attributes
-		return command
-	}
-	run(t, command("initdb", "--no-sync", "--auth=trust", "--username=test", "--encoding=LATIN1", "--locale=C"))
-	options := fmt.Sprintf("-c listen_addresses='' -c fsync=off -c synchronous_commit=off -p 5432 -k '%s'", dir)
-	run(t, command("pg_ctl", "start", "--wait", "--log", filepath.Join(dir, "log"), "-o", options))
-	t.Cleanup(func() { run(t, command("pg_ctl", "stop", "--mode=immediate")) })
-	db, err := (&postgres{Host: dir, Port: 5432, User: "test", Database: "postgres"}).open()
+func openDatabase(t *testing.T, url string) *sql.DB {
+	db, err := sql.Open("pgx", url)
 	check(t, err)
 	t.Cleanup(func() { db.Close() })
 	return db
@@ -60,7 +25,7 @@ func startPostgres(t *testing.T) *sql.DB {
 
 func TestThePostgresInbox(t *testing.T) {
 	t.Parallel()
-	db, server := startPostgres(t), ticketrailtest.StartServer(t)
+	db, server := openDatabase(t, pgtest.Start(t, "LATIN1")), ticketrailtest.StartServer(t)
 	ctx, stop := context.WithTimeout(t.Context(), time.Minute)
 	defer stop()
 	expect := func(query, want string) {

@@ -35,10 +35,10 @@ type body struct {
 }
 
 type script struct {
-	Gate, Waits, Then, Code, Text, SQL string
-	DelayMS                            *int `json:"delay_ms"`
-	Output                             any
-	Commit                             commit
+	Gate, Waits, Then, Code, Text, SQL, Direct string
+	DelayMS                                    *int `json:"delay_ms"`
+	Output, Progress                           any
+	Commit                                     commit
 }
 
 func (c *command) workerOptions() (options []ticketrail.WorkerOption) {
@@ -70,18 +70,59 @@ func background(run func(context.Context) error) {
 	}()
 }
 
-func (d *driver) work(c command) {
-	listener := ticketrail.WithStateListener(func(state ticketrail.WorkerState) { d.state.Store(state) })
+func (d *driver) work(c command) error {
+	options := append(c.workerOptions(), ticketrail.WithStateListener(func(state ticketrail.WorkerState) { d.state.Store(state) }))
+	if c.Postgres != nil {
+		db, err := c.Postgres.open()
+		if err == nil {
+			inbox := ticketrail.NewPostgresInbox(db)
+			background(func(ctx context.Context) error {
+				return ticketrail.WorkTx(ctx, d.client, inbox, c.Queue, d.handle, options...)
+			})
+		}
+		return err
+	}
 	background(func(ctx context.Context) error {
 		if c.Empty {
 			nothing := func(context.Context, []byte, *ticketrail.Task) (any, error) { return nil, nil }
 			return ticketrail.Work(ctx, d.client, c.Queue, nothing, c.workerOptions()...)
 		}
 		return ticketrail.Work(ctx, d.client, c.Queue, func(ctx context.Context, b body, task *ticketrail.Task) (any, error) {
-			began(ctx, b, task, nil)
-			return follow(ctx, b.Attempts, task, object{"event": "ended", "key": b.Key})
-		}, append(c.workerOptions(), listener)...)
+			return d.handle(ctx, b, task, nil)
+		}, options...)
 	})
+	return nil
+}
+
+func (d *driver) handle(ctx context.Context, b body, task *ticketrail.Task, tx *sql.Tx) (any, error) {
+	began(ctx, b, task, nil)
+	if err := d.act(ctx, scriptOf(b.Attempts, task), task, tx, b.Key); err != nil {
+		return nil, err
+	}
+	return follow(ctx, b.Attempts, task, object{"event": "ended", "key": b.Key})
+}
+
+// act makes the changes and the calls of a script, and reports its progress.
+func (d *driver) act(ctx context.Context, s script, task *ticketrail.Task, tx *sql.Tx, key string) error {
+	if tx != nil {
+		if _, err := tx.ExecContext(ctx, "INSERT INTO effects (key) VALUES ($1)", key); err != nil {
+			return err
+		}
+		if s.SQL != "" {
+			if _, err := tx.ExecContext(ctx, s.SQL); err != nil {
+				return err
+			}
+		}
+	}
+	if s.Direct != "" {
+		if _, err := d.client.Send(ctx, s.Direct, ticketrail.Message{Body: object{"key": key}}); err != nil {
+			return err
+		}
+	}
+	if s.Progress != nil {
+		return task.ReportProgress(s.Progress)
+	}
+	return nil
 }
 
 func (d *driver) participate(ctx context.Context, c command) error {
@@ -99,18 +140,18 @@ func (d *driver) participate(ctx context.Context, c command) error {
 	}
 	p := ticketrail.NewParticipant(d.client, inbox, c.workerOptions()...)
 	plain := func(ctx context.Context, b body, call *ticketrail.Call) (any, error) {
-		return handleCall(ctx, b, call, nil)
+		return d.handleCall(ctx, b, call, nil)
 	}
 	for _, queue := range c.Steps {
 		if c.InTransaction {
-			ticketrail.StepTx(p, queue, handleCall)
+			ticketrail.StepTx(p, queue, d.handleCall)
 		} else {
 			ticketrail.Step(p, queue, plain)
 		}
 	}
 	for _, queue := range c.Undos {
 		if c.InTransaction {
-			ticketrail.UndoTx(p, queue, handleCall)
+			ticketrail.UndoTx(p, queue, d.handleCall)
 		} else {
 			ticketrail.Undo(p, queue, plain)
 		}
@@ -125,7 +166,7 @@ func (d *driver) participate(ctx context.Context, c command) error {
 	return nil
 }
 
-func handleCall(ctx context.Context, b body, call *ticketrail.Call, tx *sql.Tx) (any, error) {
+func (d *driver) handleCall(ctx context.Context, b body, call *ticketrail.Call, tx *sql.Tx) (any, error) {
 	began(ctx, b, call.Task, object{
 		"undo": call.Undo, "step": call.Step, "idempotency_key": call.IdempotencyKey, "forward_key": call.ForwardKey,
 		"in_doubt": call.InDoubt, "epoch": call.Epoch, "own_output": asJSON(call.OwnOutput),
@@ -135,15 +176,8 @@ func handleCall(ctx context.Context, b body, call *ticketrail.Call, tx *sql.Tx) 
 	if call.Undo {
 		scripts = b.UndoAttempts
 	}
-	if tx != nil {
-		if _, err := tx.ExecContext(ctx, "INSERT INTO effects (key) VALUES ($1)", call.IdempotencyKey); err != nil {
-			return nil, err
-		}
-		if statement := scriptOf(scripts, call.Task).SQL; statement != "" {
-			if _, err := tx.ExecContext(ctx, statement); err != nil {
-				return nil, err
-			}
-		}
+	if err := d.act(ctx, scriptOf(scripts, call.Task), call.Task, tx, call.IdempotencyKey); err != nil {
+		return nil, err
 	}
 	return follow(ctx, scripts, call.Task, object{"event": "ended", "key": b.Key, "undo": call.Undo})
 }
@@ -152,6 +186,7 @@ func began(ctx context.Context, b body, task *ticketrail.Task, more object) {
 	headers := map[string]string{}
 	maps.Copy(headers, task.Headers)
 	line := object{"event": "began", "key": b.Key, "receive_count": task.ReceiveCount, "headers": headers, "trace_id": ""}
+	line["progress"] = asJSON(task.Progress)
 	line["inherited"] = nil // a goroutine has no storage of its own
 	if span := trace.SpanContextFromContext(ctx); span.IsValid() {
 		line["trace_id"] = span.TraceID().String()

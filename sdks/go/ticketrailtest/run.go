@@ -43,6 +43,10 @@ type Outcome struct {
 	Delay time.Duration
 	// Err is the error behind a failure.
 	Err error
+	// StackTrace is the one that the failure leaves, if any.
+	StackTrace string
+	// Progress is the last one that the handler has reported.
+	Progress ticketrail.Payload
 }
 
 // Run calls a handler of [ticketrail.Work] once, as a worker would. The body is encoded, and decoded for the handler. The task
@@ -53,14 +57,17 @@ func Run[T, O any](
 	filled := *cmp.Or(task, &ticketrail.Task{Priority: 4})
 	filled.ID, filled.Queue = cmp.Or(filled.ID, "1.1.m1.1"), cmp.Or(filled.Queue, "test")
 	filled.ReceiveCount = cmp.Or(filled.ReceiveCount, 1)
-	verdict, commit, err := bridge.Judge(ctx, body, &filled, func(decode func(any) error) (any, error) {
+	judged, err := bridge.Judge(ctx, body, &filled, func(decode func(any) error) (any, error) {
 		var decoded T
 		if err := decode(&decoded); err != nil {
 			return nil, err
 		}
 		return handler(ctx, decoded, &filled)
 	})
-	outcome := Outcome{Verdict: Ack, Output: verdict.GetAck().GetOutput(), Commit: commit.(ticketrail.Commit), Err: err}
+	verdict := judged.Verdict
+	outcome := Outcome{Verdict: Ack, Output: verdict.GetAck().GetOutput(), Commit: judged.Commit.(ticketrail.Commit), Err: err}
+	outcome.StackTrace = cmp.Or(verdict.GetRetry().GetStackTrace(), verdict.GetReject().GetStackTrace())
+	outcome.Progress = judged.Progress
 	if retry := verdict.GetRetry(); retry != nil {
 		outcome.Verdict, outcome.Code, outcome.Text, outcome.Delay = Retry, retry.Code, retry.Text, retry.Delay.AsDuration()
 	} else if held := verdict.GetUnavailable(); held != nil {

@@ -63,3 +63,49 @@ func TestRunStepFillsInTheCall(t *testing.T) {
 		t.Errorf("expected a retry for a step's large output, but got %s with %s", large.Verdict, large.Code)
 	}
 }
+
+// tracedError prints frames for %+v, as the errors of several libraries do.
+type tracedError struct{ error }
+
+func (e tracedError) Format(out fmt.State, _ rune) {
+	if fmt.Fprint(out, e.Error()); out.Flag('+') {
+		fmt.Fprint(out, "\nmain.origin", strings.Repeat("\nmain.caller", 1000))
+	}
+}
+
+func panicsAtDepth(depth int, text string) {
+	if depth == 0 {
+		panic(text)
+	}
+	panicsAtDepth(depth-1, text)
+}
+
+func TestAStackTraceKeepsItsOrigin(t *testing.T) {
+	long := strings.Repeat("障", 5000)
+	for want, fail := range map[string]func() error{
+		"":              func() error { return errors.New("no") },
+		"main.origin":   func() error { return ticketrail.Permanent("NO", fmt.Errorf("a: %w", tracedError{errors.New(long)})) },
+		"panicsAtDepth": func() error { panicsAtDepth(200, long); return nil },
+	} {
+		trace := Run(t.Context(), func(context.Context, any, *ticketrail.Task) (any, error) { return nil, fail() }, nil, nil).StackTrace
+		if !strings.Contains(trace, want) || len(trace) > 4<<10 || want == "" && trace != "" || strings.Contains(trace, "debug.Stack") {
+			t.Errorf("expected %q within 4 KiB, but got %q", want, trace)
+		}
+	}
+}
+
+func TestTheLastProgressWithinTheLimitCounts(t *testing.T) {
+	for _, wrong := range []any{make([]byte, 1025), nil, func() {}} {
+		o := Run(t.Context(), func(_ context.Context, _ any, task *ticketrail.Task) (any, error) {
+			buffer := []byte("two")
+			if err := errors.Join(task.ReportProgress(make([]byte, 1024)), task.ReportProgress(buffer)); err != nil {
+				t.Error(err)
+			}
+			clear(buffer)
+			return nil, task.ReportProgress(wrong)
+		}, nil, nil)
+		if o.Verdict != Retry || o.Code != "PROGRESS" || string(o.Progress) != "two" {
+			t.Errorf("expected a refused progress after a good one, but got %+v", o)
+		}
+	}
+}

@@ -2,9 +2,12 @@ package ticketrailtest
 
 import (
 	"cmp"
+	"encoding/json"
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -20,18 +23,41 @@ type Server struct {
 
 	t       testing.TB
 	program string
+	isOld   bool // it has no clock for tests
 }
+
+var oldVersion = regexp.MustCompile(`^rail 0\.[12]\.`)
 
 // StartServer starts a server, which stops when the test ends. The program is the file in TICKETRAIL_TEST_RAIL_BIN, or else
 // `rail` on the PATH. If the server is not ready within 30 s, the test fails with its log.
 func StartServer(t testing.TB) *Server {
 	t.Helper()
+	return start(t, nil)
+}
+
+// StartServerWithDatabase is like [StartServer], and the server also relays the outbox of the PostgreSQL database at url to
+// the namespace "default". It creates the outbox if that is missing. Tests that run at the same time need a database each.
+func StartServerWithDatabase(t testing.TB, url string) *Server {
+	t.Helper()
+	return start(t, []string{"--database-url", url})
+}
+
+func start(t testing.TB, relay []string) *Server {
+	t.Helper()
 	s := &Server{t: t, program: cmp.Or(os.Getenv("TICKETRAIL_TEST_RAIL_BIN"), "rail")}
+	mode := append([]string{"dev", "--for-tests"}, relay...)
+	// If the program cannot run, the start below says so.
+	version, _ := s.command("--version").Output()
+	if s.isOld = oldVersion.Match(version); s.isOld {
+		if mode = []string{"serve"}; relay != nil {
+			t.Fatalf("expected rail 0.3.0 or later for a server with a database, but %s is %s", s.program, version)
+		}
+	}
 	dir := t.TempDir()
 	ready := filepath.Join(dir, "ready")
-	serve := s.command("serve", "--stop-with-stdin", "--listen", "127.0.0.1:0", "--http-listen", "none",
+	serve := s.command(append(mode, "--stop-with-stdin", "--listen", "127.0.0.1:0", "--http-listen", "none",
 		"--disk-low-bytes", "64MiB", "--disk-critical-bytes", "0", "--ballast-bytes", "0",
-		"--data-dir", filepath.Join(dir, "data"), "--ready-file", ready)
+		"--data-dir", filepath.Join(dir, "data"), "--ready-file", ready)...)
 	var log strings.Builder
 	serve.Stdout, serve.Stderr = &log, &log
 	// If the test's process is killed, this pipe closes, and the server stops by itself.
@@ -80,10 +106,34 @@ func (s *Server) Client(options ...ticketrail.ClientOption) *ticketrail.Client {
 	return client
 }
 
-// Apply creates the queues, topics and saga definitions of a file for `rail apply`, given as its text in YAML or TOML.
+// Apply runs `rail apply` on a text in YAML, JSON or TOML: queues, topics, sagas and schedules, or the definition of one saga.
 func (s *Server) Apply(definitions string) {
 	s.t.Helper()
 	s.run(definitions, "apply", "--yes", "--file", "-")
+}
+
+// ApplyFile is like [Server.Apply], for a file.
+func (s *Server) ApplyFile(path string) {
+	s.t.Helper()
+	s.run("", "apply", "--yes", "--file", path)
+}
+
+// Advance skips time, and returns the server's time. What falls due happens in order, and the server waits for the outbox and
+// for workers in between: for up to 3 s if a handler makes no progress. Start the workers first. With 0, it only waits.
+func (s *Server) Advance(by time.Duration) time.Time {
+	s.t.Helper()
+	if s.isOld {
+		s.t.Fatalf("expected rail 0.3.0 or later to advance the clock, but %s is older", s.program)
+	}
+	if by < 0 {
+		s.t.Fatalf("expected a time of 0 or more to advance the clock by, but got %v", by)
+	}
+	printed := s.Rail("clock", "advance", fmt.Sprintf("%dms", by.Milliseconds()), "-o", "json")
+	var clock struct{ Now time.Time }
+	if err := json.Unmarshal([]byte(printed), &clock); err != nil || clock.Now.IsZero() {
+		s.t.Fatalf("expected the time from `rail clock advance`, but got %s", printed)
+	}
+	return clock.Now
 }
 
 // Rail runs a `rail` command against the server, and returns its standard output. If the command fails, so does the test.

@@ -8,7 +8,14 @@ import (
 )
 
 // Judge sends body through the encoding, and calls handler as a worker would. The handler first decodes its parameter with the
-// function that it is given. task is a *ticketrail.Task, and commit a ticketrail.Commit. The package ticketrail sets Judge.
+// function that it is given. task is a *ticketrail.Task. The package ticketrail sets Judge.
 var Judge func(
 	ctx context.Context, body, task any, handler func(decode func(target any) error) (any, error),
-) (verdict *wire.Settlement, commit any, err error)
+) (Judgement, error)
+
+// A Judgement is what a worker would tell the server.
+type Judgement struct {
+	Verdict  *wire.Settlement
+	Commit   any // a ticketrail.Commit
+	Progress []byte
+}

@@ -23,6 +23,260 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
+type OnGroupFailure int32
+
+const (
+	OnGroupFailure_ON_GROUP_FAILURE_UNSPECIFIED       OnGroupFailure = 0
+	OnGroupFailure_ON_GROUP_FAILURE_CONTINUE          OnGroupFailure = 1
+	OnGroupFailure_ON_GROUP_FAILURE_BLOCK             OnGroupFailure = 2
+	OnGroupFailure_ON_GROUP_FAILURE_DEAD_LETTER_GROUP OnGroupFailure = 3
+)
+
+// Enum value maps for OnGroupFailure.
+var (
+	OnGroupFailure_name = map[int32]string{
+		0: "ON_GROUP_FAILURE_UNSPECIFIED",
+		1: "ON_GROUP_FAILURE_CONTINUE",
+		2: "ON_GROUP_FAILURE_BLOCK",
+		3: "ON_GROUP_FAILURE_DEAD_LETTER_GROUP",
+	}
+	OnGroupFailure_value = map[string]int32{
+		"ON_GROUP_FAILURE_UNSPECIFIED":       0,
+		"ON_GROUP_FAILURE_CONTINUE":          1,
+		"ON_GROUP_FAILURE_BLOCK":             2,
+		"ON_GROUP_FAILURE_DEAD_LETTER_GROUP": 3,
+	}
+)
+
+func (x OnGroupFailure) Enum() *OnGroupFailure {
+	p := new(OnGroupFailure)
+	*p = x
+	return p
+}
+
+func (x OnGroupFailure) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (OnGroupFailure) Descriptor() protoreflect.EnumDescriptor {
+	return file_ticketrail_gosdk_wire_proto_enumTypes[0].Descriptor()
+}
+
+func (OnGroupFailure) Type() protoreflect.EnumType {
+	return &file_ticketrail_gosdk_wire_proto_enumTypes[0]
+}
+
+func (x OnGroupFailure) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use OnGroupFailure.Descriptor instead.
+func (OnGroupFailure) EnumDescriptor() ([]byte, []int) {
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{0}
+}
+
+type OnExpired int32
+
+const (
+	OnExpired_ON_EXPIRED_UNSPECIFIED OnExpired = 0
+	OnExpired_ON_EXPIRED_DROP        OnExpired = 1
+	OnExpired_ON_EXPIRED_DEAD_LETTER OnExpired = 2
+)
+
+// Enum value maps for OnExpired.
+var (
+	OnExpired_name = map[int32]string{
+		0: "ON_EXPIRED_UNSPECIFIED",
+		1: "ON_EXPIRED_DROP",
+		2: "ON_EXPIRED_DEAD_LETTER",
+	}
+	OnExpired_value = map[string]int32{
+		"ON_EXPIRED_UNSPECIFIED": 0,
+		"ON_EXPIRED_DROP":        1,
+		"ON_EXPIRED_DEAD_LETTER": 2,
+	}
+)
+
+func (x OnExpired) Enum() *OnExpired {
+	p := new(OnExpired)
+	*p = x
+	return p
+}
+
+func (x OnExpired) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (OnExpired) Descriptor() protoreflect.EnumDescriptor {
+	return file_ticketrail_gosdk_wire_proto_enumTypes[1].Descriptor()
+}
+
+func (OnExpired) Type() protoreflect.EnumType {
+	return &file_ticketrail_gosdk_wire_proto_enumTypes[1]
+}
+
+func (x OnExpired) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use OnExpired.Descriptor instead.
+func (OnExpired) EnumDescriptor() ([]byte, []int) {
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{1}
+}
+
+type OnExhausted int32
+
+const (
+	OnExhausted_ON_EXHAUSTED_UNSPECIFIED OnExhausted = 0
+	OnExhausted_ON_EXHAUSTED_DEAD_LETTER OnExhausted = 1
+	OnExhausted_ON_EXHAUSTED_DROP        OnExhausted = 2
+)
+
+// Enum value maps for OnExhausted.
+var (
+	OnExhausted_name = map[int32]string{
+		0: "ON_EXHAUSTED_UNSPECIFIED",
+		1: "ON_EXHAUSTED_DEAD_LETTER",
+		2: "ON_EXHAUSTED_DROP",
+	}
+	OnExhausted_value = map[string]int32{
+		"ON_EXHAUSTED_UNSPECIFIED": 0,
+		"ON_EXHAUSTED_DEAD_LETTER": 1,
+		"ON_EXHAUSTED_DROP":        2,
+	}
+)
+
+func (x OnExhausted) Enum() *OnExhausted {
+	p := new(OnExhausted)
+	*p = x
+	return p
+}
+
+func (x OnExhausted) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (OnExhausted) Descriptor() protoreflect.EnumDescriptor {
+	return file_ticketrail_gosdk_wire_proto_enumTypes[2].Descriptor()
+}
+
+func (OnExhausted) Type() protoreflect.EnumType {
+	return &file_ticketrail_gosdk_wire_proto_enumTypes[2]
+}
+
+func (x OnExhausted) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use OnExhausted.Descriptor instead.
+func (OnExhausted) EnumDescriptor() ([]byte, []int) {
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{2}
+}
+
+type LimitKind int32
+
+const (
+	LimitKind_LIMIT_KIND_UNSPECIFIED LimitKind = 0
+	LimitKind_LIMIT_KIND_LEASES      LimitKind = 1
+	LimitKind_LIMIT_KIND_RATE        LimitKind = 2
+	LimitKind_LIMIT_KIND_BREAKER     LimitKind = 3
+)
+
+// Enum value maps for LimitKind.
+var (
+	LimitKind_name = map[int32]string{
+		0: "LIMIT_KIND_UNSPECIFIED",
+		1: "LIMIT_KIND_LEASES",
+		2: "LIMIT_KIND_RATE",
+		3: "LIMIT_KIND_BREAKER",
+	}
+	LimitKind_value = map[string]int32{
+		"LIMIT_KIND_UNSPECIFIED": 0,
+		"LIMIT_KIND_LEASES":      1,
+		"LIMIT_KIND_RATE":        2,
+		"LIMIT_KIND_BREAKER":     3,
+	}
+)
+
+func (x LimitKind) Enum() *LimitKind {
+	p := new(LimitKind)
+	*p = x
+	return p
+}
+
+func (x LimitKind) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (LimitKind) Descriptor() protoreflect.EnumDescriptor {
+	return file_ticketrail_gosdk_wire_proto_enumTypes[3].Descriptor()
+}
+
+func (LimitKind) Type() protoreflect.EnumType {
+	return &file_ticketrail_gosdk_wire_proto_enumTypes[3]
+}
+
+func (x LimitKind) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use LimitKind.Descriptor instead.
+func (LimitKind) EnumDescriptor() ([]byte, []int) {
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{3}
+}
+
+type BreakerState int32
+
+const (
+	BreakerState_BREAKER_STATE_UNSPECIFIED BreakerState = 0
+	BreakerState_BREAKER_STATE_CLOSED      BreakerState = 1
+	BreakerState_BREAKER_STATE_OPEN        BreakerState = 2
+	BreakerState_BREAKER_STATE_HALF_OPEN   BreakerState = 3
+)
+
+// Enum value maps for BreakerState.
+var (
+	BreakerState_name = map[int32]string{
+		0: "BREAKER_STATE_UNSPECIFIED",
+		1: "BREAKER_STATE_CLOSED",
+		2: "BREAKER_STATE_OPEN",
+		3: "BREAKER_STATE_HALF_OPEN",
+	}
+	BreakerState_value = map[string]int32{
+		"BREAKER_STATE_UNSPECIFIED": 0,
+		"BREAKER_STATE_CLOSED":      1,
+		"BREAKER_STATE_OPEN":        2,
+		"BREAKER_STATE_HALF_OPEN":   3,
+	}
+)
+
+func (x BreakerState) Enum() *BreakerState {
+	p := new(BreakerState)
+	*p = x
+	return p
+}
+
+func (x BreakerState) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (BreakerState) Descriptor() protoreflect.EnumDescriptor {
+	return file_ticketrail_gosdk_wire_proto_enumTypes[4].Descriptor()
+}
+
+func (BreakerState) Type() protoreflect.EnumType {
+	return &file_ticketrail_gosdk_wire_proto_enumTypes[4]
+}
+
+func (x BreakerState) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use BreakerState.Descriptor instead.
+func (BreakerState) EnumDescriptor() ([]byte, []int) {
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{4}
+}
+
 type FirstState int32
 
 const (
@@ -74,11 +328,11 @@ func (x FirstState) String() string {
 }
 
 func (FirstState) Descriptor() protoreflect.EnumDescriptor {
-	return file_ticketrail_gosdk_wire_proto_enumTypes[0].Descriptor()
+	return file_ticketrail_gosdk_wire_proto_enumTypes[5].Descriptor()
 }
 
 func (FirstState) Type() protoreflect.EnumType {
-	return &file_ticketrail_gosdk_wire_proto_enumTypes[0]
+	return &file_ticketrail_gosdk_wire_proto_enumTypes[5]
 }
 
 func (x FirstState) Number() protoreflect.EnumNumber {
@@ -87,7 +341,7 @@ func (x FirstState) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use FirstState.Descriptor instead.
 func (FirstState) EnumDescriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{0}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{5}
 }
 
 type DeadLetterReason int32
@@ -132,11 +386,11 @@ func (x DeadLetterReason) String() string {
 }
 
 func (DeadLetterReason) Descriptor() protoreflect.EnumDescriptor {
-	return file_ticketrail_gosdk_wire_proto_enumTypes[1].Descriptor()
+	return file_ticketrail_gosdk_wire_proto_enumTypes[6].Descriptor()
 }
 
 func (DeadLetterReason) Type() protoreflect.EnumType {
-	return &file_ticketrail_gosdk_wire_proto_enumTypes[1]
+	return &file_ticketrail_gosdk_wire_proto_enumTypes[6]
 }
 
 func (x DeadLetterReason) Number() protoreflect.EnumNumber {
@@ -145,7 +399,7 @@ func (x DeadLetterReason) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use DeadLetterReason.Descriptor instead.
 func (DeadLetterReason) EnumDescriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{1}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{6}
 }
 
 type SagaPhase int32
@@ -187,11 +441,11 @@ func (x SagaPhase) String() string {
 }
 
 func (SagaPhase) Descriptor() protoreflect.EnumDescriptor {
-	return file_ticketrail_gosdk_wire_proto_enumTypes[2].Descriptor()
+	return file_ticketrail_gosdk_wire_proto_enumTypes[7].Descriptor()
 }
 
 func (SagaPhase) Type() protoreflect.EnumType {
-	return &file_ticketrail_gosdk_wire_proto_enumTypes[2]
+	return &file_ticketrail_gosdk_wire_proto_enumTypes[7]
 }
 
 func (x SagaPhase) Number() protoreflect.EnumNumber {
@@ -200,7 +454,114 @@ func (x SagaPhase) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use SagaPhase.Descriptor instead.
 func (SagaPhase) EnumDescriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{2}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{7}
+}
+
+type MessageState int32
+
+const (
+	MessageState_MESSAGE_STATE_UNSPECIFIED MessageState = 0
+	MessageState_MESSAGE_STATE_DELAYED     MessageState = 1
+	MessageState_MESSAGE_STATE_READY       MessageState = 2
+	MessageState_MESSAGE_STATE_BLOCKED     MessageState = 3
+	MessageState_MESSAGE_STATE_LEASED      MessageState = 4
+)
+
+// Enum value maps for MessageState.
+var (
+	MessageState_name = map[int32]string{
+		0: "MESSAGE_STATE_UNSPECIFIED",
+		1: "MESSAGE_STATE_DELAYED",
+		2: "MESSAGE_STATE_READY",
+		3: "MESSAGE_STATE_BLOCKED",
+		4: "MESSAGE_STATE_LEASED",
+	}
+	MessageState_value = map[string]int32{
+		"MESSAGE_STATE_UNSPECIFIED": 0,
+		"MESSAGE_STATE_DELAYED":     1,
+		"MESSAGE_STATE_READY":       2,
+		"MESSAGE_STATE_BLOCKED":     3,
+		"MESSAGE_STATE_LEASED":      4,
+	}
+)
+
+func (x MessageState) Enum() *MessageState {
+	p := new(MessageState)
+	*p = x
+	return p
+}
+
+func (x MessageState) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (MessageState) Descriptor() protoreflect.EnumDescriptor {
+	return file_ticketrail_gosdk_wire_proto_enumTypes[8].Descriptor()
+}
+
+func (MessageState) Type() protoreflect.EnumType {
+	return &file_ticketrail_gosdk_wire_proto_enumTypes[8]
+}
+
+func (x MessageState) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use MessageState.Descriptor instead.
+func (MessageState) EnumDescriptor() ([]byte, []int) {
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{8}
+}
+
+type FailureClass int32
+
+const (
+	FailureClass_FAILURE_CLASS_UNSPECIFIED   FailureClass = 0
+	FailureClass_FAILURE_CLASS_TRANSIENT     FailureClass = 1
+	FailureClass_FAILURE_CLASS_PERMANENT     FailureClass = 2
+	FailureClass_FAILURE_CLASS_LEASE_EXPIRED FailureClass = 3
+)
+
+// Enum value maps for FailureClass.
+var (
+	FailureClass_name = map[int32]string{
+		0: "FAILURE_CLASS_UNSPECIFIED",
+		1: "FAILURE_CLASS_TRANSIENT",
+		2: "FAILURE_CLASS_PERMANENT",
+		3: "FAILURE_CLASS_LEASE_EXPIRED",
+	}
+	FailureClass_value = map[string]int32{
+		"FAILURE_CLASS_UNSPECIFIED":   0,
+		"FAILURE_CLASS_TRANSIENT":     1,
+		"FAILURE_CLASS_PERMANENT":     2,
+		"FAILURE_CLASS_LEASE_EXPIRED": 3,
+	}
+)
+
+func (x FailureClass) Enum() *FailureClass {
+	p := new(FailureClass)
+	*p = x
+	return p
+}
+
+func (x FailureClass) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (FailureClass) Descriptor() protoreflect.EnumDescriptor {
+	return file_ticketrail_gosdk_wire_proto_enumTypes[9].Descriptor()
+}
+
+func (FailureClass) Type() protoreflect.EnumType {
+	return &file_ticketrail_gosdk_wire_proto_enumTypes[9]
+}
+
+func (x FailureClass) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use FailureClass.Descriptor instead.
+func (FailureClass) EnumDescriptor() ([]byte, []int) {
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{9}
 }
 
 type SagaStepState int32
@@ -263,11 +624,11 @@ func (x SagaStepState) String() string {
 }
 
 func (SagaStepState) Descriptor() protoreflect.EnumDescriptor {
-	return file_ticketrail_gosdk_wire_proto_enumTypes[3].Descriptor()
+	return file_ticketrail_gosdk_wire_proto_enumTypes[10].Descriptor()
 }
 
 func (SagaStepState) Type() protoreflect.EnumType {
-	return &file_ticketrail_gosdk_wire_proto_enumTypes[3]
+	return &file_ticketrail_gosdk_wire_proto_enumTypes[10]
 }
 
 func (x SagaStepState) Number() protoreflect.EnumNumber {
@@ -276,59 +637,1403 @@ func (x SagaStepState) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use SagaStepState.Descriptor instead.
 func (SagaStepState) EnumDescriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{3}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{10}
 }
 
-type FailureClass int32
+type Overlap int32
 
 const (
-	FailureClass_FAILURE_CLASS_UNSPECIFIED   FailureClass = 0
-	FailureClass_FAILURE_CLASS_TRANSIENT     FailureClass = 1
-	FailureClass_FAILURE_CLASS_PERMANENT     FailureClass = 2
-	FailureClass_FAILURE_CLASS_LEASE_EXPIRED FailureClass = 3
+	Overlap_OVERLAP_UNSPECIFIED Overlap = 0
+	Overlap_OVERLAP_FORBID      Overlap = 1
+	Overlap_OVERLAP_ALLOW       Overlap = 2
+	Overlap_OVERLAP_REPLACE     Overlap = 3
 )
 
-// Enum value maps for FailureClass.
+// Enum value maps for Overlap.
 var (
-	FailureClass_name = map[int32]string{
-		0: "FAILURE_CLASS_UNSPECIFIED",
-		1: "FAILURE_CLASS_TRANSIENT",
-		2: "FAILURE_CLASS_PERMANENT",
-		3: "FAILURE_CLASS_LEASE_EXPIRED",
+	Overlap_name = map[int32]string{
+		0: "OVERLAP_UNSPECIFIED",
+		1: "OVERLAP_FORBID",
+		2: "OVERLAP_ALLOW",
+		3: "OVERLAP_REPLACE",
 	}
-	FailureClass_value = map[string]int32{
-		"FAILURE_CLASS_UNSPECIFIED":   0,
-		"FAILURE_CLASS_TRANSIENT":     1,
-		"FAILURE_CLASS_PERMANENT":     2,
-		"FAILURE_CLASS_LEASE_EXPIRED": 3,
+	Overlap_value = map[string]int32{
+		"OVERLAP_UNSPECIFIED": 0,
+		"OVERLAP_FORBID":      1,
+		"OVERLAP_ALLOW":       2,
+		"OVERLAP_REPLACE":     3,
 	}
 )
 
-func (x FailureClass) Enum() *FailureClass {
-	p := new(FailureClass)
+func (x Overlap) Enum() *Overlap {
+	p := new(Overlap)
 	*p = x
 	return p
 }
 
-func (x FailureClass) String() string {
+func (x Overlap) String() string {
 	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
 }
 
-func (FailureClass) Descriptor() protoreflect.EnumDescriptor {
-	return file_ticketrail_gosdk_wire_proto_enumTypes[4].Descriptor()
+func (Overlap) Descriptor() protoreflect.EnumDescriptor {
+	return file_ticketrail_gosdk_wire_proto_enumTypes[11].Descriptor()
 }
 
-func (FailureClass) Type() protoreflect.EnumType {
-	return &file_ticketrail_gosdk_wire_proto_enumTypes[4]
+func (Overlap) Type() protoreflect.EnumType {
+	return &file_ticketrail_gosdk_wire_proto_enumTypes[11]
 }
 
-func (x FailureClass) Number() protoreflect.EnumNumber {
+func (x Overlap) Number() protoreflect.EnumNumber {
 	return protoreflect.EnumNumber(x)
 }
 
-// Deprecated: Use FailureClass.Descriptor instead.
-func (FailureClass) EnumDescriptor() ([]byte, []int) {
+// Deprecated: Use Overlap.Descriptor instead.
+func (Overlap) EnumDescriptor() ([]byte, []int) {
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{11}
+}
+
+type RunOutcome int32
+
+const (
+	RunOutcome_RUN_OUTCOME_UNSPECIFIED               RunOutcome = 0
+	RunOutcome_RUN_OUTCOME_UNFINISHED                RunOutcome = 1
+	RunOutcome_RUN_OUTCOME_ACKED                     RunOutcome = 2
+	RunOutcome_RUN_OUTCOME_DEAD_LETTERED             RunOutcome = 3
+	RunOutcome_RUN_OUTCOME_EXPIRED                   RunOutcome = 4
+	RunOutcome_RUN_OUTCOME_DROPPED                   RunOutcome = 5
+	RunOutcome_RUN_OUTCOME_CANCELLED                 RunOutcome = 6
+	RunOutcome_RUN_OUTCOME_PURGED                    RunOutcome = 7
+	RunOutcome_RUN_OUTCOME_SKIPPED                   RunOutcome = 8
+	RunOutcome_RUN_OUTCOME_LATE                      RunOutcome = 9
+	RunOutcome_RUN_OUTCOME_QUEUE_NOT_FOUND           RunOutcome = 10
+	RunOutcome_RUN_OUTCOME_QUEUE_CLOSED              RunOutcome = 11
+	RunOutcome_RUN_OUTCOME_REFUSED                   RunOutcome = 12
+	RunOutcome_RUN_OUTCOME_PUBLISHED                 RunOutcome = 13
+	RunOutcome_RUN_OUTCOME_COMPLETED                 RunOutcome = 14
+	RunOutcome_RUN_OUTCOME_COMPENSATED               RunOutcome = 15
+	RunOutcome_RUN_OUTCOME_TOPIC_NOT_FOUND           RunOutcome = 16
+	RunOutcome_RUN_OUTCOME_SAGA_DEFINITION_NOT_FOUND RunOutcome = 17
+	RunOutcome_RUN_OUTCOME_QUEUE_FULL                RunOutcome = 18
+	RunOutcome_RUN_OUTCOME_TOO_MANY                  RunOutcome = 19
+)
+
+// Enum value maps for RunOutcome.
+var (
+	RunOutcome_name = map[int32]string{
+		0:  "RUN_OUTCOME_UNSPECIFIED",
+		1:  "RUN_OUTCOME_UNFINISHED",
+		2:  "RUN_OUTCOME_ACKED",
+		3:  "RUN_OUTCOME_DEAD_LETTERED",
+		4:  "RUN_OUTCOME_EXPIRED",
+		5:  "RUN_OUTCOME_DROPPED",
+		6:  "RUN_OUTCOME_CANCELLED",
+		7:  "RUN_OUTCOME_PURGED",
+		8:  "RUN_OUTCOME_SKIPPED",
+		9:  "RUN_OUTCOME_LATE",
+		10: "RUN_OUTCOME_QUEUE_NOT_FOUND",
+		11: "RUN_OUTCOME_QUEUE_CLOSED",
+		12: "RUN_OUTCOME_REFUSED",
+		13: "RUN_OUTCOME_PUBLISHED",
+		14: "RUN_OUTCOME_COMPLETED",
+		15: "RUN_OUTCOME_COMPENSATED",
+		16: "RUN_OUTCOME_TOPIC_NOT_FOUND",
+		17: "RUN_OUTCOME_SAGA_DEFINITION_NOT_FOUND",
+		18: "RUN_OUTCOME_QUEUE_FULL",
+		19: "RUN_OUTCOME_TOO_MANY",
+	}
+	RunOutcome_value = map[string]int32{
+		"RUN_OUTCOME_UNSPECIFIED":               0,
+		"RUN_OUTCOME_UNFINISHED":                1,
+		"RUN_OUTCOME_ACKED":                     2,
+		"RUN_OUTCOME_DEAD_LETTERED":             3,
+		"RUN_OUTCOME_EXPIRED":                   4,
+		"RUN_OUTCOME_DROPPED":                   5,
+		"RUN_OUTCOME_CANCELLED":                 6,
+		"RUN_OUTCOME_PURGED":                    7,
+		"RUN_OUTCOME_SKIPPED":                   8,
+		"RUN_OUTCOME_LATE":                      9,
+		"RUN_OUTCOME_QUEUE_NOT_FOUND":           10,
+		"RUN_OUTCOME_QUEUE_CLOSED":              11,
+		"RUN_OUTCOME_REFUSED":                   12,
+		"RUN_OUTCOME_PUBLISHED":                 13,
+		"RUN_OUTCOME_COMPLETED":                 14,
+		"RUN_OUTCOME_COMPENSATED":               15,
+		"RUN_OUTCOME_TOPIC_NOT_FOUND":           16,
+		"RUN_OUTCOME_SAGA_DEFINITION_NOT_FOUND": 17,
+		"RUN_OUTCOME_QUEUE_FULL":                18,
+		"RUN_OUTCOME_TOO_MANY":                  19,
+	}
+)
+
+func (x RunOutcome) Enum() *RunOutcome {
+	p := new(RunOutcome)
+	*p = x
+	return p
+}
+
+func (x RunOutcome) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (RunOutcome) Descriptor() protoreflect.EnumDescriptor {
+	return file_ticketrail_gosdk_wire_proto_enumTypes[12].Descriptor()
+}
+
+func (RunOutcome) Type() protoreflect.EnumType {
+	return &file_ticketrail_gosdk_wire_proto_enumTypes[12]
+}
+
+func (x RunOutcome) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use RunOutcome.Descriptor instead.
+func (RunOutcome) EnumDescriptor() ([]byte, []int) {
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{12}
+}
+
+type GetQueueRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Namespace     string                 `protobuf:"bytes,1,opt,name=namespace,proto3" json:"namespace,omitempty"`
+	Queue         string                 `protobuf:"bytes,2,opt,name=queue,proto3" json:"queue,omitempty"`
+	StaleOk       bool                   `protobuf:"varint,3,opt,name=stale_ok,json=staleOk,proto3" json:"stale_ok,omitempty"`
+	WithWorkers   bool                   `protobuf:"varint,5,opt,name=with_workers,json=withWorkers,proto3" json:"with_workers,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetQueueRequest) Reset() {
+	*x = GetQueueRequest{}
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[0]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetQueueRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetQueueRequest) ProtoMessage() {}
+
+func (x *GetQueueRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[0]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetQueueRequest.ProtoReflect.Descriptor instead.
+func (*GetQueueRequest) Descriptor() ([]byte, []int) {
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{0}
+}
+
+func (x *GetQueueRequest) GetNamespace() string {
+	if x != nil {
+		return x.Namespace
+	}
+	return ""
+}
+
+func (x *GetQueueRequest) GetQueue() string {
+	if x != nil {
+		return x.Queue
+	}
+	return ""
+}
+
+func (x *GetQueueRequest) GetStaleOk() bool {
+	if x != nil {
+		return x.StaleOk
+	}
+	return false
+}
+
+func (x *GetQueueRequest) GetWithWorkers() bool {
+	if x != nil {
+		return x.WithWorkers
+	}
+	return false
+}
+
+type GetQueueResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Queue         *QueueInfo             `protobuf:"bytes,1,opt,name=queue,proto3" json:"queue,omitempty"`
+	Origin        *Origin                `protobuf:"bytes,2,opt,name=origin,proto3" json:"origin,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetQueueResponse) Reset() {
+	*x = GetQueueResponse{}
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetQueueResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetQueueResponse) ProtoMessage() {}
+
+func (x *GetQueueResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetQueueResponse.ProtoReflect.Descriptor instead.
+func (*GetQueueResponse) Descriptor() ([]byte, []int) {
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *GetQueueResponse) GetQueue() *QueueInfo {
+	if x != nil {
+		return x.Queue
+	}
+	return nil
+}
+
+func (x *GetQueueResponse) GetOrigin() *Origin {
+	if x != nil {
+		return x.Origin
+	}
+	return nil
+}
+
+type QueueInfo struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Namespace     string                 `protobuf:"bytes,1,opt,name=namespace,proto3" json:"namespace,omitempty"`
+	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	Id            uint64                 `protobuf:"varint,3,opt,name=id,proto3" json:"id,omitempty"`
+	CreatedAt     *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=created_at,json=createdAt,proto3" json:"created_at,omitempty"`
+	Settings      *QueueSettings         `protobuf:"bytes,5,opt,name=settings,proto3" json:"settings,omitempty"`
+	Pause         *Pause                 `protobuf:"bytes,6,opt,name=pause,proto3" json:"pause,omitempty"`
+	Closed        bool                   `protobuf:"varint,7,opt,name=closed,proto3" json:"closed,omitempty"`
+	Stats         *QueueStats            `protobuf:"bytes,8,opt,name=stats,proto3" json:"stats,omitempty"`
+	DeadLetters   uint64                 `protobuf:"varint,9,opt,name=dead_letters,json=deadLetters,proto3" json:"dead_letters,omitempty"`
+	Limits        []*DeliveryLimit       `protobuf:"bytes,53,rep,name=limits,proto3" json:"limits,omitempty"`
+	FeedsSaga     string                 `protobuf:"bytes,60,opt,name=feeds_saga,json=feedsSaga,proto3" json:"feeds_saga,omitempty"`
+	Workers       *QueueWorkers          `protobuf:"bytes,61,opt,name=workers,proto3" json:"workers,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *QueueInfo) Reset() {
+	*x = QueueInfo{}
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *QueueInfo) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*QueueInfo) ProtoMessage() {}
+
+func (x *QueueInfo) ProtoReflect() protoreflect.Message {
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use QueueInfo.ProtoReflect.Descriptor instead.
+func (*QueueInfo) Descriptor() ([]byte, []int) {
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *QueueInfo) GetNamespace() string {
+	if x != nil {
+		return x.Namespace
+	}
+	return ""
+}
+
+func (x *QueueInfo) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *QueueInfo) GetId() uint64 {
+	if x != nil {
+		return x.Id
+	}
+	return 0
+}
+
+func (x *QueueInfo) GetCreatedAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.CreatedAt
+	}
+	return nil
+}
+
+func (x *QueueInfo) GetSettings() *QueueSettings {
+	if x != nil {
+		return x.Settings
+	}
+	return nil
+}
+
+func (x *QueueInfo) GetPause() *Pause {
+	if x != nil {
+		return x.Pause
+	}
+	return nil
+}
+
+func (x *QueueInfo) GetClosed() bool {
+	if x != nil {
+		return x.Closed
+	}
+	return false
+}
+
+func (x *QueueInfo) GetStats() *QueueStats {
+	if x != nil {
+		return x.Stats
+	}
+	return nil
+}
+
+func (x *QueueInfo) GetDeadLetters() uint64 {
+	if x != nil {
+		return x.DeadLetters
+	}
+	return 0
+}
+
+func (x *QueueInfo) GetLimits() []*DeliveryLimit {
+	if x != nil {
+		return x.Limits
+	}
+	return nil
+}
+
+func (x *QueueInfo) GetFeedsSaga() string {
+	if x != nil {
+		return x.FeedsSaga
+	}
+	return ""
+}
+
+func (x *QueueInfo) GetWorkers() *QueueWorkers {
+	if x != nil {
+		return x.Workers
+	}
+	return nil
+}
+
+type QueueSettings struct {
+	state            protoimpl.MessageState `protogen:"open.v1"`
+	MaxDepth         *uint64                `protobuf:"varint,1,opt,name=max_depth,json=maxDepth,proto3,oneof" json:"max_depth,omitempty"`
+	MaxBytes         *uint64                `protobuf:"varint,2,opt,name=max_bytes,json=maxBytes,proto3,oneof" json:"max_bytes,omitempty"`
+	Lease            *durationpb.Duration   `protobuf:"bytes,3,opt,name=lease,proto3" json:"lease,omitempty"`
+	MaxAttempts      *uint32                `protobuf:"varint,4,opt,name=max_attempts,json=maxAttempts,proto3,oneof" json:"max_attempts,omitempty"`
+	FailureWindow    *durationpb.Duration   `protobuf:"bytes,5,opt,name=failure_window,json=failureWindow,proto3" json:"failure_window,omitempty"`
+	BackoffBase      *durationpb.Duration   `protobuf:"bytes,6,opt,name=backoff_base,json=backoffBase,proto3" json:"backoff_base,omitempty"`
+	BackoffCap       *durationpb.Duration   `protobuf:"bytes,7,opt,name=backoff_cap,json=backoffCap,proto3" json:"backoff_cap,omitempty"`
+	DeadLetterQueue  *string                `protobuf:"bytes,8,opt,name=dead_letter_queue,json=deadLetterQueue,proto3,oneof" json:"dead_letter_queue,omitempty"`
+	MaxWait          *durationpb.Duration   `protobuf:"bytes,9,opt,name=max_wait,json=maxWait,proto3" json:"max_wait,omitempty"`
+	ExpectedRate     *float64               `protobuf:"fixed64,10,opt,name=expected_rate,json=expectedRate,proto3,oneof" json:"expected_rate,omitempty"`
+	OnGroupFailure   OnGroupFailure         `protobuf:"varint,11,opt,name=on_group_failure,json=onGroupFailure,proto3,enum=ticketrail.gosdk.wire.OnGroupFailure" json:"on_group_failure,omitempty"`
+	Shed             *Shed                  `protobuf:"bytes,12,opt,name=shed,proto3" json:"shed,omitempty"`
+	Ttl              *durationpb.Duration   `protobuf:"bytes,13,opt,name=ttl,proto3" json:"ttl,omitempty"`
+	OutcomeRetention *durationpb.Duration   `protobuf:"bytes,14,opt,name=outcome_retention,json=outcomeRetention,proto3" json:"outcome_retention,omitempty"`
+	Owner            *string                `protobuf:"bytes,15,opt,name=owner,proto3,oneof" json:"owner,omitempty"`
+	RunbookUrl       *string                `protobuf:"bytes,16,opt,name=runbook_url,json=runbookUrl,proto3,oneof" json:"runbook_url,omitempty"`
+	AgeSlo           *durationpb.Duration   `protobuf:"bytes,17,opt,name=age_slo,json=ageSlo,proto3" json:"age_slo,omitempty"`
+	DedupWindow      *durationpb.Duration   `protobuf:"bytes,18,opt,name=dedup_window,json=dedupWindow,proto3" json:"dedup_window,omitempty"`
+	OnExpired        OnExpired              `protobuf:"varint,19,opt,name=on_expired,json=onExpired,proto3,enum=ticketrail.gosdk.wire.OnExpired" json:"on_expired,omitempty"`
+	OnExhausted      OnExhausted            `protobuf:"varint,20,opt,name=on_exhausted,json=onExhausted,proto3,enum=ticketrail.gosdk.wire.OnExhausted" json:"on_exhausted,omitempty"`
+	Dependencies     *DependencyNames       `protobuf:"bytes,53,opt,name=dependencies,proto3" json:"dependencies,omitempty"`
+	MaxLeased        *uint64                `protobuf:"varint,54,opt,name=max_leased,json=maxLeased,proto3,oneof" json:"max_leased,omitempty"`
+	DispatchRate     *float64               `protobuf:"fixed64,55,opt,name=dispatch_rate,json=dispatchRate,proto3,oneof" json:"dispatch_rate,omitempty"`
+	DispatchBurst    *uint64                `protobuf:"varint,56,opt,name=dispatch_burst,json=dispatchBurst,proto3,oneof" json:"dispatch_burst,omitempty"`
+	MaxHold          *durationpb.Duration   `protobuf:"bytes,57,opt,name=max_hold,json=maxHold,proto3" json:"max_hold,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
+}
+
+func (x *QueueSettings) Reset() {
+	*x = QueueSettings{}
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *QueueSettings) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*QueueSettings) ProtoMessage() {}
+
+func (x *QueueSettings) ProtoReflect() protoreflect.Message {
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use QueueSettings.ProtoReflect.Descriptor instead.
+func (*QueueSettings) Descriptor() ([]byte, []int) {
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *QueueSettings) GetMaxDepth() uint64 {
+	if x != nil && x.MaxDepth != nil {
+		return *x.MaxDepth
+	}
+	return 0
+}
+
+func (x *QueueSettings) GetMaxBytes() uint64 {
+	if x != nil && x.MaxBytes != nil {
+		return *x.MaxBytes
+	}
+	return 0
+}
+
+func (x *QueueSettings) GetLease() *durationpb.Duration {
+	if x != nil {
+		return x.Lease
+	}
+	return nil
+}
+
+func (x *QueueSettings) GetMaxAttempts() uint32 {
+	if x != nil && x.MaxAttempts != nil {
+		return *x.MaxAttempts
+	}
+	return 0
+}
+
+func (x *QueueSettings) GetFailureWindow() *durationpb.Duration {
+	if x != nil {
+		return x.FailureWindow
+	}
+	return nil
+}
+
+func (x *QueueSettings) GetBackoffBase() *durationpb.Duration {
+	if x != nil {
+		return x.BackoffBase
+	}
+	return nil
+}
+
+func (x *QueueSettings) GetBackoffCap() *durationpb.Duration {
+	if x != nil {
+		return x.BackoffCap
+	}
+	return nil
+}
+
+func (x *QueueSettings) GetDeadLetterQueue() string {
+	if x != nil && x.DeadLetterQueue != nil {
+		return *x.DeadLetterQueue
+	}
+	return ""
+}
+
+func (x *QueueSettings) GetMaxWait() *durationpb.Duration {
+	if x != nil {
+		return x.MaxWait
+	}
+	return nil
+}
+
+func (x *QueueSettings) GetExpectedRate() float64 {
+	if x != nil && x.ExpectedRate != nil {
+		return *x.ExpectedRate
+	}
+	return 0
+}
+
+func (x *QueueSettings) GetOnGroupFailure() OnGroupFailure {
+	if x != nil {
+		return x.OnGroupFailure
+	}
+	return OnGroupFailure_ON_GROUP_FAILURE_UNSPECIFIED
+}
+
+func (x *QueueSettings) GetShed() *Shed {
+	if x != nil {
+		return x.Shed
+	}
+	return nil
+}
+
+func (x *QueueSettings) GetTtl() *durationpb.Duration {
+	if x != nil {
+		return x.Ttl
+	}
+	return nil
+}
+
+func (x *QueueSettings) GetOutcomeRetention() *durationpb.Duration {
+	if x != nil {
+		return x.OutcomeRetention
+	}
+	return nil
+}
+
+func (x *QueueSettings) GetOwner() string {
+	if x != nil && x.Owner != nil {
+		return *x.Owner
+	}
+	return ""
+}
+
+func (x *QueueSettings) GetRunbookUrl() string {
+	if x != nil && x.RunbookUrl != nil {
+		return *x.RunbookUrl
+	}
+	return ""
+}
+
+func (x *QueueSettings) GetAgeSlo() *durationpb.Duration {
+	if x != nil {
+		return x.AgeSlo
+	}
+	return nil
+}
+
+func (x *QueueSettings) GetDedupWindow() *durationpb.Duration {
+	if x != nil {
+		return x.DedupWindow
+	}
+	return nil
+}
+
+func (x *QueueSettings) GetOnExpired() OnExpired {
+	if x != nil {
+		return x.OnExpired
+	}
+	return OnExpired_ON_EXPIRED_UNSPECIFIED
+}
+
+func (x *QueueSettings) GetOnExhausted() OnExhausted {
+	if x != nil {
+		return x.OnExhausted
+	}
+	return OnExhausted_ON_EXHAUSTED_UNSPECIFIED
+}
+
+func (x *QueueSettings) GetDependencies() *DependencyNames {
+	if x != nil {
+		return x.Dependencies
+	}
+	return nil
+}
+
+func (x *QueueSettings) GetMaxLeased() uint64 {
+	if x != nil && x.MaxLeased != nil {
+		return *x.MaxLeased
+	}
+	return 0
+}
+
+func (x *QueueSettings) GetDispatchRate() float64 {
+	if x != nil && x.DispatchRate != nil {
+		return *x.DispatchRate
+	}
+	return 0
+}
+
+func (x *QueueSettings) GetDispatchBurst() uint64 {
+	if x != nil && x.DispatchBurst != nil {
+		return *x.DispatchBurst
+	}
+	return 0
+}
+
+func (x *QueueSettings) GetMaxHold() *durationpb.Duration {
+	if x != nil {
+		return x.MaxHold
+	}
+	return nil
+}
+
+type Shed struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Rules         []*ShedRule            `protobuf:"bytes,1,rep,name=rules,proto3" json:"rules,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Shed) Reset() {
+	*x = Shed{}
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Shed) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Shed) ProtoMessage() {}
+
+func (x *Shed) ProtoReflect() protoreflect.Message {
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Shed.ProtoReflect.Descriptor instead.
+func (*Shed) Descriptor() ([]byte, []int) {
 	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *Shed) GetRules() []*ShedRule {
+	if x != nil {
+		return x.Rules
+	}
+	return nil
+}
+
+type ShedRule struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	AbovePercent  uint32                 `protobuf:"varint,1,opt,name=above_percent,json=abovePercent,proto3" json:"above_percent,omitempty"`
+	BelowPriority uint32                 `protobuf:"varint,2,opt,name=below_priority,json=belowPriority,proto3" json:"below_priority,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ShedRule) Reset() {
+	*x = ShedRule{}
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ShedRule) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ShedRule) ProtoMessage() {}
+
+func (x *ShedRule) ProtoReflect() protoreflect.Message {
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ShedRule.ProtoReflect.Descriptor instead.
+func (*ShedRule) Descriptor() ([]byte, []int) {
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *ShedRule) GetAbovePercent() uint32 {
+	if x != nil {
+		return x.AbovePercent
+	}
+	return 0
+}
+
+func (x *ShedRule) GetBelowPriority() uint32 {
+	if x != nil {
+		return x.BelowPriority
+	}
+	return 0
+}
+
+type DependencyNames struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Names         []string               `protobuf:"bytes,1,rep,name=names,proto3" json:"names,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DependencyNames) Reset() {
+	*x = DependencyNames{}
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DependencyNames) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DependencyNames) ProtoMessage() {}
+
+func (x *DependencyNames) ProtoReflect() protoreflect.Message {
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DependencyNames.ProtoReflect.Descriptor instead.
+func (*DependencyNames) Descriptor() ([]byte, []int) {
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *DependencyNames) GetNames() []string {
+	if x != nil {
+		return x.Names
+	}
+	return nil
+}
+
+type Pause struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Reason        string                 `protobuf:"bytes,1,opt,name=reason,proto3" json:"reason,omitempty"`
+	Author        string                 `protobuf:"bytes,2,opt,name=author,proto3" json:"author,omitempty"`
+	Until         *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=until,proto3" json:"until,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Pause) Reset() {
+	*x = Pause{}
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Pause) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Pause) ProtoMessage() {}
+
+func (x *Pause) ProtoReflect() protoreflect.Message {
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Pause.ProtoReflect.Descriptor instead.
+func (*Pause) Descriptor() ([]byte, []int) {
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *Pause) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+func (x *Pause) GetAuthor() string {
+	if x != nil {
+		return x.Author
+	}
+	return ""
+}
+
+func (x *Pause) GetUntil() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Until
+	}
+	return nil
+}
+
+type QueueStats struct {
+	state                protoimpl.MessageState `protogen:"open.v1"`
+	Ready                uint64                 `protobuf:"varint,1,opt,name=ready,proto3" json:"ready,omitempty"`
+	Delayed              uint64                 `protobuf:"varint,2,opt,name=delayed,proto3" json:"delayed,omitempty"`
+	Blocked              uint64                 `protobuf:"varint,3,opt,name=blocked,proto3" json:"blocked,omitempty"`
+	Leased               uint64                 `protobuf:"varint,4,opt,name=leased,proto3" json:"leased,omitempty"`
+	Bytes                uint64                 `protobuf:"varint,5,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	Enqueued             uint64                 `protobuf:"varint,6,opt,name=enqueued,proto3" json:"enqueued,omitempty"`
+	MovedIn              uint64                 `protobuf:"varint,7,opt,name=moved_in,json=movedIn,proto3" json:"moved_in,omitempty"`
+	Acked                uint64                 `protobuf:"varint,8,opt,name=acked,proto3" json:"acked,omitempty"`
+	MovedOut             uint64                 `protobuf:"varint,9,opt,name=moved_out,json=movedOut,proto3" json:"moved_out,omitempty"`
+	ExpiredDropped       uint64                 `protobuf:"varint,10,opt,name=expired_dropped,json=expiredDropped,proto3" json:"expired_dropped,omitempty"`
+	Cancelled            uint64                 `protobuf:"varint,11,opt,name=cancelled,proto3" json:"cancelled,omitempty"`
+	Purged               uint64                 `protobuf:"varint,12,opt,name=purged,proto3" json:"purged,omitempty"`
+	Dropped              uint64                 `protobuf:"varint,13,opt,name=dropped,proto3" json:"dropped,omitempty"`
+	Delivered            uint64                 `protobuf:"varint,14,opt,name=delivered,proto3" json:"delivered,omitempty"`
+	Redelivered          uint64                 `protobuf:"varint,15,opt,name=redelivered,proto3" json:"redelivered,omitempty"`
+	Failed               uint64                 `protobuf:"varint,16,opt,name=failed,proto3" json:"failed,omitempty"`
+	LeasesExpired        uint64                 `protobuf:"varint,17,opt,name=leases_expired,json=leasesExpired,proto3" json:"leases_expired,omitempty"`
+	OverBound            uint64                 `protobuf:"varint,18,opt,name=over_bound,json=overBound,proto3" json:"over_bound,omitempty"`
+	OldestReadyAt        *timestamppb.Timestamp `protobuf:"bytes,19,opt,name=oldest_ready_at,json=oldestReadyAt,proto3" json:"oldest_ready_at,omitempty"`
+	OldestReadyAge       *durationpb.Duration   `protobuf:"bytes,20,opt,name=oldest_ready_age,json=oldestReadyAge,proto3" json:"oldest_ready_age,omitempty"`
+	Duplicates           uint64                 `protobuf:"varint,21,opt,name=duplicates,proto3" json:"duplicates,omitempty"`
+	OutcomesDropped      uint64                 `protobuf:"varint,22,opt,name=outcomes_dropped,json=outcomesDropped,proto3" json:"outcomes_dropped,omitempty"`
+	DedupIds             uint64                 `protobuf:"varint,23,opt,name=dedup_ids,json=dedupIds,proto3" json:"dedup_ids,omitempty"`
+	Outcomes             uint64                 `protobuf:"varint,24,opt,name=outcomes,proto3" json:"outcomes,omitempty"`
+	GroupsBlocked        uint64                 `protobuf:"varint,25,opt,name=groups_blocked,json=groupsBlocked,proto3" json:"groups_blocked,omitempty"`
+	Rate                 *float64               `protobuf:"fixed64,26,opt,name=rate,proto3,oneof" json:"rate,omitempty"`
+	OldestDelayedHeadAt  *timestamppb.Timestamp `protobuf:"bytes,27,opt,name=oldest_delayed_head_at,json=oldestDelayedHeadAt,proto3" json:"oldest_delayed_head_at,omitempty"`
+	OldestDelayedHeadAge *durationpb.Duration   `protobuf:"bytes,28,opt,name=oldest_delayed_head_age,json=oldestDelayedHeadAge,proto3" json:"oldest_delayed_head_age,omitempty"`
+	Redriven             uint64                 `protobuf:"varint,29,opt,name=redriven,proto3" json:"redriven,omitempty"`
+	Held                 uint64                 `protobuf:"varint,53,opt,name=held,proto3" json:"held,omitempty"`
+	unknownFields        protoimpl.UnknownFields
+	sizeCache            protoimpl.SizeCache
+}
+
+func (x *QueueStats) Reset() {
+	*x = QueueStats{}
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *QueueStats) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*QueueStats) ProtoMessage() {}
+
+func (x *QueueStats) ProtoReflect() protoreflect.Message {
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use QueueStats.ProtoReflect.Descriptor instead.
+func (*QueueStats) Descriptor() ([]byte, []int) {
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *QueueStats) GetReady() uint64 {
+	if x != nil {
+		return x.Ready
+	}
+	return 0
+}
+
+func (x *QueueStats) GetDelayed() uint64 {
+	if x != nil {
+		return x.Delayed
+	}
+	return 0
+}
+
+func (x *QueueStats) GetBlocked() uint64 {
+	if x != nil {
+		return x.Blocked
+	}
+	return 0
+}
+
+func (x *QueueStats) GetLeased() uint64 {
+	if x != nil {
+		return x.Leased
+	}
+	return 0
+}
+
+func (x *QueueStats) GetBytes() uint64 {
+	if x != nil {
+		return x.Bytes
+	}
+	return 0
+}
+
+func (x *QueueStats) GetEnqueued() uint64 {
+	if x != nil {
+		return x.Enqueued
+	}
+	return 0
+}
+
+func (x *QueueStats) GetMovedIn() uint64 {
+	if x != nil {
+		return x.MovedIn
+	}
+	return 0
+}
+
+func (x *QueueStats) GetAcked() uint64 {
+	if x != nil {
+		return x.Acked
+	}
+	return 0
+}
+
+func (x *QueueStats) GetMovedOut() uint64 {
+	if x != nil {
+		return x.MovedOut
+	}
+	return 0
+}
+
+func (x *QueueStats) GetExpiredDropped() uint64 {
+	if x != nil {
+		return x.ExpiredDropped
+	}
+	return 0
+}
+
+func (x *QueueStats) GetCancelled() uint64 {
+	if x != nil {
+		return x.Cancelled
+	}
+	return 0
+}
+
+func (x *QueueStats) GetPurged() uint64 {
+	if x != nil {
+		return x.Purged
+	}
+	return 0
+}
+
+func (x *QueueStats) GetDropped() uint64 {
+	if x != nil {
+		return x.Dropped
+	}
+	return 0
+}
+
+func (x *QueueStats) GetDelivered() uint64 {
+	if x != nil {
+		return x.Delivered
+	}
+	return 0
+}
+
+func (x *QueueStats) GetRedelivered() uint64 {
+	if x != nil {
+		return x.Redelivered
+	}
+	return 0
+}
+
+func (x *QueueStats) GetFailed() uint64 {
+	if x != nil {
+		return x.Failed
+	}
+	return 0
+}
+
+func (x *QueueStats) GetLeasesExpired() uint64 {
+	if x != nil {
+		return x.LeasesExpired
+	}
+	return 0
+}
+
+func (x *QueueStats) GetOverBound() uint64 {
+	if x != nil {
+		return x.OverBound
+	}
+	return 0
+}
+
+func (x *QueueStats) GetOldestReadyAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.OldestReadyAt
+	}
+	return nil
+}
+
+func (x *QueueStats) GetOldestReadyAge() *durationpb.Duration {
+	if x != nil {
+		return x.OldestReadyAge
+	}
+	return nil
+}
+
+func (x *QueueStats) GetDuplicates() uint64 {
+	if x != nil {
+		return x.Duplicates
+	}
+	return 0
+}
+
+func (x *QueueStats) GetOutcomesDropped() uint64 {
+	if x != nil {
+		return x.OutcomesDropped
+	}
+	return 0
+}
+
+func (x *QueueStats) GetDedupIds() uint64 {
+	if x != nil {
+		return x.DedupIds
+	}
+	return 0
+}
+
+func (x *QueueStats) GetOutcomes() uint64 {
+	if x != nil {
+		return x.Outcomes
+	}
+	return 0
+}
+
+func (x *QueueStats) GetGroupsBlocked() uint64 {
+	if x != nil {
+		return x.GroupsBlocked
+	}
+	return 0
+}
+
+func (x *QueueStats) GetRate() float64 {
+	if x != nil && x.Rate != nil {
+		return *x.Rate
+	}
+	return 0
+}
+
+func (x *QueueStats) GetOldestDelayedHeadAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.OldestDelayedHeadAt
+	}
+	return nil
+}
+
+func (x *QueueStats) GetOldestDelayedHeadAge() *durationpb.Duration {
+	if x != nil {
+		return x.OldestDelayedHeadAge
+	}
+	return nil
+}
+
+func (x *QueueStats) GetRedriven() uint64 {
+	if x != nil {
+		return x.Redriven
+	}
+	return 0
+}
+
+func (x *QueueStats) GetHeld() uint64 {
+	if x != nil {
+		return x.Held
+	}
+	return 0
+}
+
+type DeliveryLimit struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Kind          LimitKind              `protobuf:"varint,1,opt,name=kind,proto3,enum=ticketrail.gosdk.wire.LimitKind" json:"kind,omitempty"`
+	Dependency    string                 `protobuf:"bytes,2,opt,name=dependency,proto3" json:"dependency,omitempty"`
+	Free          uint64                 `protobuf:"varint,3,opt,name=free,proto3" json:"free,omitempty"`
+	Since         *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=since,proto3" json:"since,omitempty"`
+	MoreAt        *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=more_at,json=moreAt,proto3" json:"more_at,omitempty"`
+	BreakerState  BreakerState           `protobuf:"varint,6,opt,name=breaker_state,json=breakerState,proto3,enum=ticketrail.gosdk.wire.BreakerState" json:"breaker_state,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DeliveryLimit) Reset() {
+	*x = DeliveryLimit{}
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DeliveryLimit) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DeliveryLimit) ProtoMessage() {}
+
+func (x *DeliveryLimit) ProtoReflect() protoreflect.Message {
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DeliveryLimit.ProtoReflect.Descriptor instead.
+func (*DeliveryLimit) Descriptor() ([]byte, []int) {
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *DeliveryLimit) GetKind() LimitKind {
+	if x != nil {
+		return x.Kind
+	}
+	return LimitKind_LIMIT_KIND_UNSPECIFIED
+}
+
+func (x *DeliveryLimit) GetDependency() string {
+	if x != nil {
+		return x.Dependency
+	}
+	return ""
+}
+
+func (x *DeliveryLimit) GetFree() uint64 {
+	if x != nil {
+		return x.Free
+	}
+	return 0
+}
+
+func (x *DeliveryLimit) GetSince() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Since
+	}
+	return nil
+}
+
+func (x *DeliveryLimit) GetMoreAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.MoreAt
+	}
+	return nil
+}
+
+func (x *DeliveryLimit) GetBreakerState() BreakerState {
+	if x != nil {
+		return x.BreakerState
+	}
+	return BreakerState_BREAKER_STATE_UNSPECIFIED
+}
+
+type QueueWorkers struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	NoWorker      bool                   `protobuf:"varint,1,opt,name=no_worker,json=noWorker,proto3" json:"no_worker,omitempty"`
+	WaitingSagas  []string               `protobuf:"bytes,2,rep,name=waiting_sagas,json=waitingSagas,proto3" json:"waiting_sagas,omitempty"`
+	LastSeenAt    *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=last_seen_at,json=lastSeenAt,proto3" json:"last_seen_at,omitempty"`
+	KnownSince    *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=known_since,json=knownSince,proto3" json:"known_since,omitempty"`
+	Workers       []*QueueWorker         `protobuf:"bytes,5,rep,name=workers,proto3" json:"workers,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *QueueWorkers) Reset() {
+	*x = QueueWorkers{}
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *QueueWorkers) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*QueueWorkers) ProtoMessage() {}
+
+func (x *QueueWorkers) ProtoReflect() protoreflect.Message {
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use QueueWorkers.ProtoReflect.Descriptor instead.
+func (*QueueWorkers) Descriptor() ([]byte, []int) {
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *QueueWorkers) GetNoWorker() bool {
+	if x != nil {
+		return x.NoWorker
+	}
+	return false
+}
+
+func (x *QueueWorkers) GetWaitingSagas() []string {
+	if x != nil {
+		return x.WaitingSagas
+	}
+	return nil
+}
+
+func (x *QueueWorkers) GetLastSeenAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.LastSeenAt
+	}
+	return nil
+}
+
+func (x *QueueWorkers) GetKnownSince() *timestamppb.Timestamp {
+	if x != nil {
+		return x.KnownSince
+	}
+	return nil
+}
+
+func (x *QueueWorkers) GetWorkers() []*QueueWorker {
+	if x != nil {
+		return x.Workers
+	}
+	return nil
+}
+
+type QueueWorker struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	LastSeenAt    *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=last_seen_at,json=lastSeenAt,proto3" json:"last_seen_at,omitempty"`
+	Waiting       bool                   `protobuf:"varint,3,opt,name=waiting,proto3" json:"waiting,omitempty"`
+	Leases        uint64                 `protobuf:"varint,4,opt,name=leases,proto3" json:"leases,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *QueueWorker) Reset() {
+	*x = QueueWorker{}
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *QueueWorker) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*QueueWorker) ProtoMessage() {}
+
+func (x *QueueWorker) ProtoReflect() protoreflect.Message {
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use QueueWorker.ProtoReflect.Descriptor instead.
+func (*QueueWorker) Descriptor() ([]byte, []int) {
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *QueueWorker) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *QueueWorker) GetLastSeenAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.LastSeenAt
+	}
+	return nil
+}
+
+func (x *QueueWorker) GetWaiting() bool {
+	if x != nil {
+		return x.Waiting
+	}
+	return false
+}
+
+func (x *QueueWorker) GetLeases() uint64 {
+	if x != nil {
+		return x.Leases
+	}
+	return 0
+}
+
+type Origin struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	NodeId        uint64                 `protobuf:"varint,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	Term          uint64                 `protobuf:"varint,2,opt,name=term,proto3" json:"term,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Origin) Reset() {
+	*x = Origin{}
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Origin) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Origin) ProtoMessage() {}
+
+func (x *Origin) ProtoReflect() protoreflect.Message {
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Origin.ProtoReflect.Descriptor instead.
+func (*Origin) Descriptor() ([]byte, []int) {
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{12}
+}
+
+func (x *Origin) GetNodeId() uint64 {
+	if x != nil {
+		return x.NodeId
+	}
+	return 0
+}
+
+func (x *Origin) GetTerm() uint64 {
+	if x != nil {
+		return x.Term
+	}
+	return 0
 }
 
 type GetClusterRequest struct {
@@ -339,7 +2044,7 @@ type GetClusterRequest struct {
 
 func (x *GetClusterRequest) Reset() {
 	*x = GetClusterRequest{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[0]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -351,7 +2056,7 @@ func (x *GetClusterRequest) String() string {
 func (*GetClusterRequest) ProtoMessage() {}
 
 func (x *GetClusterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[0]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -364,7 +2069,7 @@ func (x *GetClusterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetClusterRequest.ProtoReflect.Descriptor instead.
 func (*GetClusterRequest) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{0}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{13}
 }
 
 type GetClusterResponse struct {
@@ -385,7 +2090,7 @@ type GetClusterResponse struct {
 
 func (x *GetClusterResponse) Reset() {
 	*x = GetClusterResponse{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[1]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -397,7 +2102,7 @@ func (x *GetClusterResponse) String() string {
 func (*GetClusterResponse) ProtoMessage() {}
 
 func (x *GetClusterResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[1]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -410,7 +2115,7 @@ func (x *GetClusterResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetClusterResponse.ProtoReflect.Descriptor instead.
 func (*GetClusterResponse) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{1}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *GetClusterResponse) GetClusterId() string {
@@ -502,7 +2207,7 @@ type ClusterMember struct {
 
 func (x *ClusterMember) Reset() {
 	*x = ClusterMember{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[2]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -514,7 +2219,7 @@ func (x *ClusterMember) String() string {
 func (*ClusterMember) ProtoMessage() {}
 
 func (x *ClusterMember) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[2]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -527,7 +2232,7 @@ func (x *ClusterMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterMember.ProtoReflect.Descriptor instead.
 func (*ClusterMember) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{2}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ClusterMember) GetNodeId() uint64 {
@@ -618,7 +2323,7 @@ type ClusterRecovery struct {
 
 func (x *ClusterRecovery) Reset() {
 	*x = ClusterRecovery{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[3]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -630,7 +2335,7 @@ func (x *ClusterRecovery) String() string {
 func (*ClusterRecovery) ProtoMessage() {}
 
 func (x *ClusterRecovery) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[3]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -643,7 +2348,7 @@ func (x *ClusterRecovery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterRecovery.ProtoReflect.Descriptor instead.
 func (*ClusterRecovery) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{3}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *ClusterRecovery) GetFromClusterId() string {
@@ -677,7 +2382,7 @@ type RaftGroup struct {
 
 func (x *RaftGroup) Reset() {
 	*x = RaftGroup{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[4]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -689,7 +2394,7 @@ func (x *RaftGroup) String() string {
 func (*RaftGroup) ProtoMessage() {}
 
 func (x *RaftGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[4]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -702,7 +2407,7 @@ func (x *RaftGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaftGroup.ProtoReflect.Descriptor instead.
 func (*RaftGroup) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{4}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *RaftGroup) GetNumber() uint32 {
@@ -737,7 +2442,7 @@ type CommitRequest struct {
 
 func (x *CommitRequest) Reset() {
 	*x = CommitRequest{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[5]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -749,7 +2454,7 @@ func (x *CommitRequest) String() string {
 func (*CommitRequest) ProtoMessage() {}
 
 func (x *CommitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[5]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -762,7 +2467,7 @@ func (x *CommitRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommitRequest.ProtoReflect.Descriptor instead.
 func (*CommitRequest) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{5}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *CommitRequest) GetRequestId() *RequestId {
@@ -848,7 +2553,7 @@ type RequestId struct {
 
 func (x *RequestId) Reset() {
 	*x = RequestId{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[6]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -860,7 +2565,7 @@ func (x *RequestId) String() string {
 func (*RequestId) ProtoMessage() {}
 
 func (x *RequestId) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[6]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -873,7 +2578,7 @@ func (x *RequestId) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestId.ProtoReflect.Descriptor instead.
 func (*RequestId) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{6}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *RequestId) GetSessionId() uint64 {
@@ -929,7 +2634,7 @@ type Settlement struct {
 
 func (x *Settlement) Reset() {
 	*x = Settlement{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[7]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -941,7 +2646,7 @@ func (x *Settlement) String() string {
 func (*Settlement) ProtoMessage() {}
 
 func (x *Settlement) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[7]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -954,7 +2659,7 @@ func (x *Settlement) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Settlement.ProtoReflect.Descriptor instead.
 func (*Settlement) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{7}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Settlement) GetLeaseToken() []byte {
@@ -1074,7 +2779,7 @@ type Ack struct {
 
 func (x *Ack) Reset() {
 	*x = Ack{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[8]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1086,7 +2791,7 @@ func (x *Ack) String() string {
 func (*Ack) ProtoMessage() {}
 
 func (x *Ack) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[8]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1099,7 +2804,7 @@ func (x *Ack) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ack.ProtoReflect.Descriptor instead.
 func (*Ack) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{8}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Ack) GetOutput() []byte {
@@ -1114,13 +2819,15 @@ type Retry struct {
 	Code          string                 `protobuf:"bytes,1,opt,name=code,proto3" json:"code,omitempty"`
 	Text          string                 `protobuf:"bytes,2,opt,name=text,proto3" json:"text,omitempty"`
 	Delay         *durationpb.Duration   `protobuf:"bytes,3,opt,name=delay,proto3" json:"delay,omitempty"`
+	Progress      []byte                 `protobuf:"bytes,4,opt,name=progress,proto3" json:"progress,omitempty"`
+	StackTrace    string                 `protobuf:"bytes,5,opt,name=stack_trace,json=stackTrace,proto3" json:"stack_trace,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Retry) Reset() {
 	*x = Retry{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[9]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1132,7 +2839,7 @@ func (x *Retry) String() string {
 func (*Retry) ProtoMessage() {}
 
 func (x *Retry) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[9]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1145,7 +2852,7 @@ func (x *Retry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Retry.ProtoReflect.Descriptor instead.
 func (*Retry) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{9}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Retry) GetCode() string {
@@ -1169,18 +2876,34 @@ func (x *Retry) GetDelay() *durationpb.Duration {
 	return nil
 }
 
+func (x *Retry) GetProgress() []byte {
+	if x != nil {
+		return x.Progress
+	}
+	return nil
+}
+
+func (x *Retry) GetStackTrace() string {
+	if x != nil {
+		return x.StackTrace
+	}
+	return ""
+}
+
 type Reject struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Code          string                 `protobuf:"bytes,1,opt,name=code,proto3" json:"code,omitempty"`
 	Text          string                 `protobuf:"bytes,2,opt,name=text,proto3" json:"text,omitempty"`
 	NoEffect      bool                   `protobuf:"varint,3,opt,name=no_effect,json=noEffect,proto3" json:"no_effect,omitempty"`
+	Progress      []byte                 `protobuf:"bytes,4,opt,name=progress,proto3" json:"progress,omitempty"`
+	StackTrace    string                 `protobuf:"bytes,5,opt,name=stack_trace,json=stackTrace,proto3" json:"stack_trace,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Reject) Reset() {
 	*x = Reject{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[10]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1192,7 +2915,7 @@ func (x *Reject) String() string {
 func (*Reject) ProtoMessage() {}
 
 func (x *Reject) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[10]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1205,7 +2928,7 @@ func (x *Reject) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reject.ProtoReflect.Descriptor instead.
 func (*Reject) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{10}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Reject) GetCode() string {
@@ -1229,15 +2952,30 @@ func (x *Reject) GetNoEffect() bool {
 	return false
 }
 
+func (x *Reject) GetProgress() []byte {
+	if x != nil {
+		return x.Progress
+	}
+	return nil
+}
+
+func (x *Reject) GetStackTrace() string {
+	if x != nil {
+		return x.StackTrace
+	}
+	return ""
+}
+
 type Release struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
+	Progress      []byte                 `protobuf:"bytes,1,opt,name=progress,proto3" json:"progress,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Release) Reset() {
 	*x = Release{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[11]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1249,7 +2987,7 @@ func (x *Release) String() string {
 func (*Release) ProtoMessage() {}
 
 func (x *Release) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[11]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1262,7 +3000,14 @@ func (x *Release) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Release.ProtoReflect.Descriptor instead.
 func (*Release) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{11}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{24}
+}
+
+func (x *Release) GetProgress() []byte {
+	if x != nil {
+		return x.Progress
+	}
+	return nil
 }
 
 type Unavailable struct {
@@ -1271,13 +3016,14 @@ type Unavailable struct {
 	Code          string                 `protobuf:"bytes,2,opt,name=code,proto3" json:"code,omitempty"`
 	Text          string                 `protobuf:"bytes,3,opt,name=text,proto3" json:"text,omitempty"`
 	Delay         *durationpb.Duration   `protobuf:"bytes,4,opt,name=delay,proto3" json:"delay,omitempty"`
+	Progress      []byte                 `protobuf:"bytes,5,opt,name=progress,proto3" json:"progress,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Unavailable) Reset() {
 	*x = Unavailable{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[12]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1289,7 +3035,7 @@ func (x *Unavailable) String() string {
 func (*Unavailable) ProtoMessage() {}
 
 func (x *Unavailable) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[12]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1302,7 +3048,7 @@ func (x *Unavailable) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Unavailable.ProtoReflect.Descriptor instead.
 func (*Unavailable) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{12}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Unavailable) GetDependency() string {
@@ -1333,6 +3079,13 @@ func (x *Unavailable) GetDelay() *durationpb.Duration {
 	return nil
 }
 
+func (x *Unavailable) GetProgress() []byte {
+	if x != nil {
+		return x.Progress
+	}
+	return nil
+}
+
 type Extend struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Lease         *durationpb.Duration   `protobuf:"bytes,1,opt,name=lease,proto3" json:"lease,omitempty"`
@@ -1342,7 +3095,7 @@ type Extend struct {
 
 func (x *Extend) Reset() {
 	*x = Extend{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[13]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1354,7 +3107,7 @@ func (x *Extend) String() string {
 func (*Extend) ProtoMessage() {}
 
 func (x *Extend) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[13]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1367,7 +3120,7 @@ func (x *Extend) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Extend.ProtoReflect.Descriptor instead.
 func (*Extend) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{13}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Extend) GetLease() *durationpb.Duration {
@@ -1387,7 +3140,7 @@ type Enqueue struct {
 
 func (x *Enqueue) Reset() {
 	*x = Enqueue{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[14]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1399,7 +3152,7 @@ func (x *Enqueue) String() string {
 func (*Enqueue) ProtoMessage() {}
 
 func (x *Enqueue) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[14]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1412,7 +3165,7 @@ func (x *Enqueue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Enqueue.ProtoReflect.Descriptor instead.
 func (*Enqueue) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{14}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Enqueue) GetQueue() string {
@@ -1457,7 +3210,7 @@ type NewMessage struct {
 
 func (x *NewMessage) Reset() {
 	*x = NewMessage{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[15]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1469,7 +3222,7 @@ func (x *NewMessage) String() string {
 func (*NewMessage) ProtoMessage() {}
 
 func (x *NewMessage) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[15]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1482,7 +3235,7 @@ func (x *NewMessage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NewMessage.ProtoReflect.Descriptor instead.
 func (*NewMessage) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{15}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *NewMessage) GetBody() []byte {
@@ -1642,7 +3395,7 @@ type RetryPolicy struct {
 
 func (x *RetryPolicy) Reset() {
 	*x = RetryPolicy{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[16]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1654,7 +3407,7 @@ func (x *RetryPolicy) String() string {
 func (*RetryPolicy) ProtoMessage() {}
 
 func (x *RetryPolicy) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[16]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1667,7 +3420,7 @@ func (x *RetryPolicy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetryPolicy.ProtoReflect.Descriptor instead.
 func (*RetryPolicy) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{16}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *RetryPolicy) GetMaxAttempts() uint32 {
@@ -1701,7 +3454,7 @@ type Publish struct {
 
 func (x *Publish) Reset() {
 	*x = Publish{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[17]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1713,7 +3466,7 @@ func (x *Publish) String() string {
 func (*Publish) ProtoMessage() {}
 
 func (x *Publish) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[17]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1726,7 +3479,7 @@ func (x *Publish) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Publish.ProtoReflect.Descriptor instead.
 func (*Publish) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{17}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *Publish) GetTopic() string {
@@ -1761,7 +3514,7 @@ type NewEvent struct {
 
 func (x *NewEvent) Reset() {
 	*x = NewEvent{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[18]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1773,7 +3526,7 @@ func (x *NewEvent) String() string {
 func (*NewEvent) ProtoMessage() {}
 
 func (x *NewEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[18]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1786,7 +3539,7 @@ func (x *NewEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NewEvent.ProtoReflect.Descriptor instead.
 func (*NewEvent) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{18}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *NewEvent) GetBody() []byte {
@@ -1872,7 +3625,7 @@ type MessageRef struct {
 
 func (x *MessageRef) Reset() {
 	*x = MessageRef{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[19]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1884,7 +3637,7 @@ func (x *MessageRef) String() string {
 func (*MessageRef) ProtoMessage() {}
 
 func (x *MessageRef) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[19]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1897,7 +3650,7 @@ func (x *MessageRef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MessageRef.ProtoReflect.Descriptor instead.
 func (*MessageRef) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{19}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *MessageRef) GetWhich() isMessageRef_Which {
@@ -1951,7 +3704,7 @@ type DedupRef struct {
 
 func (x *DedupRef) Reset() {
 	*x = DedupRef{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[20]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1963,7 +3716,7 @@ func (x *DedupRef) String() string {
 func (*DedupRef) ProtoMessage() {}
 
 func (x *DedupRef) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[20]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1976,7 +3729,7 @@ func (x *DedupRef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DedupRef.ProtoReflect.Descriptor instead.
 func (*DedupRef) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{20}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *DedupRef) GetQueue() string {
@@ -2007,7 +3760,7 @@ type Reschedule struct {
 
 func (x *Reschedule) Reset() {
 	*x = Reschedule{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[21]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2019,7 +3772,7 @@ func (x *Reschedule) String() string {
 func (*Reschedule) ProtoMessage() {}
 
 func (x *Reschedule) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[21]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2032,7 +3785,7 @@ func (x *Reschedule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reschedule.ProtoReflect.Descriptor instead.
 func (*Reschedule) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{21}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *Reschedule) GetMessage() *MessageRef {
@@ -2098,7 +3851,7 @@ type SagaPart struct {
 
 func (x *SagaPart) Reset() {
 	*x = SagaPart{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[22]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2110,7 +3863,7 @@ func (x *SagaPart) String() string {
 func (*SagaPart) ProtoMessage() {}
 
 func (x *SagaPart) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[22]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2123,7 +3876,7 @@ func (x *SagaPart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SagaPart.ProtoReflect.Descriptor instead.
 func (*SagaPart) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{22}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *SagaPart) GetChange() isSagaPart_Change {
@@ -2215,7 +3968,7 @@ type StartSagaRequest struct {
 
 func (x *StartSagaRequest) Reset() {
 	*x = StartSagaRequest{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[23]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2227,7 +3980,7 @@ func (x *StartSagaRequest) String() string {
 func (*StartSagaRequest) ProtoMessage() {}
 
 func (x *StartSagaRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[23]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2240,7 +3993,7 @@ func (x *StartSagaRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartSagaRequest.ProtoReflect.Descriptor instead.
 func (*StartSagaRequest) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{23}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *StartSagaRequest) GetRequestId() *RequestId {
@@ -2324,7 +4077,7 @@ type SagaKey struct {
 
 func (x *SagaKey) Reset() {
 	*x = SagaKey{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[24]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2336,7 +4089,7 @@ func (x *SagaKey) String() string {
 func (*SagaKey) ProtoMessage() {}
 
 func (x *SagaKey) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[24]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2349,7 +4102,7 @@ func (x *SagaKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SagaKey.ProtoReflect.Descriptor instead.
 func (*SagaKey) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{24}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *SagaKey) GetNamespace() string {
@@ -2385,7 +4138,7 @@ type Fence struct {
 
 func (x *Fence) Reset() {
 	*x = Fence{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[25]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2397,7 +4150,7 @@ func (x *Fence) String() string {
 func (*Fence) ProtoMessage() {}
 
 func (x *Fence) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[25]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2410,7 +4163,7 @@ func (x *Fence) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Fence.ProtoReflect.Descriptor instead.
 func (*Fence) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{25}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *Fence) GetNamespace() string {
@@ -2462,7 +4215,7 @@ type CompleteStepRequest struct {
 
 func (x *CompleteStepRequest) Reset() {
 	*x = CompleteStepRequest{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[26]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2474,7 +4227,7 @@ func (x *CompleteStepRequest) String() string {
 func (*CompleteStepRequest) ProtoMessage() {}
 
 func (x *CompleteStepRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[26]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2487,7 +4240,7 @@ func (x *CompleteStepRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CompleteStepRequest.ProtoReflect.Descriptor instead.
 func (*CompleteStepRequest) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{26}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *CompleteStepRequest) GetRequestId() *RequestId {
@@ -2597,7 +4350,7 @@ type StepFailure struct {
 
 func (x *StepFailure) Reset() {
 	*x = StepFailure{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[27]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2609,7 +4362,7 @@ func (x *StepFailure) String() string {
 func (*StepFailure) ProtoMessage() {}
 
 func (x *StepFailure) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[27]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2622,7 +4375,7 @@ func (x *StepFailure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StepFailure.ProtoReflect.Descriptor instead.
 func (*StepFailure) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{27}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *StepFailure) GetCode() string {
@@ -2653,7 +4406,7 @@ type RetryStepRequest struct {
 
 func (x *RetryStepRequest) Reset() {
 	*x = RetryStepRequest{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[28]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2665,7 +4418,7 @@ func (x *RetryStepRequest) String() string {
 func (*RetryStepRequest) ProtoMessage() {}
 
 func (x *RetryStepRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[28]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2678,7 +4431,7 @@ func (x *RetryStepRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetryStepRequest.ProtoReflect.Descriptor instead.
 func (*RetryStepRequest) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{28}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *RetryStepRequest) GetRequestId() *RequestId {
@@ -2736,7 +4489,7 @@ type CancelSagaRequest struct {
 
 func (x *CancelSagaRequest) Reset() {
 	*x = CancelSagaRequest{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[29]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2748,7 +4501,7 @@ func (x *CancelSagaRequest) String() string {
 func (*CancelSagaRequest) ProtoMessage() {}
 
 func (x *CancelSagaRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[29]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2761,7 +4514,7 @@ func (x *CancelSagaRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelSagaRequest.ProtoReflect.Descriptor instead.
 func (*CancelSagaRequest) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{29}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *CancelSagaRequest) GetRequestId() *RequestId {
@@ -2814,7 +4567,7 @@ type CommitResponse struct {
 
 func (x *CommitResponse) Reset() {
 	*x = CommitResponse{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[30]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2826,7 +4579,7 @@ func (x *CommitResponse) String() string {
 func (*CommitResponse) ProtoMessage() {}
 
 func (x *CommitResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[30]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2839,7 +4592,7 @@ func (x *CommitResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommitResponse.ProtoReflect.Descriptor instead.
 func (*CommitResponse) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{30}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *CommitResponse) GetPosition() *Position {
@@ -2905,7 +4658,7 @@ type Position struct {
 
 func (x *Position) Reset() {
 	*x = Position{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[31]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2917,7 +4670,7 @@ func (x *Position) String() string {
 func (*Position) ProtoMessage() {}
 
 func (x *Position) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[31]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2930,7 +4683,7 @@ func (x *Position) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Position.ProtoReflect.Descriptor instead.
 func (*Position) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{31}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *Position) GetIndex() uint64 {
@@ -2995,7 +4748,7 @@ type SettleResult struct {
 
 func (x *SettleResult) Reset() {
 	*x = SettleResult{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[32]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3007,7 +4760,7 @@ func (x *SettleResult) String() string {
 func (*SettleResult) ProtoMessage() {}
 
 func (x *SettleResult) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[32]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3020,7 +4773,7 @@ func (x *SettleResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettleResult.ProtoReflect.Descriptor instead.
 func (*SettleResult) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{32}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *SettleResult) GetOutcome() isSettleResult_Outcome {
@@ -3177,7 +4930,7 @@ type Acked struct {
 
 func (x *Acked) Reset() {
 	*x = Acked{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[33]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3189,7 +4942,7 @@ func (x *Acked) String() string {
 func (*Acked) ProtoMessage() {}
 
 func (x *Acked) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[33]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3202,7 +4955,7 @@ func (x *Acked) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Acked.ProtoReflect.Descriptor instead.
 func (*Acked) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{33}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{46}
 }
 
 type DeadLettered struct {
@@ -3215,7 +4968,7 @@ type DeadLettered struct {
 
 func (x *DeadLettered) Reset() {
 	*x = DeadLettered{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[34]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3227,7 +4980,7 @@ func (x *DeadLettered) String() string {
 func (*DeadLettered) ProtoMessage() {}
 
 func (x *DeadLettered) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[34]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3240,7 +4993,7 @@ func (x *DeadLettered) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeadLettered.ProtoReflect.Descriptor instead.
 func (*DeadLettered) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{34}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *DeadLettered) GetSequence() uint64 {
@@ -3266,7 +5019,7 @@ type Delayed struct {
 
 func (x *Delayed) Reset() {
 	*x = Delayed{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[35]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3278,7 +5031,7 @@ func (x *Delayed) String() string {
 func (*Delayed) ProtoMessage() {}
 
 func (x *Delayed) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[35]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3291,7 +5044,7 @@ func (x *Delayed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Delayed.ProtoReflect.Descriptor instead.
 func (*Delayed) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{35}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *Delayed) GetAvailableAt() *timestamppb.Timestamp {
@@ -3309,7 +5062,7 @@ type Ready struct {
 
 func (x *Ready) Reset() {
 	*x = Ready{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[36]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3321,7 +5074,7 @@ func (x *Ready) String() string {
 func (*Ready) ProtoMessage() {}
 
 func (x *Ready) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[36]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3334,7 +5087,7 @@ func (x *Ready) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ready.ProtoReflect.Descriptor instead.
 func (*Ready) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{36}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{49}
 }
 
 type ItemError struct {
@@ -3350,7 +5103,7 @@ type ItemError struct {
 
 func (x *ItemError) Reset() {
 	*x = ItemError{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[37]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3362,7 +5115,7 @@ func (x *ItemError) String() string {
 func (*ItemError) ProtoMessage() {}
 
 func (x *ItemError) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[37]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3375,7 +5128,7 @@ func (x *ItemError) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ItemError.ProtoReflect.Descriptor instead.
 func (*ItemError) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{37}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *ItemError) GetCode() int32 {
@@ -3421,7 +5174,7 @@ type Purged struct {
 
 func (x *Purged) Reset() {
 	*x = Purged{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[38]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3433,7 +5186,7 @@ func (x *Purged) String() string {
 func (*Purged) ProtoMessage() {}
 
 func (x *Purged) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[38]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3446,7 +5199,7 @@ func (x *Purged) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Purged.ProtoReflect.Descriptor instead.
 func (*Purged) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{38}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{51}
 }
 
 type Expired struct {
@@ -3457,7 +5210,7 @@ type Expired struct {
 
 func (x *Expired) Reset() {
 	*x = Expired{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[39]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3469,7 +5222,7 @@ func (x *Expired) String() string {
 func (*Expired) ProtoMessage() {}
 
 func (x *Expired) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[39]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3482,7 +5235,7 @@ func (x *Expired) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Expired.ProtoReflect.Descriptor instead.
 func (*Expired) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{39}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{52}
 }
 
 type Dropped struct {
@@ -3493,7 +5246,7 @@ type Dropped struct {
 
 func (x *Dropped) Reset() {
 	*x = Dropped{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[40]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3505,7 +5258,7 @@ func (x *Dropped) String() string {
 func (*Dropped) ProtoMessage() {}
 
 func (x *Dropped) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[40]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3518,7 +5271,7 @@ func (x *Dropped) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Dropped.ProtoReflect.Descriptor instead.
 func (*Dropped) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{40}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{53}
 }
 
 type Extended struct {
@@ -3530,7 +5283,7 @@ type Extended struct {
 
 func (x *Extended) Reset() {
 	*x = Extended{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[41]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3542,7 +5295,7 @@ func (x *Extended) String() string {
 func (*Extended) ProtoMessage() {}
 
 func (x *Extended) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[41]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3555,7 +5308,7 @@ func (x *Extended) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Extended.ProtoReflect.Descriptor instead.
 func (*Extended) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{41}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *Extended) GetLeaseRemaining() *durationpb.Duration {
@@ -3578,7 +5331,7 @@ type EnqueueResult struct {
 
 func (x *EnqueueResult) Reset() {
 	*x = EnqueueResult{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[42]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3590,7 +5343,7 @@ func (x *EnqueueResult) String() string {
 func (*EnqueueResult) ProtoMessage() {}
 
 func (x *EnqueueResult) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[42]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3603,7 +5356,7 @@ func (x *EnqueueResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EnqueueResult.ProtoReflect.Descriptor instead.
 func (*EnqueueResult) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{42}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *EnqueueResult) GetOutcome() isEnqueueResult_Outcome {
@@ -3660,7 +5413,7 @@ type Enqueued struct {
 
 func (x *Enqueued) Reset() {
 	*x = Enqueued{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[43]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3672,7 +5425,7 @@ func (x *Enqueued) String() string {
 func (*Enqueued) ProtoMessage() {}
 
 func (x *Enqueued) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[43]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3685,7 +5438,7 @@ func (x *Enqueued) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Enqueued.ProtoReflect.Descriptor instead.
 func (*Enqueued) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{43}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *Enqueued) GetMessageId() string {
@@ -3734,7 +5487,7 @@ type FirstMessage struct {
 
 func (x *FirstMessage) Reset() {
 	*x = FirstMessage{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[44]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3746,7 +5499,7 @@ func (x *FirstMessage) String() string {
 func (*FirstMessage) ProtoMessage() {}
 
 func (x *FirstMessage) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[44]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3759,7 +5512,7 @@ func (x *FirstMessage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FirstMessage.ProtoReflect.Descriptor instead.
 func (*FirstMessage) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{44}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *FirstMessage) GetState() FirstState {
@@ -3796,7 +5549,7 @@ type PublishResult struct {
 
 func (x *PublishResult) Reset() {
 	*x = PublishResult{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[45]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3808,7 +5561,7 @@ func (x *PublishResult) String() string {
 func (*PublishResult) ProtoMessage() {}
 
 func (x *PublishResult) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[45]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3821,7 +5574,7 @@ func (x *PublishResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PublishResult.ProtoReflect.Descriptor instead.
 func (*PublishResult) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{45}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *PublishResult) GetOutcome() isPublishResult_Outcome {
@@ -3875,7 +5628,7 @@ type Published struct {
 
 func (x *Published) Reset() {
 	*x = Published{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[46]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3887,7 +5640,7 @@ func (x *Published) String() string {
 func (*Published) ProtoMessage() {}
 
 func (x *Published) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[46]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3900,7 +5653,7 @@ func (x *Published) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Published.ProtoReflect.Descriptor instead.
 func (*Published) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{46}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *Published) GetCopies() uint32 {
@@ -3931,7 +5684,7 @@ type CancelResult struct {
 
 func (x *CancelResult) Reset() {
 	*x = CancelResult{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[47]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3943,7 +5696,7 @@ func (x *CancelResult) String() string {
 func (*CancelResult) ProtoMessage() {}
 
 func (x *CancelResult) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[47]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3956,7 +5709,7 @@ func (x *CancelResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelResult.ProtoReflect.Descriptor instead.
 func (*CancelResult) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{47}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *CancelResult) GetOutcome() isCancelResult_Outcome {
@@ -4024,7 +5777,7 @@ type Cancelled struct {
 
 func (x *Cancelled) Reset() {
 	*x = Cancelled{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[48]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4036,7 +5789,7 @@ func (x *Cancelled) String() string {
 func (*Cancelled) ProtoMessage() {}
 
 func (x *Cancelled) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[48]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4049,7 +5802,7 @@ func (x *Cancelled) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cancelled.ProtoReflect.Descriptor instead.
 func (*Cancelled) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{48}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *Cancelled) GetMessageId() string {
@@ -4067,7 +5820,7 @@ type NotFound struct {
 
 func (x *NotFound) Reset() {
 	*x = NotFound{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[49]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4079,7 +5832,7 @@ func (x *NotFound) String() string {
 func (*NotFound) ProtoMessage() {}
 
 func (x *NotFound) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[49]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4092,7 +5845,7 @@ func (x *NotFound) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NotFound.ProtoReflect.Descriptor instead.
 func (*NotFound) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{49}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{62}
 }
 
 type RescheduleResult struct {
@@ -4108,7 +5861,7 @@ type RescheduleResult struct {
 
 func (x *RescheduleResult) Reset() {
 	*x = RescheduleResult{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[50]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4120,7 +5873,7 @@ func (x *RescheduleResult) String() string {
 func (*RescheduleResult) ProtoMessage() {}
 
 func (x *RescheduleResult) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[50]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4133,7 +5886,7 @@ func (x *RescheduleResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RescheduleResult.ProtoReflect.Descriptor instead.
 func (*RescheduleResult) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{50}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *RescheduleResult) GetOutcome() isRescheduleResult_Outcome {
@@ -4187,7 +5940,7 @@ type Rescheduled struct {
 
 func (x *Rescheduled) Reset() {
 	*x = Rescheduled{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[51]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4199,7 +5952,7 @@ func (x *Rescheduled) String() string {
 func (*Rescheduled) ProtoMessage() {}
 
 func (x *Rescheduled) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[51]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4212,7 +5965,7 @@ func (x *Rescheduled) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rescheduled.ProtoReflect.Descriptor instead.
 func (*Rescheduled) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{51}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *Rescheduled) GetMessageId() string {
@@ -4245,7 +5998,7 @@ type SagaPartResult struct {
 
 func (x *SagaPartResult) Reset() {
 	*x = SagaPartResult{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[52]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4257,7 +6010,7 @@ func (x *SagaPartResult) String() string {
 func (*SagaPartResult) ProtoMessage() {}
 
 func (x *SagaPartResult) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[52]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4270,7 +6023,7 @@ func (x *SagaPartResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SagaPartResult.ProtoReflect.Descriptor instead.
 func (*SagaPartResult) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{52}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *SagaPartResult) GetOutcome() isSagaPartResult_Outcome {
@@ -4371,7 +6124,7 @@ type StartSagaResponse struct {
 
 func (x *StartSagaResponse) Reset() {
 	*x = StartSagaResponse{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[53]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4383,7 +6136,7 @@ func (x *StartSagaResponse) String() string {
 func (*StartSagaResponse) ProtoMessage() {}
 
 func (x *StartSagaResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[53]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4396,7 +6149,7 @@ func (x *StartSagaResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartSagaResponse.ProtoReflect.Descriptor instead.
 func (*StartSagaResponse) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{53}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *StartSagaResponse) GetPosition() *Position {
@@ -4437,7 +6190,7 @@ type CompleteStepResponse struct {
 
 func (x *CompleteStepResponse) Reset() {
 	*x = CompleteStepResponse{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[54]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4449,7 +6202,7 @@ func (x *CompleteStepResponse) String() string {
 func (*CompleteStepResponse) ProtoMessage() {}
 
 func (x *CompleteStepResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[54]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4462,7 +6215,7 @@ func (x *CompleteStepResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CompleteStepResponse.ProtoReflect.Descriptor instead.
 func (*CompleteStepResponse) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{54}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *CompleteStepResponse) GetPosition() *Position {
@@ -4488,7 +6241,7 @@ type RetryStepResponse struct {
 
 func (x *RetryStepResponse) Reset() {
 	*x = RetryStepResponse{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[55]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4500,7 +6253,7 @@ func (x *RetryStepResponse) String() string {
 func (*RetryStepResponse) ProtoMessage() {}
 
 func (x *RetryStepResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[55]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4513,7 +6266,7 @@ func (x *RetryStepResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetryStepResponse.ProtoReflect.Descriptor instead.
 func (*RetryStepResponse) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{55}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *RetryStepResponse) GetPosition() *Position {
@@ -4535,7 +6288,7 @@ type CancelSagaResponse struct {
 
 func (x *CancelSagaResponse) Reset() {
 	*x = CancelSagaResponse{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[56]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4547,7 +6300,7 @@ func (x *CancelSagaResponse) String() string {
 func (*CancelSagaResponse) ProtoMessage() {}
 
 func (x *CancelSagaResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[56]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4560,7 +6313,7 @@ func (x *CancelSagaResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelSagaResponse.ProtoReflect.Descriptor instead.
 func (*CancelSagaResponse) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{56}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *CancelSagaResponse) GetPosition() *Position {
@@ -4605,7 +6358,7 @@ type EnqueueRequest struct {
 
 func (x *EnqueueRequest) Reset() {
 	*x = EnqueueRequest{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[57]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4617,7 +6370,7 @@ func (x *EnqueueRequest) String() string {
 func (*EnqueueRequest) ProtoMessage() {}
 
 func (x *EnqueueRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[57]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4630,7 +6383,7 @@ func (x *EnqueueRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EnqueueRequest.ProtoReflect.Descriptor instead.
 func (*EnqueueRequest) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{57}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *EnqueueRequest) GetRequestId() *RequestId {
@@ -4685,7 +6438,7 @@ type EnqueueResponse struct {
 
 func (x *EnqueueResponse) Reset() {
 	*x = EnqueueResponse{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[58]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4697,7 +6450,7 @@ func (x *EnqueueResponse) String() string {
 func (*EnqueueResponse) ProtoMessage() {}
 
 func (x *EnqueueResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[58]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4710,7 +6463,7 @@ func (x *EnqueueResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EnqueueResponse.ProtoReflect.Descriptor instead.
 func (*EnqueueResponse) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{58}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *EnqueueResponse) GetPosition() *Position {
@@ -4746,7 +6499,7 @@ type ReceiveRequest struct {
 
 func (x *ReceiveRequest) Reset() {
 	*x = ReceiveRequest{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[59]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4758,7 +6511,7 @@ func (x *ReceiveRequest) String() string {
 func (*ReceiveRequest) ProtoMessage() {}
 
 func (x *ReceiveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[59]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4771,7 +6524,7 @@ func (x *ReceiveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReceiveRequest.ProtoReflect.Descriptor instead.
 func (*ReceiveRequest) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{59}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *ReceiveRequest) GetRequestId() *RequestId {
@@ -4863,7 +6616,7 @@ type ReceiveResponse struct {
 
 func (x *ReceiveResponse) Reset() {
 	*x = ReceiveResponse{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[60]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4875,7 +6628,7 @@ func (x *ReceiveResponse) String() string {
 func (*ReceiveResponse) ProtoMessage() {}
 
 func (x *ReceiveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[60]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4888,7 +6641,7 @@ func (x *ReceiveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReceiveResponse.ProtoReflect.Descriptor instead.
 func (*ReceiveResponse) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{60}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *ReceiveResponse) GetDeliveries() []*Delivery {
@@ -4920,22 +6673,24 @@ func (x *ReceiveResponse) GetWaited() *durationpb.Duration {
 }
 
 type Delivery struct {
-	state          protoimpl.MessageState `protogen:"open.v1"`
-	Message        *Message               `protobuf:"bytes,1,opt,name=message,proto3" json:"message,omitempty"`
-	LeaseToken     []byte                 `protobuf:"bytes,2,opt,name=lease_token,json=leaseToken,proto3" json:"lease_token,omitempty"`
-	LeaseRemaining *durationpb.Duration   `protobuf:"bytes,3,opt,name=lease_remaining,json=leaseRemaining,proto3" json:"lease_remaining,omitempty"`
-	ReceiveCount   uint32                 `protobuf:"varint,4,opt,name=receive_count,json=receiveCount,proto3" json:"receive_count,omitempty"`
-	Failures       uint32                 `protobuf:"varint,5,opt,name=failures,proto3" json:"failures,omitempty"`
-	Saga           *SagaDelivery          `protobuf:"bytes,6,opt,name=saga,proto3" json:"saga,omitempty"`
-	Limited        bool                   `protobuf:"varint,7,opt,name=limited,proto3" json:"limited,omitempty"`
-	OwnLimitsOnly  bool                   `protobuf:"varint,8,opt,name=own_limits_only,json=ownLimitsOnly,proto3" json:"own_limits_only,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	state           protoimpl.MessageState `protogen:"open.v1"`
+	Message         *Message               `protobuf:"bytes,1,opt,name=message,proto3" json:"message,omitempty"`
+	LeaseToken      []byte                 `protobuf:"bytes,2,opt,name=lease_token,json=leaseToken,proto3" json:"lease_token,omitempty"`
+	LeaseRemaining  *durationpb.Duration   `protobuf:"bytes,3,opt,name=lease_remaining,json=leaseRemaining,proto3" json:"lease_remaining,omitempty"`
+	ReceiveCount    uint32                 `protobuf:"varint,4,opt,name=receive_count,json=receiveCount,proto3" json:"receive_count,omitempty"`
+	Failures        uint32                 `protobuf:"varint,5,opt,name=failures,proto3" json:"failures,omitempty"`
+	Saga            *SagaDelivery          `protobuf:"bytes,6,opt,name=saga,proto3" json:"saga,omitempty"`
+	Limited         bool                   `protobuf:"varint,7,opt,name=limited,proto3" json:"limited,omitempty"`
+	OwnLimitsOnly   bool                   `protobuf:"varint,8,opt,name=own_limits_only,json=ownLimitsOnly,proto3" json:"own_limits_only,omitempty"`
+	Progress        []byte                 `protobuf:"bytes,9,opt,name=progress,proto3" json:"progress,omitempty"`
+	FirstEnqueuedAt *timestamppb.Timestamp `protobuf:"bytes,10,opt,name=first_enqueued_at,json=firstEnqueuedAt,proto3" json:"first_enqueued_at,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *Delivery) Reset() {
 	*x = Delivery{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[61]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4947,7 +6702,7 @@ func (x *Delivery) String() string {
 func (*Delivery) ProtoMessage() {}
 
 func (x *Delivery) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[61]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4960,7 +6715,7 @@ func (x *Delivery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Delivery.ProtoReflect.Descriptor instead.
 func (*Delivery) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{61}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *Delivery) GetMessage() *Message {
@@ -5019,6 +6774,20 @@ func (x *Delivery) GetOwnLimitsOnly() bool {
 	return false
 }
 
+func (x *Delivery) GetProgress() []byte {
+	if x != nil {
+		return x.Progress
+	}
+	return nil
+}
+
+func (x *Delivery) GetFirstEnqueuedAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.FirstEnqueuedAt
+	}
+	return nil
+}
+
 type Message struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -5042,7 +6811,7 @@ type Message struct {
 
 func (x *Message) Reset() {
 	*x = Message{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[62]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5054,7 +6823,7 @@ func (x *Message) String() string {
 func (*Message) ProtoMessage() {}
 
 func (x *Message) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[62]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5067,7 +6836,7 @@ func (x *Message) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Message.ProtoReflect.Descriptor instead.
 func (*Message) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{62}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *Message) GetId() string {
@@ -5190,7 +6959,7 @@ type DeadLetter struct {
 
 func (x *DeadLetter) Reset() {
 	*x = DeadLetter{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[63]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5202,7 +6971,7 @@ func (x *DeadLetter) String() string {
 func (*DeadLetter) ProtoMessage() {}
 
 func (x *DeadLetter) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[63]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5215,7 +6984,7 @@ func (x *DeadLetter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeadLetter.ProtoReflect.Descriptor instead.
 func (*DeadLetter) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{63}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *DeadLetter) GetSourceNamespace() string {
@@ -5280,7 +7049,7 @@ type EventHeader struct {
 
 func (x *EventHeader) Reset() {
 	*x = EventHeader{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[64]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5292,7 +7061,7 @@ func (x *EventHeader) String() string {
 func (*EventHeader) ProtoMessage() {}
 
 func (x *EventHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[64]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5305,7 +7074,7 @@ func (x *EventHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventHeader.ProtoReflect.Descriptor instead.
 func (*EventHeader) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{64}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *EventHeader) GetTopic() string {
@@ -5356,7 +7125,7 @@ type SagaDelivery struct {
 
 func (x *SagaDelivery) Reset() {
 	*x = SagaDelivery{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[65]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5368,7 +7137,7 @@ func (x *SagaDelivery) String() string {
 func (*SagaDelivery) ProtoMessage() {}
 
 func (x *SagaDelivery) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[65]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5381,7 +7150,7 @@ func (x *SagaDelivery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SagaDelivery.ProtoReflect.Descriptor instead.
 func (*SagaDelivery) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{65}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *SagaDelivery) GetSaga() *SagaKey {
@@ -5419,58 +7188,6 @@ func (x *SagaDelivery) GetOutputs() map[string][]byte {
 	return nil
 }
 
-type Origin struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	NodeId        uint64                 `protobuf:"varint,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
-	Term          uint64                 `protobuf:"varint,2,opt,name=term,proto3" json:"term,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *Origin) Reset() {
-	*x = Origin{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[66]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *Origin) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*Origin) ProtoMessage() {}
-
-func (x *Origin) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[66]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use Origin.ProtoReflect.Descriptor instead.
-func (*Origin) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{66}
-}
-
-func (x *Origin) GetNodeId() uint64 {
-	if x != nil {
-		return x.NodeId
-	}
-	return 0
-}
-
-func (x *Origin) GetTerm() uint64 {
-	if x != nil {
-		return x.Term
-	}
-	return 0
-}
-
 type SettleRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	RequestId     *RequestId             `protobuf:"bytes,1,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
@@ -5482,7 +7199,7 @@ type SettleRequest struct {
 
 func (x *SettleRequest) Reset() {
 	*x = SettleRequest{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[67]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5494,7 +7211,7 @@ func (x *SettleRequest) String() string {
 func (*SettleRequest) ProtoMessage() {}
 
 func (x *SettleRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[67]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5507,7 +7224,7 @@ func (x *SettleRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettleRequest.ProtoReflect.Descriptor instead.
 func (*SettleRequest) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{67}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *SettleRequest) GetRequestId() *RequestId {
@@ -5541,7 +7258,7 @@ type SettleResponse struct {
 
 func (x *SettleResponse) Reset() {
 	*x = SettleResponse{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[68]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5553,7 +7270,7 @@ func (x *SettleResponse) String() string {
 func (*SettleResponse) ProtoMessage() {}
 
 func (x *SettleResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[68]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5566,7 +7283,7 @@ func (x *SettleResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettleResponse.ProtoReflect.Descriptor instead.
 func (*SettleResponse) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{68}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *SettleResponse) GetPosition() *Position {
@@ -5577,6 +7294,1234 @@ func (x *SettleResponse) GetPosition() *Position {
 }
 
 func (x *SettleResponse) GetResults() []*SettleResult {
+	if x != nil {
+		return x.Results
+	}
+	return nil
+}
+
+type ExtendRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	RequestId     *RequestId             `protobuf:"bytes,1,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	Extensions    []*Extension           `protobuf:"bytes,2,rep,name=extensions,proto3" json:"extensions,omitempty"`
+	Fences        []*Fence               `protobuf:"bytes,15,rep,name=fences,proto3" json:"fences,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ExtendRequest) Reset() {
+	*x = ExtendRequest{}
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[81]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ExtendRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ExtendRequest) ProtoMessage() {}
+
+func (x *ExtendRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[81]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ExtendRequest.ProtoReflect.Descriptor instead.
+func (*ExtendRequest) Descriptor() ([]byte, []int) {
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{81}
+}
+
+func (x *ExtendRequest) GetRequestId() *RequestId {
+	if x != nil {
+		return x.RequestId
+	}
+	return nil
+}
+
+func (x *ExtendRequest) GetExtensions() []*Extension {
+	if x != nil {
+		return x.Extensions
+	}
+	return nil
+}
+
+func (x *ExtendRequest) GetFences() []*Fence {
+	if x != nil {
+		return x.Fences
+	}
+	return nil
+}
+
+type Extension struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	LeaseToken    []byte                 `protobuf:"bytes,1,opt,name=lease_token,json=leaseToken,proto3" json:"lease_token,omitempty"`
+	Lease         *durationpb.Duration   `protobuf:"bytes,2,opt,name=lease,proto3" json:"lease,omitempty"`
+	Progress      []byte                 `protobuf:"bytes,3,opt,name=progress,proto3" json:"progress,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Extension) Reset() {
+	*x = Extension{}
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[82]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Extension) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Extension) ProtoMessage() {}
+
+func (x *Extension) ProtoReflect() protoreflect.Message {
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[82]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Extension.ProtoReflect.Descriptor instead.
+func (*Extension) Descriptor() ([]byte, []int) {
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{82}
+}
+
+func (x *Extension) GetLeaseToken() []byte {
+	if x != nil {
+		return x.LeaseToken
+	}
+	return nil
+}
+
+func (x *Extension) GetLease() *durationpb.Duration {
+	if x != nil {
+		return x.Lease
+	}
+	return nil
+}
+
+func (x *Extension) GetProgress() []byte {
+	if x != nil {
+		return x.Progress
+	}
+	return nil
+}
+
+type ExtendResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Position      *Position              `protobuf:"bytes,1,opt,name=position,proto3" json:"position,omitempty"`
+	Results       []*ExtendResult        `protobuf:"bytes,2,rep,name=results,proto3" json:"results,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ExtendResponse) Reset() {
+	*x = ExtendResponse{}
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[83]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ExtendResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ExtendResponse) ProtoMessage() {}
+
+func (x *ExtendResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[83]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ExtendResponse.ProtoReflect.Descriptor instead.
+func (*ExtendResponse) Descriptor() ([]byte, []int) {
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{83}
+}
+
+func (x *ExtendResponse) GetPosition() *Position {
+	if x != nil {
+		return x.Position
+	}
+	return nil
+}
+
+func (x *ExtendResponse) GetResults() []*ExtendResult {
+	if x != nil {
+		return x.Results
+	}
+	return nil
+}
+
+type ExtendResult struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Types that are valid to be assigned to Outcome:
+	//
+	//	*ExtendResult_Extended
+	//	*ExtendResult_Error
+	Outcome       isExtendResult_Outcome `protobuf_oneof:"outcome"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ExtendResult) Reset() {
+	*x = ExtendResult{}
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[84]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ExtendResult) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ExtendResult) ProtoMessage() {}
+
+func (x *ExtendResult) ProtoReflect() protoreflect.Message {
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[84]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ExtendResult.ProtoReflect.Descriptor instead.
+func (*ExtendResult) Descriptor() ([]byte, []int) {
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{84}
+}
+
+func (x *ExtendResult) GetOutcome() isExtendResult_Outcome {
+	if x != nil {
+		return x.Outcome
+	}
+	return nil
+}
+
+func (x *ExtendResult) GetExtended() *Extended {
+	if x != nil {
+		if x, ok := x.Outcome.(*ExtendResult_Extended); ok {
+			return x.Extended
+		}
+	}
+	return nil
+}
+
+func (x *ExtendResult) GetError() *ItemError {
+	if x != nil {
+		if x, ok := x.Outcome.(*ExtendResult_Error); ok {
+			return x.Error
+		}
+	}
+	return nil
+}
+
+type isExtendResult_Outcome interface {
+	isExtendResult_Outcome()
+}
+
+type ExtendResult_Extended struct {
+	Extended *Extended `protobuf:"bytes,1,opt,name=extended,proto3,oneof"`
+}
+
+type ExtendResult_Error struct {
+	Error *ItemError `protobuf:"bytes,2,opt,name=error,proto3,oneof"`
+}
+
+func (*ExtendResult_Extended) isExtendResult_Outcome() {}
+
+func (*ExtendResult_Error) isExtendResult_Outcome() {}
+
+type GetRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	MessageId     string                 `protobuf:"bytes,1,opt,name=message_id,json=messageId,proto3" json:"message_id,omitempty"`
+	StaleOk       bool                   `protobuf:"varint,2,opt,name=stale_ok,json=staleOk,proto3" json:"stale_ok,omitempty"`
+	Namespace     string                 `protobuf:"bytes,3,opt,name=namespace,proto3" json:"namespace,omitempty"`
+	DedupId       string                 `protobuf:"bytes,5,opt,name=dedup_id,json=dedupId,proto3" json:"dedup_id,omitempty"`
+	Queue         string                 `protobuf:"bytes,6,opt,name=queue,proto3" json:"queue,omitempty"`
+	Wait          *durationpb.Duration   `protobuf:"bytes,7,opt,name=wait,proto3" json:"wait,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetRequest) Reset() {
+	*x = GetRequest{}
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[85]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetRequest) ProtoMessage() {}
+
+func (x *GetRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[85]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetRequest.ProtoReflect.Descriptor instead.
+func (*GetRequest) Descriptor() ([]byte, []int) {
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{85}
+}
+
+func (x *GetRequest) GetMessageId() string {
+	if x != nil {
+		return x.MessageId
+	}
+	return ""
+}
+
+func (x *GetRequest) GetStaleOk() bool {
+	if x != nil {
+		return x.StaleOk
+	}
+	return false
+}
+
+func (x *GetRequest) GetNamespace() string {
+	if x != nil {
+		return x.Namespace
+	}
+	return ""
+}
+
+func (x *GetRequest) GetDedupId() string {
+	if x != nil {
+		return x.DedupId
+	}
+	return ""
+}
+
+func (x *GetRequest) GetQueue() string {
+	if x != nil {
+		return x.Queue
+	}
+	return ""
+}
+
+func (x *GetRequest) GetWait() *durationpb.Duration {
+	if x != nil {
+		return x.Wait
+	}
+	return nil
+}
+
+type GetResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Message       *MessageInfo           `protobuf:"bytes,1,opt,name=message,proto3" json:"message,omitempty"`
+	Origin        *Origin                `protobuf:"bytes,2,opt,name=origin,proto3" json:"origin,omitempty"`
+	Outcome       *Outcome               `protobuf:"bytes,3,opt,name=outcome,proto3" json:"outcome,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetResponse) Reset() {
+	*x = GetResponse{}
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[86]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetResponse) ProtoMessage() {}
+
+func (x *GetResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[86]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetResponse.ProtoReflect.Descriptor instead.
+func (*GetResponse) Descriptor() ([]byte, []int) {
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{86}
+}
+
+func (x *GetResponse) GetMessage() *MessageInfo {
+	if x != nil {
+		return x.Message
+	}
+	return nil
+}
+
+func (x *GetResponse) GetOrigin() *Origin {
+	if x != nil {
+		return x.Origin
+	}
+	return nil
+}
+
+func (x *GetResponse) GetOutcome() *Outcome {
+	if x != nil {
+		return x.Outcome
+	}
+	return nil
+}
+
+type MessageInfo struct {
+	state           protoimpl.MessageState `protogen:"open.v1"`
+	Message         *Message               `protobuf:"bytes,1,opt,name=message,proto3" json:"message,omitempty"`
+	State           MessageState           `protobuf:"varint,2,opt,name=state,proto3,enum=ticketrail.gosdk.wire.MessageState" json:"state,omitempty"`
+	Sequence        uint64                 `protobuf:"varint,3,opt,name=sequence,proto3" json:"sequence,omitempty"`
+	SizeBytes       uint64                 `protobuf:"varint,4,opt,name=size_bytes,json=sizeBytes,proto3" json:"size_bytes,omitempty"`
+	ReceiveCount    uint32                 `protobuf:"varint,5,opt,name=receive_count,json=receiveCount,proto3" json:"receive_count,omitempty"`
+	Failures        uint32                 `protobuf:"varint,6,opt,name=failures,proto3" json:"failures,omitempty"`
+	AvailableAt     *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=available_at,json=availableAt,proto3" json:"available_at,omitempty"`
+	Lease           *Lease                 `protobuf:"bytes,8,opt,name=lease,proto3" json:"lease,omitempty"`
+	History         []*Failure             `protobuf:"bytes,9,rep,name=history,proto3" json:"history,omitempty"`
+	GroupPosition   uint64                 `protobuf:"varint,10,opt,name=group_position,json=groupPosition,proto3" json:"group_position,omitempty"`
+	DedupId         string                 `protobuf:"bytes,11,opt,name=dedup_id,json=dedupId,proto3" json:"dedup_id,omitempty"`
+	ExpiresAt       *timestamppb.Timestamp `protobuf:"bytes,12,opt,name=expires_at,json=expiresAt,proto3" json:"expires_at,omitempty"`
+	Retry           *RetryPolicy           `protobuf:"bytes,13,opt,name=retry,proto3" json:"retry,omitempty"`
+	DeadLetterQueue string                 `protobuf:"bytes,14,opt,name=dead_letter_queue,json=deadLetterQueue,proto3" json:"dead_letter_queue,omitempty"`
+	Saga            *SagaDelivery          `protobuf:"bytes,15,opt,name=saga,proto3" json:"saga,omitempty"`
+	Redrives        uint32                 `protobuf:"varint,16,opt,name=redrives,proto3" json:"redrives,omitempty"`
+	Holds           uint32                 `protobuf:"varint,17,opt,name=holds,proto3" json:"holds,omitempty"`
+	HeldBy          *HeldBy                `protobuf:"bytes,18,opt,name=held_by,json=heldBy,proto3" json:"held_by,omitempty"`
+	NotBefore       *timestamppb.Timestamp `protobuf:"bytes,19,opt,name=not_before,json=notBefore,proto3" json:"not_before,omitempty"`
+	Progress        []byte                 `protobuf:"bytes,20,opt,name=progress,proto3" json:"progress,omitempty"`
+	StackTrace      string                 `protobuf:"bytes,21,opt,name=stack_trace,json=stackTrace,proto3" json:"stack_trace,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
+}
+
+func (x *MessageInfo) Reset() {
+	*x = MessageInfo{}
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[87]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MessageInfo) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MessageInfo) ProtoMessage() {}
+
+func (x *MessageInfo) ProtoReflect() protoreflect.Message {
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[87]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MessageInfo.ProtoReflect.Descriptor instead.
+func (*MessageInfo) Descriptor() ([]byte, []int) {
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{87}
+}
+
+func (x *MessageInfo) GetMessage() *Message {
+	if x != nil {
+		return x.Message
+	}
+	return nil
+}
+
+func (x *MessageInfo) GetState() MessageState {
+	if x != nil {
+		return x.State
+	}
+	return MessageState_MESSAGE_STATE_UNSPECIFIED
+}
+
+func (x *MessageInfo) GetSequence() uint64 {
+	if x != nil {
+		return x.Sequence
+	}
+	return 0
+}
+
+func (x *MessageInfo) GetSizeBytes() uint64 {
+	if x != nil {
+		return x.SizeBytes
+	}
+	return 0
+}
+
+func (x *MessageInfo) GetReceiveCount() uint32 {
+	if x != nil {
+		return x.ReceiveCount
+	}
+	return 0
+}
+
+func (x *MessageInfo) GetFailures() uint32 {
+	if x != nil {
+		return x.Failures
+	}
+	return 0
+}
+
+func (x *MessageInfo) GetAvailableAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.AvailableAt
+	}
+	return nil
+}
+
+func (x *MessageInfo) GetLease() *Lease {
+	if x != nil {
+		return x.Lease
+	}
+	return nil
+}
+
+func (x *MessageInfo) GetHistory() []*Failure {
+	if x != nil {
+		return x.History
+	}
+	return nil
+}
+
+func (x *MessageInfo) GetGroupPosition() uint64 {
+	if x != nil {
+		return x.GroupPosition
+	}
+	return 0
+}
+
+func (x *MessageInfo) GetDedupId() string {
+	if x != nil {
+		return x.DedupId
+	}
+	return ""
+}
+
+func (x *MessageInfo) GetExpiresAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.ExpiresAt
+	}
+	return nil
+}
+
+func (x *MessageInfo) GetRetry() *RetryPolicy {
+	if x != nil {
+		return x.Retry
+	}
+	return nil
+}
+
+func (x *MessageInfo) GetDeadLetterQueue() string {
+	if x != nil {
+		return x.DeadLetterQueue
+	}
+	return ""
+}
+
+func (x *MessageInfo) GetSaga() *SagaDelivery {
+	if x != nil {
+		return x.Saga
+	}
+	return nil
+}
+
+func (x *MessageInfo) GetRedrives() uint32 {
+	if x != nil {
+		return x.Redrives
+	}
+	return 0
+}
+
+func (x *MessageInfo) GetHolds() uint32 {
+	if x != nil {
+		return x.Holds
+	}
+	return 0
+}
+
+func (x *MessageInfo) GetHeldBy() *HeldBy {
+	if x != nil {
+		return x.HeldBy
+	}
+	return nil
+}
+
+func (x *MessageInfo) GetNotBefore() *timestamppb.Timestamp {
+	if x != nil {
+		return x.NotBefore
+	}
+	return nil
+}
+
+func (x *MessageInfo) GetProgress() []byte {
+	if x != nil {
+		return x.Progress
+	}
+	return nil
+}
+
+func (x *MessageInfo) GetStackTrace() string {
+	if x != nil {
+		return x.StackTrace
+	}
+	return ""
+}
+
+type Lease struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Worker        string                 `protobuf:"bytes,1,opt,name=worker,proto3" json:"worker,omitempty"`
+	GrantedAt     *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=granted_at,json=grantedAt,proto3" json:"granted_at,omitempty"`
+	Remaining     *durationpb.Duration   `protobuf:"bytes,3,opt,name=remaining,proto3" json:"remaining,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Lease) Reset() {
+	*x = Lease{}
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[88]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Lease) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Lease) ProtoMessage() {}
+
+func (x *Lease) ProtoReflect() protoreflect.Message {
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[88]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Lease.ProtoReflect.Descriptor instead.
+func (*Lease) Descriptor() ([]byte, []int) {
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{88}
+}
+
+func (x *Lease) GetWorker() string {
+	if x != nil {
+		return x.Worker
+	}
+	return ""
+}
+
+func (x *Lease) GetGrantedAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.GrantedAt
+	}
+	return nil
+}
+
+func (x *Lease) GetRemaining() *durationpb.Duration {
+	if x != nil {
+		return x.Remaining
+	}
+	return nil
+}
+
+type Failure struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Worker        string                 `protobuf:"bytes,1,opt,name=worker,proto3" json:"worker,omitempty"`
+	StartedAt     *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=started_at,json=startedAt,proto3" json:"started_at,omitempty"`
+	FailedAt      *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=failed_at,json=failedAt,proto3" json:"failed_at,omitempty"`
+	Class         FailureClass           `protobuf:"varint,4,opt,name=class,proto3,enum=ticketrail.gosdk.wire.FailureClass" json:"class,omitempty"`
+	Code          string                 `protobuf:"bytes,5,opt,name=code,proto3" json:"code,omitempty"`
+	Text          string                 `protobuf:"bytes,6,opt,name=text,proto3" json:"text,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Failure) Reset() {
+	*x = Failure{}
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[89]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Failure) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Failure) ProtoMessage() {}
+
+func (x *Failure) ProtoReflect() protoreflect.Message {
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[89]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Failure.ProtoReflect.Descriptor instead.
+func (*Failure) Descriptor() ([]byte, []int) {
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{89}
+}
+
+func (x *Failure) GetWorker() string {
+	if x != nil {
+		return x.Worker
+	}
+	return ""
+}
+
+func (x *Failure) GetStartedAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.StartedAt
+	}
+	return nil
+}
+
+func (x *Failure) GetFailedAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.FailedAt
+	}
+	return nil
+}
+
+func (x *Failure) GetClass() FailureClass {
+	if x != nil {
+		return x.Class
+	}
+	return FailureClass_FAILURE_CLASS_UNSPECIFIED
+}
+
+func (x *Failure) GetCode() string {
+	if x != nil {
+		return x.Code
+	}
+	return ""
+}
+
+func (x *Failure) GetText() string {
+	if x != nil {
+		return x.Text
+	}
+	return ""
+}
+
+type HeldBy struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Types that are valid to be assigned to Reason:
+	//
+	//	*HeldBy_Pause
+	//	*HeldBy_Limit
+	//	*HeldBy_Group
+	Reason        isHeldBy_Reason `protobuf_oneof:"reason"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *HeldBy) Reset() {
+	*x = HeldBy{}
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[90]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *HeldBy) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*HeldBy) ProtoMessage() {}
+
+func (x *HeldBy) ProtoReflect() protoreflect.Message {
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[90]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use HeldBy.ProtoReflect.Descriptor instead.
+func (*HeldBy) Descriptor() ([]byte, []int) {
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{90}
+}
+
+func (x *HeldBy) GetReason() isHeldBy_Reason {
+	if x != nil {
+		return x.Reason
+	}
+	return nil
+}
+
+func (x *HeldBy) GetPause() *Pause {
+	if x != nil {
+		if x, ok := x.Reason.(*HeldBy_Pause); ok {
+			return x.Pause
+		}
+	}
+	return nil
+}
+
+func (x *HeldBy) GetLimit() *DeliveryLimit {
+	if x != nil {
+		if x, ok := x.Reason.(*HeldBy_Limit); ok {
+			return x.Limit
+		}
+	}
+	return nil
+}
+
+func (x *HeldBy) GetGroup() *EarlierMessage {
+	if x != nil {
+		if x, ok := x.Reason.(*HeldBy_Group); ok {
+			return x.Group
+		}
+	}
+	return nil
+}
+
+type isHeldBy_Reason interface {
+	isHeldBy_Reason()
+}
+
+type HeldBy_Pause struct {
+	Pause *Pause `protobuf:"bytes,1,opt,name=pause,proto3,oneof"`
+}
+
+type HeldBy_Limit struct {
+	Limit *DeliveryLimit `protobuf:"bytes,2,opt,name=limit,proto3,oneof"`
+}
+
+type HeldBy_Group struct {
+	Group *EarlierMessage `protobuf:"bytes,3,opt,name=group,proto3,oneof"`
+}
+
+func (*HeldBy_Pause) isHeldBy_Reason() {}
+
+func (*HeldBy_Limit) isHeldBy_Reason() {}
+
+func (*HeldBy_Group) isHeldBy_Reason() {}
+
+type EarlierMessage struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	MessageId     string                 `protobuf:"bytes,1,opt,name=message_id,json=messageId,proto3" json:"message_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *EarlierMessage) Reset() {
+	*x = EarlierMessage{}
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[91]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *EarlierMessage) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*EarlierMessage) ProtoMessage() {}
+
+func (x *EarlierMessage) ProtoReflect() protoreflect.Message {
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[91]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use EarlierMessage.ProtoReflect.Descriptor instead.
+func (*EarlierMessage) Descriptor() ([]byte, []int) {
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{91}
+}
+
+func (x *EarlierMessage) GetMessageId() string {
+	if x != nil {
+		return x.MessageId
+	}
+	return ""
+}
+
+type Outcome struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	MessageId     string                 `protobuf:"bytes,1,opt,name=message_id,json=messageId,proto3" json:"message_id,omitempty"`
+	Namespace     string                 `protobuf:"bytes,2,opt,name=namespace,proto3" json:"namespace,omitempty"`
+	Queue         string                 `protobuf:"bytes,3,opt,name=queue,proto3" json:"queue,omitempty"`
+	FinishedAt    *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=finished_at,json=finishedAt,proto3" json:"finished_at,omitempty"`
+	KeptUntil     *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=kept_until,json=keptUntil,proto3" json:"kept_until,omitempty"`
+	Output        []byte                 `protobuf:"bytes,6,opt,name=output,proto3" json:"output,omitempty"`
+	ReceiveCount  uint32                 `protobuf:"varint,7,opt,name=receive_count,json=receiveCount,proto3" json:"receive_count,omitempty"`
+	Worker        string                 `protobuf:"bytes,8,opt,name=worker,proto3" json:"worker,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Outcome) Reset() {
+	*x = Outcome{}
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[92]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Outcome) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Outcome) ProtoMessage() {}
+
+func (x *Outcome) ProtoReflect() protoreflect.Message {
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[92]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Outcome.ProtoReflect.Descriptor instead.
+func (*Outcome) Descriptor() ([]byte, []int) {
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{92}
+}
+
+func (x *Outcome) GetMessageId() string {
+	if x != nil {
+		return x.MessageId
+	}
+	return ""
+}
+
+func (x *Outcome) GetNamespace() string {
+	if x != nil {
+		return x.Namespace
+	}
+	return ""
+}
+
+func (x *Outcome) GetQueue() string {
+	if x != nil {
+		return x.Queue
+	}
+	return ""
+}
+
+func (x *Outcome) GetFinishedAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.FinishedAt
+	}
+	return nil
+}
+
+func (x *Outcome) GetKeptUntil() *timestamppb.Timestamp {
+	if x != nil {
+		return x.KeptUntil
+	}
+	return nil
+}
+
+func (x *Outcome) GetOutput() []byte {
+	if x != nil {
+		return x.Output
+	}
+	return nil
+}
+
+func (x *Outcome) GetReceiveCount() uint32 {
+	if x != nil {
+		return x.ReceiveCount
+	}
+	return 0
+}
+
+func (x *Outcome) GetWorker() string {
+	if x != nil {
+		return x.Worker
+	}
+	return ""
+}
+
+type CancelRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	RequestId     *RequestId             `protobuf:"bytes,1,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	Namespace     string                 `protobuf:"bytes,2,opt,name=namespace,proto3" json:"namespace,omitempty"`
+	Messages      []*MessageRef          `protobuf:"bytes,3,rep,name=messages,proto3" json:"messages,omitempty"`
+	Fences        []*Fence               `protobuf:"bytes,15,rep,name=fences,proto3" json:"fences,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CancelRequest) Reset() {
+	*x = CancelRequest{}
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[93]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CancelRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CancelRequest) ProtoMessage() {}
+
+func (x *CancelRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[93]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CancelRequest.ProtoReflect.Descriptor instead.
+func (*CancelRequest) Descriptor() ([]byte, []int) {
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{93}
+}
+
+func (x *CancelRequest) GetRequestId() *RequestId {
+	if x != nil {
+		return x.RequestId
+	}
+	return nil
+}
+
+func (x *CancelRequest) GetNamespace() string {
+	if x != nil {
+		return x.Namespace
+	}
+	return ""
+}
+
+func (x *CancelRequest) GetMessages() []*MessageRef {
+	if x != nil {
+		return x.Messages
+	}
+	return nil
+}
+
+func (x *CancelRequest) GetFences() []*Fence {
+	if x != nil {
+		return x.Fences
+	}
+	return nil
+}
+
+type CancelResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Position      *Position              `protobuf:"bytes,1,opt,name=position,proto3" json:"position,omitempty"`
+	Results       []*CancelResult        `protobuf:"bytes,2,rep,name=results,proto3" json:"results,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CancelResponse) Reset() {
+	*x = CancelResponse{}
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[94]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CancelResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CancelResponse) ProtoMessage() {}
+
+func (x *CancelResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[94]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CancelResponse.ProtoReflect.Descriptor instead.
+func (*CancelResponse) Descriptor() ([]byte, []int) {
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{94}
+}
+
+func (x *CancelResponse) GetPosition() *Position {
+	if x != nil {
+		return x.Position
+	}
+	return nil
+}
+
+func (x *CancelResponse) GetResults() []*CancelResult {
+	if x != nil {
+		return x.Results
+	}
+	return nil
+}
+
+type RescheduleRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	RequestId     *RequestId             `protobuf:"bytes,1,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	Namespace     string                 `protobuf:"bytes,2,opt,name=namespace,proto3" json:"namespace,omitempty"`
+	Reschedules   []*Reschedule          `protobuf:"bytes,3,rep,name=reschedules,proto3" json:"reschedules,omitempty"`
+	Fences        []*Fence               `protobuf:"bytes,15,rep,name=fences,proto3" json:"fences,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RescheduleRequest) Reset() {
+	*x = RescheduleRequest{}
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[95]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RescheduleRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RescheduleRequest) ProtoMessage() {}
+
+func (x *RescheduleRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[95]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RescheduleRequest.ProtoReflect.Descriptor instead.
+func (*RescheduleRequest) Descriptor() ([]byte, []int) {
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{95}
+}
+
+func (x *RescheduleRequest) GetRequestId() *RequestId {
+	if x != nil {
+		return x.RequestId
+	}
+	return nil
+}
+
+func (x *RescheduleRequest) GetNamespace() string {
+	if x != nil {
+		return x.Namespace
+	}
+	return ""
+}
+
+func (x *RescheduleRequest) GetReschedules() []*Reschedule {
+	if x != nil {
+		return x.Reschedules
+	}
+	return nil
+}
+
+func (x *RescheduleRequest) GetFences() []*Fence {
+	if x != nil {
+		return x.Fences
+	}
+	return nil
+}
+
+type RescheduleResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Position      *Position              `protobuf:"bytes,1,opt,name=position,proto3" json:"position,omitempty"`
+	Results       []*RescheduleResult    `protobuf:"bytes,2,rep,name=results,proto3" json:"results,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RescheduleResponse) Reset() {
+	*x = RescheduleResponse{}
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[96]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RescheduleResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RescheduleResponse) ProtoMessage() {}
+
+func (x *RescheduleResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[96]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RescheduleResponse.ProtoReflect.Descriptor instead.
+func (*RescheduleResponse) Descriptor() ([]byte, []int) {
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{96}
+}
+
+func (x *RescheduleResponse) GetPosition() *Position {
+	if x != nil {
+		return x.Position
+	}
+	return nil
+}
+
+func (x *RescheduleResponse) GetResults() []*RescheduleResult {
 	if x != nil {
 		return x.Results
 	}
@@ -5599,7 +8544,7 @@ type GetSagaRequest struct {
 
 func (x *GetSagaRequest) Reset() {
 	*x = GetSagaRequest{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[69]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5611,7 +8556,7 @@ func (x *GetSagaRequest) String() string {
 func (*GetSagaRequest) ProtoMessage() {}
 
 func (x *GetSagaRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[69]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5624,7 +8569,7 @@ func (x *GetSagaRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSagaRequest.ProtoReflect.Descriptor instead.
 func (*GetSagaRequest) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{69}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *GetSagaRequest) GetSaga() *SagaKey {
@@ -5695,7 +8640,7 @@ type GetSagaResponse struct {
 
 func (x *GetSagaResponse) Reset() {
 	*x = GetSagaResponse{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[70]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5707,7 +8652,7 @@ func (x *GetSagaResponse) String() string {
 func (*GetSagaResponse) ProtoMessage() {}
 
 func (x *GetSagaResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[70]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5720,7 +8665,7 @@ func (x *GetSagaResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSagaResponse.ProtoReflect.Descriptor instead.
 func (*GetSagaResponse) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{70}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *GetSagaResponse) GetSaga() *Saga {
@@ -5774,13 +8719,14 @@ type Saga struct {
 	Headers       map[string]string      `protobuf:"bytes,19,rep,name=headers,proto3" json:"headers,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	Failing       bool                   `protobuf:"varint,20,opt,name=failing,proto3" json:"failing,omitempty"`
 	Current       []*SagaStepStatus      `protobuf:"bytes,21,rep,name=current,proto3" json:"current,omitempty"`
+	Failure       *SagaFailure           `protobuf:"bytes,22,opt,name=failure,proto3" json:"failure,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Saga) Reset() {
 	*x = Saga{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[71]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5792,7 +8738,7 @@ func (x *Saga) String() string {
 func (*Saga) ProtoMessage() {}
 
 func (x *Saga) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[71]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5805,7 +8751,7 @@ func (x *Saga) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Saga.ProtoReflect.Descriptor instead.
 func (*Saga) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{71}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *Saga) GetKey() *SagaKey {
@@ -5955,6 +8901,13 @@ func (x *Saga) GetCurrent() []*SagaStepStatus {
 	return nil
 }
 
+func (x *Saga) GetFailure() *SagaFailure {
+	if x != nil {
+		return x.Failure
+	}
+	return nil
+}
+
 type SagaStepStatus struct {
 	state           protoimpl.MessageState `protogen:"open.v1"`
 	Name            string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -5976,13 +8929,14 @@ type SagaStepStatus struct {
 	Items           *SagaItems             `protobuf:"bytes,17,opt,name=items,proto3" json:"items,omitempty"`
 	NoWorker        bool                   `protobuf:"varint,18,opt,name=no_worker,json=noWorker,proto3" json:"no_worker,omitempty"`
 	HeldBy          string                 `protobuf:"bytes,19,opt,name=held_by,json=heldBy,proto3" json:"held_by,omitempty"`
+	Progress        []byte                 `protobuf:"bytes,20,opt,name=progress,proto3" json:"progress,omitempty"`
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
 
 func (x *SagaStepStatus) Reset() {
 	*x = SagaStepStatus{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[72]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5994,7 +8948,7 @@ func (x *SagaStepStatus) String() string {
 func (*SagaStepStatus) ProtoMessage() {}
 
 func (x *SagaStepStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[72]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6007,7 +8961,7 @@ func (x *SagaStepStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SagaStepStatus.ProtoReflect.Descriptor instead.
 func (*SagaStepStatus) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{72}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *SagaStepStatus) GetName() string {
@@ -6143,146 +9097,9 @@ func (x *SagaStepStatus) GetHeldBy() string {
 	return ""
 }
 
-type Failure struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Worker        string                 `protobuf:"bytes,1,opt,name=worker,proto3" json:"worker,omitempty"`
-	StartedAt     *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=started_at,json=startedAt,proto3" json:"started_at,omitempty"`
-	FailedAt      *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=failed_at,json=failedAt,proto3" json:"failed_at,omitempty"`
-	Class         FailureClass           `protobuf:"varint,4,opt,name=class,proto3,enum=ticketrail.gosdk.wire.FailureClass" json:"class,omitempty"`
-	Code          string                 `protobuf:"bytes,5,opt,name=code,proto3" json:"code,omitempty"`
-	Text          string                 `protobuf:"bytes,6,opt,name=text,proto3" json:"text,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *Failure) Reset() {
-	*x = Failure{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[73]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *Failure) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*Failure) ProtoMessage() {}
-
-func (x *Failure) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[73]
+func (x *SagaStepStatus) GetProgress() []byte {
 	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use Failure.ProtoReflect.Descriptor instead.
-func (*Failure) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{73}
-}
-
-func (x *Failure) GetWorker() string {
-	if x != nil {
-		return x.Worker
-	}
-	return ""
-}
-
-func (x *Failure) GetStartedAt() *timestamppb.Timestamp {
-	if x != nil {
-		return x.StartedAt
-	}
-	return nil
-}
-
-func (x *Failure) GetFailedAt() *timestamppb.Timestamp {
-	if x != nil {
-		return x.FailedAt
-	}
-	return nil
-}
-
-func (x *Failure) GetClass() FailureClass {
-	if x != nil {
-		return x.Class
-	}
-	return FailureClass_FAILURE_CLASS_UNSPECIFIED
-}
-
-func (x *Failure) GetCode() string {
-	if x != nil {
-		return x.Code
-	}
-	return ""
-}
-
-func (x *Failure) GetText() string {
-	if x != nil {
-		return x.Text
-	}
-	return ""
-}
-
-type Lease struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Worker        string                 `protobuf:"bytes,1,opt,name=worker,proto3" json:"worker,omitempty"`
-	GrantedAt     *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=granted_at,json=grantedAt,proto3" json:"granted_at,omitempty"`
-	Remaining     *durationpb.Duration   `protobuf:"bytes,3,opt,name=remaining,proto3" json:"remaining,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *Lease) Reset() {
-	*x = Lease{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[74]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *Lease) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*Lease) ProtoMessage() {}
-
-func (x *Lease) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[74]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use Lease.ProtoReflect.Descriptor instead.
-func (*Lease) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{74}
-}
-
-func (x *Lease) GetWorker() string {
-	if x != nil {
-		return x.Worker
-	}
-	return ""
-}
-
-func (x *Lease) GetGrantedAt() *timestamppb.Timestamp {
-	if x != nil {
-		return x.GrantedAt
-	}
-	return nil
-}
-
-func (x *Lease) GetRemaining() *durationpb.Duration {
-	if x != nil {
-		return x.Remaining
+		return x.Progress
 	}
 	return nil
 }
@@ -6292,13 +9109,14 @@ type SagaPastAttempts struct {
 	Undo          bool                   `protobuf:"varint,1,opt,name=undo,proto3" json:"undo,omitempty"`
 	Failures      uint64                 `protobuf:"varint,2,opt,name=failures,proto3" json:"failures,omitempty"`
 	LastFailure   *Failure               `protobuf:"bytes,3,opt,name=last_failure,json=lastFailure,proto3" json:"last_failure,omitempty"`
+	StackTrace    string                 `protobuf:"bytes,4,opt,name=stack_trace,json=stackTrace,proto3" json:"stack_trace,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *SagaPastAttempts) Reset() {
 	*x = SagaPastAttempts{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[75]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6310,7 +9128,7 @@ func (x *SagaPastAttempts) String() string {
 func (*SagaPastAttempts) ProtoMessage() {}
 
 func (x *SagaPastAttempts) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[75]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6323,7 +9141,7 @@ func (x *SagaPastAttempts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SagaPastAttempts.ProtoReflect.Descriptor instead.
 func (*SagaPastAttempts) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{75}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *SagaPastAttempts) GetUndo() bool {
@@ -6347,6 +9165,13 @@ func (x *SagaPastAttempts) GetLastFailure() *Failure {
 	return nil
 }
 
+func (x *SagaPastAttempts) GetStackTrace() string {
+	if x != nil {
+		return x.StackTrace
+	}
+	return ""
+}
+
 type SagaItems struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Count         uint32                 `protobuf:"varint,1,opt,name=count,proto3" json:"count,omitempty"`
@@ -6360,7 +9185,7 @@ type SagaItems struct {
 
 func (x *SagaItems) Reset() {
 	*x = SagaItems{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[76]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6372,7 +9197,7 @@ func (x *SagaItems) String() string {
 func (*SagaItems) ProtoMessage() {}
 
 func (x *SagaItems) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[76]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6385,7 +9210,7 @@ func (x *SagaItems) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SagaItems.ProtoReflect.Descriptor instead.
 func (*SagaItems) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{76}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *SagaItems) GetCount() uint32 {
@@ -6436,7 +9261,7 @@ type SagaEvent struct {
 
 func (x *SagaEvent) Reset() {
 	*x = SagaEvent{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[77]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6448,7 +9273,7 @@ func (x *SagaEvent) String() string {
 func (*SagaEvent) ProtoMessage() {}
 
 func (x *SagaEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[77]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6461,7 +9286,7 @@ func (x *SagaEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SagaEvent.ProtoReflect.Descriptor instead.
 func (*SagaEvent) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{77}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *SagaEvent) GetAt() *timestamppb.Timestamp {
@@ -6499,6 +9324,66 @@ func (x *SagaEvent) GetText() string {
 	return ""
 }
 
+type SagaFailure struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Step          string                 `protobuf:"bytes,1,opt,name=step,proto3" json:"step,omitempty"`
+	Code          string                 `protobuf:"bytes,2,opt,name=code,proto3" json:"code,omitempty"`
+	Text          string                 `protobuf:"bytes,3,opt,name=text,proto3" json:"text,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SagaFailure) Reset() {
+	*x = SagaFailure{}
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[104]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SagaFailure) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SagaFailure) ProtoMessage() {}
+
+func (x *SagaFailure) ProtoReflect() protoreflect.Message {
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[104]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SagaFailure.ProtoReflect.Descriptor instead.
+func (*SagaFailure) Descriptor() ([]byte, []int) {
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{104}
+}
+
+func (x *SagaFailure) GetStep() string {
+	if x != nil {
+		return x.Step
+	}
+	return ""
+}
+
+func (x *SagaFailure) GetCode() string {
+	if x != nil {
+		return x.Code
+	}
+	return ""
+}
+
+func (x *SagaFailure) GetText() string {
+	if x != nil {
+		return x.Text
+	}
+	return ""
+}
+
 type SagaItem struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Index         uint32                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
@@ -6509,7 +9394,7 @@ type SagaItem struct {
 
 func (x *SagaItem) Reset() {
 	*x = SagaItem{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[78]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6521,7 +9406,7 @@ func (x *SagaItem) String() string {
 func (*SagaItem) ProtoMessage() {}
 
 func (x *SagaItem) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[78]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6534,7 +9419,7 @@ func (x *SagaItem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SagaItem.ProtoReflect.Descriptor instead.
 func (*SagaItem) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{78}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *SagaItem) GetIndex() uint32 {
@@ -6547,6 +9432,1268 @@ func (x *SagaItem) GetIndex() uint32 {
 func (x *SagaItem) GetSteps() []*SagaStepStatus {
 	if x != nil {
 		return x.Steps
+	}
+	return nil
+}
+
+type PutScheduleRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	RequestId     *RequestId             `protobuf:"bytes,1,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	Namespace     string                 `protobuf:"bytes,2,opt,name=namespace,proto3" json:"namespace,omitempty"`
+	Schedule      string                 `protobuf:"bytes,3,opt,name=schedule,proto3" json:"schedule,omitempty"`
+	Settings      *ScheduleSettings      `protobuf:"bytes,4,opt,name=settings,proto3" json:"settings,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PutScheduleRequest) Reset() {
+	*x = PutScheduleRequest{}
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[106]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PutScheduleRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PutScheduleRequest) ProtoMessage() {}
+
+func (x *PutScheduleRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[106]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PutScheduleRequest.ProtoReflect.Descriptor instead.
+func (*PutScheduleRequest) Descriptor() ([]byte, []int) {
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{106}
+}
+
+func (x *PutScheduleRequest) GetRequestId() *RequestId {
+	if x != nil {
+		return x.RequestId
+	}
+	return nil
+}
+
+func (x *PutScheduleRequest) GetNamespace() string {
+	if x != nil {
+		return x.Namespace
+	}
+	return ""
+}
+
+func (x *PutScheduleRequest) GetSchedule() string {
+	if x != nil {
+		return x.Schedule
+	}
+	return ""
+}
+
+func (x *PutScheduleRequest) GetSettings() *ScheduleSettings {
+	if x != nil {
+		return x.Settings
+	}
+	return nil
+}
+
+type ScheduleSettings struct {
+	state      protoimpl.MessageState `protogen:"open.v1"`
+	Expression string                 `protobuf:"bytes,1,opt,name=expression,proto3" json:"expression,omitempty"`
+	TimeZone   string                 `protobuf:"bytes,2,opt,name=time_zone,json=timeZone,proto3" json:"time_zone,omitempty"`
+	Overlap    Overlap                `protobuf:"varint,3,opt,name=overlap,proto3,enum=ticketrail.gosdk.wire.Overlap" json:"overlap,omitempty"`
+	CatchUp    *uint32                `protobuf:"varint,4,opt,name=catch_up,json=catchUp,proto3,oneof" json:"catch_up,omitempty"`
+	Start      *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=start,proto3" json:"start,omitempty"`
+	End        *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=end,proto3" json:"end,omitempty"`
+	// Types that are valid to be assigned to Target:
+	//
+	//	*ScheduleSettings_Enqueue
+	//	*ScheduleSettings_Publish
+	//	*ScheduleSettings_Saga
+	Target        isScheduleSettings_Target `protobuf_oneof:"target"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ScheduleSettings) Reset() {
+	*x = ScheduleSettings{}
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[107]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ScheduleSettings) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ScheduleSettings) ProtoMessage() {}
+
+func (x *ScheduleSettings) ProtoReflect() protoreflect.Message {
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[107]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ScheduleSettings.ProtoReflect.Descriptor instead.
+func (*ScheduleSettings) Descriptor() ([]byte, []int) {
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{107}
+}
+
+func (x *ScheduleSettings) GetExpression() string {
+	if x != nil {
+		return x.Expression
+	}
+	return ""
+}
+
+func (x *ScheduleSettings) GetTimeZone() string {
+	if x != nil {
+		return x.TimeZone
+	}
+	return ""
+}
+
+func (x *ScheduleSettings) GetOverlap() Overlap {
+	if x != nil {
+		return x.Overlap
+	}
+	return Overlap_OVERLAP_UNSPECIFIED
+}
+
+func (x *ScheduleSettings) GetCatchUp() uint32 {
+	if x != nil && x.CatchUp != nil {
+		return *x.CatchUp
+	}
+	return 0
+}
+
+func (x *ScheduleSettings) GetStart() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Start
+	}
+	return nil
+}
+
+func (x *ScheduleSettings) GetEnd() *timestamppb.Timestamp {
+	if x != nil {
+		return x.End
+	}
+	return nil
+}
+
+func (x *ScheduleSettings) GetTarget() isScheduleSettings_Target {
+	if x != nil {
+		return x.Target
+	}
+	return nil
+}
+
+func (x *ScheduleSettings) GetEnqueue() *Enqueue {
+	if x != nil {
+		if x, ok := x.Target.(*ScheduleSettings_Enqueue); ok {
+			return x.Enqueue
+		}
+	}
+	return nil
+}
+
+func (x *ScheduleSettings) GetPublish() *Publish {
+	if x != nil {
+		if x, ok := x.Target.(*ScheduleSettings_Publish); ok {
+			return x.Publish
+		}
+	}
+	return nil
+}
+
+func (x *ScheduleSettings) GetSaga() *ScheduledSaga {
+	if x != nil {
+		if x, ok := x.Target.(*ScheduleSettings_Saga); ok {
+			return x.Saga
+		}
+	}
+	return nil
+}
+
+type isScheduleSettings_Target interface {
+	isScheduleSettings_Target()
+}
+
+type ScheduleSettings_Enqueue struct {
+	Enqueue *Enqueue `protobuf:"bytes,10,opt,name=enqueue,proto3,oneof"`
+}
+
+type ScheduleSettings_Publish struct {
+	Publish *Publish `protobuf:"bytes,11,opt,name=publish,proto3,oneof"`
+}
+
+type ScheduleSettings_Saga struct {
+	Saga *ScheduledSaga `protobuf:"bytes,12,opt,name=saga,proto3,oneof"`
+}
+
+func (*ScheduleSettings_Enqueue) isScheduleSettings_Target() {}
+
+func (*ScheduleSettings_Publish) isScheduleSettings_Target() {}
+
+func (*ScheduleSettings_Saga) isScheduleSettings_Target() {}
+
+type ScheduledSaga struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Definition    string                 `protobuf:"bytes,1,opt,name=definition,proto3" json:"definition,omitempty"`
+	Input         []byte                 `protobuf:"bytes,2,opt,name=input,proto3" json:"input,omitempty"`
+	ContentType   string                 `protobuf:"bytes,3,opt,name=content_type,json=contentType,proto3" json:"content_type,omitempty"`
+	SearchKeys    []string               `protobuf:"bytes,4,rep,name=search_keys,json=searchKeys,proto3" json:"search_keys,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ScheduledSaga) Reset() {
+	*x = ScheduledSaga{}
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[108]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ScheduledSaga) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ScheduledSaga) ProtoMessage() {}
+
+func (x *ScheduledSaga) ProtoReflect() protoreflect.Message {
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[108]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ScheduledSaga.ProtoReflect.Descriptor instead.
+func (*ScheduledSaga) Descriptor() ([]byte, []int) {
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{108}
+}
+
+func (x *ScheduledSaga) GetDefinition() string {
+	if x != nil {
+		return x.Definition
+	}
+	return ""
+}
+
+func (x *ScheduledSaga) GetInput() []byte {
+	if x != nil {
+		return x.Input
+	}
+	return nil
+}
+
+func (x *ScheduledSaga) GetContentType() string {
+	if x != nil {
+		return x.ContentType
+	}
+	return ""
+}
+
+func (x *ScheduledSaga) GetSearchKeys() []string {
+	if x != nil {
+		return x.SearchKeys
+	}
+	return nil
+}
+
+type PutScheduleResponse struct {
+	state         protoimpl.MessageState   `protogen:"open.v1"`
+	Position      *Position                `protobuf:"bytes,1,opt,name=position,proto3" json:"position,omitempty"`
+	Created       bool                     `protobuf:"varint,2,opt,name=created,proto3" json:"created,omitempty"`
+	NextRuns      []*timestamppb.Timestamp `protobuf:"bytes,3,rep,name=next_runs,json=nextRuns,proto3" json:"next_runs,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PutScheduleResponse) Reset() {
+	*x = PutScheduleResponse{}
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[109]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PutScheduleResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PutScheduleResponse) ProtoMessage() {}
+
+func (x *PutScheduleResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[109]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PutScheduleResponse.ProtoReflect.Descriptor instead.
+func (*PutScheduleResponse) Descriptor() ([]byte, []int) {
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{109}
+}
+
+func (x *PutScheduleResponse) GetPosition() *Position {
+	if x != nil {
+		return x.Position
+	}
+	return nil
+}
+
+func (x *PutScheduleResponse) GetCreated() bool {
+	if x != nil {
+		return x.Created
+	}
+	return false
+}
+
+func (x *PutScheduleResponse) GetNextRuns() []*timestamppb.Timestamp {
+	if x != nil {
+		return x.NextRuns
+	}
+	return nil
+}
+
+type GetScheduleRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Namespace     string                 `protobuf:"bytes,1,opt,name=namespace,proto3" json:"namespace,omitempty"`
+	Schedule      string                 `protobuf:"bytes,2,opt,name=schedule,proto3" json:"schedule,omitempty"`
+	NextRuns      uint32                 `protobuf:"varint,3,opt,name=next_runs,json=nextRuns,proto3" json:"next_runs,omitempty"`
+	StaleOk       bool                   `protobuf:"varint,4,opt,name=stale_ok,json=staleOk,proto3" json:"stale_ok,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetScheduleRequest) Reset() {
+	*x = GetScheduleRequest{}
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[110]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetScheduleRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetScheduleRequest) ProtoMessage() {}
+
+func (x *GetScheduleRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[110]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetScheduleRequest.ProtoReflect.Descriptor instead.
+func (*GetScheduleRequest) Descriptor() ([]byte, []int) {
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{110}
+}
+
+func (x *GetScheduleRequest) GetNamespace() string {
+	if x != nil {
+		return x.Namespace
+	}
+	return ""
+}
+
+func (x *GetScheduleRequest) GetSchedule() string {
+	if x != nil {
+		return x.Schedule
+	}
+	return ""
+}
+
+func (x *GetScheduleRequest) GetNextRuns() uint32 {
+	if x != nil {
+		return x.NextRuns
+	}
+	return 0
+}
+
+func (x *GetScheduleRequest) GetStaleOk() bool {
+	if x != nil {
+		return x.StaleOk
+	}
+	return false
+}
+
+type GetScheduleResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Schedule      *ScheduleInfo          `protobuf:"bytes,1,opt,name=schedule,proto3" json:"schedule,omitempty"`
+	Origin        *Origin                `protobuf:"bytes,2,opt,name=origin,proto3" json:"origin,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetScheduleResponse) Reset() {
+	*x = GetScheduleResponse{}
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[111]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetScheduleResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetScheduleResponse) ProtoMessage() {}
+
+func (x *GetScheduleResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[111]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetScheduleResponse.ProtoReflect.Descriptor instead.
+func (*GetScheduleResponse) Descriptor() ([]byte, []int) {
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{111}
+}
+
+func (x *GetScheduleResponse) GetSchedule() *ScheduleInfo {
+	if x != nil {
+		return x.Schedule
+	}
+	return nil
+}
+
+func (x *GetScheduleResponse) GetOrigin() *Origin {
+	if x != nil {
+		return x.Origin
+	}
+	return nil
+}
+
+type ScheduleInfo struct {
+	state         protoimpl.MessageState   `protogen:"open.v1"`
+	Namespace     string                   `protobuf:"bytes,1,opt,name=namespace,proto3" json:"namespace,omitempty"`
+	Name          string                   `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	Settings      *ScheduleSettings        `protobuf:"bytes,3,opt,name=settings,proto3" json:"settings,omitempty"`
+	CreatedAt     *timestamppb.Timestamp   `protobuf:"bytes,4,opt,name=created_at,json=createdAt,proto3" json:"created_at,omitempty"`
+	Pause         *Pause                   `protobuf:"bytes,5,opt,name=pause,proto3" json:"pause,omitempty"`
+	NextRuns      []*timestamppb.Timestamp `protobuf:"bytes,6,rep,name=next_runs,json=nextRuns,proto3" json:"next_runs,omitempty"`
+	Runs          []*ScheduleRun           `protobuf:"bytes,7,rep,name=runs,proto3" json:"runs,omitempty"`
+	Started       uint64                   `protobuf:"varint,8,opt,name=started,proto3" json:"started,omitempty"`
+	Skipped       uint64                   `protobuf:"varint,9,opt,name=skipped,proto3" json:"skipped,omitempty"`
+	Missed        uint64                   `protobuf:"varint,10,opt,name=missed,proto3" json:"missed,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ScheduleInfo) Reset() {
+	*x = ScheduleInfo{}
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[112]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ScheduleInfo) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ScheduleInfo) ProtoMessage() {}
+
+func (x *ScheduleInfo) ProtoReflect() protoreflect.Message {
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[112]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ScheduleInfo.ProtoReflect.Descriptor instead.
+func (*ScheduleInfo) Descriptor() ([]byte, []int) {
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{112}
+}
+
+func (x *ScheduleInfo) GetNamespace() string {
+	if x != nil {
+		return x.Namespace
+	}
+	return ""
+}
+
+func (x *ScheduleInfo) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *ScheduleInfo) GetSettings() *ScheduleSettings {
+	if x != nil {
+		return x.Settings
+	}
+	return nil
+}
+
+func (x *ScheduleInfo) GetCreatedAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.CreatedAt
+	}
+	return nil
+}
+
+func (x *ScheduleInfo) GetPause() *Pause {
+	if x != nil {
+		return x.Pause
+	}
+	return nil
+}
+
+func (x *ScheduleInfo) GetNextRuns() []*timestamppb.Timestamp {
+	if x != nil {
+		return x.NextRuns
+	}
+	return nil
+}
+
+func (x *ScheduleInfo) GetRuns() []*ScheduleRun {
+	if x != nil {
+		return x.Runs
+	}
+	return nil
+}
+
+func (x *ScheduleInfo) GetStarted() uint64 {
+	if x != nil {
+		return x.Started
+	}
+	return 0
+}
+
+func (x *ScheduleInfo) GetSkipped() uint64 {
+	if x != nil {
+		return x.Skipped
+	}
+	return 0
+}
+
+func (x *ScheduleInfo) GetMissed() uint64 {
+	if x != nil {
+		return x.Missed
+	}
+	return 0
+}
+
+type ScheduleRun struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	PlannedAt     *timestamppb.Timestamp `protobuf:"bytes,1,opt,name=planned_at,json=plannedAt,proto3" json:"planned_at,omitempty"`
+	Count         uint64                 `protobuf:"varint,2,opt,name=count,proto3" json:"count,omitempty"`
+	Outcome       RunOutcome             `protobuf:"varint,3,opt,name=outcome,proto3,enum=ticketrail.gosdk.wire.RunOutcome" json:"outcome,omitempty"`
+	At            *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=at,proto3" json:"at,omitempty"`
+	MessageId     string                 `protobuf:"bytes,5,opt,name=message_id,json=messageId,proto3" json:"message_id,omitempty"`
+	EventId       string                 `protobuf:"bytes,6,opt,name=event_id,json=eventId,proto3" json:"event_id,omitempty"`
+	Saga          *SagaKey               `protobuf:"bytes,7,opt,name=saga,proto3" json:"saga,omitempty"`
+	Refusal       string                 `protobuf:"bytes,8,opt,name=refusal,proto3" json:"refusal,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ScheduleRun) Reset() {
+	*x = ScheduleRun{}
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[113]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ScheduleRun) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ScheduleRun) ProtoMessage() {}
+
+func (x *ScheduleRun) ProtoReflect() protoreflect.Message {
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[113]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ScheduleRun.ProtoReflect.Descriptor instead.
+func (*ScheduleRun) Descriptor() ([]byte, []int) {
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{113}
+}
+
+func (x *ScheduleRun) GetPlannedAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.PlannedAt
+	}
+	return nil
+}
+
+func (x *ScheduleRun) GetCount() uint64 {
+	if x != nil {
+		return x.Count
+	}
+	return 0
+}
+
+func (x *ScheduleRun) GetOutcome() RunOutcome {
+	if x != nil {
+		return x.Outcome
+	}
+	return RunOutcome_RUN_OUTCOME_UNSPECIFIED
+}
+
+func (x *ScheduleRun) GetAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.At
+	}
+	return nil
+}
+
+func (x *ScheduleRun) GetMessageId() string {
+	if x != nil {
+		return x.MessageId
+	}
+	return ""
+}
+
+func (x *ScheduleRun) GetEventId() string {
+	if x != nil {
+		return x.EventId
+	}
+	return ""
+}
+
+func (x *ScheduleRun) GetSaga() *SagaKey {
+	if x != nil {
+		return x.Saga
+	}
+	return nil
+}
+
+func (x *ScheduleRun) GetRefusal() string {
+	if x != nil {
+		return x.Refusal
+	}
+	return ""
+}
+
+type ListSchedulesRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Namespace     string                 `protobuf:"bytes,1,opt,name=namespace,proto3" json:"namespace,omitempty"`
+	PageSize      uint32                 `protobuf:"varint,2,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
+	PageToken     string                 `protobuf:"bytes,3,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
+	StaleOk       bool                   `protobuf:"varint,4,opt,name=stale_ok,json=staleOk,proto3" json:"stale_ok,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListSchedulesRequest) Reset() {
+	*x = ListSchedulesRequest{}
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[114]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListSchedulesRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListSchedulesRequest) ProtoMessage() {}
+
+func (x *ListSchedulesRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[114]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListSchedulesRequest.ProtoReflect.Descriptor instead.
+func (*ListSchedulesRequest) Descriptor() ([]byte, []int) {
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{114}
+}
+
+func (x *ListSchedulesRequest) GetNamespace() string {
+	if x != nil {
+		return x.Namespace
+	}
+	return ""
+}
+
+func (x *ListSchedulesRequest) GetPageSize() uint32 {
+	if x != nil {
+		return x.PageSize
+	}
+	return 0
+}
+
+func (x *ListSchedulesRequest) GetPageToken() string {
+	if x != nil {
+		return x.PageToken
+	}
+	return ""
+}
+
+func (x *ListSchedulesRequest) GetStaleOk() bool {
+	if x != nil {
+		return x.StaleOk
+	}
+	return false
+}
+
+type ListSchedulesResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Schedules     []*ScheduleInfo        `protobuf:"bytes,1,rep,name=schedules,proto3" json:"schedules,omitempty"`
+	NextPageToken string                 `protobuf:"bytes,2,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
+	Origin        *Origin                `protobuf:"bytes,3,opt,name=origin,proto3" json:"origin,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListSchedulesResponse) Reset() {
+	*x = ListSchedulesResponse{}
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[115]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListSchedulesResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListSchedulesResponse) ProtoMessage() {}
+
+func (x *ListSchedulesResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[115]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListSchedulesResponse.ProtoReflect.Descriptor instead.
+func (*ListSchedulesResponse) Descriptor() ([]byte, []int) {
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{115}
+}
+
+func (x *ListSchedulesResponse) GetSchedules() []*ScheduleInfo {
+	if x != nil {
+		return x.Schedules
+	}
+	return nil
+}
+
+func (x *ListSchedulesResponse) GetNextPageToken() string {
+	if x != nil {
+		return x.NextPageToken
+	}
+	return ""
+}
+
+func (x *ListSchedulesResponse) GetOrigin() *Origin {
+	if x != nil {
+		return x.Origin
+	}
+	return nil
+}
+
+type PauseScheduleRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	RequestId     *RequestId             `protobuf:"bytes,1,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	Namespace     string                 `protobuf:"bytes,2,opt,name=namespace,proto3" json:"namespace,omitempty"`
+	Schedule      string                 `protobuf:"bytes,3,opt,name=schedule,proto3" json:"schedule,omitempty"`
+	Pause         *Pause                 `protobuf:"bytes,4,opt,name=pause,proto3" json:"pause,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PauseScheduleRequest) Reset() {
+	*x = PauseScheduleRequest{}
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[116]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PauseScheduleRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PauseScheduleRequest) ProtoMessage() {}
+
+func (x *PauseScheduleRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[116]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PauseScheduleRequest.ProtoReflect.Descriptor instead.
+func (*PauseScheduleRequest) Descriptor() ([]byte, []int) {
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{116}
+}
+
+func (x *PauseScheduleRequest) GetRequestId() *RequestId {
+	if x != nil {
+		return x.RequestId
+	}
+	return nil
+}
+
+func (x *PauseScheduleRequest) GetNamespace() string {
+	if x != nil {
+		return x.Namespace
+	}
+	return ""
+}
+
+func (x *PauseScheduleRequest) GetSchedule() string {
+	if x != nil {
+		return x.Schedule
+	}
+	return ""
+}
+
+func (x *PauseScheduleRequest) GetPause() *Pause {
+	if x != nil {
+		return x.Pause
+	}
+	return nil
+}
+
+type PauseScheduleResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Position      *Position              `protobuf:"bytes,1,opt,name=position,proto3" json:"position,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PauseScheduleResponse) Reset() {
+	*x = PauseScheduleResponse{}
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[117]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PauseScheduleResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PauseScheduleResponse) ProtoMessage() {}
+
+func (x *PauseScheduleResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[117]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PauseScheduleResponse.ProtoReflect.Descriptor instead.
+func (*PauseScheduleResponse) Descriptor() ([]byte, []int) {
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{117}
+}
+
+func (x *PauseScheduleResponse) GetPosition() *Position {
+	if x != nil {
+		return x.Position
+	}
+	return nil
+}
+
+type ResumeScheduleRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	RequestId     *RequestId             `protobuf:"bytes,1,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	Namespace     string                 `protobuf:"bytes,2,opt,name=namespace,proto3" json:"namespace,omitempty"`
+	Schedule      string                 `protobuf:"bytes,3,opt,name=schedule,proto3" json:"schedule,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ResumeScheduleRequest) Reset() {
+	*x = ResumeScheduleRequest{}
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[118]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ResumeScheduleRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ResumeScheduleRequest) ProtoMessage() {}
+
+func (x *ResumeScheduleRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[118]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ResumeScheduleRequest.ProtoReflect.Descriptor instead.
+func (*ResumeScheduleRequest) Descriptor() ([]byte, []int) {
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{118}
+}
+
+func (x *ResumeScheduleRequest) GetRequestId() *RequestId {
+	if x != nil {
+		return x.RequestId
+	}
+	return nil
+}
+
+func (x *ResumeScheduleRequest) GetNamespace() string {
+	if x != nil {
+		return x.Namespace
+	}
+	return ""
+}
+
+func (x *ResumeScheduleRequest) GetSchedule() string {
+	if x != nil {
+		return x.Schedule
+	}
+	return ""
+}
+
+type ResumeScheduleResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Position      *Position              `protobuf:"bytes,1,opt,name=position,proto3" json:"position,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ResumeScheduleResponse) Reset() {
+	*x = ResumeScheduleResponse{}
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[119]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ResumeScheduleResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ResumeScheduleResponse) ProtoMessage() {}
+
+func (x *ResumeScheduleResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[119]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ResumeScheduleResponse.ProtoReflect.Descriptor instead.
+func (*ResumeScheduleResponse) Descriptor() ([]byte, []int) {
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{119}
+}
+
+func (x *ResumeScheduleResponse) GetPosition() *Position {
+	if x != nil {
+		return x.Position
+	}
+	return nil
+}
+
+type TriggerScheduleRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	RequestId     *RequestId             `protobuf:"bytes,1,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	Namespace     string                 `protobuf:"bytes,2,opt,name=namespace,proto3" json:"namespace,omitempty"`
+	Schedule      string                 `protobuf:"bytes,3,opt,name=schedule,proto3" json:"schedule,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TriggerScheduleRequest) Reset() {
+	*x = TriggerScheduleRequest{}
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[120]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TriggerScheduleRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TriggerScheduleRequest) ProtoMessage() {}
+
+func (x *TriggerScheduleRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[120]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TriggerScheduleRequest.ProtoReflect.Descriptor instead.
+func (*TriggerScheduleRequest) Descriptor() ([]byte, []int) {
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{120}
+}
+
+func (x *TriggerScheduleRequest) GetRequestId() *RequestId {
+	if x != nil {
+		return x.RequestId
+	}
+	return nil
+}
+
+func (x *TriggerScheduleRequest) GetNamespace() string {
+	if x != nil {
+		return x.Namespace
+	}
+	return ""
+}
+
+func (x *TriggerScheduleRequest) GetSchedule() string {
+	if x != nil {
+		return x.Schedule
+	}
+	return ""
+}
+
+type TriggerScheduleResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Position      *Position              `protobuf:"bytes,1,opt,name=position,proto3" json:"position,omitempty"`
+	MessageId     string                 `protobuf:"bytes,2,opt,name=message_id,json=messageId,proto3" json:"message_id,omitempty"`
+	PlannedAt     *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=planned_at,json=plannedAt,proto3" json:"planned_at,omitempty"`
+	EventId       string                 `protobuf:"bytes,4,opt,name=event_id,json=eventId,proto3" json:"event_id,omitempty"`
+	Saga          *SagaKey               `protobuf:"bytes,5,opt,name=saga,proto3" json:"saga,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TriggerScheduleResponse) Reset() {
+	*x = TriggerScheduleResponse{}
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[121]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TriggerScheduleResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TriggerScheduleResponse) ProtoMessage() {}
+
+func (x *TriggerScheduleResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[121]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TriggerScheduleResponse.ProtoReflect.Descriptor instead.
+func (*TriggerScheduleResponse) Descriptor() ([]byte, []int) {
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{121}
+}
+
+func (x *TriggerScheduleResponse) GetPosition() *Position {
+	if x != nil {
+		return x.Position
+	}
+	return nil
+}
+
+func (x *TriggerScheduleResponse) GetMessageId() string {
+	if x != nil {
+		return x.MessageId
+	}
+	return ""
+}
+
+func (x *TriggerScheduleResponse) GetPlannedAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.PlannedAt
+	}
+	return nil
+}
+
+func (x *TriggerScheduleResponse) GetEventId() string {
+	if x != nil {
+		return x.EventId
+	}
+	return ""
+}
+
+func (x *TriggerScheduleResponse) GetSaga() *SagaKey {
+	if x != nil {
+		return x.Saga
+	}
+	return nil
+}
+
+type DeleteScheduleRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	RequestId     *RequestId             `protobuf:"bytes,1,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	Namespace     string                 `protobuf:"bytes,2,opt,name=namespace,proto3" json:"namespace,omitempty"`
+	Schedule      string                 `protobuf:"bytes,3,opt,name=schedule,proto3" json:"schedule,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DeleteScheduleRequest) Reset() {
+	*x = DeleteScheduleRequest{}
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[122]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DeleteScheduleRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DeleteScheduleRequest) ProtoMessage() {}
+
+func (x *DeleteScheduleRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[122]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DeleteScheduleRequest.ProtoReflect.Descriptor instead.
+func (*DeleteScheduleRequest) Descriptor() ([]byte, []int) {
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{122}
+}
+
+func (x *DeleteScheduleRequest) GetRequestId() *RequestId {
+	if x != nil {
+		return x.RequestId
+	}
+	return nil
+}
+
+func (x *DeleteScheduleRequest) GetNamespace() string {
+	if x != nil {
+		return x.Namespace
+	}
+	return ""
+}
+
+func (x *DeleteScheduleRequest) GetSchedule() string {
+	if x != nil {
+		return x.Schedule
+	}
+	return ""
+}
+
+type DeleteScheduleResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Position      *Position              `protobuf:"bytes,1,opt,name=position,proto3" json:"position,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DeleteScheduleResponse) Reset() {
+	*x = DeleteScheduleResponse{}
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[123]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DeleteScheduleResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DeleteScheduleResponse) ProtoMessage() {}
+
+func (x *DeleteScheduleResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[123]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DeleteScheduleResponse.ProtoReflect.Descriptor instead.
+func (*DeleteScheduleResponse) Descriptor() ([]byte, []int) {
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{123}
+}
+
+func (x *DeleteScheduleResponse) GetPosition() *Position {
+	if x != nil {
+		return x.Position
 	}
 	return nil
 }
@@ -6565,7 +10712,7 @@ type PublishRequest struct {
 
 func (x *PublishRequest) Reset() {
 	*x = PublishRequest{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[79]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[124]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6577,7 +10724,7 @@ func (x *PublishRequest) String() string {
 func (*PublishRequest) ProtoMessage() {}
 
 func (x *PublishRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[79]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[124]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6590,7 +10737,7 @@ func (x *PublishRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PublishRequest.ProtoReflect.Descriptor instead.
 func (*PublishRequest) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{79}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{124}
 }
 
 func (x *PublishRequest) GetRequestId() *RequestId {
@@ -6645,7 +10792,7 @@ type PublishResponse struct {
 
 func (x *PublishResponse) Reset() {
 	*x = PublishResponse{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[80]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[125]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6657,7 +10804,7 @@ func (x *PublishResponse) String() string {
 func (*PublishResponse) ProtoMessage() {}
 
 func (x *PublishResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[80]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[125]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6670,7 +10817,7 @@ func (x *PublishResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PublishResponse.ProtoReflect.Descriptor instead.
 func (*PublishResponse) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{80}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{125}
 }
 
 func (x *PublishResponse) GetPosition() *Position {
@@ -6691,7 +10838,147 @@ var File_ticketrail_gosdk_wire_proto protoreflect.FileDescriptor
 
 const file_ticketrail_gosdk_wire_proto_rawDesc = "" +
 	"\n" +
-	"\x1bticketrail/gosdk/wire.proto\x12\x15ticketrail.gosdk.wire\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1egoogle/protobuf/duration.proto\"\x13\n" +
+	"\x1bticketrail/gosdk/wire.proto\x12\x15ticketrail.gosdk.wire\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1egoogle/protobuf/duration.proto\"\x89\x01\n" +
+	"\x0fGetQueueRequest\x12\x1c\n" +
+	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x14\n" +
+	"\x05queue\x18\x02 \x01(\tR\x05queue\x12\x19\n" +
+	"\bstale_ok\x18\x03 \x01(\bR\astaleOk\x12!\n" +
+	"\fwith_workers\x18\x05 \x01(\bR\vwithWorkersJ\x04\b\x04\x10\x05\"\x81\x01\n" +
+	"\x10GetQueueResponse\x126\n" +
+	"\x05queue\x18\x01 \x01(\v2 .ticketrail.gosdk.wire.QueueInfoR\x05queue\x125\n" +
+	"\x06origin\x18\x02 \x01(\v2\x1d.ticketrail.gosdk.wire.OriginR\x06origin\"\x8e\x04\n" +
+	"\tQueueInfo\x12\x1c\n" +
+	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x12\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\x12\x0e\n" +
+	"\x02id\x18\x03 \x01(\x04R\x02id\x129\n" +
+	"\n" +
+	"created_at\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\tcreatedAt\x12@\n" +
+	"\bsettings\x18\x05 \x01(\v2$.ticketrail.gosdk.wire.QueueSettingsR\bsettings\x122\n" +
+	"\x05pause\x18\x06 \x01(\v2\x1c.ticketrail.gosdk.wire.PauseR\x05pause\x12\x16\n" +
+	"\x06closed\x18\a \x01(\bR\x06closed\x127\n" +
+	"\x05stats\x18\b \x01(\v2!.ticketrail.gosdk.wire.QueueStatsR\x05stats\x12!\n" +
+	"\fdead_letters\x18\t \x01(\x04R\vdeadLetters\x12<\n" +
+	"\x06limits\x185 \x03(\v2$.ticketrail.gosdk.wire.DeliveryLimitR\x06limits\x12\x1d\n" +
+	"\n" +
+	"feeds_saga\x18< \x01(\tR\tfeedsSaga\x12=\n" +
+	"\aworkers\x18= \x01(\v2#.ticketrail.gosdk.wire.QueueWorkersR\aworkers\"\xd0\v\n" +
+	"\rQueueSettings\x12 \n" +
+	"\tmax_depth\x18\x01 \x01(\x04H\x00R\bmaxDepth\x88\x01\x01\x12 \n" +
+	"\tmax_bytes\x18\x02 \x01(\x04H\x01R\bmaxBytes\x88\x01\x01\x12/\n" +
+	"\x05lease\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\x05lease\x12&\n" +
+	"\fmax_attempts\x18\x04 \x01(\rH\x02R\vmaxAttempts\x88\x01\x01\x12@\n" +
+	"\x0efailure_window\x18\x05 \x01(\v2\x19.google.protobuf.DurationR\rfailureWindow\x12<\n" +
+	"\fbackoff_base\x18\x06 \x01(\v2\x19.google.protobuf.DurationR\vbackoffBase\x12:\n" +
+	"\vbackoff_cap\x18\a \x01(\v2\x19.google.protobuf.DurationR\n" +
+	"backoffCap\x12/\n" +
+	"\x11dead_letter_queue\x18\b \x01(\tH\x03R\x0fdeadLetterQueue\x88\x01\x01\x124\n" +
+	"\bmax_wait\x18\t \x01(\v2\x19.google.protobuf.DurationR\amaxWait\x12(\n" +
+	"\rexpected_rate\x18\n" +
+	" \x01(\x01H\x04R\fexpectedRate\x88\x01\x01\x12O\n" +
+	"\x10on_group_failure\x18\v \x01(\x0e2%.ticketrail.gosdk.wire.OnGroupFailureR\x0eonGroupFailure\x12/\n" +
+	"\x04shed\x18\f \x01(\v2\x1b.ticketrail.gosdk.wire.ShedR\x04shed\x12+\n" +
+	"\x03ttl\x18\r \x01(\v2\x19.google.protobuf.DurationR\x03ttl\x12F\n" +
+	"\x11outcome_retention\x18\x0e \x01(\v2\x19.google.protobuf.DurationR\x10outcomeRetention\x12\x19\n" +
+	"\x05owner\x18\x0f \x01(\tH\x05R\x05owner\x88\x01\x01\x12$\n" +
+	"\vrunbook_url\x18\x10 \x01(\tH\x06R\n" +
+	"runbookUrl\x88\x01\x01\x122\n" +
+	"\aage_slo\x18\x11 \x01(\v2\x19.google.protobuf.DurationR\x06ageSlo\x12<\n" +
+	"\fdedup_window\x18\x12 \x01(\v2\x19.google.protobuf.DurationR\vdedupWindow\x12?\n" +
+	"\n" +
+	"on_expired\x18\x13 \x01(\x0e2 .ticketrail.gosdk.wire.OnExpiredR\tonExpired\x12E\n" +
+	"\fon_exhausted\x18\x14 \x01(\x0e2\".ticketrail.gosdk.wire.OnExhaustedR\vonExhausted\x12J\n" +
+	"\fdependencies\x185 \x01(\v2&.ticketrail.gosdk.wire.DependencyNamesR\fdependencies\x12\"\n" +
+	"\n" +
+	"max_leased\x186 \x01(\x04H\aR\tmaxLeased\x88\x01\x01\x12(\n" +
+	"\rdispatch_rate\x187 \x01(\x01H\bR\fdispatchRate\x88\x01\x01\x12*\n" +
+	"\x0edispatch_burst\x188 \x01(\x04H\tR\rdispatchBurst\x88\x01\x01\x124\n" +
+	"\bmax_hold\x189 \x01(\v2\x19.google.protobuf.DurationR\amaxHoldB\f\n" +
+	"\n" +
+	"_max_depthB\f\n" +
+	"\n" +
+	"_max_bytesB\x0f\n" +
+	"\r_max_attemptsB\x14\n" +
+	"\x12_dead_letter_queueB\x10\n" +
+	"\x0e_expected_rateB\b\n" +
+	"\x06_ownerB\x0e\n" +
+	"\f_runbook_urlB\r\n" +
+	"\v_max_leasedB\x10\n" +
+	"\x0e_dispatch_rateB\x11\n" +
+	"\x0f_dispatch_burstJ\x04\b\x15\x10)\"=\n" +
+	"\x04Shed\x125\n" +
+	"\x05rules\x18\x01 \x03(\v2\x1f.ticketrail.gosdk.wire.ShedRuleR\x05rules\"V\n" +
+	"\bShedRule\x12#\n" +
+	"\rabove_percent\x18\x01 \x01(\rR\fabovePercent\x12%\n" +
+	"\x0ebelow_priority\x18\x02 \x01(\rR\rbelowPriority\"'\n" +
+	"\x0fDependencyNames\x12\x14\n" +
+	"\x05names\x18\x01 \x03(\tR\x05names\"i\n" +
+	"\x05Pause\x12\x16\n" +
+	"\x06reason\x18\x01 \x01(\tR\x06reason\x12\x16\n" +
+	"\x06author\x18\x02 \x01(\tR\x06author\x120\n" +
+	"\x05until\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x05until\"\xae\b\n" +
+	"\n" +
+	"QueueStats\x12\x14\n" +
+	"\x05ready\x18\x01 \x01(\x04R\x05ready\x12\x18\n" +
+	"\adelayed\x18\x02 \x01(\x04R\adelayed\x12\x18\n" +
+	"\ablocked\x18\x03 \x01(\x04R\ablocked\x12\x16\n" +
+	"\x06leased\x18\x04 \x01(\x04R\x06leased\x12\x14\n" +
+	"\x05bytes\x18\x05 \x01(\x04R\x05bytes\x12\x1a\n" +
+	"\benqueued\x18\x06 \x01(\x04R\benqueued\x12\x19\n" +
+	"\bmoved_in\x18\a \x01(\x04R\amovedIn\x12\x14\n" +
+	"\x05acked\x18\b \x01(\x04R\x05acked\x12\x1b\n" +
+	"\tmoved_out\x18\t \x01(\x04R\bmovedOut\x12'\n" +
+	"\x0fexpired_dropped\x18\n" +
+	" \x01(\x04R\x0eexpiredDropped\x12\x1c\n" +
+	"\tcancelled\x18\v \x01(\x04R\tcancelled\x12\x16\n" +
+	"\x06purged\x18\f \x01(\x04R\x06purged\x12\x18\n" +
+	"\adropped\x18\r \x01(\x04R\adropped\x12\x1c\n" +
+	"\tdelivered\x18\x0e \x01(\x04R\tdelivered\x12 \n" +
+	"\vredelivered\x18\x0f \x01(\x04R\vredelivered\x12\x16\n" +
+	"\x06failed\x18\x10 \x01(\x04R\x06failed\x12%\n" +
+	"\x0eleases_expired\x18\x11 \x01(\x04R\rleasesExpired\x12\x1d\n" +
+	"\n" +
+	"over_bound\x18\x12 \x01(\x04R\toverBound\x12B\n" +
+	"\x0foldest_ready_at\x18\x13 \x01(\v2\x1a.google.protobuf.TimestampR\roldestReadyAt\x12C\n" +
+	"\x10oldest_ready_age\x18\x14 \x01(\v2\x19.google.protobuf.DurationR\x0eoldestReadyAge\x12\x1e\n" +
+	"\n" +
+	"duplicates\x18\x15 \x01(\x04R\n" +
+	"duplicates\x12)\n" +
+	"\x10outcomes_dropped\x18\x16 \x01(\x04R\x0foutcomesDropped\x12\x1b\n" +
+	"\tdedup_ids\x18\x17 \x01(\x04R\bdedupIds\x12\x1a\n" +
+	"\boutcomes\x18\x18 \x01(\x04R\boutcomes\x12%\n" +
+	"\x0egroups_blocked\x18\x19 \x01(\x04R\rgroupsBlocked\x12\x17\n" +
+	"\x04rate\x18\x1a \x01(\x01H\x00R\x04rate\x88\x01\x01\x12O\n" +
+	"\x16oldest_delayed_head_at\x18\x1b \x01(\v2\x1a.google.protobuf.TimestampR\x13oldestDelayedHeadAt\x12P\n" +
+	"\x17oldest_delayed_head_age\x18\x1c \x01(\v2\x19.google.protobuf.DurationR\x14oldestDelayedHeadAge\x12\x1a\n" +
+	"\bredriven\x18\x1d \x01(\x04R\bredriven\x12\x12\n" +
+	"\x04held\x185 \x01(\x04R\x04heldB\a\n" +
+	"\x05_rate\"\xaa\x02\n" +
+	"\rDeliveryLimit\x124\n" +
+	"\x04kind\x18\x01 \x01(\x0e2 .ticketrail.gosdk.wire.LimitKindR\x04kind\x12\x1e\n" +
+	"\n" +
+	"dependency\x18\x02 \x01(\tR\n" +
+	"dependency\x12\x12\n" +
+	"\x04free\x18\x03 \x01(\x04R\x04free\x120\n" +
+	"\x05since\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\x123\n" +
+	"\amore_at\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\x06moreAt\x12H\n" +
+	"\rbreaker_state\x18\x06 \x01(\x0e2#.ticketrail.gosdk.wire.BreakerStateR\fbreakerState\"\x89\x02\n" +
+	"\fQueueWorkers\x12\x1b\n" +
+	"\tno_worker\x18\x01 \x01(\bR\bnoWorker\x12#\n" +
+	"\rwaiting_sagas\x18\x02 \x03(\tR\fwaitingSagas\x12<\n" +
+	"\flast_seen_at\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\n" +
+	"lastSeenAt\x12;\n" +
+	"\vknown_since\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\n" +
+	"knownSince\x12<\n" +
+	"\aworkers\x18\x05 \x03(\v2\".ticketrail.gosdk.wire.QueueWorkerR\aworkers\"\x91\x01\n" +
+	"\vQueueWorker\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12<\n" +
+	"\flast_seen_at\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\n" +
+	"lastSeenAt\x12\x18\n" +
+	"\awaiting\x18\x03 \x01(\bR\awaiting\x12\x16\n" +
+	"\x06leases\x18\x04 \x01(\x04R\x06leases\"5\n" +
+	"\x06Origin\x12\x17\n" +
+	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12\x12\n" +
+	"\x04term\x18\x02 \x01(\x04R\x04term\"\x13\n" +
 	"\x11GetClusterRequest\"\xbb\x03\n" +
 	"\x12GetClusterResponse\x12\x1d\n" +
 	"\n" +
@@ -6766,23 +11053,31 @@ const file_ticketrail_gosdk_wire_proto_rawDesc = "" +
 	"\x06extend\x18\a \x01(\v2\x1d.ticketrail.gosdk.wire.ExtendH\x00R\x06extendB\t\n" +
 	"\averdict\"\x1d\n" +
 	"\x03Ack\x12\x16\n" +
-	"\x06output\x18\x01 \x01(\fR\x06output\"`\n" +
+	"\x06output\x18\x01 \x01(\fR\x06output\"\x9d\x01\n" +
 	"\x05Retry\x12\x12\n" +
 	"\x04code\x18\x01 \x01(\tR\x04code\x12\x12\n" +
 	"\x04text\x18\x02 \x01(\tR\x04text\x12/\n" +
-	"\x05delay\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\x05delay\"M\n" +
+	"\x05delay\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\x05delay\x12\x1a\n" +
+	"\bprogress\x18\x04 \x01(\fR\bprogress\x12\x1f\n" +
+	"\vstack_trace\x18\x05 \x01(\tR\n" +
+	"stackTrace\"\x8a\x01\n" +
 	"\x06Reject\x12\x12\n" +
 	"\x04code\x18\x01 \x01(\tR\x04code\x12\x12\n" +
 	"\x04text\x18\x02 \x01(\tR\x04text\x12\x1b\n" +
-	"\tno_effect\x18\x03 \x01(\bR\bnoEffect\"\t\n" +
-	"\aRelease\"\x86\x01\n" +
+	"\tno_effect\x18\x03 \x01(\bR\bnoEffect\x12\x1a\n" +
+	"\bprogress\x18\x04 \x01(\fR\bprogress\x12\x1f\n" +
+	"\vstack_trace\x18\x05 \x01(\tR\n" +
+	"stackTrace\"%\n" +
+	"\aRelease\x12\x1a\n" +
+	"\bprogress\x18\x01 \x01(\fR\bprogress\"\xa2\x01\n" +
 	"\vUnavailable\x12\x1e\n" +
 	"\n" +
 	"dependency\x18\x01 \x01(\tR\n" +
 	"dependency\x12\x12\n" +
 	"\x04code\x18\x02 \x01(\tR\x04code\x12\x12\n" +
 	"\x04text\x18\x03 \x01(\tR\x04text\x12/\n" +
-	"\x05delay\x18\x04 \x01(\v2\x19.google.protobuf.DurationR\x05delay\"9\n" +
+	"\x05delay\x18\x04 \x01(\v2\x19.google.protobuf.DurationR\x05delay\x12\x1a\n" +
+	"\bprogress\x18\x05 \x01(\fR\bprogress\"9\n" +
 	"\x06Extend\x12/\n" +
 	"\x05lease\x18\x01 \x01(\v2\x19.google.protobuf.DurationR\x05lease\"\\\n" +
 	"\aEnqueue\x12\x14\n" +
@@ -7068,7 +11363,7 @@ const file_ticketrail_gosdk_wire_proto_rawDesc = "" +
 	"deliveries\x12;\n" +
 	"\bposition\x18\x02 \x01(\v2\x1f.ticketrail.gosdk.wire.PositionR\bposition\x125\n" +
 	"\x06origin\x18\x03 \x01(\v2\x1d.ticketrail.gosdk.wire.OriginR\x06origin\x121\n" +
-	"\x06waited\x18\x04 \x01(\v2\x19.google.protobuf.DurationR\x06waited\"\xe5\x02\n" +
+	"\x06waited\x18\x04 \x01(\v2\x19.google.protobuf.DurationR\x06waited\"\xc9\x03\n" +
 	"\bDelivery\x128\n" +
 	"\amessage\x18\x01 \x01(\v2\x1e.ticketrail.gosdk.wire.MessageR\amessage\x12\x1f\n" +
 	"\vlease_token\x18\x02 \x01(\fR\n" +
@@ -7078,7 +11373,10 @@ const file_ticketrail_gosdk_wire_proto_rawDesc = "" +
 	"\bfailures\x18\x05 \x01(\rR\bfailures\x127\n" +
 	"\x04saga\x18\x06 \x01(\v2#.ticketrail.gosdk.wire.SagaDeliveryR\x04saga\x12\x18\n" +
 	"\alimited\x18\a \x01(\bR\alimited\x12&\n" +
-	"\x0fown_limits_only\x18\b \x01(\bR\rownLimitsOnly\"\xc7\x05\n" +
+	"\x0fown_limits_only\x18\b \x01(\bR\rownLimitsOnly\x12\x1a\n" +
+	"\bprogress\x18\t \x01(\fR\bprogress\x12F\n" +
+	"\x11first_enqueued_at\x18\n" +
+	" \x01(\v2\x1a.google.protobuf.TimestampR\x0ffirstEnqueuedAt\"\xc7\x05\n" +
 	"\aMessage\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x1c\n" +
 	"\tnamespace\x18\x02 \x01(\tR\tnamespace\x12\x14\n" +
@@ -7127,10 +11425,7 @@ const file_ticketrail_gosdk_wire_proto_rawDesc = "" +
 	"\aoutputs\x18\x05 \x03(\v20.ticketrail.gosdk.wire.SagaDelivery.OutputsEntryR\aoutputs\x1a:\n" +
 	"\fOutputsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\fR\x05value:\x028\x01\"5\n" +
-	"\x06Origin\x12\x17\n" +
-	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12\x12\n" +
-	"\x04term\x18\x02 \x01(\x04R\x04term\"\xd1\x01\n" +
+	"\x05value\x18\x02 \x01(\fR\x05value:\x028\x01\"\xd1\x01\n" +
 	"\rSettleRequest\x12?\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\v2 .ticketrail.gosdk.wire.RequestIdR\trequestId\x12C\n" +
@@ -7138,7 +11433,117 @@ const file_ticketrail_gosdk_wire_proto_rawDesc = "" +
 	"\x06fences\x18\x0f \x03(\v2\x1c.ticketrail.gosdk.wire.FenceR\x06fencesJ\x04\b\x03\x10\x04\"\x8c\x01\n" +
 	"\x0eSettleResponse\x12;\n" +
 	"\bposition\x18\x01 \x01(\v2\x1f.ticketrail.gosdk.wire.PositionR\bposition\x12=\n" +
-	"\aresults\x18\x02 \x03(\v2#.ticketrail.gosdk.wire.SettleResultR\aresults\"\xc4\x02\n" +
+	"\aresults\x18\x02 \x03(\v2#.ticketrail.gosdk.wire.SettleResultR\aresults\"\xce\x01\n" +
+	"\rExtendRequest\x12?\n" +
+	"\n" +
+	"request_id\x18\x01 \x01(\v2 .ticketrail.gosdk.wire.RequestIdR\trequestId\x12@\n" +
+	"\n" +
+	"extensions\x18\x02 \x03(\v2 .ticketrail.gosdk.wire.ExtensionR\n" +
+	"extensions\x124\n" +
+	"\x06fences\x18\x0f \x03(\v2\x1c.ticketrail.gosdk.wire.FenceR\x06fencesJ\x04\b\x03\x10\x04\"y\n" +
+	"\tExtension\x12\x1f\n" +
+	"\vlease_token\x18\x01 \x01(\fR\n" +
+	"leaseToken\x12/\n" +
+	"\x05lease\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\x05lease\x12\x1a\n" +
+	"\bprogress\x18\x03 \x01(\fR\bprogress\"\x8c\x01\n" +
+	"\x0eExtendResponse\x12;\n" +
+	"\bposition\x18\x01 \x01(\v2\x1f.ticketrail.gosdk.wire.PositionR\bposition\x12=\n" +
+	"\aresults\x18\x02 \x03(\v2#.ticketrail.gosdk.wire.ExtendResultR\aresults\"\x92\x01\n" +
+	"\fExtendResult\x12=\n" +
+	"\bextended\x18\x01 \x01(\v2\x1f.ticketrail.gosdk.wire.ExtendedH\x00R\bextended\x128\n" +
+	"\x05error\x18\x02 \x01(\v2 .ticketrail.gosdk.wire.ItemErrorH\x00R\x05errorB\t\n" +
+	"\aoutcome\"\xca\x01\n" +
+	"\n" +
+	"GetRequest\x12\x1d\n" +
+	"\n" +
+	"message_id\x18\x01 \x01(\tR\tmessageId\x12\x19\n" +
+	"\bstale_ok\x18\x02 \x01(\bR\astaleOk\x12\x1c\n" +
+	"\tnamespace\x18\x03 \x01(\tR\tnamespace\x12\x19\n" +
+	"\bdedup_id\x18\x05 \x01(\tR\adedupId\x12\x14\n" +
+	"\x05queue\x18\x06 \x01(\tR\x05queue\x12-\n" +
+	"\x04wait\x18\a \x01(\v2\x19.google.protobuf.DurationR\x04waitJ\x04\b\x04\x10\x05\"\xbc\x01\n" +
+	"\vGetResponse\x12<\n" +
+	"\amessage\x18\x01 \x01(\v2\".ticketrail.gosdk.wire.MessageInfoR\amessage\x125\n" +
+	"\x06origin\x18\x02 \x01(\v2\x1d.ticketrail.gosdk.wire.OriginR\x06origin\x128\n" +
+	"\aoutcome\x18\x03 \x01(\v2\x1e.ticketrail.gosdk.wire.OutcomeR\aoutcome\"\xa9\a\n" +
+	"\vMessageInfo\x128\n" +
+	"\amessage\x18\x01 \x01(\v2\x1e.ticketrail.gosdk.wire.MessageR\amessage\x129\n" +
+	"\x05state\x18\x02 \x01(\x0e2#.ticketrail.gosdk.wire.MessageStateR\x05state\x12\x1a\n" +
+	"\bsequence\x18\x03 \x01(\x04R\bsequence\x12\x1d\n" +
+	"\n" +
+	"size_bytes\x18\x04 \x01(\x04R\tsizeBytes\x12#\n" +
+	"\rreceive_count\x18\x05 \x01(\rR\freceiveCount\x12\x1a\n" +
+	"\bfailures\x18\x06 \x01(\rR\bfailures\x12=\n" +
+	"\favailable_at\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\vavailableAt\x122\n" +
+	"\x05lease\x18\b \x01(\v2\x1c.ticketrail.gosdk.wire.LeaseR\x05lease\x128\n" +
+	"\ahistory\x18\t \x03(\v2\x1e.ticketrail.gosdk.wire.FailureR\ahistory\x12%\n" +
+	"\x0egroup_position\x18\n" +
+	" \x01(\x04R\rgroupPosition\x12\x19\n" +
+	"\bdedup_id\x18\v \x01(\tR\adedupId\x129\n" +
+	"\n" +
+	"expires_at\x18\f \x01(\v2\x1a.google.protobuf.TimestampR\texpiresAt\x128\n" +
+	"\x05retry\x18\r \x01(\v2\".ticketrail.gosdk.wire.RetryPolicyR\x05retry\x12*\n" +
+	"\x11dead_letter_queue\x18\x0e \x01(\tR\x0fdeadLetterQueue\x127\n" +
+	"\x04saga\x18\x0f \x01(\v2#.ticketrail.gosdk.wire.SagaDeliveryR\x04saga\x12\x1a\n" +
+	"\bredrives\x18\x10 \x01(\rR\bredrives\x12\x14\n" +
+	"\x05holds\x18\x11 \x01(\rR\x05holds\x126\n" +
+	"\aheld_by\x18\x12 \x01(\v2\x1d.ticketrail.gosdk.wire.HeldByR\x06heldBy\x129\n" +
+	"\n" +
+	"not_before\x18\x13 \x01(\v2\x1a.google.protobuf.TimestampR\tnotBefore\x12\x1a\n" +
+	"\bprogress\x18\x14 \x01(\fR\bprogress\x12\x1f\n" +
+	"\vstack_trace\x18\x15 \x01(\tR\n" +
+	"stackTrace\"\x93\x01\n" +
+	"\x05Lease\x12\x16\n" +
+	"\x06worker\x18\x01 \x01(\tR\x06worker\x129\n" +
+	"\n" +
+	"granted_at\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\tgrantedAt\x127\n" +
+	"\tremaining\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\tremaining\"\xf8\x01\n" +
+	"\aFailure\x12\x16\n" +
+	"\x06worker\x18\x01 \x01(\tR\x06worker\x129\n" +
+	"\n" +
+	"started_at\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\tstartedAt\x127\n" +
+	"\tfailed_at\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\bfailedAt\x129\n" +
+	"\x05class\x18\x04 \x01(\x0e2#.ticketrail.gosdk.wire.FailureClassR\x05class\x12\x12\n" +
+	"\x04code\x18\x05 \x01(\tR\x04code\x12\x12\n" +
+	"\x04text\x18\x06 \x01(\tR\x04text\"\xc5\x01\n" +
+	"\x06HeldBy\x124\n" +
+	"\x05pause\x18\x01 \x01(\v2\x1c.ticketrail.gosdk.wire.PauseH\x00R\x05pause\x12<\n" +
+	"\x05limit\x18\x02 \x01(\v2$.ticketrail.gosdk.wire.DeliveryLimitH\x00R\x05limit\x12=\n" +
+	"\x05group\x18\x03 \x01(\v2%.ticketrail.gosdk.wire.EarlierMessageH\x00R\x05groupB\b\n" +
+	"\x06reason\"/\n" +
+	"\x0eEarlierMessage\x12\x1d\n" +
+	"\n" +
+	"message_id\x18\x01 \x01(\tR\tmessageId\"\xa9\x02\n" +
+	"\aOutcome\x12\x1d\n" +
+	"\n" +
+	"message_id\x18\x01 \x01(\tR\tmessageId\x12\x1c\n" +
+	"\tnamespace\x18\x02 \x01(\tR\tnamespace\x12\x14\n" +
+	"\x05queue\x18\x03 \x01(\tR\x05queue\x12;\n" +
+	"\vfinished_at\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\n" +
+	"finishedAt\x129\n" +
+	"\n" +
+	"kept_until\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\tkeptUntil\x12\x16\n" +
+	"\x06output\x18\x06 \x01(\fR\x06output\x12#\n" +
+	"\rreceive_count\x18\a \x01(\rR\freceiveCount\x12\x16\n" +
+	"\x06worker\x18\b \x01(\tR\x06worker\"\xe3\x01\n" +
+	"\rCancelRequest\x12?\n" +
+	"\n" +
+	"request_id\x18\x01 \x01(\v2 .ticketrail.gosdk.wire.RequestIdR\trequestId\x12\x1c\n" +
+	"\tnamespace\x18\x02 \x01(\tR\tnamespace\x12=\n" +
+	"\bmessages\x18\x03 \x03(\v2!.ticketrail.gosdk.wire.MessageRefR\bmessages\x124\n" +
+	"\x06fences\x18\x0f \x03(\v2\x1c.ticketrail.gosdk.wire.FenceR\x06fences\"\x8c\x01\n" +
+	"\x0eCancelResponse\x12;\n" +
+	"\bposition\x18\x01 \x01(\v2\x1f.ticketrail.gosdk.wire.PositionR\bposition\x12=\n" +
+	"\aresults\x18\x02 \x03(\v2#.ticketrail.gosdk.wire.CancelResultR\aresults\"\xed\x01\n" +
+	"\x11RescheduleRequest\x12?\n" +
+	"\n" +
+	"request_id\x18\x01 \x01(\v2 .ticketrail.gosdk.wire.RequestIdR\trequestId\x12\x1c\n" +
+	"\tnamespace\x18\x02 \x01(\tR\tnamespace\x12C\n" +
+	"\vreschedules\x18\x03 \x03(\v2!.ticketrail.gosdk.wire.RescheduleR\vreschedules\x124\n" +
+	"\x06fences\x18\x0f \x03(\v2\x1c.ticketrail.gosdk.wire.FenceR\x06fences\"\x94\x01\n" +
+	"\x12RescheduleResponse\x12;\n" +
+	"\bposition\x18\x01 \x01(\v2\x1f.ticketrail.gosdk.wire.PositionR\bposition\x12A\n" +
+	"\aresults\x18\x02 \x03(\v2'.ticketrail.gosdk.wire.RescheduleResultR\aresults\"\xc4\x02\n" +
 	"\x0eGetSagaRequest\x122\n" +
 	"\x04saga\x18\x01 \x01(\v2\x1e.ticketrail.gosdk.wire.SagaKeyR\x04saga\x12\x16\n" +
 	"\x06shadow\x18\x02 \x01(\bR\x06shadow\x12#\n" +
@@ -7157,7 +11562,7 @@ const file_ticketrail_gosdk_wire_proto_rawDesc = "" +
 	"\x05items\x18\x03 \x03(\v2\x1f.ticketrail.gosdk.wire.SagaItemR\x05items\x12 \n" +
 	"\tnext_item\x18\x04 \x01(\rH\x00R\bnextItem\x88\x01\x01B\f\n" +
 	"\n" +
-	"_next_item\"\xbd\a\n" +
+	"_next_item\"\xfb\a\n" +
 	"\x04Saga\x120\n" +
 	"\x03key\x18\x01 \x01(\v2\x1e.ticketrail.gosdk.wire.SagaKeyR\x03key\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\rR\aversion\x126\n" +
@@ -7184,11 +11589,12 @@ const file_ticketrail_gosdk_wire_proto_rawDesc = "" +
 	"\bpriority\x18\x12 \x01(\rH\x00R\bpriority\x88\x01\x01\x12B\n" +
 	"\aheaders\x18\x13 \x03(\v2(.ticketrail.gosdk.wire.Saga.HeadersEntryR\aheaders\x12\x18\n" +
 	"\afailing\x18\x14 \x01(\bR\afailing\x12?\n" +
-	"\acurrent\x18\x15 \x03(\v2%.ticketrail.gosdk.wire.SagaStepStatusR\acurrent\x1a:\n" +
+	"\acurrent\x18\x15 \x03(\v2%.ticketrail.gosdk.wire.SagaStepStatusR\acurrent\x12<\n" +
+	"\afailure\x18\x16 \x01(\v2\".ticketrail.gosdk.wire.SagaFailureR\afailure\x1a:\n" +
 	"\fHeadersEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\v\n" +
-	"\t_priority\"\xc3\x06\n" +
+	"\t_priority\"\xdf\x06\n" +
 	"\x0eSagaStepStatus\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12:\n" +
 	"\x05state\x18\x02 \x01(\x0e2$.ticketrail.gosdk.wire.SagaStepStateR\x05state\x120\n" +
@@ -7211,24 +11617,14 @@ const file_ticketrail_gosdk_wire_proto_rawDesc = "" +
 	"\x04past\x18\x10 \x03(\v2'.ticketrail.gosdk.wire.SagaPastAttemptsR\x04past\x126\n" +
 	"\x05items\x18\x11 \x01(\v2 .ticketrail.gosdk.wire.SagaItemsR\x05items\x12\x1b\n" +
 	"\tno_worker\x18\x12 \x01(\bR\bnoWorker\x12\x17\n" +
-	"\aheld_by\x18\x13 \x01(\tR\x06heldBy\"\xf8\x01\n" +
-	"\aFailure\x12\x16\n" +
-	"\x06worker\x18\x01 \x01(\tR\x06worker\x129\n" +
-	"\n" +
-	"started_at\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\tstartedAt\x127\n" +
-	"\tfailed_at\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\bfailedAt\x129\n" +
-	"\x05class\x18\x04 \x01(\x0e2#.ticketrail.gosdk.wire.FailureClassR\x05class\x12\x12\n" +
-	"\x04code\x18\x05 \x01(\tR\x04code\x12\x12\n" +
-	"\x04text\x18\x06 \x01(\tR\x04text\"\x93\x01\n" +
-	"\x05Lease\x12\x16\n" +
-	"\x06worker\x18\x01 \x01(\tR\x06worker\x129\n" +
-	"\n" +
-	"granted_at\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\tgrantedAt\x127\n" +
-	"\tremaining\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\tremaining\"\x85\x01\n" +
+	"\aheld_by\x18\x13 \x01(\tR\x06heldBy\x12\x1a\n" +
+	"\bprogress\x18\x14 \x01(\fR\bprogress\"\xa6\x01\n" +
 	"\x10SagaPastAttempts\x12\x12\n" +
 	"\x04undo\x18\x01 \x01(\bR\x04undo\x12\x1a\n" +
 	"\bfailures\x18\x02 \x01(\x04R\bfailures\x12A\n" +
-	"\flast_failure\x18\x03 \x01(\v2\x1e.ticketrail.gosdk.wire.FailureR\vlastFailure\"\x9e\x01\n" +
+	"\flast_failure\x18\x03 \x01(\v2\x1e.ticketrail.gosdk.wire.FailureR\vlastFailure\x12\x1f\n" +
+	"\vstack_trace\x18\x04 \x01(\tR\n" +
+	"stackTrace\"\x9e\x01\n" +
 	"\tSagaItems\x12\x14\n" +
 	"\x05count\x18\x01 \x01(\rR\x05count\x12\x14\n" +
 	"\x05begun\x18\x02 \x01(\rR\x05begun\x12\x12\n" +
@@ -7240,10 +11636,124 @@ const file_ticketrail_gosdk_wire_proto_rawDesc = "" +
 	"\x04type\x18\x02 \x01(\tR\x04type\x12\x12\n" +
 	"\x04step\x18\x03 \x01(\tR\x04step\x12\x12\n" +
 	"\x04code\x18\x04 \x01(\tR\x04code\x12\x12\n" +
-	"\x04text\x18\x05 \x01(\tR\x04text\"]\n" +
+	"\x04text\x18\x05 \x01(\tR\x04text\"I\n" +
+	"\vSagaFailure\x12\x12\n" +
+	"\x04step\x18\x01 \x01(\tR\x04step\x12\x12\n" +
+	"\x04code\x18\x02 \x01(\tR\x04code\x12\x12\n" +
+	"\x04text\x18\x03 \x01(\tR\x04text\"]\n" +
 	"\bSagaItem\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\rR\x05index\x12;\n" +
-	"\x05steps\x18\x02 \x03(\v2%.ticketrail.gosdk.wire.SagaStepStatusR\x05steps\"\x9a\x02\n" +
+	"\x05steps\x18\x02 \x03(\v2%.ticketrail.gosdk.wire.SagaStepStatusR\x05steps\"\xd4\x01\n" +
+	"\x12PutScheduleRequest\x12?\n" +
+	"\n" +
+	"request_id\x18\x01 \x01(\v2 .ticketrail.gosdk.wire.RequestIdR\trequestId\x12\x1c\n" +
+	"\tnamespace\x18\x02 \x01(\tR\tnamespace\x12\x1a\n" +
+	"\bschedule\x18\x03 \x01(\tR\bschedule\x12C\n" +
+	"\bsettings\x18\x04 \x01(\v2'.ticketrail.gosdk.wire.ScheduleSettingsR\bsettings\"\xd4\x03\n" +
+	"\x10ScheduleSettings\x12\x1e\n" +
+	"\n" +
+	"expression\x18\x01 \x01(\tR\n" +
+	"expression\x12\x1b\n" +
+	"\ttime_zone\x18\x02 \x01(\tR\btimeZone\x128\n" +
+	"\aoverlap\x18\x03 \x01(\x0e2\x1e.ticketrail.gosdk.wire.OverlapR\aoverlap\x12\x1e\n" +
+	"\bcatch_up\x18\x04 \x01(\rH\x01R\acatchUp\x88\x01\x01\x120\n" +
+	"\x05start\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\x05start\x12,\n" +
+	"\x03end\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\x03end\x12:\n" +
+	"\aenqueue\x18\n" +
+	" \x01(\v2\x1e.ticketrail.gosdk.wire.EnqueueH\x00R\aenqueue\x12:\n" +
+	"\apublish\x18\v \x01(\v2\x1e.ticketrail.gosdk.wire.PublishH\x00R\apublish\x12:\n" +
+	"\x04saga\x18\f \x01(\v2$.ticketrail.gosdk.wire.ScheduledSagaH\x00R\x04sagaB\b\n" +
+	"\x06targetB\v\n" +
+	"\t_catch_up\"\x89\x01\n" +
+	"\rScheduledSaga\x12\x1e\n" +
+	"\n" +
+	"definition\x18\x01 \x01(\tR\n" +
+	"definition\x12\x14\n" +
+	"\x05input\x18\x02 \x01(\fR\x05input\x12!\n" +
+	"\fcontent_type\x18\x03 \x01(\tR\vcontentType\x12\x1f\n" +
+	"\vsearch_keys\x18\x04 \x03(\tR\n" +
+	"searchKeys\"\xa5\x01\n" +
+	"\x13PutScheduleResponse\x12;\n" +
+	"\bposition\x18\x01 \x01(\v2\x1f.ticketrail.gosdk.wire.PositionR\bposition\x12\x18\n" +
+	"\acreated\x18\x02 \x01(\bR\acreated\x127\n" +
+	"\tnext_runs\x18\x03 \x03(\v2\x1a.google.protobuf.TimestampR\bnextRuns\"\x8c\x01\n" +
+	"\x12GetScheduleRequest\x12\x1c\n" +
+	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x1a\n" +
+	"\bschedule\x18\x02 \x01(\tR\bschedule\x12\x1b\n" +
+	"\tnext_runs\x18\x03 \x01(\rR\bnextRuns\x12\x19\n" +
+	"\bstale_ok\x18\x04 \x01(\bR\astaleOkJ\x04\b\x05\x10\x06\"\x8d\x01\n" +
+	"\x13GetScheduleResponse\x12?\n" +
+	"\bschedule\x18\x01 \x01(\v2#.ticketrail.gosdk.wire.ScheduleInfoR\bschedule\x125\n" +
+	"\x06origin\x18\x02 \x01(\v2\x1d.ticketrail.gosdk.wire.OriginR\x06origin\"\xb1\x03\n" +
+	"\fScheduleInfo\x12\x1c\n" +
+	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x12\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\x12C\n" +
+	"\bsettings\x18\x03 \x01(\v2'.ticketrail.gosdk.wire.ScheduleSettingsR\bsettings\x129\n" +
+	"\n" +
+	"created_at\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\tcreatedAt\x122\n" +
+	"\x05pause\x18\x05 \x01(\v2\x1c.ticketrail.gosdk.wire.PauseR\x05pause\x127\n" +
+	"\tnext_runs\x18\x06 \x03(\v2\x1a.google.protobuf.TimestampR\bnextRuns\x126\n" +
+	"\x04runs\x18\a \x03(\v2\".ticketrail.gosdk.wire.ScheduleRunR\x04runs\x12\x18\n" +
+	"\astarted\x18\b \x01(\x04R\astarted\x12\x18\n" +
+	"\askipped\x18\t \x01(\x04R\askipped\x12\x16\n" +
+	"\x06missed\x18\n" +
+	" \x01(\x04R\x06missed\"\xcf\x02\n" +
+	"\vScheduleRun\x129\n" +
+	"\n" +
+	"planned_at\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\tplannedAt\x12\x14\n" +
+	"\x05count\x18\x02 \x01(\x04R\x05count\x12;\n" +
+	"\aoutcome\x18\x03 \x01(\x0e2!.ticketrail.gosdk.wire.RunOutcomeR\aoutcome\x12*\n" +
+	"\x02at\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x02at\x12\x1d\n" +
+	"\n" +
+	"message_id\x18\x05 \x01(\tR\tmessageId\x12\x19\n" +
+	"\bevent_id\x18\x06 \x01(\tR\aeventId\x122\n" +
+	"\x04saga\x18\a \x01(\v2\x1e.ticketrail.gosdk.wire.SagaKeyR\x04saga\x12\x18\n" +
+	"\arefusal\x18\b \x01(\tR\arefusal\"\x97\x01\n" +
+	"\x14ListSchedulesRequest\x12\x1c\n" +
+	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x1b\n" +
+	"\tpage_size\x18\x02 \x01(\rR\bpageSize\x12\x1d\n" +
+	"\n" +
+	"page_token\x18\x03 \x01(\tR\tpageToken\x12\x19\n" +
+	"\bstale_ok\x18\x04 \x01(\bR\astaleOkJ\x04\b\x05\x10\x06J\x04\b\x06\x10\a\"\xb9\x01\n" +
+	"\x15ListSchedulesResponse\x12A\n" +
+	"\tschedules\x18\x01 \x03(\v2#.ticketrail.gosdk.wire.ScheduleInfoR\tschedules\x12&\n" +
+	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\x125\n" +
+	"\x06origin\x18\x03 \x01(\v2\x1d.ticketrail.gosdk.wire.OriginR\x06origin\"\xc5\x01\n" +
+	"\x14PauseScheduleRequest\x12?\n" +
+	"\n" +
+	"request_id\x18\x01 \x01(\v2 .ticketrail.gosdk.wire.RequestIdR\trequestId\x12\x1c\n" +
+	"\tnamespace\x18\x02 \x01(\tR\tnamespace\x12\x1a\n" +
+	"\bschedule\x18\x03 \x01(\tR\bschedule\x122\n" +
+	"\x05pause\x18\x04 \x01(\v2\x1c.ticketrail.gosdk.wire.PauseR\x05pause\"T\n" +
+	"\x15PauseScheduleResponse\x12;\n" +
+	"\bposition\x18\x01 \x01(\v2\x1f.ticketrail.gosdk.wire.PositionR\bposition\"\x92\x01\n" +
+	"\x15ResumeScheduleRequest\x12?\n" +
+	"\n" +
+	"request_id\x18\x01 \x01(\v2 .ticketrail.gosdk.wire.RequestIdR\trequestId\x12\x1c\n" +
+	"\tnamespace\x18\x02 \x01(\tR\tnamespace\x12\x1a\n" +
+	"\bschedule\x18\x03 \x01(\tR\bschedule\"U\n" +
+	"\x16ResumeScheduleResponse\x12;\n" +
+	"\bposition\x18\x01 \x01(\v2\x1f.ticketrail.gosdk.wire.PositionR\bposition\"\x93\x01\n" +
+	"\x16TriggerScheduleRequest\x12?\n" +
+	"\n" +
+	"request_id\x18\x01 \x01(\v2 .ticketrail.gosdk.wire.RequestIdR\trequestId\x12\x1c\n" +
+	"\tnamespace\x18\x02 \x01(\tR\tnamespace\x12\x1a\n" +
+	"\bschedule\x18\x03 \x01(\tR\bschedule\"\xff\x01\n" +
+	"\x17TriggerScheduleResponse\x12;\n" +
+	"\bposition\x18\x01 \x01(\v2\x1f.ticketrail.gosdk.wire.PositionR\bposition\x12\x1d\n" +
+	"\n" +
+	"message_id\x18\x02 \x01(\tR\tmessageId\x129\n" +
+	"\n" +
+	"planned_at\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\tplannedAt\x12\x19\n" +
+	"\bevent_id\x18\x04 \x01(\tR\aeventId\x122\n" +
+	"\x04saga\x18\x05 \x01(\v2\x1e.ticketrail.gosdk.wire.SagaKeyR\x04saga\"\x92\x01\n" +
+	"\x15DeleteScheduleRequest\x12?\n" +
+	"\n" +
+	"request_id\x18\x01 \x01(\v2 .ticketrail.gosdk.wire.RequestIdR\trequestId\x12\x1c\n" +
+	"\tnamespace\x18\x02 \x01(\tR\tnamespace\x12\x1a\n" +
+	"\bschedule\x18\x03 \x01(\tR\bschedule\"U\n" +
+	"\x16DeleteScheduleResponse\x12;\n" +
+	"\bposition\x18\x01 \x01(\v2\x1f.ticketrail.gosdk.wire.PositionR\bposition\"\x9a\x02\n" +
 	"\x0ePublishRequest\x12?\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\v2 .ticketrail.gosdk.wire.RequestIdR\trequestId\x12\x1c\n" +
@@ -7254,7 +11764,30 @@ const file_ticketrail_gosdk_wire_proto_rawDesc = "" +
 	"\x06fences\x18\x0f \x03(\v2\x1c.ticketrail.gosdk.wire.FenceR\x06fences\"\x8e\x01\n" +
 	"\x0fPublishResponse\x12;\n" +
 	"\bposition\x18\x01 \x01(\v2\x1f.ticketrail.gosdk.wire.PositionR\bposition\x12>\n" +
-	"\aresults\x18\x02 \x03(\v2$.ticketrail.gosdk.wire.PublishResultR\aresults*\xf2\x01\n" +
+	"\aresults\x18\x02 \x03(\v2$.ticketrail.gosdk.wire.PublishResultR\aresults*\x95\x01\n" +
+	"\x0eOnGroupFailure\x12 \n" +
+	"\x1cON_GROUP_FAILURE_UNSPECIFIED\x10\x00\x12\x1d\n" +
+	"\x19ON_GROUP_FAILURE_CONTINUE\x10\x01\x12\x1a\n" +
+	"\x16ON_GROUP_FAILURE_BLOCK\x10\x02\x12&\n" +
+	"\"ON_GROUP_FAILURE_DEAD_LETTER_GROUP\x10\x03*X\n" +
+	"\tOnExpired\x12\x1a\n" +
+	"\x16ON_EXPIRED_UNSPECIFIED\x10\x00\x12\x13\n" +
+	"\x0fON_EXPIRED_DROP\x10\x01\x12\x1a\n" +
+	"\x16ON_EXPIRED_DEAD_LETTER\x10\x02*`\n" +
+	"\vOnExhausted\x12\x1c\n" +
+	"\x18ON_EXHAUSTED_UNSPECIFIED\x10\x00\x12\x1c\n" +
+	"\x18ON_EXHAUSTED_DEAD_LETTER\x10\x01\x12\x15\n" +
+	"\x11ON_EXHAUSTED_DROP\x10\x02*k\n" +
+	"\tLimitKind\x12\x1a\n" +
+	"\x16LIMIT_KIND_UNSPECIFIED\x10\x00\x12\x15\n" +
+	"\x11LIMIT_KIND_LEASES\x10\x01\x12\x13\n" +
+	"\x0fLIMIT_KIND_RATE\x10\x02\x12\x16\n" +
+	"\x12LIMIT_KIND_BREAKER\x10\x03*|\n" +
+	"\fBreakerState\x12\x1d\n" +
+	"\x19BREAKER_STATE_UNSPECIFIED\x10\x00\x12\x18\n" +
+	"\x14BREAKER_STATE_CLOSED\x10\x01\x12\x16\n" +
+	"\x12BREAKER_STATE_OPEN\x10\x02\x12\x1b\n" +
+	"\x17BREAKER_STATE_HALF_OPEN\x10\x03*\xf2\x01\n" +
 	"\n" +
 	"FirstState\x12\x1b\n" +
 	"\x17FIRST_STATE_UNSPECIFIED\x10\x00\x12\x17\n" +
@@ -7278,7 +11811,18 @@ const file_ticketrail_gosdk_wire_proto_rawDesc = "" +
 	"\x12SAGA_PHASE_RUNNING\x10\x01\x12\x1b\n" +
 	"\x17SAGA_PHASE_COMPENSATING\x10\x02\x12\x18\n" +
 	"\x14SAGA_PHASE_COMPLETED\x10\x03\x12\x1a\n" +
-	"\x16SAGA_PHASE_COMPENSATED\x10\x04*\xe8\x02\n" +
+	"\x16SAGA_PHASE_COMPENSATED\x10\x04*\x96\x01\n" +
+	"\fMessageState\x12\x1d\n" +
+	"\x19MESSAGE_STATE_UNSPECIFIED\x10\x00\x12\x19\n" +
+	"\x15MESSAGE_STATE_DELAYED\x10\x01\x12\x17\n" +
+	"\x13MESSAGE_STATE_READY\x10\x02\x12\x19\n" +
+	"\x15MESSAGE_STATE_BLOCKED\x10\x03\x12\x18\n" +
+	"\x14MESSAGE_STATE_LEASED\x10\x04*\x88\x01\n" +
+	"\fFailureClass\x12\x1d\n" +
+	"\x19FAILURE_CLASS_UNSPECIFIED\x10\x00\x12\x1b\n" +
+	"\x17FAILURE_CLASS_TRANSIENT\x10\x01\x12\x1b\n" +
+	"\x17FAILURE_CLASS_PERMANENT\x10\x02\x12\x1f\n" +
+	"\x1bFAILURE_CLASS_LEASE_EXPIRED\x10\x03*\xe8\x02\n" +
 	"\rSagaStepState\x12\x1f\n" +
 	"\x1bSAGA_STEP_STATE_UNSPECIFIED\x10\x00\x12\x1b\n" +
 	"\x17SAGA_STEP_STATE_PENDING\x10\x01\x12\x18\n" +
@@ -7292,12 +11836,35 @@ const file_ticketrail_gosdk_wire_proto_rawDesc = "" +
 	"\x18SAGA_STEP_STATE_GIVEN_UP\x10\t\x12\x1b\n" +
 	"\x17SAGA_STEP_STATE_SKIPPED\x10\n" +
 	"\x12\x1d\n" +
-	"\x19SAGA_STEP_STATE_CANCELLED\x10\v*\x88\x01\n" +
-	"\fFailureClass\x12\x1d\n" +
-	"\x19FAILURE_CLASS_UNSPECIFIED\x10\x00\x12\x1b\n" +
-	"\x17FAILURE_CLASS_TRANSIENT\x10\x01\x12\x1b\n" +
-	"\x17FAILURE_CLASS_PERMANENT\x10\x02\x12\x1f\n" +
-	"\x1bFAILURE_CLASS_LEASE_EXPIRED\x10\x03B8Z6github.com/ticketrail/ticketrail/sdks/go/internal/wireb\x06proto3"
+	"\x19SAGA_STEP_STATE_CANCELLED\x10\v*^\n" +
+	"\aOverlap\x12\x17\n" +
+	"\x13OVERLAP_UNSPECIFIED\x10\x00\x12\x12\n" +
+	"\x0eOVERLAP_FORBID\x10\x01\x12\x11\n" +
+	"\rOVERLAP_ALLOW\x10\x02\x12\x13\n" +
+	"\x0fOVERLAP_REPLACE\x10\x03*\xbc\x04\n" +
+	"\n" +
+	"RunOutcome\x12\x1b\n" +
+	"\x17RUN_OUTCOME_UNSPECIFIED\x10\x00\x12\x1a\n" +
+	"\x16RUN_OUTCOME_UNFINISHED\x10\x01\x12\x15\n" +
+	"\x11RUN_OUTCOME_ACKED\x10\x02\x12\x1d\n" +
+	"\x19RUN_OUTCOME_DEAD_LETTERED\x10\x03\x12\x17\n" +
+	"\x13RUN_OUTCOME_EXPIRED\x10\x04\x12\x17\n" +
+	"\x13RUN_OUTCOME_DROPPED\x10\x05\x12\x19\n" +
+	"\x15RUN_OUTCOME_CANCELLED\x10\x06\x12\x16\n" +
+	"\x12RUN_OUTCOME_PURGED\x10\a\x12\x17\n" +
+	"\x13RUN_OUTCOME_SKIPPED\x10\b\x12\x14\n" +
+	"\x10RUN_OUTCOME_LATE\x10\t\x12\x1f\n" +
+	"\x1bRUN_OUTCOME_QUEUE_NOT_FOUND\x10\n" +
+	"\x12\x1c\n" +
+	"\x18RUN_OUTCOME_QUEUE_CLOSED\x10\v\x12\x17\n" +
+	"\x13RUN_OUTCOME_REFUSED\x10\f\x12\x19\n" +
+	"\x15RUN_OUTCOME_PUBLISHED\x10\r\x12\x19\n" +
+	"\x15RUN_OUTCOME_COMPLETED\x10\x0e\x12\x1b\n" +
+	"\x17RUN_OUTCOME_COMPENSATED\x10\x0f\x12\x1f\n" +
+	"\x1bRUN_OUTCOME_TOPIC_NOT_FOUND\x10\x10\x12)\n" +
+	"%RUN_OUTCOME_SAGA_DEFINITION_NOT_FOUND\x10\x11\x12\x1a\n" +
+	"\x16RUN_OUTCOME_QUEUE_FULL\x10\x12\x12\x18\n" +
+	"\x14RUN_OUTCOME_TOO_MANY\x10\x13B8Z6github.com/ticketrail/ticketrail/sdks/go/internal/wireb\x06proto3"
 
 var (
 	file_ticketrail_gosdk_wire_proto_rawDescOnce sync.Once
@@ -7311,284 +11878,447 @@ func file_ticketrail_gosdk_wire_proto_rawDescGZIP() []byte {
 	return file_ticketrail_gosdk_wire_proto_rawDescData
 }
 
-var file_ticketrail_gosdk_wire_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
-var file_ticketrail_gosdk_wire_proto_msgTypes = make([]protoimpl.MessageInfo, 91)
+var file_ticketrail_gosdk_wire_proto_enumTypes = make([]protoimpl.EnumInfo, 13)
+var file_ticketrail_gosdk_wire_proto_msgTypes = make([]protoimpl.MessageInfo, 136)
 var file_ticketrail_gosdk_wire_proto_goTypes = []any{
-	(FirstState)(0),               // 0: ticketrail.gosdk.wire.FirstState
-	(DeadLetterReason)(0),         // 1: ticketrail.gosdk.wire.DeadLetterReason
-	(SagaPhase)(0),                // 2: ticketrail.gosdk.wire.SagaPhase
-	(SagaStepState)(0),            // 3: ticketrail.gosdk.wire.SagaStepState
-	(FailureClass)(0),             // 4: ticketrail.gosdk.wire.FailureClass
-	(*GetClusterRequest)(nil),     // 5: ticketrail.gosdk.wire.GetClusterRequest
-	(*GetClusterResponse)(nil),    // 6: ticketrail.gosdk.wire.GetClusterResponse
-	(*ClusterMember)(nil),         // 7: ticketrail.gosdk.wire.ClusterMember
-	(*ClusterRecovery)(nil),       // 8: ticketrail.gosdk.wire.ClusterRecovery
-	(*RaftGroup)(nil),             // 9: ticketrail.gosdk.wire.RaftGroup
-	(*CommitRequest)(nil),         // 10: ticketrail.gosdk.wire.CommitRequest
-	(*RequestId)(nil),             // 11: ticketrail.gosdk.wire.RequestId
-	(*Settlement)(nil),            // 12: ticketrail.gosdk.wire.Settlement
-	(*Ack)(nil),                   // 13: ticketrail.gosdk.wire.Ack
-	(*Retry)(nil),                 // 14: ticketrail.gosdk.wire.Retry
-	(*Reject)(nil),                // 15: ticketrail.gosdk.wire.Reject
-	(*Release)(nil),               // 16: ticketrail.gosdk.wire.Release
-	(*Unavailable)(nil),           // 17: ticketrail.gosdk.wire.Unavailable
-	(*Extend)(nil),                // 18: ticketrail.gosdk.wire.Extend
-	(*Enqueue)(nil),               // 19: ticketrail.gosdk.wire.Enqueue
-	(*NewMessage)(nil),            // 20: ticketrail.gosdk.wire.NewMessage
-	(*RetryPolicy)(nil),           // 21: ticketrail.gosdk.wire.RetryPolicy
-	(*Publish)(nil),               // 22: ticketrail.gosdk.wire.Publish
-	(*NewEvent)(nil),              // 23: ticketrail.gosdk.wire.NewEvent
-	(*MessageRef)(nil),            // 24: ticketrail.gosdk.wire.MessageRef
-	(*DedupRef)(nil),              // 25: ticketrail.gosdk.wire.DedupRef
-	(*Reschedule)(nil),            // 26: ticketrail.gosdk.wire.Reschedule
-	(*SagaPart)(nil),              // 27: ticketrail.gosdk.wire.SagaPart
-	(*StartSagaRequest)(nil),      // 28: ticketrail.gosdk.wire.StartSagaRequest
-	(*SagaKey)(nil),               // 29: ticketrail.gosdk.wire.SagaKey
-	(*Fence)(nil),                 // 30: ticketrail.gosdk.wire.Fence
-	(*CompleteStepRequest)(nil),   // 31: ticketrail.gosdk.wire.CompleteStepRequest
-	(*StepFailure)(nil),           // 32: ticketrail.gosdk.wire.StepFailure
-	(*RetryStepRequest)(nil),      // 33: ticketrail.gosdk.wire.RetryStepRequest
-	(*CancelSagaRequest)(nil),     // 34: ticketrail.gosdk.wire.CancelSagaRequest
-	(*CommitResponse)(nil),        // 35: ticketrail.gosdk.wire.CommitResponse
-	(*Position)(nil),              // 36: ticketrail.gosdk.wire.Position
-	(*SettleResult)(nil),          // 37: ticketrail.gosdk.wire.SettleResult
-	(*Acked)(nil),                 // 38: ticketrail.gosdk.wire.Acked
-	(*DeadLettered)(nil),          // 39: ticketrail.gosdk.wire.DeadLettered
-	(*Delayed)(nil),               // 40: ticketrail.gosdk.wire.Delayed
-	(*Ready)(nil),                 // 41: ticketrail.gosdk.wire.Ready
-	(*ItemError)(nil),             // 42: ticketrail.gosdk.wire.ItemError
-	(*Purged)(nil),                // 43: ticketrail.gosdk.wire.Purged
-	(*Expired)(nil),               // 44: ticketrail.gosdk.wire.Expired
-	(*Dropped)(nil),               // 45: ticketrail.gosdk.wire.Dropped
-	(*Extended)(nil),              // 46: ticketrail.gosdk.wire.Extended
-	(*EnqueueResult)(nil),         // 47: ticketrail.gosdk.wire.EnqueueResult
-	(*Enqueued)(nil),              // 48: ticketrail.gosdk.wire.Enqueued
-	(*FirstMessage)(nil),          // 49: ticketrail.gosdk.wire.FirstMessage
-	(*PublishResult)(nil),         // 50: ticketrail.gosdk.wire.PublishResult
-	(*Published)(nil),             // 51: ticketrail.gosdk.wire.Published
-	(*CancelResult)(nil),          // 52: ticketrail.gosdk.wire.CancelResult
-	(*Cancelled)(nil),             // 53: ticketrail.gosdk.wire.Cancelled
-	(*NotFound)(nil),              // 54: ticketrail.gosdk.wire.NotFound
-	(*RescheduleResult)(nil),      // 55: ticketrail.gosdk.wire.RescheduleResult
-	(*Rescheduled)(nil),           // 56: ticketrail.gosdk.wire.Rescheduled
-	(*SagaPartResult)(nil),        // 57: ticketrail.gosdk.wire.SagaPartResult
-	(*StartSagaResponse)(nil),     // 58: ticketrail.gosdk.wire.StartSagaResponse
-	(*CompleteStepResponse)(nil),  // 59: ticketrail.gosdk.wire.CompleteStepResponse
-	(*RetryStepResponse)(nil),     // 60: ticketrail.gosdk.wire.RetryStepResponse
-	(*CancelSagaResponse)(nil),    // 61: ticketrail.gosdk.wire.CancelSagaResponse
-	(*EnqueueRequest)(nil),        // 62: ticketrail.gosdk.wire.EnqueueRequest
-	(*EnqueueResponse)(nil),       // 63: ticketrail.gosdk.wire.EnqueueResponse
-	(*ReceiveRequest)(nil),        // 64: ticketrail.gosdk.wire.ReceiveRequest
-	(*ReceiveResponse)(nil),       // 65: ticketrail.gosdk.wire.ReceiveResponse
-	(*Delivery)(nil),              // 66: ticketrail.gosdk.wire.Delivery
-	(*Message)(nil),               // 67: ticketrail.gosdk.wire.Message
-	(*DeadLetter)(nil),            // 68: ticketrail.gosdk.wire.DeadLetter
-	(*EventHeader)(nil),           // 69: ticketrail.gosdk.wire.EventHeader
-	(*SagaDelivery)(nil),          // 70: ticketrail.gosdk.wire.SagaDelivery
-	(*Origin)(nil),                // 71: ticketrail.gosdk.wire.Origin
-	(*SettleRequest)(nil),         // 72: ticketrail.gosdk.wire.SettleRequest
-	(*SettleResponse)(nil),        // 73: ticketrail.gosdk.wire.SettleResponse
-	(*GetSagaRequest)(nil),        // 74: ticketrail.gosdk.wire.GetSagaRequest
-	(*GetSagaResponse)(nil),       // 75: ticketrail.gosdk.wire.GetSagaResponse
-	(*Saga)(nil),                  // 76: ticketrail.gosdk.wire.Saga
-	(*SagaStepStatus)(nil),        // 77: ticketrail.gosdk.wire.SagaStepStatus
-	(*Failure)(nil),               // 78: ticketrail.gosdk.wire.Failure
-	(*Lease)(nil),                 // 79: ticketrail.gosdk.wire.Lease
-	(*SagaPastAttempts)(nil),      // 80: ticketrail.gosdk.wire.SagaPastAttempts
-	(*SagaItems)(nil),             // 81: ticketrail.gosdk.wire.SagaItems
-	(*SagaEvent)(nil),             // 82: ticketrail.gosdk.wire.SagaEvent
-	(*SagaItem)(nil),              // 83: ticketrail.gosdk.wire.SagaItem
-	(*PublishRequest)(nil),        // 84: ticketrail.gosdk.wire.PublishRequest
-	(*PublishResponse)(nil),       // 85: ticketrail.gosdk.wire.PublishResponse
-	nil,                           // 86: ticketrail.gosdk.wire.NewMessage.TagsEntry
-	nil,                           // 87: ticketrail.gosdk.wire.NewMessage.HeadersEntry
-	nil,                           // 88: ticketrail.gosdk.wire.NewEvent.TagsEntry
-	nil,                           // 89: ticketrail.gosdk.wire.NewEvent.HeadersEntry
-	nil,                           // 90: ticketrail.gosdk.wire.StartSagaRequest.HeadersEntry
-	nil,                           // 91: ticketrail.gosdk.wire.ItemError.MetadataEntry
-	nil,                           // 92: ticketrail.gosdk.wire.Message.TagsEntry
-	nil,                           // 93: ticketrail.gosdk.wire.Message.HeadersEntry
-	nil,                           // 94: ticketrail.gosdk.wire.SagaDelivery.OutputsEntry
-	nil,                           // 95: ticketrail.gosdk.wire.Saga.HeadersEntry
-	(*timestamppb.Timestamp)(nil), // 96: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),   // 97: google.protobuf.Duration
+	(OnGroupFailure)(0),             // 0: ticketrail.gosdk.wire.OnGroupFailure
+	(OnExpired)(0),                  // 1: ticketrail.gosdk.wire.OnExpired
+	(OnExhausted)(0),                // 2: ticketrail.gosdk.wire.OnExhausted
+	(LimitKind)(0),                  // 3: ticketrail.gosdk.wire.LimitKind
+	(BreakerState)(0),               // 4: ticketrail.gosdk.wire.BreakerState
+	(FirstState)(0),                 // 5: ticketrail.gosdk.wire.FirstState
+	(DeadLetterReason)(0),           // 6: ticketrail.gosdk.wire.DeadLetterReason
+	(SagaPhase)(0),                  // 7: ticketrail.gosdk.wire.SagaPhase
+	(MessageState)(0),               // 8: ticketrail.gosdk.wire.MessageState
+	(FailureClass)(0),               // 9: ticketrail.gosdk.wire.FailureClass
+	(SagaStepState)(0),              // 10: ticketrail.gosdk.wire.SagaStepState
+	(Overlap)(0),                    // 11: ticketrail.gosdk.wire.Overlap
+	(RunOutcome)(0),                 // 12: ticketrail.gosdk.wire.RunOutcome
+	(*GetQueueRequest)(nil),         // 13: ticketrail.gosdk.wire.GetQueueRequest
+	(*GetQueueResponse)(nil),        // 14: ticketrail.gosdk.wire.GetQueueResponse
+	(*QueueInfo)(nil),               // 15: ticketrail.gosdk.wire.QueueInfo
+	(*QueueSettings)(nil),           // 16: ticketrail.gosdk.wire.QueueSettings
+	(*Shed)(nil),                    // 17: ticketrail.gosdk.wire.Shed
+	(*ShedRule)(nil),                // 18: ticketrail.gosdk.wire.ShedRule
+	(*DependencyNames)(nil),         // 19: ticketrail.gosdk.wire.DependencyNames
+	(*Pause)(nil),                   // 20: ticketrail.gosdk.wire.Pause
+	(*QueueStats)(nil),              // 21: ticketrail.gosdk.wire.QueueStats
+	(*DeliveryLimit)(nil),           // 22: ticketrail.gosdk.wire.DeliveryLimit
+	(*QueueWorkers)(nil),            // 23: ticketrail.gosdk.wire.QueueWorkers
+	(*QueueWorker)(nil),             // 24: ticketrail.gosdk.wire.QueueWorker
+	(*Origin)(nil),                  // 25: ticketrail.gosdk.wire.Origin
+	(*GetClusterRequest)(nil),       // 26: ticketrail.gosdk.wire.GetClusterRequest
+	(*GetClusterResponse)(nil),      // 27: ticketrail.gosdk.wire.GetClusterResponse
+	(*ClusterMember)(nil),           // 28: ticketrail.gosdk.wire.ClusterMember
+	(*ClusterRecovery)(nil),         // 29: ticketrail.gosdk.wire.ClusterRecovery
+	(*RaftGroup)(nil),               // 30: ticketrail.gosdk.wire.RaftGroup
+	(*CommitRequest)(nil),           // 31: ticketrail.gosdk.wire.CommitRequest
+	(*RequestId)(nil),               // 32: ticketrail.gosdk.wire.RequestId
+	(*Settlement)(nil),              // 33: ticketrail.gosdk.wire.Settlement
+	(*Ack)(nil),                     // 34: ticketrail.gosdk.wire.Ack
+	(*Retry)(nil),                   // 35: ticketrail.gosdk.wire.Retry
+	(*Reject)(nil),                  // 36: ticketrail.gosdk.wire.Reject
+	(*Release)(nil),                 // 37: ticketrail.gosdk.wire.Release
+	(*Unavailable)(nil),             // 38: ticketrail.gosdk.wire.Unavailable
+	(*Extend)(nil),                  // 39: ticketrail.gosdk.wire.Extend
+	(*Enqueue)(nil),                 // 40: ticketrail.gosdk.wire.Enqueue
+	(*NewMessage)(nil),              // 41: ticketrail.gosdk.wire.NewMessage
+	(*RetryPolicy)(nil),             // 42: ticketrail.gosdk.wire.RetryPolicy
+	(*Publish)(nil),                 // 43: ticketrail.gosdk.wire.Publish
+	(*NewEvent)(nil),                // 44: ticketrail.gosdk.wire.NewEvent
+	(*MessageRef)(nil),              // 45: ticketrail.gosdk.wire.MessageRef
+	(*DedupRef)(nil),                // 46: ticketrail.gosdk.wire.DedupRef
+	(*Reschedule)(nil),              // 47: ticketrail.gosdk.wire.Reschedule
+	(*SagaPart)(nil),                // 48: ticketrail.gosdk.wire.SagaPart
+	(*StartSagaRequest)(nil),        // 49: ticketrail.gosdk.wire.StartSagaRequest
+	(*SagaKey)(nil),                 // 50: ticketrail.gosdk.wire.SagaKey
+	(*Fence)(nil),                   // 51: ticketrail.gosdk.wire.Fence
+	(*CompleteStepRequest)(nil),     // 52: ticketrail.gosdk.wire.CompleteStepRequest
+	(*StepFailure)(nil),             // 53: ticketrail.gosdk.wire.StepFailure
+	(*RetryStepRequest)(nil),        // 54: ticketrail.gosdk.wire.RetryStepRequest
+	(*CancelSagaRequest)(nil),       // 55: ticketrail.gosdk.wire.CancelSagaRequest
+	(*CommitResponse)(nil),          // 56: ticketrail.gosdk.wire.CommitResponse
+	(*Position)(nil),                // 57: ticketrail.gosdk.wire.Position
+	(*SettleResult)(nil),            // 58: ticketrail.gosdk.wire.SettleResult
+	(*Acked)(nil),                   // 59: ticketrail.gosdk.wire.Acked
+	(*DeadLettered)(nil),            // 60: ticketrail.gosdk.wire.DeadLettered
+	(*Delayed)(nil),                 // 61: ticketrail.gosdk.wire.Delayed
+	(*Ready)(nil),                   // 62: ticketrail.gosdk.wire.Ready
+	(*ItemError)(nil),               // 63: ticketrail.gosdk.wire.ItemError
+	(*Purged)(nil),                  // 64: ticketrail.gosdk.wire.Purged
+	(*Expired)(nil),                 // 65: ticketrail.gosdk.wire.Expired
+	(*Dropped)(nil),                 // 66: ticketrail.gosdk.wire.Dropped
+	(*Extended)(nil),                // 67: ticketrail.gosdk.wire.Extended
+	(*EnqueueResult)(nil),           // 68: ticketrail.gosdk.wire.EnqueueResult
+	(*Enqueued)(nil),                // 69: ticketrail.gosdk.wire.Enqueued
+	(*FirstMessage)(nil),            // 70: ticketrail.gosdk.wire.FirstMessage
+	(*PublishResult)(nil),           // 71: ticketrail.gosdk.wire.PublishResult
+	(*Published)(nil),               // 72: ticketrail.gosdk.wire.Published
+	(*CancelResult)(nil),            // 73: ticketrail.gosdk.wire.CancelResult
+	(*Cancelled)(nil),               // 74: ticketrail.gosdk.wire.Cancelled
+	(*NotFound)(nil),                // 75: ticketrail.gosdk.wire.NotFound
+	(*RescheduleResult)(nil),        // 76: ticketrail.gosdk.wire.RescheduleResult
+	(*Rescheduled)(nil),             // 77: ticketrail.gosdk.wire.Rescheduled
+	(*SagaPartResult)(nil),          // 78: ticketrail.gosdk.wire.SagaPartResult
+	(*StartSagaResponse)(nil),       // 79: ticketrail.gosdk.wire.StartSagaResponse
+	(*CompleteStepResponse)(nil),    // 80: ticketrail.gosdk.wire.CompleteStepResponse
+	(*RetryStepResponse)(nil),       // 81: ticketrail.gosdk.wire.RetryStepResponse
+	(*CancelSagaResponse)(nil),      // 82: ticketrail.gosdk.wire.CancelSagaResponse
+	(*EnqueueRequest)(nil),          // 83: ticketrail.gosdk.wire.EnqueueRequest
+	(*EnqueueResponse)(nil),         // 84: ticketrail.gosdk.wire.EnqueueResponse
+	(*ReceiveRequest)(nil),          // 85: ticketrail.gosdk.wire.ReceiveRequest
+	(*ReceiveResponse)(nil),         // 86: ticketrail.gosdk.wire.ReceiveResponse
+	(*Delivery)(nil),                // 87: ticketrail.gosdk.wire.Delivery
+	(*Message)(nil),                 // 88: ticketrail.gosdk.wire.Message
+	(*DeadLetter)(nil),              // 89: ticketrail.gosdk.wire.DeadLetter
+	(*EventHeader)(nil),             // 90: ticketrail.gosdk.wire.EventHeader
+	(*SagaDelivery)(nil),            // 91: ticketrail.gosdk.wire.SagaDelivery
+	(*SettleRequest)(nil),           // 92: ticketrail.gosdk.wire.SettleRequest
+	(*SettleResponse)(nil),          // 93: ticketrail.gosdk.wire.SettleResponse
+	(*ExtendRequest)(nil),           // 94: ticketrail.gosdk.wire.ExtendRequest
+	(*Extension)(nil),               // 95: ticketrail.gosdk.wire.Extension
+	(*ExtendResponse)(nil),          // 96: ticketrail.gosdk.wire.ExtendResponse
+	(*ExtendResult)(nil),            // 97: ticketrail.gosdk.wire.ExtendResult
+	(*GetRequest)(nil),              // 98: ticketrail.gosdk.wire.GetRequest
+	(*GetResponse)(nil),             // 99: ticketrail.gosdk.wire.GetResponse
+	(*MessageInfo)(nil),             // 100: ticketrail.gosdk.wire.MessageInfo
+	(*Lease)(nil),                   // 101: ticketrail.gosdk.wire.Lease
+	(*Failure)(nil),                 // 102: ticketrail.gosdk.wire.Failure
+	(*HeldBy)(nil),                  // 103: ticketrail.gosdk.wire.HeldBy
+	(*EarlierMessage)(nil),          // 104: ticketrail.gosdk.wire.EarlierMessage
+	(*Outcome)(nil),                 // 105: ticketrail.gosdk.wire.Outcome
+	(*CancelRequest)(nil),           // 106: ticketrail.gosdk.wire.CancelRequest
+	(*CancelResponse)(nil),          // 107: ticketrail.gosdk.wire.CancelResponse
+	(*RescheduleRequest)(nil),       // 108: ticketrail.gosdk.wire.RescheduleRequest
+	(*RescheduleResponse)(nil),      // 109: ticketrail.gosdk.wire.RescheduleResponse
+	(*GetSagaRequest)(nil),          // 110: ticketrail.gosdk.wire.GetSagaRequest
+	(*GetSagaResponse)(nil),         // 111: ticketrail.gosdk.wire.GetSagaResponse
+	(*Saga)(nil),                    // 112: ticketrail.gosdk.wire.Saga
+	(*SagaStepStatus)(nil),          // 113: ticketrail.gosdk.wire.SagaStepStatus
+	(*SagaPastAttempts)(nil),        // 114: ticketrail.gosdk.wire.SagaPastAttempts
+	(*SagaItems)(nil),               // 115: ticketrail.gosdk.wire.SagaItems
+	(*SagaEvent)(nil),               // 116: ticketrail.gosdk.wire.SagaEvent
+	(*SagaFailure)(nil),             // 117: ticketrail.gosdk.wire.SagaFailure
+	(*SagaItem)(nil),                // 118: ticketrail.gosdk.wire.SagaItem
+	(*PutScheduleRequest)(nil),      // 119: ticketrail.gosdk.wire.PutScheduleRequest
+	(*ScheduleSettings)(nil),        // 120: ticketrail.gosdk.wire.ScheduleSettings
+	(*ScheduledSaga)(nil),           // 121: ticketrail.gosdk.wire.ScheduledSaga
+	(*PutScheduleResponse)(nil),     // 122: ticketrail.gosdk.wire.PutScheduleResponse
+	(*GetScheduleRequest)(nil),      // 123: ticketrail.gosdk.wire.GetScheduleRequest
+	(*GetScheduleResponse)(nil),     // 124: ticketrail.gosdk.wire.GetScheduleResponse
+	(*ScheduleInfo)(nil),            // 125: ticketrail.gosdk.wire.ScheduleInfo
+	(*ScheduleRun)(nil),             // 126: ticketrail.gosdk.wire.ScheduleRun
+	(*ListSchedulesRequest)(nil),    // 127: ticketrail.gosdk.wire.ListSchedulesRequest
+	(*ListSchedulesResponse)(nil),   // 128: ticketrail.gosdk.wire.ListSchedulesResponse
+	(*PauseScheduleRequest)(nil),    // 129: ticketrail.gosdk.wire.PauseScheduleRequest
+	(*PauseScheduleResponse)(nil),   // 130: ticketrail.gosdk.wire.PauseScheduleResponse
+	(*ResumeScheduleRequest)(nil),   // 131: ticketrail.gosdk.wire.ResumeScheduleRequest
+	(*ResumeScheduleResponse)(nil),  // 132: ticketrail.gosdk.wire.ResumeScheduleResponse
+	(*TriggerScheduleRequest)(nil),  // 133: ticketrail.gosdk.wire.TriggerScheduleRequest
+	(*TriggerScheduleResponse)(nil), // 134: ticketrail.gosdk.wire.TriggerScheduleResponse
+	(*DeleteScheduleRequest)(nil),   // 135: ticketrail.gosdk.wire.DeleteScheduleRequest
+	(*DeleteScheduleResponse)(nil),  // 136: ticketrail.gosdk.wire.DeleteScheduleResponse
+	(*PublishRequest)(nil),          // 137: ticketrail.gosdk.wire.PublishRequest
+	(*PublishResponse)(nil),         // 138: ticketrail.gosdk.wire.PublishResponse
+	nil,                             // 139: ticketrail.gosdk.wire.NewMessage.TagsEntry
+	nil,                             // 140: ticketrail.gosdk.wire.NewMessage.HeadersEntry
+	nil,                             // 141: ticketrail.gosdk.wire.NewEvent.TagsEntry
+	nil,                             // 142: ticketrail.gosdk.wire.NewEvent.HeadersEntry
+	nil,                             // 143: ticketrail.gosdk.wire.StartSagaRequest.HeadersEntry
+	nil,                             // 144: ticketrail.gosdk.wire.ItemError.MetadataEntry
+	nil,                             // 145: ticketrail.gosdk.wire.Message.TagsEntry
+	nil,                             // 146: ticketrail.gosdk.wire.Message.HeadersEntry
+	nil,                             // 147: ticketrail.gosdk.wire.SagaDelivery.OutputsEntry
+	nil,                             // 148: ticketrail.gosdk.wire.Saga.HeadersEntry
+	(*timestamppb.Timestamp)(nil),   // 149: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),     // 150: google.protobuf.Duration
 }
 var file_ticketrail_gosdk_wire_proto_depIdxs = []int32{
-	7,   // 0: ticketrail.gosdk.wire.GetClusterResponse.members:type_name -> ticketrail.gosdk.wire.ClusterMember
-	8,   // 1: ticketrail.gosdk.wire.GetClusterResponse.recovery:type_name -> ticketrail.gosdk.wire.ClusterRecovery
-	9,   // 2: ticketrail.gosdk.wire.GetClusterResponse.raft_groups:type_name -> ticketrail.gosdk.wire.RaftGroup
-	96,  // 3: ticketrail.gosdk.wire.ClusterRecovery.recovered_at:type_name -> google.protobuf.Timestamp
-	11,  // 4: ticketrail.gosdk.wire.CommitRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
-	12,  // 5: ticketrail.gosdk.wire.CommitRequest.settle:type_name -> ticketrail.gosdk.wire.Settlement
-	19,  // 6: ticketrail.gosdk.wire.CommitRequest.enqueue:type_name -> ticketrail.gosdk.wire.Enqueue
-	22,  // 7: ticketrail.gosdk.wire.CommitRequest.publish:type_name -> ticketrail.gosdk.wire.Publish
-	24,  // 8: ticketrail.gosdk.wire.CommitRequest.cancel:type_name -> ticketrail.gosdk.wire.MessageRef
-	26,  // 9: ticketrail.gosdk.wire.CommitRequest.reschedule:type_name -> ticketrail.gosdk.wire.Reschedule
-	27,  // 10: ticketrail.gosdk.wire.CommitRequest.saga:type_name -> ticketrail.gosdk.wire.SagaPart
-	30,  // 11: ticketrail.gosdk.wire.CommitRequest.fences:type_name -> ticketrail.gosdk.wire.Fence
-	13,  // 12: ticketrail.gosdk.wire.Settlement.ack:type_name -> ticketrail.gosdk.wire.Ack
-	14,  // 13: ticketrail.gosdk.wire.Settlement.retry:type_name -> ticketrail.gosdk.wire.Retry
-	15,  // 14: ticketrail.gosdk.wire.Settlement.reject:type_name -> ticketrail.gosdk.wire.Reject
-	16,  // 15: ticketrail.gosdk.wire.Settlement.release:type_name -> ticketrail.gosdk.wire.Release
-	17,  // 16: ticketrail.gosdk.wire.Settlement.unavailable:type_name -> ticketrail.gosdk.wire.Unavailable
-	18,  // 17: ticketrail.gosdk.wire.Settlement.extend:type_name -> ticketrail.gosdk.wire.Extend
-	97,  // 18: ticketrail.gosdk.wire.Retry.delay:type_name -> google.protobuf.Duration
-	97,  // 19: ticketrail.gosdk.wire.Unavailable.delay:type_name -> google.protobuf.Duration
-	97,  // 20: ticketrail.gosdk.wire.Extend.lease:type_name -> google.protobuf.Duration
-	20,  // 21: ticketrail.gosdk.wire.Enqueue.message:type_name -> ticketrail.gosdk.wire.NewMessage
-	86,  // 22: ticketrail.gosdk.wire.NewMessage.tags:type_name -> ticketrail.gosdk.wire.NewMessage.TagsEntry
-	87,  // 23: ticketrail.gosdk.wire.NewMessage.headers:type_name -> ticketrail.gosdk.wire.NewMessage.HeadersEntry
-	97,  // 24: ticketrail.gosdk.wire.NewMessage.delay:type_name -> google.protobuf.Duration
-	96,  // 25: ticketrail.gosdk.wire.NewMessage.available_at:type_name -> google.protobuf.Timestamp
-	97,  // 26: ticketrail.gosdk.wire.NewMessage.ttl:type_name -> google.protobuf.Duration
-	96,  // 27: ticketrail.gosdk.wire.NewMessage.expires_at:type_name -> google.protobuf.Timestamp
-	21,  // 28: ticketrail.gosdk.wire.NewMessage.retry:type_name -> ticketrail.gosdk.wire.RetryPolicy
-	97,  // 29: ticketrail.gosdk.wire.RetryPolicy.backoff_base:type_name -> google.protobuf.Duration
-	97,  // 30: ticketrail.gosdk.wire.RetryPolicy.backoff_cap:type_name -> google.protobuf.Duration
-	23,  // 31: ticketrail.gosdk.wire.Publish.event:type_name -> ticketrail.gosdk.wire.NewEvent
-	88,  // 32: ticketrail.gosdk.wire.NewEvent.tags:type_name -> ticketrail.gosdk.wire.NewEvent.TagsEntry
-	89,  // 33: ticketrail.gosdk.wire.NewEvent.headers:type_name -> ticketrail.gosdk.wire.NewEvent.HeadersEntry
-	25,  // 34: ticketrail.gosdk.wire.MessageRef.dedup:type_name -> ticketrail.gosdk.wire.DedupRef
-	24,  // 35: ticketrail.gosdk.wire.Reschedule.message:type_name -> ticketrail.gosdk.wire.MessageRef
-	97,  // 36: ticketrail.gosdk.wire.Reschedule.delay:type_name -> google.protobuf.Duration
-	96,  // 37: ticketrail.gosdk.wire.Reschedule.available_at:type_name -> google.protobuf.Timestamp
-	28,  // 38: ticketrail.gosdk.wire.SagaPart.start:type_name -> ticketrail.gosdk.wire.StartSagaRequest
-	31,  // 39: ticketrail.gosdk.wire.SagaPart.complete:type_name -> ticketrail.gosdk.wire.CompleteStepRequest
-	33,  // 40: ticketrail.gosdk.wire.SagaPart.retry:type_name -> ticketrail.gosdk.wire.RetryStepRequest
-	34,  // 41: ticketrail.gosdk.wire.SagaPart.cancel:type_name -> ticketrail.gosdk.wire.CancelSagaRequest
-	11,  // 42: ticketrail.gosdk.wire.StartSagaRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
-	29,  // 43: ticketrail.gosdk.wire.StartSagaRequest.saga:type_name -> ticketrail.gosdk.wire.SagaKey
-	96,  // 44: ticketrail.gosdk.wire.StartSagaRequest.deadline:type_name -> google.protobuf.Timestamp
-	90,  // 45: ticketrail.gosdk.wire.StartSagaRequest.headers:type_name -> ticketrail.gosdk.wire.StartSagaRequest.HeadersEntry
-	30,  // 46: ticketrail.gosdk.wire.StartSagaRequest.fences:type_name -> ticketrail.gosdk.wire.Fence
-	11,  // 47: ticketrail.gosdk.wire.CompleteStepRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
-	29,  // 48: ticketrail.gosdk.wire.CompleteStepRequest.saga:type_name -> ticketrail.gosdk.wire.SagaKey
-	32,  // 49: ticketrail.gosdk.wire.CompleteStepRequest.failure:type_name -> ticketrail.gosdk.wire.StepFailure
-	30,  // 50: ticketrail.gosdk.wire.CompleteStepRequest.fences:type_name -> ticketrail.gosdk.wire.Fence
-	11,  // 51: ticketrail.gosdk.wire.RetryStepRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
-	29,  // 52: ticketrail.gosdk.wire.RetryStepRequest.saga:type_name -> ticketrail.gosdk.wire.SagaKey
-	30,  // 53: ticketrail.gosdk.wire.RetryStepRequest.fences:type_name -> ticketrail.gosdk.wire.Fence
-	11,  // 54: ticketrail.gosdk.wire.CancelSagaRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
-	29,  // 55: ticketrail.gosdk.wire.CancelSagaRequest.saga:type_name -> ticketrail.gosdk.wire.SagaKey
-	30,  // 56: ticketrail.gosdk.wire.CancelSagaRequest.fences:type_name -> ticketrail.gosdk.wire.Fence
-	36,  // 57: ticketrail.gosdk.wire.CommitResponse.position:type_name -> ticketrail.gosdk.wire.Position
-	37,  // 58: ticketrail.gosdk.wire.CommitResponse.settled:type_name -> ticketrail.gosdk.wire.SettleResult
-	47,  // 59: ticketrail.gosdk.wire.CommitResponse.enqueued:type_name -> ticketrail.gosdk.wire.EnqueueResult
-	50,  // 60: ticketrail.gosdk.wire.CommitResponse.published:type_name -> ticketrail.gosdk.wire.PublishResult
-	52,  // 61: ticketrail.gosdk.wire.CommitResponse.cancelled:type_name -> ticketrail.gosdk.wire.CancelResult
-	55,  // 62: ticketrail.gosdk.wire.CommitResponse.rescheduled:type_name -> ticketrail.gosdk.wire.RescheduleResult
-	57,  // 63: ticketrail.gosdk.wire.CommitResponse.saga:type_name -> ticketrail.gosdk.wire.SagaPartResult
-	96,  // 64: ticketrail.gosdk.wire.Position.cluster_time:type_name -> google.protobuf.Timestamp
-	38,  // 65: ticketrail.gosdk.wire.SettleResult.acked:type_name -> ticketrail.gosdk.wire.Acked
-	39,  // 66: ticketrail.gosdk.wire.SettleResult.dead_lettered:type_name -> ticketrail.gosdk.wire.DeadLettered
-	40,  // 67: ticketrail.gosdk.wire.SettleResult.delayed:type_name -> ticketrail.gosdk.wire.Delayed
-	41,  // 68: ticketrail.gosdk.wire.SettleResult.ready:type_name -> ticketrail.gosdk.wire.Ready
-	42,  // 69: ticketrail.gosdk.wire.SettleResult.error:type_name -> ticketrail.gosdk.wire.ItemError
-	43,  // 70: ticketrail.gosdk.wire.SettleResult.purged:type_name -> ticketrail.gosdk.wire.Purged
-	44,  // 71: ticketrail.gosdk.wire.SettleResult.expired:type_name -> ticketrail.gosdk.wire.Expired
-	45,  // 72: ticketrail.gosdk.wire.SettleResult.dropped:type_name -> ticketrail.gosdk.wire.Dropped
-	46,  // 73: ticketrail.gosdk.wire.SettleResult.extended:type_name -> ticketrail.gosdk.wire.Extended
-	96,  // 74: ticketrail.gosdk.wire.Delayed.available_at:type_name -> google.protobuf.Timestamp
-	91,  // 75: ticketrail.gosdk.wire.ItemError.metadata:type_name -> ticketrail.gosdk.wire.ItemError.MetadataEntry
-	97,  // 76: ticketrail.gosdk.wire.ItemError.retry_after:type_name -> google.protobuf.Duration
-	97,  // 77: ticketrail.gosdk.wire.Extended.lease_remaining:type_name -> google.protobuf.Duration
-	48,  // 78: ticketrail.gosdk.wire.EnqueueResult.enqueued:type_name -> ticketrail.gosdk.wire.Enqueued
-	42,  // 79: ticketrail.gosdk.wire.EnqueueResult.error:type_name -> ticketrail.gosdk.wire.ItemError
-	96,  // 80: ticketrail.gosdk.wire.Enqueued.available_at:type_name -> google.protobuf.Timestamp
-	49,  // 81: ticketrail.gosdk.wire.Enqueued.first:type_name -> ticketrail.gosdk.wire.FirstMessage
-	0,   // 82: ticketrail.gosdk.wire.FirstMessage.state:type_name -> ticketrail.gosdk.wire.FirstState
-	1,   // 83: ticketrail.gosdk.wire.FirstMessage.dead_letter_reason:type_name -> ticketrail.gosdk.wire.DeadLetterReason
-	51,  // 84: ticketrail.gosdk.wire.PublishResult.published:type_name -> ticketrail.gosdk.wire.Published
-	42,  // 85: ticketrail.gosdk.wire.PublishResult.error:type_name -> ticketrail.gosdk.wire.ItemError
-	53,  // 86: ticketrail.gosdk.wire.CancelResult.cancelled:type_name -> ticketrail.gosdk.wire.Cancelled
-	54,  // 87: ticketrail.gosdk.wire.CancelResult.not_found:type_name -> ticketrail.gosdk.wire.NotFound
-	42,  // 88: ticketrail.gosdk.wire.CancelResult.error:type_name -> ticketrail.gosdk.wire.ItemError
-	56,  // 89: ticketrail.gosdk.wire.RescheduleResult.rescheduled:type_name -> ticketrail.gosdk.wire.Rescheduled
-	42,  // 90: ticketrail.gosdk.wire.RescheduleResult.error:type_name -> ticketrail.gosdk.wire.ItemError
-	96,  // 91: ticketrail.gosdk.wire.Rescheduled.available_at:type_name -> google.protobuf.Timestamp
-	58,  // 92: ticketrail.gosdk.wire.SagaPartResult.started:type_name -> ticketrail.gosdk.wire.StartSagaResponse
-	59,  // 93: ticketrail.gosdk.wire.SagaPartResult.completed:type_name -> ticketrail.gosdk.wire.CompleteStepResponse
-	60,  // 94: ticketrail.gosdk.wire.SagaPartResult.retried:type_name -> ticketrail.gosdk.wire.RetryStepResponse
-	61,  // 95: ticketrail.gosdk.wire.SagaPartResult.cancelled:type_name -> ticketrail.gosdk.wire.CancelSagaResponse
-	42,  // 96: ticketrail.gosdk.wire.SagaPartResult.error:type_name -> ticketrail.gosdk.wire.ItemError
-	36,  // 97: ticketrail.gosdk.wire.StartSagaResponse.position:type_name -> ticketrail.gosdk.wire.Position
-	2,   // 98: ticketrail.gosdk.wire.StartSagaResponse.phase:type_name -> ticketrail.gosdk.wire.SagaPhase
-	36,  // 99: ticketrail.gosdk.wire.CompleteStepResponse.position:type_name -> ticketrail.gosdk.wire.Position
-	36,  // 100: ticketrail.gosdk.wire.RetryStepResponse.position:type_name -> ticketrail.gosdk.wire.Position
-	36,  // 101: ticketrail.gosdk.wire.CancelSagaResponse.position:type_name -> ticketrail.gosdk.wire.Position
-	2,   // 102: ticketrail.gosdk.wire.CancelSagaResponse.phase:type_name -> ticketrail.gosdk.wire.SagaPhase
-	11,  // 103: ticketrail.gosdk.wire.EnqueueRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
-	20,  // 104: ticketrail.gosdk.wire.EnqueueRequest.messages:type_name -> ticketrail.gosdk.wire.NewMessage
-	30,  // 105: ticketrail.gosdk.wire.EnqueueRequest.fences:type_name -> ticketrail.gosdk.wire.Fence
-	36,  // 106: ticketrail.gosdk.wire.EnqueueResponse.position:type_name -> ticketrail.gosdk.wire.Position
-	47,  // 107: ticketrail.gosdk.wire.EnqueueResponse.results:type_name -> ticketrail.gosdk.wire.EnqueueResult
-	11,  // 108: ticketrail.gosdk.wire.ReceiveRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
-	97,  // 109: ticketrail.gosdk.wire.ReceiveRequest.wait:type_name -> google.protobuf.Duration
-	97,  // 110: ticketrail.gosdk.wire.ReceiveRequest.lease:type_name -> google.protobuf.Duration
-	30,  // 111: ticketrail.gosdk.wire.ReceiveRequest.fences:type_name -> ticketrail.gosdk.wire.Fence
-	66,  // 112: ticketrail.gosdk.wire.ReceiveResponse.deliveries:type_name -> ticketrail.gosdk.wire.Delivery
-	36,  // 113: ticketrail.gosdk.wire.ReceiveResponse.position:type_name -> ticketrail.gosdk.wire.Position
-	71,  // 114: ticketrail.gosdk.wire.ReceiveResponse.origin:type_name -> ticketrail.gosdk.wire.Origin
-	97,  // 115: ticketrail.gosdk.wire.ReceiveResponse.waited:type_name -> google.protobuf.Duration
-	67,  // 116: ticketrail.gosdk.wire.Delivery.message:type_name -> ticketrail.gosdk.wire.Message
-	97,  // 117: ticketrail.gosdk.wire.Delivery.lease_remaining:type_name -> google.protobuf.Duration
-	70,  // 118: ticketrail.gosdk.wire.Delivery.saga:type_name -> ticketrail.gosdk.wire.SagaDelivery
-	96,  // 119: ticketrail.gosdk.wire.Message.enqueued_at:type_name -> google.protobuf.Timestamp
-	92,  // 120: ticketrail.gosdk.wire.Message.tags:type_name -> ticketrail.gosdk.wire.Message.TagsEntry
-	93,  // 121: ticketrail.gosdk.wire.Message.headers:type_name -> ticketrail.gosdk.wire.Message.HeadersEntry
-	68,  // 122: ticketrail.gosdk.wire.Message.dead_letter:type_name -> ticketrail.gosdk.wire.DeadLetter
-	69,  // 123: ticketrail.gosdk.wire.Message.event:type_name -> ticketrail.gosdk.wire.EventHeader
-	1,   // 124: ticketrail.gosdk.wire.DeadLetter.reason:type_name -> ticketrail.gosdk.wire.DeadLetterReason
-	96,  // 125: ticketrail.gosdk.wire.DeadLetter.dead_lettered_at:type_name -> google.protobuf.Timestamp
-	29,  // 126: ticketrail.gosdk.wire.SagaDelivery.saga:type_name -> ticketrail.gosdk.wire.SagaKey
-	94,  // 127: ticketrail.gosdk.wire.SagaDelivery.outputs:type_name -> ticketrail.gosdk.wire.SagaDelivery.OutputsEntry
-	11,  // 128: ticketrail.gosdk.wire.SettleRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
-	12,  // 129: ticketrail.gosdk.wire.SettleRequest.settlements:type_name -> ticketrail.gosdk.wire.Settlement
-	30,  // 130: ticketrail.gosdk.wire.SettleRequest.fences:type_name -> ticketrail.gosdk.wire.Fence
-	36,  // 131: ticketrail.gosdk.wire.SettleResponse.position:type_name -> ticketrail.gosdk.wire.Position
-	37,  // 132: ticketrail.gosdk.wire.SettleResponse.results:type_name -> ticketrail.gosdk.wire.SettleResult
-	29,  // 133: ticketrail.gosdk.wire.GetSagaRequest.saga:type_name -> ticketrail.gosdk.wire.SagaKey
-	97,  // 134: ticketrail.gosdk.wire.GetSagaRequest.wait:type_name -> google.protobuf.Duration
-	76,  // 135: ticketrail.gosdk.wire.GetSagaResponse.saga:type_name -> ticketrail.gosdk.wire.Saga
-	71,  // 136: ticketrail.gosdk.wire.GetSagaResponse.origin:type_name -> ticketrail.gosdk.wire.Origin
-	83,  // 137: ticketrail.gosdk.wire.GetSagaResponse.items:type_name -> ticketrail.gosdk.wire.SagaItem
-	29,  // 138: ticketrail.gosdk.wire.Saga.key:type_name -> ticketrail.gosdk.wire.SagaKey
-	2,   // 139: ticketrail.gosdk.wire.Saga.phase:type_name -> ticketrail.gosdk.wire.SagaPhase
-	96,  // 140: ticketrail.gosdk.wire.Saga.started_at:type_name -> google.protobuf.Timestamp
-	96,  // 141: ticketrail.gosdk.wire.Saga.phase_since:type_name -> google.protobuf.Timestamp
-	96,  // 142: ticketrail.gosdk.wire.Saga.deadline:type_name -> google.protobuf.Timestamp
-	77,  // 143: ticketrail.gosdk.wire.Saga.steps:type_name -> ticketrail.gosdk.wire.SagaStepStatus
-	82,  // 144: ticketrail.gosdk.wire.Saga.events:type_name -> ticketrail.gosdk.wire.SagaEvent
-	95,  // 145: ticketrail.gosdk.wire.Saga.headers:type_name -> ticketrail.gosdk.wire.Saga.HeadersEntry
-	77,  // 146: ticketrail.gosdk.wire.Saga.current:type_name -> ticketrail.gosdk.wire.SagaStepStatus
-	3,   // 147: ticketrail.gosdk.wire.SagaStepStatus.state:type_name -> ticketrail.gosdk.wire.SagaStepState
-	96,  // 148: ticketrail.gosdk.wire.SagaStepStatus.since:type_name -> google.protobuf.Timestamp
-	97,  // 149: ticketrail.gosdk.wire.SagaStepStatus.window_remaining:type_name -> google.protobuf.Duration
-	96,  // 150: ticketrail.gosdk.wire.SagaStepStatus.wait_until:type_name -> google.protobuf.Timestamp
-	78,  // 151: ticketrail.gosdk.wire.SagaStepStatus.last_failure:type_name -> ticketrail.gosdk.wire.Failure
-	96,  // 152: ticketrail.gosdk.wire.SagaStepStatus.next_attempt_at:type_name -> google.protobuf.Timestamp
-	79,  // 153: ticketrail.gosdk.wire.SagaStepStatus.lease:type_name -> ticketrail.gosdk.wire.Lease
-	80,  // 154: ticketrail.gosdk.wire.SagaStepStatus.past:type_name -> ticketrail.gosdk.wire.SagaPastAttempts
-	81,  // 155: ticketrail.gosdk.wire.SagaStepStatus.items:type_name -> ticketrail.gosdk.wire.SagaItems
-	96,  // 156: ticketrail.gosdk.wire.Failure.started_at:type_name -> google.protobuf.Timestamp
-	96,  // 157: ticketrail.gosdk.wire.Failure.failed_at:type_name -> google.protobuf.Timestamp
-	4,   // 158: ticketrail.gosdk.wire.Failure.class:type_name -> ticketrail.gosdk.wire.FailureClass
-	96,  // 159: ticketrail.gosdk.wire.Lease.granted_at:type_name -> google.protobuf.Timestamp
-	97,  // 160: ticketrail.gosdk.wire.Lease.remaining:type_name -> google.protobuf.Duration
-	78,  // 161: ticketrail.gosdk.wire.SagaPastAttempts.last_failure:type_name -> ticketrail.gosdk.wire.Failure
-	77,  // 162: ticketrail.gosdk.wire.SagaItems.open:type_name -> ticketrail.gosdk.wire.SagaStepStatus
-	96,  // 163: ticketrail.gosdk.wire.SagaEvent.at:type_name -> google.protobuf.Timestamp
-	77,  // 164: ticketrail.gosdk.wire.SagaItem.steps:type_name -> ticketrail.gosdk.wire.SagaStepStatus
-	11,  // 165: ticketrail.gosdk.wire.PublishRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
-	23,  // 166: ticketrail.gosdk.wire.PublishRequest.events:type_name -> ticketrail.gosdk.wire.NewEvent
-	30,  // 167: ticketrail.gosdk.wire.PublishRequest.fences:type_name -> ticketrail.gosdk.wire.Fence
-	36,  // 168: ticketrail.gosdk.wire.PublishResponse.position:type_name -> ticketrail.gosdk.wire.Position
-	50,  // 169: ticketrail.gosdk.wire.PublishResponse.results:type_name -> ticketrail.gosdk.wire.PublishResult
-	170, // [170:170] is the sub-list for method output_type
-	170, // [170:170] is the sub-list for method input_type
-	170, // [170:170] is the sub-list for extension type_name
-	170, // [170:170] is the sub-list for extension extendee
-	0,   // [0:170] is the sub-list for field type_name
+	15,  // 0: ticketrail.gosdk.wire.GetQueueResponse.queue:type_name -> ticketrail.gosdk.wire.QueueInfo
+	25,  // 1: ticketrail.gosdk.wire.GetQueueResponse.origin:type_name -> ticketrail.gosdk.wire.Origin
+	149, // 2: ticketrail.gosdk.wire.QueueInfo.created_at:type_name -> google.protobuf.Timestamp
+	16,  // 3: ticketrail.gosdk.wire.QueueInfo.settings:type_name -> ticketrail.gosdk.wire.QueueSettings
+	20,  // 4: ticketrail.gosdk.wire.QueueInfo.pause:type_name -> ticketrail.gosdk.wire.Pause
+	21,  // 5: ticketrail.gosdk.wire.QueueInfo.stats:type_name -> ticketrail.gosdk.wire.QueueStats
+	22,  // 6: ticketrail.gosdk.wire.QueueInfo.limits:type_name -> ticketrail.gosdk.wire.DeliveryLimit
+	23,  // 7: ticketrail.gosdk.wire.QueueInfo.workers:type_name -> ticketrail.gosdk.wire.QueueWorkers
+	150, // 8: ticketrail.gosdk.wire.QueueSettings.lease:type_name -> google.protobuf.Duration
+	150, // 9: ticketrail.gosdk.wire.QueueSettings.failure_window:type_name -> google.protobuf.Duration
+	150, // 10: ticketrail.gosdk.wire.QueueSettings.backoff_base:type_name -> google.protobuf.Duration
+	150, // 11: ticketrail.gosdk.wire.QueueSettings.backoff_cap:type_name -> google.protobuf.Duration
+	150, // 12: ticketrail.gosdk.wire.QueueSettings.max_wait:type_name -> google.protobuf.Duration
+	0,   // 13: ticketrail.gosdk.wire.QueueSettings.on_group_failure:type_name -> ticketrail.gosdk.wire.OnGroupFailure
+	17,  // 14: ticketrail.gosdk.wire.QueueSettings.shed:type_name -> ticketrail.gosdk.wire.Shed
+	150, // 15: ticketrail.gosdk.wire.QueueSettings.ttl:type_name -> google.protobuf.Duration
+	150, // 16: ticketrail.gosdk.wire.QueueSettings.outcome_retention:type_name -> google.protobuf.Duration
+	150, // 17: ticketrail.gosdk.wire.QueueSettings.age_slo:type_name -> google.protobuf.Duration
+	150, // 18: ticketrail.gosdk.wire.QueueSettings.dedup_window:type_name -> google.protobuf.Duration
+	1,   // 19: ticketrail.gosdk.wire.QueueSettings.on_expired:type_name -> ticketrail.gosdk.wire.OnExpired
+	2,   // 20: ticketrail.gosdk.wire.QueueSettings.on_exhausted:type_name -> ticketrail.gosdk.wire.OnExhausted
+	19,  // 21: ticketrail.gosdk.wire.QueueSettings.dependencies:type_name -> ticketrail.gosdk.wire.DependencyNames
+	150, // 22: ticketrail.gosdk.wire.QueueSettings.max_hold:type_name -> google.protobuf.Duration
+	18,  // 23: ticketrail.gosdk.wire.Shed.rules:type_name -> ticketrail.gosdk.wire.ShedRule
+	149, // 24: ticketrail.gosdk.wire.Pause.until:type_name -> google.protobuf.Timestamp
+	149, // 25: ticketrail.gosdk.wire.QueueStats.oldest_ready_at:type_name -> google.protobuf.Timestamp
+	150, // 26: ticketrail.gosdk.wire.QueueStats.oldest_ready_age:type_name -> google.protobuf.Duration
+	149, // 27: ticketrail.gosdk.wire.QueueStats.oldest_delayed_head_at:type_name -> google.protobuf.Timestamp
+	150, // 28: ticketrail.gosdk.wire.QueueStats.oldest_delayed_head_age:type_name -> google.protobuf.Duration
+	3,   // 29: ticketrail.gosdk.wire.DeliveryLimit.kind:type_name -> ticketrail.gosdk.wire.LimitKind
+	149, // 30: ticketrail.gosdk.wire.DeliveryLimit.since:type_name -> google.protobuf.Timestamp
+	149, // 31: ticketrail.gosdk.wire.DeliveryLimit.more_at:type_name -> google.protobuf.Timestamp
+	4,   // 32: ticketrail.gosdk.wire.DeliveryLimit.breaker_state:type_name -> ticketrail.gosdk.wire.BreakerState
+	149, // 33: ticketrail.gosdk.wire.QueueWorkers.last_seen_at:type_name -> google.protobuf.Timestamp
+	149, // 34: ticketrail.gosdk.wire.QueueWorkers.known_since:type_name -> google.protobuf.Timestamp
+	24,  // 35: ticketrail.gosdk.wire.QueueWorkers.workers:type_name -> ticketrail.gosdk.wire.QueueWorker
+	149, // 36: ticketrail.gosdk.wire.QueueWorker.last_seen_at:type_name -> google.protobuf.Timestamp
+	28,  // 37: ticketrail.gosdk.wire.GetClusterResponse.members:type_name -> ticketrail.gosdk.wire.ClusterMember
+	29,  // 38: ticketrail.gosdk.wire.GetClusterResponse.recovery:type_name -> ticketrail.gosdk.wire.ClusterRecovery
+	30,  // 39: ticketrail.gosdk.wire.GetClusterResponse.raft_groups:type_name -> ticketrail.gosdk.wire.RaftGroup
+	149, // 40: ticketrail.gosdk.wire.ClusterRecovery.recovered_at:type_name -> google.protobuf.Timestamp
+	32,  // 41: ticketrail.gosdk.wire.CommitRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
+	33,  // 42: ticketrail.gosdk.wire.CommitRequest.settle:type_name -> ticketrail.gosdk.wire.Settlement
+	40,  // 43: ticketrail.gosdk.wire.CommitRequest.enqueue:type_name -> ticketrail.gosdk.wire.Enqueue
+	43,  // 44: ticketrail.gosdk.wire.CommitRequest.publish:type_name -> ticketrail.gosdk.wire.Publish
+	45,  // 45: ticketrail.gosdk.wire.CommitRequest.cancel:type_name -> ticketrail.gosdk.wire.MessageRef
+	47,  // 46: ticketrail.gosdk.wire.CommitRequest.reschedule:type_name -> ticketrail.gosdk.wire.Reschedule
+	48,  // 47: ticketrail.gosdk.wire.CommitRequest.saga:type_name -> ticketrail.gosdk.wire.SagaPart
+	51,  // 48: ticketrail.gosdk.wire.CommitRequest.fences:type_name -> ticketrail.gosdk.wire.Fence
+	34,  // 49: ticketrail.gosdk.wire.Settlement.ack:type_name -> ticketrail.gosdk.wire.Ack
+	35,  // 50: ticketrail.gosdk.wire.Settlement.retry:type_name -> ticketrail.gosdk.wire.Retry
+	36,  // 51: ticketrail.gosdk.wire.Settlement.reject:type_name -> ticketrail.gosdk.wire.Reject
+	37,  // 52: ticketrail.gosdk.wire.Settlement.release:type_name -> ticketrail.gosdk.wire.Release
+	38,  // 53: ticketrail.gosdk.wire.Settlement.unavailable:type_name -> ticketrail.gosdk.wire.Unavailable
+	39,  // 54: ticketrail.gosdk.wire.Settlement.extend:type_name -> ticketrail.gosdk.wire.Extend
+	150, // 55: ticketrail.gosdk.wire.Retry.delay:type_name -> google.protobuf.Duration
+	150, // 56: ticketrail.gosdk.wire.Unavailable.delay:type_name -> google.protobuf.Duration
+	150, // 57: ticketrail.gosdk.wire.Extend.lease:type_name -> google.protobuf.Duration
+	41,  // 58: ticketrail.gosdk.wire.Enqueue.message:type_name -> ticketrail.gosdk.wire.NewMessage
+	139, // 59: ticketrail.gosdk.wire.NewMessage.tags:type_name -> ticketrail.gosdk.wire.NewMessage.TagsEntry
+	140, // 60: ticketrail.gosdk.wire.NewMessage.headers:type_name -> ticketrail.gosdk.wire.NewMessage.HeadersEntry
+	150, // 61: ticketrail.gosdk.wire.NewMessage.delay:type_name -> google.protobuf.Duration
+	149, // 62: ticketrail.gosdk.wire.NewMessage.available_at:type_name -> google.protobuf.Timestamp
+	150, // 63: ticketrail.gosdk.wire.NewMessage.ttl:type_name -> google.protobuf.Duration
+	149, // 64: ticketrail.gosdk.wire.NewMessage.expires_at:type_name -> google.protobuf.Timestamp
+	42,  // 65: ticketrail.gosdk.wire.NewMessage.retry:type_name -> ticketrail.gosdk.wire.RetryPolicy
+	150, // 66: ticketrail.gosdk.wire.RetryPolicy.backoff_base:type_name -> google.protobuf.Duration
+	150, // 67: ticketrail.gosdk.wire.RetryPolicy.backoff_cap:type_name -> google.protobuf.Duration
+	44,  // 68: ticketrail.gosdk.wire.Publish.event:type_name -> ticketrail.gosdk.wire.NewEvent
+	141, // 69: ticketrail.gosdk.wire.NewEvent.tags:type_name -> ticketrail.gosdk.wire.NewEvent.TagsEntry
+	142, // 70: ticketrail.gosdk.wire.NewEvent.headers:type_name -> ticketrail.gosdk.wire.NewEvent.HeadersEntry
+	46,  // 71: ticketrail.gosdk.wire.MessageRef.dedup:type_name -> ticketrail.gosdk.wire.DedupRef
+	45,  // 72: ticketrail.gosdk.wire.Reschedule.message:type_name -> ticketrail.gosdk.wire.MessageRef
+	150, // 73: ticketrail.gosdk.wire.Reschedule.delay:type_name -> google.protobuf.Duration
+	149, // 74: ticketrail.gosdk.wire.Reschedule.available_at:type_name -> google.protobuf.Timestamp
+	49,  // 75: ticketrail.gosdk.wire.SagaPart.start:type_name -> ticketrail.gosdk.wire.StartSagaRequest
+	52,  // 76: ticketrail.gosdk.wire.SagaPart.complete:type_name -> ticketrail.gosdk.wire.CompleteStepRequest
+	54,  // 77: ticketrail.gosdk.wire.SagaPart.retry:type_name -> ticketrail.gosdk.wire.RetryStepRequest
+	55,  // 78: ticketrail.gosdk.wire.SagaPart.cancel:type_name -> ticketrail.gosdk.wire.CancelSagaRequest
+	32,  // 79: ticketrail.gosdk.wire.StartSagaRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
+	50,  // 80: ticketrail.gosdk.wire.StartSagaRequest.saga:type_name -> ticketrail.gosdk.wire.SagaKey
+	149, // 81: ticketrail.gosdk.wire.StartSagaRequest.deadline:type_name -> google.protobuf.Timestamp
+	143, // 82: ticketrail.gosdk.wire.StartSagaRequest.headers:type_name -> ticketrail.gosdk.wire.StartSagaRequest.HeadersEntry
+	51,  // 83: ticketrail.gosdk.wire.StartSagaRequest.fences:type_name -> ticketrail.gosdk.wire.Fence
+	32,  // 84: ticketrail.gosdk.wire.CompleteStepRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
+	50,  // 85: ticketrail.gosdk.wire.CompleteStepRequest.saga:type_name -> ticketrail.gosdk.wire.SagaKey
+	53,  // 86: ticketrail.gosdk.wire.CompleteStepRequest.failure:type_name -> ticketrail.gosdk.wire.StepFailure
+	51,  // 87: ticketrail.gosdk.wire.CompleteStepRequest.fences:type_name -> ticketrail.gosdk.wire.Fence
+	32,  // 88: ticketrail.gosdk.wire.RetryStepRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
+	50,  // 89: ticketrail.gosdk.wire.RetryStepRequest.saga:type_name -> ticketrail.gosdk.wire.SagaKey
+	51,  // 90: ticketrail.gosdk.wire.RetryStepRequest.fences:type_name -> ticketrail.gosdk.wire.Fence
+	32,  // 91: ticketrail.gosdk.wire.CancelSagaRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
+	50,  // 92: ticketrail.gosdk.wire.CancelSagaRequest.saga:type_name -> ticketrail.gosdk.wire.SagaKey
+	51,  // 93: ticketrail.gosdk.wire.CancelSagaRequest.fences:type_name -> ticketrail.gosdk.wire.Fence
+	57,  // 94: ticketrail.gosdk.wire.CommitResponse.position:type_name -> ticketrail.gosdk.wire.Position
+	58,  // 95: ticketrail.gosdk.wire.CommitResponse.settled:type_name -> ticketrail.gosdk.wire.SettleResult
+	68,  // 96: ticketrail.gosdk.wire.CommitResponse.enqueued:type_name -> ticketrail.gosdk.wire.EnqueueResult
+	71,  // 97: ticketrail.gosdk.wire.CommitResponse.published:type_name -> ticketrail.gosdk.wire.PublishResult
+	73,  // 98: ticketrail.gosdk.wire.CommitResponse.cancelled:type_name -> ticketrail.gosdk.wire.CancelResult
+	76,  // 99: ticketrail.gosdk.wire.CommitResponse.rescheduled:type_name -> ticketrail.gosdk.wire.RescheduleResult
+	78,  // 100: ticketrail.gosdk.wire.CommitResponse.saga:type_name -> ticketrail.gosdk.wire.SagaPartResult
+	149, // 101: ticketrail.gosdk.wire.Position.cluster_time:type_name -> google.protobuf.Timestamp
+	59,  // 102: ticketrail.gosdk.wire.SettleResult.acked:type_name -> ticketrail.gosdk.wire.Acked
+	60,  // 103: ticketrail.gosdk.wire.SettleResult.dead_lettered:type_name -> ticketrail.gosdk.wire.DeadLettered
+	61,  // 104: ticketrail.gosdk.wire.SettleResult.delayed:type_name -> ticketrail.gosdk.wire.Delayed
+	62,  // 105: ticketrail.gosdk.wire.SettleResult.ready:type_name -> ticketrail.gosdk.wire.Ready
+	63,  // 106: ticketrail.gosdk.wire.SettleResult.error:type_name -> ticketrail.gosdk.wire.ItemError
+	64,  // 107: ticketrail.gosdk.wire.SettleResult.purged:type_name -> ticketrail.gosdk.wire.Purged
+	65,  // 108: ticketrail.gosdk.wire.SettleResult.expired:type_name -> ticketrail.gosdk.wire.Expired
+	66,  // 109: ticketrail.gosdk.wire.SettleResult.dropped:type_name -> ticketrail.gosdk.wire.Dropped
+	67,  // 110: ticketrail.gosdk.wire.SettleResult.extended:type_name -> ticketrail.gosdk.wire.Extended
+	149, // 111: ticketrail.gosdk.wire.Delayed.available_at:type_name -> google.protobuf.Timestamp
+	144, // 112: ticketrail.gosdk.wire.ItemError.metadata:type_name -> ticketrail.gosdk.wire.ItemError.MetadataEntry
+	150, // 113: ticketrail.gosdk.wire.ItemError.retry_after:type_name -> google.protobuf.Duration
+	150, // 114: ticketrail.gosdk.wire.Extended.lease_remaining:type_name -> google.protobuf.Duration
+	69,  // 115: ticketrail.gosdk.wire.EnqueueResult.enqueued:type_name -> ticketrail.gosdk.wire.Enqueued
+	63,  // 116: ticketrail.gosdk.wire.EnqueueResult.error:type_name -> ticketrail.gosdk.wire.ItemError
+	149, // 117: ticketrail.gosdk.wire.Enqueued.available_at:type_name -> google.protobuf.Timestamp
+	70,  // 118: ticketrail.gosdk.wire.Enqueued.first:type_name -> ticketrail.gosdk.wire.FirstMessage
+	5,   // 119: ticketrail.gosdk.wire.FirstMessage.state:type_name -> ticketrail.gosdk.wire.FirstState
+	6,   // 120: ticketrail.gosdk.wire.FirstMessage.dead_letter_reason:type_name -> ticketrail.gosdk.wire.DeadLetterReason
+	72,  // 121: ticketrail.gosdk.wire.PublishResult.published:type_name -> ticketrail.gosdk.wire.Published
+	63,  // 122: ticketrail.gosdk.wire.PublishResult.error:type_name -> ticketrail.gosdk.wire.ItemError
+	74,  // 123: ticketrail.gosdk.wire.CancelResult.cancelled:type_name -> ticketrail.gosdk.wire.Cancelled
+	75,  // 124: ticketrail.gosdk.wire.CancelResult.not_found:type_name -> ticketrail.gosdk.wire.NotFound
+	63,  // 125: ticketrail.gosdk.wire.CancelResult.error:type_name -> ticketrail.gosdk.wire.ItemError
+	77,  // 126: ticketrail.gosdk.wire.RescheduleResult.rescheduled:type_name -> ticketrail.gosdk.wire.Rescheduled
+	63,  // 127: ticketrail.gosdk.wire.RescheduleResult.error:type_name -> ticketrail.gosdk.wire.ItemError
+	149, // 128: ticketrail.gosdk.wire.Rescheduled.available_at:type_name -> google.protobuf.Timestamp
+	79,  // 129: ticketrail.gosdk.wire.SagaPartResult.started:type_name -> ticketrail.gosdk.wire.StartSagaResponse
+	80,  // 130: ticketrail.gosdk.wire.SagaPartResult.completed:type_name -> ticketrail.gosdk.wire.CompleteStepResponse
+	81,  // 131: ticketrail.gosdk.wire.SagaPartResult.retried:type_name -> ticketrail.gosdk.wire.RetryStepResponse
+	82,  // 132: ticketrail.gosdk.wire.SagaPartResult.cancelled:type_name -> ticketrail.gosdk.wire.CancelSagaResponse
+	63,  // 133: ticketrail.gosdk.wire.SagaPartResult.error:type_name -> ticketrail.gosdk.wire.ItemError
+	57,  // 134: ticketrail.gosdk.wire.StartSagaResponse.position:type_name -> ticketrail.gosdk.wire.Position
+	7,   // 135: ticketrail.gosdk.wire.StartSagaResponse.phase:type_name -> ticketrail.gosdk.wire.SagaPhase
+	57,  // 136: ticketrail.gosdk.wire.CompleteStepResponse.position:type_name -> ticketrail.gosdk.wire.Position
+	57,  // 137: ticketrail.gosdk.wire.RetryStepResponse.position:type_name -> ticketrail.gosdk.wire.Position
+	57,  // 138: ticketrail.gosdk.wire.CancelSagaResponse.position:type_name -> ticketrail.gosdk.wire.Position
+	7,   // 139: ticketrail.gosdk.wire.CancelSagaResponse.phase:type_name -> ticketrail.gosdk.wire.SagaPhase
+	32,  // 140: ticketrail.gosdk.wire.EnqueueRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
+	41,  // 141: ticketrail.gosdk.wire.EnqueueRequest.messages:type_name -> ticketrail.gosdk.wire.NewMessage
+	51,  // 142: ticketrail.gosdk.wire.EnqueueRequest.fences:type_name -> ticketrail.gosdk.wire.Fence
+	57,  // 143: ticketrail.gosdk.wire.EnqueueResponse.position:type_name -> ticketrail.gosdk.wire.Position
+	68,  // 144: ticketrail.gosdk.wire.EnqueueResponse.results:type_name -> ticketrail.gosdk.wire.EnqueueResult
+	32,  // 145: ticketrail.gosdk.wire.ReceiveRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
+	150, // 146: ticketrail.gosdk.wire.ReceiveRequest.wait:type_name -> google.protobuf.Duration
+	150, // 147: ticketrail.gosdk.wire.ReceiveRequest.lease:type_name -> google.protobuf.Duration
+	51,  // 148: ticketrail.gosdk.wire.ReceiveRequest.fences:type_name -> ticketrail.gosdk.wire.Fence
+	87,  // 149: ticketrail.gosdk.wire.ReceiveResponse.deliveries:type_name -> ticketrail.gosdk.wire.Delivery
+	57,  // 150: ticketrail.gosdk.wire.ReceiveResponse.position:type_name -> ticketrail.gosdk.wire.Position
+	25,  // 151: ticketrail.gosdk.wire.ReceiveResponse.origin:type_name -> ticketrail.gosdk.wire.Origin
+	150, // 152: ticketrail.gosdk.wire.ReceiveResponse.waited:type_name -> google.protobuf.Duration
+	88,  // 153: ticketrail.gosdk.wire.Delivery.message:type_name -> ticketrail.gosdk.wire.Message
+	150, // 154: ticketrail.gosdk.wire.Delivery.lease_remaining:type_name -> google.protobuf.Duration
+	91,  // 155: ticketrail.gosdk.wire.Delivery.saga:type_name -> ticketrail.gosdk.wire.SagaDelivery
+	149, // 156: ticketrail.gosdk.wire.Delivery.first_enqueued_at:type_name -> google.protobuf.Timestamp
+	149, // 157: ticketrail.gosdk.wire.Message.enqueued_at:type_name -> google.protobuf.Timestamp
+	145, // 158: ticketrail.gosdk.wire.Message.tags:type_name -> ticketrail.gosdk.wire.Message.TagsEntry
+	146, // 159: ticketrail.gosdk.wire.Message.headers:type_name -> ticketrail.gosdk.wire.Message.HeadersEntry
+	89,  // 160: ticketrail.gosdk.wire.Message.dead_letter:type_name -> ticketrail.gosdk.wire.DeadLetter
+	90,  // 161: ticketrail.gosdk.wire.Message.event:type_name -> ticketrail.gosdk.wire.EventHeader
+	6,   // 162: ticketrail.gosdk.wire.DeadLetter.reason:type_name -> ticketrail.gosdk.wire.DeadLetterReason
+	149, // 163: ticketrail.gosdk.wire.DeadLetter.dead_lettered_at:type_name -> google.protobuf.Timestamp
+	50,  // 164: ticketrail.gosdk.wire.SagaDelivery.saga:type_name -> ticketrail.gosdk.wire.SagaKey
+	147, // 165: ticketrail.gosdk.wire.SagaDelivery.outputs:type_name -> ticketrail.gosdk.wire.SagaDelivery.OutputsEntry
+	32,  // 166: ticketrail.gosdk.wire.SettleRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
+	33,  // 167: ticketrail.gosdk.wire.SettleRequest.settlements:type_name -> ticketrail.gosdk.wire.Settlement
+	51,  // 168: ticketrail.gosdk.wire.SettleRequest.fences:type_name -> ticketrail.gosdk.wire.Fence
+	57,  // 169: ticketrail.gosdk.wire.SettleResponse.position:type_name -> ticketrail.gosdk.wire.Position
+	58,  // 170: ticketrail.gosdk.wire.SettleResponse.results:type_name -> ticketrail.gosdk.wire.SettleResult
+	32,  // 171: ticketrail.gosdk.wire.ExtendRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
+	95,  // 172: ticketrail.gosdk.wire.ExtendRequest.extensions:type_name -> ticketrail.gosdk.wire.Extension
+	51,  // 173: ticketrail.gosdk.wire.ExtendRequest.fences:type_name -> ticketrail.gosdk.wire.Fence
+	150, // 174: ticketrail.gosdk.wire.Extension.lease:type_name -> google.protobuf.Duration
+	57,  // 175: ticketrail.gosdk.wire.ExtendResponse.position:type_name -> ticketrail.gosdk.wire.Position
+	97,  // 176: ticketrail.gosdk.wire.ExtendResponse.results:type_name -> ticketrail.gosdk.wire.ExtendResult
+	67,  // 177: ticketrail.gosdk.wire.ExtendResult.extended:type_name -> ticketrail.gosdk.wire.Extended
+	63,  // 178: ticketrail.gosdk.wire.ExtendResult.error:type_name -> ticketrail.gosdk.wire.ItemError
+	150, // 179: ticketrail.gosdk.wire.GetRequest.wait:type_name -> google.protobuf.Duration
+	100, // 180: ticketrail.gosdk.wire.GetResponse.message:type_name -> ticketrail.gosdk.wire.MessageInfo
+	25,  // 181: ticketrail.gosdk.wire.GetResponse.origin:type_name -> ticketrail.gosdk.wire.Origin
+	105, // 182: ticketrail.gosdk.wire.GetResponse.outcome:type_name -> ticketrail.gosdk.wire.Outcome
+	88,  // 183: ticketrail.gosdk.wire.MessageInfo.message:type_name -> ticketrail.gosdk.wire.Message
+	8,   // 184: ticketrail.gosdk.wire.MessageInfo.state:type_name -> ticketrail.gosdk.wire.MessageState
+	149, // 185: ticketrail.gosdk.wire.MessageInfo.available_at:type_name -> google.protobuf.Timestamp
+	101, // 186: ticketrail.gosdk.wire.MessageInfo.lease:type_name -> ticketrail.gosdk.wire.Lease
+	102, // 187: ticketrail.gosdk.wire.MessageInfo.history:type_name -> ticketrail.gosdk.wire.Failure
+	149, // 188: ticketrail.gosdk.wire.MessageInfo.expires_at:type_name -> google.protobuf.Timestamp
+	42,  // 189: ticketrail.gosdk.wire.MessageInfo.retry:type_name -> ticketrail.gosdk.wire.RetryPolicy
+	91,  // 190: ticketrail.gosdk.wire.MessageInfo.saga:type_name -> ticketrail.gosdk.wire.SagaDelivery
+	103, // 191: ticketrail.gosdk.wire.MessageInfo.held_by:type_name -> ticketrail.gosdk.wire.HeldBy
+	149, // 192: ticketrail.gosdk.wire.MessageInfo.not_before:type_name -> google.protobuf.Timestamp
+	149, // 193: ticketrail.gosdk.wire.Lease.granted_at:type_name -> google.protobuf.Timestamp
+	150, // 194: ticketrail.gosdk.wire.Lease.remaining:type_name -> google.protobuf.Duration
+	149, // 195: ticketrail.gosdk.wire.Failure.started_at:type_name -> google.protobuf.Timestamp
+	149, // 196: ticketrail.gosdk.wire.Failure.failed_at:type_name -> google.protobuf.Timestamp
+	9,   // 197: ticketrail.gosdk.wire.Failure.class:type_name -> ticketrail.gosdk.wire.FailureClass
+	20,  // 198: ticketrail.gosdk.wire.HeldBy.pause:type_name -> ticketrail.gosdk.wire.Pause
+	22,  // 199: ticketrail.gosdk.wire.HeldBy.limit:type_name -> ticketrail.gosdk.wire.DeliveryLimit
+	104, // 200: ticketrail.gosdk.wire.HeldBy.group:type_name -> ticketrail.gosdk.wire.EarlierMessage
+	149, // 201: ticketrail.gosdk.wire.Outcome.finished_at:type_name -> google.protobuf.Timestamp
+	149, // 202: ticketrail.gosdk.wire.Outcome.kept_until:type_name -> google.protobuf.Timestamp
+	32,  // 203: ticketrail.gosdk.wire.CancelRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
+	45,  // 204: ticketrail.gosdk.wire.CancelRequest.messages:type_name -> ticketrail.gosdk.wire.MessageRef
+	51,  // 205: ticketrail.gosdk.wire.CancelRequest.fences:type_name -> ticketrail.gosdk.wire.Fence
+	57,  // 206: ticketrail.gosdk.wire.CancelResponse.position:type_name -> ticketrail.gosdk.wire.Position
+	73,  // 207: ticketrail.gosdk.wire.CancelResponse.results:type_name -> ticketrail.gosdk.wire.CancelResult
+	32,  // 208: ticketrail.gosdk.wire.RescheduleRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
+	47,  // 209: ticketrail.gosdk.wire.RescheduleRequest.reschedules:type_name -> ticketrail.gosdk.wire.Reschedule
+	51,  // 210: ticketrail.gosdk.wire.RescheduleRequest.fences:type_name -> ticketrail.gosdk.wire.Fence
+	57,  // 211: ticketrail.gosdk.wire.RescheduleResponse.position:type_name -> ticketrail.gosdk.wire.Position
+	76,  // 212: ticketrail.gosdk.wire.RescheduleResponse.results:type_name -> ticketrail.gosdk.wire.RescheduleResult
+	50,  // 213: ticketrail.gosdk.wire.GetSagaRequest.saga:type_name -> ticketrail.gosdk.wire.SagaKey
+	150, // 214: ticketrail.gosdk.wire.GetSagaRequest.wait:type_name -> google.protobuf.Duration
+	112, // 215: ticketrail.gosdk.wire.GetSagaResponse.saga:type_name -> ticketrail.gosdk.wire.Saga
+	25,  // 216: ticketrail.gosdk.wire.GetSagaResponse.origin:type_name -> ticketrail.gosdk.wire.Origin
+	118, // 217: ticketrail.gosdk.wire.GetSagaResponse.items:type_name -> ticketrail.gosdk.wire.SagaItem
+	50,  // 218: ticketrail.gosdk.wire.Saga.key:type_name -> ticketrail.gosdk.wire.SagaKey
+	7,   // 219: ticketrail.gosdk.wire.Saga.phase:type_name -> ticketrail.gosdk.wire.SagaPhase
+	149, // 220: ticketrail.gosdk.wire.Saga.started_at:type_name -> google.protobuf.Timestamp
+	149, // 221: ticketrail.gosdk.wire.Saga.phase_since:type_name -> google.protobuf.Timestamp
+	149, // 222: ticketrail.gosdk.wire.Saga.deadline:type_name -> google.protobuf.Timestamp
+	113, // 223: ticketrail.gosdk.wire.Saga.steps:type_name -> ticketrail.gosdk.wire.SagaStepStatus
+	116, // 224: ticketrail.gosdk.wire.Saga.events:type_name -> ticketrail.gosdk.wire.SagaEvent
+	148, // 225: ticketrail.gosdk.wire.Saga.headers:type_name -> ticketrail.gosdk.wire.Saga.HeadersEntry
+	113, // 226: ticketrail.gosdk.wire.Saga.current:type_name -> ticketrail.gosdk.wire.SagaStepStatus
+	117, // 227: ticketrail.gosdk.wire.Saga.failure:type_name -> ticketrail.gosdk.wire.SagaFailure
+	10,  // 228: ticketrail.gosdk.wire.SagaStepStatus.state:type_name -> ticketrail.gosdk.wire.SagaStepState
+	149, // 229: ticketrail.gosdk.wire.SagaStepStatus.since:type_name -> google.protobuf.Timestamp
+	150, // 230: ticketrail.gosdk.wire.SagaStepStatus.window_remaining:type_name -> google.protobuf.Duration
+	149, // 231: ticketrail.gosdk.wire.SagaStepStatus.wait_until:type_name -> google.protobuf.Timestamp
+	102, // 232: ticketrail.gosdk.wire.SagaStepStatus.last_failure:type_name -> ticketrail.gosdk.wire.Failure
+	149, // 233: ticketrail.gosdk.wire.SagaStepStatus.next_attempt_at:type_name -> google.protobuf.Timestamp
+	101, // 234: ticketrail.gosdk.wire.SagaStepStatus.lease:type_name -> ticketrail.gosdk.wire.Lease
+	114, // 235: ticketrail.gosdk.wire.SagaStepStatus.past:type_name -> ticketrail.gosdk.wire.SagaPastAttempts
+	115, // 236: ticketrail.gosdk.wire.SagaStepStatus.items:type_name -> ticketrail.gosdk.wire.SagaItems
+	102, // 237: ticketrail.gosdk.wire.SagaPastAttempts.last_failure:type_name -> ticketrail.gosdk.wire.Failure
+	113, // 238: ticketrail.gosdk.wire.SagaItems.open:type_name -> ticketrail.gosdk.wire.SagaStepStatus
+	149, // 239: ticketrail.gosdk.wire.SagaEvent.at:type_name -> google.protobuf.Timestamp
+	113, // 240: ticketrail.gosdk.wire.SagaItem.steps:type_name -> ticketrail.gosdk.wire.SagaStepStatus
+	32,  // 241: ticketrail.gosdk.wire.PutScheduleRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
+	120, // 242: ticketrail.gosdk.wire.PutScheduleRequest.settings:type_name -> ticketrail.gosdk.wire.ScheduleSettings
+	11,  // 243: ticketrail.gosdk.wire.ScheduleSettings.overlap:type_name -> ticketrail.gosdk.wire.Overlap
+	149, // 244: ticketrail.gosdk.wire.ScheduleSettings.start:type_name -> google.protobuf.Timestamp
+	149, // 245: ticketrail.gosdk.wire.ScheduleSettings.end:type_name -> google.protobuf.Timestamp
+	40,  // 246: ticketrail.gosdk.wire.ScheduleSettings.enqueue:type_name -> ticketrail.gosdk.wire.Enqueue
+	43,  // 247: ticketrail.gosdk.wire.ScheduleSettings.publish:type_name -> ticketrail.gosdk.wire.Publish
+	121, // 248: ticketrail.gosdk.wire.ScheduleSettings.saga:type_name -> ticketrail.gosdk.wire.ScheduledSaga
+	57,  // 249: ticketrail.gosdk.wire.PutScheduleResponse.position:type_name -> ticketrail.gosdk.wire.Position
+	149, // 250: ticketrail.gosdk.wire.PutScheduleResponse.next_runs:type_name -> google.protobuf.Timestamp
+	125, // 251: ticketrail.gosdk.wire.GetScheduleResponse.schedule:type_name -> ticketrail.gosdk.wire.ScheduleInfo
+	25,  // 252: ticketrail.gosdk.wire.GetScheduleResponse.origin:type_name -> ticketrail.gosdk.wire.Origin
+	120, // 253: ticketrail.gosdk.wire.ScheduleInfo.settings:type_name -> ticketrail.gosdk.wire.ScheduleSettings
+	149, // 254: ticketrail.gosdk.wire.ScheduleInfo.created_at:type_name -> google.protobuf.Timestamp
+	20,  // 255: ticketrail.gosdk.wire.ScheduleInfo.pause:type_name -> ticketrail.gosdk.wire.Pause
+	149, // 256: ticketrail.gosdk.wire.ScheduleInfo.next_runs:type_name -> google.protobuf.Timestamp
+	126, // 257: ticketrail.gosdk.wire.ScheduleInfo.runs:type_name -> ticketrail.gosdk.wire.ScheduleRun
+	149, // 258: ticketrail.gosdk.wire.ScheduleRun.planned_at:type_name -> google.protobuf.Timestamp
+	12,  // 259: ticketrail.gosdk.wire.ScheduleRun.outcome:type_name -> ticketrail.gosdk.wire.RunOutcome
+	149, // 260: ticketrail.gosdk.wire.ScheduleRun.at:type_name -> google.protobuf.Timestamp
+	50,  // 261: ticketrail.gosdk.wire.ScheduleRun.saga:type_name -> ticketrail.gosdk.wire.SagaKey
+	125, // 262: ticketrail.gosdk.wire.ListSchedulesResponse.schedules:type_name -> ticketrail.gosdk.wire.ScheduleInfo
+	25,  // 263: ticketrail.gosdk.wire.ListSchedulesResponse.origin:type_name -> ticketrail.gosdk.wire.Origin
+	32,  // 264: ticketrail.gosdk.wire.PauseScheduleRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
+	20,  // 265: ticketrail.gosdk.wire.PauseScheduleRequest.pause:type_name -> ticketrail.gosdk.wire.Pause
+	57,  // 266: ticketrail.gosdk.wire.PauseScheduleResponse.position:type_name -> ticketrail.gosdk.wire.Position
+	32,  // 267: ticketrail.gosdk.wire.ResumeScheduleRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
+	57,  // 268: ticketrail.gosdk.wire.ResumeScheduleResponse.position:type_name -> ticketrail.gosdk.wire.Position
+	32,  // 269: ticketrail.gosdk.wire.TriggerScheduleRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
+	57,  // 270: ticketrail.gosdk.wire.TriggerScheduleResponse.position:type_name -> ticketrail.gosdk.wire.Position
+	149, // 271: ticketrail.gosdk.wire.TriggerScheduleResponse.planned_at:type_name -> google.protobuf.Timestamp
+	50,  // 272: ticketrail.gosdk.wire.TriggerScheduleResponse.saga:type_name -> ticketrail.gosdk.wire.SagaKey
+	32,  // 273: ticketrail.gosdk.wire.DeleteScheduleRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
+	57,  // 274: ticketrail.gosdk.wire.DeleteScheduleResponse.position:type_name -> ticketrail.gosdk.wire.Position
+	32,  // 275: ticketrail.gosdk.wire.PublishRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
+	44,  // 276: ticketrail.gosdk.wire.PublishRequest.events:type_name -> ticketrail.gosdk.wire.NewEvent
+	51,  // 277: ticketrail.gosdk.wire.PublishRequest.fences:type_name -> ticketrail.gosdk.wire.Fence
+	57,  // 278: ticketrail.gosdk.wire.PublishResponse.position:type_name -> ticketrail.gosdk.wire.Position
+	71,  // 279: ticketrail.gosdk.wire.PublishResponse.results:type_name -> ticketrail.gosdk.wire.PublishResult
+	280, // [280:280] is the sub-list for method output_type
+	280, // [280:280] is the sub-list for method input_type
+	280, // [280:280] is the sub-list for extension type_name
+	280, // [280:280] is the sub-list for extension extendee
+	0,   // [0:280] is the sub-list for field type_name
 }
 
 func init() { file_ticketrail_gosdk_wire_proto_init() }
@@ -7596,9 +12326,11 @@ func file_ticketrail_gosdk_wire_proto_init() {
 	if File_ticketrail_gosdk_wire_proto != nil {
 		return
 	}
-	file_ticketrail_gosdk_wire_proto_msgTypes[2].OneofWrappers = []any{}
-	file_ticketrail_gosdk_wire_proto_msgTypes[5].OneofWrappers = []any{}
-	file_ticketrail_gosdk_wire_proto_msgTypes[7].OneofWrappers = []any{
+	file_ticketrail_gosdk_wire_proto_msgTypes[3].OneofWrappers = []any{}
+	file_ticketrail_gosdk_wire_proto_msgTypes[8].OneofWrappers = []any{}
+	file_ticketrail_gosdk_wire_proto_msgTypes[15].OneofWrappers = []any{}
+	file_ticketrail_gosdk_wire_proto_msgTypes[18].OneofWrappers = []any{}
+	file_ticketrail_gosdk_wire_proto_msgTypes[20].OneofWrappers = []any{
 		(*Settlement_Ack)(nil),
 		(*Settlement_Retry)(nil),
 		(*Settlement_Reject)(nil),
@@ -7606,32 +12338,32 @@ func file_ticketrail_gosdk_wire_proto_init() {
 		(*Settlement_Unavailable)(nil),
 		(*Settlement_Extend)(nil),
 	}
-	file_ticketrail_gosdk_wire_proto_msgTypes[15].OneofWrappers = []any{
+	file_ticketrail_gosdk_wire_proto_msgTypes[28].OneofWrappers = []any{
 		(*NewMessage_Delay)(nil),
 		(*NewMessage_AvailableAt)(nil),
 	}
-	file_ticketrail_gosdk_wire_proto_msgTypes[16].OneofWrappers = []any{}
-	file_ticketrail_gosdk_wire_proto_msgTypes[19].OneofWrappers = []any{
+	file_ticketrail_gosdk_wire_proto_msgTypes[29].OneofWrappers = []any{}
+	file_ticketrail_gosdk_wire_proto_msgTypes[32].OneofWrappers = []any{
 		(*MessageRef_MessageId)(nil),
 		(*MessageRef_Dedup)(nil),
 	}
-	file_ticketrail_gosdk_wire_proto_msgTypes[21].OneofWrappers = []any{
+	file_ticketrail_gosdk_wire_proto_msgTypes[34].OneofWrappers = []any{
 		(*Reschedule_Delay)(nil),
 		(*Reschedule_AvailableAt)(nil),
 	}
-	file_ticketrail_gosdk_wire_proto_msgTypes[22].OneofWrappers = []any{
+	file_ticketrail_gosdk_wire_proto_msgTypes[35].OneofWrappers = []any{
 		(*SagaPart_Start)(nil),
 		(*SagaPart_Complete)(nil),
 		(*SagaPart_Retry)(nil),
 		(*SagaPart_Cancel)(nil),
 	}
-	file_ticketrail_gosdk_wire_proto_msgTypes[23].OneofWrappers = []any{}
-	file_ticketrail_gosdk_wire_proto_msgTypes[25].OneofWrappers = []any{}
-	file_ticketrail_gosdk_wire_proto_msgTypes[26].OneofWrappers = []any{
+	file_ticketrail_gosdk_wire_proto_msgTypes[36].OneofWrappers = []any{}
+	file_ticketrail_gosdk_wire_proto_msgTypes[38].OneofWrappers = []any{}
+	file_ticketrail_gosdk_wire_proto_msgTypes[39].OneofWrappers = []any{
 		(*CompleteStepRequest_Output)(nil),
 		(*CompleteStepRequest_Failure)(nil),
 	}
-	file_ticketrail_gosdk_wire_proto_msgTypes[32].OneofWrappers = []any{
+	file_ticketrail_gosdk_wire_proto_msgTypes[45].OneofWrappers = []any{
 		(*SettleResult_Acked)(nil),
 		(*SettleResult_DeadLettered)(nil),
 		(*SettleResult_Delayed)(nil),
@@ -7642,40 +12374,54 @@ func file_ticketrail_gosdk_wire_proto_init() {
 		(*SettleResult_Dropped)(nil),
 		(*SettleResult_Extended)(nil),
 	}
-	file_ticketrail_gosdk_wire_proto_msgTypes[42].OneofWrappers = []any{
+	file_ticketrail_gosdk_wire_proto_msgTypes[55].OneofWrappers = []any{
 		(*EnqueueResult_Enqueued)(nil),
 		(*EnqueueResult_Error)(nil),
 	}
-	file_ticketrail_gosdk_wire_proto_msgTypes[45].OneofWrappers = []any{
+	file_ticketrail_gosdk_wire_proto_msgTypes[58].OneofWrappers = []any{
 		(*PublishResult_Published)(nil),
 		(*PublishResult_Error)(nil),
 	}
-	file_ticketrail_gosdk_wire_proto_msgTypes[47].OneofWrappers = []any{
+	file_ticketrail_gosdk_wire_proto_msgTypes[60].OneofWrappers = []any{
 		(*CancelResult_Cancelled)(nil),
 		(*CancelResult_NotFound)(nil),
 		(*CancelResult_Error)(nil),
 	}
-	file_ticketrail_gosdk_wire_proto_msgTypes[50].OneofWrappers = []any{
+	file_ticketrail_gosdk_wire_proto_msgTypes[63].OneofWrappers = []any{
 		(*RescheduleResult_Rescheduled)(nil),
 		(*RescheduleResult_Error)(nil),
 	}
-	file_ticketrail_gosdk_wire_proto_msgTypes[52].OneofWrappers = []any{
+	file_ticketrail_gosdk_wire_proto_msgTypes[65].OneofWrappers = []any{
 		(*SagaPartResult_Started)(nil),
 		(*SagaPartResult_Completed)(nil),
 		(*SagaPartResult_Retried)(nil),
 		(*SagaPartResult_Cancelled)(nil),
 		(*SagaPartResult_Error)(nil),
 	}
-	file_ticketrail_gosdk_wire_proto_msgTypes[69].OneofWrappers = []any{}
-	file_ticketrail_gosdk_wire_proto_msgTypes[70].OneofWrappers = []any{}
-	file_ticketrail_gosdk_wire_proto_msgTypes[71].OneofWrappers = []any{}
+	file_ticketrail_gosdk_wire_proto_msgTypes[84].OneofWrappers = []any{
+		(*ExtendResult_Extended)(nil),
+		(*ExtendResult_Error)(nil),
+	}
+	file_ticketrail_gosdk_wire_proto_msgTypes[90].OneofWrappers = []any{
+		(*HeldBy_Pause)(nil),
+		(*HeldBy_Limit)(nil),
+		(*HeldBy_Group)(nil),
+	}
+	file_ticketrail_gosdk_wire_proto_msgTypes[97].OneofWrappers = []any{}
+	file_ticketrail_gosdk_wire_proto_msgTypes[98].OneofWrappers = []any{}
+	file_ticketrail_gosdk_wire_proto_msgTypes[99].OneofWrappers = []any{}
+	file_ticketrail_gosdk_wire_proto_msgTypes[107].OneofWrappers = []any{
+		(*ScheduleSettings_Enqueue)(nil),
+		(*ScheduleSettings_Publish)(nil),
+		(*ScheduleSettings_Saga)(nil),
+	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_ticketrail_gosdk_wire_proto_rawDesc), len(file_ticketrail_gosdk_wire_proto_rawDesc)),
-			NumEnums:      5,
-			NumMessages:   91,
+			NumEnums:      13,
+			NumMessages:   136,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
@@ -7691,14 +12437,26 @@ func file_ticketrail_gosdk_wire_proto_init() {
 
 // The paths of the methods that the SDK calls.
 const (
-	MethodGetCluster   = "/ticketrail.v1.ClusterService/GetCluster"
-	MethodCommit       = "/ticketrail.v1.CommitService/Commit"
-	MethodEnqueue      = "/ticketrail.v1.QueueService/Enqueue"
-	MethodReceive      = "/ticketrail.v1.QueueService/Receive"
-	MethodSettle       = "/ticketrail.v1.QueueService/Settle"
-	MethodStartSaga    = "/ticketrail.v1.SagaService/StartSaga"
-	MethodCompleteStep = "/ticketrail.v1.SagaService/CompleteStep"
-	MethodCancelSaga   = "/ticketrail.v1.SagaService/CancelSaga"
-	MethodGetSaga      = "/ticketrail.v1.SagaService/GetSaga"
-	MethodPublish      = "/ticketrail.v1.TopicService/Publish"
+	MethodGetQueue        = "/ticketrail.v1.AdminService/GetQueue"
+	MethodGetCluster      = "/ticketrail.v1.ClusterService/GetCluster"
+	MethodCommit          = "/ticketrail.v1.CommitService/Commit"
+	MethodEnqueue         = "/ticketrail.v1.QueueService/Enqueue"
+	MethodReceive         = "/ticketrail.v1.QueueService/Receive"
+	MethodSettle          = "/ticketrail.v1.QueueService/Settle"
+	MethodExtend          = "/ticketrail.v1.QueueService/Extend"
+	MethodGet             = "/ticketrail.v1.QueueService/Get"
+	MethodCancel          = "/ticketrail.v1.QueueService/Cancel"
+	MethodReschedule      = "/ticketrail.v1.QueueService/Reschedule"
+	MethodStartSaga       = "/ticketrail.v1.SagaService/StartSaga"
+	MethodCompleteStep    = "/ticketrail.v1.SagaService/CompleteStep"
+	MethodCancelSaga      = "/ticketrail.v1.SagaService/CancelSaga"
+	MethodGetSaga         = "/ticketrail.v1.SagaService/GetSaga"
+	MethodPutSchedule     = "/ticketrail.v1.ScheduleService/PutSchedule"
+	MethodGetSchedule     = "/ticketrail.v1.ScheduleService/GetSchedule"
+	MethodListSchedules   = "/ticketrail.v1.ScheduleService/ListSchedules"
+	MethodPauseSchedule   = "/ticketrail.v1.ScheduleService/PauseSchedule"
+	MethodResumeSchedule  = "/ticketrail.v1.ScheduleService/ResumeSchedule"
+	MethodTriggerSchedule = "/ticketrail.v1.ScheduleService/TriggerSchedule"
+	MethodDeleteSchedule  = "/ticketrail.v1.ScheduleService/DeleteSchedule"
+	MethodPublish         = "/ticketrail.v1.TopicService/Publish"
 )

@@ -31,11 +31,15 @@ const (
 
 // calls has the methods that the SDK calls, by the file of their service.
 var calls = map[string][]protoreflect.Name{
+	"ticketrail/v1/admin_service.proto":   {"GetQueue"},
 	"ticketrail/v1/cluster_service.proto": {"GetCluster"},
 	"ticketrail/v1/commit_service.proto":  {"Commit"},
-	"ticketrail/v1/queue_service.proto":   {"Enqueue", "Receive", "Settle"},
+	"ticketrail/v1/queue_service.proto":   {"Enqueue", "Receive", "Settle", "Extend", "Get", "Cancel", "Reschedule"},
 	"ticketrail/v1/saga_service.proto":    {"StartSaga", "CompleteStep", "CancelSaga", "GetSaga"},
-	"ticketrail/v1/topic_service.proto":   {"Publish"},
+	"ticketrail/v1/schedule_service.proto": {
+		"PutSchedule", "GetSchedule", "ListSchedules", "PauseSchedule", "ResumeSchedule", "TriggerSchedule", "DeleteSchedule",
+	},
+	"ticketrail/v1/topic_service.proto": {"Publish"},
 }
 
 func main() {
