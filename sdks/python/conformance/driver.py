@@ -17,7 +17,8 @@ import threading
 import time
 import traceback
 from collections.abc import Iterator
-from dataclasses import dataclass, field
+from dataclasses import asdict, dataclass, field
+from datetime import datetime, timezone
 from typing import Any
 
 from opentelemetry import context, propagate, trace
@@ -58,11 +59,20 @@ def pick(given: Json, *names: str) -> Json:
 
 
 def message_options(message: Json) -> Json:
-    return pick(message, "delay_ms", "group", "dedup_id", "priority", "headers")
+    return pick(message, "delay_ms", "group", "dedup_id", "priority", "headers", "max_attempts")
 
 
 def event_options(event: Json) -> Json:
     return pick(event, "type", "id", "aggregate_id")
+
+
+def start_options(start: Json) -> Json:
+    deadline = datetime.fromtimestamp(start["deadline_ms"] / 1_000, timezone.utc) if "deadline_ms" in start else None
+    return {**pick(start, "headers", "priority"), "deadline": deadline}
+
+
+def conninfo_of(command: Json) -> str:
+    return "host='{host}' port={port} user='{user}' dbname='{database}'".format(**command["postgres"])
 
 
 def body_of(given: Json) -> object:
@@ -78,6 +88,27 @@ def commit_of(parts: Json) -> rail.Commit:
     for part in parts.get("start", []):
         commit.start(part["definition"], part["id"], part["input"])
     return commit
+
+
+class Printing(rail.Hook):
+    def send(self, outgoing: rail.Outgoing) -> Iterator[None]:
+        outgoing.headers["hooked"] = f"{outgoing.operation} {outgoing.destination} {outgoing.via}"
+        with telling(event="sent", operation=outgoing.operation, count=outgoing.count):
+            yield
+
+    def handle(self, task: rail.Task) -> Iterator[None]:
+        with telling(event="handled", id=task.id):
+            yield
+
+
+@contextlib.contextmanager
+def telling(**line: object) -> Iterator[None]:
+    failed = True
+    try:
+        yield
+        failed = False
+    finally:
+        say(**line, failed=failed)
 
 
 class Attempt:
@@ -97,11 +128,20 @@ class Attempt:
         self.waits = self.script.get("waits", "politely")
         span = trace.get_current_span().get_span_context()
         more.update(trace_id=f"{span.trace_id:032x}" if span.is_valid else "", headers=self.task.headers)
+        self.effect = given.idempotency_key if isinstance(given, rail.Call) else body.key
+        more.update(progress=self.task.earlier_progress())
         more.update(inherited=in_context.get() or getattr(in_thread, "key", None))
         in_context.set(body.key)
         # All `async def` handlers share their loop's thread.
         in_thread.key = None if ASYNC else body.key
         say(event="began", receive_count=self.task.receive_count, **self.names, **more)
+
+    def send_directly(self) -> Any:
+        return Driver.client.queue(self.script["direct"]).send(self.names) if "direct" in self.script else None
+
+    def report(self) -> None:
+        if "progress" in self.script:
+            self.task.report_progress(self.script["progress"])
 
     def is_shut(self) -> bool:
         return "gate" in self.script and not os.path.exists(self.script["gate"])
@@ -175,8 +215,10 @@ async def fail_later(error: Exception) -> None:
 def handle(body: Body, given: Any, db: Any = None) -> object:
     attempt = Attempt(body, given)
     if db is not None:
-        db.execute(INSERT, [given.idempotency_key])
+        db.execute(INSERT, [attempt.effect])
         db.execute(attempt.script.get("sql", "SELECT"))
+    attempt.send_directly()
+    attempt.report()
     attempt.block()
     return attempt.end()
 
@@ -184,8 +226,10 @@ def handle(body: Body, given: Any, db: Any = None) -> object:
 async def handle_async(body: Body, given: Any, db: Any = None) -> object:
     attempt = Attempt(body, given)
     if db is not None:
-        await db.execute(INSERT, [given.idempotency_key])
+        await db.execute(INSERT, [attempt.effect])
         await db.execute(attempt.script.get("sql", "SELECT"))
+    await result(attempt.send_directly())
+    attempt.report()
     await attempt.wait()
     return attempt.end()
 
@@ -215,6 +259,21 @@ def sent(outcome: rail.Sent | rail.RefusedError) -> Json:
     return {"id": outcome.id, "duplicate": outcome.duplicate} if isinstance(outcome, rail.Sent) else {"reason": outcome.reason}
 
 
+def write(outbox: Any, c: Json) -> Any:
+    match c["do"]:
+        case "send":
+            return outbox.queue(c["queue"]).send(body_of(c["message"]), **message_options(c["message"]))
+        case "publish":
+            return outbox.topic(c["topic"]).publish(body_of(c["event"]), **event_options(c["event"]))
+        case "start":
+            return outbox.saga(c["definition"]).start(c["id"], c["input"], **start_options(c))
+        case "signal":
+            return outbox.saga(c["definition"]).signal(c["id"], c["step"], c.get("output"))
+        case "cancel":
+            return outbox.saga(c["definition"]).cancel(c["id"], c["reason"])
+    raise ValueError(f"expected a call that the outbox takes, but got {c['do']}")
+
+
 class Driver:
     """Each method named like a command carries it out."""
 
@@ -223,7 +282,8 @@ class Driver:
 
     async def connect(self, c: Json) -> None:
         kind = rail.AsyncClient if ASYNC else rail.Client
-        self.client = kind(c["addresses"], **pick(c, "namespace", "token", "ca_file", "timeout_ms"))
+        hooks = [Printing()] if c.get("hooks") else []
+        Driver.client = kind(c["addresses"], hooks=hooks, **pick(c, "namespace", "token", "ca_file", "timeout_ms"))
 
     async def send(self, c: Json) -> Json:
         return sent(await result(self.client.queue(c["queue"]).send(c["message"]["body"], **message_options(c["message"]))))
@@ -241,7 +301,7 @@ class Driver:
         await result(self.client.commit(commit_of(c)))
 
     async def start(self, c: Json) -> Json:
-        started = await result(self.client.saga(c["definition"]).start(c["id"], c["input"], **pick(c, "headers", "priority")))
+        started = await result(self.client.saga(c["definition"]).start(c["id"], c["input"], **start_options(c)))
         return {"already_started": started.already_started}
 
     async def signal(self, c: Json) -> None:
@@ -271,6 +331,58 @@ class Driver:
                 accepted.append(ascii(value))
         return {"sent": accepted}
 
+    async def install(self, c: Json) -> None:
+        from ticketrail_client.postgres import install
+
+        install(conninfo_of(c))
+
+    async def outbox(self, c: Json) -> None:
+        import psycopg
+
+        kind: Any = psycopg.AsyncConnection if ASYNC else psycopg.Connection
+        db = await result(kind.connect(conninfo_of(c), autocommit=True))
+        try:
+            await result(db.execute("BEGIN"))
+            if c["end"] == "closed":
+                await result(db.commit())
+            for call in c["calls"]:
+                with span_of(call):
+                    await result(write(self.client.outbox(db), call))
+            await result(db.commit() if c["end"] == "commit" else db.rollback())
+        finally:
+            await result(db.close())
+
+    async def failure(self, c: Json) -> Json:
+        failure = (await result(self.client.saga(c["definition"]).get(c["id"]))).failure
+        return asdict(failure) if failure else {}
+
+    async def counts(self, c: Json) -> Json:
+        return asdict(await result(self.client.queue(c["queue"]).counts()))
+
+    async def result(self, c: Json) -> Json:
+        ended = await result(self.client.queue(c["queue"]).result(**pick(c, "id", "dedup_id", "timeout_ms")))
+        return {} if ended is None else asdict(ended.failure) if ended.failure else {"output": ended.output()}
+
+    async def cancel_message(self, c: Json) -> Json:
+        return {"cancelled": await result(self.client.queue(c["queue"]).cancel(**pick(c, "id", "dedup_id")))}
+
+    async def reschedule(self, c: Json) -> None:
+        await result(self.client.queue(c["queue"]).reschedule(**pick(c, "id", "dedup_id", "delay_ms")))
+
+    async def schedule(self, c: Json) -> Json:
+        schedule = self.client.schedule(c["name"])
+        match c["verb"]:
+            case "put":
+                await result(schedule.put(c["expression"], c["body"], **pick(c, "time_zone", "queue")))
+            case "get":
+                info = await result(schedule.get())
+                return {"expression": info.expression, "paused": info.paused}
+            case "list":
+                return {"names": [info.name for info in await result(self.client.schedules())]}
+            case verb:
+                await result(getattr(schedule, verb)())
+        return {}
+
     async def state(self, c: Json) -> Json:
         return {"state": self.worker.state}
 
@@ -279,8 +391,13 @@ class Driver:
         if not c.get("empty"):
             trace.set_tracer_provider(TracerProvider())
             handler = handle_async if ASYNC else handle
+        inbox = None
+        if c.get("postgres"):
+            from ticketrail_client.postgres import PostgresInbox
+
+            inbox = PostgresInbox(conninfo_of(c))
         self.worker = self.client.queue(c["queue"]).worker(
-            handler, **pick(c, "concurrency", "lease_ms", "drain_ms", "timeout_ms")
+            handler, inbox=inbox, **pick(c, "concurrency", "lease_ms", "drain_ms", "timeout_ms")
         )
 
     async def participate(self, c: Json) -> None:
@@ -289,7 +406,7 @@ class Driver:
         if c.get("postgres"):
             from ticketrail_client.postgres import PostgresInbox
 
-            inbox = PostgresInbox("host='{host}' port={port} user='{user}' dbname='{database}'".format(**c["postgres"]))
+            inbox = PostgresInbox(conninfo_of(c))
             inbox.create_table()
 
         def ask(call: rail.Call) -> bool:

@@ -14,7 +14,11 @@ from pathlib import Path
 
 from google.protobuf.descriptor_pb2 import DescriptorProto, FieldDescriptorProto, FileDescriptorProto, FileDescriptorSet
 
-CALLS = ["Enqueue", "Receive", "Settle", "Commit", "Publish", "StartSaga", "CompleteStep", "CancelSaga", "GetSaga", "GetCluster"]
+CALLS = [
+    *("Enqueue", "Receive", "Settle", "Extend", "Commit", "Publish", "Get", "Cancel", "Reschedule", "GetQueue", "GetCluster"),
+    *("StartSaga", "CompleteStep", "CancelSaga", "GetSaga"),
+    *("PutSchedule", "GetSchedule", "ListSchedules", "PauseSchedule", "ResumeSchedule", "TriggerSchedule", "DeleteSchedule"),
+]
 HEADER = "# Generated from proto/ by `sdks/python/tasks generate`. Do not edit.\n"
 Field = FieldDescriptorProto
 SCALARS = {

@@ -1,10 +1,12 @@
 """The Python SDK of Ticketrail: queues, topics, workers and sagas.
 
-`Client` blocks, and `AsyncClient` is for asyncio. `ticketrail_client.postgres` has the inbox for production, and
-`ticketrail_client.testing` has help for tests.
+`Client` blocks, and `AsyncClient` is for asyncio. The submodules `postgres`, `sqlalchemy` and `django` have the inboxes for
+production, `schema` has the SQL of their tables, and `testing` has help for tests.
 """
 
+from ._adapters import AsyncOutboxAdapter, OutboxAdapter
 from ._aio import AsyncClient, AsyncQueue, AsyncSaga, AsyncTopic
+from ._aio_outbox import AsyncOutbox, AsyncOutboxQueue, AsyncOutboxSaga, AsyncOutboxTopic
 from ._bodies import Codec
 from ._changes import Commit, EventOptions, Message, MessageOptions, StartOptions
 from ._client import Client, Queue, Saga, Topic
@@ -19,10 +21,26 @@ from ._errors import (
     UnavailableError,
     UnknownOutcomeError,
 )
+from ._hooks import Hook, Outgoing
 from ._inbox import Inbox, MemoryInbox
+from ._outbox import Outbox, OutboxQueue, OutboxSaga, OutboxTopic
 from ._participant import AsyncParticipant, Participant
-from ._results import Cancelled, Phase, Published, SagaInfo, Sent, Started, Worked
+from ._results import (
+    Cancelled,
+    Failure,
+    MessageResult,
+    Phase,
+    Published,
+    QueueCounts,
+    SagaFailure,
+    SagaInfo,
+    Sent,
+    Started,
+    Worked,
+)
+from ._rows import OutboxRow
 from ._run import WorkerState
+from ._schedules import AsyncSchedule, Schedule, ScheduleInfo, ScheduleOptions, Triggered
 from ._settings import ClientOptions, WorkerOptions
 from ._task import Call, EventHeader, Output, SagaKey, SagaStep, Task
 from ._worker import AsyncWorker, Worker
@@ -31,9 +49,15 @@ __version__ = "0.3.0"
 
 __all__ = [
     "AsyncClient",
+    "AsyncOutbox",
+    "AsyncOutboxAdapter",
+    "AsyncOutboxQueue",
+    "AsyncOutboxSaga",
+    "AsyncOutboxTopic",
     "AsyncParticipant",
     "AsyncQueue",
     "AsyncSaga",
+    "AsyncSchedule",
     "AsyncTopic",
     "AsyncWorker",
     "Call",
@@ -45,23 +69,38 @@ __all__ = [
     "DependencyUnavailableError",
     "EventHeader",
     "EventOptions",
+    "Failure",
+    "Hook",
     "Inbox",
     "MemoryInbox",
     "Message",
     "MessageOptions",
+    "MessageResult",
     "NoEffectError",
+    "Outbox",
+    "OutboxAdapter",
+    "OutboxQueue",
+    "OutboxRow",
+    "OutboxSaga",
+    "OutboxTopic",
+    "Outgoing",
     "Output",
     "Participant",
     "PermanentError",
     "Phase",
     "Published",
     "Queue",
+    "QueueCounts",
     "RefusedError",
     "RetryError",
     "Saga",
+    "SagaFailure",
     "SagaInfo",
     "SagaKey",
     "SagaStep",
+    "Schedule",
+    "ScheduleInfo",
+    "ScheduleOptions",
     "Sent",
     "StartOptions",
     "Started",
@@ -69,6 +108,7 @@ __all__ = [
     "TaskError",
     "TicketrailError",
     "Topic",
+    "Triggered",
     "UnavailableError",
     "UnknownOutcomeError",
     "Worked",

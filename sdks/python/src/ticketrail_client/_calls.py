@@ -3,28 +3,21 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterable
+from collections.abc import Awaitable, Callable
 from time import monotonic
+from typing import Any, TypeVar
 
-from . import _changes, _pb
-from ._bodies import Codec
+from . import _pb
 from ._core import Core
 from ._errors import RefusedError, item_error
-from ._results import Cancelled, Published, SagaInfo, Sent, Started, phase, with_codec
+from ._results import Cancelled, Published, SagaFailure, SagaInfo, Sent, Started, phase, with_codec
 
+T = TypeVar("T")
 _LONGEST_HOLD = 30
 
 
-def messages(given: Iterable[object], codec: Codec | None) -> list[_pb.NewMessage]:
-    if isinstance(given, str | bytes | dict):
-        raise TypeError(f"expected a list of messages, but got a {type(given).__name__}")
-    return [
-        _changes.message(m.body, m.options, codec) if isinstance(m, _changes.Message) else _changes.message(m, {}, codec)
-        for m in given
-    ]
-
-
-def _refusal(reply: _pb.EnqueueResponse | _pb.PublishResponse) -> RefusedError | None:
+def refusal(reply: Any) -> RefusedError | None:
+    """That of the only item of a request."""
     return item_error(reply.results[0].error) if reply.results[0].HasField("error") else None
 
 
@@ -33,7 +26,7 @@ def _sent(result: _pb.EnqueueResult) -> Sent:
 
 
 async def send(core: Core, queue: str, message: _pb.NewMessage) -> Sent:
-    reply = await core.call(_pb.EnqueueRequest(namespace=core.namespace, queue=queue, messages=[message]), refusal=_refusal)
+    reply = await core.call(_pb.EnqueueRequest(namespace=core.namespace, queue=queue, messages=[message]), refusal=refusal)
     return _sent(reply.results[0])
 
 
@@ -45,7 +38,7 @@ async def send_many(core: Core, queue: str, batch: list[_pb.NewMessage]) -> list
 
 
 async def publish(core: Core, topic: str, event: _pb.NewEvent) -> Published:
-    reply = await core.call(_pb.PublishRequest(namespace=core.namespace, topic=topic, events=[event]), refusal=_refusal)
+    reply = await core.call(_pb.PublishRequest(namespace=core.namespace, topic=topic, events=[event]), refusal=refusal)
     return Published(copies=reply.results[0].published.copies, duplicate=reply.results[0].published.duplicate)
 
 
@@ -69,18 +62,28 @@ async def cancel(core: Core, request: _pb.CancelSagaRequest) -> Cancelled:
 async def get(core: Core, key: _pb.SagaKey, hold: float = 0, while_status: str | None = None) -> SagaInfo:
     saga = (await core.call(_pb.GetSagaRequest(saga=key, with_payloads=True, while_status=while_status), wait=hold)).saga
     outputs = {step.name: step.output for step in saga.steps if step.output}
-    return with_codec(SagaInfo(id=key.id, phase=phase(saga.phase), status=saga.status, outputs=outputs), core.codec)
+    why = saga.failure
+    failure = SagaFailure(step=why.step, code=why.code, text=why.text) if saga.HasField("failure") else None
+    info = SagaInfo(id=key.id, phase=phase(saga.phase), status=saga.status, outputs=outputs, failure=failure)
+    return with_codec(info, core.codec)
 
 
 async def wait(core: Core, key: _pb.SagaKey, timeout: float, while_status: str | None) -> SagaInfo | None:
+    async def ask(hold: float) -> SagaInfo | None:
+        saga = await get(core, key, hold, while_status)
+        return saga if saga.phase in ("completed", "compensated") or while_status not in (None, saga.status) else None
+
+    return await poll(ask, timeout)
+
+
+async def poll(ask: Callable[[float], Awaitable[T | None]], timeout: float) -> T | None:
+    """Repeats a long poll until it has an answer, or the time is over. `ask` takes how long the server may hold it."""
     deadline, pause = monotonic() + timeout, 0.05
     while True:
         asked = monotonic()
-        saga = await get(core, key, min(max(0, deadline - asked), _LONGEST_HOLD), while_status)
-        if saga.phase in ("completed", "compensated") or while_status not in (None, saga.status):
-            return saga
-        if monotonic() >= deadline:
-            return None
+        answer = await ask(min(max(0, deadline - asked), _LONGEST_HOLD))
+        if answer is not None or monotonic() >= deadline:
+            return answer
         # A server of version 0.1.0 answers at once.
         await asyncio.sleep(min(asked + pause, deadline) - monotonic())
         pause = min(pause * 1.5, 1)

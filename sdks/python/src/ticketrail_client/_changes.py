@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import functools
-from collections.abc import Callable, Mapping, Sequence
-from datetime import timedelta
+from collections.abc import Callable, Mapping, MutableMapping, Sequence
+from datetime import datetime, timedelta
 from typing import TYPE_CHECKING, ParamSpec, TypedDict
 
 from . import _bodies, _causes, _pb, _time, _trace
@@ -15,6 +15,7 @@ if TYPE_CHECKING:
     from typing_extensions import Unpack
 
 P = ParamSpec("P")
+_LONGEST_BACKOFF = 86_400
 
 
 class MessageOptions(TypedDict, total=False):
@@ -34,6 +35,12 @@ class MessageOptions(TypedDict, total=False):
     """The message's type, such as `order.placed`."""
     content_type: str | None
     """Default: none for bytes, and `application/json` for any other body."""
+    max_attempts: int | None
+    """It is dead-lettered after this many failures, 1 to 100; 0: no limit. Default: the queue's."""
+    backoff_base: float | timedelta | None
+    """The base of its backoff, 1 ms to 1 day. Default: the queue's."""
+    backoff_cap: float | timedelta | None
+    """Its longest backoff, from the base up to 1 day. Default: the queue's."""
 
 
 class EventOptions(TypedDict, total=False):
@@ -64,12 +71,32 @@ class StartOptions(TypedDict, total=False):
     """The priority of its messages, 0 to 9. Default: 4."""
     search_keys: Sequence[str] | None
     """Up to three keys by which the saga can be found."""
+    deadline: datetime | None
+    """The saga is undone unless it has ended by then, in place of its definition's deadline. It needs a time zone."""
 
 
 def _priority(priority: int | None) -> int | None:
     if priority is not None and priority not in range(10):
         raise ValueError(f"expected a priority of 0 to 9, but got {priority!r}")
     return priority
+
+
+def retry_policy(options: MessageOptions) -> _pb.RetryPolicy | None:
+    attempts, base, cap = options.get("max_attempts"), options.get("backoff_base"), options.get("backoff_cap")
+    if attempts is None and base is None and cap is None:
+        return None
+    if attempts is not None and attempts not in range(101):
+        raise ValueError(f"expected max_attempts of 0 to 100, but got {attempts!r}")
+    least = 0.001 if base is None else _time.seconds("backoff_base", base, 0.001, _LONGEST_BACKOFF)
+    return _pb.RetryPolicy(
+        max_attempts=attempts,
+        backoff_base=None if base is None else _time.to_wire(least),
+        backoff_cap=None if cap is None else _time.to_wire(_time.seconds("backoff_cap", cap, least, _LONGEST_BACKOFF)),
+    )
+
+
+def search_keys(given: Sequence[str] | None) -> Sequence[str] | None:
+    return [given] if isinstance(given, str) else given
 
 
 def cut(text: str, size: int) -> str:
@@ -90,6 +117,7 @@ def message(body: object, options: MessageOptions, codec: Codec | None) -> _pb.N
         group=options.get("group"),
         priority=_priority(options.get("priority")),
         dedup_id=options.get("dedup_id"),
+        retry=retry_policy(options),
     )
 
 
@@ -111,12 +139,12 @@ def event(body: object, options: EventOptions, codec: Codec | None) -> _pb.NewEv
 def start(key: _pb.SagaKey, input: object, options: StartOptions, codec: Codec | None) -> _pb.StartSagaRequest:
     check_keywords(options, StartOptions)
     data, content_type = _bodies.encode(input, codec)
-    keys = options.get("search_keys")
     return _pb.StartSagaRequest(
         saga=key,
         input=data,
         content_type=content_type,
-        search_keys=[keys] if isinstance(keys, str) else keys,
+        search_keys=search_keys(options.get("search_keys")),
+        deadline=_time.to_timestamp("deadline", options.get("deadline")),
         headers=_trace.with_span(options.get("headers")),
         priority=_priority(options.get("priority")),
     )
@@ -126,12 +154,21 @@ def signal(key: _pb.SagaKey, step: str, output: object, codec: Codec | None) -> 
     return _pb.CompleteStepRequest(saga=key, step=step, output=_bodies.encode_output(output, codec))
 
 
-def signal_failure(key: _pb.SagaKey, step: str, code: str, text: str) -> _pb.CompleteStepRequest:
-    return _pb.CompleteStepRequest(saga=key, step=step, failure=_pb.StepFailure(code=cut(code, 256), text=cut(text, 512)))
+def signal_failure(key: _pb.SagaKey, step: str, code: str, text: str, *, cuts: bool = True) -> _pb.CompleteStepRequest:
+    failure = _pb.StepFailure(code=cut(code, 256), text=cut(text, 512)) if cuts else _pb.StepFailure(code=code, text=text)
+    return _pb.CompleteStepRequest(saga=key, step=step, failure=failure)
 
 
-def cancel(key: _pb.SagaKey, reason: str) -> _pb.CancelSagaRequest:
-    return _pb.CancelSagaRequest(saga=key, reason=cut(reason, 512))
+def cancel(key: _pb.SagaKey, reason: str, *, cuts: bool = True) -> _pb.CancelSagaRequest:
+    return _pb.CancelSagaRequest(saga=key, reason=cut(reason, 512) if cuts else reason)
+
+
+def headers_of(commit: _pb.CommitRequest) -> list[MutableMapping[str, str]]:
+    return [
+        *(part.message.headers for part in commit.enqueue),
+        *(part.event.headers for part in commit.publish),
+        *(part.start.headers for part in commit.saga if part.HasField("start")),
+    ]
 
 
 class Message:
@@ -165,24 +202,26 @@ class Commit:
     def __init__(self, codec: Codec | None = None) -> None:
         self._codec = codec
         self._parts = _pb.CommitRequest()
+        # The spans that the caller has named in headers.
+        self._named_spans: set[str] = set()
 
     @_encodes
     def enqueue(self, queue: str, body: object, **options: Unpack[MessageOptions]) -> Commit:
         """Sends a message, as `Queue.send` does."""
         self._parts.enqueue.append(_pb.Enqueue(queue=queue, message=message(body, options, self._codec)))
-        return self
+        return self._note_span(options.get("headers"))
 
     @_encodes
     def publish(self, topic: str, body: object, **options: Unpack[EventOptions]) -> Commit:
         """Publishes an event, as `Topic.publish` does."""
         self._parts.publish.append(_pb.Publish(topic=topic, event=event(body, options, self._codec)))
-        return self
+        return self._note_span(options.get("headers"))
 
     @_encodes
     def start(self, definition: str, id: str, input: object, **options: Unpack[StartOptions]) -> Commit:
         """Starts a saga, as `Saga.start` does."""
         self._parts.saga.append(_pb.SagaPart(start=start(_pb.SagaKey(definition=definition, id=id), input, options, self._codec)))
-        return self
+        return self._note_span(options.get("headers"))
 
     @_encodes
     def signal(self, definition: str, id: str, step: str, output: object = None) -> Commit:
@@ -206,9 +245,22 @@ class Commit:
         self._parts.saga.append(_pb.SagaPart(cancel=cancel(_pb.SagaKey(definition=definition, id=id), reason)))
         return self
 
-    def _request(self, namespace: str, codec: Codec | None) -> _pb.CommitRequest:
+    def _note_span(self, headers: Mapping[str, str] | None) -> Commit:
+        if headers and "traceparent" in headers:
+            self._named_spans.add(headers["traceparent"])
+        return self
+
+    def _count(self) -> int:
+        return len(self._parts.enqueue) + len(self._parts.publish) + len(self._parts.saga)
+
+    def _request(self, namespace: str, codec: Codec | None, *, in_current_span: bool = False) -> _pb.CommitRequest:
         if codec is not None and self._codec is None:
             raise TypeError("expected Commit(codec), since the client has a codec, but the commit has none")
         request = _pb.CommitRequest(namespace=namespace)
         request.MergeFrom(self._parts)
+        if in_current_span and (span := _trace.headers()):
+            for own in headers_of(request):
+                if own.get("traceparent") not in self._named_spans:
+                    own.pop("tracestate", None)
+                    own.update(span)
         return request

@@ -6,13 +6,16 @@ from collections.abc import Callable, Iterable, Sequence
 from datetime import timedelta
 from typing import TYPE_CHECKING
 
-from . import _calls, _changes, _io, _pb, _time
+from . import _adapters, _calls, _io, _limits, _messages, _pb, _schedules, _time
 from ._changes import Commit, EventOptions, MessageOptions, StartOptions
 from ._core import Core
 from ._errors import RefusedError
 from ._inbox import Inbox
+from ._outbox import Outbox
 from ._participant import Participant
-from ._results import Cancelled, Published, SagaInfo, Sent, Started
+from ._results import Cancelled, MessageResult, Published, QueueCounts, SagaInfo, Sent, Started
+from ._rows import Rows
+from ._schedules import Schedule, ScheduleInfo
 from ._settings import ClientOptions, ClientSettings, WorkerOptions
 from ._worker import Worker, plain
 
@@ -42,13 +45,30 @@ class Client:
         """The sagas of this definition."""
         return Saga(self._core, definition)
 
+    def schedule(self, name: str) -> Schedule:
+        """The schedule with this name."""
+        return Schedule(self._core, name)
+
+    def schedules(self) -> list[ScheduleInfo]:
+        """All schedules of the namespace, by name."""
+        return _io.block(_schedules.list_all(self._core))
+
+    def outbox(self, transaction: object, *, max_body_bytes: int = _limits.BODY) -> Outbox:
+        """The outbox in an open transaction of PostgreSQL: its calls take effect if and only if that commits.
+
+        `transaction` is a connection of Django, a `Session` or `Connection` of SQLAlchemy, a `Connection` or `Transaction` of
+        psycopg, or an `OutboxAdapter`. Give `max_body_bytes` if the servers' is not the default.
+        """
+        return Outbox(Rows(self._core, max_body_bytes), _adapters.blocking(transaction))
+
     def participant(self, inbox: Inbox, **options: Unpack[WorkerOptions]) -> Participant:
         """A participant without steps. All workers of a step and of its undo must share one inbox."""
         return Participant(self._core, inbox, options)
 
     def commit(self, commit: Commit) -> None:
         """Makes all changes of the commit, or none."""
-        _io.block(_calls.commit(self._core, commit._request(self._core.namespace, self._core.codec)))
+        with self._core.sends.commit(commit) as request:
+            _io.block(_calls.commit(self._core, request))
 
     def close(self) -> None:
         """Closes the connections. A later call opens new ones."""
@@ -70,15 +90,39 @@ class Queue:
 
     def send(self, body: object, **options: Unpack[MessageOptions]) -> Sent:
         """Sends bytes as they are, and any other body as JSON. If the queue is full, it waits for room until its deadline."""
-        return _io.block(_calls.send(self._core, self.name, _changes.message(body, options, self._core.codec)))
+        with self._core.sends.message(self.name, body, options) as message:
+            return _io.block(_calls.send(self._core, self.name, message))
 
     def send_many(self, messages: Iterable[object]) -> list[Sent | RefusedError]:
         """Sends up to 1,000 bodies or `Message`s in one call. Each has its own result: a refusal is returned, not raised."""
-        return _io.block(_calls.send_many(self._core, self.name, _calls.messages(messages, self._core.codec)))
+        with self._core.sends.messages(self.name, messages) as batch:
+            return _io.block(_calls.send_many(self._core, self.name, batch))
 
-    def worker(self, handler: Callable[..., object], **options: Unpack[WorkerOptions]) -> Worker:
-        """A worker that calls `handler(body)` or `handler(body, task)`. The annotation of `body` says how it is decoded."""
-        return Worker(self._core, options, plain(self._core, self.name, handler, allow_async=False))
+    def worker(self, handler: Callable[..., object], *, inbox: Inbox | None = None, **options: Unpack[WorkerOptions]) -> Worker:
+        """A worker that calls `handler(body)` or `handler(body, task)`. The annotation of `body` says how it is decoded.
+
+        With an `inbox` in PostgreSQL, it is `handler(body, task, db)`, and runs in one transaction with the marker that its
+        message is done. A message that comes again is then acked with its first result. The timeout is 60 s by default.
+        """
+        return Worker(self._core, *plain(self._core, self.name, handler, inbox, options, allow_async=False))
+
+    def counts(self) -> QueueCounts:
+        """How many messages it has now."""
+        return _io.block(_messages.counts(self._core, self.name))
+
+    def result(
+        self, id: str | None = None, *, dedup_id: str | None = None, timeout: float | timedelta = 60
+    ) -> MessageResult | None:
+        """Waits for a message's ack or dead letter; None if the time is over first. The queue needs `outcome_retention`."""
+        return _io.block(_messages.result(self._core, _messages.named(self.name, id, dedup_id), timeout))
+
+    def cancel(self, id: str | None = None, *, dedup_id: str | None = None) -> bool:
+        """Deletes a message, and returns whether there was one. Refused with `TOO_LATE` if a worker has it."""
+        return _io.block(_messages.cancel(self._core, _messages.named(self.name, id, dedup_id)))
+
+    def reschedule(self, id: str | None = None, *, dedup_id: str | None = None, delay: float | timedelta) -> None:
+        """Makes a message ready after `delay` from now. Refused with `TOO_LATE` if a worker has it."""
+        _io.block(_messages.reschedule(self._core, _messages.named(self.name, id, dedup_id), delay))
 
 
 class Topic:
@@ -90,7 +134,8 @@ class Topic:
 
     def publish(self, body: object, **options: Unpack[EventOptions]) -> Published:
         """Publishes an event to the queues that subscribe to it."""
-        return _io.block(_calls.publish(self._core, self.name, _changes.event(body, options, self._core.codec)))
+        with self._core.sends.event(self.name, body, options) as event:
+            return _io.block(_calls.publish(self._core, self.name, event))
 
 
 class Saga:
@@ -105,19 +150,23 @@ class Saga:
 
     def start(self, id: str, input: object, **options: Unpack[StartOptions]) -> Started:
         """Starts a saga. A second start with the same id and input does nothing."""
-        return _io.block(_calls.start(self._core, _changes.start(self._key(id), input, options, self._core.codec)))
+        with self._core.sends.start(self.definition, id, input, options) as request:
+            return _io.block(_calls.start(self._core, request))
 
     def signal(self, id: str, step: str, output: object = None) -> None:
         """Completes a step that no worker has, such as a signal."""
-        _io.block(self._core.call(_changes.signal(self._key(id), step, output, self._core.codec)))
+        with self._core.sends.signal(self.definition, id, step, output) as request:
+            _io.block(self._core.call(request))
 
     def signal_failure(self, id: str, step: str, code: str, text: str = "") -> None:
         """Fails a step that no worker has."""
-        _io.block(self._core.call(_changes.signal_failure(self._key(id), step, code, text)))
+        with self._core.sends.signal_failure(self.definition, id, step, code, text) as request:
+            _io.block(self._core.call(request))
 
     def cancel(self, id: str, reason: str = "") -> Cancelled:
         """Cancels a saga, so that its steps are undone. Refused with `TOO_LATE` once the pivot has begun."""
-        return _io.block(_calls.cancel(self._core, _changes.cancel(self._key(id), reason)))
+        with self._core.sends.cancel(self.definition, id, reason) as request:
+            return _io.block(_calls.cancel(self._core, request))
 
     def get(self, id: str) -> SagaInfo:
         """Where a saga is now."""

@@ -92,14 +92,14 @@ async def limited(call: Call, until: float, handler: Callable[[], Awaitable[T]])
     """At `until`, the worker retries the message and tells the handler to stop. If it succeeds later, that is still recorded."""
     if monotonic() >= until:
         raise RetryError("TIMEOUT", "expected the handler to begin within the participant's timeout, but it did not")
-    call._job.deadline = until
+    call._job.set_deadline(until)
     try:
         return await handler()
     finally:
-        call._job.deadline = None
+        call._job.set_deadline(None)
 
 
-def encode(result: Result) -> bytes:
+def encode(result: Result, *, in_saga: bool = True) -> bytes:
     """A result as the inbox keeps it: a commit with the ack in its first place."""
     output, commit = result
     stored = _pb.CommitRequest(settle=[_pb.Settlement(ack=_pb.Ack(output=output))])
@@ -109,7 +109,7 @@ def encode(result: Result) -> bytes:
     if len(output) > OUTPUT_BYTES or len(encoded) > _RESULT_BYTES:
         limits = f"at most {OUTPUT_BYTES} bytes, and {_RESULT_BYTES} with its commit"
         code = "OUTPUT" if len(output) > OUTPUT_BYTES else "COMMIT"
-        raise after_work(code, f"expected an output of {limits}, but they have {len(output)} and {len(encoded)}", in_saga=True)
+        raise after_work(code, f"expected an output of {limits}, but they have {len(output)} and {len(encoded)}", in_saga=in_saga)
     return encoded
 
 

@@ -13,7 +13,10 @@ from typing import Any
 
 from . import _io, _pb, _time, _trace
 from ._errors import RefusedError, TicketrailError, UnavailableError, UnknownOutcomeError
+from ._hooks import Hook, Hooks
+from ._isolation import DjangoUpkeep
 from ._routes import Routes
+from ._sends import Sends
 from ._settings import ClientSettings, format_address
 
 log = logging.getLogger("ticketrail_client")
@@ -50,7 +53,15 @@ def _discard(loop: _io.Loop, lanes: list[Routes], pid: int) -> None:
 
 def _is_of_worker(request: object) -> bool:
     is_ack = isinstance(request, _pb.CommitRequest) and len(request.settle) > 0
-    return is_ack or isinstance(request, _pb.ReceiveRequest | _pb.SettleRequest)
+    return is_ack or isinstance(request, _pb.ReceiveRequest | _pb.SettleRequest | _pb.ExtendRequest)
+
+
+def telemetry() -> list[Hook]:
+    if not _trace.INSTALLED:
+        return []
+    from ._telemetry import Telemetry
+
+    return [Telemetry()]
 
 
 class Core:
@@ -58,6 +69,8 @@ class Core:
         self.settings = settings
         self.namespace = settings.namespace
         self.codec = settings.codec
+        self.hooks = Hooks([DjangoUpkeep(), *telemetry(), *settings.hooks])
+        self.sends = Sends(self.namespace, self.codec, self.hooks, "direct")
         self._format = 0
         # By I/O loop, and so by process. The first routes are the main ones.
         self._lanes: dict[_io.Loop, list[Routes]] = {}

@@ -19,11 +19,12 @@ from collections.abc import Awaitable, Callable, Iterable, Mapping, Set
 from dataclasses import dataclass
 from typing import Any
 
-from . import _bodies, _causes, _io, _isolation, _pb, _time, _trace
+from . import _bodies, _causes, _io, _isolation, _pb, _stack_trace, _time
 from ._changes import Commit, cut
 from ._core import log
 from ._errors import DependencyUnavailableError, NoEffectError, PermanentError, RetryError, TaskError
-from ._task import Job, Output
+from ._sends import Sends
+from ._task import Job, Output, Task
 
 OUTPUT_BYTES = 64 << 10
 _SDK_FAILURE_CODES = ("DECODE", "OUTPUT", "COMMIT", "ROLLED_BACK", "NO_SAGA", "NO_HANDLER")
@@ -100,8 +101,41 @@ def after_work(code: str, text: str, *, in_saga: bool) -> TaskError:
     return RetryError(code, text, delay=_UNTIL_AN_OPERATOR) if in_saga else PermanentError(code, text)
 
 
+def _verdict_in(error: BaseException, job: Job) -> TaskError | None:
+    return _causes.verdict_in(error, functools.partial(after_work, "COMMIT", in_saga=job.delivery.HasField("saga")))
+
+
+def _encode(job: Job, name: str, returned: object) -> Result:
+    """The result of what a handler or a hook has returned."""
+    if returned is None:
+        return b"", None
+    if not isinstance(returned, Output):
+        returned = Output(None, returned) if isinstance(returned, Commit) else Output(returned)
+    if isinstance(returned.value, Exception):
+        raise returned.value
+    in_saga = job.delivery.HasField("saga")
+    try:
+        _require_data(returned.value)
+        output = _bodies.encode_output(returned.value, job.codec)
+    except Exception as error:
+        raise after_work("OUTPUT", f"the output of {name} cannot be sent: {error}", in_saga=in_saga) from None
+    if len(output) > OUTPUT_BYTES:
+        text = f"expected an output of at most {OUTPUT_BYTES} bytes, but the handler gave {len(output)}"
+        raise after_work("OUTPUT", text, in_saga=in_saga)
+    if not returned.commit:
+        return output, None
+    try:
+        with Sends(job.namespace, job.codec, job.hooks, "ack").commit(returned.commit) as commit:
+            return output, commit
+    except Exception as error:
+        raise after_work("COMMIT", f"the commit of {name} cannot be sent: {error}", in_saga=in_saga) from None
+
+
 class Function:
     """A user's function that takes the first one or more of `offered`, and at least `least`."""
+
+    # Whether its transaction is that of its thread, so that a coroutine would run outside it.
+    is_bound_to_thread = False
 
     def __init__(self, function: Callable[..., Any], offered: tuple[str, ...], least: int = 1) -> None:
         self._function = function
@@ -129,7 +163,7 @@ class Function:
                 raise output
             return returned
         except Exception as error:
-            verdict = _causes.verdict_in(error, functools.partial(after_work, "COMMIT", in_saga=job.delivery.HasField("saga")))
+            verdict = _verdict_in(error, job)
             if verdict is None or verdict is error:
                 raise
         raise verdict
@@ -139,6 +173,10 @@ class Function:
         # A decorator can hide that a handler is `async def`.
         if not _is_pending(returned):
             return returned
+        if self.is_bound_to_thread:
+            if inspect.iscoroutine(returned):
+                returned.close()
+            raise TypeError(f"expected {self.name} to work in its transaction, but it returned a {type(returned).__name__}")
         if asyncio._get_running_loop() is not None:
             return await _resolve(returned)
         if job.caller_loop is None:
@@ -181,7 +219,6 @@ class Handler(Function):
         self, function: Callable[..., Any], offered: tuple[str, ...], least: int = 1, *, codec: _bodies.Codec | None = None
     ) -> None:
         super().__init__(function, offered, least)
-        self._codec = codec
         annotation = next(iter(self._signature.parameters.values())).annotation
         inner = inspect.unwrap(function)
         while isinstance(inner, functools.partial):
@@ -194,43 +231,30 @@ class Handler(Function):
         except NameError as error:
             raise TypeError(f"expected the body's type in the module of {self.name} at run time, but {error}") from None
 
-    async def handle(self, job: Job, namespace: str, *more: object) -> Result:
+    async def handle(self, job: Job, *more: object) -> Result:
         message = job.delivery.message
         try:
             body = self._decode(message.body, message.content_type)
         except Exception as error:
             problem = f"it is not JSON: {error}" if type(error).__name__ == "JSONDecodeError" else error
             raise PermanentError("DECODE", f"expected a body that {self.name} can take, but {problem}") from None
-        returned = await self.call(job, body, *more)
-        if returned is None:
-            return b"", None
-        if not isinstance(returned, Output):
-            returned = Output(None, returned) if isinstance(returned, Commit) else Output(returned)
-        in_saga = job.delivery.HasField("saga")
-        try:
-            _require_data(returned.value)
-            output = _bodies.encode_output(returned.value, self._codec)
-        except Exception as error:
-            raise after_work("OUTPUT", f"the output of {self.name} cannot be sent: {error}", in_saga=in_saga) from None
-        try:
-            return output, returned.commit._request(namespace, self._codec) if returned.commit else None
-        except Exception as error:
-            raise after_work("COMMIT", f"the commit of {self.name} cannot be sent: {error}", in_saga=in_saga) from None
+        return _encode(job, self.name, await self.call(job, body, *more))
 
     def require_blocking(self) -> None:
         if self.is_async:
             raise TypeError(f"expected a `def` handler, but {self.name} is `async def`; use AsyncClient")
 
 
-def failure(error: TaskError) -> _pb.Settlement:
+def failure(error: TaskError, stack_trace: str = "") -> _pb.Settlement:
     code, text = cut(error.code, 256), cut(_causes.text_of(error), 512)
     if isinstance(error, PermanentError):
-        return _pb.Settlement(reject=_pb.Reject(code=code, text=text, no_effect=isinstance(error, NoEffectError)))
+        no_effect = isinstance(error, NoEffectError)
+        return _pb.Settlement(reject=_pb.Reject(code=code, text=text, no_effect=no_effect, stack_trace=stack_trace))
     seconds = getattr(error, "delay", None)
     delay = None if seconds is None else _time.to_wire(seconds)
     if isinstance(error, DependencyUnavailableError):
         return _pb.Settlement(unavailable=_pb.Unavailable(dependency=error.dependency, code=code, text=text, delay=delay))
-    return _pb.Settlement(retry=_pb.Retry(code=code, text=text, delay=delay))
+    return _pb.Settlement(retry=_pb.Retry(code=code, text=text, delay=delay, stack_trace=stack_trace))
 
 
 def log_failure(job: Job, level: int, problem: object, *, with_stack: bool = False) -> None:
@@ -249,23 +273,30 @@ async def judge(route: Route, job: Job) -> Verdict:
         return await _judge(route, job)
 
 
+async def _hooked(route: Route, job: Job) -> Result:
+    try:
+        return await job.hooks.handle(Task(job), functools.partial(route.work, job), functools.partial(_encode, job, "a hook"))
+    except Exception as error:
+        # A hook may wrap a verdict, as a handler may.
+        verdict = _verdict_in(error, job)
+        if verdict is None or verdict is error:
+            raise
+    raise verdict
+
+
 async def _judge(route: Route, job: Job) -> Verdict:
     try:
-        with _trace.process(job.delivery):
-            output, commit = await route.work(job)
-        if len(output) > OUTPUT_BYTES:
-            text = f"expected an output of at most {OUTPUT_BYTES} bytes, but the handler gave {len(output)}"
-            raise after_work("OUTPUT", text, in_saga=job.delivery.HasField("saga"))
+        output, commit = await _hooked(route, job)
         return _pb.Settlement(ack=_pb.Ack(output=output)), commit
     except TaskError as error:
         # The SDK's own failures would otherwise show only in the message's history.
         ours = error.code in _SDK_FAILURE_CODES or isinstance(error, DependencyUnavailableError)
         log_failure(job, logging.WARNING if ours else logging.INFO, f"{error.code or 'held'}: {_causes.text_of(error)}")
-        return failure(error), None
+        return failure(error, _stack_trace.of_error(error)), None
     except BaseException as error:
         # These are meant for the caller's loop. A SystemExit is the handler's own: released, its message would never die.
         if route.is_async and isinstance(error, KeyboardInterrupt | GeneratorExit | asyncio.CancelledError):
             raise
         if not job.stop_requested:
             log_failure(job, logging.ERROR, "the handler failed", with_stack=True)
-        return failure(RetryError(_causes.code_of(error), _causes.text_of(error))), None
+        return failure(RetryError(_causes.code_of(error), _causes.text_of(error)), _stack_trace.of_error(error)), None

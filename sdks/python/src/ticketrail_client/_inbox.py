@@ -70,7 +70,10 @@ def end_undo(record: Record | None, now: datetime) -> Record:
 
 
 class Inbox(abc.ABC):
-    """Where a participant records its calls: a `MemoryInbox`, or a `ticketrail_client.postgres.PostgresInbox`."""
+    """Where calls are recorded: a `MemoryInbox`, or the `PostgresInbox`, `DjangoInbox` or `SQLAlchemyInbox` of a submodule."""
+
+    def _require_support(self, is_async: bool) -> None:  # noqa: B027
+        """Raises TypeError unless it can serve `async def` code, or else blocking code."""
 
     @abc.abstractmethod
     async def _change(self, key: str, change: Change, is_async: bool) -> Record:

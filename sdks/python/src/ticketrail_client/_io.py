@@ -208,6 +208,22 @@ def drive(work: Coroutine[Any, Any, T]) -> T:
     raise RuntimeError("expected blocking code, but it suspended")
 
 
+def drive_on_thread(work: Coroutine[Any, Any, T], name: str) -> concurrent.futures.Future[T]:
+    """As `drive`, on a thread that does not delay the exit."""
+    future: concurrent.futures.Future[T] = concurrent.futures.Future()
+    future.set_running_or_notify_cancel()
+
+    def run() -> None:
+        try:
+            future.set_result(drive(work))
+        except Exception as error:
+            future.set_exception(error)
+
+    with hidden_loop():
+        threading.Thread(target=run, name=name, daemon=True).start()
+    return future
+
+
 def _before_fork() -> None:
     _forking.parked = _loop if _loop is not None and _loop.selector.busy.acquire(timeout=2) else None
 

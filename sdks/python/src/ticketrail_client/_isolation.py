@@ -3,8 +3,15 @@
 from __future__ import annotations
 
 import contextlib
+import os
 import sys
-from typing import Any
+from collections.abc import Iterator
+from typing import TYPE_CHECKING, Any
+
+from ._hooks import Hook
+
+if TYPE_CHECKING:
+    from ._task import Task
 
 
 def error_scope() -> contextlib.AbstractContextManager[Any]:
@@ -26,3 +33,18 @@ async def close_django_connections_of_loop() -> None:
     """The ORM of `async def` code has its connections on asgiref's thread."""
     if "django.db" in sys.modules and (asgiref := sys.modules.get("asgiref.sync")):
         await asgiref.sync_to_async(close_django_connections)()
+
+
+class DjangoUpkeep(Hook):
+    """For `def` handlers. A hook cannot await, so the worker itself does this for `async def` ones."""
+
+    def handle(self, task: Task) -> Iterator[None]:
+        job, pid = task._job, os.getpid()
+        if job.thread is not None:
+            close_django_connections()
+        try:
+            yield
+        finally:
+            # The child of a handler that forks must leave its parent's connections alone.
+            if job.thread is not None and os.getpid() == pid:
+                close_django_connections(thread_ends=job.thread_ends)

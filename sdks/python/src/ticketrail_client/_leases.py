@@ -25,6 +25,8 @@ _TIMEOUT = 30
 _SHORTEST_THIRD = 0.1
 # What is left of a step's lease at most, once its saga is being undone.
 _LAST_MINUTE = 60
+# How long a new progress waits for its extension. Later ones replace it meanwhile.
+_PROGRESS_DELAY = 0.9
 _ENDS = {"ack": "acked", "retry": "retried", "reject": "rejected", "release": "released", "unavailable": "released"}
 
 Spawn = Callable[[Coroutine[Any, Any, None]], "asyncio.Task[None]"]
@@ -67,6 +69,8 @@ class Leases:
             if now >= job.lease_ends:
                 # The cluster's clock stands still while it has no leader, so the lease may still be good, and is still extended.
                 job.request_stop()
+            if job.progress != job.sent_progress and job.settlement is None and job.extend_at != math.inf:
+                job.extend_at = min(job.extend_at, now + _PROGRESS_DELAY)
             if now >= job.extend_at:
                 # If no answer has come by then, another extension goes out beside this one.
                 job.extend_at = now + min(max(job.lease_third / 2, 0.25), ATTEMPT)
@@ -75,18 +79,24 @@ class Leases:
             self._spawn(self._extend(due[first : first + _BATCH]))
 
     async def _extend(self, jobs: list[Job]) -> None:
-        extend = _pb.Extend(lease=None if self._lease is None else _time.to_wire(self._lease))
-        request = _pb.SettleRequest(settlements=[_pb.Settlement(lease_token=job.token, extend=extend) for job in jobs])
+        lease = None if self._lease is None else _time.to_wire(self._lease)
+        news = [b"" if job.progress == job.sent_progress else job.progress for job in jobs]
+        request = _pb.ExtendRequest(
+            extensions=[
+                _pb.Extension(lease_token=job.token, lease=lease, progress=new) for job, new in zip(jobs, news, strict=True)
+            ]
+        )
         began = monotonic()
         try:
             reply, sent = await self._core.exchange(request, ATTEMPT)
         except TicketrailError as error:
             log.debug("leases are not extended yet: %s", error)
             return
-        for job, result in zip(jobs, reply.results, strict=True):
+        for job, progress, result in zip(jobs, news, reply.results, strict=True):
             if job.extend_at == math.inf:
                 continue
             if result.HasField("extended"):
+                job.sent_progress = progress or job.sent_progress
                 left = _time.from_wire(result.extended.lease_remaining)
                 ends = (began if reply.position.replayed else sent) + left
                 if ends > job.lease_ends:
@@ -105,6 +115,8 @@ class Leases:
 
     def _send_later(self, job: Job, settlement: _pb.Settlement, commit: _pb.CommitRequest | None = None) -> None:
         settlement.lease_token = job.token
+        if job.progress and not settlement.HasField("ack"):
+            getattr(settlement, str(settlement.WhichOneof("verdict"))).progress = job.progress
         job.settlement = settlement
         if commit is not None:
             commit.settle.append(settlement)

@@ -4,15 +4,16 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 from functools import partial
-from typing import Any, TypeVar
+from typing import TypeVar
 
-from . import _contract, _inbox
+from . import _contract, _inbox, _sql_inbox
 from ._core import Core
 from ._errors import PermanentError
 from ._handler import Function, Handler, Result, Route
 from ._inbox import Inbox
 from ._run import Plan
 from ._settings import WorkerOptions
+from ._sql_inbox import SqlInbox
 from ._task import Call, Job
 from ._worker import AsyncWorker, BaseWorker, Worker
 
@@ -35,7 +36,7 @@ class BaseParticipant(BaseWorker):
     def __init__(self, core: Core, inbox: Inbox, options: WorkerOptions) -> None:
         super().__init__(core, options, self._make_plan)
         if not isinstance(inbox, Inbox):
-            raise TypeError(f"expected a MemoryInbox or a PostgresInbox, but got {inbox!r}")
+            raise TypeError(f"expected an inbox, such as a MemoryInbox or a PostgresInbox, but got {inbox!r}")
         self._inbox = inbox
         self._timeout = self._settings.timeout = self._settings.timeout or 60
         self._routes: dict[tuple[str, bool], Route] = {}
@@ -43,8 +44,9 @@ class BaseParticipant(BaseWorker):
     def step(self, queue: str, *, transaction: bool = False) -> Callable[[F], F]:
         """A decorator for the handler of the steps that come from this queue: `handler(input)` or `handler(input, call)`.
 
-        With `transaction`, it is `handler(input, call, db)`, and runs in the transaction of a `PostgresInbox`: its changes and
-        its record commit together. `db` is a psycopg `Connection`, or an `AsyncConnection` for `async def`. Do not commit it.
+        With `transaction`, it is `handler(input, call, db)`, and runs in the transaction of the inbox: its changes and its
+        record commit together. `db` is the psycopg connection of a `PostgresInbox`, or the session of a `SQLAlchemyInbox`. With a
+        `DjangoInbox`, the ORM is in the transaction, and the handler need not take `db`.
         """
         return partial(self._add, queue, False, transaction, None)
 
@@ -59,19 +61,23 @@ class BaseParticipant(BaseWorker):
         return partial(self._add, queue, True, transaction, None if ask is None else Function(ask, ("call",)))
 
     def _add(self, queue: str, undo: bool, transaction: bool, ask: Function | None, function: F) -> F:
-        offered, least = (("input", "call", "db"), 3) if transaction else (("input", "call"), 1)
-        handler = Handler(function, offered, least, codec=self._core.codec)
+        offered = ("input", "call")
+        if transaction:
+            inbox = _sql_inbox.transactional(self._inbox, "transaction=True")
+            handler = _sql_inbox.handler_in(inbox, function, offered, self._core.codec)
+            work = partial(self._in_transaction, inbox, handler, ask)
+        else:
+            handler = Handler(function, offered, codec=self._core.codec)
+            work = partial(self._plain, handler, ask)
         if not isinstance(self, AsyncWorker):
             handler.require_blocking()
         if ask is not None and ask.is_async != handler.is_async:
             raise TypeError(f"expected {ask.name} and {handler.name} to be both `def` or both `async def`, but they differ")
-        if transaction and not hasattr(self._inbox, "_begin"):
-            raise TypeError(f"expected a PostgresInbox for transaction=True, but got a {type(self._inbox).__name__}")
+        self._inbox._require_support(handler.is_async)
         if self._run is not None:
             raise RuntimeError(f"expected all handlers before the participant runs, but {handler.name} came later")
         if (queue, undo) in self._routes:
             raise ValueError(f"expected one {'undo' if undo else 'step'} handler for {queue}, but {handler.name} is the second")
-        work = partial(self._in_transaction if transaction else self._plain, handler, ask)
         self._routes[queue, undo] = Route(work, handler.is_async)
         return function
 
@@ -90,24 +96,22 @@ class BaseParticipant(BaseWorker):
     async def _plain(self, handler: Handler, ask: Function | None, job: Job) -> Result:
         call = Call(job)
         store = partial(self._inbox._change, call.forward_key, is_async=handler.is_async)
-        handle = partial(handler.handle, job, self._core.namespace, call)
+        handle = partial(handler.handle, job, call)
         if not call.undo:
             return await _contract.step(store, self._timeout, call, handle)
         if not await _contract.begin_undo(store, self._timeout, call, ask):
             return _contract.NOTHING
         return await _contract.undo(store, self._timeout, call, handle)
 
-    async def _in_transaction(self, handler: Handler, ask: Function | None, job: Job) -> Result:
+    async def _in_transaction(self, inbox: SqlInbox, handler: Handler, ask: Function | None, job: Job) -> Result:
         call = Call(job)
         # That calls are refused must last, even if the undo's handler fails. So it is a transaction of its own.
         apart = partial(self._inbox._change, call.forward_key, is_async=handler.is_async)
         if call.undo and not await _contract.begin_undo(apart, self._timeout, call, ask):
             return _contract.NOTHING
-        # Not imported, since psycopg is optional.
-        postgres: Any = self._inbox
-        async with postgres._begin(self._timeout, handler.is_async) as db:
+        async with inbox._begin(self._timeout, handler.is_async) as db:
             store = partial(db.change, call.forward_key)
-            handle = partial(db.guarded, partial(handler.handle, job, self._core.namespace, call, db.connection))
+            handle = partial(db.guarded, partial(handler.handle, job, call, db.db))
             if not call.undo:
                 return await _contract.step(store, self._timeout, call, handle)
             # Two workers may have come this far.

@@ -77,6 +77,225 @@ class ItemError(_Message):
         retry_after: Duration | None = ...,
     ) -> None: ...
 
+class QueueSettings(_Message):
+    max_depth: int
+    max_bytes: int
+    lease: Duration
+    max_attempts: int
+    failure_window: Duration
+    backoff_base: Duration
+    backoff_cap: Duration
+    dead_letter_queue: str
+    max_wait: Duration
+    expected_rate: float
+    on_group_failure: int
+    shed: Shed
+    ttl: Duration
+    outcome_retention: Duration
+    owner: str
+    runbook_url: str
+    age_slo: Duration
+    dedup_window: Duration
+    on_expired: int
+    on_exhausted: int
+    dependencies: DependencyNames
+    max_leased: int
+    dispatch_rate: float
+    dispatch_burst: int
+    max_hold: Duration
+    def __init__(
+        self,
+        *,
+        max_depth: int | None = ...,
+        max_bytes: int | None = ...,
+        lease: Duration | None = ...,
+        max_attempts: int | None = ...,
+        failure_window: Duration | None = ...,
+        backoff_base: Duration | None = ...,
+        backoff_cap: Duration | None = ...,
+        dead_letter_queue: str | None = ...,
+        max_wait: Duration | None = ...,
+        expected_rate: float | None = ...,
+        on_group_failure: int | None = ...,
+        shed: Shed | None = ...,
+        ttl: Duration | None = ...,
+        outcome_retention: Duration | None = ...,
+        owner: str | None = ...,
+        runbook_url: str | None = ...,
+        age_slo: Duration | None = ...,
+        dedup_window: Duration | None = ...,
+        on_expired: int | None = ...,
+        on_exhausted: int | None = ...,
+        dependencies: DependencyNames | None = ...,
+        max_leased: int | None = ...,
+        dispatch_rate: float | None = ...,
+        dispatch_burst: int | None = ...,
+        max_hold: Duration | None = ...,
+    ) -> None: ...
+
+class DependencyNames(_Message):
+    names: MutableSequence[str]
+    def __init__(self, *, names: Iterable[str] | None = ...) -> None: ...
+
+class Shed(_Message):
+    rules: MutableSequence[ShedRule]
+    def __init__(self, *, rules: Iterable[ShedRule] | None = ...) -> None: ...
+
+class ShedRule(_Message):
+    above_percent: int
+    below_priority: int
+    def __init__(self, *, above_percent: int | None = ..., below_priority: int | None = ...) -> None: ...
+
+class QueueInfo(_Message):
+    namespace: str
+    name: str
+    id: int
+    created_at: Timestamp
+    settings: QueueSettings
+    pause: Pause
+    closed: bool
+    stats: QueueStats
+    dead_letters: int
+    limits: MutableSequence[DeliveryLimit]
+    feeds_saga: str
+    workers: QueueWorkers
+    def __init__(
+        self,
+        *,
+        namespace: str | None = ...,
+        name: str | None = ...,
+        id: int | None = ...,
+        created_at: Timestamp | None = ...,
+        settings: QueueSettings | None = ...,
+        pause: Pause | None = ...,
+        closed: bool | None = ...,
+        stats: QueueStats | None = ...,
+        dead_letters: int | None = ...,
+        limits: Iterable[DeliveryLimit] | None = ...,
+        feeds_saga: str | None = ...,
+        workers: QueueWorkers | None = ...,
+    ) -> None: ...
+
+class QueueWorkers(_Message):
+    no_worker: bool
+    waiting_sagas: MutableSequence[str]
+    last_seen_at: Timestamp
+    known_since: Timestamp
+    workers: MutableSequence[QueueWorker]
+    def __init__(
+        self,
+        *,
+        no_worker: bool | None = ...,
+        waiting_sagas: Iterable[str] | None = ...,
+        last_seen_at: Timestamp | None = ...,
+        known_since: Timestamp | None = ...,
+        workers: Iterable[QueueWorker] | None = ...,
+    ) -> None: ...
+
+class QueueWorker(_Message):
+    name: str
+    last_seen_at: Timestamp
+    waiting: bool
+    leases: int
+    def __init__(
+        self,
+        *,
+        name: str | None = ...,
+        last_seen_at: Timestamp | None = ...,
+        waiting: bool | None = ...,
+        leases: int | None = ...,
+    ) -> None: ...
+
+class DeliveryLimit(_Message):
+    kind: int
+    dependency: str
+    free: int
+    since: Timestamp
+    more_at: Timestamp
+    breaker_state: int
+    def __init__(
+        self,
+        *,
+        kind: int | None = ...,
+        dependency: str | None = ...,
+        free: int | None = ...,
+        since: Timestamp | None = ...,
+        more_at: Timestamp | None = ...,
+        breaker_state: int | None = ...,
+    ) -> None: ...
+
+class Pause(_Message):
+    reason: str
+    author: str
+    until: Timestamp
+    def __init__(self, *, reason: str | None = ..., author: str | None = ..., until: Timestamp | None = ...) -> None: ...
+
+class QueueStats(_Message):
+    ready: int
+    delayed: int
+    blocked: int
+    leased: int
+    bytes: int
+    enqueued: int
+    moved_in: int
+    acked: int
+    moved_out: int
+    expired_dropped: int
+    cancelled: int
+    purged: int
+    dropped: int
+    delivered: int
+    redelivered: int
+    failed: int
+    leases_expired: int
+    over_bound: int
+    oldest_ready_at: Timestamp
+    oldest_ready_age: Duration
+    duplicates: int
+    outcomes_dropped: int
+    dedup_ids: int
+    outcomes: int
+    groups_blocked: int
+    rate: float
+    oldest_delayed_head_at: Timestamp
+    oldest_delayed_head_age: Duration
+    redriven: int
+    held: int
+    def __init__(
+        self,
+        *,
+        ready: int | None = ...,
+        delayed: int | None = ...,
+        blocked: int | None = ...,
+        leased: int | None = ...,
+        bytes: int | None = ...,
+        enqueued: int | None = ...,
+        moved_in: int | None = ...,
+        acked: int | None = ...,
+        moved_out: int | None = ...,
+        expired_dropped: int | None = ...,
+        cancelled: int | None = ...,
+        purged: int | None = ...,
+        dropped: int | None = ...,
+        delivered: int | None = ...,
+        redelivered: int | None = ...,
+        failed: int | None = ...,
+        leases_expired: int | None = ...,
+        over_bound: int | None = ...,
+        oldest_ready_at: Timestamp | None = ...,
+        oldest_ready_age: Duration | None = ...,
+        duplicates: int | None = ...,
+        outcomes_dropped: int | None = ...,
+        dedup_ids: int | None = ...,
+        outcomes: int | None = ...,
+        groups_blocked: int | None = ...,
+        rate: float | None = ...,
+        oldest_delayed_head_at: Timestamp | None = ...,
+        oldest_delayed_head_age: Duration | None = ...,
+        redriven: int | None = ...,
+        held: int | None = ...,
+    ) -> None: ...
+
 class NewMessage(_Message):
     body: bytes
     content_type: str
@@ -186,6 +405,8 @@ class Delivery(_Message):
     saga: SagaDelivery
     limited: bool
     own_limits_only: bool
+    progress: bytes
+    first_enqueued_at: Timestamp
     def __init__(
         self,
         *,
@@ -197,6 +418,8 @@ class Delivery(_Message):
         saga: SagaDelivery | None = ...,
         limited: bool | None = ...,
         own_limits_only: bool | None = ...,
+        progress: bytes | None = ...,
+        first_enqueued_at: Timestamp | None = ...,
     ) -> None: ...
 
 class SagaDelivery(_Message):
@@ -239,6 +462,88 @@ class DeadLetter(_Message):
         receive_count: int | None = ...,
         failures: int | None = ...,
         code: str | None = ...,
+    ) -> None: ...
+
+class MessageInfo(_Message):
+    message: Message
+    state: int
+    sequence: int
+    size_bytes: int
+    receive_count: int
+    failures: int
+    available_at: Timestamp
+    lease: Lease
+    history: MutableSequence[Failure]
+    group_position: int
+    dedup_id: str
+    expires_at: Timestamp
+    retry: RetryPolicy
+    dead_letter_queue: str
+    saga: SagaDelivery
+    redrives: int
+    holds: int
+    held_by: HeldBy
+    not_before: Timestamp
+    progress: bytes
+    stack_trace: str
+    def __init__(
+        self,
+        *,
+        message: Message | None = ...,
+        state: int | None = ...,
+        sequence: int | None = ...,
+        size_bytes: int | None = ...,
+        receive_count: int | None = ...,
+        failures: int | None = ...,
+        available_at: Timestamp | None = ...,
+        lease: Lease | None = ...,
+        history: Iterable[Failure] | None = ...,
+        group_position: int | None = ...,
+        dedup_id: str | None = ...,
+        expires_at: Timestamp | None = ...,
+        retry: RetryPolicy | None = ...,
+        dead_letter_queue: str | None = ...,
+        saga: SagaDelivery | None = ...,
+        redrives: int | None = ...,
+        holds: int | None = ...,
+        held_by: HeldBy | None = ...,
+        not_before: Timestamp | None = ...,
+        progress: bytes | None = ...,
+        stack_trace: str | None = ...,
+    ) -> None: ...
+
+class HeldBy(_Message):
+    pause: Pause
+    limit: DeliveryLimit
+    group: EarlierMessage
+    def __init__(
+        self, *, pause: Pause | None = ..., limit: DeliveryLimit | None = ..., group: EarlierMessage | None = ...
+    ) -> None: ...
+
+class EarlierMessage(_Message):
+    message_id: str
+    def __init__(self, *, message_id: str | None = ...) -> None: ...
+
+class Outcome(_Message):
+    message_id: str
+    namespace: str
+    queue: str
+    finished_at: Timestamp
+    kept_until: Timestamp
+    output: bytes
+    receive_count: int
+    worker: str
+    def __init__(
+        self,
+        *,
+        message_id: str | None = ...,
+        namespace: str | None = ...,
+        queue: str | None = ...,
+        finished_at: Timestamp | None = ...,
+        kept_until: Timestamp | None = ...,
+        output: bytes | None = ...,
+        receive_count: int | None = ...,
+        worker: str | None = ...,
     ) -> None: ...
 
 class Lease(_Message):
@@ -399,25 +704,53 @@ class Retry(_Message):
     code: str
     text: str
     delay: Duration
-    def __init__(self, *, code: str | None = ..., text: str | None = ..., delay: Duration | None = ...) -> None: ...
+    progress: bytes
+    stack_trace: str
+    def __init__(
+        self,
+        *,
+        code: str | None = ...,
+        text: str | None = ...,
+        delay: Duration | None = ...,
+        progress: bytes | None = ...,
+        stack_trace: str | None = ...,
+    ) -> None: ...
 
 class Reject(_Message):
     code: str
     text: str
     no_effect: bool
-    def __init__(self, *, code: str | None = ..., text: str | None = ..., no_effect: bool | None = ...) -> None: ...
+    progress: bytes
+    stack_trace: str
+    def __init__(
+        self,
+        *,
+        code: str | None = ...,
+        text: str | None = ...,
+        no_effect: bool | None = ...,
+        progress: bytes | None = ...,
+        stack_trace: str | None = ...,
+    ) -> None: ...
 
 class Unavailable(_Message):
     dependency: str
     code: str
     text: str
     delay: Duration
+    progress: bytes
     def __init__(
-        self, *, dependency: str | None = ..., code: str | None = ..., text: str | None = ..., delay: Duration | None = ...
+        self,
+        *,
+        dependency: str | None = ...,
+        code: str | None = ...,
+        text: str | None = ...,
+        delay: Duration | None = ...,
+        progress: bytes | None = ...,
     ) -> None: ...
 
 class Release(_Message):
-    def __init__(self) -> None: ...
+    progress: bytes
+    def __init__(self, *, progress: bytes | None = ...) -> None: ...
 
 class Extend(_Message):
     lease: Duration
@@ -476,9 +809,65 @@ class Delayed(_Message):
 class Ready(_Message):
     def __init__(self) -> None: ...
 
+class ExtendRequest(_Message):
+    request_id: RequestId
+    extensions: MutableSequence[Extension]
+    fences: MutableSequence[Fence]
+    def __init__(
+        self,
+        *,
+        request_id: RequestId | None = ...,
+        extensions: Iterable[Extension] | None = ...,
+        fences: Iterable[Fence] | None = ...,
+    ) -> None: ...
+
+class Extension(_Message):
+    lease_token: bytes
+    lease: Duration
+    progress: bytes
+    def __init__(
+        self, *, lease_token: bytes | None = ..., lease: Duration | None = ..., progress: bytes | None = ...
+    ) -> None: ...
+
+class ExtendResponse(_Message):
+    position: Position
+    results: MutableSequence[ExtendResult]
+    def __init__(self, *, position: Position | None = ..., results: Iterable[ExtendResult] | None = ...) -> None: ...
+
+class ExtendResult(_Message):
+    extended: Extended
+    error: ItemError
+    def __init__(self, *, extended: Extended | None = ..., error: ItemError | None = ...) -> None: ...
+
 class Extended(_Message):
     lease_remaining: Duration
     def __init__(self, *, lease_remaining: Duration | None = ...) -> None: ...
+
+class GetRequest(_Message):
+    message_id: str
+    stale_ok: bool
+    namespace: str
+    dedup_id: str
+    queue: str
+    wait: Duration
+    def __init__(
+        self,
+        *,
+        message_id: str | None = ...,
+        stale_ok: bool | None = ...,
+        namespace: str | None = ...,
+        dedup_id: str | None = ...,
+        queue: str | None = ...,
+        wait: Duration | None = ...,
+    ) -> None: ...
+
+class GetResponse(_Message):
+    message: MessageInfo
+    origin: Origin
+    outcome: Outcome
+    def __init__(
+        self, *, message: MessageInfo | None = ..., origin: Origin | None = ..., outcome: Outcome | None = ...
+    ) -> None: ...
 
 class MessageRef(_Message):
     message_id: str
@@ -489,6 +878,25 @@ class DedupRef(_Message):
     queue: str
     dedup_id: str
     def __init__(self, *, queue: str | None = ..., dedup_id: str | None = ...) -> None: ...
+
+class CancelRequest(_Message):
+    request_id: RequestId
+    namespace: str
+    messages: MutableSequence[MessageRef]
+    fences: MutableSequence[Fence]
+    def __init__(
+        self,
+        *,
+        request_id: RequestId | None = ...,
+        namespace: str | None = ...,
+        messages: Iterable[MessageRef] | None = ...,
+        fences: Iterable[Fence] | None = ...,
+    ) -> None: ...
+
+class CancelResponse(_Message):
+    position: Position
+    results: MutableSequence[CancelResult]
+    def __init__(self, *, position: Position | None = ..., results: Iterable[CancelResult] | None = ...) -> None: ...
 
 class CancelResult(_Message):
     cancelled: Cancelled
@@ -505,6 +913,20 @@ class Cancelled(_Message):
 class NotFound(_Message):
     def __init__(self) -> None: ...
 
+class RescheduleRequest(_Message):
+    request_id: RequestId
+    namespace: str
+    reschedules: MutableSequence[Reschedule]
+    fences: MutableSequence[Fence]
+    def __init__(
+        self,
+        *,
+        request_id: RequestId | None = ...,
+        namespace: str | None = ...,
+        reschedules: Iterable[Reschedule] | None = ...,
+        fences: Iterable[Fence] | None = ...,
+    ) -> None: ...
+
 class Reschedule(_Message):
     message: MessageRef
     delay: Duration
@@ -512,6 +934,11 @@ class Reschedule(_Message):
     def __init__(
         self, *, message: MessageRef | None = ..., delay: Duration | None = ..., available_at: Timestamp | None = ...
     ) -> None: ...
+
+class RescheduleResponse(_Message):
+    position: Position
+    results: MutableSequence[RescheduleResult]
+    def __init__(self, *, position: Position | None = ..., results: Iterable[RescheduleResult] | None = ...) -> None: ...
 
 class RescheduleResult(_Message):
     rescheduled: Rescheduled
@@ -714,6 +1141,7 @@ class Saga(_Message):
     headers: MutableMapping[str, str]
     failing: bool
     current: MutableSequence[SagaStepStatus]
+    failure: SagaFailure
     def __init__(
         self,
         *,
@@ -738,7 +1166,14 @@ class Saga(_Message):
         headers: Mapping[str, str] | None = ...,
         failing: bool | None = ...,
         current: Iterable[SagaStepStatus] | None = ...,
+        failure: SagaFailure | None = ...,
     ) -> None: ...
+
+class SagaFailure(_Message):
+    step: str
+    code: str
+    text: str
+    def __init__(self, *, step: str | None = ..., code: str | None = ..., text: str | None = ...) -> None: ...
 
 class SagaStepStatus(_Message):
     name: str
@@ -760,6 +1195,7 @@ class SagaStepStatus(_Message):
     items: SagaItems
     no_worker: bool
     held_by: str
+    progress: bytes
     def __init__(
         self,
         *,
@@ -782,13 +1218,22 @@ class SagaStepStatus(_Message):
         items: SagaItems | None = ...,
         no_worker: bool | None = ...,
         held_by: str | None = ...,
+        progress: bytes | None = ...,
     ) -> None: ...
 
 class SagaPastAttempts(_Message):
     undo: bool
     failures: int
     last_failure: Failure
-    def __init__(self, *, undo: bool | None = ..., failures: int | None = ..., last_failure: Failure | None = ...) -> None: ...
+    stack_trace: str
+    def __init__(
+        self,
+        *,
+        undo: bool | None = ...,
+        failures: int | None = ...,
+        last_failure: Failure | None = ...,
+        stack_trace: str | None = ...,
+    ) -> None: ...
 
 class SagaItems(_Message):
     count: int
@@ -966,6 +1411,235 @@ class SagaPartResult(_Message):
         cancelled: CancelSagaResponse | None = ...,
         error: ItemError | None = ...,
     ) -> None: ...
+
+class ScheduleSettings(_Message):
+    expression: str
+    time_zone: str
+    overlap: int
+    catch_up: int
+    start: Timestamp
+    end: Timestamp
+    enqueue: Enqueue
+    publish: Publish
+    saga: ScheduledSaga
+    def __init__(
+        self,
+        *,
+        expression: str | None = ...,
+        time_zone: str | None = ...,
+        overlap: int | None = ...,
+        catch_up: int | None = ...,
+        start: Timestamp | None = ...,
+        end: Timestamp | None = ...,
+        enqueue: Enqueue | None = ...,
+        publish: Publish | None = ...,
+        saga: ScheduledSaga | None = ...,
+    ) -> None: ...
+
+class ScheduledSaga(_Message):
+    definition: str
+    input: bytes
+    content_type: str
+    search_keys: MutableSequence[str]
+    def __init__(
+        self,
+        *,
+        definition: str | None = ...,
+        input: bytes | None = ...,
+        content_type: str | None = ...,
+        search_keys: Iterable[str] | None = ...,
+    ) -> None: ...
+
+class ScheduleInfo(_Message):
+    namespace: str
+    name: str
+    settings: ScheduleSettings
+    created_at: Timestamp
+    pause: Pause
+    next_runs: MutableSequence[Timestamp]
+    runs: MutableSequence[ScheduleRun]
+    started: int
+    skipped: int
+    missed: int
+    def __init__(
+        self,
+        *,
+        namespace: str | None = ...,
+        name: str | None = ...,
+        settings: ScheduleSettings | None = ...,
+        created_at: Timestamp | None = ...,
+        pause: Pause | None = ...,
+        next_runs: Iterable[Timestamp] | None = ...,
+        runs: Iterable[ScheduleRun] | None = ...,
+        started: int | None = ...,
+        skipped: int | None = ...,
+        missed: int | None = ...,
+    ) -> None: ...
+
+class ScheduleRun(_Message):
+    planned_at: Timestamp
+    count: int
+    outcome: int
+    at: Timestamp
+    message_id: str
+    event_id: str
+    saga: SagaKey
+    refusal: str
+    def __init__(
+        self,
+        *,
+        planned_at: Timestamp | None = ...,
+        count: int | None = ...,
+        outcome: int | None = ...,
+        at: Timestamp | None = ...,
+        message_id: str | None = ...,
+        event_id: str | None = ...,
+        saga: SagaKey | None = ...,
+        refusal: str | None = ...,
+    ) -> None: ...
+
+class PutScheduleRequest(_Message):
+    request_id: RequestId
+    namespace: str
+    schedule: str
+    settings: ScheduleSettings
+    def __init__(
+        self,
+        *,
+        request_id: RequestId | None = ...,
+        namespace: str | None = ...,
+        schedule: str | None = ...,
+        settings: ScheduleSettings | None = ...,
+    ) -> None: ...
+
+class PutScheduleResponse(_Message):
+    position: Position
+    created: bool
+    next_runs: MutableSequence[Timestamp]
+    def __init__(
+        self, *, position: Position | None = ..., created: bool | None = ..., next_runs: Iterable[Timestamp] | None = ...
+    ) -> None: ...
+
+class DeleteScheduleRequest(_Message):
+    request_id: RequestId
+    namespace: str
+    schedule: str
+    def __init__(
+        self, *, request_id: RequestId | None = ..., namespace: str | None = ..., schedule: str | None = ...
+    ) -> None: ...
+
+class DeleteScheduleResponse(_Message):
+    position: Position
+    def __init__(self, *, position: Position | None = ...) -> None: ...
+
+class PauseScheduleRequest(_Message):
+    request_id: RequestId
+    namespace: str
+    schedule: str
+    pause: Pause
+    def __init__(
+        self,
+        *,
+        request_id: RequestId | None = ...,
+        namespace: str | None = ...,
+        schedule: str | None = ...,
+        pause: Pause | None = ...,
+    ) -> None: ...
+
+class PauseScheduleResponse(_Message):
+    position: Position
+    def __init__(self, *, position: Position | None = ...) -> None: ...
+
+class ResumeScheduleRequest(_Message):
+    request_id: RequestId
+    namespace: str
+    schedule: str
+    def __init__(
+        self, *, request_id: RequestId | None = ..., namespace: str | None = ..., schedule: str | None = ...
+    ) -> None: ...
+
+class ResumeScheduleResponse(_Message):
+    position: Position
+    def __init__(self, *, position: Position | None = ...) -> None: ...
+
+class TriggerScheduleRequest(_Message):
+    request_id: RequestId
+    namespace: str
+    schedule: str
+    def __init__(
+        self, *, request_id: RequestId | None = ..., namespace: str | None = ..., schedule: str | None = ...
+    ) -> None: ...
+
+class TriggerScheduleResponse(_Message):
+    position: Position
+    message_id: str
+    planned_at: Timestamp
+    event_id: str
+    saga: SagaKey
+    def __init__(
+        self,
+        *,
+        position: Position | None = ...,
+        message_id: str | None = ...,
+        planned_at: Timestamp | None = ...,
+        event_id: str | None = ...,
+        saga: SagaKey | None = ...,
+    ) -> None: ...
+
+class GetScheduleRequest(_Message):
+    namespace: str
+    schedule: str
+    next_runs: int
+    stale_ok: bool
+    def __init__(
+        self, *, namespace: str | None = ..., schedule: str | None = ..., next_runs: int | None = ..., stale_ok: bool | None = ...
+    ) -> None: ...
+
+class GetScheduleResponse(_Message):
+    schedule: ScheduleInfo
+    origin: Origin
+    def __init__(self, *, schedule: ScheduleInfo | None = ..., origin: Origin | None = ...) -> None: ...
+
+class ListSchedulesRequest(_Message):
+    namespace: str
+    page_size: int
+    page_token: str
+    stale_ok: bool
+    def __init__(
+        self,
+        *,
+        namespace: str | None = ...,
+        page_size: int | None = ...,
+        page_token: str | None = ...,
+        stale_ok: bool | None = ...,
+    ) -> None: ...
+
+class ListSchedulesResponse(_Message):
+    schedules: MutableSequence[ScheduleInfo]
+    next_page_token: str
+    origin: Origin
+    def __init__(
+        self, *, schedules: Iterable[ScheduleInfo] | None = ..., next_page_token: str | None = ..., origin: Origin | None = ...
+    ) -> None: ...
+
+class GetQueueRequest(_Message):
+    namespace: str
+    queue: str
+    stale_ok: bool
+    with_workers: bool
+    def __init__(
+        self,
+        *,
+        namespace: str | None = ...,
+        queue: str | None = ...,
+        stale_ok: bool | None = ...,
+        with_workers: bool | None = ...,
+    ) -> None: ...
+
+class GetQueueResponse(_Message):
+    queue: QueueInfo
+    origin: Origin
+    def __init__(self, *, queue: QueueInfo | None = ..., origin: Origin | None = ...) -> None: ...
 
 class GetClusterRequest(_Message):
     def __init__(self) -> None: ...

@@ -9,6 +9,7 @@ from typing import Any, ClassVar, Literal, TypeVar, overload
 from . import _bodies
 
 T = TypeVar("T")
+Decoding = TypeVar("Decoding", "SagaInfo", "MessageResult")
 
 Phase = Literal["running", "compensating", "completed", "compensated", "unknown"]
 """Where a saga is. `unknown` is a phase of a newer server."""
@@ -61,6 +62,18 @@ class Cancelled:
 
 
 @dataclass(frozen=True, kw_only=True)
+class SagaFailure:
+    """What has made a saga compensate."""
+
+    step: str
+    """The step that failed; empty if the saga was cancelled, or its deadline passed."""
+    code: str
+    """The code of the step's failure. Without a step, `cancelled` or `deadline`."""
+    text: str
+    """The text of the step's failure, or the reason of the cancel."""
+
+
+@dataclass(frozen=True, kw_only=True)
 class SagaInfo:
     """Where a saga is."""
 
@@ -72,6 +85,8 @@ class SagaInfo:
     """Its status, in the words of its definition."""
     outputs: Mapping[str, bytes]
     """The outputs of the steps that have one, by step."""
+    failure: SagaFailure | None = None
+    """Why it is being undone, or was; None if it is not."""
     # Not a field, so that the constructor, `==` and `asdict` leave it out. `with_codec` sets it on an instance.
     _codec: ClassVar[_bodies.Codec | None] = None
 
@@ -84,7 +99,54 @@ class SagaInfo:
         return _bodies.decode_output(self.outputs.get(step), kind, self._codec)
 
 
-def with_codec(info: SagaInfo, codec: _bodies.Codec | None) -> SagaInfo:
+@dataclass(frozen=True, kw_only=True)
+class Failure:
+    """The last failure of a dead letter."""
+
+    code: str
+    """The handler's code. If no attempt has failed: `expired`, `group` or `held`."""
+    text: str
+    """The handler's text."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class MessageResult:
+    """How a message has ended: with an ack, or as a dead letter."""
+
+    id: str
+    """The message's id."""
+    raw_output: bytes = b""
+    """The output of its ack."""
+    failure: Failure | None = None
+    """None if it was acked."""
+    _codec: ClassVar[_bodies.Codec | None] = None
+
+    @overload
+    def output(self) -> Any: ...
+    @overload
+    def output(self, kind: type[T]) -> T | None: ...
+    def output(self, kind: Any = Any) -> Any:
+        """The output, decoded like a body of the type `kind`; None if it has none. Raises RuntimeError for a dead letter."""
+        if self.failure is not None:
+            raise RuntimeError(f"expected an output, but {self.id} is a dead letter: {self.failure.code}: {self.failure.text}")
+        return _bodies.decode_output(self.raw_output, kind, self._codec)
+
+
+@dataclass(frozen=True, kw_only=True)
+class QueueCounts:
+    """How many messages a queue has now, by their state."""
+
+    ready: int
+    """They wait for a worker."""
+    delayed: int
+    """They wait for their time."""
+    blocked: int
+    """They wait for an earlier message of their group."""
+    leased: int
+    """A worker has them."""
+
+
+def with_codec(info: Decoding, codec: _bodies.Codec | None) -> Decoding:
     object.__setattr__(info, "_codec", codec)
     return info
 

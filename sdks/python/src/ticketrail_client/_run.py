@@ -19,7 +19,7 @@ from dataclasses import dataclass
 from time import monotonic
 from typing import Any, Literal
 
-from . import _io, _isolation, _pb, _time
+from . import _io, _isolation, _pb, _stack_trace, _time
 from ._core import Core, log, waiting_helps
 from ._errors import DependencyUnavailableError, RefusedError, RetryError, TicketrailError
 from ._handler import CANCELLED, Route, Verdict, failure, judge, log_failure
@@ -42,6 +42,7 @@ _BEGIN_TIMEOUT = 5
 # A worker ends once all its handlers have been overdue for this many timeouts, and for at least this many seconds.
 _HUNG_AFTER_TIMEOUTS = 5
 _HUNG_AFTER_MIN = 5
+_PRUNE_EVERY = 3_600
 
 WorkerState = Literal["starting", "working", "disconnected", "stalled", "draining", "stopped"]
 """`starting`: it has not run yet. `disconnected`: its receives fail, and it keeps trying. `stalled`: its loop is blocked, or all
@@ -57,6 +58,9 @@ class Plan:
     route: Callable[[Job], Route]
     # A participant sets the deadlines of its handlers itself, and they always end with TIMEOUT.
     is_participant: bool = False
+    # Deletes old processed markers. It suspends, and runs on the caller's loop, if `prunes_async`.
+    prune: Callable[[], Coroutine[Any, Any, None]] | None = None
+    prunes_async: bool = False
 
 
 def _has_dependency(job: Job) -> bool:
@@ -91,6 +95,7 @@ class Run:
         # The jobs that wait for the caller's loop, and since when.
         self._not_begun: collections.deque[tuple[float, Job]] = collections.deque()
         self._error: BaseException | None = None
+        self._pruning: asyncio.Future[None] | None = None
         # In an empty context, or the worker's own calls would belong to the caller's trace.
         self.ended: concurrent.futures.Future[Worked] = contextvars.Context().run(_io.submit, self._run())
 
@@ -98,6 +103,11 @@ class Run:
     def inherited(self) -> bool:
         """Whether this is a forked child, where nothing runs and nothing will end."""
         return os.getpid() != self._pid
+
+    @property
+    def has_handlers(self) -> bool:
+        """Whether a handler has not ended, which a stop cannot enforce."""
+        return bool(self._running)
 
     @property
     def state(self) -> WorkerState:
@@ -159,8 +169,9 @@ class Run:
     async def _run(self) -> Worked:
         leases = self._leases
         receiver = self._spawn(self._receive())
+        pruner = self._spawn(self._keep_pruning())
         await self._until(lambda: self._stopping)
-        await _io.cancel([receiver])
+        await _io.cancel([receiver, pruner])
         recovery = self._spawn(self._recover_receive())
         for job in [job for job in self._running if job.claim()]:
             self._running.discard(job)
@@ -175,6 +186,10 @@ class Run:
         await self._until(lambda: not leases.held, _LAST_CALLS)
         if await leases.release_commits():
             await self._until(lambda: not leases.held, _LAST_CALLS)
+        if self._pruning is not None:
+            # The program may be about to close its database.
+            await asyncio.wait([self._pruning], timeout=_LAST_CALLS)
+            self._pruning.cancel()
         self._over = True
         await _io.cancel(self._tasks)
         for _ in range(self._threads):
@@ -185,6 +200,25 @@ class Run:
         if self._error is not None:
             raise self._error
         return Worked(**leases.ended)
+
+    async def _keep_pruning(self) -> None:
+        while self._plan.prune is not None:
+            if self._plan.prunes_async:
+                assert self._caller_loop is not None
+                pruning = asyncio.run_coroutine_threadsafe(self._prune(self._plan.prune), self._caller_loop)
+            else:
+                pruning = _io.drive_on_thread(self._prune(self._plan.prune), "ticketrail-pruner")
+            self._pruning = asyncio.wrap_future(pruning)
+            await asyncio.wait([self._pruning])
+            await asyncio.sleep(_PRUNE_EVERY)
+
+    async def _prune(self, prune: Callable[[], Coroutine[Any, Any, None]]) -> None:
+        try:
+            await prune()
+        except Exception as error:
+            log.warning("old processed markers are not deleted yet: %s", error)
+        if not self._plan.prunes_async:
+            _isolation.close_django_connections(thread_ends=True)
 
     def _has_room(self) -> bool:
         return not self._loop_is_blocked and self._free > 0 and self._leases.unanswered < 2 * self._settings.concurrency
@@ -233,7 +267,8 @@ class Run:
         since = min(sent + _time.from_wire(reply.waited), monotonic())
         jobs = [Job(delivery) for delivery in reply.deliveries]
         for job in jobs:
-            job.codec, job.caller_loop = self._core.codec, self._caller_loop
+            job.namespace, job.codec, job.hooks = self._core.namespace, self._core.codec, self._core.hooks
+            job.caller_loop, job.on_deadline = self._caller_loop, self._settings.on_deadline
             self._leases.hold(job, since)
         if jobs and self._ticker is None:
             self._ticker = self._loop.call_later(_TICK, self._watched, self._tick)
@@ -291,7 +326,8 @@ class Run:
             log_failure(job, logging.WARNING, text)
             # Without a breaker, nothing would ever end the holds of a message that always hangs.
             held = _has_dependency(job) and not self._plan.is_participant
-            self._leases.settle(job, failure(DependencyUnavailableError(text) if held else RetryError("TIMEOUT", text)))
+            error = DependencyUnavailableError(text) if held else RetryError("TIMEOUT", text)
+            self._leases.settle(job, failure(error, _stack_trace.of_thread(job.thread)))
         job.request_stop()
 
     def _dispatch(self, jobs: list[Job]) -> None:
@@ -328,10 +364,8 @@ class Run:
                     return self._start_thread(threading.current_thread().name)
 
     def _handle_blocking(self, route: Route, job: Job) -> None:
-        _isolation.close_django_connections()
+        job.thread, job.thread_ends = threading.get_ident(), not self._settings.reuse_threads
         _io.drive(self._handle(route, job))
-        if not self.inherited:
-            _isolation.close_django_connections(thread_ends=not self._settings.reuse_threads)
 
     def _start_on_caller_loop(self, batch: list[tuple[Route, Job]]) -> None:
         for work in batch:
@@ -349,7 +383,7 @@ class Run:
                 await _isolation.close_django_connections_of_loop()
             if not self._stopping:
                 if self._timeout is not None:
-                    job.deadline = monotonic() + self._timeout
+                    job.set_deadline(monotonic() + self._timeout)
                 verdict = await judge(route, job)
                 # The failure of a handler that was told to stop says nothing about its message.
                 if job.stop_requested and not verdict[0].HasField("ack"):
@@ -358,6 +392,8 @@ class Run:
                     # A loop that shuts down cancels its tasks in any order. The worker's must have its turn before `_collect`.
                     await asyncio.sleep(0)
         finally:
+            if job.deadline is not None:
+                job.set_deadline(None)
             self._returned.append((job, verdict or (release(), None)))
             # One wake-up serves all handlers that end before the I/O thread gets to them.
             if not self._collecting:

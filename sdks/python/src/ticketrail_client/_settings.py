@@ -12,6 +12,7 @@ from typing import Any, TypedDict
 
 from ._bodies import Codec
 from ._credentials import Renewable, checked_token, tls_files, token_file
+from ._hooks import Hook
 from ._time import seconds
 
 Address = tuple[str, int]
@@ -43,6 +44,8 @@ class ClientOptions(TypedDict, total=False):
     follow_hints: bool | None
     """Whether to go to the leader that a node names, once that address has shown the same cluster id. With False, the client
     connects only to its own addresses, whose nodes forward the calls. Default: `TICKETRAIL_FOLLOW_HINTS`, or True."""
+    hooks: Sequence[Hook] | None
+    """Run around each send and each handler. The first is the outermost."""
 
 
 class WorkerOptions(TypedDict, total=False):
@@ -128,6 +131,7 @@ class ClientSettings:
         self.token = _token(options)
         self.tls = _tls(options, any(text.strip().startswith("https://") for text in texts))
         self.codec = options.get("codec")
+        self.hooks = options.get("hooks") or ()
         timeout = options.get("timeout")
         self.timeout = 30 if timeout is None else seconds("timeout", timeout, 0.001, 300)
         self.follow_hints = _follow_hints(options.get("follow_hints"))
@@ -145,6 +149,8 @@ class WorkerSettings:
         self.drain = seconds("drain", options.get("drain", 20))
         self.reuse_threads = options.get("reuse_threads", False)
         self._name = options.get("name")
+        # Hears of each job whose deadline is set or cleared, on the job's own thread.
+        self.on_deadline: Callable[[Any], object] | None = None
 
     def name(self) -> str:
         return self._name or f"{socket.gethostname()}:{os.getpid()}"

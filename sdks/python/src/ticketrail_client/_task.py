@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import builtins
 import re
 import threading
 from collections.abc import Callable, Mapping
@@ -13,8 +14,10 @@ from typing import Any, TypeVar, overload
 from . import _bodies, _pb
 from ._changes import Commit
 from ._errors import RetryError
+from ._hooks import Hooks
 
 T = TypeVar("T")
+_PROGRESS_BYTES = 1 << 10
 
 
 class Job:
@@ -23,7 +26,15 @@ class Job:
     # Set by the handler's side.
     deadline: float | None = None
     cancel: Callable[[], object] | None = None
+    progress = b""
+    # The thread of a `def` handler, and whether it ends with the job.
+    thread: int | None = None
+    thread_ends = False
     # Set by the I/O thread.
+    namespace = "default"
+    hooks = Hooks()
+    on_deadline: Callable[[Job], object] | None = None
+    sent_progress = b""
     codec: _bodies.Codec | None = None
     caller_loop: asyncio.AbstractEventLoop | None = None
     stop_requested = False
@@ -41,6 +52,11 @@ class Job:
         # A lock is much cheaper than an Event, and few handlers ever wait.
         self._unstopped = threading.Lock()
         self._unstopped.acquire()
+
+    def set_deadline(self, deadline: float | None) -> None:
+        self.deadline = deadline
+        if self.on_deadline is not None:
+            self.on_deadline(self)
 
     def claim(self) -> bool:
         """True for whoever comes first: the thread that begins the handler, or the stop that releases the message."""
@@ -188,6 +204,24 @@ class Task:
         """Blocks for `timeout` seconds, or until a stop is requested, and returns `stop_requested`. For `def` handlers."""
         return self._job.wait_for_stop(timeout)
 
+    def report_progress(self, progress: object) -> None:
+        """Reports how far the work has come, encoded like an output. Raises ValueError if that is empty, or more than 1 KiB.
+
+        It does not wait. The worker sends the latest value within about a second, and with a failure, a hold or a release.
+        """
+        encoded = _bodies.encode_output(progress, self._job.codec)
+        if not 1 <= len(encoded) <= _PROGRESS_BYTES:
+            raise ValueError(f"expected a progress of 1 to {_PROGRESS_BYTES} bytes, but got {len(encoded)}")
+        self._job.progress = encoded
+
+    @overload
+    def earlier_progress(self) -> Any: ...
+    @overload
+    def earlier_progress(self, kind: builtins.type[T]) -> T | None: ...
+    def earlier_progress(self, kind: Any = Any) -> Any:
+        """The last progress of an earlier attempt, decoded like a body of the type `kind`; None if there is none."""
+        return _decode(self._delivery.progress, "a progress", kind, self._job.codec)
+
 
 class Call:
     """One attempt to carry out a step of a saga, or to undo it. It is the second argument of a participant's handler.
@@ -233,7 +267,7 @@ class Call:
     def output(self, step: str, kind: type[T]) -> T | None: ...
     def output(self, step: str, kind: Any = Any) -> Any:
         """The output of an earlier step, decoded like a body of the type `kind`; None if it has none."""
-        return _decode(self._job.delivery.saga.outputs.get(step), step, kind, self._job.codec)
+        return _decode(self._job.delivery.saga.outputs.get(step), f"an output of {step}", kind, self._job.codec)
 
     @overload
     def own_output(self) -> Any: ...
@@ -241,15 +275,15 @@ class Call:
     def own_output(self, kind: type[T]) -> T | None: ...
     def own_output(self, kind: Any = Any) -> Any:
         """In an undo, the output of the call that is undone; None if it has none, or if the call did not end."""
-        return _decode(self._own_output, self.step, kind, self._job.codec)
+        return _decode(self._own_output, f"an output of {self.step}", kind, self._job.codec)
 
 
-def _decode(output: bytes | None, step: str, kind: Any, codec: _bodies.Codec | None) -> Any:
+def _decode(output: bytes | None, what: str, kind: Any, codec: _bodies.Codec | None) -> Any:
     try:
         return _bodies.decode_output(output, kind, codec)
     except (ValueError, ArithmeticError) as error:
         # Not permanent: the handler may have had an effect by now.
-        raise RetryError("DECODE", f"expected an output of {step} that fits its type, but {error}") from error
+        raise RetryError("DECODE", f"expected {what} that fits its type, but {error}") from error
 
 
 @dataclass(frozen=True)

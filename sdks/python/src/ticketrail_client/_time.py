@@ -1,14 +1,15 @@
-"""Durations. The API takes seconds or a timedelta."""
+"""Durations and times. The API takes seconds or a timedelta, and a datetime with a time zone."""
 
 from __future__ import annotations
 
 import math
-from datetime import timedelta
+from datetime import datetime, timedelta, timezone
 
 from . import _pb
 
 Seconds = float | timedelta
 LONGEST_DELAY = 366 * 86_400
+_EPOCH = datetime.fromtimestamp(0, timezone.utc)
 
 
 def seconds(name: str, value: Seconds, least: float = 0, most: float = LONGEST_DELAY) -> float:
@@ -25,3 +26,16 @@ def to_wire(value: float) -> _pb.Duration:
 
 def from_wire(value: _pb.Duration) -> float:
     return value.seconds + value.nanos / 1e9
+
+
+def to_timestamp(name: str, value: datetime | None) -> _pb.Timestamp | None:
+    if value is None:
+        return None
+    if not isinstance(value, datetime) or value.utcoffset() is None:
+        raise ValueError(f"expected a datetime with a time zone as `{name}`, but got {value!r}")
+    whole, rest = divmod(value - _EPOCH, timedelta(seconds=1))
+    return _pb.Timestamp(seconds=whole, nanos=rest.microseconds * 1_000)
+
+
+def from_timestamp(value: _pb.Timestamp) -> datetime:
+    return _EPOCH + timedelta(seconds=value.seconds, microseconds=value.nanos // 1_000)

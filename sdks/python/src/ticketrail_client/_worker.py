@@ -5,31 +5,43 @@ from __future__ import annotations
 import asyncio
 import concurrent.futures
 import contextlib
-from collections.abc import Awaitable, Callable
+from collections.abc import Callable
+from functools import partial
 from typing import TYPE_CHECKING
 
-from . import _signals
+from . import _markers, _signals, _sql_inbox
 from ._core import Core
-from ._handler import Handler, Result, Route
+from ._handler import Handler, Route
+from ._inbox import Inbox
 from ._results import Worked
 from ._run import Plan, Run, WorkerState
 from ._settings import WorkerOptions, WorkerSettings
-from ._task import Job, Task
+from ._task import Task
 
 if TYPE_CHECKING:
     from typing_extensions import Self
 
 
-def plain(core: Core, queue: str, function: Callable[..., object], *, allow_async: bool) -> Callable[[], Plan]:
-    handler = Handler(function, ("body", "task"), codec=core.codec)
+def plain(
+    core: Core, queue: str, function: Callable[..., object], inbox: Inbox | None, options: WorkerOptions, *, allow_async: bool
+) -> tuple[WorkerOptions, Callable[[], Plan]]:
+    """The options and the plan of a queue's worker."""
+    marking = None if inbox is None else _sql_inbox.transactional(inbox, "processed markers")
+    offered = ("body", "task")
+    if marking is None:
+        handler = Handler(function, offered, codec=core.codec)
+    else:
+        handler = _sql_inbox.handler_in(marking, function, offered, core.codec)
     if not allow_async:
         handler.require_blocking()
-
-    def work(job: Job) -> Awaitable[Result]:
-        return handler.handle(job, core.namespace, Task(job))
-
-    route = Route(work, handler.is_async)
-    return lambda: Plan([queue], lambda _: route)
+    if marking is None:
+        route = Route(lambda job: handler.handle(job, Task(job)), handler.is_async)
+        return options, lambda: Plan([queue], lambda _: route)
+    marking._require_support(handler.is_async)
+    timeout = WorkerSettings(options).timeout or _markers.TIMEOUT
+    route = Route(partial(_markers.once, marking, timeout, handler), handler.is_async)
+    plan = Plan([queue], lambda _: route, prune=partial(marking._prune, handler.is_async), prunes_async=handler.is_async)
+    return {**options, "timeout": timeout}, lambda: plan
 
 
 class BaseWorker:

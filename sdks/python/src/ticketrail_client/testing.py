@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import functools
 import json
 import os
 import shutil
@@ -11,15 +12,18 @@ import subprocess
 import tempfile
 import time
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
+from datetime import datetime, timedelta
 from importlib import metadata
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Literal, TypedDict
 
-from . import _bodies, _io, _pb
+from . import _bodies, _io, _pb, _time
 from ._aio import AsyncClient
 from ._client import Client
+from ._core import telemetry
 from ._handler import Handler, Route, Verdict, judge
+from ._hooks import Hooks
 from ._settings import ClientOptions, check_keywords
 from ._task import Call, Job, Task
 
@@ -45,7 +49,9 @@ class TaskOptions(TypedDict, total=False):
     own_output: object
     in_doubt: bool
     db: object
-    """The third argument, for a handler with `transaction=True`."""
+    """The third argument, for a handler in the inbox's transaction."""
+    earlier_progress: object
+    """The progress that an earlier attempt has reported."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -72,17 +78,20 @@ class Handled:
     """The code of a failure."""
     text: str = ""
     """The text of a failure."""
+    progress: Any = None
+    """The last progress that the handler has reported: parsed if it is JSON, and otherwise bytes."""
 
 
 def run_handler(handler: Callable[..., object], body: object, **options: Unpack[TaskOptions]) -> Handled:
     """Encodes `body` as a send does, and runs a handler as a worker does. An `async def` one runs on a new event loop."""
     route, job = _prepare(handler, body, options)
-    return _handled((asyncio.run if route.is_async else _io.drive)(judge(route, job)))
+    return _handled((asyncio.run if route.is_async else _io.drive)(judge(route, job)), job)
 
 
 async def run_handler_async(handler: Callable[..., object], body: object, **options: Unpack[TaskOptions]) -> Handled:
     """As `run_handler`, on the running event loop."""
-    return _handled(await judge(*_prepare(handler, body, options)))
+    route, job = _prepare(handler, body, options)
+    return _handled(await judge(route, job), job)
 
 
 def _prepare(function: Callable[..., object], body: object, options: TaskOptions) -> tuple[Route, Job]:
@@ -91,6 +100,7 @@ def _prepare(function: Callable[..., object], body: object, options: TaskOptions
     message = _pb.Message(id="1.1.m1.1", queue=options.get("queue", "test"), body=data, content_type=content_type, priority=4)
     message.headers.update(options.get("headers", {}))
     job = Job(_pb.Delivery(message=message, receive_count=options.get("receive_count", 1)))
+    job.hooks, job.delivery.progress = Hooks(telemetry()), _bodies.encode_output(options.get("earlier_progress"))
     second: Task | Call = Task(job)
     if "step" in options:
         key = _pb.SagaKey(namespace="default", definition=options.get("definition", "test"), id=options.get("saga_id", "1"))
@@ -101,7 +111,7 @@ def _prepare(function: Callable[..., object], body: object, options: TaskOptions
         job.delivery.saga.idempotency_key = second.idempotency_key
         second.in_doubt, second._own_output = options.get("in_doubt", False), _bodies.encode_output(options.get("own_output"))
     handler = Handler(function, ("body", "task", "db") if "db" in options else ("body", "task"))
-    return Route(lambda job: handler.handle(job, "default", second, options.get("db")), handler.is_async), job
+    return Route(lambda job: handler.handle(job, second, options.get("db")), handler.is_async), job
 
 
 def _parsed(data: bytes) -> Any:
@@ -122,7 +132,11 @@ def _saga_change(part: _pb.SagaPart) -> Change:
     return Change(kind="signal_failure" if failed else "signal", target=target, body=_parsed(part.complete.output))
 
 
-def _handled(verdict: Verdict) -> Handled:
+def _handled(verdict: Verdict, job: Job) -> Handled:
+    return replace(_settled(verdict), progress=_parsed(job.progress))
+
+
+def _settled(verdict: Verdict) -> Handled:
     said, commit = verdict[0], verdict[1] or _pb.CommitRequest()
     if said.HasField("retry"):
         return Handled(verdict="retry", code=said.retry.code, text=said.retry.text)
@@ -151,25 +165,39 @@ def _program() -> str:
     return "rail"
 
 
+@functools.cache
+def _has_test_clock(program: str) -> bool:
+    printed = subprocess.run([program, "--version"], stdin=subprocess.DEVNULL, capture_output=True).stdout
+    return not printed.startswith((b"rail 0.1.", b"rail 0.2."))
+
+
+def _milliseconds(name: str, value: float | timedelta) -> str:
+    return f"{round(_time.seconds(name, value) * 1_000)}ms"
+
+
 class Server:
     """A real node with an empty directory, on a free port. It is ready when the constructor returns.
 
     The program is `TICKETRAIL_TEST_RAIL_BIN`, or that of the package `ticketrail-rail`, or `rail` on the PATH. The node stops
     with `close`, at the end of a `with`, or when this process ends.
 
+    Given a PostgreSQL `database_url`, it creates the outbox there if that is missing, and runs the relay.
+
     Attributes:
         address: Its address, `127.0.0.1:PORT`.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, *, database_url: str | None = None) -> None:
         self._program, self._pid = _program(), os.getpid()
         self._environment = {name: value for name, value in os.environ.items() if not name.startswith("TICKETRAIL_")}
         self._folder = Path(tempfile.mkdtemp(prefix="ticketrail-test-"))
         ready = self._folder / "ready"
-        command = [self._program, "serve", "--stop-with-stdin", "--listen", "127.0.0.1:0", "--http-listen", "none"]
+        command = ["--stop-with-stdin", "--listen", "127.0.0.1:0", "--http-listen", "none"]
         command += ["--disk-low-bytes", "64MiB", "--disk-critical-bytes", "0", "--ballast-bytes", "0"]
         command += ["--data-dir", str(self._folder / "data"), "--ready-file", str(ready)]
+        command += [] if database_url is None else ["--database-url", database_url]
         try:
+            command = [self._program, *(["dev", "--for-tests"] if _has_test_clock(self._program) else ["serve"]), *command]
             with (self._folder / "server.log").open("wb") as log:
                 self._process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=log, stderr=log, env=self._environment)
         except OSError as error:
@@ -200,12 +228,27 @@ class Server:
         return AsyncClient(self.address, **_isolated(options))
 
     def apply(self, definitions: str | os.PathLike[str]) -> None:
-        """Runs `rail apply`. A `Path` is a file of definitions, and a `str` is their YAML."""
+        """Runs `rail apply`. A `Path` is a file of definitions or of one saga, and a `str` is their YAML, JSON or TOML."""
         if isinstance(definitions, str):
-            file = self._folder / "definitions.yaml"
+            file = self._folder / ("definitions" if _has_test_clock(self._program) else "definitions.yaml")
             file.write_text(definitions, encoding="utf-8")
             definitions = file
         self.rail("apply", "-f", os.fspath(definitions), "--yes")
+
+    def advance(self, by: float | timedelta, *, patience: float | timedelta = 3) -> datetime:
+        """Skips time, and returns the node's time. What falls due happens in order, and the node waits for workers in between.
+
+        It waits for up to `patience` for a handler that makes no progress. Start the test's workers first.
+        """
+        printed = self.rail(
+            "clock", "advance", _milliseconds("by", by), "--patience", _milliseconds("patience", patience), "-o", "json"
+        )
+        now: datetime = _bodies.decode_output(json.dumps(json.loads(printed)["now"]).encode(), datetime)
+        return now
+
+    async def advance_async(self, by: float | timedelta, *, patience: float | timedelta = 3) -> datetime:
+        """As `advance`, which would block the handlers on this event loop."""
+        return await asyncio.to_thread(self.advance, by, patience=patience)
 
     def rail(self, *arguments: str) -> str:
         """Runs a command of `rail` against this node, and returns what it printed. Raises RuntimeError if it fails."""

@@ -1,0 +1,1 @@
+"""The worker command: a supervisor, and processes that run a program's workers."""
