@@ -75,6 +75,7 @@ impl Apart {
             Command::Expire(_)
             | Command::Tick(_)
             | Command::FireTimers(_)
+            | Command::SkipTime(_)
             | Command::InitCluster(_)
             | Command::UseFormat(_)
             | Command::AddRaftGroup(_)

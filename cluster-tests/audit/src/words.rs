@@ -60,6 +60,9 @@ pub fn command(command: &Command) -> anyhow::Result<format::Command> {
         Command::AcquireSingleton(_) | Command::RenewSingleton(_) | Command::ReleaseSingleton(_) => {
             format::Command::Singleton
         }
+        Command::SkipTime(_) => {
+            anyhow::bail!("expected the log of a cluster, but this is that of a test node, which skips time")
+        }
         Command::Tick(_) => format::Command::Tick,
         // Only the reply says which of them the entry had room for.
         Command::FireTimers(_) => format::Command::FireAhead { t: Vec::new() },

@@ -188,7 +188,7 @@ impl Traffic {
             8 => Verdict::Extend(Extend { lease_ms: [0, 1_000, 9_000, 5][self.random.below(4) as usize] }),
             _ => Verdict::Ack(Ack::default()),
         };
-        Some(Settle { token, verdict: Some(verdict) })
+        Some(Settle { token, verdict: Some(verdict), report: None })
     }
 
     /// Sometimes one, of a holder that may have lost its singleton.

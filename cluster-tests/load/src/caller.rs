@@ -352,7 +352,11 @@ impl Caller {
             request_id: Some(id),
             extensions: tokens
                 .iter()
-                .map(|token| v1::Extension { lease_token: token.clone(), lease: Some(wire::duration(lease)) })
+                .map(|token| v1::Extension {
+                    lease_token: token.clone(),
+                    lease: Some(wire::duration(lease)),
+                    ..Default::default()
+                })
                 .collect(),
             ..Default::default()
         };

@@ -203,6 +203,8 @@ pub(crate) fn delivery(delivery: v1::Delivery, several: bool) -> Result<(Deliver
         saga: _,
         limited: _,
         own_limits_only: _,
+        progress: _,
+        first_enqueued_at: _,
     } = delivery;
     let message = message.ok_or_else(|| nonsense("a delivery without a message"))?;
     let dead = message.dead_letter.map(|dead| DeadLetter {
@@ -304,7 +306,7 @@ pub(crate) fn settlement(part: &Part) -> v1::Settlement {
         Verdict::Ack => Wire::Ack(v1::Ack { output: part.output.clone() }),
         Verdict::Retry { d } => Wire::Retry(retry(d)),
         Verdict::Reject => Wire::Reject(reject()),
-        Verdict::Release => Wire::Release(v1::Release {}),
+        Verdict::Release => Wire::Release(v1::Release::default()),
         Verdict::Extend { lease } => Wire::Extend(v1::Extend { lease: Some(duration(Duration::from_millis(lease))) }),
     };
     v1::Settlement { lease_token: part.token.clone(), verdict: Some(verdict) }
@@ -312,11 +314,11 @@ pub(crate) fn settlement(part: &Part) -> v1::Settlement {
 
 fn retry(delay_ms: Option<u64>) -> v1::Retry {
     let delay = delay_ms.map(|ms| duration(Duration::from_millis(ms)));
-    v1::Retry { code: "failed".to_owned(), text: String::new(), delay }
+    v1::Retry { code: "failed".to_owned(), text: String::new(), delay, ..Default::default() }
 }
 
 fn reject() -> v1::Reject {
-    v1::Reject { code: "impossible".to_owned(), text: String::new(), no_effect: false }
+    v1::Reject { code: "impossible".to_owned(), text: String::new(), ..Default::default() }
 }
 
 pub(crate) fn settings(settings: &Settings) -> v1::QueueSettings {

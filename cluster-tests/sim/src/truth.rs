@@ -147,7 +147,7 @@ fn name_of(command: &Command) -> &'static str {
         Command::Commit(_) => "commit",
         Command::Receive(_) => "receive",
         Command::Expire(_) => "expire",
-        Command::Tick(_) | Command::FireTimers(_) => "tick",
+        Command::Tick(_) | Command::FireTimers(_) | Command::SkipTime(_) => "tick",
         Command::InitCluster(_) => "init cluster",
         Command::OpenSession(_) => "open session",
         Command::CloseSession(_) => "close session",

@@ -326,6 +326,7 @@ impl Deed {
             | Command::Expire(_)
             | Command::Tick(_)
             | Command::FireTimers(_)
+            | Command::SkipTime(_)
             | Command::AdvanceTopics(_)
             | Command::InitCluster(_)
             | Command::UseFormat(_)

@@ -1,7 +1,9 @@
 //! `ClusterService`: the members of the cluster.
 
+use std::time::Duration;
+
 use ticketrail_core::command::AddRaftGroup;
-use ticketrail_core::{Command, GroupId, Query};
+use ticketrail_core::{Command, GroupId, Query, limits};
 use ticketrail_node::call::Freshness;
 use ticketrail_node::{ChangeError, ClusterView, Handle, MemberChange, MemberView, Program, Recovery};
 use ticketrail_proto::v1;
@@ -10,10 +12,13 @@ use tonic::{Request, Response, Status};
 
 use crate::audit::{self, Asker, Caller, Deed};
 use crate::call;
-use crate::convert::field::{hex, timestamp_of_ms};
+use crate::convert::field::{duration_ms, hex, timestamp_of_ms};
 use crate::queue::Streams;
 use crate::status::{FieldError, Refusal};
 use crate::stream::{self, Outgoing};
+
+/// How long a test node waits by default for a handler that makes no progress.
+const PATIENCE: Duration = Duration::from_secs(3);
 
 /// The service. It is cheap to clone.
 #[derive(Clone)]
@@ -189,6 +194,20 @@ impl ClusterService for ClusterApi {
             entry_format: finalized.to,
             previous_entry_format: finalized.from,
         }))
+    }
+
+    async fn advance_clock(
+        &self,
+        request: Request<v1::AdvanceClockRequest>,
+    ) -> Result<Response<v1::AdvanceClockResponse>, Status> {
+        let v1::AdvanceClockRequest { by, patience } = request.into_inner();
+        let read = |name, wire, most_ms| {
+            duration_ms(name, &wire, 0, most_ms).map(Duration::from_millis).map_err(Refusal::from)
+        };
+        let by = read("by", by.unwrap_or_default(), limits::DELAY_MAX_MS)?;
+        let patience = patience.map_or(Ok(PATIENCE), |wire| read("patience", wire, limits::HOUR_MS))?;
+        let now = self.handle.advance_clock(by, patience).await.map_err(Refusal::from)?;
+        Ok(Response::new(v1::AdvanceClockResponse { now: Some(timestamp_of_ms(now.0)) }))
     }
 
     type BackupStream = Outgoing<v1::BackupResponse>;

@@ -74,7 +74,7 @@ impl Machine {
         if deliveries.len() != BATCH {
             return Err(format!("expected {BATCH} messages, but got {}", deliveries.len()).into());
         }
-        let ack = |token| Settle { token, verdict: Some(Verdict::Ack(Ack::default())) };
+        let ack = |token| Settle { token, verdict: Some(Verdict::Ack(Ack::default())), report: None };
         let settle = deliveries.into_iter().map(|delivery| ack(delivery.token)).collect();
         self.propose(Command::Commit(Commit { settle, ..Commit::default() }), cost)?;
         Ok(())

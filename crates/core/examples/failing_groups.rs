@@ -91,7 +91,7 @@ fn run(minutes: u64, fails: bool) -> Result<Vec<u64>, Error> {
             let Some(Reverse((_, job))) = busy.pop() else { break };
             let (token, failed) = at_work.remove(&job).ok_or("expected a job")?;
             let verdict = if failed { Verdict::Retry(Retry::default()) } else { Verdict::Ack(Ack::default()) };
-            let settle = vec![Settle { token, verdict: Some(verdict) }];
+            let settle = vec![Settle { token, verdict: Some(verdict), report: None }];
             machine.propose(now, Command::Commit(Commit { settle, ..Commit::default() }))?;
             idle += 1;
         }

@@ -101,10 +101,11 @@ pub fn large_records(command: &Command, small: usize) -> usize {
     if matches!(command, Command::PutSaga(_)) { large(command.encoded_len()) } else { 0 }
 }
 
-/// Removes the texts and the long codes from a command's failures, for a disk that is about to run out. Each message keeps many
+/// Removes the reports, the texts and the long codes from a command's failures, for a disk that is about to run out. Each message keeps many
 /// failures. To refuse the command would also refuse the acks in it, which make room.
 pub fn strip_failures(command: &mut Command) {
     let Command::Commit(commit) = command else { return };
+    commit.drop_reports();
     for part in &mut commit.settle {
         let failure = match &mut part.verdict {
             Some(Verdict::Retry(retry)) => retry.failure.as_mut(),
@@ -170,6 +171,7 @@ impl Cost {
                 Command::Tick(_)
                 | Command::AdvanceTopics(_)
                 | Command::FireTimers(_)
+                | Command::SkipTime(_)
                 | Command::ReviewSagas(_)
                 | Command::TakeEvents(_),
             ) => {

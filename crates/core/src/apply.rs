@@ -20,7 +20,7 @@ use crate::singleton::fence;
 use crate::state::Txn;
 use crate::state::view::View;
 use crate::state::writes::WriteSet;
-use crate::time::{Timestamp, clock, overdue, tick};
+use crate::time::{Timestamp, clock, overdue, skip, tick};
 use crate::topic::{self, subscription};
 use crate::{LogPosition, audit, cluster, dependency, namespace, saga, schedule, session, singleton};
 
@@ -178,6 +178,7 @@ pub(crate) fn run(txn: &mut Txn<'_>, command: &Command) -> Result<Answered, Erro
         Command::Expire(expire) => lease_expiry::run(txn, expire),
         Command::Tick(_) => tick::run(txn),
         Command::FireTimers(fire) => overdue::run(txn, fire),
+        Command::SkipTime(command) => skip::run(txn, *command),
         Command::InitCluster(init) => cluster::init(txn, init),
         Command::UseFormat(command) => cluster::format::run(*command),
         Command::AddRaftGroup(add) => cluster::raft_groups::add(txn, add),
@@ -228,4 +229,9 @@ pub fn next_due(view: &dyn View) -> Result<Option<Timestamp>, Fault> {
         return Ok(Some(header.now()));
     }
     tick::next_timer(view, &header)
+}
+
+/// When the next timer of a message, a queue, a topic or a saga is due, on cluster time. A test node skips to that time.
+pub fn next_timer_of_data(view: &dyn View) -> Result<Option<Timestamp>, Fault> {
+    tick::next_timer_of_data(view, &Header::read(view)?)
 }

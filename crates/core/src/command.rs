@@ -28,6 +28,7 @@ pub use crate::queue::pause_and_close::{CloseQueue, Pause, PauseQueue};
 pub use crate::queue::purge::PurgeQueue;
 pub use crate::queue::receive::Receive;
 pub use crate::queue::redrive::{CancelRedrive, DeadLetterFilter, StartRedrive};
+pub use crate::queue::report::Report;
 pub use crate::queue::reschedule::Reschedule;
 pub use crate::queue::retry::RetryPolicy;
 pub use crate::queue::settings::{
@@ -61,6 +62,7 @@ pub use crate::singleton::fence::Fence;
 pub use crate::singleton::release::ReleaseSingleton;
 pub use crate::singleton::renew::RenewSingleton;
 pub use crate::time::overdue::FireTimers;
+pub use crate::time::skip::SkipTime;
 pub use crate::time::tick::Tick;
 pub use crate::topic::TopicRef;
 pub use crate::topic::advance::AdvanceTopics;
@@ -91,6 +93,9 @@ pub enum Command {
     /// Fires timers ahead of their turn. The leader proposes it.
     #[prost(message, tag = "14")]
     FireTimers(FireTimers),
+    /// Moves the clocks forward. Only a test node proposes it.
+    #[prost(message, tag = "15")]
+    SkipTime(SkipTime),
     /// Gives the cluster its secret. The first leader proposes it before any other command.
     #[prost(message, tag = "20")]
     InitCluster(InitCluster),
@@ -212,6 +217,8 @@ impl Command {
     /// what it does not know, and its state would differ.
     pub fn format(&self) -> u32 {
         match self {
+            Command::SkipTime(_) => SkipTime::FORMAT,
+            Command::Commit(commit) if commit.has_reports() => Commit::REPORT_FORMAT,
             Command::Commit(commit) if commit.gives_up_step() => GIVE_UP_FORMAT,
             Command::Commit(commit) if commit.needs_orders_format() => ORDERS_FORMAT,
             Command::PutSaga(PutSaga { definition: Some(definition), .. }) if definition.needs_orders_format() => {

@@ -107,6 +107,8 @@ struct Image {
     namespaces: usize,
     /// The numbers of the failures of each message.
     failures: BTreeMap<At, Vec<u64>>,
+    /// The messages that have a report.
+    reports: BTreeSet<At>,
     moved: BTreeMap<At, crate::reply::PlaceRecord>,
     /// Causes, by queue and code.
     causes: BTreeMap<(u64, String), CauseRecord>,
@@ -207,6 +209,9 @@ impl Image {
                     image.returned.insert((queue, priority, number(key, 0)?), read(key, value)?);
                 }
                 b'f' => image.failures.entry((number(key, 2)?, number(key, 1)?)).or_default().push(number(key, 0)?),
+                b'6' => {
+                    image.reports.insert((number(key, 1)?, number(key, 0)?));
+                }
                 b'i' => {
                     image.moved.insert((number(key, 1)?, number(key, 0)?), read(key, value)?);
                 }

@@ -21,6 +21,7 @@ pub(crate) use crate::queue::message::{
 };
 pub(crate) use crate::queue::name_key as name;
 pub(crate) use crate::queue::redrive::redrive_key as redrive;
+pub(crate) use crate::queue::report::report_key as report;
 pub(crate) use crate::queue::retained_outcomes::retained_outcome_key as retained_outcome;
 pub(crate) use crate::queue::retry::failure_key as failure;
 pub(crate) use crate::queue::settings::config_key as config;
@@ -75,6 +76,8 @@ pub(crate) enum Tag {
     MessageState = b's',
     /// Queue, sequence, number: [`FailureRecord`](crate::records::FailureRecord).
     Failure = b'f',
+    /// Queue, sequence: [`ReportRecord`](crate::queue::report::ReportRecord).
+    Report = b'6',
     /// Queue, sequence of its id: the place of a message that has moved.
     MovedMessage = b'i',
     /// Body's id: a body over 4 KiB, the input of a saga, or the content of an event with all its fields.

@@ -65,7 +65,7 @@ mod state;
 pub mod time;
 mod topic;
 
-pub use apply::{apply, next_due};
+pub use apply::{apply, next_due, next_timer_of_data};
 pub use cluster::recovery::{next_after_loss, skip_lost_ids};
 pub use cluster::restore::{RestoreCommands, RestoreStep, freeze_all, replace_secret};
 pub use command::{Command, Entry, Request, RequestId};

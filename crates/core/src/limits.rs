@@ -59,6 +59,10 @@ pub const DEPTH_DEFAULT: u64 = 1_000_000;
 pub const HISTORY: u64 = 16;
 /// The text of a failure. Its code may have `FIELD_BYTES`.
 pub const FAILURE_TEXT_BYTES: usize = 512;
+/// Bytes of the stack trace of a failure.
+pub const STACK_TRACE_BYTES: usize = 4 << 10;
+/// Bytes of the progress that a worker reports.
+pub const PROGRESS_BYTES: usize = 1 << 10;
 /// The reason and the author of a pause, each.
 pub const NOTE_BYTES: usize = 512;
 /// The output of an ack.

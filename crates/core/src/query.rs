@@ -34,9 +34,9 @@ use crate::records::Header;
 use crate::rejection::Rejection;
 use crate::reply::{First, Received};
 pub use crate::saga::info::{
-    SagaDefinitionInfo, SagaDelivery, SagaEvent, SagaEventKind, SagaFilter, SagaInfo, SagaItem, SagaItemPage,
-    SagaItems, SagaMessage, SagaOutput, SagaPage, SagaPastAttempts, SagaPhase, SagaStepAttempts, SagaStepInfo,
-    SagaStepLease, SagaStepPreview, SagaStepRuns, SagaStepState, StallReason, StalledSaga, StalledSagas,
+    SagaDefinitionInfo, SagaDelivery, SagaEvent, SagaEventKind, SagaFailure, SagaFilter, SagaInfo, SagaItem,
+    SagaItemPage, SagaItems, SagaMessage, SagaOutput, SagaPage, SagaPastAttempts, SagaPhase, SagaStepAttempts,
+    SagaStepInfo, SagaStepLease, SagaStepPreview, SagaStepRuns, SagaStepState, StallReason, StalledSaga, StalledSagas,
 };
 use crate::saga::{SagaKey, SagaName};
 use crate::time::{LeaseTime, Stamp, Timestamp, clock};

@@ -29,6 +29,7 @@ pub(crate) mod purge;
 pub(crate) mod rate;
 pub(crate) mod receive;
 pub(crate) mod redrive;
+pub(crate) mod report;
 pub(crate) mod reschedule;
 pub(crate) mod retained_outcomes;
 pub(crate) mod retry;

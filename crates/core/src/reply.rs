@@ -75,7 +75,7 @@ pub enum Answered {
     /// To `Expire`.
     #[prost(message, tag = "12")]
     Expired(Expired),
-    /// To `Tick`, `FireTimers` and `AdvanceTopics`.
+    /// To `Tick`, `FireTimers`, `SkipTime` and `AdvanceTopics`.
     #[prost(message, tag = "13")]
     Ticked(Ticked),
     /// To `InitCluster`.

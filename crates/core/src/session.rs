@@ -289,6 +289,23 @@ pub(super) fn touch(txn: &mut Txn<'_>, id: &RequestId) -> Result<(), Fault> {
     Ok(())
 }
 
+/// Moves the last use of a session along with a lease clock that skips `step_ms`. Its timer fires early, and is set again.
+pub(crate) fn shift(txn: &mut Txn<'_>, id: u64, step_ms: u64) -> Result<(), Fault> {
+    if txn.session(id)?.is_none() {
+        return Ok(());
+    }
+    txn.save_session(id)?;
+    let record = &mut txn.session_mut(id)?.record;
+    let (share, before) = (record.share, record.idle_since_ms);
+    let after = before.saturating_add(step_ms);
+    (record.active_ms, record.idle_since_ms) = (record.active_ms.saturating_add(step_ms), after);
+    if let Some(share) = share {
+        txn.overlay.delete(keys::idle(share, before, id));
+        txn.overlay.put(keys::idle(share, after, id), Vec::new());
+    }
+    Ok(())
+}
+
 /// Ends a session that was idle for too long, or sets its timer again.
 pub(crate) fn fire_timer(txn: &mut Txn<'_>, id: u64) -> Result<(), Fault> {
     let now = txn.header.lease_ms;

@@ -2,6 +2,7 @@
 
 pub(crate) mod clock;
 pub(crate) mod overdue;
+pub(crate) mod skip;
 pub(crate) mod tick;
 pub(crate) mod timer;
 

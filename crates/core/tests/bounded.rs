@@ -118,7 +118,7 @@ impl Counted {
         };
         let settle = deliveries
             .into_iter()
-            .map(|delivery| Settle { token: delivery.token, verdict: Some(verdict.clone()) })
+            .map(|delivery| Settle { token: delivery.token, verdict: Some(verdict.clone()), report: None })
             .collect();
         self.apply(Command::Commit(Commit { settle, ..Commit::default() })).map(|(_, keys)| keys)
     }
@@ -466,7 +466,11 @@ fn a_full_entry_ends_a_commit_between_two_parts() -> Result<(), String> {
         };
         let mut tokens: Vec<Bytes> = deliveries.into_iter().map(|delivery| delivery.token).collect();
         while !tokens.is_empty() {
-            let ack = |token: &Bytes| Settle { token: token.clone(), verdict: Some(Verdict::Ack(Ack::default())) };
+            let ack = |token: &Bytes| Settle {
+                token: token.clone(),
+                verdict: Some(Verdict::Ack(Ack::default())),
+                report: None,
+            };
             let commit = Commit { settle: tokens.iter().map(ack).collect(), ..Commit::default() };
             let outcomes = committed(&mut counted, commit)?.settled.into_iter().map(|result| result.outcome);
             let before = tokens.len();

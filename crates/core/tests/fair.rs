@@ -19,10 +19,10 @@ use ticketrail_core::{
 const MORNING: u64 = 1_767_225_600_000;
 const SHOP: &str = "shop";
 
-struct Machine {
-    view: MemView,
+pub(crate) struct Machine {
+    pub(crate) view: MemView,
     index: u64,
-    now: u64,
+    pub(crate) now: u64,
     effects: Vec<Effect>,
 }
 
@@ -33,13 +33,13 @@ impl Machine {
         machine
     }
 
-    fn fair() -> Self {
+    pub(crate) fn fair() -> Self {
         let mut machine = Self::new();
         machine.does(Command::UseFormat(UseFormat::newest()));
         machine
     }
 
-    fn propose(&mut self, command: Command) -> Result<Answered, Rejection> {
+    pub(crate) fn propose(&mut self, command: Command) -> Result<Answered, Rejection> {
         self.index += 1;
         let entry = Entry::new(Timestamp(self.now), vec![Request::anonymous(command)]);
         let outcome = apply(&self.view, LogPosition { term: 1, index: self.index }, &entry).expect("no fault");
@@ -50,11 +50,11 @@ impl Machine {
     }
 
     /// The same for a command that must not be refused.
-    fn does(&mut self, command: Command) -> Answered {
+    pub(crate) fn does(&mut self, command: Command) -> Answered {
         self.propose(command).expect("no refusal")
     }
 
-    fn commits(&mut self, commit: Commit) -> Committed {
+    pub(crate) fn commits(&mut self, commit: Commit) -> Committed {
         let answered = self.does(Command::Commit(commit));
         let Answered::Committed(committed) = answered else {
             panic!("expected a commit's answer, but got {answered:?}")
@@ -62,17 +62,17 @@ impl Machine {
         committed
     }
 
-    fn define(&mut self, definition: SagaDefinition) {
+    pub(crate) fn define(&mut self, definition: SagaDefinition) {
         self.does(Command::PutSaga(PutSaga { namespace: SHOP.into(), definition: Some(definition) }));
     }
 
-    fn change(&mut self, id: &str, verb: SagaVerb) -> SagaOutcome {
+    pub(crate) fn change(&mut self, id: &str, verb: SagaVerb) -> SagaOutcome {
         let change = SagaChange { saga: Some(saga(id)), verb: Some(verb) };
         let mut results = self.commits(Commit { saga: vec![change], ..Commit::default() }).sagas;
         results.pop().and_then(|result| result.outcome).expect("an outcome")
     }
 
-    fn ask(&self, query: Query) -> Answer {
+    pub(crate) fn ask(&self, query: Query) -> Answer {
         answer(&self.view, &query).expect("an answer")
     }
 
@@ -82,7 +82,7 @@ impl Machine {
     }
 
     /// Lets time pass. Nothing may be due before its end.
-    fn pass(&mut self, ms: u64) {
+    pub(crate) fn pass(&mut self, ms: u64) {
         let end = self.now + ms;
         while self.now < end {
             self.now = end.min(self.now + limits::CLOCK_STEP_MS);
@@ -93,20 +93,20 @@ impl Machine {
     }
 }
 
-fn queue(name: &str) -> QueueRef {
+pub(crate) fn queue(name: &str) -> QueueRef {
     QueueRef { namespace: SHOP.into(), name: name.into() }
 }
 
-fn saga(id: &str) -> SagaKey {
+pub(crate) fn saga(id: &str) -> SagaKey {
     SagaKey { namespace: SHOP.into(), definition: "order".into(), id: id.into(), shadow: false }
 }
 
-fn order(queue: &str, deadline_ms: u64) -> SagaDefinition {
+pub(crate) fn order(queue: &str, deadline_ms: u64) -> SagaDefinition {
     let pay = SagaStep { name: "pay".into(), queue: queue.into(), ..SagaStep::default() };
     SagaDefinition { name: "order".into(), steps: vec![pay], deadline_ms, ..SagaDefinition::default() }
 }
 
-fn start() -> SagaVerb {
+pub(crate) fn start() -> SagaVerb {
     SagaVerb::Start(StartSaga::default())
 }
 
@@ -165,7 +165,7 @@ fn every_queue_has_a_dead_letter_queue() {
     let Answered::Received(received) = machine.does(Command::Receive(receive)) else { panic!("expected a lease") };
     let Answer::Deliveries(delivered) = machine.ask(Query::Deliver(received)) else { panic!("expected one") };
     let verdict = Some(Verdict::Reject(Failure { code: "BAD".into(), ..Failure::default() }));
-    let settle = vec![Settle { token: delivered[0].token.clone(), verdict }];
+    let settle = vec![Settle { token: delivered[0].token.clone(), verdict, report: None }];
     machine.commits(Commit { settle, ..Commit::default() });
     assert_eq!(machine.depth(&format!("{}.dlq", "q".repeat(196))), Some(1));
 }

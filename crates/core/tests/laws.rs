@@ -294,7 +294,11 @@ fn finish(machine: &mut Machine) -> Result<(), String> {
             for queue in &machine.model.queues {
                 for lease in queue.messages.iter().filter_map(|message| message.lease()) {
                     if let Some(token) = &lease.token {
-                        settle.push(Settle { token: token.clone(), verdict: Some(Verdict::Ack(Ack::default())) });
+                        settle.push(Settle {
+                            token: token.clone(),
+                            verdict: Some(Verdict::Ack(Ack::default())),
+                            report: None,
+                        });
                     }
                 }
             }
@@ -325,7 +329,11 @@ fn finish(machine: &mut Machine) -> Result<(), String> {
             is_done &= deliveries.is_empty();
             let settle = deliveries
                 .into_iter()
-                .map(|delivery| Settle { token: delivery.token, verdict: Some(Verdict::Ack(Ack::default())) })
+                .map(|delivery| Settle {
+                    token: delivery.token,
+                    verdict: Some(Verdict::Ack(Ack::default())),
+                    report: None,
+                })
                 .collect();
             machine.propose(vec![Request::anonymous(Command::Commit(Commit { settle, ..Commit::default() }))])?;
         }

@@ -88,7 +88,7 @@ impl Machine {
         let Ok(Answer::Deliveries(mut found)) = answer(self, &Query::Deliver(received)) else { panic!("no answer") };
         let delivery = found.pop()?;
         let verdict = Some(Verdict::Ack(Ack { output: output.to_owned().into() }));
-        let settle = vec![Settle { token: delivery.token.clone(), verdict }];
+        let settle = vec![Settle { token: delivery.token.clone(), verdict, report: None }];
         self.apply(Command::Commit(Commit { settle, atomic: true, ..Commit::default() })).expect("acked");
         Some(delivery)
     }

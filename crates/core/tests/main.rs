@@ -11,6 +11,7 @@ mod golden;
 mod laws;
 mod long_lists;
 mod partners;
+mod reports;
 mod restore;
 mod retention;
 mod saga_events;

@@ -69,7 +69,8 @@ impl Machine {
     }
 
     fn release(&mut self, delivery: &Delivery) -> SettleOutcome {
-        let release = Settle { token: delivery.token.clone(), verdict: Some(Verdict::Release(Release {})) };
+        let release =
+            Settle { token: delivery.token.clone(), verdict: Some(Verdict::Release(Release {})), report: None };
         let command = Command::Commit(Commit { settle: vec![release], ..Commit::default() });
         let Answered::Committed(mut committed) = self.does(command) else { panic!("expected a commit's answer") };
         committed.settled.remove(0).outcome.expect("an outcome")
@@ -128,7 +129,7 @@ impl Machine {
 
     fn settles(&mut self, name: &str, verdict: Verdict) -> Delivery {
         let delivery = self.receive(name, 60_000);
-        let settle = vec![Settle { token: delivery.token.clone(), verdict: Some(verdict) }];
+        let settle = vec![Settle { token: delivery.token.clone(), verdict: Some(verdict), report: None }];
         self.does(Command::Commit(Commit { settle, atomic: true, ..Commit::default() }));
         delivery
     }

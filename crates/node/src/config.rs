@@ -2,6 +2,7 @@
 
 use crate::membership::Peering;
 use crate::raft::RaftSettings;
+use crate::request::test_clock::TestClock;
 use crate::system::clock::Clock;
 use crate::system::random::Random;
 use crate::system::threads::BlockingWork;
@@ -49,6 +50,8 @@ pub struct NodeConfig {
     pub clock: Clock,
     /// Where random bytes come from.
     pub random: Random,
+    /// Lets clients advance the clock. Only a node for tests has one.
+    pub test_clock: Option<TestClock>,
 }
 
 impl NodeConfig {
@@ -74,6 +77,7 @@ impl NodeConfig {
             work: BlockingWork::default(),
             clock: Clock::default(),
             random: Random::default(),
+            test_clock: None,
         }
     }
 }

@@ -307,6 +307,15 @@ impl Handle {
         self.groups.finalize_upgrade(timeout).await
     }
 
+    /// Advances the clock of a node for tests, and returns its time. It needs the permission to change the members.
+    ///
+    /// # Errors
+    /// If the node has no [`TestClock`](crate::TestClock), or has peers or several Raft groups.
+    pub async fn advance_clock(&self, by: Duration, patience: Duration) -> Result<Timestamp, ChangeError> {
+        self.may_change_members()?;
+        self.groups.advance_clock(by, patience).await
+    }
+
     /// Refuses unless the cluster uses this format of log entries, or a newer one.
     ///
     /// # Errors

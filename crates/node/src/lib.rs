@@ -51,6 +51,7 @@ pub use raft::{Production, RaftStartError, Runtime, Simulated};
 pub use request::backup::{Backup, BackupChunk, BackupError, backup_prefix};
 pub use request::format::Finalized;
 pub use request::status::{Leadership, NodeStatus};
+pub use request::test_clock::TestClock;
 pub use system::clock::Clock;
 pub use system::disk::Disk;
 pub use system::random::{Random, RandomError};

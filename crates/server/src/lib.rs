@@ -39,8 +39,9 @@ mod tls;
 mod traces;
 
 pub use config::{Config, Overrides};
-pub use run::{Addresses, run, run_and_notify};
+pub use run::{Addresses, run, run_and_notify, run_for_development};
 pub use signals::stop_signal;
+pub use ticketrail_node::TestClock;
 
 /// Prepares this process for [`run`]. Log lines go to stderr as `config` says. A panic in any thread ends the process.
 /// Only this user can read the files that the process writes, including RocksDB's. Call this once.

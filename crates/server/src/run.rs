@@ -9,7 +9,7 @@ use std::time::Duration;
 use anyhow::{Context as _, anyhow};
 use futures::future::OptionFuture;
 use ticketrail_api::Access;
-use ticketrail_node::{Disk, Handle, Node, NodeConfig, OpenState, Peering, Role};
+use ticketrail_node::{Disk, Handle, Node, NodeConfig, OpenState, Role, TestClock};
 use ticketrail_storage::Identity;
 use ticketrail_storage::dir::DataDir;
 use ticketrail_storage::metadata::NodeMetadata as _;
@@ -76,15 +76,26 @@ pub async fn run_and_notify(
     shutdown: impl Future<Output = ()>,
     on_serving: impl Fn(Addresses) + Sync,
 ) -> anyhow::Result<()> {
+    run_for_development(config, None, shutdown, on_serving).await
+}
+
+/// As [`run_and_notify`]. With a `test_clock`, clients can advance the node's clock. No setting turns that on.
+pub async fn run_for_development(
+    config: Config,
+    test_clock: Option<TestClock>,
+    shutdown: impl Future<Output = ()>,
+    on_serving: impl Fn(Addresses) + Sync,
+) -> anyhow::Result<()> {
     config.check()?;
     let overflow = Overflow::start().context("start the threads for busy connections")?;
-    let result = run_with(config, &overflow, shutdown, &on_serving).await;
+    let result = run_with(config, test_clock, &overflow, shutdown, &on_serving).await;
     overflow.stop().await;
     result
 }
 
 async fn run_with(
     config: Config,
+    test_clock: Option<TestClock>,
     overflow: &Overflow,
     shutdown: impl Future<Output = ()>,
     on_serving: &(dyn Fn(Addresses) + Sync),
@@ -150,7 +161,8 @@ async fn run_with(
         tracing::info!(cluster = %identity.cluster, %from, node, at_ms, "this cluster was recovered from one disk of an earlier one");
     }
     let incoming = (Incoming::new(listener, ports.clients), overflow);
-    let result = run_node(&config, guards, dir, peering, identity, incoming, &ready, http, shutdown).await;
+    let node_config = NodeConfig { peering: Some(peering), test_clock, ..node_config(&config, &identity) };
+    let result = run_node(&config, guards, dir, node_config, incoming, &ready, http, shutdown).await;
     // Clients and peers may still be in the middle of a call.
     let _ = hang_up.send(());
     let peers_gone = async {
@@ -172,8 +184,7 @@ async fn run_node(
     config: &Config,
     guards: Guards,
     dir: DataDir,
-    peering: Peering,
-    identity: Identity,
+    node_config: NodeConfig,
     incoming: (Incoming, &Overflow),
     ready: &Ready<'_>,
     mut http: Http,
@@ -190,7 +201,6 @@ async fn run_node(
         let disk = disk.clone();
         Disk::watched(move || disk.state())
     };
-    let node_config = NodeConfig { peering: Some(peering), ..node_config(config, &identity) };
     let syncs = store.log.syncs();
     let states = store.states;
     let open: OpenState = Arc::new(move |group| states.open(group).map(AnyState::new));

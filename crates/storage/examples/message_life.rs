@@ -112,7 +112,8 @@ impl Replica {
         let requests = (0u64..)
             .zip(deliveries)
             .map(|(n, delivery)| {
-                let settle = Settle { token: delivery.token, verdict: Some(Verdict::Ack(Ack::default())) };
+                let settle =
+                    Settle { token: delivery.token, verdict: Some(Verdict::Ack(Ack::default())), report: None };
                 let commit = Commit { settle: vec![settle], ..Commit::default() };
                 self.request(n, Command::Commit(commit))
             })

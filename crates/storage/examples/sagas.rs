@@ -108,7 +108,8 @@ impl Replica {
             return Err(format!("expected {BATCH} messages on {queue}, but got {}", deliveries.len()).into());
         }
         let ack = Verdict::Ack(Ack::default());
-        let settle = deliveries.into_iter().map(|d| Settle { token: d.token, verdict: Some(ack.clone()) });
+        let settle =
+            deliveries.into_iter().map(|d| Settle { token: d.token, verdict: Some(ack.clone()), report: None });
         self.entry(Command::Commit(Commit { settle: settle.collect(), ..Commit::default() }))?;
         Ok(())
     }

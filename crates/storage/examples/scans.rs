@@ -131,7 +131,7 @@ impl Replica {
         else {
             return Err("expected deliveries".into());
         };
-        let settle = |token| Settle { token, verdict: Some(verdict.clone()) };
+        let settle = |token| Settle { token, verdict: Some(verdict.clone()), report: None };
         let settle = deliveries.into_iter().map(|delivery| settle(delivery.token)).collect();
         self.entry(Command::Commit(Commit { settle, ..Commit::default() }), None)?;
         Ok(())

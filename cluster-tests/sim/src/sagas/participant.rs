@@ -228,7 +228,7 @@ fn done(of: &Of) -> Verdict {
 /// Its text is the step's output, by which the trap knows it.
 fn declined(of: &Of) -> Verdict {
     let text = String::from_utf8_lossy(&output(of, false)).into_owned();
-    Verdict::Reject(v1::Reject { code: "DECLINED".to_owned(), text, no_effect: true })
+    Verdict::Reject(v1::Reject { code: "DECLINED".to_owned(), text, no_effect: true, ..Default::default() })
 }
 
 /// The output says what was done.
@@ -243,9 +243,14 @@ pub(super) fn output((id, step): &Of, undo: bool) -> Bytes {
 }
 
 fn reject(code: &str) -> Verdict {
-    Verdict::Reject(v1::Reject { code: code.to_owned(), text: String::new(), no_effect: false })
+    Verdict::Reject(v1::Reject { code: code.to_owned(), text: String::new(), no_effect: false, ..Default::default() })
 }
 
 fn retry(delay: Option<Duration>) -> Verdict {
-    Verdict::Retry(v1::Retry { code: "LATER".to_owned(), text: String::new(), delay: delay.map(duration) })
+    Verdict::Retry(v1::Retry {
+        code: "LATER".to_owned(),
+        text: String::new(),
+        delay: delay.map(duration),
+        ..Default::default()
+    })
 }

@@ -347,6 +347,7 @@ mod tests {
             headers: Default::default(),
             failing: false,
             current: Vec::new(),
+            failure: None,
         };
         follow(&if text.contains("lines") { with_choices() } else { order() }, &info).map(drop)
     }

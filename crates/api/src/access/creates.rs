@@ -98,6 +98,7 @@ pub(super) fn of_command(command: &Command) -> Vec<Creates> {
         | Command::Expire(_)
         | Command::Tick(_)
         | Command::FireTimers(_)
+        | Command::SkipTime(_)
         | Command::InitCluster(_)
         | Command::UseFormat(_)
         | Command::AddRaftGroup(_)

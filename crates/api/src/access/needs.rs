@@ -157,6 +157,7 @@ pub(super) fn of_command(command: &Command) -> Result<Vec<Need<'_>>, Denied> {
         Command::Expire(_)
         | Command::Tick(_)
         | Command::FireTimers(_)
+        | Command::SkipTime(_)
         | Command::AdvanceTopics(_)
         | Command::InitCluster(_)
         | Command::UseFormat(_)

@@ -177,9 +177,19 @@ mod tests {
         let second = Some(prost_types::Duration { seconds: 1, nanos: 0 });
         let settles = vec![
             ack(),
-            settle(Some(Wire::Retry(v1::Retry { code: "c".into(), text: "t".into(), delay: second }))),
-            settle(Some(Wire::Reject(v1::Reject { code: "c".into(), text: "t".into(), no_effect: false }))),
-            settle(Some(Wire::Release(v1::Release {}))),
+            settle(Some(Wire::Retry(v1::Retry {
+                code: "c".into(),
+                text: "t".into(),
+                delay: second,
+                ..Default::default()
+            }))),
+            settle(Some(Wire::Reject(v1::Reject {
+                code: "c".into(),
+                text: "t".into(),
+                no_effect: false,
+                ..Default::default()
+            }))),
+            settle(Some(Wire::Release(v1::Release::default()))),
             settle(Some(Wire::Extend(v1::Extend { lease: second }))),
             settle(Some(Wire::Extend(v1::Extend { lease: None }))),
         ];
@@ -206,8 +216,12 @@ mod tests {
         let short = v1::Settlement { lease_token: Bytes::from_static(b"short"), ..ack() };
         let lease = Some(prost_types::Duration { seconds: 0, nanos: 1 });
         let extend = settle(Some(Wire::Extend(v1::Extend { lease })));
-        let reject =
-            settle(Some(Wire::Reject(v1::Reject { code: "c".repeat(257), text: String::new(), no_effect: false })));
+        let reject = settle(Some(Wire::Reject(v1::Reject {
+            code: "c".repeat(257),
+            text: String::new(),
+            no_effect: false,
+            ..Default::default()
+        })));
         let rows = [
             (vec![ack(), short], vec![], ["settle[1].lease_token", "settle", "1"]),
             (vec![ack(), settle(None)], vec![], ["settle[1]", "settle", "1"]),

@@ -304,6 +304,8 @@ pub(crate) fn delivery(delivery: Delivery) -> v1::Delivery {
         limited,
         own_limits_only,
         saga,
+        progress,
+        first_enqueued_at,
     } = delivery;
     let said = Said { content, enqueued_at_ms: enqueued_at.0, dead_letter, group, priority };
     v1::Delivery {
@@ -315,6 +317,8 @@ pub(crate) fn delivery(delivery: Delivery) -> v1::Delivery {
         limited,
         own_limits_only,
         saga: saga.map(saga::delivery),
+        progress,
+        first_enqueued_at: first_enqueued_at.map(|at| timestamp_of_ms(at.0)),
     }
 }
 
@@ -359,6 +363,7 @@ pub(crate) fn message_info(info: MessageInfo, clock: &Clock) -> v1::MessageInfo 
         saga,
         redrives,
         held_by,
+        report,
     } = info;
     let size_bytes = content.size();
     let said = Said { content, enqueued_at_ms: enqueued_at.0, dead_letter, group, priority: place.priority };
@@ -382,6 +387,8 @@ pub(crate) fn message_info(info: MessageInfo, clock: &Clock) -> v1::MessageInfo 
         holds,
         held_by: held_by.map(held_by_to_wire),
         not_before: not_before.map(|at| timestamp_of_ms(at.0)),
+        progress: report.progress,
+        stack_trace: report.stack_trace,
     }
 }
 

@@ -1,6 +1,7 @@
 //! Settlements and extensions.
 
-use ticketrail_core::command::{Ack, Commit, Extend, Failure, Release, Retry, Settle, Unavailable, Verdict};
+use bytes::Bytes;
+use ticketrail_core::command::{Ack, Commit, Extend, Failure, Release, Report, Retry, Settle, Unavailable, Verdict};
 use ticketrail_core::limits;
 use ticketrail_core::reply::{SettleOutcome, SettleResult};
 use ticketrail_proto::v1;
@@ -48,26 +49,31 @@ pub(crate) fn extend(extensions: Vec<v1::Extension>, fences: Vec<v1::Fence>) -> 
 /// A settlement, from the field `at`.
 pub(crate) fn settlement(at: &str, part: v1::Settlement) -> Result<Settle, FieldError> {
     let v1::Settlement { lease_token, verdict } = part;
+    let mut report = None;
     let token = field::lease_token(format_args!("{at}.lease_token"), lease_token)?;
     let verdict = match verdict {
         Some(v1::settlement::Verdict::Ack(v1::Ack { output })) => {
             at_most(format_args!("{at}.ack.output"), "bytes", output.len(), limits::OUTPUT_BYTES)?;
             Verdict::Ack(Ack { output })
         }
-        Some(v1::settlement::Verdict::Retry(v1::Retry { code, text, delay })) => {
+        Some(v1::settlement::Verdict::Retry(v1::Retry { code, text, delay, progress, stack_trace })) => {
             let at = format!("{at}.retry");
+            report = self::report(&at, progress, stack_trace)?;
             let delay_ms = match delay {
                 Some(delay) => Some(field::duration_ms(&format!("{at}.delay"), &delay, 0, limits::DELAY_MAX_MS)?),
                 None => None,
             };
             Verdict::Retry(Retry { failure: Some(failure(&at, code, text)?), delay_ms })
         }
-        Some(v1::settlement::Verdict::Reject(v1::Reject { code, text, no_effect })) => {
-            let failure = failure(&format!("{at}.reject"), code, text)?;
+        Some(v1::settlement::Verdict::Reject(v1::Reject { code, text, no_effect, progress, stack_trace })) => {
+            let at = format!("{at}.reject");
+            report = self::report(&at, progress, stack_trace)?;
+            let failure = failure(&at, code, text)?;
             if no_effect { Verdict::NoEffect(failure) } else { Verdict::Reject(failure) }
         }
-        Some(v1::settlement::Verdict::Unavailable(v1::Unavailable { dependency, code, text, delay })) => {
+        Some(v1::settlement::Verdict::Unavailable(v1::Unavailable { dependency, code, text, delay, progress })) => {
             let at = format!("{at}.unavailable");
+            report = self::report(&at, progress, String::new())?;
             let dependency = field::text(format_args!("{at}.dependency"), dependency, limits::NAME_BYTES)?;
             let delay_ms = match delay {
                 Some(delay) => field::duration_ms(&format!("{at}.delay"), &delay, 0, limits::DELAY_MAX_MS)?,
@@ -75,7 +81,10 @@ pub(crate) fn settlement(at: &str, part: v1::Settlement) -> Result<Settle, Field
             };
             Verdict::Unavailable(Unavailable { dependency, failure: failure(&at, code, text)?, delay_ms })
         }
-        Some(v1::settlement::Verdict::Release(v1::Release {})) => Verdict::Release(Release {}),
+        Some(v1::settlement::Verdict::Release(v1::Release { progress })) => {
+            report = self::report(&format!("{at}.release"), progress, String::new())?;
+            Verdict::Release(Release {})
+        }
         Some(v1::settlement::Verdict::Extend(v1::Extend { lease })) => {
             Verdict::Extend(Extend { lease_ms: self::lease(&format!("{at}.extend.lease"), lease)? })
         }
@@ -85,7 +94,14 @@ pub(crate) fn settlement(at: &str, part: v1::Settlement) -> Result<Settle, Field
             return Err(FieldError::new(at, expected));
         }
     };
-    Ok(Settle { token, verdict: Some(verdict) })
+    Ok(Settle { token, verdict: Some(verdict), report })
+}
+
+/// A report, whose fields are in `at`. `None`: it is empty.
+fn report(at: &str, progress: Bytes, stack_trace: String) -> Result<Option<Box<Report>>, FieldError> {
+    at_most(format_args!("{at}.progress"), "bytes", progress.len(), limits::PROGRESS_BYTES)?;
+    let stack_trace = field::text(format_args!("{at}.stack_trace"), stack_trace, limits::STACK_TRACE_BYTES)?;
+    Ok((!progress.is_empty() || !stack_trace.is_empty()).then(|| Box::new(Report { progress, stack_trace })))
 }
 
 /// A failure, whose fields are in `at`.
@@ -99,7 +115,11 @@ pub(crate) fn failure(at: &str, code: String, text: String) -> Result<Failure, F
 fn extension(at: &str, part: v1::Extension) -> Result<Settle, FieldError> {
     let token = field::lease_token(format_args!("{at}.lease_token"), part.lease_token)?;
     let lease_ms = lease(&format!("{at}.lease"), part.lease)?;
-    Ok(Settle { token, verdict: Some(Verdict::Extend(Extend { lease_ms })) })
+    Ok(Settle {
+        token,
+        verdict: Some(Verdict::Extend(Extend { lease_ms })),
+        report: report(at, part.progress, String::new())?,
+    })
 }
 
 /// The result of one settlement.
@@ -150,7 +170,6 @@ pub(crate) fn extend_result(result: &SettleResult) -> Result<v1::ExtendResult, R
 
 #[cfg(test)]
 mod tests {
-    use bytes::Bytes;
     use ticketrail_core::{GroupId, LeaseToken, QueueId};
     use v1::settlement::Verdict as Wire;
 
@@ -183,20 +202,25 @@ mod tests {
         let ack = |output: &'static [u8]| one(Wire::Ack(v1::Ack { output: output.into() }));
         assert_eq!(ack(b"").unwrap().verdict, Some(Verdict::Ack(Ack::default())));
         assert_eq!(ack(b"42").unwrap().verdict, Some(Verdict::Ack(Ack { output: Bytes::from_static(b"42") })));
-        let unavailable =
-            v1::Unavailable { dependency: "bank".into(), code: "E7".into(), text: "no".into(), delay: seconds(5) };
+        let unavailable = v1::Unavailable {
+            dependency: "bank".into(),
+            code: "E7".into(),
+            text: "no".into(),
+            delay: seconds(5),
+            ..Default::default()
+        };
         let found = one(Wire::Unavailable(unavailable)).unwrap().verdict;
         let failure = Failure { code: "E7".into(), text: "no".into() };
         assert_eq!(
             found,
             Some(Verdict::Unavailable(Unavailable { dependency: "bank".into(), failure, delay_ms: 5_000 }))
         );
-        assert_eq!(one(Wire::Release(v1::Release {})).unwrap().verdict, Some(Verdict::Release(Release {})));
-        let reject = v1::Reject { code: "c".into(), text: "t".into(), no_effect: false };
+        assert_eq!(one(Wire::Release(v1::Release::default())).unwrap().verdict, Some(Verdict::Release(Release {})));
+        let reject = v1::Reject { code: "c".into(), text: "t".into(), no_effect: false, ..Default::default() };
         let vouched = v1::Reject { no_effect: true, ..reject.clone() };
         assert_eq!(one(Wire::Reject(reject)).unwrap().verdict, Some(Verdict::Reject(why())));
         assert_eq!(one(Wire::Reject(vouched)).unwrap().verdict, Some(Verdict::NoEffect(why())));
-        let retry = |delay| v1::Retry { code: "c".into(), text: "t".into(), delay };
+        let retry = |delay| v1::Retry { code: "c".into(), text: "t".into(), delay, ..Default::default() };
         let domain = |delay_ms| Some(Verdict::Retry(Retry { failure: Some(why()), delay_ms }));
         assert_eq!(one(Wire::Retry(retry(None))).unwrap().verdict, domain(None));
         assert_eq!(one(Wire::Retry(retry(seconds(0)))).unwrap().verdict, domain(Some(0)));
@@ -209,10 +233,15 @@ mod tests {
     #[test]
     fn each_limit_of_a_settlement_is_refused_by_field() {
         let retry = |code: usize, text: usize, delay| {
-            Wire::Retry(v1::Retry { code: "c".repeat(code), text: "t".repeat(text), delay })
+            Wire::Retry(v1::Retry { code: "c".repeat(code), text: "t".repeat(text), delay, ..Default::default() })
         };
         let reject = |code: usize, text: usize| {
-            Wire::Reject(v1::Reject { code: "c".repeat(code), text: "t".repeat(text), no_effect: false })
+            Wire::Reject(v1::Reject {
+                code: "c".repeat(code),
+                text: "t".repeat(text),
+                no_effect: false,
+                ..Default::default()
+            })
         };
         let rows = [
             (retry(257, 0, None), "settlements[0].retry.code"),
@@ -251,7 +280,7 @@ mod tests {
 
     #[test]
     fn extensions_are_settlements() {
-        let part = |lease| v1::Extension { lease_token: token(), lease };
+        let part = |lease| v1::Extension { lease_token: token(), lease, ..Default::default() };
         let commit = extend(vec![part(None), part(seconds(90))]).unwrap();
         let leases: Vec<_> = commit.settle.iter().map(|s| s.verdict.clone()).collect();
         let extend_by = |lease_ms| Some(Verdict::Extend(Extend { lease_ms }));

@@ -83,7 +83,11 @@ async fn try_renew(work: &Work, open: &Transactions, due: &[Due]) -> Result<(), 
     }
     for batch in leases.chunks(limits::BATCH) {
         let verdict = Some(Verdict::Extend(Extend { lease_ms: limits::LEASE_DEFAULT_MS }));
-        let settle = batch.iter().map(|(_, _, lease)| Settle { token: lease.token.clone(), verdict: verdict.clone() });
+        let settle = batch.iter().map(|(_, _, lease)| Settle {
+            token: lease.token.clone(),
+            verdict: verdict.clone(),
+            report: None,
+        });
         let commit = Commit { settle: settle.collect(), ..Commit::default() };
         let committed = work.commit(commit, TIMEOUT).await?;
         let now = work.queue.handle.now();

@@ -287,7 +287,11 @@ impl Work {
             How::Release => Verdict::Release(Release {}),
             How::Extend(lease_ms) => Verdict::Extend(Extend { lease_ms: *lease_ms }),
         };
-        let settle = leases.iter().map(|lease| Settle { token: lease.token.clone(), verdict: Some(verdict.clone()) });
+        let settle = leases.iter().map(|lease| Settle {
+            token: lease.token.clone(),
+            verdict: Some(verdict.clone()),
+            report: None,
+        });
         let mut commit = Commit { settle: settle.collect(), ..Commit::default() };
         let to = match how {
             How::Move(to) => {

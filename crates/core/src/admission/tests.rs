@@ -82,7 +82,7 @@ impl World {
         let receive = Receive { queues: vec![named("full")], max: 1, ..Receive::default() };
         let Answered::Received(received) = self.carry_out(Command::Receive(receive)) else { panic!("no lease") };
         let Answer::Deliveries(deliveries) = self.ask(&Query::Deliver(received)) else { panic!("no delivery") };
-        Settle { token: deliveries[0].token.clone(), verdict: Some(Verdict::Ack(Ack::default())) }
+        Settle { token: deliveries[0].token.clone(), verdict: Some(Verdict::Ack(Ack::default())), report: None }
     }
 
     /// The early refusal of a commit while nothing else is on its way.

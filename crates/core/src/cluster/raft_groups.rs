@@ -89,6 +89,7 @@ impl Command {
             Command::Expire(_)
             | Command::Tick(_)
             | Command::FireTimers(_)
+            | Command::SkipTime(_)
             | Command::AdvanceTopics(_)
             | Command::InitCluster(_)
             | Command::UseFormat(_)

@@ -20,6 +20,9 @@ pub(super) fn check(image: &Image) -> Result<(), String> {
             ));
         }
         let state = image.states.get(at);
+        if lease.has_report != state.is_some_and(|state| state.has_report) {
+            return Err(format!("the lease of {at:?} and its state differ in whether there is a report"));
+        }
         if lease.has_state != state.is_some() || lease.history != state.map_or(0, |s| s.history) {
             return Err(format!("the lease of {at:?} says {lease:?}, but its state is {state:?}"));
         }

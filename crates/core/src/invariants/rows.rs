@@ -1,4 +1,4 @@
-//! No record outlives its message: this is about states, failures and the places of moved messages.
+//! No record outlives its message: this is about states, failures, reports and the places of moved messages.
 
 use super::Image;
 use crate::limits;
@@ -8,6 +8,10 @@ pub(super) fn check(image: &Image) -> Result<(), String> {
         if !image.messages.contains_key(at) && !image.sweeps.contains_key(&at.0) {
             return Err(format!("a state or failure of {at:?} is left, but the message is gone"));
         }
+    }
+    let reported = image.states.iter().filter(|(_, state)| state.has_report).map(|(at, _)| at);
+    if !reported.eq(&image.reports) {
+        return Err(format!("the messages {:?} have reports, but their states say otherwise", image.reports));
     }
     for (at, numbers) in &image.failures {
         let history = image.states.get(at).map_or(0, |s| s.history);

@@ -13,6 +13,7 @@ use crate::query::{
 };
 use crate::queue::lanes::LaneKind;
 use crate::queue::message::StoredMessage;
+use crate::queue::report::{self, Report};
 use crate::queue::{cause, dedup, lanes, lease, limit, message, rate, redrive};
 use crate::records::{
     DeadLetterRecord, DedupRecord, DelayedHeadRecord, FailureRecord, LeaseRecord, MessageRecord, QueueRecord,
@@ -362,7 +363,10 @@ fn get(txn: &mut Txn<'_>, id: MessageId) -> Result<Option<MessageInfo>, Fault> {
     }
     let Some(found) = message::find_by_origin(txn, id.origin)? else { return Ok(None) };
     let held_by = held_by::held_by(txn, &found)?;
-    Ok(Some(MessageInfo { held_by, ..info(txn, found)? }))
+    let record = report::read(txn, found.place, found.has_report())?;
+    let progress = record.progress.clone();
+    let stack_trace = found.history().checked_sub(1).map(|last| record.stack_trace_of(last)).unwrap_or_default();
+    Ok(Some(MessageInfo { held_by, report: Report { progress, stack_trace }, ..info(txn, found)? }))
 }
 
 /// What a queue remembers under a dedup id, and the id of that message.
@@ -428,6 +432,7 @@ fn info(txn: &mut Txn<'_>, found: StoredMessage) -> Result<MessageInfo, Fault> {
         saga: message.saga.map(|of| saga::message::describe(txn, &of)).transpose()?.flatten(),
         redrives: message.redrives,
         held_by: None,
+        report: Report::default(),
     })
 }
 
@@ -542,6 +547,8 @@ fn deliver(txn: &mut Txn<'_>, Received { handles, records, .. }: &Received) -> R
             limited: config.settings.is_limited(),
             own_limits_only: config.settings.is_limited() && config.settings.dependency_names().is_empty(),
             saga: message.saga.map(|of| saga::message::delivery(txn, &of)).transpose()?.flatten(),
+            progress: report::read(txn, place, lease.has_report)?.progress,
+            first_enqueued_at: Some(message.first_enqueued_at_ms).filter(|at| *at != 0).map(Timestamp),
         });
     }
     Ok(deliveries)

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use crate::command::{Content, QueueRef, RetryPolicy};
+use crate::command::{Content, QueueRef, Report, RetryPolicy};
 use crate::ids::{MessageId, Place, QueueId};
 use crate::query::{HeldBy, MessageState, SagaDelivery, SagaMessage};
 use crate::time::{LeaseTime, Timestamp};
@@ -65,6 +65,8 @@ pub struct MessageInfo {
     pub redrives: u32,
     /// Why no worker gets it. A page leaves it out.
     pub held_by: Option<HeldBy>,
+    /// The last progress of its workers, and the stack trace of its last failure. A page leaves them out.
+    pub report: Report,
 }
 
 /// A live lease.
@@ -177,4 +179,8 @@ pub struct Delivery {
     pub own_limits_only: bool,
     /// What its worker gets of the saga to which it belongs.
     pub saga: Option<SagaDelivery>,
+    /// What an earlier attempt has reported; empty: nothing.
+    pub progress: Bytes,
+    /// When it came to its first queue, if it has moved since.
+    pub first_enqueued_at: Option<Timestamp>,
 }

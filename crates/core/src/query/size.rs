@@ -16,6 +16,11 @@ const MESSAGE: usize = 160;
 const DEAD_LETTER: usize = 448;
 /// What a query shows beside that: state, times, counters, lease, retry policy.
 const INFO: usize = 256;
+/// The longest progress, with its tag and its length.
+pub(crate) const PROGRESS: u64 = (1 << 10) + 4;
+const _: () = assert!(limits::PROGRESS_BYTES == 1 << 10);
+/// When a message that has moved was first enqueued.
+const FIRST_ENQUEUED: u64 = 16;
 /// A failure without its texts.
 const FAILURE: usize = 64;
 
@@ -54,7 +59,8 @@ pub(crate) fn delivery(message: &MessageRecord, queue: &QueueRef) -> u64 {
     };
     let code = message.dead_letter.as_ref().map(|dead| dead.code.len());
     let texts = in_answer(message.content.len(), queue, &message.group, code);
-    count(texts).saturating_add(body)
+    let first_enqueued = if message.first_enqueued_at_ms == 0 { 0 } else { FIRST_ENQUEUED };
+    count(texts).saturating_add(body).saturating_add(first_enqueued)
 }
 
 /// A message that a query shows.

@@ -60,6 +60,19 @@ pub struct Commit {
 }
 
 impl Commit {
+    /// The entry format that reports need.
+    pub const REPORT_FORMAT: u32 = crate::entry::REPORT_FORMAT;
+
+    /// Whether a settlement has a progress or a stack trace.
+    pub fn has_reports(&self) -> bool {
+        self.settle.iter().any(|part| part.report.is_some())
+    }
+
+    /// Removes them.
+    pub fn drop_reports(&mut self) {
+        self.settle.iter_mut().for_each(|part| part.report = None);
+    }
+
     /// Whether a settlement says that a dependency is unavailable.
     pub(crate) fn says_unavailable(&self) -> bool {
         self.settle.iter().any(|part| matches!(part.verdict, Some(Verdict::Unavailable(_))))

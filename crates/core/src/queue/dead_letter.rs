@@ -10,6 +10,7 @@ use crate::ids::{Place, QueueId};
 use crate::query::DeadReason;
 use crate::queue::group::Departure;
 use crate::queue::message::StoredMessage;
+use crate::queue::report::{self, ReportRecord};
 use crate::queue::transition::{Cause, apply_transition};
 use crate::queue::{bounds, cause, create, enqueue, finish, index, redrive};
 use crate::records::{MessageRecord, StateRecord, decode};
@@ -141,8 +142,13 @@ fn move_message(
         0 if txn.header.keeps_policies() => found.position(),
         known => known,
     };
+    let first_enqueued_at_ms = match found.message.first_enqueued_at_ms {
+        0 if txn.header.keeps_reports() => found.message.enqueued_at_ms,
+        known => known,
+    };
     let mut message = MessageRecord {
         first_position,
+        first_enqueued_at_ms,
         enqueued_at_ms: now,
         origin: Some(origin),
         dead_letter: Some(dead_letter),
@@ -170,13 +176,16 @@ pub(crate) struct Past {
     history: u64,
     /// The stored ones, by their numbers.
     failures: Vec<(u64, Bytes)>,
+    /// What its workers have reported.
+    report: Option<ReportRecord>,
 }
 
 impl Past {
     /// Reads it. That must happen before the records of the message are deleted.
     pub(crate) fn read(txn: &Txn<'_>, found: &StoredMessage) -> Result<Self, Fault> {
         let state = found.state.unwrap_or_default();
-        Ok(Self { history: state.history, failures: failures(txn, found.place, &state)? })
+        let report = state.has_report.then(|| report::read(txn, found.place, true)).transpose()?;
+        Ok(Self { history: state.history, failures: failures(txn, found.place, &state)?, report })
     }
 }
 
@@ -189,10 +198,13 @@ pub(crate) fn put_moved(
     past: Past,
 ) -> Result<Place, Fault> {
     let origin = message.origin;
-    let state = StateRecord { history: past.history, ..StateRecord::default() };
+    let state = StateRecord { history: past.history, has_report: past.report.is_some(), ..StateRecord::default() };
     let place = enqueue::put_ready(txn, queue, priority, message, Some(state))?;
     if let Some(origin) = origin {
         index::put_moved(txn, origin, place);
+    }
+    if let Some(report) = &past.report {
+        txn.put(keys::report(place.queue, place.sequence), report);
     }
     for (number, failure) in past.failures {
         txn.overlay.put(keys::failure(place.queue, place.sequence, number), failure);

@@ -31,7 +31,7 @@ pub(crate) fn remove(txn: &mut Txn<'_>, found: &StoredMessage) -> Result<(), Fau
     let place = found.place;
     let has_state = found.lease.as_ref().map_or(found.state.is_some(), |lease| lease.has_state);
     index::leave(txn, found)?;
-    index::delete_message(txn, place, has_state, found.history(), found.message.origin);
+    index::delete_message(txn, place, has_state, found.has_report(), found.history(), found.message.origin);
     match &found.lease {
         Some(lease) => index::delete_lease(txn, place, lease),
         None => txn.effects.push(Effect::Left { queue: place.queue, sequence: place.sequence }),

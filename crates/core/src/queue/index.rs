@@ -168,12 +168,16 @@ pub(crate) fn delete_message(
     txn: &mut Txn<'_>,
     place: Place,
     has_state: bool,
+    has_report: bool,
     history: u64,
     origin: Option<PlaceRecord>,
 ) {
     txn.overlay.delete(keys::message(place));
     if has_state {
         txn.overlay.delete(keys::state(place.queue, place.sequence));
+    }
+    if has_report {
+        txn.overlay.delete(keys::report(place.queue, place.sequence));
     }
     for number in history.saturating_sub(limits::HISTORY)..history {
         txn.overlay.delete(keys::failure(place.queue, place.sequence, number));

@@ -64,6 +64,9 @@ pub(crate) struct LeaseRecord {
     /// When the message came to its queue, on cluster time; 0: the lease was granted in an older format.
     #[prost(uint64, tag = "15")]
     pub enqueued_at_ms: u64,
+    /// As in the message's state.
+    #[prost(bool, tag = "16")]
+    pub has_report: bool,
 }
 
 pub(crate) fn lease_key(queue: QueueId, sequence: u64) -> Key {

@@ -133,6 +133,9 @@ pub(crate) struct MessageRecord {
     /// Its position in its group when it first became a dead letter, by which a redrive orders the group; 0: it had none.
     #[prost(uint64, tag = "19")]
     pub first_position: u64,
+    /// When it came to its first queue, on cluster time; 0: it has never moved, or did so in an older format.
+    #[prost(uint64, tag = "20")]
+    pub first_enqueued_at_ms: u64,
 }
 
 /// What changes of a message. A message that was never returned, delayed, blocked or moved has none.
@@ -181,6 +184,9 @@ pub(crate) struct StateRecord {
     /// How often it was held since its last other outcome; absent: it was not.
     #[prost(message, optional, tag = "15")]
     pub holds: Option<HoldsRecord>,
+    /// Whether it has a [`ReportRecord`](crate::queue::report::ReportRecord).
+    #[prost(bool, tag = "16")]
+    pub has_report: bool,
 }
 
 /// The key of the message at a place.
@@ -244,6 +250,11 @@ impl StoredMessage {
     /// The earliest time at which it is ready, if it is blocked and has a time of its own.
     pub(crate) fn not_before(&self) -> Option<u64> {
         self.state.map(|state| state.not_before_ms).filter(|at| *at != 0 && self.status == MessageState::Blocked)
+    }
+
+    /// Whether a worker has reported a progress or a stack trace.
+    pub(crate) fn has_report(&self) -> bool {
+        self.state.is_some_and(|state| state.has_report)
     }
 
     /// Failures ever recorded.

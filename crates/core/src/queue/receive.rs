@@ -324,6 +324,8 @@ fn deliver(
             Rules::FirstRelease => message.size,
             Rules::Current => size::delivery(&message, &txn.existing_queue(id)?.config.name),
         };
+        let bytes =
+            bytes.saturating_add(progress_bytes(txn, place, return_number.is_some() || message.origin.is_some())?);
         if !delivered.fits(bytes) {
             return Ok(false);
         }
@@ -371,6 +373,15 @@ fn auto_ack(txn: &mut Txn<'_>, leased: LeasedMessage, message: MessageRecord, ha
     Ok(Taken { handle, id, queue, enqueued_at_ms, group, content, dead_letter })
 }
 
+/// The room that the progress of a message takes in its delivery. Only one that `has_state` can have any.
+fn progress_bytes(txn: &Txn<'_>, place: Place, has_state: bool) -> Result<u64, Fault> {
+    if !(has_state && txn.header.keeps_reports()) {
+        return Ok(0);
+    }
+    let state: Option<StateRecord> = txn.record("a message's state", &keys::state(place.queue, place.sequence))?;
+    Ok(if state.is_some_and(|state| state.has_report) { size::PROGRESS } else { 0 })
+}
+
 /// Grants a lease on a message that has just been taken out of its lane.
 fn grant(
     txn: &mut Txn<'_>,
@@ -411,6 +422,7 @@ fn grant(
         has_state: state.is_some(),
         moved: message.origin.is_some(),
         history,
+        has_report: state.is_some_and(|state| state.has_report),
         worker: worker.to_owned(),
         needs_record: message::needs_record(txn, message),
         withdrawn: false,

@@ -12,6 +12,7 @@ use crate::queue::freeze;
 use crate::queue::group::Departure;
 use crate::queue::lease::{self, LeasedMessage};
 use crate::queue::message::StoredMessage;
+use crate::queue::report::{self, Report};
 use crate::queue::retry::{self, FailedAttempt};
 use crate::queue::transition::{Cause, apply_transition};
 use crate::queue::{dead_letter, finish, hold, index, message, message_ttl, retained_outcomes};
@@ -31,6 +32,9 @@ pub struct Settle {
     /// The result of the work.
     #[prost(oneof = "Verdict", tags = "10, 11, 12, 13, 14, 15, 16")]
     pub verdict: Option<Verdict>,
+    /// What the worker reports beside that.
+    #[prost(message, optional, boxed, tag = "2")]
+    pub report: Option<Box<Report>>,
 }
 
 /// What the worker says of a delivery.
@@ -186,7 +190,10 @@ pub struct Extended {
 /// Carries out one settlement. Checks come in this order: the verdict, the token, the lease.
 pub(crate) fn run(txn: &mut Txn<'_>, part: &Settle) -> Result<SettleOutcome, Error> {
     let verdict = check(part)?;
-    let leased = lease::prove(txn, &part.token)?;
+    let mut leased = lease::prove(txn, &part.token)?;
+    if let Some(report) = &part.report {
+        report::keep(txn, &mut leased, report)?;
+    }
     let breakers = breaker_signals::lease_ended(txn, &leased, LeaseEnd::Settled(verdict))?;
     Ok(match verdict {
         Verdict::Ack(output) => ack(txn, &leased, output)?,
@@ -219,6 +226,7 @@ fn check(part: &Settle) -> Result<&Verdict, Rejection> {
     let Some(verdict) = &part.verdict else {
         return Err(invalid("verdict", "expected what became of the delivery, but there is nothing"));
     };
+    part.report.as_deref().map_or(Ok(()), report::check)?;
     match verdict {
         Verdict::Ack(ack) if ack.output.len() > limits::OUTPUT_BYTES => {
             let reason = format!("expected at most {} bytes, but got {}", limits::OUTPUT_BYTES, ack.output.len());
@@ -316,7 +324,7 @@ pub(crate) fn finish(txn: &mut Txn<'_>, leased: &LeasedMessage, cause: Cause) ->
     apply_transition(record, place.queue, Some(MessageState::Leased), cause, lease.size)?;
     let message = if lease.moved || lease.needs_record { Some(self::message(txn, leased)?) } else { None };
     let origin = message.as_ref().and_then(|message| message.origin);
-    index::delete_message(txn, *place, lease.has_state, lease.history, origin);
+    index::delete_message(txn, *place, lease.has_state, lease.has_report, lease.history, origin);
     index::delete_lease(txn, *place, lease);
     if cause == Cause::Acked && lease.enqueued_at_ms != 0 {
         txn.effects.push(Effect::Acked(place.queue, txn.header.cluster_ms.saturating_sub(lease.enqueued_at_ms)));

@@ -129,7 +129,8 @@ fn delete(
     if let Some(due) = state.and_then(|s| s.due_ms) {
         index::drop_timer(txn, Timer::MessageDue { due, place });
     }
-    index::delete_message(txn, place, state.is_some(), state.map_or(0, |s| s.history), message.origin);
+    let StateRecord { has_report, history, .. } = state.unwrap_or_default();
+    index::delete_message(txn, place, state.is_some(), has_report, history, message.origin);
     message::delete_content(txn, message.body, message.shared)?;
     if message::needs_record(txn, &message) {
         finish::follow_up_swept(txn, place, &message, state)?;
@@ -154,7 +155,8 @@ const OF_A_QUEUE: [Tag; 8] = [
 fn clear_ranges(txn: &mut Txn<'_>, queue: QueueId, sweep: &SweepRecord) {
     if sweep.deleted {
         let newer = if txn.header.knows_protection() { [Tag::Cause, Tag::Redrive].as_slice() } else { &[] };
-        for tag in OF_A_QUEUE.iter().chain(newer) {
+        let reports = txn.header.keeps_reports().then_some(&Tag::Report);
+        for tag in OF_A_QUEUE.iter().chain(newer).chain(reports) {
             let (from, to) = keys::of_queue(*tag, queue);
             txn.overlay.delete_range(from, to);
         }

@@ -19,6 +19,9 @@ pub(crate) struct AttemptsRecord {
     /// The last.
     #[prost(message, required, tag = "2")]
     last: FailureRecord,
+    /// Its stack trace; empty: it had none.
+    #[prost(string, tag = "3")]
+    stack_trace: String,
 }
 
 impl Instance {
@@ -29,6 +32,7 @@ impl Instance {
         at: At,
         undo: bool,
         last: FailureRecord,
+        stack_trace: String,
     ) -> Result<(), Fault> {
         if let Some(open) = self.record.open_mut(at) {
             open.failures = open.failures.saturating_add(1);
@@ -36,19 +40,27 @@ impl Instance {
         let part = Part::Attempts { at, undo };
         let key = part.key(self.number);
         match txn.record::<AttemptsRecord>("the attempts of a step", &key)? {
-            Some(before) => txn.put(key, &AttemptsRecord { failures: before.failures.saturating_add(1), last }),
-            None => self.add_part(txn, part, AttemptsRecord { failures: 1, last }.encode_to_vec()),
+            Some(before) => {
+                txn.put(key, &AttemptsRecord { failures: before.failures.saturating_add(1), last, stack_trace })
+            }
+            None => self.add_part(txn, part, AttemptsRecord { failures: 1, last, stack_trace }.encode_to_vec()),
         }
         Ok(())
     }
 
     /// The failed attempts of a step, then those of its undo.
-    pub(crate) fn past_attempts(&self, txn: &Txn<'_>, at: At) -> Result<Vec<SagaPastAttempts>, Fault> {
+    pub(crate) fn past_attempts(
+        &self,
+        txn: &Txn<'_>,
+        at: At,
+        with_payloads: bool,
+    ) -> Result<Vec<SagaPastAttempts>, Fault> {
         let mut past = Vec::new();
         for undo in [false, true].into_iter().filter(|_| self.record.parts > 0) {
             let key = Part::Attempts { at, undo }.key(self.number);
-            if let Some(AttemptsRecord { failures, last }) = txn.record("the attempts of a step", &key)? {
-                past.push(SagaPastAttempts { undo, failures, last_failure: answer::failure_info(last)? });
+            if let Some(AttemptsRecord { failures, last, stack_trace }) = txn.record("the attempts of a step", &key)? {
+                let stack_trace = if with_payloads { stack_trace } else { String::new() };
+                past.push(SagaPastAttempts { undo, failures, last_failure: answer::failure_info(last)?, stack_trace });
             }
         }
         Ok(past)

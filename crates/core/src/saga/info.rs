@@ -99,6 +99,19 @@ pub struct SagaInfo {
     pub failing: bool,
     /// A few of its open steps: stuck ones first, then those that have failed most often.
     pub current: Vec<SagaStepInfo>,
+    /// Why it is being undone, or was.
+    pub failure: Option<SagaFailure>,
+}
+
+/// What has made a saga compensate.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct SagaFailure {
+    /// The step that failed; empty: the saga was cancelled, or its deadline passed.
+    pub step: String,
+    /// The code of the step's failure, or `cancelled`, or `deadline`.
+    pub code: String,
+    /// The text of that failure, or the reason of the cancel.
+    pub text: String,
 }
 
 /// Where a step is.
@@ -144,6 +157,8 @@ pub struct SagaPastAttempts {
     pub failures: u64,
     /// The last of them.
     pub last_failure: FailureInfo,
+    /// The stack trace of that failure, if payloads were asked for.
+    pub stack_trace: String,
 }
 
 /// How far the items of a step are.
@@ -212,6 +227,8 @@ pub struct SagaStepAttempts {
     pub due: Option<Timestamp>,
     /// The worker that has the message now.
     pub lease: Option<SagaStepLease>,
+    /// The last progress of its workers, if payloads were asked for.
+    pub progress: Bytes,
 }
 
 /// A worker has the message of a step.

@@ -127,6 +127,9 @@ pub(crate) struct SagaRecord {
     /// Whether its input is [stored in pages](crate::saga::input).
     #[prost(bool, tag = "32")]
     pub input_is_paged: bool,
+    /// The event that has made it compensate. The timeline may drop that.
+    #[prost(message, optional, tag = "33")]
+    pub failure: Option<EventRecord>,
 }
 
 /// A step that is live or stuck.

@@ -8,6 +8,7 @@ use crate::keys;
 use crate::planted::{Bug, is_planted};
 use crate::query::{FailureClass, SagaPhase};
 use crate::queue::lease::{self, LeasedMessage};
+use crate::queue::report;
 use crate::queue::retry::FailedAttempt;
 use crate::queue::settle;
 use crate::records::{FailureRecord, StateRecord};
@@ -44,7 +45,8 @@ pub(crate) fn attempt_failed(txn: &mut Txn<'_>, leased: &LeasedMessage, failure:
     }
     let Some(of) = settle::message(txn, leased)?.saga else { return Ok(()) };
     let Some(mut saga) = waiting(txn, leased.place, &of)? else { return Ok(()) };
-    saga.count_attempt(txn, of.at(), of.undo, failure)?;
+    let stack_trace = report::read(txn, leased.place, leased.lease.has_report)?.stack_trace_of(leased.lease.history);
+    saga.count_attempt(txn, of.at(), of.undo, failure, stack_trace)?;
     saga.save(txn)
 }
 

@@ -171,7 +171,12 @@ impl Instance {
 
     /// Turns round. All that is awaited ends, and all messages that no worker holds are taken away. A step that was told done
     /// before its turn may have had its effect, so it is undone like the others. The undos of steps in doubt go on.
+    ///
+    /// The last event of the timeline must be the cause.
     pub(crate) fn compensate(&mut self, txn: &mut Txn<'_>) -> Result<(), Fault> {
+        if txn.header.keeps_reports() && self.phase()? == SagaPhase::Running {
+            self.record.failure = self.record.events.last().cloned();
+        }
         self.end_deferrals(txn, None)?;
         self.enter(txn, SagaPhase::Compensating);
         self.end_deadline(txn);

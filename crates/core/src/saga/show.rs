@@ -6,7 +6,7 @@ use prost::Message as _;
 
 use crate::fault::{Fault, broken};
 use crate::query::size::Page;
-use crate::query::{SagaDefinitionInfo, SagaEvent, SagaEventKind, SagaInfo, SagaPhase};
+use crate::query::{SagaDefinitionInfo, SagaEvent, SagaEventKind, SagaFailure, SagaInfo, SagaPhase};
 use crate::records::decode;
 use crate::saga::definitions::{self, DefinitionRecord};
 use crate::saga::instance::Instance;
@@ -69,7 +69,19 @@ pub(crate) fn summary(txn: &mut Txn<'_>, saga: &Instance) -> Result<SagaInfo, Fa
         headers: BTreeMap::new(),
         failing: record.is_failing(),
         current: saga.show_current(txn)?,
+        failure: record.failure.as_ref().map(|event| show_failure(saga, event)).transpose()?,
     })
+}
+
+fn show_failure(saga: &Instance, event: &EventRecord) -> Result<SagaFailure, Fault> {
+    let SagaEvent { kind, step, code, text, at: _ } = show_event(saga, event)?;
+    let of_kind = [
+        (SagaEventKind::Cancelled, "cancelled"),
+        (SagaEventKind::Deadline, "deadline"),
+        (SagaEventKind::Overdue, "window"),
+    ];
+    let code = of_kind.into_iter().find(|(known, _)| *known == kind).map_or(code, |(_, code)| code.to_owned());
+    Ok(SagaFailure { step, code, text })
 }
 
 fn show_event(saga: &Instance, event: &EventRecord) -> Result<SagaEvent, Fault> {

@@ -8,6 +8,7 @@ use crate::query::{
     SagaStepState, answer,
 };
 use crate::queue::message as stored_message;
+use crate::queue::report;
 use crate::saga::at::{At, Item};
 use crate::saga::definition::StepKind;
 use crate::saga::instance::Instance;
@@ -34,7 +35,7 @@ impl Instance {
             since: Some(open.since_ms).filter(|since| *since != 0).or_else(|| self.changed_ms(at)).map(Timestamp),
             queue: open.message.map(|_| queue.clone()).unwrap_or_default(),
             message: open.message.and_then(|place| place.message_id()),
-            attempts: open.message.map(|place| attempts(txn, &place)).transpose()?.unwrap_or_default(),
+            attempts: open.message.map(|place| attempts(txn, &place, with_payloads)).transpose()?.unwrap_or_default(),
             window_remaining_ms: (open.until_lease_ms != 0)
                 .then(|| open.until_lease_ms.saturating_sub(txn.header.lease_ms)),
             wait_until: Some(open.wait_until_ms).filter(|until| *until != 0).map(Timestamp),
@@ -42,7 +43,7 @@ impl Instance {
             output_bytes,
             signal: definition.kind() == StepKind::Signal,
             waits_for_undo: self.marks(txn, at.item)?.deferred.has(at.step),
-            past: self.past_attempts(txn, at)?,
+            past: self.past_attempts(txn, at, with_payloads)?,
             items: each.map(|each| self.show_list(txn, each)).transpose()?,
         })
     }
@@ -83,7 +84,8 @@ impl Instance {
             for step in chain.all.iter() {
                 let info = self.show_step(txn, At::inner(step, item), with_payloads)?;
                 let output = info.output.as_ref().map_or(0, |output| output.len());
-                bytes = bytes.saturating_add(STEP_BYTES).saturating_add(output);
+                let reports = info.past.iter().map(|past| past.stack_trace.len()).chain([info.attempts.progress.len()]);
+                bytes = reports.chain([STEP_BYTES, output]).fold(bytes, usize::saturating_add);
                 steps.push(info);
             }
             if !page.add(SagaItem { index, steps }, bytes) {
@@ -154,13 +156,14 @@ impl Instance {
 }
 
 /// What workers have done with the message of a live step.
-fn attempts(txn: &mut Txn<'_>, place: &PlaceRecord) -> Result<SagaStepAttempts, Fault> {
+fn attempts(txn: &mut Txn<'_>, place: &PlaceRecord, with_payloads: bool) -> Result<SagaStepAttempts, Fault> {
     let place = stored_message::place(place, &keys::queue(QueueId(place.queue)))?;
     // It may be purged, and the saga will soon hear of it.
     let Some(found) = stored_message::find_at(txn, place)? else { return Ok(SagaStepAttempts::default()) };
     Ok(SagaStepAttempts {
         failures: found.history(),
         last_failure: if found.history() > 0 { answer::history(txn, place)?.pop() } else { None },
+        progress: report::read(txn, place, with_payloads && found.has_report())?.progress,
         due: found.due().map(Timestamp),
         lease: found.lease.map(|lease| SagaStepLease {
             worker: lease.worker,

@@ -6,8 +6,8 @@ use bytes::Bytes;
 
 use crate::command::AddRaftGroup;
 use crate::entry::{
-    CURSOR_FORMAT, DIGEST_FORMAT, FAIR_FORMAT, GIVE_UP_FORMAT, ORDERS_FORMAT, PROTECT_FORMAT, RETURN_FORMAT,
-    SAGA_FORMAT,
+    CURSOR_FORMAT, DIGEST_FORMAT, FAIR_FORMAT, GIVE_UP_FORMAT, ORDERS_FORMAT, PROTECT_FORMAT, REPORT_FORMAT,
+    RETURN_FORMAT, SAGA_FORMAT,
 };
 use crate::fault::Fault;
 use crate::keys::{self, Builder, Key, Tag};
@@ -254,6 +254,11 @@ impl Header {
     /// as missed. Until then a time stands for a kept event.
     pub(crate) fn reports_gaps(&self) -> bool {
         self.format >= state_format(CURSOR_FORMAT)
+    }
+
+    /// Whether all replicas keep the reports of workers, why a saga compensates, and when a dead letter was first enqueued.
+    pub(crate) fn keeps_reports(&self) -> bool {
+        self.format >= state_format(REPORT_FORMAT)
     }
 
     /// The key of a timer on cluster time.

@@ -182,16 +182,25 @@ pub(super) fn start(done: &Bytes, first: Key) -> Key {
 /// When the first timer is due, on cluster time. For a timer on the lease clock this assumes that the clock does not
 /// stop.
 pub(crate) fn next_timer(view: &dyn View, header: &Header) -> Result<Option<Timestamp>, Fault> {
-    let first = |done: &Bytes, tag: Tag| -> Result<Option<u64>, Fault> {
-        let (from, to) = keys::space(tag);
-        let found = view.scan(&start(done, from), &to, 1)?.into_iter().next();
-        Ok(found.and_then(|(key, _)| keys::first_number(&key)))
-    };
-    let message = first(&header.timers_done, Tag::Timer)?.map(Timestamp);
-    let of_saga = first(&header.saga_timers_done, Tag::SagaTimer)?.map(Timestamp);
-    let on_lease_clock = |due: u64| header.now().plus(due.saturating_sub(header.lease_ms));
-    let session = first(&header.session_timers_done, Tag::SessionTimer)?.map(on_lease_clock);
-    let saga = first(&header.saga_limits_done, Tag::SagaLimit)?.map(on_lease_clock);
-    let tokens = request_token::next_drop(&header.token_buckets).map(on_lease_clock);
-    Ok(message.into_iter().chain(of_saga).chain(session).chain(saga).chain(tokens).min())
+    let session = first_due(view, &header.session_timers_done, Tag::SessionTimer)?;
+    let of_clients = session.into_iter().chain(request_token::next_drop(&header.token_buckets));
+    Ok(of_clients.map(|due| on_cluster_time(header, due)).chain(next_timer_of_data(view, header)?).min())
+}
+
+/// The same without the timers of sessions and request ids.
+pub(crate) fn next_timer_of_data(view: &dyn View, header: &Header) -> Result<Option<Timestamp>, Fault> {
+    let message = first_due(view, &header.timers_done, Tag::Timer)?.map(Timestamp);
+    let of_saga = first_due(view, &header.saga_timers_done, Tag::SagaTimer)?.map(Timestamp);
+    let limit = first_due(view, &header.saga_limits_done, Tag::SagaLimit)?.map(|due| on_cluster_time(header, due));
+    Ok(message.into_iter().chain(of_saga).chain(limit).min())
+}
+
+fn first_due(view: &dyn View, done: &Bytes, tag: Tag) -> Result<Option<u64>, Fault> {
+    let (from, to) = keys::space(tag);
+    let found = view.scan(&start(done, from), &to, 1)?.into_iter().next();
+    Ok(found.and_then(|(key, _)| keys::first_number(&key)))
+}
+
+fn on_cluster_time(header: &Header, lease_ms: u64) -> Timestamp {
+    header.now().plus(lease_ms.saturating_sub(header.lease_ms))
 }

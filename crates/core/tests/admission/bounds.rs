@@ -187,7 +187,7 @@ impl Story<'_> {
         for (sequence, _) in &acked {
             self.messages.0.remove(sequence);
         }
-        let ack = |(_, token)| Settle { token, verdict: Some(Verdict::Ack(Ack::default())) };
+        let ack = |(_, token)| Settle { token, verdict: Some(Verdict::Ack(Ack::default())), report: None };
         // The whole round is one entry.
         let mut commands = vec![
             Command::Tick(Tick {}),

@@ -122,7 +122,7 @@ impl Load {
         if done == 0 {
             return Ok(());
         }
-        let ack = |(_, token)| Settle { token, verdict: Some(Verdict::Ack(Ack::default())) };
+        let ack = |(_, token)| Settle { token, verdict: Some(Verdict::Ack(Ack::default())), report: None };
         let settle = self.leases.drain(..done).map(ack).collect();
         self.tally.finished += done as u64;
         self.worked(Command::Commit(Commit { settle, ..Commit::default() })).map(drop)

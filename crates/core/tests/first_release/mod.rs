@@ -106,8 +106,11 @@ impl Machine {
             let Ok(Answer::Deliveries(mut deliveries)) = answer(&machine.view, &Query::Deliver(received)) else {
                 panic!("expected a delivery")
             };
-            let settle =
-                Settle { token: deliveries.remove(0).token, verdict: Some(Verdict::Reject(Failure::default())) };
+            let settle = Settle {
+                token: deliveries.remove(0).token,
+                verdict: Some(Verdict::Reject(Failure::default())),
+                report: None,
+            };
             machine.does(Command::Commit(Commit { settle: vec![settle], ..Commit::default() }));
         }
         machine

@@ -244,6 +244,8 @@ impl Machine {
                 limited,
                 own_limits_only,
                 saga: None,
+                progress: bytes::Bytes::new(),
+                first_enqueued_at: message.first_enqueued_at.map(Timestamp),
             };
             equal("delivery", &expected, delivery)?;
             if let Some(lease) = message.lease_mut() {

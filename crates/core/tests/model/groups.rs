@@ -190,6 +190,7 @@ impl Model {
             code,
         });
         message.redrives = old.redrives;
+        message.first_enqueued_at = old.first_enqueued_at.or(self.keeps_reports.then_some(old.enqueued_at));
         if self.keeps_policies {
             message.first_line = if old.first_line == 0 { old.line } else { old.first_line };
             message.would_expire_at = old.expires_at;

@@ -172,6 +172,7 @@ impl Message {
             saga: None,
             redrives: self.redrives,
             held_by: None,
+            report: ticketrail_core::command::Report::default(),
         }
     }
 }

@@ -77,6 +77,8 @@ pub(crate) struct Model {
     counts_causes: bool,
     /// Whether a dead letter keeps its retry policy, its dead-letter queue and its expiry for its way back.
     keeps_policies: bool,
+    /// Whether a dead letter keeps when it was first enqueued.
+    keeps_reports: bool,
     /// After this cluster time, what is finished while a queue is idle does not count for its rate. `None`: it counts.
     busy_rates_after: Option<u64>,
 }
@@ -164,6 +166,7 @@ impl Model {
         if answer.is_ok() {
             self.counts_causes |= command.format() >= UseFormat::FIRST_TOLD;
             self.keeps_policies |= command.format() >= 9;
+            self.keeps_reports |= command.format() >= 11;
             if command.format() >= 4 {
                 self.busy_rates_after.get_or_insert(self.clock.cluster);
             }
@@ -229,6 +232,7 @@ impl Model {
             Command::PutSaga(_) | Command::DeleteSaga(_) | Command::ReviewSagas(_) | Command::TakeEvents(_) => {
                 return Err("expected no sagas: tests/sagas has a model for them".into());
             }
+            Command::SkipTime(_) => return Err("expected no skipped time: tests/reports.rs covers it".into()),
             Command::FireTimers(_) => {
                 return Err("expected no timers ahead of their turn: the model of histories has them".into());
             }

@@ -98,6 +98,8 @@ pub(crate) struct Message {
     /// Expiries since the last other outcome.
     pub(crate) expiries: u32,
     pub(crate) dead_letter: Option<DeadLetter>,
+    /// When it came to its first queue, once it has moved.
+    pub(crate) first_enqueued_at: Option<u64>,
     pub(crate) history: Vec<FailureInfo>,
     /// How often it has come back from a dead-letter queue.
     pub(crate) redrives: u32,
@@ -360,6 +362,7 @@ impl Message {
             window_opened: None,
             expiries: 0,
             dead_letter: None,
+            first_enqueued_at: None,
             history: Vec::new(),
             redrives: 0,
             redriven_from: None,

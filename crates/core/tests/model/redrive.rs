@@ -347,6 +347,7 @@ impl Model {
         message.retry = old.retry;
         message.dead_letter_queue = old.dead_letter_queue;
         message.redrives = old.redrives + 1;
+        message.first_enqueued_at = old.first_enqueued_at;
         message.redriven_from = Some(from);
         message.state = State::Ready(Ready { returned: None, since: now });
         queue.messages.push(message);

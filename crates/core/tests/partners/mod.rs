@@ -56,7 +56,8 @@ pub(crate) fn receive(max: u32) -> Request {
 }
 
 pub(crate) fn settle(parts: Vec<(Bytes, Verdict)>) -> Request {
-    let settle = parts.into_iter().map(|(token, verdict)| Settle { token, verdict: Some(verdict) }).collect();
+    let settle =
+        parts.into_iter().map(|(token, verdict)| Settle { token, verdict: Some(verdict), report: None }).collect();
     Request::anonymous(Command::Commit(Commit { settle, ..Commit::default() }))
 }
 

@@ -168,7 +168,11 @@ impl Shop {
             other => panic!("expected leases, but got {other:?}"),
         };
         let Answer::Deliveries(found) = self.ask(&Query::Deliver(received)) else { panic!("expected deliveries") };
-        let ack = |one: &Delivery| Settle { token: one.token.clone(), verdict: Some(Verdict::Ack(Ack::default())) };
+        let ack = |one: &Delivery| Settle {
+            token: one.token.clone(),
+            verdict: Some(Verdict::Ack(Ack::default())),
+            report: None,
+        };
         self.does(Command::Commit(Commit {
             settle: found.iter().map(ack).collect(),
             atomic: true,

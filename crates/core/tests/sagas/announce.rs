@@ -63,7 +63,8 @@ fn work(world: &mut World, name: &str) -> Done {
     play(world, Command::Receive(receive))?;
     let tokens = world.tokens.get(known..).unwrap_or_default().to_vec();
     assert!(!tokens.is_empty(), "expected messages in {name}");
-    let acks = tokens.into_iter().map(|token| Settle { token, verdict: Some(Verdict::Ack(Ack::default())) });
+    let acks =
+        tokens.into_iter().map(|token| Settle { token, verdict: Some(Verdict::Ack(Ack::default())), report: None });
     play(world, commit(vec![], acks.collect(), true)).map(drop)
 }
 

@@ -105,7 +105,7 @@ pub(super) fn receive(world: &mut World, name: &str) -> Result<Bytes, String> {
 }
 
 pub(super) fn settle(world: &mut World, token: &Bytes, verdict: Verdict) -> Result<SettleOutcome, String> {
-    let settle = Settle { token: token.clone(), verdict: Some(verdict) };
+    let settle = Settle { token: token.clone(), verdict: Some(verdict), report: None };
     let Ok(Answered::Committed(committed)) = world.play(commit(vec![], vec![settle], false))? else {
         return Err("expected a commit's answer".into());
     };
@@ -199,7 +199,8 @@ fn nine_parallel_steps_fail_in_one_entry() -> Done {
             }
         }
         let tokens = receive_each(&mut world, (0..9).map(|number| format!("do.{number}")))?;
-        let reject = |token: &Bytes| Settle { token: token.clone(), verdict: Some(Verdict::Reject(rejection())) };
+        let reject =
+            |token: &Bytes| Settle { token: token.clone(), verdict: Some(Verdict::Reject(rejection())), report: None };
         let answered = world.play(commit(vec![], tokens.iter().map(reject).collect(), true))?;
         answered.map_err(|refusal| format!("{refusal:?}"))?;
         assert!(world.written <= limits::ENTRY_BYTES / 2, "the failure writes {} bytes", world.written);

@@ -116,7 +116,8 @@ fn take(world: &mut World, name: &str, max: u32) -> Result<Vec<Delivery>, String
 
 /// Settles all in one entry.
 fn settle_all(world: &mut World, deliveries: &[Delivery], verdict: &Verdict) -> Done {
-    let settle = |delivery: &Delivery| Settle { token: delivery.token.clone(), verdict: Some(verdict.clone()) };
+    let settle =
+        |delivery: &Delivery| Settle { token: delivery.token.clone(), verdict: Some(verdict.clone()), report: None };
     let answered = world.play(commit(vec![], deliveries.iter().map(settle).collect(), true))?;
     answered.map(drop).map_err(|refusal| format!("{refusal:?}"))
 }

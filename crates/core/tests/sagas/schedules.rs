@@ -85,7 +85,7 @@ fn settle(world: &mut World, verdict: &Verdict) -> Done {
     let known = world.tokens.len();
     play(world, Command::Receive(Receive { queues: vec![queue("stock")], max: 10, ..Receive::default() }))?;
     let tokens = world.tokens[known..].to_vec();
-    let parts = tokens.into_iter().map(|token| Settle { token, verdict: Some(verdict.clone()) });
+    let parts = tokens.into_iter().map(|token| Settle { token, verdict: Some(verdict.clone()), report: None });
     play(world, commit(vec![], parts.collect(), true)).map(drop)
 }
 

@@ -221,7 +221,7 @@ impl ScriptRunner {
             let verb = SagaVerb::Complete(CompleteStep { step: step.into(), result, ..CompleteStep::default() });
             SagaChange { saga: Some(saga.clone()), verb: Some(verb) }
         });
-        let settle = Settle { token: token.clone(), verdict: Some(verdict) };
+        let settle = Settle { token: token.clone(), verdict: Some(verdict), report: None };
         let atomic = skip.is_some();
         Ok(commit(skip.into_iter().collect(), vec![settle], atomic))
     }

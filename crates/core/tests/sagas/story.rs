@@ -252,7 +252,7 @@ impl Story {
                 let tokens = &world.tokens[known..];
                 let settle = |(nth, token): (usize, &Bytes)| {
                     let worked = if nth == one.lease as usize { one.verdict } else { *most };
-                    Settle { token: token.clone(), verdict: Some(verdict(world, worked)) }
+                    Settle { token: token.clone(), verdict: Some(verdict(world, worked)), report: None }
                 };
                 let settle: Vec<Settle> = tokens.iter().enumerate().map(settle).collect();
                 if settle.is_empty() { Ok(()) } else { world.play(commit(vec![], settle, false)).map(drop) }
@@ -388,7 +388,7 @@ fn settle_of(world: &World, settling: &Settling) -> Option<Settle> {
     let live = live_tokens(&world.sagas);
     let tokens = if settling.lease < 8 && !live.is_empty() { &live } else { &world.tokens };
     let token = tokens.get(settling.lease as usize % tokens.len().max(1))?.clone();
-    Some(Settle { token, verdict: Some(verdict(world, settling.verdict)) })
+    Some(Settle { token, verdict: Some(verdict(world, settling.verdict)), report: None })
 }
 
 fn verdict(world: &World, worked: Worked) -> Verdict {
@@ -431,7 +431,7 @@ pub(crate) fn receive_all(world: &mut World) -> Result<Vec<Bytes>, String> {
 }
 
 pub(crate) fn ack(token: &Bytes, output: &str) -> Settle {
-    Settle { token: token.clone(), verdict: Some(Verdict::Ack(Ack { output: output.to_owned().into() })) }
+    Settle { token: token.clone(), verdict: Some(Verdict::Ack(Ack { output: output.to_owned().into() })), report: None }
 }
 
 /// Works everything off: workers ack all, signals come late, and nobody helps a step that is stuck. In the end every saga has
@@ -442,7 +442,11 @@ pub(crate) fn finish(world: &mut World) -> Result<(), String> {
         for round in 0.. {
             while !receive_all(world)?.is_empty() {
                 let done = Some(Verdict::Ack(Ack { output: output(1) }));
-                let settle = live_tokens(&world.sagas).into_iter().map(|token| Settle { token, verdict: done.clone() });
+                let settle = live_tokens(&world.sagas).into_iter().map(|token| Settle {
+                    token,
+                    verdict: done.clone(),
+                    report: None,
+                });
                 let settle = settle.collect();
                 let _ = world.play(commit(vec![], settle, false))?;
             }

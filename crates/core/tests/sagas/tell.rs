@@ -143,6 +143,7 @@ pub(crate) fn command(command: &Command) -> String {
         | Command::SetBreaker(_)
         | Command::DeleteSaga(_)
         | Command::FireTimers(_)
+        | Command::SkipTime(_)
         | Command::ReviewSagas(_)
         | Command::TakeEvents(_)) => format!("{other:?}").chars().take(120).collect(),
     }

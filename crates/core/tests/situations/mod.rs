@@ -77,7 +77,11 @@ fn backoff_is_spread_over_its_whole_range() -> Result<(), String> {
         if failure <= 2 {
             let settle = deliveries
                 .into_iter()
-                .map(|delivery| Settle { token: delivery.token, verdict: Some(Verdict::Retry(Retry::default())) })
+                .map(|delivery| Settle {
+                    token: delivery.token,
+                    verdict: Some(Verdict::Retry(Retry::default())),
+                    report: None,
+                })
                 .collect();
             machine.propose(vec![Request::anonymous(Command::Commit(Commit { settle, ..Commit::default() }))])?;
         } else {
@@ -139,6 +143,7 @@ fn an_hours_outage_makes_no_dead_letter() -> Result<(), String> {
         let settle = |delivery: ticketrail_core::query::Delivery| Settle {
             verdict: Some(if is_back { Verdict::Ack(Ack::default()) } else { Verdict::Retry(Retry::default()) }),
             token: delivery.token,
+            report: None,
         };
         most_failures = deliveries.iter().map(|delivery| delivery.failures).fold(most_failures, u32::max);
         acked += if is_back { deliveries.len() as u32 } else { 0 };

@@ -487,7 +487,7 @@ impl Memory {
             .into(),
             Which::Malformed(length) => vec![1; length as usize % 37].into(),
         };
-        Some(Settle { token, verdict: Some(settling.verdict.clone()) })
+        Some(Settle { token, verdict: Some(settling.verdict.clone()), report: None })
     }
 
     fn expire(&self, machine: &Machine, others: u8) -> Expire {

@@ -200,7 +200,7 @@ impl ScriptRunner {
         };
         let mut settle = Vec::new();
         while let Some(lease) = args.next_pos() {
-            settle.push(Settle { token: self.token(lease)?, verdict: Some(verdict.clone()) });
+            settle.push(Settle { token: self.token(lease)?, verdict: Some(verdict.clone()), report: None });
         }
         Ok(Command::Commit(Commit { settle, ..Commit::default() }))
     }
@@ -273,7 +273,7 @@ impl ScriptRunner {
                 _ => return Err(format!("a commit has no {word:?}").into()),
             };
             let token = self.token(need(args, "a lease")?)?;
-            commit.settle.push(Settle { token, verdict: Some(verdict) });
+            commit.settle.push(Settle { token, verdict: Some(verdict), report: None });
         }
         Ok(Command::Commit(commit))
     }

@@ -123,6 +123,6 @@ impl LeaseReleases {
 }
 
 fn commit(tokens: impl IntoIterator<Item = Bytes>) -> Command {
-    let release = |token| Settle { token, verdict: Some(Verdict::Release(Release {})) };
+    let release = |token| Settle { token, verdict: Some(Verdict::Release(Release {})), report: None };
     Command::Commit(Commit { settle: tokens.into_iter().map(release).collect(), ..Commit::default() })
 }

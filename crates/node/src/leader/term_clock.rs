@@ -52,6 +52,13 @@ impl TermClock {
         self.cluster.now()
     }
 
+    /// Follows a state whose time has skipped to `until`. The step is no outage.
+    pub(crate) fn skip_to(&self, until: Timestamp) {
+        let mut outages = self.outages.lock();
+        self.cluster.skip_to(until);
+        outages.looked.1 = self.cluster.now();
+    }
+
     /// The stamp of an entry that is proposed now. The lease clock that follows from it never goes back.
     pub(crate) fn stamp(&self) -> Stamp {
         let mut outages = self.outages.lock();

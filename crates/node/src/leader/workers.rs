@@ -246,7 +246,7 @@ mod tests {
         drop(workers.arrive(&receive("w1")));
         advance(50 * SECOND).await;
         let token = LeaseToken { group: GroupId::FIRST, queue: QueueId(7), sequence: 1, hash: [0; 16] };
-        let settle = vec![Settle { token: token.to_bytes().into(), verdict: None }];
+        let settle = vec![Settle { token: token.to_bytes().into(), verdict: None, report: None }];
         workers.settle(&Command::Commit(Commit { settle, ..Commit::default() }));
         advance(SECOND).await;
         assert_eq!(seen(&workers).last_ago, Some(SECOND));

@@ -179,6 +179,9 @@ pub(crate) trait AppliedState: Send + Sync + 'static {
     /// When the leader must propose the next `Tick`.
     fn next_due(&self) -> Result<Option<Timestamp>, Fault>;
 
+    /// When the next timer is due that belongs to no session.
+    fn next_timer_of_data(&self) -> Result<Option<Timestamp>, Fault>;
+
     /// At most `limit` timers that are due, after the key `after`. Blocks.
     fn due_timers(&self, kind: TimerKind, after: &Bytes, limit: usize) -> Result<DueTimers, Fault>;
 
@@ -296,6 +299,10 @@ impl AppliedState for AnyState {
 
     fn next_due(&self) -> Result<Option<Timestamp>, Fault> {
         self.read(|view| ticketrail_core::next_due(view))
+    }
+
+    fn next_timer_of_data(&self) -> Result<Option<Timestamp>, Fault> {
+        self.read(|view| ticketrail_core::next_timer_of_data(view))
     }
 
     fn due_timers(&self, kind: TimerKind, after: &Bytes, limit: usize) -> Result<DueTimers, Fault> {

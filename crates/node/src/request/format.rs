@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use ticketrail_core::command::{RecordChange, UseFormat};
+use ticketrail_core::command::{Commit, RecordChange, UseFormat};
 use ticketrail_core::{Command, Fault, GroupId, Query};
 use tokio::time::{sleep, timeout_at};
 
@@ -47,6 +47,18 @@ impl Shared {
             uses if uses < UseFormat::FIRST_KEPT => Err(CallError::Unavailable(Unavailable::OlderVersion)),
             uses => Err(CallError::Unavailable(Unavailable::NotFinalized { needs: format, uses })),
         }
+    }
+
+    /// Drops the progress and the stack traces of settlements until the cluster's format can hold them. SDKs add those by themselves,
+    /// so a refusal would keep workers from settling in the middle of an upgrade.
+    pub(crate) fn drop_unknown_reports(&self, command: &mut Command) -> Result<(), CallError> {
+        if let Command::Commit(commit) = command
+            && commit.has_reports()
+            && self.entry_format()? < Commit::REPORT_FORMAT
+        {
+            commit.drop_reports();
+        }
+        Ok(())
     }
 
     /// The format of the cluster, as far as this node has applied the log.

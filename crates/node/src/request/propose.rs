@@ -31,8 +31,13 @@ impl Shared {
     }
 
     /// Puts a command through the log, even while this node is shutting down.
-    pub(crate) async fn propose_with_retries(self: &Arc<Self>, source: Source, call: Call) -> Result<Done, CallError> {
+    pub(crate) async fn propose_with_retries(
+        self: &Arc<Self>,
+        source: Source,
+        mut call: Call,
+    ) -> Result<Done, CallError> {
         Self::check_shape(&call.command)?;
+        self.drop_unknown_reports(&mut call.command)?;
         // `finalize_upgrade` has checked the members. No client can send this command.
         if !matches!(call.command, Command::UseFormat(_)) {
             self.check_format(call.command.format()).await.map_err(|error| self.final_error(error, call.repeat))?;

@@ -119,6 +119,14 @@ impl ClusterClock {
         Self { clock, ahead, hand }
     }
 
+    /// Moves cluster time forward to `until`, and the wall clock by as much. Only a test node does this.
+    pub(crate) fn skip_to(&self, until: Timestamp) {
+        let step_ms = until.since(self.now());
+        self.clock.jump(i64::try_from(step_ms).unwrap_or(i64::MAX));
+        let mut hand = self.hand.lock();
+        hand.time_ns = hand.time_ns.saturating_add(to_ns(step_ms));
+    }
+
     /// Cluster time now. It never goes back.
     pub(crate) fn now(&self) -> Timestamp {
         let mut hand = self.hand.lock();

@@ -153,7 +153,7 @@ pub(crate) fn enqueue(name: &str, bodies: &[&str], delay_ms: u64) -> Command {
 }
 
 pub(crate) fn settle(delivery: &Delivery, verdict: Verdict) -> Command {
-    let settle = vec![Settle { token: delivery.token.clone(), verdict: Some(verdict) }];
+    let settle = vec![Settle { token: delivery.token.clone(), verdict: Some(verdict), report: None }];
     Command::Commit(Commit { settle, ..Commit::default() })
 }
 

@@ -80,7 +80,8 @@ async fn a_queue_is_made_changed_shown_and_deleted() {
 
     send(&mut client, "orders", &["a", "bb", "ccc"]).await;
     let delivery = take(&mut client, "orders", 1).await.remove(0);
-    let reject = Verdict::Reject(v1::Reject { code: "E".into(), text: String::new(), no_effect: false });
+    let reject =
+        Verdict::Reject(v1::Reject { code: "E".into(), text: String::new(), no_effect: false, ..Default::default() });
     settle(&mut client, vec![settlement(&delivery, reject)]).await;
     take(&mut client, "orders", 1).await;
 
@@ -120,7 +121,7 @@ async fn a_message_leased_before_a_purge_is_counted_once() {
     let delivery = take(&mut client, "orders", 1).await.remove(0);
     let purge = v1::PurgeQueueRequest { queue: "orders".into(), ..Default::default() };
     assert_eq!(admin.purge_queue(purge).await.unwrap().into_inner().messages, 1);
-    let release = settlement(&delivery, Verdict::Release(v1::Release {}));
+    let release = settlement(&delivery, Verdict::Release(v1::Release::default()));
     let outcomes = settle(&mut client, vec![release]).await;
     assert_eq!(outcomes, [v1::settle_result::Outcome::Purged(v1::Purged {})]);
     let stats = admin.get_queue(get("orders")).await.unwrap().into_inner().queue.unwrap().stats.unwrap();

@@ -166,13 +166,20 @@ async fn whatever_stands_around_the_bodies_counts() {
                 let response = client.receive(receive).await.expect("an answer").into_inner();
                 let (count, bytes) = (response.deliveries.len(), response.encoded_len() as u64);
                 assert!(count == 1 || (count > 1 && bytes <= max_bytes), "{number}: {count} in {bytes} of {max_bytes}");
-                let release = response.deliveries.iter().map(|d| settlement(d, Verdict::Release(v1::Release {})));
+                let release =
+                    response.deliveries.iter().map(|d| settlement(d, Verdict::Release(v1::Release::default())));
                 settle(&mut client, release.collect()).await;
             }
             let all = v1::ReceiveRequest { namespace: namespace.clone(), ..receive(&queue, 1_000, Duration::ZERO) };
             let all = client.receive(all).await.expect("an answer").into_inner().deliveries;
-            let reject =
-                || Verdict::Reject(v1::Reject { code: "c".repeat(256), text: "t".repeat(512), no_effect: false });
+            let reject = || {
+                Verdict::Reject(v1::Reject {
+                    code: "c".repeat(256),
+                    text: "t".repeat(512),
+                    no_effect: false,
+                    ..Default::default()
+                })
+            };
             settle(&mut client, all.iter().map(|delivery| settlement(delivery, reject())).collect()).await;
         }
     }

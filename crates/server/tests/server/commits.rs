@@ -60,7 +60,7 @@ async fn a_commit_acks_and_enqueues_in_one_step() {
         acked(&got[0]),
         settle_part(&got[1], Verdict::Retry(retry)),
         settle_part(&got[2], Verdict::Reject(v1::Reject::default())),
-        settle_part(&got[3], Verdict::Release(v1::Release {})),
+        settle_part(&got[3], Verdict::Release(v1::Release::default())),
         settle_part(&got[4], Verdict::Extend(v1::Extend { lease })),
     ];
     let enqueue = vec![enqueue_part("payment", "p"), enqueue_part("mail", "m"), enqueue_part("payment", "q")];

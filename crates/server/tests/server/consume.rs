@@ -176,6 +176,7 @@ async fn a_message_goes_round_on_one_stream() {
     let extension = v1::Extension {
         lease_token: again.lease_token.clone(),
         lease: Some(prost_types::Duration { seconds: 600, nanos: 0 }),
+        ..Default::default()
     };
     let extend = v1::ExtendRequest { request_id: id(2), extensions: vec![extension], ..Default::default() };
     stream.send(v1::ConsumeRequest { extend: Some(extend), ..Default::default() }).await;

@@ -17,7 +17,12 @@ async fn fail(queues: &mut QueueServiceClient<Channel>, bodies: &[&str], code: &
         let taken = take(queues, "orders", 100).await;
         left -= taken.len();
         let reject = |delivery| {
-            let failure = v1::Reject { code: code.into(), text: format!("{code} it said"), no_effect: false };
+            let failure = v1::Reject {
+                code: code.into(),
+                text: format!("{code} it said"),
+                no_effect: false,
+                ..Default::default()
+            };
             settlement(delivery, Verdict::Reject(failure))
         };
         settle(queues, taken.iter().map(reject).collect()).await;

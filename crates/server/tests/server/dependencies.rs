@@ -47,8 +47,13 @@ async fn a_partner_that_is_down_stops_its_queue_and_a_person_starts_it_again() {
     send(&mut queues, "payments", &["a", "b", "c", "d"]).await;
     let taken = take(&mut queues, "payments", 10).await;
     assert_eq!((taken.len(), taken[0].limited), (2, true));
-    let unavailable =
-        v1::Unavailable { dependency: String::new(), code: "503".into(), text: "no upstream".into(), delay: None };
+    let unavailable = v1::Unavailable {
+        dependency: String::new(),
+        code: "503".into(),
+        text: "no upstream".into(),
+        delay: None,
+        ..Default::default()
+    };
     let nacks =
         taken.iter().map(|delivery| settlement(delivery, v1::settlement::Verdict::Unavailable(unavailable.clone())));
     let outcomes = settle(&mut queues, nacks.collect()).await;

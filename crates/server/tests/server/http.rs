@@ -187,8 +187,12 @@ async fn figures_follow_the_traffic() {
     send(&mut client, "orders", &["a", "bb", "ccc", "dddd"]).await;
     let deliveries = take(&mut client, "orders", 3).await;
     assert_eq!(deliveries.len(), 3);
-    let reject =
-        v1::settlement::Verdict::Reject(v1::Reject { code: "E".into(), text: String::new(), no_effect: false });
+    let reject = v1::settlement::Verdict::Reject(v1::Reject {
+        code: "E".into(),
+        text: String::new(),
+        no_effect: false,
+        ..Default::default()
+    });
     settle(&mut client, vec![ack(&deliveries[0]), settlement(&deliveries[1], reject)]).await;
     let missing = v1::GetQueueRequest { queue: "none".into(), ..Default::default() };
     server.admin().await.get_queue(missing).await.unwrap_err();

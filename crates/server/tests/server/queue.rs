@@ -58,6 +58,7 @@ async fn a_message_goes_round() {
         code: "E_BUSY".into(),
         text: "try later".into(),
         delay: Some(prost_types::Duration { seconds: 0, nanos: 1_000_000 }),
+        ..Default::default()
     });
     let [Outcome::Delayed(delayed)] = settle(&mut client, vec![settlement(second, retry)]).await[..] else {
         panic!("expected a delay")
@@ -68,7 +69,7 @@ async fn a_message_goes_round() {
     // The token of the first lease is void, and says how often the message has been leased.
     let Outcome::Error(lost) = settle(&mut client, vec![ack(second)]).await.remove(0) else { panic!("a stale ack") };
     assert_eq!((lost.reason.as_str(), lost.metadata["receive_count"].as_str()), ("LEASE_LOST", "2"));
-    let release = settlement(&again[0], Verdict::Release(v1::Release {}));
+    let release = settlement(&again[0], Verdict::Release(v1::Release::default()));
     assert_eq!(settle(&mut client, vec![release]).await, [Outcome::Ready(v1::Ready {})]);
     let last = take(&mut client, "orders", 1).await;
     assert_eq!((last[0].receive_count, last[0].failures), (3, 1));
@@ -109,8 +110,12 @@ async fn a_rejected_message_is_a_dead_letter_with_its_history() {
     let mut client = server.queues().await;
     let ids = send(&mut client, "orders", &["poison"]).await;
     let delivery = take(&mut client, "orders", 1).await.remove(0);
-    let reject =
-        Verdict::Reject(v1::Reject { code: "E_TOTAL".into(), text: "a total of zero".into(), no_effect: false });
+    let reject = Verdict::Reject(v1::Reject {
+        code: "E_TOTAL".into(),
+        text: "a total of zero".into(),
+        no_effect: false,
+        ..Default::default()
+    });
     let outcome = settle(&mut client, vec![settlement(&delivery, reject)]).await.remove(0);
     assert!(matches!(outcome, Outcome::DeadLettered(v1::DeadLettered { sequence: 1, queue_id: 2.. })), "{outcome:?}");
 
@@ -137,8 +142,11 @@ async fn an_extended_lease_lasts_longer() {
     let mut client = server.queues().await;
     send(&mut client, "orders", &["long work"]).await;
     let delivery = take(&mut client, "orders", 1).await.remove(0);
-    let extension =
-        |lease_token, seconds| v1::Extension { lease_token, lease: Some(prost_types::Duration { seconds, nanos: 0 }) };
+    let extension = |lease_token, seconds| v1::Extension {
+        lease_token,
+        lease: Some(prost_types::Duration { seconds, nanos: 0 }),
+        ..Default::default()
+    };
     let mut forged = delivery.lease_token.to_vec();
     forged[36] ^= 1;
     let request = v1::ExtendRequest {

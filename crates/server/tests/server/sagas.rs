@@ -157,6 +157,7 @@ async fn sagas_that_are_undone_or_need_a_person_are_counted_by_definition() {
         code: "CARD_EXPIRED".into(),
         text: String::new(),
         no_effect: false,
+        ..Default::default()
     });
     settle(&mut queues, vec![ack(&undos[0]), settlement(&undos[1], reject)]).await;
     let page = page(&server.http()).await;

@@ -66,7 +66,7 @@ async fn told(server: &Server, epoch: u64, known: &Bytes) -> Vec<(&'static str, 
     let token = received.as_ref().map(|response| response.get_ref().deliveries[0].lease_token.clone());
     let lease_token = token.unwrap_or_else(|_| known.clone());
     note("receive", received.err());
-    let extensions = vec![v1::Extension { lease_token: lease_token.clone(), lease: None }];
+    let extensions = vec![v1::Extension { lease_token: lease_token.clone(), lease: None, ..Default::default() }];
     let extend = v1::ExtendRequest { extensions, fences: fences.clone(), ..Default::default() };
     note("extend", queues.extend(extend.clone()).await.err());
     let verdict = Some(v1::settlement::Verdict::Ack(v1::Ack::default()));

@@ -215,7 +215,12 @@ async fn no_secret_is_in_a_trace() {
     sent.metadata_mut().insert("authorization", "Bearer hush-5678".parse().expect("a header"));
     client.enqueue(sent).await.expect("an enqueue");
     let delivery = take(&mut client, "orders", 1).await.remove(0);
-    let failed = v1::Reject { code: "CARD".into(), text: "card 4929-1234 is refused".into(), no_effect: false };
+    let failed = v1::Reject {
+        code: "CARD".into(),
+        text: "card 4929-1234 is refused".into(),
+        no_effect: false,
+        ..Default::default()
+    };
     settle(&mut client, vec![settlement(&delivery, v1::settlement::Verdict::Reject(failed))]).await;
     assert!(settle(&mut client, vec![ack(&delivery)]).await.len() == 1, "a lease that is lost");
     server.stop().await;

@@ -100,7 +100,8 @@ async fn answers_that_nobody_reads_are_bounded() {
     for _ in 0..27 {
         let taken =
             client.receive(receive("orders", 3, Duration::from_secs(15))).await.expect("a receive").into_inner();
-        let release = taken.deliveries.iter().map(|d| settlement(d, v1::settlement::Verdict::Release(v1::Release {})));
+        let release =
+            taken.deliveries.iter().map(|d| settlement(d, v1::settlement::Verdict::Release(v1::Release::default())));
         settle(&mut client, release.collect()).await;
     }
     let before = server.mib().await;

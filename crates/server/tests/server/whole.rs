@@ -201,7 +201,7 @@ async fn what_has_expired_is_dropped_or_dead_lettered() {
         (now.seconds, now.nanos) > (end.seconds, end.nanos)
     })
     .await;
-    let verdicts = vec![ack(&got[0]), settlement(&got[1], Verdict::Release(v1::Release {}))];
+    let verdicts = vec![ack(&got[0]), settlement(&got[1], Verdict::Release(v1::Release::default()))];
     let outcomes = settle(&mut client, verdicts).await;
     assert_eq!(outcomes, [Outcome::Acked(v1::Acked {}), Outcome::Expired(v1::Expired {})]);
     server.stop().await;

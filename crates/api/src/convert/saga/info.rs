@@ -1,8 +1,8 @@
 //! Where a saga is, and the lists of sagas.
 
 use ticketrail_core::query::{
-    Clock, SagaEvent, SagaEventKind, SagaFilter, SagaInfo, SagaItem, SagaItems, SagaPastAttempts, SagaPhase,
-    SagaStepAttempts, SagaStepInfo, SagaStepLease, SagaStepState,
+    Clock, SagaEvent, SagaEventKind, SagaFailure, SagaFilter, SagaInfo, SagaItem, SagaItems, SagaPastAttempts,
+    SagaPhase, SagaStepAttempts, SagaStepInfo, SagaStepLease, SagaStepState,
 };
 use ticketrail_core::{Timestamp, limits};
 use ticketrail_proto::v1;
@@ -84,6 +84,7 @@ pub(crate) fn saga(info: SagaInfo) -> v1::Saga {
         headers,
         failing,
         current,
+        failure,
     } = info;
     v1::Saga {
         shadow: key.shadow,
@@ -107,6 +108,7 @@ pub(crate) fn saga(info: SagaInfo) -> v1::Saga {
         headers,
         failing,
         current: current.into_iter().map(step).collect(),
+        failure: failure.map(|SagaFailure { step, code, text }| v1::SagaFailure { step, code, text }),
     }
 }
 
@@ -127,7 +129,7 @@ fn step(step: SagaStepInfo) -> v1::SagaStepStatus {
         past,
         items,
     } = step;
-    let SagaStepAttempts { failures, last_failure, due, lease } = attempts;
+    let SagaStepAttempts { failures, last_failure, due, lease, progress } = attempts;
     v1::SagaStepStatus {
         name,
         state: state_to_wire(state).into(),
@@ -150,6 +152,7 @@ fn step(step: SagaStepInfo) -> v1::SagaStepStatus {
         waits_for_undo,
         past: past.into_iter().map(self::past).collect(),
         items: items.map(self::items),
+        progress,
         // The state does not know these two. The service adds them.
         no_worker: false,
         held_by: String::new(),
@@ -157,8 +160,8 @@ fn step(step: SagaStepInfo) -> v1::SagaStepStatus {
 }
 
 fn past(past: SagaPastAttempts) -> v1::SagaPastAttempts {
-    let SagaPastAttempts { undo, failures, last_failure } = past;
-    v1::SagaPastAttempts { undo, failures, last_failure: Some(message::failure(last_failure)) }
+    let SagaPastAttempts { undo, failures, last_failure, stack_trace } = past;
+    v1::SagaPastAttempts { undo, failures, last_failure: Some(message::failure(last_failure)), stack_trace }
 }
 
 fn items(items: SagaItems) -> v1::SagaItems {

@@ -86,7 +86,8 @@ fn each_new_field_needs_the_new_format() {
         let start = ticketrail_core::command::SagaChange { saga: Some(key("o-1")), verb: Some(SagaVerb::Start(start)) };
         commit(vec![start], vec![], false)
     };
-    let settle = |verdict| commit(vec![], vec![Settle { token: Bytes::new(), verdict: Some(verdict) }], false);
+    let settle =
+        |verdict| commit(vec![], vec![Settle { token: Bytes::new(), verdict: Some(verdict), report: None }], false);
     for old in [put(vec![pay(), courier()]), start(StartSaga::default()), settle(Verdict::Reject(failure("NO")))] {
         assert!(old.format() < ORDERS_FORMAT, "{old:?}");
     }

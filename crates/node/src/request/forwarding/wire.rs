@@ -198,6 +198,8 @@ fn of_delivery(delivery: Delivery) -> pb::PolledMessage {
         limited: delivery.limited,
         own_limits_only: delivery.own_limits_only,
         saga: delivery.saga.map(of_saga),
+        progress: delivery.progress,
+        first_enqueued_at_ms: delivery.first_enqueued_at.map(|at| at.0),
     }
 }
 
@@ -217,6 +219,8 @@ fn to_delivery(message: pb::PolledMessage) -> Result<Delivery, String> {
         limited: message.limited,
         own_limits_only: message.own_limits_only,
         saga: message.saga.map(to_saga),
+        progress: message.progress,
+        first_enqueued_at: message.first_enqueued_at_ms.map(Timestamp),
     })
 }
 
@@ -296,6 +300,8 @@ mod tests {
             priority: 7,
             limited: true,
             own_limits_only: true,
+            progress: Bytes::from_static(b"7"),
+            first_enqueued_at: Some(Timestamp(3)),
             saga: None,
         }
     }

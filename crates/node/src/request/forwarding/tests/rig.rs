@@ -296,6 +296,10 @@ impl AppliedState for Behind {
         self.live.next_due()
     }
 
+    fn next_timer_of_data(&self) -> Result<Option<Timestamp>, Fault> {
+        self.live.next_timer_of_data()
+    }
+
     fn due_timers(&self, kind: TimerKind, after: &bytes::Bytes, limit: usize) -> Result<DueTimers, Fault> {
         self.live.due_timers(kind, after, limit)
     }
