@@ -14,6 +14,7 @@ use tonic::transport::Channel;
 use crate::call::close_sessions;
 use crate::cancel::MessageRef;
 use crate::channel::Security;
+use crate::hook::{Hook, Hooks};
 use crate::lanes::Lanes;
 use crate::message::Found;
 use crate::renewable::{self, Renewable};
@@ -22,7 +23,7 @@ use crate::routes::{HintOptions, Routes};
 use crate::saga::{ListCall, Saga};
 use crate::session::{RENEW_AFTER, Sessions};
 use crate::settle::{self, Settled, Settlement};
-use crate::{Admin, Batch, Commit, Error, Fence, Queue, RetryPolicy, Topic, queue};
+use crate::{Admin, Batch, Commit, Error, Fence, Queue, RetryPolicy, Topic};
 
 /// The default address of a server.
 const DEFAULT_ADDRESS: &str = "http://127.0.0.1:50000";
@@ -47,6 +48,7 @@ pub struct Client {
     fences: Arc<[v1::Fence]>,
     /// Why this client makes changes, as metadata. `None`: it does not say.
     reason: Option<MetadataValue<Ascii>>,
+    pub(crate) hooks: Hooks,
 }
 
 #[derive(Debug)]
@@ -294,7 +296,7 @@ impl Client {
     /// the queue remembers the dedup id of a finished message, its metadata has `message_id`, and `first_state`: `acked`,
     /// `expired` or `dropped`.
     pub async fn get(&self, message: impl Into<MessageRef>) -> Result<Found, Error> {
-        queue::get(self, message.into(), std::time::Duration::ZERO).await
+        Ok(self.get_details(message).await?.found)
     }
 
     /// Connects and opens a session now. Without this, the first change does it, and takes longer.
@@ -359,6 +361,7 @@ pub struct ClientBuilder {
     channel: Option<Channel>,
     security: Security,
     hints: HintOptions,
+    hooks: Hooks,
 }
 
 impl Default for ClientBuilder {
@@ -370,6 +373,7 @@ impl Default for ClientBuilder {
             channel: None,
             security: Security::default(),
             hints: HintOptions::default(),
+            hooks: Hooks::default(),
         }
     }
 }
@@ -501,6 +505,12 @@ impl ClientBuilder {
         self
     }
 
+    /// Adds a [hook](crate::hook) around the client's sends and its workers' handlers, inside those that were added before.
+    pub fn hook(mut self, hook: impl Hook) -> Self {
+        self.hooks = self.hooks.then(hook);
+        self
+    }
+
     /// Builds the client. It connects when it is first used. Must be called within a Tokio runtime.
     ///
     /// # Errors
@@ -512,7 +522,16 @@ impl ClientBuilder {
             None => Routes::to(&self.addresses, self.security, self.hints.or_environment()?)?,
         };
         let inner = Inner::new(routes, self.policy);
-        Ok(Client { inner: Arc::new(inner), namespace: self.namespace.into(), fences: Arc::default(), reason: None })
+        let hooks = self.hooks;
+        #[cfg(feature = "opentelemetry")]
+        let hooks = hooks.within(crate::trace::Telemetry::new());
+        Ok(Client {
+            inner: Arc::new(inner),
+            namespace: self.namespace.into(),
+            fences: Arc::default(),
+            reason: None,
+            hooks,
+        })
     }
 }
 

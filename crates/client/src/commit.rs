@@ -7,6 +7,7 @@ use ticketrail_proto::v1::commit_service_client::CommitServiceClient;
 
 use crate::call::{Attempt, service};
 use crate::cancel::{self, Cancelled, MessageRef, Rescheduled, When};
+use crate::hook::{self, Outgoing, Via};
 use crate::position::Position;
 use crate::saga::{SagaPart, SagaPartResult};
 use crate::settle::no_outcome;
@@ -40,6 +41,14 @@ impl Commit {
     /// The commit with the parts that [`Commit::into_parts`] returned.
     pub(crate) fn of_parts(client: Client, parts: v1::CommitRequest) -> Self {
         Self { client, parts, wrong: None }
+    }
+
+    /// Adds the enqueues, events and changes of sagas that `other` has.
+    pub(crate) fn with_parts_of(mut self, other: v1::CommitRequest) -> Self {
+        self.parts.enqueue.extend(other.enqueue);
+        self.parts.publish.extend(other.publish);
+        self.parts.saga.extend(other.saga);
+        self
     }
 
     /// The parts, without a request id.
@@ -141,6 +150,11 @@ impl Commit {
     /// [`Refusal::part`](crate::Refusal::part) says which part. If a queue is full, the client waits for room as its
     /// policy says; the leases of the deliveries run on meanwhile.
     pub async fn send(self) -> Result<Committed, Error> {
+        self.make_within_hooks(true, Committed::from_wire).await
+    }
+
+    /// The same for the commit of a handler, whose hooks have run.
+    pub(crate) async fn send_with_ack(self) -> Result<Committed, Error> {
         self.make(true, Committed::from_wire).await
     }
 
@@ -160,7 +174,20 @@ impl Commit {
     /// # Errors
     /// As for every change: see [`Error`].
     pub async fn send_each(self) -> Result<CommittedEach, Error> {
-        self.make(false, CommittedEach::from_wire).await
+        self.make_within_hooks(false, CommittedEach::from_wire).await
+    }
+
+    async fn make_within_hooks<T: Send>(
+        mut self,
+        all_or_nothing: bool,
+        read: fn(v1::CommitResponse) -> Result<Result<T, Refusal>, Error>,
+    ) -> Result<T, Error> {
+        let (hooks, outgoing) = (self.client.hooks.clone(), Outgoing::of_commit(&self.parts, Via::Direct));
+        let call = move |headers| {
+            hook::add_to_commit(&mut self.parts, &headers);
+            self.make(all_or_nothing, read)
+        };
+        hooks.send(outgoing, call).await
     }
 
     async fn make<T>(

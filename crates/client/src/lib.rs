@@ -63,12 +63,14 @@ mod error;
 mod find;
 mod format;
 mod gap;
+pub mod hook;
 mod json;
 mod lanes;
 mod message;
 mod namespace;
 mod old_names;
 mod outage;
+pub mod outbox;
 mod outcome;
 mod pace;
 mod position;
@@ -78,6 +80,7 @@ mod queue_workers;
 mod receive;
 mod renewable;
 mod replay;
+mod report;
 mod retention;
 mod retry;
 mod routes;
@@ -89,6 +92,7 @@ mod settings;
 mod settle;
 mod singleton;
 mod stream;
+mod test_clock;
 #[cfg(feature = "testing")]
 pub mod testing;
 mod topic;
@@ -125,6 +129,7 @@ pub use queue::{Peek, PeekPage, Queue};
 pub use queue_workers::{QueueDetails, QueueDetailsPage, QueueWorker, QueueWorkers};
 pub use receive::{Delivery, ReceiveCall, Received, Settling, TakeCall, Taken, TakenMessage};
 pub use replay::{KeptEvent, ReadEvents, ReplayCall, ReplayCount};
+pub use report::{MessageDetails, Report};
 pub use retention::{Cursor, CursorState, EventPosition, KeptEvents, Retention, TopicDetails};
 pub use retry::RetryPolicy;
 pub use schedule::{
@@ -150,7 +155,7 @@ pub use worker::{Output, Task, TaskContext, TaskError, Worked, Worker, WorkerSta
 struct Tutorial;
 
 /// Compiles the programs of the README.
-#[cfg(doctest)]
+#[cfg(all(doctest, feature = "postgres"))]
 #[doc = include_str!("../README.md")]
 struct Readme;
 

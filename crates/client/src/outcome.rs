@@ -29,7 +29,7 @@ impl Client {
     pub async fn wait_for_outcome(&self, message: impl Into<MessageRef>, timeout: Duration) -> Result<Found, Error> {
         let (message, mut pace) = (message.into(), Pace::begin(timeout));
         loop {
-            let found = queue::get(self, message.clone(), pace.hold()).await?;
+            let found = queue::get(self, message.clone(), pace.hold()).await?.found;
             let is_open = found.message().is_some_and(|info| info.message.dead_letter.is_none());
             if !is_open || !pace.goes_on().await {
                 return Ok(found);

@@ -9,8 +9,9 @@ use ticketrail_proto::v1::queue_service_client::QueueServiceClient;
 
 use crate::call::service;
 use crate::cancel::MessageRef;
-use crate::message::{Found, MessageInfo, MessageState, NewMessage};
+use crate::message::{MessageInfo, MessageState, NewMessage};
 use crate::receive::ReceiveCall;
+use crate::report::MessageDetails;
 use crate::send::{self, SendCall, Sent};
 use crate::{Batch, Client, Consumer, Error, Producer, Worker};
 
@@ -275,7 +276,7 @@ pub struct PeekPage {
 }
 
 /// Reads a message or its outcome. The server may wait up to `wait` for the outcome.
-pub(crate) async fn get(client: &Client, message: MessageRef, wait: Duration) -> Result<Found, Error> {
+pub(crate) async fn get(client: &Client, message: MessageRef, wait: Duration) -> Result<MessageDetails, Error> {
     let make = |wait: Duration| {
         let namespace = client.namespace().to_owned();
         let wait = (!wait.is_zero()).then(|| crate::wire::to_duration(wait));
@@ -289,7 +290,7 @@ pub(crate) async fn get(client: &Client, message: MessageRef, wait: Duration) ->
     let send = async |channel, request| service!(QueueServiceClient, channel).get(request).await;
     let answer = client.reading().long_poll(wait, make, send).await?;
     let none = || Error::Protocol { expected: "a message or its outcome", found: "neither".to_owned() };
-    Found::from_wire(answer).ok_or_else(none)
+    MessageDetails::from_wire(answer).ok_or_else(none)
 }
 
 /// How long a receive waits by default.

@@ -3,7 +3,7 @@
 use std::future::IntoFuture;
 use std::pin::Pin;
 use std::task::{Context, Poll};
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
 use bytes::Bytes;
 use ticketrail_proto::v1;
@@ -226,6 +226,9 @@ pub struct Delivery {
     pub event_sequence: Option<u64>,
     /// Whether it is the copy of an event that was published before the `from` or the replay that brought it.
     pub replayed: bool,
+    /// The progress that an earlier attempt has reported; empty: none.
+    pub progress: Bytes,
+    first_enqueued_at: Option<SystemTime>,
     own_limits_only: bool,
     client: Client,
     /// The delivery's place in the consumer that received it. `None`: it did not come from a consumer, and is settled by a
@@ -248,6 +251,8 @@ impl Delivery {
             failures: delivery.failures,
             saga: delivery.saga.map(SagaDelivery::from_wire),
             limited: delivery.limited,
+            progress: delivery.progress,
+            first_enqueued_at: delivery.first_enqueued_at.map(|at| wire::some_time(Some(at))),
             own_limits_only: delivery.own_limits_only,
             client: client.clone(),
             hold: None,
@@ -268,6 +273,11 @@ impl Delivery {
     /// mean every queue with limits.
     pub(crate) fn has_dependency(&self) -> bool {
         self.limited && !self.own_limits_only
+    }
+
+    /// When the message was first enqueued. With its id, this tells it from a message of another cluster.
+    pub(crate) fn first_enqueued_at(&self) -> SystemTime {
+        self.first_enqueued_at.unwrap_or(self.message.enqueued_at)
     }
 
     /// When the lease ends at the earliest.
@@ -376,7 +386,7 @@ impl Delivery {
             Some(hold) => {
                 let (reply, extended) = oneshot::channel();
                 let lease = lease.map(wire::to_duration);
-                let extension = v1::Extension { lease_token: self.token.clone(), lease };
+                let extension = v1::Extension { lease_token: self.token.clone(), lease, ..Default::default() };
                 hold.outbox().extend(Extend { extension, asked_at: retry::now(), reply });
                 extended.await.map_err(|_| gone())??
             }

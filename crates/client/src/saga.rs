@@ -53,7 +53,7 @@ pub use self::change::{CancelCall, Cancelled, CompleteCall, Completed, RetryCall
 pub use self::counts::SagaCounts;
 pub use self::definition::{Definition, Events, Review, Step};
 pub use self::definitions::{DefinitionInfo, StoredDefinition};
-pub use self::details::{ItemProgress, PastAttempts, SagaDetails, SagaDetailsPage, StepDetails};
+pub use self::details::{ItemProgress, PastAttempts, SagaDetails, SagaDetailsPage, SagaFailure, StepDetails};
 #[cfg(feature = "postgres")]
 pub use self::inbox::postgres::{PostgresInbox, Transaction};
 pub use self::inbox::{FileInbox, Inbox, MemoryInbox};

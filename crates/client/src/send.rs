@@ -7,6 +7,7 @@ use ticketrail_proto::v1;
 use ticketrail_proto::v1::queue_service_client::QueueServiceClient;
 
 use crate::call::{Attempt, service};
+use crate::hook::{self, Operation, Outgoing};
 use crate::message::{DeadLetterReason, NewMessage};
 use crate::position::{Batch, Position};
 use crate::queue::Calling;
@@ -233,8 +234,7 @@ impl IntoFuture for SendCall {
 
     fn into_future(self) -> Self::IntoFuture {
         Box::pin(async move {
-            let messages = vec![self.message.into_wire()];
-            enqueue(&self.queue, messages, false, |response| {
+            enqueue(&self.queue, vec![self.message], false, |response| {
                 let position = Position::from_wire(response.position);
                 let mut results = response.results.into_iter();
                 match (results.next(), results.next()) {
@@ -252,13 +252,11 @@ impl IntoFuture for SendCall {
 
 pub(crate) async fn send_batch(queue: &Queue, messages: Vec<NewMessage>) -> Result<Batch<Sent>, Error> {
     let count = messages.len();
-    let messages = messages.into_iter().map(NewMessage::into_wire).collect();
     enqueue(queue, messages, false, |response| Ok(Ok(batch(count, response)?))).await
 }
 
 pub(crate) async fn send_all(queue: &Queue, messages: Vec<NewMessage>) -> Result<Vec<Sent>, Error> {
     let count = messages.len();
-    let messages = messages.into_iter().map(NewMessage::into_wire).collect();
     enqueue(queue, messages, true, |response| Ok(batch(count, response)?.results.into_iter().collect())).await
 }
 
@@ -272,22 +270,28 @@ fn batch(count: usize, response: v1::EnqueueResponse) -> Result<Batch<Sent>, Err
     Ok(Batch { results, position })
 }
 
-async fn enqueue<T>(
+async fn enqueue<T: Send>(
     queue: &Queue,
-    messages: Vec<v1::NewMessage>,
+    messages: Vec<NewMessage>,
     all_or_nothing: bool,
-    read: impl Fn(v1::EnqueueResponse) -> Result<Result<T, Refusal>, Error>,
+    read: impl Fn(v1::EnqueueResponse) -> Result<Result<T, Refusal>, Error> + Send,
 ) -> Result<T, Error> {
-    let make = |attempt: Attempt| v1::EnqueueRequest {
-        request_id: Some(attempt.id),
-        namespace: queue.client().namespace().to_owned(),
-        queue: queue.name().to_owned(),
-        messages: messages.clone(),
-        all_or_nothing,
-        fences: queue.client().fences(),
+    let outgoing = Outgoing::direct(Operation::Send, queue.name(), messages.len());
+    let call = move |headers| async move {
+        let mut messages: Vec<_> = messages.into_iter().map(NewMessage::into_wire).collect();
+        messages.iter_mut().for_each(|message| hook::add(&mut message.headers, &headers));
+        let make = |attempt: Attempt| v1::EnqueueRequest {
+            request_id: Some(attempt.id),
+            namespace: queue.client().namespace().to_owned(),
+            queue: queue.name().to_owned(),
+            messages: messages.clone(),
+            all_or_nothing,
+            fences: queue.client().fences(),
+        };
+        let send = async |channel, request| service!(QueueServiceClient, channel).enqueue(request).await;
+        queue.client().changing().change(Duration::ZERO, make, send, read).await
     };
-    let send = async |channel, request| service!(QueueServiceClient, channel).enqueue(request).await;
-    queue.client().changing().change(Duration::ZERO, make, send, read).await
+    queue.client().hooks.send(outgoing, call).await
 }
 
 pub(crate) fn item(result: v1::EnqueueResult, position: Position) -> Result<Result<Sent, Refusal>, Error> {

@@ -9,7 +9,7 @@ use ticketrail_proto::v1::settlement::Verdict;
 
 use crate::call::{Attempt, service};
 use crate::position::{Batch, Position};
-use crate::{Client, Delivery, Error, Reason, Refusal, retry, wire};
+use crate::{Client, Delivery, Error, Reason, Refusal, Report, retry, wire};
 
 /// A settlement with more data than this, in bytes, gets a request of its own. The server may refuse it, because this
 /// is far above the limits for code and text. And large outputs should not pile up in one request.
@@ -80,7 +80,10 @@ impl Settlement {
         delay: Option<Duration>,
     ) -> Self {
         let delay = delay.map(wire::to_duration);
-        Self::new(token, Verdict::Retry(v1::Retry { code: code.into(), text: text.into(), delay }))
+        Self::new(
+            token,
+            Verdict::Retry(v1::Retry { code: code.into(), text: text.into(), delay, ..Default::default() }),
+        )
     }
 
     /// The work failed, and no attempt can succeed: the message is dead-lettered at once. Code at most 256 bytes, text 512.
@@ -90,7 +93,15 @@ impl Settlement {
 
     /// As [`Settlement::reject`], with only the token.
     pub fn reject_token(token: Bytes, code: impl Into<String>, text: impl Into<String>) -> Self {
-        Self::new(token, Verdict::Reject(v1::Reject { code: code.into(), text: text.into(), no_effect: false }))
+        Self::new(
+            token,
+            Verdict::Reject(v1::Reject {
+                code: code.into(),
+                text: text.into(),
+                no_effect: false,
+                ..Default::default()
+            }),
+        )
     }
 
     /// Rejects the step of a saga, and vouches that no attempt under its idempotency key had an effect or can have one: a gateway
@@ -105,7 +116,10 @@ impl Settlement {
 
     /// As [`Settlement::no_effect`], with only the token.
     pub fn no_effect_token(token: Bytes, code: impl Into<String>, text: impl Into<String>) -> Self {
-        Self::new(token, Verdict::Reject(v1::Reject { code: code.into(), text: text.into(), no_effect: true }))
+        Self::new(
+            token,
+            Verdict::Reject(v1::Reject { code: code.into(), text: text.into(), no_effect: true, ..Default::default() }),
+        )
     }
 
     /// The work was not done, because a dependency of the queue is unavailable. The message is held for up to a minute, no
@@ -122,9 +136,33 @@ impl Settlement {
         code: impl Into<String>,
         text: impl Into<String>,
     ) -> Self {
-        let unavailable =
-            v1::Unavailable { dependency: dependency.into(), code: code.into(), text: text.into(), delay: None };
+        let unavailable = v1::Unavailable {
+            dependency: dependency.into(),
+            code: code.into(),
+            text: text.into(),
+            delay: None,
+            ..Default::default()
+        };
         Self::new(token, Verdict::Unavailable(unavailable))
+    }
+
+    /// Adds what the handler has reported. An ack has no use for it.
+    pub(crate) fn reporting(mut self, report: Report) -> Self {
+        match &mut self.wire.verdict {
+            Some(
+                Verdict::Retry(v1::Retry { progress, stack_trace, .. })
+                | Verdict::Reject(v1::Reject { progress, stack_trace, .. }),
+            ) => {
+                (*progress, *stack_trace) = (report.progress, report.stack_trace);
+            }
+            Some(
+                Verdict::Unavailable(v1::Unavailable { progress, .. }) | Verdict::Release(v1::Release { progress }),
+            ) => {
+                *progress = report.progress;
+            }
+            Some(Verdict::Ack(_) | Verdict::Extend(_)) | None => {}
+        }
+        self
     }
 
     /// Holds the message for at least this long, if the settlement says that a dependency is unavailable.
@@ -142,21 +180,23 @@ impl Settlement {
 
     /// As [`Settlement::release`], with only the token.
     pub fn release_token(token: Bytes) -> Self {
-        Self::new(token, Verdict::Release(v1::Release {}))
+        Self::new(token, Verdict::Release(v1::Release::default()))
     }
 }
 
 /// The size of a settlement's data without its token, in bytes.
 pub(crate) fn said(settlement: &v1::Settlement) -> usize {
     match &settlement.verdict {
-        Some(Verdict::Retry(v1::Retry { code, text, .. }) | Verdict::Reject(v1::Reject { code, text, .. })) => {
-            code.len() + text.len()
-        }
-        Some(Verdict::Unavailable(v1::Unavailable { dependency, code, text, delay: _ })) => {
-            dependency.len() + code.len() + text.len()
+        Some(
+            Verdict::Retry(v1::Retry { code, text, progress, stack_trace, .. })
+            | Verdict::Reject(v1::Reject { code, text, progress, stack_trace, .. }),
+        ) => code.len() + text.len() + progress.len() + stack_trace.len(),
+        Some(Verdict::Unavailable(v1::Unavailable { dependency, code, text, progress, delay: _ })) => {
+            dependency.len() + code.len() + text.len() + progress.len()
         }
         Some(Verdict::Ack(v1::Ack { output })) => output.len(),
-        Some(Verdict::Release(_) | Verdict::Extend(_)) | None => 0,
+        Some(Verdict::Release(v1::Release { progress })) => progress.len(),
+        Some(Verdict::Extend(_)) | None => 0,
     }
 }
 
@@ -304,7 +344,7 @@ pub(crate) async fn extend(
     token: Bytes,
     lease: Option<Duration>,
 ) -> Result<(Instant, Duration), Error> {
-    let extension = v1::Extension { lease_token: token, lease: lease.map(wire::to_duration) };
+    let extension = v1::Extension { lease_token: token, lease: lease.map(wire::to_duration), ..Default::default() };
     let make = |attempt: Attempt| v1::ExtendRequest {
         request_id: Some(attempt.id),
         extensions: vec![extension.clone()],

@@ -14,9 +14,9 @@
 
 use std::fs::{self, File};
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use tempfile::TempDir;
 
@@ -24,6 +24,8 @@ use crate::{Client, Error};
 
 /// The most time that a server may take to start.
 const START: Duration = Duration::from_secs(30);
+/// How long time waits for a handler that makes no progress.
+const PATIENCE: Duration = Duration::from_secs(3);
 /// The pause between two checks whether the server is ready.
 const PAUSE: Duration = Duration::from_millis(5);
 
@@ -54,6 +56,7 @@ pub enum StartError {
 /// A running server. Dropping this stops the server and removes its directory.
 #[derive(Debug)]
 pub struct Server {
+    program: PathBuf,
     /// Its stdin is a pipe. If this process is killed, the pipe closes, and the server stops by itself.
     child: Child,
     address: String,
@@ -66,15 +69,32 @@ impl Server {
     /// # Errors
     /// If there is no program, or if the server does not get ready; then the error has its log.
     pub async fn start() -> Result<Self, StartError> {
+        Self::start_with(&[]).await
+    }
+
+    /// As [`Server::start`], and the node runs the [outbox](crate::outbox) relay for this PostgreSQL database. It creates the outbox if
+    /// that is missing.
+    ///
+    /// # Errors
+    /// Also if the database does not answer, or its outbox belongs to a node that is not for tests.
+    pub async fn start_with_database(url: &str) -> Result<Self, StartError> {
+        Self::start_with(&["--database-url", url]).await
+    }
+
+    async fn start_with(arguments: &[&str]) -> Result<Self, StartError> {
         let program = std::env::var_os("TICKETRAIL_TEST_RAIL_BIN").map_or_else(|| PathBuf::from("rail"), PathBuf::from);
         let not_run = |error| StartError::NotRun { program: program.clone(), error };
         let dir = tempfile::Builder::new().prefix("ticketrail-test-").tempdir().map_err(not_run)?;
         let log = File::create(dir.path().join("server.log")).map_err(not_run)?;
         let ready = dir.path().join("ready");
-        let mut command = Command::new(&program);
+        let version = Command::new(&program).arg("--version").output().map_err(not_run)?.stdout;
+        let has_test_clock = !["rail 0.1.", "rail 0.2."].iter().any(|old| version.starts_with(old.as_bytes()));
+        let mut command = isolated(&program);
         command
+            .args(if has_test_clock { &["dev", "--for-tests"][..] } else { &["serve"] })
+            .args(arguments)
             // Without an HTTP port: several servers can run at the same time.
-            .args(["serve", "--stop-with-stdin", "--listen", "127.0.0.1:0", "--http-listen", "none"])
+            .args(["--stop-with-stdin", "--listen", "127.0.0.1:0", "--http-listen", "none"])
             // Tests use little disk space, so the limits are small.
             .args(["--disk-low-bytes", "64MiB", "--disk-critical-bytes", "0", "--ballast-bytes", "0"])
             .arg("--data-dir")
@@ -84,11 +104,8 @@ impl Server {
             .stdin(Stdio::piped())
             .stdout(Stdio::from(log.try_clone().map_err(not_run)?))
             .stderr(Stdio::from(log));
-        for (name, _) in std::env::vars_os().filter(|(name, _)| name.to_string_lossy().starts_with("TICKETRAIL_")) {
-            command.env_remove(name);
-        }
         let child = command.spawn().map_err(not_run)?;
-        let mut server = Self { child, address: String::new(), dir };
+        let mut server = Self { program: program.clone(), child, address: String::new(), dir };
         let serving = async {
             loop {
                 match server.child.try_wait() {
@@ -123,10 +140,44 @@ impl Server {
         Client::builder().address(&self.address).connect()
     }
 
+    /// Runs `rail apply` on a text in YAML or TOML: queues, topics, sagas and schedules, or the definition of one saga.
+    ///
+    /// # Errors
+    /// With what `rail` has said.
+    pub fn apply(&self, definitions: &str) -> io::Result<()> {
+        let file = self.dir.path().join("definitions");
+        fs::write(&file, definitions)?;
+        let mut command = isolated(&self.program);
+        let done = command.args(["apply", "--yes", "--address", &self.address, "-f"]).arg(file).output()?;
+        if done.status.success() {
+            Ok(())
+        } else {
+            Err(io::Error::other(String::from_utf8_lossy(&done.stderr).into_owned()))
+        }
+    }
+
+    /// Skips time, and returns the node's time. What falls due happens in order, and the node waits for your workers in between: for
+    /// up to 3 s if a handler makes no progress. [`Admin::advance_clock`](crate::Admin::advance_clock) takes another patience.
+    ///
+    /// # Errors
+    /// If the node does not answer, or `by` is more than 366 days.
+    pub async fn advance(&self, by: Duration) -> Result<SystemTime, Error> {
+        self.client()?.admin().advance_clock(by, PATIENCE).await
+    }
+
     /// The server's log so far.
     pub fn log(&self) -> String {
         fs::read_to_string(self.dir.path().join("server.log")).unwrap_or_default()
     }
+}
+
+/// A command that takes no settings of Ticketrail from the environment.
+fn isolated(program: &Path) -> Command {
+    let mut command = Command::new(program);
+    for (name, _) in std::env::vars_os().filter(|(name, _)| name.to_string_lossy().starts_with("TICKETRAIL_")) {
+        command.env_remove(name);
+    }
+    command
 }
 
 impl Drop for Server {

@@ -7,6 +7,7 @@ use ticketrail_proto::v1;
 use ticketrail_proto::v1::topic_service_client::TopicServiceClient;
 
 use crate::call::{Attempt, service};
+use crate::hook::{self, Operation, Outgoing};
 use crate::position::{Batch, Position};
 use crate::{Admin, Client, Error, Refusal, wire};
 
@@ -55,7 +56,7 @@ impl Topic {
     /// queue of a subscription that refuses events is full, for which the client waits as its policy says; otherwise as
     /// for every change: see [`Error`].
     pub async fn publish(&self, event: impl Into<NewEvent>) -> Result<Published, Error> {
-        self.send(vec![event.into().into_wire()], |response| {
+        self.send(vec![event.into()], |response| {
             let position = Position::from_wire(response.position);
             let [result] = <[v1::PublishResult; 1]>::try_from(response.results)
                 .map_err(|results| Error::Protocol { expected: "one result", found: results.len().to_string() })?;
@@ -72,7 +73,7 @@ impl Topic {
         &self,
         events: impl IntoIterator<Item = E>,
     ) -> Result<Batch<Published>, Error> {
-        let events: Vec<_> = events.into_iter().map(|event| event.into().into_wire()).collect();
+        let events: Vec<_> = events.into_iter().map(Into::into).collect();
         let count = events.len();
         self.send(events, |response| {
             let position = Position::from_wire(response.position);
@@ -87,21 +88,27 @@ impl Topic {
         .await
     }
 
-    async fn send<T>(
+    async fn send<T: Send>(
         &self,
-        events: Vec<v1::NewEvent>,
-        read: impl Fn(v1::PublishResponse) -> Result<Result<T, Refusal>, Error>,
+        events: Vec<NewEvent>,
+        read: impl Fn(v1::PublishResponse) -> Result<Result<T, Refusal>, Error> + Send,
     ) -> Result<T, Error> {
-        let make = |attempt: Attempt| v1::PublishRequest {
-            request_id: Some(attempt.id),
-            namespace: self.client.namespace().to_owned(),
-            topic: self.name.clone(),
-            events: events.clone(),
-            all_or_nothing: false,
-            fences: self.client.fences(),
+        let outgoing = Outgoing::direct(Operation::Publish, &self.name, events.len());
+        let call = move |headers| async move {
+            let mut events: Vec<_> = events.into_iter().map(NewEvent::into_wire).collect();
+            events.iter_mut().for_each(|event| hook::add(&mut event.headers, &headers));
+            let make = |attempt: Attempt| v1::PublishRequest {
+                request_id: Some(attempt.id),
+                namespace: self.client.namespace().to_owned(),
+                topic: self.name.clone(),
+                events: events.clone(),
+                all_or_nothing: false,
+                fences: self.client.fences(),
+            };
+            let send = async |channel, request| service!(TopicServiceClient, channel).publish(request).await;
+            self.client.changing().change(Duration::ZERO, make, send, read).await
         };
-        let send = async |channel, request| service!(TopicServiceClient, channel).publish(request).await;
-        self.client.changing().change(Duration::ZERO, make, send, read).await
+        self.client.hooks.send(outgoing, call).await
     }
 }
 

@@ -5,6 +5,8 @@
 //! - A [`Worker`](crate::Worker) runs each handler in a span `process QUEUE`, which continues the trace of its message. So what the
 //!   handler sends belongs to the same trace. The start of a saga carries the current span too, and passes it on to the messages of
 //!   all its steps and undos: an order is one trace. The span of a handler says to which saga it belongs.
+//! - Each send, publish and change of a saga has a span such as `send QUEUE`, and calls and handlers are measured by OpenTelemetry's
+//!   messaging metrics. Set up the meter provider before you build the client.
 //! - Code that receives without a worker gets the span of a message from [`Message::trace_context`].
 //!
 //! Your program sets up OpenTelemetry. If it has the spans of the crate `tracing`, add the layer of `tracing-opentelemetry` 0.34: then they
@@ -24,18 +26,17 @@
 //!
 //! [W3C Trace Context]: https://www.w3.org/TR/trace-context/
 
+mod telemetry;
+
 use std::collections::BTreeMap;
 use std::str::FromStr as _;
 
-use opentelemetry::trace::{
-    FutureExt as _, SpanContext, SpanId, SpanKind, Status, TraceContextExt as _, TraceFlags, TraceId, TraceState,
-    Tracer as _,
-};
-use opentelemetry::{Context, KeyValue, global};
+use opentelemetry::Context;
+use opentelemetry::trace::{SpanContext, SpanId, TraceContextExt as _, TraceFlags, TraceId, TraceState};
 use tonic::metadata::{MetadataMap, MetadataValue};
 
-use crate::saga::SagaKey;
-use crate::{Message, Task, TaskError};
+pub(crate) use self::telemetry::Telemetry;
+use crate::Message;
 
 const PARENT: &str = "traceparent";
 const STATE: &str = "tracestate";
@@ -93,43 +94,6 @@ fn sender(headers: &BTreeMap<String, String>) -> Option<SpanContext> {
     let state = headers.get(STATE).and_then(|state| TraceState::from_str(state).ok()).unwrap_or_default();
     let sender = SpanContext::new(TraceId::from_hex(trace).ok()?, SpanId::from_hex(span).ok()?, flags, true, state);
     sender.is_valid().then_some(sender)
-}
-
-/// Runs a handler in a span that continues the trace of its message.
-pub(crate) async fn process<T, F>(task: Task, handle: impl FnOnce(Task) -> F) -> Result<T, TaskError>
-where
-    F: Future<Output = Result<T, TaskError>>,
-{
-    let message = &task.message;
-    let attributes = [
-        ("messaging.system", "ticketrail".to_owned()),
-        ("messaging.operation.type", "process".to_owned()),
-        ("messaging.operation.name", "process".to_owned()),
-        ("messaging.destination.name", message.queue.clone()),
-        ("messaging.message.id", message.id.clone()),
-    ];
-    let tracer = global::tracer("ticketrail-client");
-    let saga = task.saga.iter().flat_map(|part| {
-        let (SagaKey { definition, id, .. }, step) = (&part.saga, &part.step);
-        [("ticketrail.saga.definition", definition), ("ticketrail.saga.id", id), ("ticketrail.saga.step", step)]
-    });
-    let attributes = attributes.into_iter().chain(saga.map(|(name, value)| (name, value.clone())));
-    let span = tracer
-        .span_builder(format!("process {}", message.queue))
-        .with_kind(SpanKind::Consumer)
-        .with_attributes(attributes.map(|(name, value)| KeyValue::new(name, value)));
-    let parent = message.trace_context();
-    let context = parent.with_span(tracer.build_with_context(span, &parent));
-    let done = async move { handle(task).await }.with_context(context.clone()).await;
-    if let Err(error) = &done {
-        let code = match error {
-            TaskError::Retry { code, .. } | TaskError::Permanent { code, .. } => code.clone(),
-            TaskError::Unavailable { .. } => "UNAVAILABLE".to_owned(),
-        };
-        context.span().set_attribute(KeyValue::new("error.type", code.clone()));
-        context.span().set_status(Status::error(code));
-    }
-    done
 }
 
 #[cfg(test)]

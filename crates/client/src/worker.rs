@@ -273,7 +273,7 @@ pub struct Worker {
     prefetch: Option<usize>,
     lease: Option<Duration>,
     stop_when_lost: bool,
-    timeout: Option<Duration>,
+    pub(crate) timeout: Option<Duration>,
     name: Option<String>,
     drain: Duration,
     grace: Duration,
@@ -483,7 +483,7 @@ impl Worker {
             options: Options { lease, stop_when_lost, timeout, grace },
             report,
             health: Health::new(concurrency, listener),
-            start: handler::in_this_runtime(handler, phases.clone()),
+            start: handler::in_this_runtime(handler, client.hooks.clone(), phases.clone()),
             phase: phase.clone(),
         };
         let stopping = async {

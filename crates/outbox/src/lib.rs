@@ -62,7 +62,7 @@ pub fn schema(shards: u8) -> Result<String, Error> {
     if !(1..=SHARDS).contains(&shards) {
         return Err(Error::Config { expected: "1 to 64 shards", got: shards.to_string() });
     }
-    Ok(include_str!("schema.sql").replace("AS 'SELECT 1'", &format!("AS 'SELECT {shards}'")))
+    Ok(ticketrail_client::outbox::SCHEMA.replace("AS 'SELECT 1'", &format!("AS 'SELECT {shards}'")))
 }
 
 /// What [`Outbox::install`] has done.
@@ -132,6 +132,23 @@ impl Outbox {
         Database::open(&self.conninfo).await?.leave_home().await
     }
 
+    /// As [`Outbox::leave_home`], but only if relays with this singleton have decided the place, and even if one still works. It is
+    /// for test nodes, which follow each other on one database.
+    ///
+    /// # Errors
+    /// As for [`Outbox::status`].
+    pub async fn forget_home_of(&self, singleton: &str) -> Result<(), Error> {
+        Database::open(&self.conninfo).await?.forget_home_of(singleton).await
+    }
+
+    /// Opens a connection that tells whether rows wait.
+    ///
+    /// # Errors
+    /// If PostgreSQL does not answer.
+    pub async fn backlog(&self) -> Result<Backlog, Error> {
+        Ok(Backlog(Database::open(&self.conninfo).await?))
+    }
+
     /// How many rows wait, since when, and which were refused for good.
     ///
     /// # Errors
@@ -171,6 +188,20 @@ impl Outbox {
     /// otherwise one full queue holds up all others.
     pub fn relay(&self, client: &Client) -> Relay {
         Relay::new(self.conninfo.clone(), client.clone())
+    }
+}
+
+/// The rows that wait in an outbox: see [`Outbox::backlog`].
+#[derive(Debug)]
+pub struct Backlog(Database);
+
+impl Backlog {
+    /// The id of the last row that waits in the last shard that has any.
+    ///
+    /// # Errors
+    /// If PostgreSQL does not answer, or the table is missing.
+    pub async fn newest(&self) -> Result<Option<i64>, Error> {
+        self.0.newest(0..=i16::MAX).await
     }
 }
 

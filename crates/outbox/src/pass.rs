@@ -1,6 +1,6 @@
 //! The rows of one pass: how they are cut into commits, and what follows when a commit is refused.
 
-use std::collections::{HashSet, VecDeque};
+use std::collections::{HashMap, HashSet, VecDeque};
 use std::time::Duration;
 
 use ticketrail_client::{Part, Reason, Refusal};
@@ -12,6 +12,8 @@ use crate::row::{Destination, Row};
 const MESSAGES: usize = 1_000;
 /// An event counts as this many messages, since it may have as many copies.
 const EVENT: usize = 64;
+/// A change of a saga counts as this many messages, since it may start many steps.
+const SAGA: usize = 16;
 /// The most bytes in a commit. The server takes 4 MiB.
 const BYTES: usize = 4 << 20;
 /// How long a queue or topic is left out, unless the server names a time.
@@ -34,23 +36,27 @@ impl Pass {
     pub(crate) fn batch(&mut self, most: usize) -> Vec<Row> {
         let most = most.clamp(1, note::ROWS);
         let (mut batch, mut messages, mut bytes) = (Vec::new(), 0, 0);
-        let mut enqueued = HashSet::new();
+        let mut last_turns = HashMap::new();
         while let Some(row) = self.rows.pop_front() {
             if self.left_out.contains(&row.to) {
                 continue;
             }
-            let is_event = matches!(row.to, Destination::Topic(_));
-            messages += if is_event { EVENT } else { 1 };
+            // A commit changes its sagas, then publishes its events, and then enqueues its messages.
+            let (turn, weight) = match row.to {
+                Destination::Saga(_) => (0, SAGA),
+                Destination::Topic(_) => (1, EVENT),
+                Destination::Queue(_) => (2, 1),
+            };
+            messages += weight;
             bytes += row.bytes;
-            // A commit publishes its events before it enqueues its messages.
-            let would_overtake = is_event && enqueued.contains(&row.aggregate);
+            let would_overtake = last_turns.get(&row.aggregate).is_some_and(|last| turn < *last);
             let is_full = batch.len() == most || messages > MESSAGES || bytes > BYTES || would_overtake;
             if is_full && !batch.is_empty() {
                 self.rows.push_front(row);
                 break;
             }
-            if !is_event && !row.aggregate.is_empty() {
-                enqueued.insert(row.aggregate.clone());
+            if !row.aggregate.is_empty() {
+                last_turns.insert(row.aggregate.clone(), turn);
             }
             batch.push(row);
         }
@@ -91,7 +97,9 @@ impl Verdict {
     pub(crate) fn of(refusal: &Refusal, batch: &[Row]) -> Self {
         let is_invalid = refusal.reason == Reason::Invalid;
         match refusal.part().and_then(|part| index_of(part, batch)) {
-            Some(index) if is_invalid || is_too_large(refusal, batch, index) => Verdict::Refuse(index),
+            Some(index) if is_invalid || is_about_one_saga(refusal) || is_too_large(refusal, batch, index) => {
+                Verdict::Refuse(index)
+            }
             Some(index) => Verdict::LeaveOut(index, refusal.retry_after.unwrap_or(LEFT_OUT)),
             None if refusal.reason == Reason::SingletonLost => Verdict::Lost,
             None if is_invalid && batch.len() > 1 => Verdict::Halve,
@@ -103,10 +111,19 @@ impl Verdict {
 
 /// The text of a refusal without the part's place in the commit, which nobody outside knows: `enqueue[7].message.tags: …`.
 pub(crate) fn without_place(text: &str) -> &str {
-    let part = text.strip_prefix("enqueue[").or_else(|| text.strip_prefix("publish["));
+    let part = ["enqueue[", "publish[", "saga["].iter().find_map(|kind| text.strip_prefix(kind));
     let Some((_, rest)) = part.and_then(|part| part.split_once(']')) else { return text };
-    let rest = [".message", ".event"].iter().find_map(|field| rest.strip_prefix(field)).unwrap_or(rest);
+    let rest = [".message", ".event", ".start", ".complete", ".cancel"]
+        .iter()
+        .find_map(|field| rest.strip_prefix(field))
+        .unwrap_or(rest);
     rest.trim_start_matches(['.', ':', ' '])
+}
+
+/// Whether the state of one saga rules a change out. To wait would hold up all other sagas of its definition.
+fn is_about_one_saga(refusal: &Refusal) -> bool {
+    use Reason::{Leased, SagaExists, SagaNotFound, StepNotWaiting, TooLate};
+    [SagaExists, SagaNotFound, TooLate, Leased, StepNotWaiting].contains(&refusal.reason)
 }
 
 /// Whether the row does not even fit into an empty queue. Then the server names no time for another attempt.
@@ -119,12 +136,12 @@ fn is_too_large(refusal: &Refusal, batch: &[Row], index: usize) -> bool {
 
 /// The place in the batch of a part, which is counted among those of its kind.
 fn index_of(part: Part, batch: &[Row]) -> Option<usize> {
-    let (number, events) = match part {
-        Part::Publish(number) => (number, true),
-        Part::Enqueue(number) => (number, false),
-        Part::Settle(_) | Part::Cancel(_) | Part::Reschedule(_) | Part::Saga(_) => return None,
+    let (Part::Publish(number) | Part::Enqueue(number) | Part::Saga(number)) = part else { return None };
+    let is_kind = |row: &Row| match row.to {
+        Destination::Queue(_) => matches!(part, Part::Enqueue(_)),
+        Destination::Topic(_) => matches!(part, Part::Publish(_)),
+        Destination::Saga(_) => matches!(part, Part::Saga(_)),
     };
-    let is_kind = |row: &Row| matches!(row.to, Destination::Topic(_)) == events;
     batch.iter().enumerate().filter(|(_, row)| is_kind(row)).nth(number).map(|(index, _)| index)
 }
 
@@ -180,6 +197,17 @@ mod tests {
         let rows = vec![of(1, queue("q"), "a"), of(2, topic("t"), "b"), of(3, topic("t"), "a"), of(4, queue("q"), "a")];
         let mut pass = Pass::new(rows);
         assert_eq!([ids(&pass.batch(680)), ids(&pass.batch(680))], [vec![1, 2], vec![3, 4]]);
+    }
+
+    #[test]
+    fn a_change_of_a_saga_overtakes_nothing_and_holds_up_others_only_if_they_would_fail_too() {
+        let (of, saga) = (|id, to| Row::for_test(id, to, "a", 1), || Destination::Saga("order".to_owned()));
+        let mut pass = Pass::new(vec![of(1, saga()), of(2, saga()), of(3, queue("q")), of(4, saga())]);
+        let batch = pass.batch(680);
+        assert_eq!([ids(&batch), ids(&pass.batch(680))], [vec![1, 2, 3], vec![4]]);
+        let judge = |reason| Verdict::of(&refusal(reason, Some(("saga", 1)), None), &batch);
+        assert_eq!(judge(Reason::TooLate), Verdict::Refuse(1));
+        assert_eq!(judge(Reason::SagaDefinitionNotFound), Verdict::LeaveOut(1, LEFT_OUT));
     }
 
     #[test]

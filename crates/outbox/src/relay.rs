@@ -49,6 +49,7 @@ pub struct Relay {
     singleton: String,
     ttl: Duration,
     poll: Duration,
+    probe: Option<Duration>,
     rate: Option<u32>,
     keep: Duration,
     report: Report,
@@ -90,6 +91,7 @@ impl Relay {
             singleton: "outbox".to_owned(),
             ttl: Duration::from_secs(15),
             poll: Duration::from_millis(200),
+            probe: None,
             rate: None,
             keep: Duration::from_secs(7 * 86_400),
             report: Arc::new(|_| {}),
@@ -113,6 +115,13 @@ impl Relay {
     /// The pause between two looks at the table. Default 200 ms.
     pub fn poll(mut self, poll: Duration) -> Self {
         self.poll = poll;
+        self
+    }
+
+    /// Between two looks, asks this often whether a row waits, which costs the database far less. A notification would be quicker,
+    /// but `NOTIFY` makes the commits of the application wait for each other. Default: never.
+    pub fn probe(mut self, every: Duration) -> Self {
+        self.probe = Some(every).filter(|every| !every.is_zero());
         self
     }
 
@@ -434,12 +443,34 @@ impl Shard {
             let may_be_more = !rows.is_empty() && shift.unmarked.len() < UNMARKED;
             self.send(&mut shift, Pass::new(rows)).await?;
             // PostgreSQL reads for this relay at most half of the time.
-            let rest = if may_be_more { read_for } else { read_for.max(self.relay.poll) };
-            if !pause(&mut stopped, rest).await {
+            if !pause(&mut stopped, read_for).await {
                 return Ok(());
+            }
+            if !may_be_more {
+                // Rows that are left out or locked would answer each probe.
+                let probe = self.relay.probe.filter(|_| destinations.is_empty() && shift.unmarked.is_empty());
+                let rest = self.relay.poll.saturating_sub(read_for);
+                if !self.rest(database, rest, probe).await? {
+                    return Ok(());
+                }
             }
             self.mark(&mut shift, Vec::new()).await?;
         }
+    }
+
+    /// Waits for `time`, or until a probe finds a row. Returns false at once if the relay is asked to stop.
+    async fn rest(&self, database: &Database, time: Duration, probe: Option<Duration>) -> Result<bool, Error> {
+        let (end, mut stopped) = (Instant::now() + time, self.stopped.clone());
+        let left = || end.saturating_duration_since(Instant::now());
+        while let Some(every) = probe.filter(|every| *every < left()) {
+            if !pause(&mut stopped, every).await {
+                return Ok(false);
+            }
+            if database.newest(self.number..=self.number).await?.is_some() {
+                return Ok(true);
+            }
+        }
+        Ok(pause(&mut stopped, left()).await)
     }
 
     /// Marks rows that have arrived, together with those that were locked before.
@@ -460,7 +491,8 @@ impl Shard {
 
     /// Refuses the rows that no server takes.
     async fn without_flawed(&self, shift: &mut Shift<'_>, mut rows: Vec<Row>) -> Result<Vec<Row>, Error> {
-        for row in &rows {
+        for row in &mut rows {
+            row.check_namespace(self.relay.client.namespace());
             if let Some(flaw) = &row.flaw {
                 self.refuse(shift, row, flaw).await?;
             }

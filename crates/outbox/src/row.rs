@@ -1,9 +1,10 @@
-//! A row of the outbox, as a message or an event.
+//! A row of the outbox, as a message, an event or a change of a saga.
 
 use std::collections::BTreeMap;
 use std::fmt::{self, Write as _};
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
+use ticketrail_client::outbox::Change;
 use ticketrail_client::{Commit, NewEvent, NewMessage};
 
 use crate::Error;
@@ -28,22 +29,46 @@ pub(crate) struct RowKey {
 pub(crate) enum Destination {
     Queue(String),
     Topic(String),
+    /// The sagas of a definition.
+    Saga(String),
 }
 
 impl Destination {
+    /// The destination of a row that an SDK has written, from its column `queue`, such as `@saga order`. No queue has such a name, so
+    /// a relay before 0.3.0 refuses the row and keeps it.
+    fn of_change(column: &str) -> Option<Self> {
+        let (kind, name) = column.strip_prefix('@')?.split_once(' ')?;
+        match kind {
+            "queue" => Some(Destination::Queue(name.to_owned())),
+            "topic" => Some(Destination::Topic(name.to_owned())),
+            "saga" => Some(Destination::Saga(name.to_owned())),
+            _ => None,
+        }
+    }
+
+    /// The column `queue` of such a row.
+    pub(crate) fn as_change(&self) -> String {
+        format!("@{} {}", self.kind(), self.name())
+    }
+
+    fn kind(&self) -> &'static str {
+        match self {
+            Destination::Queue(_) => "queue",
+            Destination::Topic(_) => "topic",
+            Destination::Saga(_) => "saga",
+        }
+    }
+
     pub(crate) fn name(&self) -> &str {
         match self {
-            Destination::Queue(name) | Destination::Topic(name) => name,
+            Destination::Queue(name) | Destination::Topic(name) | Destination::Saga(name) => name,
         }
     }
 }
 
 impl fmt::Display for Destination {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Destination::Queue(name) => write!(f, "queue {}", shown(name.as_bytes())),
-            Destination::Topic(name) => write!(f, "topic {}", shown(name.as_bytes())),
-        }
+        write!(f, "{} {}", self.kind(), shown(self.name().as_bytes()))
     }
 }
 
@@ -64,6 +89,8 @@ pub(crate) struct Row {
 enum Content {
     Message(NewMessage),
     Event(NewEvent),
+    /// What an SDK has written.
+    Change(Box<Change>),
 }
 
 impl Row {
@@ -79,7 +106,7 @@ impl Row {
         let texts = ["queue", "topic", "aggregate", "type", "content_type", &object("tags"), &object("headers")];
         format!(
             "id, uuid_send(event_id), {}, CASE WHEN bytes <= {LARGEST} THEN coalesce({}, body_bytes) END, \
-             priority, available_at, bytes",
+             priority, available_at, bytes, (extract(epoch FROM clock_timestamp()) - extract(epoch FROM created_at))::float8",
             texts.map(&as_bytes).join(", "),
             as_bytes("body"),
         )
@@ -110,6 +137,19 @@ impl Row {
             flaw = Some(format!("body: expected at most {LARGEST} bytes, but got {body_bytes}"));
         }
         let bytes = body_bytes + tags.len() + headers.len() + names;
+        let key = RowKey { id: row.try_get(0)?, event_id };
+        if let Some(to) = queue.as_deref().and_then(Destination::of_change) {
+            let age = Duration::try_from_secs_f64(row.try_get(13)?).unwrap_or_default();
+            let change = Change::decode(body.into()).and_then(|change| match change.destination() == to.as_change() {
+                true => Ok(change.aged(age).with_default_id(&uuid(event_id))),
+                false => Err(format!("expected a change for {to}, but it is for {}", change.destination())),
+            });
+            let (content, wrong) = match change {
+                Ok(change) => (Content::Change(Box::new(change)), None),
+                Err(wrong) => (Content::Message(NewMessage::default()), Some(format!("body_bytes: {wrong}"))),
+            };
+            return Ok(Self { key, to, aggregate, bytes, flaw: flaw.or(wrong), content });
+        }
         // PostgreSQL has made numbers and all else to texts.
         let [tags, mut headers] = [("tags", tags), ("headers", headers)].map(|(column, json)| {
             serde_json::from_str(&json).unwrap_or_else(|_| {
@@ -143,11 +183,22 @@ impl Row {
                 (Destination::Queue(queue.unwrap_or_default()), Content::Message(message))
             }
         };
-        Ok(Self { key: RowKey { id: row.try_get(0)?, event_id }, to, aggregate, bytes, flaw, content })
+        Ok(Self { key, to, aggregate, bytes, flaw, content })
     }
 
     pub(crate) fn with_flaw(self, flaw: String) -> Self {
         Self { flaw: Some(flaw), ..self }
+    }
+
+    /// Gives the row a flaw if an SDK has written it for another namespace than the relay's.
+    pub(crate) fn check_namespace(&mut self, relay: &str) {
+        if let Content::Change(change) = &self.content
+            && change.namespace() != relay
+        {
+            let found = shown(change.namespace().as_bytes());
+            self.flaw =
+                Some(format!("expected the relay's namespace {relay}, but the client that wrote it has {found}"));
+        }
     }
 
     /// Adds the row to a commit.
@@ -155,13 +206,14 @@ impl Row {
         match &self.content {
             Content::Message(message) => commit.enqueue(self.to.name(), message.clone()),
             Content::Event(event) => commit.publish(self.to.name(), event.clone()),
+            Content::Change(change) => change.add_to(commit),
         }
     }
 
     #[cfg(test)]
     pub(crate) fn for_test(id: i64, to: Destination, aggregate: &str, bytes: usize) -> Self {
         let content = match &to {
-            Destination::Queue(_) => Content::Message(NewMessage::default()),
+            Destination::Queue(_) | Destination::Saga(_) => Content::Message(NewMessage::default()),
             Destination::Topic(_) => Content::Event(NewEvent::default()),
         };
         Self { key: RowKey { id, event_id: [0; 16] }, to, aggregate: aggregate.to_owned(), bytes, flaw: None, content }

@@ -11,8 +11,8 @@ use std::time::Duration;
 use ticketrail_conninfo::{Connection, Conninfo};
 use tokio::sync::{Mutex, MutexGuard};
 use tokio::time::timeout;
-use tokio_postgres::Row;
 use tokio_postgres::types::{ToSql, Type};
+use tokio_postgres::{Row, SimpleQueryMessage};
 use tokio_stream::StreamExt as _;
 
 use crate::Error;
@@ -70,6 +70,19 @@ impl Session {
         let transaction = Transaction { session: self, patience: SILENCE, is_open: true, _turn: turn };
         transaction.run(&[&self.begin, first].concat()).await?;
         Ok(transaction)
+    }
+
+    /// Runs a query in a transaction of its own, in one round trip. Returns the first column of its first row, as text.
+    pub(crate) async fn first_value(&self, query: &str) -> Result<Option<String>, Error> {
+        let mut transaction =
+            Transaction { session: self, patience: SILENCE, is_open: true, _turn: self.turn.lock().await };
+        let sql = format!("{}; {query}; COMMIT", self.begin);
+        let answers = transaction.answer(self.connection.client.simple_query(&sql)).await?;
+        transaction.is_open = false;
+        // Statements of the beginning have rows, too. Those of the query come last.
+        let of_query = answers.rsplit(|answer| matches!(answer, SimpleQueryMessage::RowDescription(_))).next();
+        let Some([SimpleQueryMessage::Row(row), ..]) = of_query else { return Ok(None) };
+        Ok(row.try_get(0)?.map(str::to_owned))
     }
 }
 

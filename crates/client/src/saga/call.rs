@@ -90,6 +90,11 @@ impl Call {
         self.context.no_effect(code, text)
     }
 
+    /// The link to its worker, for [progress](TaskContext::report_progress) and [stack traces](TaskContext::set_stack_trace).
+    pub fn context(&self) -> &TaskContext {
+        &self.context
+    }
+
     /// The output of an earlier step, from JSON. `None`: the step has no output, or is not before this one.
     ///
     /// ```no_run

@@ -13,6 +13,7 @@ use super::start::{StartCall, Started};
 use super::{Phase, Saga};
 use crate::call::{Attempt, service};
 use crate::format::GIVE_UP_FORMAT;
+use crate::hook::{Operation, Outgoing};
 use crate::queue::Calling;
 use crate::settle::no_outcome;
 use crate::{Client, Error, Position, Reason, Refusal, wire};
@@ -191,7 +192,8 @@ impl IntoFuture for CompleteCall {
             let read = |response: v1::CompleteStepResponse| {
                 Ok(Ok(Completed { duplicate: response.duplicate, position: Position::from_wire(response.position) }))
             };
-            self.client.changing().change(Duration::ZERO, make, send, read).await
+            let outgoing = Outgoing::of_saga(Operation::Signal, request.saga.as_ref());
+            self.client.hooks.send(outgoing, |_| self.client.changing().change(Duration::ZERO, make, send, read)).await
         })
     }
 }
@@ -246,7 +248,8 @@ impl IntoFuture for CancelCall {
                 let position = Position::from_wire(response.position);
                 Ok(Ok(Cancelled::from_wire(&response, position)))
             };
-            self.client.changing().change(Duration::ZERO, make, send, read).await
+            let outgoing = Outgoing::of_saga(Operation::Cancel, self.request.saga.as_ref());
+            self.client.hooks.send(outgoing, |_| self.client.changing().change(Duration::ZERO, make, send, read)).await
         })
     }
 }

@@ -140,7 +140,7 @@ pub(super) fn inbox_failed(error: InboxError) -> TaskError {
 
 /// An output, and the changes that go with it, as the inbox keeps them: so a repeat tells the saga the same as the first
 /// call. They are a commit with an ack in its first place.
-fn encode(output: Output) -> Result<Bytes, TaskError> {
+pub(super) fn encode(output: Output) -> Result<Bytes, TaskError> {
     let Output { bytes, commit } = output;
     let len = bytes.len();
     // After an effect there is no permanent failure: the step must be undone.
@@ -159,7 +159,7 @@ fn encode(output: Output) -> Result<Bytes, TaskError> {
     Ok(result)
 }
 
-fn decode(result: &Bytes) -> Result<Output, TaskError> {
+pub(super) fn decode(result: &Bytes) -> Result<Output, TaskError> {
     let wrong =
         |why: String| TaskError::retry("INBOX", format!("expected a result that this version wrote, but {why}"));
     let mut commit = v1::CommitRequest::decode(result.clone()).map_err(|error| wrong(error.to_string()))?;

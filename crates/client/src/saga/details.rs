@@ -89,6 +89,20 @@ pub struct SagaDetails {
     pub steps: Vec<StepDetails>,
     /// Up to 4 of its open steps, those that are stuck or failing first. A list of sagas has them too.
     pub current: Vec<StepDetails>,
+    /// Why it is being undone, or was. `None`: it is not, or it began to compensate before format 11.
+    pub failure: Option<SagaFailure>,
+}
+
+/// What has made a saga compensate.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct SagaFailure {
+    /// The step that failed; empty: the saga was cancelled, or its deadline passed.
+    pub step: String,
+    /// The code of the step's failure, such as the handler's, or `window`. Without a step: `cancelled` or `deadline`.
+    pub code: String,
+    /// The text of that failure, or the reason of the cancel.
+    pub text: String,
 }
 
 impl SagaDetails {
@@ -104,6 +118,7 @@ impl SagaDetails {
             priority: saga.priority.map_or(4, |priority| u8::try_from(priority).unwrap_or(u8::MAX)),
             headers: take(&mut saga.headers),
             failing: saga.failing,
+            failure: saga.failure.take().map(|v1::SagaFailure { step, code, text }| SagaFailure { step, code, text }),
             current: StepDetails::all(take(&mut saga.current)),
             info: SagaInfo {
                 steps: steps.iter().map(|step| step.status.clone()).collect(),
@@ -118,7 +133,7 @@ impl SagaDetails {
 impl From<SagaInfo> for SagaDetails {
     fn from(info: SagaInfo) -> Self {
         let steps = info.steps.iter().cloned().map(StepDetails::from).collect();
-        Self { info, priority: 4, headers: BTreeMap::new(), failing: false, steps, current: Vec::new() }
+        Self { info, priority: 4, headers: BTreeMap::new(), failing: false, steps, current: Vec::new(), failure: None }
     }
 }
 
@@ -162,6 +177,8 @@ pub struct StepDetails {
     pub no_worker: bool,
     /// Why its queue does not deliver its message, such as a pause, a circuit breaker or a limit.
     pub held_by: Option<String>,
+    /// What the workers of its live message have last reported; empty without [`GetCall::with_payloads`].
+    pub progress: bytes::Bytes,
 }
 
 impl StepDetails {
@@ -187,6 +204,7 @@ impl StepDetails {
             past: take(&mut step.past).into_iter().map(PastAttempts::from_wire).collect(),
             items: step.items.take().map(ItemProgress::from_wire),
             no_worker: step.no_worker,
+            progress: take(&mut step.progress),
             held_by: wire::maybe_text(take(&mut step.held_by)),
             status: StepStatus::from_wire(step),
         }
@@ -218,12 +236,14 @@ pub struct PastAttempts {
     pub failures: u64,
     /// The last of them.
     pub last_failure: Option<FailureRecord>,
+    /// Its stack trace; empty without [`GetCall::with_payloads`].
+    pub stack_trace: String,
 }
 
 impl PastAttempts {
     fn from_wire(past: v1::SagaPastAttempts) -> Self {
-        let v1::SagaPastAttempts { undo, failures, last_failure } = past;
-        Self { undo, failures, last_failure: last_failure.map(FailureRecord::from_wire) }
+        let v1::SagaPastAttempts { undo, failures, last_failure, stack_trace } = past;
+        Self { undo, failures, last_failure: last_failure.map(FailureRecord::from_wire), stack_trace }
     }
 }
 

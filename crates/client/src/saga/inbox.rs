@@ -7,7 +7,7 @@
 mod file;
 mod memory;
 #[cfg(feature = "postgres")]
-pub(super) mod postgres;
+pub(crate) mod postgres;
 mod record;
 mod table;
 

@@ -11,6 +11,7 @@ use ticketrail_proto::{metadata, v1};
 use super::{Phase, Saga};
 use crate::call::{Attempt, service};
 use crate::format::ORDERS_FORMAT;
+use crate::hook::{self, Operation, Outgoing};
 use crate::queue::Calling;
 use crate::{Client, Error, Position, wire};
 
@@ -132,22 +133,32 @@ impl IntoFuture for StartCall {
     type IntoFuture = Calling<Started>;
 
     fn into_future(self) -> Self::IntoFuture {
-        let (client, request) = (self.client.clone(), self.into_wire());
-        Box::pin(async move {
-            let request = request?;
-            check_format(&client, &request).await?;
-            let make = |attempt: Attempt| v1::StartSagaRequest {
-                request_id: Some(attempt.id),
-                fences: client.fences(),
-                ..request.clone()
+        #[cfg(feature = "opentelemetry")]
+        let caller = opentelemetry::Context::current();
+        let starting = async move {
+            let (client, saga) = (&self.client.clone(), self.request.as_ref().map_err(Error::clone)?.saga.as_ref());
+            let outgoing = Outgoing::of_saga(Operation::Start, saga);
+            let call = move |headers| async move {
+                let mut request = self.into_wire()?;
+                hook::add(&mut request.headers, &headers);
+                check_format(client, &request).await?;
+                let make = |attempt: Attempt| v1::StartSagaRequest {
+                    request_id: Some(attempt.id),
+                    fences: client.fences(),
+                    ..request.clone()
+                };
+                let send = async |channel, request| service!(SagaServiceClient, channel).start_saga(request).await;
+                let read = |mut response: v1::StartSagaResponse| {
+                    let position = Position::from_wire(response.position.take());
+                    Ok(Ok(Started::from_wire(response, position)))
+                };
+                client.changing().change(Duration::ZERO, make, send, read).await
             };
-            let send = async |channel, request| service!(SagaServiceClient, channel).start_saga(request).await;
-            let read = |mut response: v1::StartSagaResponse| {
-                let position = Position::from_wire(response.position.take());
-                Ok(Ok(Started::from_wire(response, position)))
-            };
-            client.changing().change(Duration::ZERO, make, send, read).await
-        })
+            client.hooks.send(outgoing, call).await
+        };
+        #[cfg(feature = "opentelemetry")]
+        let starting = opentelemetry::trace::FutureExt::with_context(starting, caller);
+        Box::pin(starting)
     }
 }
 

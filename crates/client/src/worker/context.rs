@@ -1,11 +1,19 @@
 //! What a worker and a running handler tell each other.
 
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
+use bytes::Bytes;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 use tokio::sync::watch;
 
 use super::TaskError;
+use crate::{Delivery, Report};
 
+/// The maximum size of a progress, in bytes.
+const PROGRESS: usize = 1 << 10;
+/// The maximum size of a stack trace, in bytes.
+const STACK_TRACE: usize = 4 << 10;
 /// The longest hold that a handler can ask for. The server takes no more.
 const DELAY_MAX: Duration = Duration::from_secs(366 * 24 * 3_600);
 
@@ -21,6 +29,12 @@ struct State {
     /// The failure that vouches for all attempts.
     no_effect: Option<TaskError>,
     replayed: bool,
+    #[cfg_attr(not(feature = "postgres"), expect(dead_code, reason = "only processed markers need it"))]
+    first_enqueued_at: SystemTime,
+    /// The progress of earlier attempts.
+    earlier_progress: Bytes,
+    /// What this attempt has reported.
+    report: Report,
 }
 
 impl TaskContext {
@@ -57,23 +71,71 @@ impl TaskContext {
         self.0.borrow().replayed
     }
 
+    /// Reports how far the work has come, as JSON of at most 1 KiB. The worker sends the latest value within about a second, and with
+    /// a failure or a release. Later attempts get it from [`TaskContext::earlier_progress`], and `rail msg get` shows it.
+    ///
+    /// # Errors
+    /// A retry with the code `PROGRESS` if the value cannot be written as JSON, or is too large.
+    pub fn report_progress<T: Serialize + ?Sized>(&self, progress: &T) -> Result<(), TaskError> {
+        let wrong = |but| {
+            TaskError::retry("PROGRESS", format!("expected a progress of at most {PROGRESS} bytes of JSON, but {but}"))
+        };
+        let json = crate::json::to_vec(progress).map_err(|error| wrong(error.to_string()))?;
+        if json.len() > PROGRESS {
+            return Err(wrong(format!("it has {}", json.len())));
+        }
+        self.0.send_modify(|state| state.report.progress = json.into());
+        Ok(())
+    }
+
+    /// The last progress that an earlier attempt has reported. What it reported just before a crash may be missing.
+    ///
+    /// # Errors
+    /// A retry with the code `DECODE` if it is no `T`.
+    pub fn earlier_progress<T: DeserializeOwned>(&self) -> Result<Option<T>, TaskError> {
+        let json = Some(self.0.borrow().earlier_progress.clone()).filter(|json| !json.is_empty());
+        let wrong = |error| TaskError::retry("DECODE", format!("expected the earlier progress as JSON, but {error}"));
+        json.map(|json| serde_json::from_slice(&json).map_err(wrong)).transpose()
+    }
+
+    /// Sets the stack trace that goes with the handler's failure, such as the backtrace of an `anyhow::Error`. It is cut to 4 KiB.
+    pub fn set_stack_trace(&self, stack_trace: impl ToString) {
+        let mut text = stack_trace.to_string();
+        text.truncate(text.floor_char_boundary(STACK_TRACE));
+        self.0.send_modify(|state| state.report.stack_trace = text);
+    }
+
+    pub(super) fn report(&self) -> Report {
+        self.0.borrow().report.clone()
+    }
+
+    /// Waits until the handler has reported another progress than `sent`.
+    pub(super) async fn progress_differs_from(&self, sent: &Bytes) {
+        // This cannot fail: `self` has the sender.
+        let _ = self.0.subscribe().wait_for(|state| state.report.progress != *sent).await;
+    }
+
+    #[cfg(feature = "postgres")]
+    pub(crate) fn first_enqueued_at(&self) -> SystemTime {
+        self.0.borrow().first_enqueued_at
+    }
+
     /// Whether this is the failure that [`TaskContext::no_effect`] has made.
     pub(super) fn vouches_for(&self, error: &TaskError) -> bool {
         self.0.borrow().no_effect.as_ref() == Some(error)
     }
 
-    pub(super) fn new(lease_ends: Instant) -> Self {
+    pub(super) fn new(delivery: &Delivery) -> Self {
         Self(watch::Sender::new(State {
             must_stop: false,
-            lease_ends,
+            lease_ends: delivery.lease_ends(),
             delay: Duration::ZERO,
             no_effect: None,
-            replayed: false,
+            replayed: delivery.replayed,
+            first_enqueued_at: delivery.first_enqueued_at(),
+            earlier_progress: delivery.progress.clone(),
+            report: Report::default(),
         }))
-    }
-
-    pub(super) fn set_replayed(&self, replayed: bool) {
-        self.0.send_modify(|state| state.replayed = replayed);
     }
 
     pub(super) fn request_stop(&self) {

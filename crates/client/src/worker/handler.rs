@@ -10,6 +10,7 @@ use tokio::sync::{oneshot, watch};
 use super::phase::Phase;
 use super::thread::Owned;
 use super::{Output, Task, TaskContext, TaskError, caught};
+use crate::hook::Hooks;
 use crate::retry;
 
 /// What a handler has returned. `None`: it did not begin, or it was dropped.
@@ -19,28 +20,27 @@ pub(super) type Handled = Option<Result<Output, TaskError>>;
 pub(super) type Start = Box<dyn Fn(Task, TaskContext) -> Running + Send + Sync>;
 
 /// Returns a function that starts `handler` in the current runtime, from any thread.
-pub(super) fn in_this_runtime<H, F, O>(handler: H, phases: watch::Receiver<Phase>) -> Start
+pub(super) fn in_this_runtime<H, F, O>(handler: H, hooks: Hooks, phases: watch::Receiver<Phase>) -> Start
 where
     H: Fn(Task, TaskContext) -> F + Send + Sync + 'static,
     F: Future<Output = Result<O, TaskError>> + Send + 'static,
     O: Into<Output> + Send + 'static,
 {
-    let (runtime, shared) = (Handle::current(), Arc::new((handler, phases)));
+    let (runtime, shared) = (Handle::current(), Arc::new((handler, hooks, phases)));
     Box::new(move |task, context| {
         let (shared, (begins, began)) = (Arc::clone(&shared), oneshot::channel());
         let claim = Arc::new(AtomicBool::new(false));
         let is_claimed = Arc::clone(&claim);
         let handling = async move {
-            let (handler, phases) = &*shared;
+            let (handler, hooks, phases) = &*shared;
             // Another handler may have blocked the runtime until after the stop.
             if is_claimed.swap(true, Ordering::SeqCst) || *phases.borrow() > Phase::Working {
                 return None;
             }
             let _ = begins.send(retry::now());
             let handle = |task| caught(|task| handler(task, context), task);
-            #[cfg(feature = "opentelemetry")]
-            let handle = |task| crate::trace::process(task, handle);
-            Some(handle(task).await)
+            // A hook may panic, too.
+            Some(caught(|task| hooks.handle(task, handle), task).await)
         };
         Running { task: Some(Owned(runtime.spawn(handling))), began: Some(began), claim }
     })

@@ -106,8 +106,7 @@ pub(super) struct Shared {
 
 /// Waits for a slot, runs the handler, and settles the message.
 pub(super) async fn run(shared: Arc<Shared>, delivery: Delivery, place: Place) -> Ended {
-    let context = TaskContext::new(delivery.lease_ends());
-    context.set_replayed(delivery.replayed);
+    let context = TaskContext::new(&delivery);
     let lease = Lease::new(&delivery, shared.options.lease, &shared.extensions, context.clone());
     Job { shared: &shared, delivery, lease, context, phases: shared.phases.clone(), rest: Duration::ZERO }
         .run(place)
@@ -222,6 +221,7 @@ impl<'a> Job<'a> {
 
     /// Sends a settlement, and keeps the lease until it is answered.
     async fn settle(&mut self, settlement: Settlement) -> Result<Settled, Error> {
+        let settlement = settlement.reporting(self.context.report());
         if settlement.is_long() {
             return self.settle_alone(settlement).await;
         }
@@ -231,6 +231,7 @@ impl<'a> Job<'a> {
 
     /// The same in a request of its own, because the server may refuse the whole request for it.
     async fn settle_alone(&mut self, settlement: Settlement) -> Result<Settled, Error> {
+        let settlement = settlement.reporting(self.context.report());
         // Few jobs need this large future.
         self.lease.during(Box::pin(settle_one(self.delivery.client(), settlement))).await
     }
@@ -270,8 +271,8 @@ impl<'a> Job<'a> {
     async fn fail(&mut self, error: TaskError) -> Ended {
         let no_effect = self.context.vouches_for(&error);
         match error {
-            TaskError::Retry { code, text, delay: Some(UNTIL_AN_OPERATOR) } if code == "OUTPUT" => {
-                self.fail_after_work("OUTPUT", text).await
+            TaskError::Retry { code, text, delay: Some(UNTIL_AN_OPERATOR) } if code == "OUTPUT" || code == "COMMIT" => {
+                self.fail_after_work(&code, text).await
             }
             TaskError::Retry { code, text, delay } => self.retry(code, text, delay).await,
             TaskError::Permanent { code, text } => self.reject(code, text, no_effect).await,
@@ -341,7 +342,7 @@ impl<'a> Job<'a> {
     async fn commit(&mut self, commit: Commit) -> Ended {
         loop {
             // A commit may wait for room on a full queue.
-            match self.lease.during(commit.clone().send()).await {
+            match self.lease.during(commit.clone().send_with_ack()).await {
                 Ok(_) => return Ended::Acked,
                 // The work is done, so this is sent for as long as the lease lasts, like a plain ack. It can't take effect twice:
                 // after the first time the lease is over.

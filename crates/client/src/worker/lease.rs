@@ -11,6 +11,8 @@ use crate::{Delivery, Error, Reason, retry, wire};
 
 /// The pause after a failed extension, and the shortest time between two.
 const EXTENSION_GAP_MIN: Duration = Duration::from_millis(100);
+/// How long a new progress waits for its extension. Later ones replace it meanwhile.
+const PROGRESS_DELAY: Duration = Duration::from_secs(1);
 /// How long the lease of a step lasts at most once its saga is being undone. The server cuts it to that.
 const LAST_MINUTE: Duration = Duration::from_secs(60);
 
@@ -31,6 +33,8 @@ pub(super) struct Lease<'a> {
     refused: Option<Error>,
     /// Hears of each new end.
     context: TaskContext,
+    /// The progress that the server has.
+    progress: Bytes,
 }
 
 impl<'a> Lease<'a> {
@@ -42,7 +46,7 @@ impl<'a> Lease<'a> {
     ) -> Self {
         let third = (length.unwrap_or_else(|| delivery.lease_remaining()) / 3).max(EXTENSION_GAP_MIN);
         let (token, ends) = (delivery.token.clone(), delivery.lease_ends());
-        Self { extensions, token, length, ends, third, refused: None, context }
+        Self { extensions, token, length, ends, third, refused: None, context, progress: Bytes::new() }
     }
 
     pub(super) fn ends(&self) -> Instant {
@@ -58,7 +62,7 @@ impl<'a> Lease<'a> {
         if self.remaining().is_zero() { self.extend().await } else { Ok(()) }
     }
 
-    /// Extends the lease whenever a third of it is over, until it is lost.
+    /// Extends the lease whenever a third of it is over, or there is a new progress, until it is lost.
     pub(super) async fn keep(&mut self) -> Lost {
         loop {
             if let Some(error) = &self.refused {
@@ -66,7 +70,15 @@ impl<'a> Lease<'a> {
                 return Lost(error.clone());
             }
             // The lease has also run while the delivery was on its way.
-            tokio::time::sleep(self.remaining().saturating_sub(self.third * 2).max(EXTENSION_GAP_MIN)).await;
+            let due = tokio::time::sleep(self.remaining().saturating_sub(self.third * 2).max(EXTENSION_GAP_MIN));
+            let reported = async {
+                self.context.progress_differs_from(&self.progress).await;
+                tokio::time::sleep(PROGRESS_DELAY).await;
+            };
+            tokio::select! {
+                () = due => {}
+                () = reported => {}
+            }
             if let Err(lost) = self.extend().await {
                 return lost;
             }
@@ -88,10 +100,13 @@ impl<'a> Lease<'a> {
 
     async fn extend(&mut self) -> Result<(), Lost> {
         // A repeat may return the outcome of an earlier attempt. So what is left counts from now.
-        let asked_at = retry::now();
-        let extension = v1::Extension { lease_token: self.token.clone(), lease: self.length.map(wire::to_duration) };
+        let (asked_at, latest) = (retry::now(), self.context.report().progress);
+        let progress = if latest == self.progress { Bytes::new() } else { latest.clone() };
+        let extension =
+            v1::Extension { lease_token: self.token.clone(), lease: self.length.map(wire::to_duration), progress };
         match self.extensions.send(extension, self.ends).await {
             Ok(left) => {
+                self.progress = latest;
                 self.third = (left / 3).max(EXTENSION_GAP_MIN);
                 self.ends_at(asked_at + left);
             }

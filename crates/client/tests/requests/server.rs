@@ -114,7 +114,7 @@ impl QueueService for Server {
             failures: 1,
             saga: None,
             limited: false,
-            own_limits_only: false,
+            ..Default::default()
         };
         self.note(|came| came.receives.push(request));
         let position = Some(v1::Position { index: 5, ..Default::default() });

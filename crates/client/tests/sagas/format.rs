@@ -40,6 +40,7 @@ cluster! {
     transfer_leader(TransferLeaderRequest) -> TransferLeaderResponse;
     add_raft_group(AddRaftGroupRequest) -> AddRaftGroupResponse;
     finalize_upgrade(FinalizeUpgradeRequest) -> FinalizeUpgradeResponse;
+    advance_clock(AdvanceClockRequest) -> AdvanceClockResponse;
 }
 
 fn order(step: Step) -> Definition {

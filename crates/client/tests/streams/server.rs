@@ -451,6 +451,7 @@ impl Server {
                 saga: held.saga.clone(),
                 limited,
                 own_limits_only,
+                ..Default::default()
             });
         }
         let leased = inner.messages.values().filter(|held| matches!(held.state, State::Leased(at) if at >= now));

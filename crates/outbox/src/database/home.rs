@@ -96,6 +96,15 @@ impl Database {
         }
     }
 
+    /// Forgets where the rows go, if relays with this singleton have decided that. One that still works then ends.
+    pub(crate) async fn forget_home_of(&self, singleton: &str) -> Result<(), Error> {
+        let transaction = self.begin().await?;
+        transaction
+            .execute("DELETE FROM ticketrail_outbox_home WHERE singleton = $1", &[(&singleton, Type::TEXT)])
+            .await?;
+        transaction.commit().await
+    }
+
     /// Forgets where the rows go. The next relay says it anew.
     pub(crate) async fn leave_home(&self) -> Result<Option<Home>, Error> {
         let transaction = self.begin().await?;

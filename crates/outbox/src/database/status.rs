@@ -13,6 +13,9 @@ use crate::{Error, HeldUp, Refused, ShardStatus, Status};
 pub(crate) const COUNTED: u64 = 100_000;
 /// The refused rows that a status shows, and the rows that wait for a full queue or the like.
 const SHOWN: i64 = 10;
+/// Where a row goes, such as `queue orders`. A row of an SDK says so itself.
+const TO: &str =
+    "CASE WHEN queue LIKE '@% %' THEN substr(queue, 2) ELSE coalesce('queue ' || queue, 'topic ' || topic) END";
 
 impl Database {
     pub(crate) async fn status(&self) -> Result<Status, Error> {
@@ -36,8 +39,7 @@ impl Database {
             "SELECT count(*) FROM (SELECT FROM ticketrail_outbox WHERE error IS NOT NULL LIMIT {COUNTED}) AS refused"
         );
         let refused: i64 = transaction.one(&sql, &[]).await?.try_get(0)?;
-        let [to, error, waits_for] = ["coalesce('queue ' || queue, 'topic ' || topic)", "error", "waits_for"]
-            .map(|text| self.encoding.stored(text));
+        let [to, error, waits_for] = [TO, "error", "waits_for"].map(|text| self.encoding.stored(text));
         let sql = format!(
             "SELECT id, event_id::text, {to}, {error} FROM ticketrail_outbox WHERE error IS NOT NULL ORDER BY id LIMIT {SHOWN}"
         );

@@ -1,6 +1,7 @@
 //! Reads the rows of a pass.
 
 use std::collections::VecDeque;
+use std::ops::RangeInclusive;
 
 use tokio_postgres::types::Type;
 
@@ -44,6 +45,16 @@ impl Database {
         let stored = first(&transaction, &columns, shard, left_out, CAREFUL_PASS).await?;
         let rows = self.convert(&transaction, stored.iter().map(Row::read).collect::<Result<_, _>>()?).await?;
         transaction.commit().await.map(|()| rows)
+    }
+
+    /// The highest id that waits in these shards. It costs one round trip and one step in an index.
+    pub(crate) async fn newest(&self, shards: RangeInclusive<i16>) -> Result<Option<i64>, Error> {
+        let (first, last) = shards.into_inner();
+        let sql = format!(
+            "SELECT id FROM ticketrail_outbox WHERE {WAITS} AND shard BETWEEN {first} AND {last} \
+             ORDER BY shard DESC, id DESC LIMIT 1"
+        );
+        Ok(self.session.first_value(&sql).await?.and_then(|id| id.parse().ok()))
     }
 
     /// Moves rows of shards that are gone to this one, if it is theirs: such as rows that were marked as unsent after the
@@ -106,9 +117,11 @@ async fn first(
     let (mut queues, mut topics) = (Vec::new(), Vec::new());
     for to in left_out {
         match to {
-            Destination::Queue(name) => queues.push(name.as_str()),
-            Destination::Topic(name) => topics.push(name.as_str()),
+            Destination::Queue(name) => queues.push(name.clone()),
+            Destination::Topic(name) => topics.push(name.clone()),
+            Destination::Saga(_) => {}
         }
+        queues.push(to.as_change());
     }
     // Only the index of waiting rows has this order. With `shard = $1` and the order of ids alone, PostgreSQL could take the
     // primary key, and read all rows that were ever sent.

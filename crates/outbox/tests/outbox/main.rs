@@ -2,6 +2,7 @@
 
 mod hosting;
 mod shop;
+mod test_node;
 
 use std::collections::BTreeSet;
 use std::io::{Read as _, Write as _};

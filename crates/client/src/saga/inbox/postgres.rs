@@ -1,10 +1,11 @@
 //! An inbox in PostgreSQL, so that a participant's record and its own change can be one transaction.
 
+mod markers;
 mod outage;
 mod pool;
 
 use std::borrow::Cow;
-use std::sync::Arc;
+use std::sync::{Arc, Once};
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
@@ -17,6 +18,7 @@ use tokio_postgres::{Client, Row};
 use self::outage::is_outage;
 use self::pool::{Connect, Pool, Pooled};
 use super::{Inbox, InboxError, Record, State};
+use crate::hook::Operation;
 use crate::saga::call::{Call, Handling};
 use crate::saga::{Participant, contract, participant};
 use crate::{Output, TaskError, retry};
@@ -34,6 +36,24 @@ const ROLLBACK: Duration = Duration::from_secs(1);
 const OPEN_GUARD: &str = "DECLARE ticketrail_guard NO SCROLL CURSOR WITH HOLD FOR \
                           SELECT current_setting('a handler must not commit the transaction of the Ticketrail inbox')";
 const CLOSE_GUARD: &str = "CLOSE ticketrail_guard";
+
+tokio::task_local! {
+    /// Set while a handler runs in the inbox's transaction.
+    static IN_TRANSACTION: ();
+}
+
+/// Warns once if a handler makes a direct call in the inbox's transaction.
+pub(crate) fn warn_in_transaction(operation: Operation) {
+    static WARNED: Once = Once::new();
+    if IN_TRANSACTION.try_with(|()| ()).is_ok() {
+        WARNED.call_once(|| {
+            tracing::warn!(
+                operation = operation.as_str(),
+                "a direct call inside a transaction takes effect even if the transaction rolls back; use the outbox, or return a commit"
+            );
+        });
+    }
+}
 
 /// An inbox in the table `ticketrail_inbox` of a PostgreSQL database. Any number of workers can share it.
 ///
@@ -80,6 +100,8 @@ pub struct PostgresInbox {
     pool: Arc<Pool>,
     /// Statements for the start of each transaction.
     settings: Arc<str>,
+    /// How long processed markers are kept.
+    keep_markers: Duration,
 }
 
 impl PostgresInbox {
@@ -105,7 +127,7 @@ impl PostgresInbox {
                 Ok((connection.client, Some(connection.task)))
             })
         });
-        Ok(Self { pool: Arc::new(Pool::new(CONNECTIONS, connect)), settings })
+        Ok(Self { pool: Arc::new(Pool::new(CONNECTIONS, connect)), settings, keep_markers: markers::KEEP })
     }
 
     /// An inbox with connections of your own, such as ones that log in with a token. It opens up to `connections` at a time. `connect` must
@@ -130,7 +152,7 @@ impl PostgresInbox {
             let connecting = connect();
             Box::pin(async move { Ok((connecting.await.map_err(store)?, None)) })
         });
-        Self { pool: Arc::new(Pool::new(connections, connect)), settings: "".into() }
+        Self { pool: Arc::new(Pool::new(connections, connect)), settings: "".into(), keep_markers: markers::KEEP }
     }
 
     /// Creates the table, unless it exists. The user must be allowed to create tables.
@@ -147,12 +169,12 @@ impl PostgresInbox {
 
     /// Forgets what changed last longer than `keep` ago, and returns how many records that were. Call it once a day or so. Make
     /// `keep` longer than the longest saga, and than a message can wait for a worker, such as 30 days. Records of calls that did
-    /// not end are kept for at least 400 days.
+    /// not end are kept for at least 400 days. [Processed markers](PostgresInbox::keep_markers) are left alone.
     ///
     /// # Errors
     /// If the database does not answer.
     pub async fn forget(&self, keep: Duration) -> Result<u64, InboxError> {
-        let sql = "DELETE FROM ticketrail_inbox WHERE changed_at < now() - make_interval(secs => $1) AND \
+        let sql = "DELETE FROM ticketrail_inbox WHERE key NOT LIKE '|%' AND changed_at < now() - make_interval(secs => $1) AND \
                    (state IN ('failed', 'done', 'undone') OR changed_at < now() - interval '400 days')";
         let db = self.begin(IDLE).await?;
         let forgotten = db.execute_typed(sql, &[(&keep.as_secs_f64(), Type::FLOAT8)]).await.map_err(store)?;
@@ -233,7 +255,7 @@ impl Transaction {
     /// Runs a handler, and makes sure that it leaves the transaction open.
     async fn guarded(&self, handling: impl Future<Output = Result<Output, TaskError>>) -> Result<Output, TaskError> {
         self.run(OPEN_GUARD).await.map_err(contract::inbox_failed)?;
-        let output = match handling.await {
+        let output = match IN_TRANSACTION.scope((), handling).await {
             Err(TaskError::Retry { code, text, .. })
                 if is_outage(&code) || (code == "DATABASE" && self.is_closed()) =>
             {

@@ -1,0 +1,118 @@
+//! The change in a row: a commit with one part. The SDKs write it, and the relay reads it.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use prost::Message as _;
+use ticketrail_proto::v1;
+use ticketrail_proto::v1::new_message::Available;
+use ticketrail_proto::v1::saga_part::Change as SagaChange;
+
+use crate::hook::Operation;
+use crate::{Commit, wire};
+
+/// What a change of a saga does, and to which. `None`: the outbox does not take it.
+pub(super) fn of_saga(part: &v1::SagaPart) -> Option<(Operation, &v1::SagaKey)> {
+    match part.change.as_ref()? {
+        SagaChange::Start(start) => Some((Operation::Start, start.saga.as_ref()?)),
+        SagaChange::Complete(complete) => Some((Operation::Signal, complete.saga.as_ref()?)),
+        SagaChange::Cancel(cancel) => Some((Operation::Cancel, cancel.saga.as_ref()?)),
+        SagaChange::Retry(_) => None,
+    }
+}
+
+/// The columns `queue` and `aggregate` of a change. Both are empty if it is none that the outbox takes.
+pub(super) fn address(parts: &v1::CommitRequest) -> (String, &str) {
+    let others = parts.settle.len() + parts.cancel.len() + parts.reschedule.len();
+    let found = match (&parts.enqueue[..], &parts.publish[..], &parts.saga[..], others) {
+        ([part], [], [], 0) => part.message.as_ref().map(|message| ("queue", &part.queue, &message.group)),
+        ([], [part], [], 0) => part.event.as_ref().map(|event| ("topic", &part.topic, &event.aggregate_id)),
+        ([], [], [part], 0) => of_saga(part).map(|(_, saga)| ("saga", &saga.definition, &saga.id)),
+        _ => None,
+    };
+    found.map_or_else(Default::default, |(kind, name, aggregate)| (format!("@{kind} {name}"), aggregate.as_str()))
+}
+
+/// A change that an SDK has written. Only the relay needs this.
+#[derive(Debug, Clone)]
+pub struct Change(v1::CommitRequest);
+
+impl Change {
+    /// Reads the column `body_bytes`.
+    ///
+    /// # Errors
+    /// If it is not one send, publish, start, signal or cancel.
+    pub fn decode(bytes: Bytes) -> Result<Self, String> {
+        let parts =
+            v1::CommitRequest::decode(bytes).map_err(|error| format!("expected a change of an SDK, but {error}"))?;
+        if address(&parts).0.is_empty() {
+            return Err("expected one send, publish, start, signal or cancel, but got something else".to_owned());
+        }
+        Ok(Self(parts))
+    }
+
+    /// What the column `queue` must be.
+    pub fn destination(&self) -> String {
+        address(&self.0).0
+    }
+
+    /// The namespace of the client that has written it.
+    pub fn namespace(&self) -> &str {
+        if self.0.namespace.is_empty() { "default" } else { &self.0.namespace }
+    }
+
+    /// Counts a message's delay and time to live from when the row was written, `age` ago.
+    #[must_use]
+    pub fn aged(mut self, age: Duration) -> Self {
+        for message in self.0.enqueue.iter_mut().filter_map(|part| part.message.as_mut()) {
+            let ready_for = match &mut message.available {
+                Some(Available::Delay(delay)) => {
+                    let Some(whole) = wire::duration(*delay) else { continue };
+                    *delay = wire::to_duration(whole.saturating_sub(age));
+                    age.saturating_sub(whole)
+                }
+                Some(Available::AvailableAt(_)) => Duration::ZERO,
+                None => age,
+            };
+            if let Some(ttl) = message.ttl.and_then(wire::duration) {
+                message.ttl = Some(wire::to_duration(ttl.saturating_sub(ready_for).max(Duration::from_millis(1))));
+            }
+        }
+        self
+    }
+
+    /// Gives a message without a dedup id, or an event without an id, this one.
+    #[must_use]
+    pub fn with_default_id(mut self, id: &str) -> Self {
+        let messages = self.0.enqueue.iter_mut().filter_map(|part| Some(&mut part.message.as_mut()?.dedup_id));
+        let events = self.0.publish.iter_mut().filter_map(|part| Some(&mut part.event.as_mut()?.event_id));
+        messages.chain(events).filter(|own| own.is_empty()).for_each(|own| id.clone_into(own));
+        self
+    }
+
+    /// Adds it to a commit.
+    pub fn add_to(&self, commit: Commit) -> Commit {
+        commit.with_parts_of(self.0.clone())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_delay_and_a_time_to_live_count_from_the_write() {
+        let seconds = |count| wire::to_duration(Duration::from_secs(count));
+        let message = v1::NewMessage {
+            available: Some(Available::Delay(seconds(60))),
+            ttl: Some(seconds(30)),
+            ..Default::default()
+        };
+        let enqueue = vec![v1::Enqueue { queue: "mail".to_owned(), message: Some(message) }];
+        let change = Change(v1::CommitRequest { enqueue, ..Default::default() });
+        for (age, delay, ttl) in [(10, 50, 30), (70, 0, 20)] {
+            let aged = change.clone().aged(Duration::from_secs(age)).0.enqueue.remove(0).message.expect("a message");
+            assert_eq!((aged.available, aged.ttl), (Some(Available::Delay(seconds(delay))), Some(seconds(ttl))));
+        }
+    }
+}

@@ -1,0 +1,36 @@
+//! The clock of a node for tests.
+
+use std::time::{Duration, SystemTime};
+
+use ticketrail_proto::v1;
+use ticketrail_proto::v1::cluster_service_client::ClusterServiceClient;
+use tonic::Request;
+
+use crate::call::service;
+use crate::retry::Ended;
+use crate::{Admin, Error, retry, wire};
+
+/// How long the node may take. Each due event costs it a few milliseconds, and each handler its real time.
+const ADVANCE: Duration = Duration::from_secs(3_600);
+
+impl Admin {
+    /// Advances the clock of a node that was started with `rail dev --for-tests`, and returns its time. Time moves from one due event
+    /// to the next, and waits for workers in between: for up to `patience` if a handler makes no progress.
+    ///
+    /// # Errors
+    /// [`Reason::ClusterUnsafe`](crate::Reason::ClusterUnsafe) for any other node. The call is not retried.
+    pub async fn advance_clock(&self, by: Duration, patience: Duration) -> Result<SystemTime, Error> {
+        let request =
+            v1::AdvanceClockRequest { by: Some(wire::to_duration(by)), patience: Some(wire::to_duration(patience)) };
+        let send = async |channel, request| service!(ClusterServiceClient, channel).advance_clock(request).await;
+        let began = retry::now();
+        let ended = self.client().reading().attempt(Request::new(request), ADVANCE, ADVANCE, send).await;
+        let waited = retry::now().saturating_duration_since(began);
+        match ended {
+            Ok(answer) => Ok(wire::some_time(answer.now)),
+            Err(Ended::Refused(refusal)) => Err(Error::Refused(refusal)),
+            Err(Ended::NotSent(last)) => Err(Error::Unavailable { last, waited, reason: None }),
+            Err(Ended::Unknown(last)) => Err(Error::Unknown { last, waited }),
+        }
+    }
+}
