@@ -65,6 +65,9 @@ pub(crate) struct File {
     /// A note on each value that is rounded.
     #[serde(skip)]
     pub(crate) rounded: Vec<Mistake>,
+    /// Whether it is the definition of one saga, and so says nothing of what else should exist.
+    #[serde(skip)]
+    pub(crate) is_one_saga: bool,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -113,6 +116,17 @@ impl File {
             Syntax::Toml => Node::from_toml(text)?,
             Syntax::Yaml => yaml::parse(text)?,
         };
+        // A file for `rail saga apply`.
+        if syntax == Syntax::Yaml && root.entry("saga").is_some() && root.entry("steps").is_some() {
+            let saga = SagaFile::parse(text)?;
+            let (rounded, name) = (saga.rounded(), saga.definition.name().to_owned());
+            return Ok(Self {
+                sagas: Some(Sagas(BTreeMap::from([(name, saga)]))),
+                rounded,
+                is_one_saga: true,
+                ..Self::default()
+            });
+        }
         let mut file: Self = root.read()?;
         file.rounded = precision::notes(&root);
         file.sagas = Sagas::read(&root)?;
@@ -154,7 +168,7 @@ pub(crate) struct Topology {
 impl Topology {
     /// Adds the content of a file. Queues without a namespace belong to `own`.
     pub(crate) fn add(&mut self, file: File, own: &str) -> Result<(), String> {
-        let File { queues, dependencies, topics, sagas, schedules, namespaces, rounded: _ } = file;
+        let File { queues, dependencies, topics, sagas, schedules, namespaces, rounded: _, is_one_saga: _ } = file;
         self.add_queues(own, queues)?;
         self.add_dependencies(own, dependencies)?;
         self.add_topics(own, topics)?;

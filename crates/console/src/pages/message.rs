@@ -27,8 +27,9 @@ pub(crate) struct Asked {
 
 /// Shows the page.
 pub(crate) async fn show(look: Look, Asked { id }: Asked) -> Result<Page, Problem> {
-    let (head, live) = match look.client.get(&id).await? {
-        Found::Message(info) => (actions(&look, &info), message(&look, &info)),
+    let details = look.client.get_details(&id).await?;
+    let (head, live) = match details.found {
+        Found::Message(info) => (actions(&look, &info), message(&look, &info, &details.report)),
         Found::Done(outcome) => (html! {}, done(&look, &outcome)),
     };
     let rest = rail::same(&look, "msg get", &[&id]);
@@ -73,7 +74,7 @@ fn actions(look: &Look, info: &MessageInfo) -> Markup {
     }
 }
 
-fn message(look: &Look, info: &MessageInfo) -> Markup {
+fn message(look: &Look, info: &MessageInfo, report: &ticketrail_client::Report) -> Markup {
     let Message {
         id,
         queue,
@@ -165,7 +166,11 @@ fn message(look: &Look, info: &MessageInfo) -> Markup {
             ("Size", Some(html! { (size(info.size_bytes)) })),
             ("Media type", some(content_type)),
         ]))
+        @if !report.progress.is_empty() { section { h2 { "Progress" } (body::shown(&report.progress, None)) } }
         (failures(look, &info.history))
+        @if !report.stack_trace.is_empty() {
+            section { h2 { "Stack trace of the last failure" } (body::shown(report.stack_trace.as_bytes(), None)) }
+        }
         section { h2 { "Body" } (body::shown(body, Some(&look.url("/message/body", [("id", id.as_str())])))) }
     }
 }

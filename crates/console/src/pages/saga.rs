@@ -117,6 +117,7 @@ fn live(look: &Look, saga: &SagaDetails, plan: &[Plan]) -> Markup {
         (facts([
             ("Where", Some(html! { (super::sagas::phase(saga)) " " (since(saga.phase_since, look.now)) })),
             ("Status", some(&saga.status)),
+            ("Undone for", saga.failure.as_ref().map(|failure| html! { (failure.step) " " (why(&failure.code, &failure.text)) })),
             ("Next deadline", deadline(look, saga, plan)),
             ("Started", Some(html! { (ago(saga.started_at, look.now)) " with version " (saga.version) })),
             (
@@ -241,7 +242,7 @@ fn timeline(saga: &SagaInfo) -> Markup {
 }
 
 /// The input, and what the steps have returned.
-fn payloads(look: &Look, saga: &SagaInfo) -> Markup {
+fn payloads(look: &Look, saga: &SagaDetails) -> Markup {
     html! {
         section {
             h2 { "Input" }
@@ -256,6 +257,17 @@ fn payloads(look: &Look, saga: &SagaInfo) -> Markup {
                     @if step.state != StepState::Done { (chip("", &step.state.as_str().replace('_', " "))) }
                 }
                 (body::shown(&step.output, None))
+            }
+        }
+        @for step in &saga.steps {
+            @if !step.progress.is_empty() {
+                section { h2 { "Progress of " (step.name) } (body::shown(&step.progress, None)) }
+            }
+            @for past in step.past.iter().filter(|past| !past.stack_trace.is_empty()) {
+                section {
+                    h2 { "Stack trace of " @if past.undo { "the undo of " } (step.name) }
+                    (body::shown(past.stack_trace.as_bytes(), None))
+                }
             }
         }
         (rail::shown(

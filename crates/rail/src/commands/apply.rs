@@ -184,6 +184,11 @@ async fn plan(client: &Client, files: &Files) -> Result<Vec<Change>, Failure> {
         let next = "the keys and values are described in https://github.com/ticketrail/ticketrail/blob/main/docs/how-to/queues-from-a-file.md";
         let wrong = |mistake: Mistake| Failure::usage(mistake.in_file(input::name(file)), next);
         let read = parse(file, &input::text(file)?).map_err(wrong)?;
+        if read.is_one_saga && files.prune {
+            let what =
+                format!("expected a file with everything to keep for --prune, but {} has one saga", input::name(file));
+            return Err(Failure::usage(what, "leave --prune out, or put the saga under `sagas:` in such a file"));
+        }
         if read == File::default() {
             output::say(format!("{} names nothing; is it the right file?", input::name(file)));
         }

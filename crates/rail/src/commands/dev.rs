@@ -1,28 +1,66 @@
-//! `rail dev`: one node for trials.
+//! `rail dev`: one node for trials and for tests.
+
+mod relay;
 
 use std::net::SocketAddr;
 
 use clap::Args;
-use ticketrail_server::{Addresses, Config};
+use ticketrail_server::{Addresses, Config, TestClock};
+use tokio::sync::watch;
 
+use self::relay::DevRelay;
 use super::serve::{self, Flags};
 use crate::exit::{Exit, Failure};
 use crate::output;
 
 #[derive(Debug, Args)]
 pub(crate) struct DevArgs {
+    /// Also run the outbox relay for this PostgreSQL database, and create the outbox if it is missing. Missing parameters come from
+    /// the PG* variables; DATABASE_URL is not read
+    #[arg(long, value_name = "URL")]
+    database_url: Option<String>,
+    /// The namespace to which that relay forwards
+    #[arg(long, requires = "database_url", default_value = "default", value_name = "NAME")]
+    outbox_namespace: String,
+    /// Run a node for tests: `rail clock advance` skips time, and the relay takes the outbox over from earlier test nodes
+    #[arg(long)]
+    for_tests: bool,
+    /// Stop gracefully when stdin is closed; for programs that start servers as children
+    #[arg(long, hide = true)]
+    stop_with_stdin: bool,
     #[command(flatten)]
     flags: Flags,
 }
 
-pub(crate) fn run(mut args: DevArgs) -> Result<Exit, Failure> {
-    args.flags.console.get_or_insert(true);
-    args.flags.auto_finalize_upgrade.get_or_insert(true);
-    let config = Config::load(None, args.flags.into())
-        .map_err(|error| Failure::usage(error.to_string(), "see `rail dev --help`"))?;
+pub(crate) fn run(args: DevArgs) -> Result<Exit, Failure> {
+    let DevArgs { database_url, outbox_namespace, for_tests, stop_with_stdin, mut flags } = args;
+    flags.console.get_or_insert(true);
+    flags.auto_finalize_upgrade.get_or_insert(true);
+    let config =
+        Config::load(None, flags.into()).map_err(|error| Failure::usage(error.to_string(), "see `rail dev --help`"))?;
+    let relay = database_url.map(|url| DevRelay::new(&url, outbox_namespace, for_tests, &config)).transpose()?;
     ticketrail_server::init(&config)?;
-    let say_hints = |bound: Addresses| output::say_lines(&hints(&config, bound.grpc, bound.http));
-    serve::serve(ticketrail_server::run_and_notify(config.clone(), ticketrail_server::stop_signal(), say_hints))
+    serve::serve(async {
+        let mut test_clock = for_tests.then(TestClock::default);
+        if let Some(relay) = &relay {
+            test_clock = relay.prepare(test_clock).await?;
+        }
+        let (bound, address) = watch::channel(None);
+        let on_serving = |addresses: Addresses| {
+            output::say_lines(&hints(&config, addresses.grpc, addresses.http));
+            bound.send_replace(Some(addresses.grpc));
+        };
+        // The relay stops first, so that it marks what it has sent.
+        let mut relayed = Ok(());
+        let shutdown = async {
+            match &relay {
+                Some(relay) => relayed = relay.run(address, serve::shutdown(stop_with_stdin)).await,
+                None => serve::shutdown(stop_with_stdin).await,
+            }
+        };
+        ticketrail_server::run_for_development(config.clone(), test_clock, shutdown, on_serving).await?;
+        relayed
+    })
 }
 
 /// Commands to try next. They include the server's address if it is not the default.

@@ -36,7 +36,9 @@ Prometheus metrics:
   ticketrail_outbox_shards           shards that this relay works on; 0: another relay does";
 
 /// The longest time for a commit. A relay should outlive a change of the leader without a new turn.
-const COMMIT: Duration = Duration::from_secs(30);
+pub(super) const COMMIT: Duration = Duration::from_secs(30);
+/// How often a relay probes between two polls, by default.
+const PROBES_A_POLL: u32 = 20;
 
 #[derive(Debug, Args)]
 #[command(after_help = HELP)]
@@ -94,6 +96,9 @@ struct Run {
     /// The polling interval while no rows are pending
     #[arg(long, value_parser = parse::duration, default_value = "200ms", value_name = "DURATION")]
     poll: Duration,
+    /// Between two polls, check this often whether a row is pending, with one cheap query; 0: never [default: a twentieth of --poll]
+    #[arg(long, value_parser = parse::duration, value_name = "DURATION")]
+    probe: Option<Duration>,
     /// The maximum rows per second, so that a backlog does not flood the workers [default: no limit]
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..), value_name = "N")]
     rate: Option<u32>,
@@ -160,11 +165,12 @@ pub(crate) async fn run(args: OutboxArgs, format: Format) -> Result<Exit, Failur
 }
 
 async fn relay(outbox: &Outbox, args: Run) -> Result<(), Failure> {
-    let Run { connection, singleton, ttl, poll, rate, keep, metrics } = args;
+    let Run { connection, singleton, ttl, poll, probe, rate, keep, metrics } = args;
     let policy =
         RetryPolicy { timeout: connection.timeout.max(COMMIT), wait_for_room: false, ..RetryPolicy::default() };
     let client = connection.builder()?.namespace(&connection.namespace).retry(policy).connect()?;
     let mut relay = outbox.relay(&client).singleton(singleton).ttl(ttl).poll(poll).keep(keep).report(log);
+    relay = relay.probe(probe.unwrap_or(poll / PROBES_A_POLL));
     if let Some(rate) = rate {
         relay = relay.rate(rate);
     }
@@ -200,7 +206,7 @@ pub(crate) fn without_password(mut error: clap::Error) -> clap::Error {
 }
 
 /// A line of the relay's log.
-fn log(text: &str) {
+pub(super) fn log(text: &str) {
     output::say(format!("{} {text}", timestamp(clock::wall())));
 }
 

@@ -154,14 +154,15 @@ pub(crate) fn run(args: ServeArgs) -> Result<Exit, Failure> {
         return Ok(Exit::Ok);
     }
     ticketrail_server::init(&config)?;
-    let stdin = args.stop_with_stdin;
-    let shutdown = async move {
-        tokio::select! {
-            () = ticketrail_server::stop_signal() => {}
-            () = stdin_closed(), if stdin => {}
-        }
-    };
-    serve(ticketrail_server::run(config, shutdown))
+    serve(ticketrail_server::run(config, shutdown(args.stop_with_stdin)))
+}
+
+/// Ends at a signal, or `with_stdin` also when stdin is closed.
+pub(super) async fn shutdown(with_stdin: bool) {
+    tokio::select! {
+        () = ticketrail_server::stop_signal() => {}
+        () = stdin_closed(), if with_stdin => {}
+    }
 }
 
 /// Runs `server` on all cores until it ends.

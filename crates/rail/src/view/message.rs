@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 use ticketrail_client::{
-    DeadLetter, Delivery, EventHeader, FailureRecord, LeaseRecord, Message, MessageInfo, MessageRetry, Outcome,
+    DeadLetter, Delivery, EventHeader, FailureRecord, LeaseRecord, Message, MessageInfo, MessageRetry, Outcome, Report,
 };
 
 use super::delivery::StepView;
@@ -155,6 +155,12 @@ pub(crate) struct MessageCard {
     #[serde(skip_serializing_if = "Option::is_none")]
     held_by: Option<HeldByView>,
     history: Vec<FailureView>,
+    /// What its workers have last reported.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    progress: String,
+    /// That of its last failure.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    stack_trace: String,
 }
 
 #[derive(Debug, Serialize)]
@@ -244,6 +250,16 @@ impl MessageCard {
             saga: info.saga.as_ref().map(StepView::new),
             held_by: info.held_by.as_ref().map(HeldByView::new),
             history: info.history.into_iter().map(FailureView::new).collect(),
+            progress: String::new(),
+            stack_trace: String::new(),
+        }
+    }
+
+    pub(crate) fn with(self, report: Report) -> Self {
+        Self {
+            progress: String::from_utf8_lossy(&report.progress).into_owned(),
+            stack_trace: report.stack_trace,
+            ..self
         }
     }
 }
@@ -298,6 +314,12 @@ impl Row for FoundCard {
 fn pairs(map: &BTreeMap<String, String>) -> String {
     let pairs: Vec<String> = map.iter().map(|(key, value)| format!("{key}={value}")).collect();
     if pairs.is_empty() { "-".to_owned() } else { pairs.join(" ") }
+}
+
+/// A stack trace as fields of a card, one for each line.
+pub(super) fn stack_trace_fields(stack_trace: &str) -> impl Iterator<Item = (&'static str, String)> {
+    let names = std::iter::once("stack trace").chain(std::iter::repeat(""));
+    names.zip(stack_trace.lines().map(|line| line.replace('\t', "    ")))
 }
 
 fn or_dash(text: &str) -> String {
@@ -363,6 +385,9 @@ impl Card for MessageCard {
             let worker = or_dash(&lease.worker);
             fields.push(("lease", format!("{} left, held by {worker}", ms(Some(lease.remaining_ms)))));
         }
+        if !self.progress.is_empty() {
+            fields.push(("progress", self.progress.clone()));
+        }
         if let Some(dead) = &message.dead_letter {
             let text = format!(
                 "from {} at {}: {}, received {}, failed {}",
@@ -381,6 +406,7 @@ impl Card for MessageCard {
             );
             fields.push(("failed", text));
         }
+        fields.extend(stack_trace_fields(&self.stack_trace));
         fields.push(("body", message.body_text()));
         fields
     }

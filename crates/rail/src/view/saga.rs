@@ -183,6 +183,16 @@ pub(crate) struct SagaCard {
     input: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     input_base64: Option<String>,
+    /// Why it is being undone, or was.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    failure: Option<SagaFailureView>,
+}
+
+#[derive(Debug, Serialize)]
+struct SagaFailureView {
+    step: String,
+    code: String,
+    text: String,
 }
 
 impl SagaCard {
@@ -207,6 +217,11 @@ impl SagaCard {
             input_bytes: info.input_bytes,
             input,
             input_base64,
+            failure: info.failure.clone().map(|failure| SagaFailureView {
+                step: failure.step,
+                code: failure.code,
+                text: failure.text,
+            }),
         }
     }
 }
@@ -261,6 +276,11 @@ impl Card for SagaCard {
         if self.events_dropped > 0 {
             fields.push(("older events", format!("{} are no longer kept", self.events_dropped)));
         }
+        if let Some(SagaFailureView { step, code, text }) = &self.failure {
+            let step = if step.is_empty() { String::new() } else { format!("{step}: ") };
+            fields.push(("undone for", format!("{step}{}", saga_waits::said(code, text))));
+        }
+        fields.extend(self.steps.iter().flat_map(StepLine::reports));
         fields
     }
 }

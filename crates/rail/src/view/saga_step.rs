@@ -38,6 +38,8 @@ pub(crate) struct StepLine {
     output: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     output_base64: Option<String>,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    progress: String,
 }
 
 impl StepLine {
@@ -47,6 +49,7 @@ impl StepLine {
             undo: past.undo,
             failures: past.failures,
             last_failure: past.last_failure.clone().map(FailureView::new),
+            stack_trace: past.stack_trace.clone(),
         });
         let items = step.items.as_ref().map(|items| ItemsView {
             count: items.count,
@@ -77,7 +80,19 @@ impl StepLine {
             output_bytes: step.output_bytes,
             output,
             output_base64,
+            progress: String::from_utf8_lossy(&step.progress).into_owned(),
         }
+    }
+
+    /// Its progress and its stack traces, as fields of a card.
+    pub(super) fn reports(&self) -> Vec<(&'static str, String)> {
+        let progress = (!self.progress.is_empty()).then(|| ("progress", format!("{}: {}", self.step, self.progress)));
+        let traces = self.past_attempts.iter().filter(|past| !past.stack_trace.is_empty()).flat_map(|past| {
+            let text =
+                format!("of {}{}:\n{}", if past.undo { "the undo of " } else { "" }, self.step, past.stack_trace);
+            super::message::stack_trace_fields(&text).collect::<Vec<_>>()
+        });
+        progress.into_iter().chain(traces).collect()
     }
 
     pub(super) fn is_given_up(&self) -> bool {
@@ -123,6 +138,8 @@ struct PastView {
     undo: bool,
     failures: u64,
     last_failure: Option<FailureView>,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    stack_trace: String,
 }
 
 /// The items of a step with `each`.

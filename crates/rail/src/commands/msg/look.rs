@@ -5,7 +5,9 @@ use std::time::{Duration, SystemTime};
 
 use clap::{Args, ValueEnum};
 use futures::StreamExt as _;
-use ticketrail_client::{Client, Error, Found, MessageInfo, MessageRef, MessageState, Peek as Look, Reason};
+use ticketrail_client::{
+    Client, Error, Found, MessageDetails, MessageInfo, MessageRef, MessageState, Peek as Look, Reason,
+};
 
 use crate::exit::{Exit, Failure};
 use crate::output::{self, Format};
@@ -217,8 +219,9 @@ pub(super) async fn get(client: &Client, args: Get, format: Format) -> Result<Ex
     if let Some(wait) = args.wait {
         return wait_for_outcome(client, target, wait, format).await;
     }
-    match client.get(target).await? {
-        Found::Message(info) => output::card(format, &MessageCard::new(*info))?,
+    let MessageDetails { found, report, .. } = client.get_details(target).await?;
+    match found {
+        Found::Message(info) => output::card(format, &MessageCard::new(*info).with(report))?,
         Found::Done(outcome) => output::card(format, &OutcomeCard::new(outcome))?,
     }
     Ok(Exit::Ok)
@@ -254,14 +257,16 @@ async fn wait_for_outcome(
 /// Shows the messages with this dedup id, from all queues of the namespace that remember it.
 async fn get_everywhere(client: &Client, dedup: &str, format: Format) -> Result<Exit, Failure> {
     let queues = client.admin().queues().await?;
-    let asked = queues.iter().map(|info| client.get(client.queue(&info.name).dedup(dedup)));
+    let asked = queues.iter().map(|info| client.get_details(client.queue(&info.name).dedup(dedup)));
     let answers: Vec<_> = futures::stream::iter(asked).buffered(AT_ONCE).collect().await;
     let mut found = 0;
     let mut finished = Vec::new();
     for answer in answers {
         match answer {
-            Ok(Found::Message(info)) => output::card(format, &MessageCard::new(*info))?,
-            Ok(Found::Done(outcome)) => output::card(format, &OutcomeCard::new(outcome))?,
+            Ok(MessageDetails { found: Found::Message(info), report, .. }) => {
+                output::card(format, &MessageCard::new(*info).with(report))?;
+            }
+            Ok(MessageDetails { found: Found::Done(outcome), .. }) => output::card(format, &OutcomeCard::new(outcome))?,
             Err(Error::Refused(refusal)) if refusal.reason == Reason::MessageNotFound => {
                 finished.extend(refusal.metadata.contains_key("first_state").then_some(refusal.text));
                 continue;

@@ -22,7 +22,7 @@ pub(super) struct Show {
     /// The shadow with this id
     #[arg(long)]
     shadow: bool,
-    /// Also show the input, the headers and the outputs of the steps
+    /// Also show the input, the headers, and the outputs, progress and stack traces of the steps
     #[arg(long)]
     payloads: bool,
     /// List the items of this step with `each` instead
