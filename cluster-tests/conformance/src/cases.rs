@@ -1,5 +1,6 @@
 //! The cases. `README.md` says in a line what each one shows.
 
+mod applications;
 mod calls;
 mod credentials;
 mod database;
@@ -10,8 +11,10 @@ mod leases;
 mod losses;
 mod networks;
 mod participants;
+mod reports;
 mod results;
 mod stopping;
+mod transactions;
 mod transitions;
 mod verdicts;
 
@@ -62,6 +65,15 @@ pub(crate) const ALL: &[Case] = &[
     case("stop-after-drain", stopping::after_drain),
     case("max-leased", leases::max_leased),
     case("child-process", leases::child_process),
+    case("progress", reports::progress),
+    case("outbox", transactions::outbox),
+    case("outbox-bad-input", transactions::bad_input),
+    case("processed-marker", transactions::marker),
+    case("stack-trace", reports::stack_trace),
+    case("saga-failure", reports::saga_failure),
+    case("hooks", applications::hooks),
+    case("message-calls", applications::messages),
+    case("schedules", applications::schedules),
     case("hint-to-other-cluster", hints::to_other_cluster),
     case("hint-refused", hints::refused),
     case("hint-followed", hints::followed),

@@ -25,6 +25,17 @@ impl<'a> Inbox<'a> {
         Self { world, db: world.runtime.block_on(world.postgres.connect()) }
     }
 
+    /// The same in the database of one case.
+    pub(crate) fn open_in(world: &'a World, database: &str) -> anyhow::Result<Self> {
+        let config = format!("{} dbname={database}", world.postgres.config());
+        Ok(Self { world, db: world.runtime.block_on(ticketrail_postgres::Database::open(&config))? })
+    }
+
+    /// The result of a query that counts.
+    pub(crate) fn count(&self, sql: &str) -> anyhow::Result<i64> {
+        Ok(self.world.runtime.block_on(self.db.query_one(sql, &[]))?.try_get(0)?)
+    }
+
     /// The field `postgres` of `participate`.
     pub(crate) fn settings(&self) -> Value {
         json!({"host": "127.0.0.1", "port": self.world.postgres_port, "user": "postgres", "database": "postgres"})

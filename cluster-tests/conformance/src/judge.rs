@@ -9,8 +9,10 @@ use bytes::Bytes;
 use serde_json::Value;
 use ticketrail_proto::v1;
 use ticketrail_proto::v1::admin_service_client::AdminServiceClient as Admin;
+use ticketrail_proto::v1::dead_letter_service_client::DeadLetterServiceClient as DeadLetters;
 use ticketrail_proto::v1::queue_service_client::QueueServiceClient as Queues;
 use ticketrail_proto::v1::saga_service_client::SagaServiceClient as Sagas;
+use ticketrail_proto::v1::schedule_service_client::ScheduleServiceClient as Schedules;
 use ticketrail_proto::v1::settlement::Verdict;
 use ticketrail_proto::v1::topic_service_client::TopicServiceClient as Topics;
 use tokio::runtime::Runtime;
@@ -200,7 +202,7 @@ impl Judge<'_> {
     }
 
     pub(crate) fn release(&self, delivery: &v1::Delivery) -> anyhow::Result<()> {
-        self.settle(delivery, Verdict::Release(v1::Release {}))
+        self.settle(delivery, Verdict::Release(v1::Release::default()))
     }
 
     fn settle(&self, delivery: &v1::Delivery, verdict: Verdict) -> anyhow::Result<()> {
@@ -212,6 +214,13 @@ impl Judge<'_> {
             }
             _ => Ok(()),
         }
+    }
+
+    /// Sends all dead letters of a queue back.
+    pub(crate) fn redrive(&self, queue: &str) -> anyhow::Result<()> {
+        let (namespace, queue) = (self.namespace.clone(), queue.to_owned());
+        let request = v1::StartRedriveRequest { request_id: request_id(), namespace, queue, ..Default::default() };
+        call!(self, DeadLetters.start_redrive, request).map(drop)
     }
 
     pub(crate) fn stats(&self, queue: &str) -> anyhow::Result<v1::QueueStats> {
@@ -272,6 +281,18 @@ impl Judge<'_> {
             let history = message.map(|message| message.history);
             outcome.map(|outcome| outcome.output).with_context(|| format!("its failures are {history:?}"))
         })
+    }
+}
+
+/// Schedules.
+impl Judge<'_> {
+    pub(crate) fn schedule(&self, name: &str) -> anyhow::Result<v1::ScheduleInfo> {
+        let request = v1::GetScheduleRequest {
+            namespace: self.namespace.clone(),
+            schedule: name.to_owned(),
+            ..Default::default()
+        };
+        call!(self, Schedules.get_schedule, request)?.schedule.context("expected a schedule")
     }
 }
 

@@ -3,7 +3,7 @@
 //! - [`cases`]: what an SDK must do; [`suite`]: runs them, and counts;
 //! - [`world`]: the nodes and the database of a run; [`nemesis`]: kills and freezes their leader;
 //! - [`stage`]: what one case has to itself: a [`driver`], a [`proxy`] that loses answers, a [`judge`] that asks the
-//!   nodes, and rows of the [`inbox`];
+//!   nodes, rows of the [`inbox`], and a [`relay`];
 //! - [`mod@bench`]: messages a second, and failover; [`tutorial`]: runs the pages of the first saga.
 
 mod bench;
@@ -13,6 +13,7 @@ mod inbox;
 mod judge;
 mod nemesis;
 mod proxy;
+mod relay;
 mod stage;
 mod suite;
 mod tunnel;

@@ -23,7 +23,7 @@ use crate::nemesis::Nemesis;
 
 /// The token of the SDKs. It may not configure or operate anything.
 pub(crate) const SDK_TOKEN: &str = "the-token-of-the-sdks-in-this-test";
-const JUDGE_TOKEN: &str = "the-token-of-the-judge-in-this-test";
+pub(crate) const JUDGE_TOKEN: &str = "the-token-of-the-judge-in-this-test";
 /// The name in the client certificate, which stands for the SDKs' token.
 const CLIENT_NAME: &str = "spiffe://shop/kitchen";
 

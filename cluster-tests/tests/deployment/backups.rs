@@ -16,11 +16,11 @@ use crate::{program, run, said};
 
 const NAME: &str = "app.kubernetes.io/name";
 
-fn with_values(helm: &Path, name: &str, more: &[&str]) -> anyhow::Result<Deployment> {
+pub(crate) fn with_values(helm: &Path, name: &str, more: &[&str]) -> anyhow::Result<Deployment> {
     rendered(helm, &[&["--values", &values(name).display().to_string()], more].concat())
 }
 
-fn object<'a>(deployment: &'a Deployment, kind: &str, name: &str) -> anyhow::Result<&'a Value> {
+pub(crate) fn object<'a>(deployment: &'a Deployment, kind: &str, name: &str) -> anyhow::Result<&'a Value> {
     deployment.object(kind, name).with_context(|| format!("expected a {kind} {name}, but there is none"))
 }
 

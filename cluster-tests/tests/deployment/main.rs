@@ -4,6 +4,7 @@ mod backups;
 mod chart;
 mod compose;
 mod monitoring;
+mod relays;
 
 use std::collections::BTreeSet;
 use std::fs;

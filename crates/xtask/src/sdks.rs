@@ -146,6 +146,16 @@ pub(crate) fn add_campaign(workspace: &Workspace, report: &mut Report) {
     add_quickcart(&sdks, &rail, report);
 }
 
+/// Adds the campaign of the example shops to `report`.
+pub(crate) fn add_shops(workspace: &Workspace, report: &mut Report) {
+    let Some(rail) = build_rail(workspace, report) else { return };
+    let mut sdks = Sdks::prepare(workspace, &Sdk::ALL, report);
+    sdks.build(report);
+    sdks.build_shops(report);
+    sdks.test_shops(&rail, report);
+    together::shops_under_kills(&sdks, &rail, report);
+}
+
 fn add_quickcart(sdks: &Sdks<'_>, rail: &Path, report: &mut Report) {
     if let Some(mut demo) = together::quickcart(sdks, rail, report) {
         report.tests("SDKs: QuickCart", || {

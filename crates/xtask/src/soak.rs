@@ -9,7 +9,7 @@ use crate::{chaos, interop, kubernetes, planted, sdks, sim, upgrade};
 /// The help text.
 pub(crate) const USAGE: &str = "\
 Runs these campaigns, or those that are named, and ends with the time of each and `N passed, N failed`. A campaign
-counts as one, except for interop and sdks, whose tests are counted. The drills need root.
+counts as one, except for interop, sdks and shops, whose tests are counted. The drills need root.
 
   seeds       the seeds that once found something, and 200 more  (cargo xtask sim --seeds 200)
   matrix      a power cut at each point of each ack of a saga    (cargo xtask sim matrix)
@@ -17,13 +17,15 @@ counts as one, except for interop and sdks, whose tests are counted. The drills 
   drills      every drill, with a few rounds of its fault        (cargo xtask chaos --short)
   interop     other projects' clients, also while leaders die    (cargo xtask interop --kill-leader 10s)
   sdks        the suite as leaders die, tutorials, QuickCart     (cargo xtask sdks TASK)
+  shops       the example shops: their tests, and under kills    (cluster-tests/shops/soak.py)
   upgrade     from each release: forward, back, forward again    (cargo xtask upgrade)
   kubernetes  the chart on a real Kubernetes, under load         (cargo xtask kubernetes)
 
 The first three are simulated, and run at low priority beside the others. The commands in brackets can run longer.
 ";
 
-const CAMPAIGNS: [&str; 8] = ["seeds", "matrix", "planted", "drills", "interop", "sdks", "upgrade", "kubernetes"];
+const CAMPAIGNS: [&str; 9] =
+    ["seeds", "matrix", "planted", "drills", "interop", "sdks", "shops", "upgrade", "kubernetes"];
 
 /// Runs the campaigns that `args` name, or all, and prints the summary line.
 pub(crate) fn run(workspace: &Workspace, args: &[String]) -> Result<ExitCode, String> {
@@ -65,6 +67,9 @@ pub(crate) fn run(workspace: &Workspace, args: &[String]) -> Result<ExitCode, St
         }
         if chosen.contains(&"sdks") {
             sdks::add_campaign(workspace, &mut report);
+        }
+        if chosen.contains(&"shops") {
+            sdks::add_shops(workspace, &mut report);
         }
         if let Some(kubernetes) = kubernetes {
             kubernetes.add_to(&mut report);

@@ -99,6 +99,9 @@ pub(crate) fn new_message(message: Message) -> Result<NewMessage, Error> {
     if let Some(delay) = message.delay_ms {
         new = new.delay(Duration::from_millis(delay));
     }
+    if let Some(attempts) = message.max_attempts {
+        new = new.max_attempts(attempts);
+    }
     if let Some(group) = message.group {
         new = new.group(group);
     }
@@ -111,7 +114,7 @@ pub(crate) fn new_message(message: Message) -> Result<NewMessage, Error> {
     Ok(message.headers.into_iter().fold(new, |new, (name, value)| new.header(name, value)))
 }
 
-fn new_event(event: Event) -> Result<NewEvent, Error> {
+pub(crate) fn new_event(event: Event) -> Result<NewEvent, Error> {
     let mut new = NewEvent::json(&event.body)?.event_type(event.r#type);
     if let Some(id) = event.id {
         new = new.event_id(id);
@@ -122,8 +125,11 @@ fn new_event(event: Event) -> Result<NewEvent, Error> {
     Ok(new)
 }
 
-fn new_start(client: &Client, start: Start) -> StartCall {
+pub(crate) fn new_start(client: &Client, start: Start) -> StartCall {
     let mut call = client.saga(start.definition).start(start.id, &start.input);
+    if let Some(deadline) = start.deadline_ms {
+        call = call.deadline_at(std::time::UNIX_EPOCH + Duration::from_millis(deadline));
+    }
     if let Some(priority) = start.priority {
         call = call.priority(priority);
     }
@@ -146,7 +152,7 @@ fn sent(sent: &Sent) -> Value {
 }
 
 /// A context whose current span is the one that `traceparent` names.
-fn span(traceparent: Option<&str>) -> anyhow::Result<Context> {
+pub(crate) fn span(traceparent: Option<&str>) -> anyhow::Result<Context> {
     let Some(traceparent) = traceparent else { return Ok(Context::new()) };
     let [_, trace, span, flags] = traceparent.split('-').collect::<Vec<_>>()[..] else {
         bail!("expected a traceparent with four parts, but got {traceparent}");

@@ -33,6 +33,8 @@ struct Script {
     gate: Option<PathBuf>,
     waits: Waits,
     sql: Option<String>,
+    direct: Option<String>,
+    progress: Option<Value>,
     then: Then,
     output: Option<Value>,
     commit: Option<Commit>,
@@ -77,8 +79,20 @@ enum Then {
 pub(crate) enum Caller<'a> {
     Worker(&'a TaskContext),
     Participant(&'a Call, Option<&'a Transaction>),
+    /// A worker whose handlers run in the transaction of their markers.
+    Marked(&'a Transaction),
     /// A loop without the SDK's worker.
     Loop,
+}
+
+impl<'a> Caller<'a> {
+    fn context(self) -> Option<&'a TaskContext> {
+        match self {
+            Caller::Worker(context) => Some(context),
+            Caller::Participant(call, _) => Some(call.context()),
+            Caller::Marked(_) | Caller::Loop => None,
+        }
+    }
 }
 
 impl Body {
@@ -103,6 +117,15 @@ pub(crate) async fn handle(client: &Client, body: Body, task: &Task, caller: Cal
             db.batch_execute(sql).await?;
         }
     }
+    if let Caller::Marked(db) = caller {
+        db.execute("INSERT INTO effects (key) VALUES ($1)", &[&body.key]).await?;
+    }
+    if let Some(queue) = &script.direct {
+        client.queue(queue).send("direct").await.map_err(|error| TaskError::retry("SEND", error))?;
+    }
+    if let Some((progress, context)) = script.progress.as_ref().zip(caller.context()) {
+        context.report_progress(progress)?;
+    }
     if let Some(gate) = &script.gate {
         wait(gate, script.waits, &body.key, caller).await?;
     }
@@ -119,6 +142,7 @@ fn began(key: &str, task: &Task, caller: Caller<'_>) -> Result<Value, TaskError>
         "headers": task.message.headers,
         // A task-local value cannot outlive its scope.
         "inherited": null,
+        "progress": caller.context().map(TaskContext::earlier_progress::<Value>).transpose()?,
         "trace_id": if span.is_valid() { span.trace_id().to_string() } else { String::new() },
     });
     if let Caller::Participant(call, _) = caller {
@@ -181,13 +205,20 @@ fn end(client: &Client, script: Script, caller: Caller<'_>) -> Result<Output, Ta
         }
         // A Rust handler has no error but the SDK's.
         Then::Throw | Then::Grouped => TaskError::retry("ERROR", text),
-        Then::Panic => panic!("{text}"),
+        Then::Panic => {
+            // A panic that is caught has no backtrace, and to resolve a real one takes seconds in a debug build.
+            caller
+                .context()
+                .iter()
+                .for_each(|context| context.set_stack_trace(format!("at {}\n{text}", std::panic::Location::caller())));
+            panic!("{text}")
+        }
         Then::Retry => TaskError::Retry { code, text, delay: delay_ms.map(Duration::from_millis) },
         Then::Permanent | Then::Future | Then::ReturnedError | Then::Wrapped => TaskError::permanent(code, text),
         Then::NoEffect => match caller {
             Caller::Worker(context) => context.no_effect(code, text),
             Caller::Participant(call, _) => call.no_effect(code, text),
-            Caller::Loop => TaskError::permanent(code, text),
+            Caller::Marked(_) | Caller::Loop => TaskError::permanent(code, text),
         },
         Then::Unavailable => TaskError::unavailable(text),
         Then::Lazy | Then::Unencodable => return Output::json(&f64::NAN),

@@ -2,6 +2,7 @@
 //!
 //! It runs on one thread, so a handler that blocks stops everything but the SDK's own thread.
 
+mod applications;
 mod calls;
 mod handler;
 mod naive;
@@ -93,6 +94,9 @@ impl Driver {
         if let [Some(cert), Some(key)] = ["TICKETRAIL_TLS_CERT", "TICKETRAIL_TLS_KEY"].map(std::env::var_os) {
             builder = builder.tls_identity_files(cert, key);
         }
+        if connect.hooks {
+            builder = builder.hook(applications::Printing);
+        }
         if let Some(timeout) = connect.timeout_ms {
             builder = builder.timeout(Duration::from_millis(timeout));
         }
@@ -119,6 +123,14 @@ impl Driver {
             },
             Command::Participate(part) if *without == Some(Without::Contract) => naive::participate(client, part).await,
             Command::Participate(part) => workers::participate(client, part).await,
+            Command::Install { postgres } => applications::install(&postgres).await,
+            Command::Outbox(outbox) => applications::outbox(client, outbox).await,
+            Command::Failure { definition, id } => applications::failure(client, definition, id).await,
+            Command::Counts { queue } => applications::counts(client, &queue).await,
+            Command::Result(of) => applications::result(client, of).await,
+            Command::CancelMessage(of) => applications::cancel_message(client, of).await,
+            Command::Reschedule(of) => applications::reschedule(client, of).await,
+            Command::Schedule(schedule) => applications::schedule(client, schedule).await,
             Command::SendLossy { queue } => calls::send_lossy(client, &queue).await,
             Command::WaitMany(waits) => Ok(calls::wait_many(client, &waits)),
             Command::State => Ok(json!({ "state": workers::STATE.lock().ok().map(|state| state.as_str()) })),

@@ -25,6 +25,42 @@ pub(crate) enum Command {
     SendLossy { queue: String },
     WaitMany(WaitMany),
     State,
+    Install { postgres: Postgres },
+    Outbox(Outbox),
+    Failure { definition: String, id: String },
+    Counts { queue: String },
+    Result(OfMessage),
+    CancelMessage(OfMessage),
+    Reschedule(OfMessage),
+    Schedule(Schedule),
+}
+
+#[derive(Debug, Deserialize)]
+pub(crate) struct Outbox {
+    pub(crate) postgres: Postgres,
+    pub(crate) calls: Vec<Command>,
+    pub(crate) end: String,
+}
+
+/// A command about one message.
+#[derive(Debug, Deserialize)]
+pub(crate) struct OfMessage {
+    pub(crate) queue: String,
+    pub(crate) id: Option<String>,
+    pub(crate) dedup_id: Option<String>,
+    #[serde(default, alias = "timeout_ms", alias = "delay_ms")]
+    pub(crate) ms: u64,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+pub(crate) struct Schedule {
+    pub(crate) name: String,
+    pub(crate) verb: String,
+    pub(crate) expression: String,
+    pub(crate) time_zone: String,
+    pub(crate) queue: String,
+    pub(crate) body: Value,
 }
 
 #[derive(Debug, Deserialize)]
@@ -33,6 +69,8 @@ pub(crate) struct Connect {
     pub(crate) namespace: String,
     pub(crate) token: Option<String>,
     pub(crate) ca_file: Option<PathBuf>,
+    #[serde(default)]
+    pub(crate) hooks: bool,
     pub(crate) timeout_ms: Option<u64>,
 }
 
@@ -40,6 +78,7 @@ pub(crate) struct Connect {
 pub(crate) struct Message {
     pub(crate) body: Value,
     pub(crate) pad: Option<usize>,
+    pub(crate) max_attempts: Option<u32>,
     pub(crate) delay_ms: Option<u64>,
     pub(crate) group: Option<String>,
     pub(crate) dedup_id: Option<String>,
@@ -89,6 +128,7 @@ pub(crate) struct Start {
     pub(crate) definition: String,
     pub(crate) id: String,
     pub(crate) input: Value,
+    pub(crate) deadline_ms: Option<u64>,
     #[serde(default)]
     pub(crate) headers: BTreeMap<String, String>,
     pub(crate) priority: Option<u8>,
@@ -133,6 +173,7 @@ pub(crate) struct Work {
     pub(crate) timeout_ms: Option<u64>,
     #[serde(default)]
     pub(crate) empty: bool,
+    pub(crate) postgres: Option<Postgres>,
 }
 
 #[derive(Debug, Deserialize)]
@@ -153,6 +194,13 @@ pub(crate) struct Postgres {
     pub(crate) port: u16,
     pub(crate) user: String,
     pub(crate) database: String,
+}
+
+impl Postgres {
+    pub(crate) fn config(&self) -> String {
+        let Self { host, port, user, database } = self;
+        format!("host={host} port={port} user={user} dbname={database} sslmode=disable")
+    }
 }
 
 /// Writes a reply or an event.

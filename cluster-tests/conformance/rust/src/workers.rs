@@ -11,7 +11,7 @@ use ticketrail_client::saga::{Call, Inbox, MemoryInbox, Participant, PostgresInb
 use ticketrail_client::{Client, Error, Task, TaskContext, TaskError, Worker, WorkerState, stop_signal};
 
 use crate::handler::{Body, Caller, handle};
-use crate::protocol::{Participate, Postgres, Work, failure, print};
+use crate::protocol::{Participate, Work, failure, print};
 
 /// How long a handler goes on after it is told to stop. Then the SDK drops it.
 const GRACE: Duration = Duration::from_secs(10);
@@ -54,6 +54,14 @@ pub(crate) async fn work(client: &Client, work: Work) -> anyhow::Result<Value> {
     if let Some(timeout) = work.timeout_ms {
         worker = worker.timeout(Duration::from_millis(timeout));
     }
+    if let Some(postgres) = work.postgres {
+        let (inbox, client) = (PostgresInbox::connect(&postgres.config())?, client.clone());
+        let handler = move |body: Body, task: Task, db: Transaction| {
+            let client = client.clone();
+            async move { handle(&client, body, &task, Caller::Marked(&db)).await }
+        };
+        return in_background(|stop| worker.run_in_transaction(inbox, handler, stop)).await;
+    }
     if work.empty {
         return in_background(|stop| worker.run(|_| async { Ok::<_, TaskError>(()) }, stop)).await;
     }
@@ -78,11 +86,10 @@ pub(crate) fn leased_for(worker: Worker, lease_ms: Option<u64>) -> Worker {
 }
 
 pub(crate) async fn participate(client: &Client, part: Participate) -> anyhow::Result<Value> {
-    let Some(Postgres { host, port, user, database }) = &part.postgres else {
+    let Some(postgres) = &part.postgres else {
         return run(with_handlers(client, MemoryInbox::new(), &part), &part).await;
     };
-    let inbox =
-        PostgresInbox::connect(&format!("host={host} port={port} user={user} dbname={database} sslmode=disable"))?;
+    let inbox = PostgresInbox::connect(&postgres.config())?;
     inbox.create_table().await?;
     if part.in_transaction {
         run(with_handlers_in_transaction(client, inbox, &part), &part).await

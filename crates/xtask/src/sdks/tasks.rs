@@ -110,8 +110,23 @@ impl<'a> Sdks<'a> {
 
     /// Runs the unit tests of what is built, as a step of `report`.
     pub(crate) fn test(&self, rail: &Path, report: &mut Report) {
-        self.each("unit tests", report, |sdk| {
-            let mut command = self.task(sdk, "test");
+        self.counted("unit tests", "test", rail, report);
+    }
+
+    /// Builds the example shops, as a step of `report`.
+    pub(super) fn build_shops(&mut self, report: &mut Report) {
+        self.usable = self.each("build the shops", report, |sdk| outcome(sdk, self.task(sdk, "build-shop")));
+    }
+
+    /// Runs their tests, and those that need whole frameworks, as a step of `report`.
+    pub(super) fn test_shops(&self, rail: &Path, report: &mut Report) {
+        self.counted("tests of the shops", "test-shop", rail, report);
+    }
+
+    /// Runs a task that ends with `N passed, N failed`.
+    fn counted(&self, step: &str, task: &str, rail: &Path, report: &mut Report) {
+        self.each(step, report, |sdk| {
+            let mut command = self.task(sdk, task);
             command.env(RAIL_BIN, rail);
             let ran = Ran::of(command, |_| {});
             // The output is shown at its end, so that it does not mix with that of others.

@@ -97,6 +97,18 @@ fn counted(name: &str, command: Command, report: &mut Report) {
     });
 }
 
+/// Runs each example shop while its processes are killed, and audits its ledger, as a step of `report`.
+pub(super) fn shops_under_kills(sdks: &Sdks<'_>, rail: &Path, report: &mut Report) {
+    report.command("SDKs: the shops' audit can fail", sdks.command("python3").arg("cluster-tests/shops/test_audit.py"));
+    let mut command = sdks.command("python3");
+    command.arg("cluster-tests/shops/soak.py").arg("--rail").arg(rail);
+    for sdk in sdks.usable() {
+        let launcher = sdks.out().join(sdk.name()).join("shop");
+        command.arg(OsString::from_iter([sdk.name().as_ref(), "=".as_ref(), launcher.as_os_str()]));
+    }
+    counted("shops under kills", command, report);
+}
+
 /// Builds QuickCart, as a step of `report`, and returns its demo with workers in all languages. `None`: one of them is missing.
 pub(super) fn quickcart(sdks: &Sdks<'_>, rail: &Path, report: &mut Report) -> Option<Command> {
     if sdks.usable() != Sdk::ALL {
