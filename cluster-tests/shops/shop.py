@@ -13,8 +13,11 @@ from customers import Order
 from postgres import Database
 from processes import Process, Stage, call, run
 
+QUEUES = ("stock.reserve", "stock.release", "card.charge", "card.refund", "receipts")
 # What is killed, with the table that is locked just before. Work piles up behind the lock, so the kill finds it in flight.
 FAULTS = {"leader": "ledger", "worker": "ledger", "relay": "ticketrail_outbox", "web": "ticketrail_outbox", "database": "ledger"}
+# The shop must work while one of these is down.
+REDUNDANT = ("leader", "worker", "relay")
 
 
 class Shop:
@@ -23,7 +26,8 @@ class Shop:
         self._database = Database(stage)
         self._cluster = Cluster(stage, rail)
         # With the defaults, each kill would leave the run waiting for a minute.
-        self._cluster.rail("namespace", "set", "default", "--lease=5s", "--backoff-cap=5s")
+        for queue in QUEUES:
+            self._cluster.rail("queue", "create", queue, "--lease=5s", "--backoff-cap=5s")
         self._cluster.rail("apply", "--yes", "--file", str(launcher.with_name("shop.yaml")))
         self.port = stage.free_port()
         variables = {"DATABASE_URL": self._database.url, "TICKETRAIL_ADDR": self._cluster.address, "PORT": str(self.port)}
@@ -35,7 +39,6 @@ class Shop:
 
     def wait_until_it_works(self, orders: list[Order]) -> None:
         """Waits until an order that is placed from now on has been charged."""
-        self._cluster.wait_until_ready()
         placed = len(orders)
 
         def is_charged() -> bool:
@@ -44,8 +47,8 @@ class Shop:
 
         self._stage.until("a new order to be charged", is_charged)
 
-    def kill(self, fault: str, worker: int, downtime: float) -> None:
-        """Kills a process, and starts it again after `downtime` seconds."""
+    def kill(self, fault: str, worker: int, downtime: float, orders: list[Order]) -> None:
+        """Kills a process for at least `downtime` seconds, and returns when the shop works again."""
         victims: dict[str, Callable[[], Process]] = {
             "leader": lambda: self._cluster.leader().process,
             "worker": lambda: self._workers[worker],
@@ -58,7 +61,11 @@ class Shop:
         victim.check()
         victim.kill()
         time.sleep(downtime)
+        if fault in REDUNDANT:
+            self.wait_until_it_works(orders)
         victim.start()
+        self._cluster.wait_until_ready()
+        self.wait_until_it_works(orders)
 
     def settle(self) -> None:
         """Once no customer is left: lets all work end, and cancels the sagas that still wait for their pickup."""

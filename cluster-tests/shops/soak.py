@@ -30,8 +30,7 @@ def soak(stage: Stage, rail: Path, launcher: Path, seconds: float, seed: int) ->
             left = left or draw.sample(list(FAULTS), len(FAULTS))
             fault = left.pop()
             try:
-                shop.kill(fault, worker=draw.randrange(2), downtime=draw.uniform(0.5, 3))
-                shop.wait_until_it_works(orders)
+                shop.kill(fault, worker=draw.randrange(2), downtime=draw.uniform(0.5, 3), orders=orders)
             except Failure as failure:
                 raise Failure(f"at kill {kills.total() + 1}, of the {fault}: {failure}") from failure
             kills[fault] += 1
