@@ -5,15 +5,27 @@ inputs:
     # Only what the SDK calls.
     types:
       - ticketrail.v1.AdminService.GetNamespace
+      - ticketrail.v1.AdminService.GetQueue
       - ticketrail.v1.ClusterService.GetCluster
       - ticketrail.v1.CommitService.Commit
+      - ticketrail.v1.QueueService.Cancel
       - ticketrail.v1.QueueService.Enqueue
+      - ticketrail.v1.QueueService.Extend
+      - ticketrail.v1.QueueService.Get
       - ticketrail.v1.QueueService.Receive
+      - ticketrail.v1.QueueService.Reschedule
       - ticketrail.v1.QueueService.Settle
       - ticketrail.v1.SagaService.CancelSaga
       - ticketrail.v1.SagaService.CompleteStep
       - ticketrail.v1.SagaService.GetSaga
       - ticketrail.v1.SagaService.StartSaga
+      - ticketrail.v1.ScheduleService.DeleteSchedule
+      - ticketrail.v1.ScheduleService.GetSchedule
+      - ticketrail.v1.ScheduleService.ListSchedules
+      - ticketrail.v1.ScheduleService.PauseSchedule
+      - ticketrail.v1.ScheduleService.PutSchedule
+      - ticketrail.v1.ScheduleService.ResumeSchedule
+      - ticketrail.v1.ScheduleService.TriggerSchedule
       - ticketrail.v1.TopicService.Publish
 plugins:
   - local: protoc-gen-es

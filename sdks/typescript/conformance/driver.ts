@@ -4,7 +4,7 @@ import { spawnSync } from "node:child_process";
 import { createInterface } from "node:readline";
 import { inspect } from "node:util";
 
-import { context, ROOT_CONTEXT, trace } from "@opentelemetry/api";
+import { context } from "@opentelemetry/api";
 import { AsyncLocalStorageContextManager } from "@opentelemetry/context-async-hooks";
 import {
   Client,
@@ -15,11 +15,13 @@ import {
   stopSignal,
   type Call,
   type StandardSchema,
+  type Task,
 } from "@ticketrail/client";
 import { Pool, type PoolClient } from "pg";
 
-import { commitOf, errorOf, eventOf, messageOf, print, type Command, type Input } from "./protocol.js";
-import { follow, participate } from "./script.js";
+import { hook, install, schedule, throughOutbox } from "./applications.js";
+import { commitOf, contextOf, errorOf, eventOf, messageOf, print, refOf, startOf, type Command, type Input } from "./protocol.js";
+import { follow, participate, type Effect } from "./script.js";
 
 let connected: { client: Client; command: Command } | undefined;
 let state = "stopped";
@@ -27,7 +29,10 @@ let state = "stopped";
 async function obey(command: Command): Promise<object> {
   if (command.do === "connect") {
     const { addresses, namespace, token, ca_file: caFile, timeout_ms: timeoutMs } = command;
-    connected = { client: new Client({ addresses, namespace, token, caFile, timeoutMs }), command };
+    connected = {
+      client: new Client({ addresses, namespace, token, caFile, timeoutMs, hooks: command.hooks ? [hook] : [] }),
+      command,
+    };
     return {};
   }
   if (!connected) throw new Error(`expected connect first, but got ${command.do}`);
@@ -48,8 +53,8 @@ async function obey(command: Command): Promise<object> {
       await client.commit(commitOf(command));
       return {};
     case "start": {
-      const { definition, id, input, headers, priority } = command;
-      return { already_started: (await client.saga(definition).start(id, input, { headers, priority })).alreadyStarted };
+      const started = await client.saga(command.definition).start(command.id, command.input, startOf(command));
+      return { already_started: started.alreadyStarted };
     }
     case "signal":
       await client.saga(command.definition).signal(command.id, command.step, { output: command.output });
@@ -71,16 +76,38 @@ async function obey(command: Command): Promise<object> {
       const results = await Promise.allSettled(values.map((value) => client.queue(command.queue).send(value)));
       return { sent: values.filter((_, index) => results[index]?.status === "fulfilled").map((value) => inspect(value)) };
     }
+    case "install":
+      return install(command.postgres);
+    case "outbox":
+      return throughOutbox(client, command);
+    case "schedule":
+      return schedule(client, command);
+    case "failure":
+      return (await client.saga(command.definition).get(command.id, { withOutputs: false })).failure ?? {};
+    case "counts":
+      return client.queue(command.queue).counts();
+    case "result": {
+      const result = await client.queue(command.queue).result(refOf(command), { timeoutMs: command.timeout_ms });
+      if (!result) return {};
+      return result.state === "acked" ? { output: result.output } : { code: result.code, text: result.text };
+    }
+    case "cancel_message":
+      return { cancelled: await client.queue(command.queue).cancel(refOf(command)) };
+    case "reschedule":
+      await client.queue(command.queue).reschedule(refOf(command), command.delay_ms);
+      return {};
     case "state":
       return { state };
     case "work": {
       const { concurrency, lease_ms: leaseMs, drain_ms: drainMs, timeout_ms: timeoutMs } = command;
       const options = { concurrency, leaseMs, drainMs, timeoutMs, signal: stopSignal(), onState: (now: string) => (state = now) };
       const queue = client.queue<Input>(command.queue);
-      const working = command.empty
-        ? queue.work<Uint8Array>(() => undefined, { ...options, decode: "bytes" })
-        : queue.work((input, task) => follow(input, task), { ...options, decode: checked });
-      return inBackground(working);
+      if (command.empty) return inBackground(queue.work<Uint8Array>(() => undefined, { ...options, decode: "bytes" }));
+      const checking = { ...options, decode: checked };
+      if (!command.postgres) return inBackground(queue.work((input, task) => follow(client, input, task), checking));
+      const handler = (input: Input, task: Task, db: PoolClient) =>
+        follow(client, input, task, undefined, effectOf(db, input.key));
+      return inBackground(queue.workInTransaction(new PostgresInbox(new Pool(command.postgres)), handler, checking));
     }
     case "participate":
       return inBackground((await participantOf(client, command)).run({ leaseMs: command.lease_ms, signal: stopSignal() }));
@@ -114,20 +141,25 @@ async function participantOf(client: Client, command: Extract<Command, { do: "pa
     return answer === true;
   };
   const options = { decode: checked, ask: answer === undefined ? undefined : ask };
+  const outside = (input: Input, call: Call) => participate(client, input, call);
   const inTransaction = (input: Input, call: Call, db: PoolClient) =>
-    participate(input, call, async (sql) => {
-      await db.query("INSERT INTO effects (key) VALUES ($1)", [call.idempotencyKey]);
-      if (sql !== undefined) await db.query(sql);
-    });
+    participate(client, input, call, effectOf(db, call.idempotencyKey));
   for (const queue of command.steps) {
     if (command.in_transaction) participant.stepInTransaction(queue, inTransaction, options);
-    else participant.step(queue, participate, options);
+    else participant.step(queue, outside, options);
   }
   for (const queue of command.undos) {
     if (command.in_transaction) participant.undoInTransaction(queue, inTransaction, options);
-    else participant.undo(queue, participate, options);
+    else participant.undo(queue, outside, options);
   }
   return participant;
+}
+
+function effectOf(db: PoolClient, key: string): Effect {
+  return async (sql) => {
+    await db.query("INSERT INTO effects (key) VALUES ($1)", [key]);
+    if (sql !== undefined) await db.query(sql);
+  };
 }
 
 function inBackground(working: Promise<void>): object {
@@ -136,12 +168,6 @@ function inBackground(working: Promise<void>): object {
     (error: unknown) => print({ event: "failed", error: errorOf(error) }),
   );
   return {};
-}
-
-function contextOf({ traceparent }: Command) {
-  if (traceparent === undefined) return ROOT_CONTEXT;
-  const [, traceId = "", spanId = "", flags = ""] = traceparent.split("-");
-  return trace.setSpanContext(ROOT_CONTEXT, { traceId, spanId, traceFlags: parseInt(flags, 16) });
 }
 
 async function main(): Promise<void> {

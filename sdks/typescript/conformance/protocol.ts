@@ -2,7 +2,15 @@
 
 import { writeSync } from "node:fs";
 
-import { ClientError, type Commit, type EventOptions, type NewMessage } from "@ticketrail/client";
+import { ROOT_CONTEXT, trace, type Context } from "@opentelemetry/api";
+import {
+  ClientError,
+  type Commit,
+  type EventOptions,
+  type MessageRef,
+  type NewMessage,
+  type StartOptions,
+} from "@ticketrail/client";
 
 type Headers = Record<string, string>;
 
@@ -16,6 +24,7 @@ interface Message extends Payload {
   group?: string;
   dedup_id?: string;
   priority?: number;
+  max_attempts?: number;
   headers?: Headers;
 }
 
@@ -31,15 +40,51 @@ interface Changes {
   start?: { definition: string; id: string; input: unknown }[];
 }
 
-export type Command = { traceparent?: string } & (
-  | { do: "connect"; addresses: string[]; namespace: string; token?: string; ca_file?: string; timeout_ms?: number }
-  | { do: "send" | "send_from_child"; queue: string; message: Message }
-  | { do: "send_many"; queue: string; messages: Message[]; times?: number }
+export interface Postgres {
+  host: string;
+  port: number;
+  user: string;
+  database: string;
+}
+
+/** The calls that can be direct, or go through the outbox. */
+export type Change = { traceparent?: string } & (
+  | { do: "send"; queue: string; message: Message }
   | { do: "publish"; topic: string; event: Event }
-  | ({ do: "commit" } & Changes)
-  | { do: "start"; definition: string; id: string; input: unknown; headers?: Headers; priority?: number }
+  | { do: "start"; definition: string; id: string; input: unknown; headers?: Headers; priority?: number; deadline_ms?: number }
   | { do: "signal"; definition: string; id: string; step: string; output?: unknown }
   | { do: "cancel"; definition: string; id: string; reason: string }
+);
+
+export type ScheduleCommand = { do: "schedule"; name: string } & (
+  | { verb: "put"; expression: string; time_zone: string; queue: string; body: unknown }
+  | { verb: "get" | "list" | "pause" | "resume" | "trigger" | "delete" }
+);
+
+type OnMessage = { queue: string } & ({ id: string } | { dedup_id: string });
+
+export type Command = { traceparent?: string } & (
+  | {
+      do: "connect";
+      addresses: string[];
+      namespace: string;
+      token?: string;
+      ca_file?: string;
+      timeout_ms?: number;
+      hooks?: boolean;
+    }
+  | Change
+  | ScheduleCommand
+  | { do: "install"; postgres: Postgres }
+  | { do: "outbox"; postgres: Postgres; calls: Change[]; end: "commit" | "rollback" | "closed" }
+  | { do: "failure"; definition: string; id: string }
+  | { do: "counts"; queue: string }
+  | ({ do: "result"; timeout_ms: number } & OnMessage)
+  | ({ do: "cancel_message" } & OnMessage)
+  | ({ do: "reschedule"; delay_ms: number } & OnMessage)
+  | { do: "send_from_child"; queue: string; message: Message }
+  | { do: "send_many"; queue: string; messages: Message[]; times?: number }
+  | ({ do: "commit" } & Changes)
   | { do: "wait"; definition: string; id: string; timeout_ms: number }
   | { do: "wait_many"; definition: string; id: string; count: number }
   | { do: "send_lossy"; queue: string }
@@ -52,12 +97,13 @@ export type Command = { traceparent?: string } & (
       drain_ms?: number;
       timeout_ms?: number;
       empty?: boolean;
+      postgres?: Postgres;
     }
   | {
       do: "participate";
       steps: string[];
       undos: string[];
-      postgres?: { host: string; port: number; user: string; database: string };
+      postgres?: Postgres;
       in_transaction?: boolean;
       ask?: boolean;
       lease_ms?: number;
@@ -86,6 +132,8 @@ export interface Script {
     | "caused"
     | "exit";
   sql?: string;
+  direct?: string;
+  progress?: unknown;
   output?: unknown;
   commit?: Changes;
   code?: string;
@@ -99,15 +147,29 @@ export interface Input {
   undo_attempts?: Script[];
 }
 
-export function messageOf({ body, delay_ms, group, dedup_id, priority, headers }: Message): NewMessage {
-  return { body, delayMs: delay_ms, group, dedupId: dedup_id, priority, headers };
+export function messageOf({ body, delay_ms, group, dedup_id, priority, max_attempts, headers }: Message): NewMessage {
+  return { body, delayMs: delay_ms, group, dedupId: dedup_id, priority, maxAttempts: max_attempts, headers };
+}
+
+export function startOf({ headers, priority, deadline_ms }: Extract<Change, { do: "start" }>): StartOptions {
+  return { headers, priority, deadline: deadline_ms === undefined ? undefined : new Date(deadline_ms) };
+}
+
+export function refOf(command: OnMessage): MessageRef {
+  return "id" in command ? { id: command.id } : { dedupId: command.dedup_id };
+}
+
+export function contextOf({ traceparent }: Command): Context {
+  if (traceparent === undefined) return ROOT_CONTEXT;
+  const [, traceId = "", spanId = "", flags = ""] = traceparent.split("-");
+  return trace.setSpanContext(ROOT_CONTEXT, { traceId, spanId, traceFlags: parseInt(flags, 16) });
 }
 
 export function eventOf({ type, id, aggregate_id }: Event): EventOptions {
   return { type, id, aggregateId: aggregate_id };
 }
 
-function bodyOf({ body, pad }: Payload): unknown {
+export function bodyOf({ body, pad }: Payload): unknown {
   return pad === undefined ? body : "x".repeat(pad);
 }
 

@@ -5,15 +5,15 @@ import { existsSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
 
 import { context, isSpanContextValid, trace } from "@opentelemetry/api";
-import { TaskError, withCommit, type Call, type Task } from "@ticketrail/client";
+import { TaskError, withCommit, type Call, type Client, type Task } from "@ticketrail/client";
 
 import { block, commitOf, print, type Input, type Script } from "./protocol.js";
 
-type Effect = (sql: string | undefined) => Promise<unknown>;
+export type Effect = (sql: string | undefined) => Promise<unknown>;
 
 const stored = new AsyncLocalStorage<string>();
 
-export function participate(input: Input, call: Call, effect?: Effect): Promise<unknown> {
+export function participate(client: Client, input: Input, call: Call, effect?: Effect): Promise<unknown> {
   const began = {
     undo: call.undo,
     step: call.step,
@@ -24,10 +24,10 @@ export function participate(input: Input, call: Call, effect?: Effect): Promise<
     own_output: call.ownOutput() ?? null,
     earlier: call.output("first") ?? null,
   };
-  return follow(input, call.task, began, effect);
+  return follow(client, input, call.task, began, effect);
 }
 
-export async function follow(input: Input, task: Task, more?: { undo: boolean }, effect?: Effect) {
+export async function follow(client: Client, input: Input, task: Task, more?: { undo: boolean }, effect?: Effect) {
   const { key } = input;
   const scripts = (more?.undo ? input.undo_attempts : input.attempts) ?? [];
   const script = scripts[task.receiveCount - 1] ?? scripts.at(-1) ?? {};
@@ -40,10 +40,13 @@ export async function follow(input: Input, task: Task, more?: { undo: boolean },
     headers: task.headers,
     trace_id: traceId,
     inherited: stored.getStore() ?? null,
+    progress: task.earlierProgress() ?? null,
     ...more,
   });
   stored.enterWith(key);
   if (effect) await effect(script.sql);
+  if (script.direct !== undefined) await client.queue(script.direct).send({ key });
+  if (script.progress !== undefined) task.reportProgress(script.progress);
   let wasTold = false;
   while (script.gate !== undefined && !existsSync(script.gate)) {
     if (script.waits === "blocking") {

@@ -1,4 +1,5 @@
-// Bundles with esbuild. `tasks` calls it: node scripts/build.js keeper | library | programs OUT | bench OUT | api | tests
+// Bundles with esbuild. `tasks` calls it:
+// node scripts/build.js keeper | library | programs OUT | bench OUT | api | tests | with-postgres
 
 import { chmodSync, existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -28,6 +29,9 @@ function library() {
   const stdin = { contents: names.map((name) => `export * as ${name} from "./src/${name}.ts";`).join(""), resolveDir: "." };
   buildSync({ ...common, stdin, format: "cjs", packages: "external", outfile: "target/lib/cjs/shared.js" });
   for (const name of names) writeFileSync(`target/lib/cjs/${name}.js`, `module.exports = require("./shared.js").${name};\n`);
+  const nestjs = { ...common, entryPoints: ["src/nestjs.ts"], packages: "external", external: ["./index.js"] };
+  buildSync({ ...nestjs, format: "esm", outdir: "target/lib" });
+  buildSync({ ...nestjs, format: "cjs", outdir: "target/lib/cjs" });
   writeFileSync("target/lib/cjs/package.json", '{ "type": "commonjs" }\n');
 }
 
@@ -61,8 +65,14 @@ function api() {
 
 function tests() {
   const entryPoints = readdirSync("test").flatMap((name) => (name.endsWith(".test.ts") ? [join("test", name)] : []));
-  buildSync({ ...common, entryPoints, format: "esm", packages: "external", sourcemap: "inline", outdir: "target/test" });
+  const options = { format: "esm", packages: "external", sourcemap: "inline", outdir: "target/test" };
+  buildSync({ ...common, ...options, entryPoints, tsconfigRaw: { compilerOptions: { experimentalDecorators: true } } });
+}
+
+function withPostgres() {
+  const options = { format: "esm", packages: "external", outdir: "target/tools" };
+  buildSync({ ...common, ...options, entryPoints: ["test/with-postgres.ts"] });
 }
 
 const [what, out] = process.argv.slice(2);
-({ keeper, library, programs, bench, api, tests })[what](out);
+({ keeper, library, programs, bench, api, tests, "with-postgres": withPostgres })[what](out);

@@ -5,13 +5,19 @@ import process from "node:process";
 import { ESLint } from "eslint";
 import ts from "typescript";
 
+import { APART } from "../eslint.config.js";
+
 const { config, error } = ts.readConfigFile("tsconfig.json", ts.sys.readFile);
 const { fileNames, options, errors } = ts.parseJsonConfigFileContent(config, ts.sys, process.cwd());
 const program = ts.createProgram(fileNames, options);
 const diagnostics = [...(error ? [error] : []), ...errors, ...ts.getPreEmitDiagnostics(program)];
 process.stdout.write(ts.formatDiagnostics(diagnostics, ts.createCompilerHost(options)));
 
-const overrideConfig = { files: ["**/*.ts"], languageOptions: { parserOptions: { project: null, programs: [program] } } };
+const overrideConfig = {
+  files: ["**/*.ts"],
+  ignores: APART,
+  languageOptions: { parserOptions: { project: null, programs: [program] } },
+};
 const eslint = new ESLint({ overrideConfig });
 const results = await eslint.lintFiles(".");
 process.stdout.write(await (await eslint.loadFormatter()).format(results));

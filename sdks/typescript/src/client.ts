@@ -1,8 +1,11 @@
 import type { Commit, Committed } from "./commit.js";
+import { Outbox, type OutboxOptions } from "./outbox.js";
+import type { Database } from "./outbox/adapters.js";
 import { Queue } from "./queue.js";
-import { callOptions, commitRequest, orThrow, publishedOf, sentOf, startedOf } from "./requests.js";
+import { addCommitHeaders, callOptions, commitRequest, countOf, orThrow, publishedOf, sentOf, startedOf } from "./requests.js";
 import { sendCommit } from "./rpc/format.js";
 import { Saga } from "./saga.js";
+import { listSchedules, Schedule, type ScheduleInfo } from "./schedule.js";
 import { resolveSettings, type CallOptions, type ClientOptions } from "./settings.js";
 import { Topic } from "./topic.js";
 import { Core } from "./worker/core.js";
@@ -32,21 +35,41 @@ export class Client {
 
   /** The topic with this name. */
   topic(name: string): Topic {
-    return new Topic(this.#core.rpc, name);
+    return new Topic(this.#core, name);
   }
 
   /** The sagas of the definition with this name. */
   saga<Input = unknown>(definition: string): Saga<Input> {
-    return new Saga(this.#core.rpc, definition);
+    return new Saga(this.#core, definition);
+  }
+
+  /**
+   * The outbox in an open PostgreSQL transaction. Its calls take effect if and only if that commits.
+   *
+   * @throws ConfigError if `transaction` is of no kind that the outbox knows.
+   */
+  outbox(transaction: Database, options: OutboxOptions = {}): Outbox {
+    return new Outbox(this.#core, transaction, options);
+  }
+
+  /** The schedule with this name. */
+  schedule(name: string): Schedule {
+    return new Schedule(this.#core.rpc, name);
+  }
+
+  /** Lists all schedules of the namespace, by name. Each has at most one of its next runs. */
+  async schedules(options: CallOptions = {}): Promise<ScheduleInfo[]> {
+    return listSchedules(this.#core.rpc, options);
   }
 
   /** Makes several changes in one atomic step. If one is refused, nothing happens. */
   async commit(commit: Commit, options: CallOptions = {}): Promise<Committed> {
-    const reply = await sendCommit(
-      this.#core.rpc,
-      commitRequest(this.namespace, commit, this.#core.rpc.codec),
-      callOptions(options),
-    );
+    const { rpc } = this.#core;
+    const request = commitRequest(this.namespace, commit, rpc.codec);
+    const reply = await this.#core.send("commit", "", countOf(request), (headers) => {
+      addCommitHeaders(request, headers);
+      return sendCommit(rpc, request, callOptions(options));
+    });
     return {
       enqueued: reply.enqueued.map((result) => orThrow(sentOf(result))),
       published: reply.published.map((result) => orThrow(publishedOf(result))),

@@ -1,13 +1,17 @@
 import { decoderOf, type DecodeOptions } from "./body.js";
 import type { RefusedError } from "./errors.js";
-import { callOptions, newMessage, orThrow, sentOf } from "./requests.js";
+import { cancelMessage, rescheduleMessage, waitForResult } from "./message.js";
+import type { MessageRef, MessageResult, ResultOptions } from "./message.js";
+import { addHeaders, callOptions, newMessage, orThrow, sentOf, unreadable } from "./requests.js";
+import { keepPruning, markedWork } from "./saga/markers.js";
+import type { PostgresInbox } from "./saga/postgres.js";
 import type { CallOptions } from "./settings.js";
 import { inRange, TIMER_MAX_MS } from "./time.js";
-import { QueueService } from "./wire.js";
+import { AdminService, QueueService, type EnqueueResponse, type NewMessage as WireMessage } from "./wire.js";
 import type { Core } from "./worker/core.js";
 import { plainWork } from "./worker/job.js";
 import { runWorker } from "./worker/run.js";
-import type { Handler, WorkerOptions } from "./worker/task.js";
+import type { Handler, Task, WorkerOptions } from "./worker/task.js";
 
 /** What a message has beside its body. */
 export interface MessageOptions {
@@ -21,6 +25,12 @@ export interface MessageOptions {
   priority?: number | undefined;
   /** The message expires this long after it becomes ready. */
   ttlMs?: number | undefined;
+  /** It is dead-lettered after this many failures, at most 100; 0 means no limit. Default: the queue's. */
+  maxAttempts?: number | undefined;
+  /** The base of its exponential backoff, at most a day. Default: the queue's. */
+  backoffBaseMs?: number | undefined;
+  /** Its longest backoff, from the base to a day. Default: the queue's. */
+  backoffCapMs?: number | undefined;
   /** Its type, such as `order.placed`. */
   type?: string | undefined;
   /** Tags, which `rail msg peek` can filter by. */
@@ -51,6 +61,21 @@ export interface WorkOptions<T> extends WorkerOptions, DecodeOptions<T> {
   timeoutMs?: number | undefined;
 }
 
+/** As {@link Handler}, with the transaction of the message's processed marker. Do not commit, release or keep it. */
+export type MarkedHandler<T, Db> = (body: T, task: Task, db: Db) => unknown;
+
+/** How many messages a queue has in each state. */
+export interface QueueCounts {
+  /** Those that wait for a worker. */
+  readonly ready: number;
+  /** Those that wait for their time. */
+  readonly delayed: number;
+  /** Those that wait for an earlier message of their group. */
+  readonly blocked: number;
+  /** Those that a worker has. */
+  readonly leased: number;
+}
+
 /** A queue with bodies of the type `Body`. Get one from `client.queue(name)`. */
 export class Queue<Body = unknown> {
   /** The queue's name. */
@@ -65,9 +90,8 @@ export class Queue<Body = unknown> {
 
   /** Sends a message: bytes as they are, anything else as JSON. If the queue is full, it waits for room until its deadline. */
   async send(body: Body, options: MessageOptions & CallOptions = {}): Promise<Sent> {
-    const { rpc } = this.#core;
-    const request = { namespace: rpc.settings.namespace, queue: this.name, messages: [newMessage(body, options, rpc.codec)] };
-    return rpc.write(QueueService.method.enqueue, request, ({ results }) => orThrow(sentOf(results[0])), callOptions(options));
+    const message = newMessage(body, options, this.#core.rpc.codec);
+    return this.#enqueue([message], ({ results }) => orThrow(sentOf(results[0])), options);
   }
 
   /**
@@ -76,14 +100,39 @@ export class Queue<Body = unknown> {
    */
   async sendMany(messages: readonly NewMessage<Body>[], options: CallOptions = {}): Promise<(Sent | RefusedError)[]> {
     if (messages.length === 0) return [];
-    const { rpc } = this.#core;
     const encoded = messages.map((message) => newMessage(message.body, message, this.#core.rpc.codec));
-    return rpc.write(
-      QueueService.method.enqueue,
-      { namespace: rpc.settings.namespace, queue: this.name, messages: encoded },
-      ({ results }) => encoded.map((_, index) => sentOf(results[index])),
+    return this.#enqueue(encoded, ({ results }) => encoded.map((_, index) => sentOf(results[index])), options);
+  }
+
+  /**
+   * Waits until a message is acked or dead-lettered. Resolves to `undefined` if the time is over first. The queue needs an
+   * `outcome_retention`. Refused with `MESSAGE_NOT_FOUND` if the message has ended otherwise, as by a cancel.
+   */
+  async result<T = unknown>(message: MessageRef, options: ResultOptions<T> = {}): Promise<MessageResult<T> | undefined> {
+    return waitForResult(this.#core.rpc, this.name, message, options);
+  }
+
+  /** Deletes a message, and says whether there was one. Refused with `TOO_LATE` if a worker has it. */
+  async cancel(message: MessageRef, options: CallOptions = {}): Promise<boolean> {
+    return cancelMessage(this.#core.rpc, this.name, message, options);
+  }
+
+  /** Makes a message ready `delayMs` from now. Refused with `TOO_LATE` if a worker has it, or with `MESSAGE_NOT_FOUND`. */
+  async reschedule(message: MessageRef, delayMs: number, options: CallOptions = {}): Promise<void> {
+    return rescheduleMessage(this.#core.rpc, this.name, message, delayMs, options);
+  }
+
+  /** Counts its messages. */
+  async counts(options: CallOptions = {}): Promise<QueueCounts> {
+    const { rpc } = this.#core;
+    const request = () => ({ namespace: rpc.settings.namespace, queue: this.name });
+    const stats = await rpc.call(
+      { method: AdminService.method.getQueue, request, read: ({ queue }) => queue?.stats },
       callOptions(options),
     );
+    if (!stats) throw unreadable("a queue's counts");
+    const { ready, delayed, blocked, leased } = stats;
+    return { ready: Number(ready), delayed: Number(delayed), blocked: Number(blocked), leased: Number(leased) };
   }
 
   /**
@@ -98,5 +147,31 @@ export class Queue<Body = unknown> {
       options,
       plainWork(handler, decoderOf(options.decode, this.#core.rpc.codec), timeoutMs),
     );
+  }
+
+  /**
+   * As {@link Queue.work}, but the handler's changes in the database and the marker that its message is done commit together. A
+   * message that comes again is acked with its first output and commit, and the handler does not run. `timeoutMs` is 60 s by
+   * default. The worker deletes old markers when it starts, and then every hour.
+   */
+  async workInTransaction<Db, T = Body>(
+    inbox: PostgresInbox<Db>,
+    handler: MarkedHandler<T, Db>,
+    options: WorkOptions<T> = {},
+  ): Promise<void> {
+    const timeoutMs = inRange("timeoutMs", options.timeoutMs, 1, TIMER_MAX_MS) ?? 60_000;
+    const work = markedWork(inbox, handler, decoderOf(options.decode, this.#core.rpc.codec), timeoutMs);
+    const ended = new AbortController();
+    void keepPruning(inbox, ended.signal, (text) => this.#core.warn(text));
+    await runWorker(this.#core, [this.name], options, work).finally(() => ended.abort());
+  }
+
+  #enqueue<T>(messages: WireMessage[], read: (reply: EnqueueResponse) => T, options: CallOptions): Promise<T> {
+    const { rpc } = this.#core;
+    return this.#core.send("send", this.name, messages.length, (headers) => {
+      for (const message of messages) addHeaders(message, headers);
+      const request = { namespace: rpc.settings.namespace, queue: this.name, messages };
+      return rpc.write(QueueService.method.enqueue, request, read, callOptions(options));
+    });
   }
 }

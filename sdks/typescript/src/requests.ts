@@ -10,7 +10,7 @@ import type { Options } from "./rpc/rpc.js";
 import { itemRefusal } from "./rpc/status.js";
 import type { CancelOptions, SagaPhase, SignalOptions, Started, StartOptions } from "./saga.js";
 import type { CallOptions } from "./settings.js";
-import { DELAY_MAX_MS, inRange, toDuration, wholeInRange } from "./time.js";
+import { DAY_MS, DELAY_MAX_MS, inRange, toDuration, toTimestamp, wholeInRange } from "./time.js";
 import type { EventOptions, Published } from "./topic.js";
 import { withSpan } from "./trace.js";
 import * as wire from "./wire.js";
@@ -32,12 +32,22 @@ export function newMessage(body: unknown, options: MessageOptions, codec: Codec 
     ...encode(body, options.contentType, codec),
     type: options.type,
     tags: { ...options.tags },
-    headers: withSpan(options.headers),
+    headers: { ...options.headers },
     available: delay && { case: "delay", value: delay },
     group: options.group,
     priority: wholeInRange("priority", options.priority, 0, 9),
     dedupId: options.dedupId,
     ttl: toDuration(inRange("ttlMs", options.ttlMs, 1, DELAY_MAX_MS)),
+    retry: retryPolicy(options),
+  });
+}
+
+function retryPolicy({ maxAttempts, backoffBaseMs, backoffCapMs }: MessageOptions): wire.RetryPolicy | undefined {
+  if ((maxAttempts ?? backoffBaseMs ?? backoffCapMs) === undefined) return undefined;
+  return create(wire.RetryPolicySchema, {
+    maxAttempts: wholeInRange("maxAttempts", maxAttempts, 0, 100),
+    backoffBase: toDuration(inRange("backoffBaseMs", backoffBaseMs, 1, DAY_MS)),
+    backoffCap: toDuration(inRange("backoffCapMs", backoffCapMs, backoffBaseMs ?? 1, DAY_MS)),
   });
 }
 
@@ -46,7 +56,7 @@ export function newEvent(body: unknown, options: EventOptions, codec: Codec | un
     ...encode(body, options.contentType, codec),
     type: options.type,
     tags: { ...options.tags },
-    headers: withSpan(options.headers),
+    headers: { ...options.headers },
     eventId: options.id,
     aggregateId: options.aggregateId,
     version: BigInt(wholeInRange("version", options.version, 0, Number.MAX_SAFE_INTEGER) ?? 0),
@@ -60,7 +70,8 @@ export function startRequest(saga: Key, input: unknown, options: StartOptions, c
     input: body,
     contentType,
     searchKeys: [...(options.searchKeys ?? [])],
-    headers: withSpan(options.headers),
+    deadline: toTimestamp("deadline", options.deadline),
+    headers: { ...options.headers },
     priority: wholeInRange("priority", options.priority, 0, 9),
   });
 }
@@ -98,6 +109,22 @@ export function commitRequest(namespace: string, commit: Commit, codec: Codec | 
     publish: publish.map((part) => ({ topic: part.topic, event: newEvent(part.body, part, codec) })),
     saga: changes.map((change) => ({ change })),
   });
+}
+
+/** Adds the headers of hooks and the current span to a message, an event or a start. Its own headers stay. */
+export function addHeaders(part: { headers: Record<string, string> } | undefined, added: Readonly<Record<string, string>>): void {
+  if (part) part.headers = withSpan({ ...added, ...part.headers });
+}
+
+/** The same for each part of a commit. */
+export function addCommitHeaders({ enqueue, publish, saga }: wire.CommitRequest, added: Readonly<Record<string, string>>): void {
+  for (const { message } of enqueue) addHeaders(message, added);
+  for (const { event } of publish) addHeaders(event, added);
+  for (const { change } of saga) if (change.case === "start") addHeaders(change.value, added);
+}
+
+export function countOf({ enqueue, publish, saga }: wire.CommitRequest): number {
+  return enqueue.length + publish.length + saga.length;
 }
 
 /** The error for a reply that this version cannot read. The call may have taken effect. */

@@ -1,13 +1,21 @@
 import { decodeOutput, type Format } from "./body.js";
-import { callOptions, cancelRequest, phaseOf, signalRequest, startedOf, startRequest, unreadable } from "./requests.js";
+import { pollUntil } from "./poll.js";
+import {
+  addHeaders,
+  callOptions,
+  cancelRequest,
+  phaseOf,
+  signalRequest,
+  startedOf,
+  startRequest,
+  unreadable,
+} from "./requests.js";
 import { checkStart } from "./rpc/format.js";
 import type { Rpc } from "./rpc/rpc.js";
 import type { CallOptions } from "./settings.js";
-import { inRange, now, sleep, toDuration } from "./time.js";
+import { toDuration } from "./time.js";
 import { SagaService, type GetSagaResponse } from "./wire.js";
-
-/** Proxies cut calls that are silent for a minute. */
-const HOLD_MAX_MS = 30_000;
+import type { Core } from "./worker/core.js";
 
 /** The phase of a saga. `unknown` is one that only a newer SDK knows. */
 export type SagaPhase = "running" | "compensating" | "completed" | "compensated" | "unknown";
@@ -20,6 +28,8 @@ export interface StartOptions {
   priority?: number | undefined;
   /** Up to three keys by which the saga can be found, such as a customer number. */
   searchKeys?: readonly string[] | undefined;
+  /** Its deadline, in place of the definition's; at most 366 days ahead. */
+  deadline?: Date | undefined;
   /** Default: `application/json`, and none for bytes. With `text/…`, a string is sent as it is. */
   contentType?: string | undefined;
 }
@@ -60,6 +70,16 @@ export interface Started {
   readonly phase: SagaPhase;
 }
 
+/** What has made a saga compensate. */
+export interface SagaFailure {
+  /** The step that failed; empty if the saga was cancelled, or its deadline passed. */
+  readonly step: string;
+  /** The code of the step's failure. Without a step: `cancelled` or `deadline`. */
+  readonly code: string;
+  /** The text of the step's failure, or the reason of the cancel. */
+  readonly text: string;
+}
+
 /** Where a saga is. */
 export interface SagaInfo {
   /** Its id. */
@@ -68,6 +88,8 @@ export interface SagaInfo {
   readonly phase: SagaPhase;
   /** Its status, in the words of its definition. */
   readonly status: string;
+  /** Why it is being undone, or was. */
+  readonly failure?: SagaFailure | undefined;
   /** The outputs of its steps, by step. Steps without one are left out. */
   readonly outputs: ReadonlyMap<string, Uint8Array>;
   /** The decoded output of a step; `undefined` if it has none. */
@@ -78,31 +100,40 @@ export interface SagaInfo {
 export class Saga<Input = unknown> {
   /** The name of the definition. */
   readonly definition: string;
+  readonly #core: Core;
   readonly #rpc: Rpc;
 
   /** @internal */
-  constructor(rpc: Rpc, definition: string) {
-    this.#rpc = rpc;
+  constructor(core: Core, definition: string) {
+    this.#core = core;
+    this.#rpc = core.rpc;
     this.definition = definition;
   }
 
   /** Starts a saga. A second start with the same id and input changes nothing; one with another input is refused. */
   async start(id: string, input: Input, options: StartOptions & CallOptions = {}): Promise<Started> {
     const request = startRequest(this.#key(id), input, options, this.#rpc.codec);
-    await checkStart(this.#rpc, request, callOptions(options));
-    return this.#rpc.write(SagaService.method.startSaga, request, startedOf, callOptions(options));
+    return this.#core.send("start", this.definition, 1, async (headers) => {
+      addHeaders(request, headers);
+      await checkStart(this.#rpc, request, callOptions(options));
+      return this.#rpc.write(SagaService.method.startSaga, request, startedOf, callOptions(options));
+    });
   }
 
   /** Ends a step that waits for a signal: as done, or as failed with `options.failure`. */
   async signal(id: string, step: string, options: SignalOptions & CallOptions = {}): Promise<void> {
     const request = signalRequest(this.#key(id), step, options, this.#rpc.codec);
-    await this.#rpc.write(SagaService.method.completeStep, request, () => undefined, callOptions(options));
+    await this.#core.send("signal", this.definition, 1, () =>
+      this.#rpc.write(SagaService.method.completeStep, request, () => undefined, callOptions(options)),
+    );
   }
 
   /** Cancels a saga, even one that has not started yet. Refused with `TOO_LATE` once its pivot has begun. */
   async cancel(id: string, options: CancelOptions & CallOptions = {}): Promise<void> {
     const request = cancelRequest(this.#key(id), options);
-    await this.#rpc.write(SagaService.method.cancelSaga, request, () => undefined, callOptions(options));
+    await this.#core.send("cancel", this.definition, 1, () =>
+      this.#rpc.write(SagaService.method.cancelSaga, request, () => undefined, callOptions(options)),
+    );
   }
 
   /** Shows where a saga is now. */
@@ -112,15 +143,10 @@ export class Saga<Input = unknown> {
 
   /** Waits until a saga is completed or compensated. Resolves to `undefined` if the time is over first; the saga goes on. */
   async wait(id: string, { timeoutMs = 60_000, signal, withOutputs }: WaitOptions = {}): Promise<SagaInfo | undefined> {
-    const ends = now() + inRange("timeoutMs", timeoutMs, 0, Infinity);
-    for (let pause = 50; ; pause = Math.min(pause * 1.5, 1_000)) {
-      const askedAt = now();
-      const saga = await this.#look(id, Math.min(Math.max(ends - askedAt, 0), HOLD_MAX_MS), { signal, withOutputs });
-      if (saga.phase === "completed" || saga.phase === "compensated") return saga;
-      if (now() >= ends) return undefined;
-      // An older server does not hold the call, so the reads are kept apart here.
-      await sleep(Math.min(askedAt + pause, ends) - now(), signal);
-    }
+    return pollUntil(timeoutMs, signal, async (waitMs) => {
+      const saga = await this.#look(id, waitMs, { signal, withOutputs });
+      return saga.phase === "completed" || saga.phase === "compensated" ? saga : undefined;
+    });
   }
 
   #look(id: string, waitMs: number, options: LookOptions & CallOptions): Promise<SagaInfo> {
@@ -131,7 +157,8 @@ export class Saga<Input = unknown> {
       const outputs = new Map(saga.steps.filter((step) => step.output.length > 0).map((step) => [step.name, step.output]));
       const output = <T>(step: string, format?: Format<T>) =>
         decodeOutput(outputs.get(step), format, this.#rpc.codec) as T | undefined;
-      return { id, phase: phaseOf(saga.phase), status: saga.status, outputs, output };
+      const failure = saga.failure && { step: saga.failure.step, code: saga.failure.code, text: saga.failure.text };
+      return { id, phase: phaseOf(saga.phase), status: saga.status, failure, outputs, output };
     };
     return this.#rpc.call({ method: SagaService.method.getSaga, request, read }, { ...callOptions(options), waitMs });
   }

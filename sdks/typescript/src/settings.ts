@@ -4,6 +4,7 @@ import { createSecureContext } from "node:tls";
 
 import type { Codec } from "./body.js";
 import { ConfigError, textOf } from "./errors.js";
+import type { Hook } from "./hook.js";
 import { inRange } from "./time.js";
 
 /** Where the client reports what it cannot throw, such as a lost lease. `console` and most loggers fit. */
@@ -31,6 +32,8 @@ export interface ClientOptions {
   tokenFunction?: (() => string | Promise<string>) | undefined;
   /** Replaces JSON for all bodies, inputs and outputs but bytes. */
   codec?: Codec | undefined;
+  /** Run around its sends, and around the handlers of its workers and participants. The first one is the outermost. */
+  hooks?: readonly Hook[] | undefined;
   /** A PEM file with the CAs to trust. Default: `TICKETRAIL_TLS_CA`, or the CAs that Node.js trusts. */
   caFile?: string | undefined;
   /** A PEM file with the client's certificate. Default: `TICKETRAIL_TLS_CERT`. */

@@ -1,6 +1,7 @@
 import { performance } from "node:perf_hooks";
 import nodeTimers from "node:timers";
 import nodeTimerPromises from "node:timers/promises";
+import { types } from "node:util";
 
 import { ConfigError } from "./errors.js";
 
@@ -18,6 +19,7 @@ const clock = performance.now.bind(performance);
 export const TIMER_MAX_MS = 2 ** 31 - 1;
 /** The server takes no longer delay. */
 export const DELAY_MAX_MS = 366 * 24 * 3_600_000;
+export const DAY_MS = 24 * 3_600_000;
 
 /** The monotonic clock, in milliseconds. */
 export function now(): number {
@@ -50,6 +52,18 @@ export function toDuration(ms: number | undefined): Duration | undefined {
   if (ms === undefined) return undefined;
   const whole = Math.ceil(ms);
   return { seconds: BigInt(Math.trunc(whole / 1000)), nanos: (whole % 1000) * 1e6 };
+}
+
+/** The value of an option as a protobuf timestamp. */
+export function toTimestamp(name: string, time: Date | undefined): Duration | undefined {
+  if (time === undefined) return undefined;
+  if (types.isDate(time) && time.getTime() >= 0) return toDuration(time.getTime());
+  throw new ConfigError(`expected a Date after 1970 as ${name}, but got ${String(time)}`);
+}
+
+/** A protobuf timestamp as a `Date`. */
+export function toDate(time: Duration): Date {
+  return new Date(Number(time.seconds) * 1000 + Math.floor(time.nanos / 1e6));
 }
 
 /** A protobuf duration or timestamp in milliseconds. */

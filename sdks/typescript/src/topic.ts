@@ -1,7 +1,7 @@
-import { callOptions, newEvent, orThrow, publishedOf } from "./requests.js";
-import type { Rpc } from "./rpc/rpc.js";
+import { addHeaders, callOptions, newEvent, orThrow, publishedOf } from "./requests.js";
 import type { CallOptions } from "./settings.js";
 import { TopicService } from "./wire.js";
+import type { Core } from "./worker/core.js";
 
 /** What an event has beside its body. */
 export interface EventOptions {
@@ -33,21 +33,26 @@ export interface Published {
 export class Topic {
   /** The topic's name. */
   readonly name: string;
-  readonly #rpc: Rpc;
+  readonly #core: Core;
 
   /** @internal */
-  constructor(rpc: Rpc, name: string) {
-    this.#rpc = rpc;
+  constructor(core: Core, name: string) {
+    this.#core = core;
     this.name = name;
   }
 
   /** Publishes an event: bytes as they are, anything else as JSON. */
   async publish(body: unknown, options: EventOptions & CallOptions = {}): Promise<Published> {
-    return this.#rpc.write(
-      TopicService.method.publish,
-      { namespace: this.#rpc.settings.namespace, topic: this.name, events: [newEvent(body, options, this.#rpc.codec)] },
-      ({ results }) => orThrow(publishedOf(results[0])),
-      callOptions(options),
-    );
+    const { rpc } = this.#core;
+    const event = newEvent(body, options, rpc.codec);
+    return this.#core.send("publish", this.name, 1, (headers) => {
+      addHeaders(event, headers);
+      return rpc.write(
+        TopicService.method.publish,
+        { namespace: rpc.settings.namespace, topic: this.name, events: [event] },
+        ({ results }) => orThrow(publishedOf(results[0])),
+        callOptions(options),
+      );
+    });
   }
 }

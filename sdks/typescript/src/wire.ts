@@ -7,4 +7,5 @@ export * from "../target/generated/proto/ticketrail/v1/common_pb.js";
 export * from "../target/generated/proto/ticketrail/v1/message_pb.js";
 export * from "../target/generated/proto/ticketrail/v1/queue_service_pb.js";
 export * from "../target/generated/proto/ticketrail/v1/saga_service_pb.js";
+export * from "../target/generated/proto/ticketrail/v1/schedule_service_pb.js";
 export * from "../target/generated/proto/ticketrail/v1/topic_service_pb.js";

@@ -181,8 +181,8 @@ test("a lease that is over only by the local clock stops the handler, whose succ
   const begun = new Set<string>();
   const { client } = await standIn(t, (router) => {
     deliver(router, ["succeeds", "fails"], 2n);
+    router.rpc(wire.QueueService.method.extend, () => Promise.reject(refusal(Code.Unavailable, "NO_QUORUM")));
     router.rpc(settle, ({ settlements }) => {
-      if (settlements[0]?.verdict.case === "extend") throw refusal(Code.Unavailable, "NO_QUORUM");
       settled.push(...settlements.map(({ leaseToken, verdict }) => `${Buffer.from(leaseToken).toString()} ${verdict.case}`));
       return { results: [] };
     });

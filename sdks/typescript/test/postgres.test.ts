@@ -1,9 +1,4 @@
 import assert from "node:assert/strict";
-import { execFileSync, spawn } from "node:child_process";
-import { once } from "node:events";
-import { chownSync, existsSync, mkdtempSync, readdirSync, rmSync } from "node:fs";
-import { tmpdir } from "node:os";
-import { join } from "node:path";
 import { after, describe, it } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 
@@ -11,37 +6,13 @@ import { Participant, PostgresInbox, type TransactionHandler } from "@ticketrail
 import { TestServer } from "@ticketrail/client/testing";
 import pg from "pg";
 
+import { startPostgres } from "./database.js";
 import { during, QUIET, until } from "./support.js";
 
-/** A database in LATIN1, with only a socket in its own folder. */
-async function startPostgres(): Promise<pg.Pool> {
-  const debian = "/usr/lib/postgresql";
-  const programs = existsSync(debian) ? join(debian, readdirSync(debian).sort().at(-1) ?? "", "bin") : "";
-  const folder = mkdtempSync(join(tmpdir(), "ticketrail-pg-"));
-  // PostgreSQL refuses to run as root.
-  const user = process.getuid?.() === 0 ? { uid: 65534, gid: 65534 } : undefined;
-  if (user) chownSync(folder, user.uid, user.gid);
-  const options = { ...user, cwd: folder, stdio: "ignore" } as const;
-  execFileSync(
-    join(programs, "initdb"),
-    ["-D", "data", "-U", "test", "-A", "trust", "-E", "LATIN1", "--no-locale", "-N"],
-    options,
-  );
-  const child = spawn(join(programs, "postgres"), ["-D", "data", "-k", folder, "-h", "", "-p", "5432", "-F"], options);
-  const exited = once(child, "exit");
-  const pool = new pg.Pool({ host: folder, port: 5432, user: "test", database: "postgres" });
-  process.once("exit", () => child.kill("SIGQUIT"));
-  after(async () => {
-    await pool.end();
-    child.kill("SIGQUIT");
-    await exited;
-    rmSync(folder, { recursive: true });
-  });
-  await until("PostgreSQL", () => pool.query("CREATE TABLE effects (id text)").catch(() => undefined));
-  return pool;
-}
-
-const [pool, server] = await Promise.all([startPostgres(), TestServer.start()]);
+const [database, server] = await Promise.all([startPostgres("LATIN1"), TestServer.start()]);
+const pool = new pg.Pool({ connectionString: database.url });
+after(() => pool.end().finally(database.stop));
+await pool.query("CREATE TABLE effects (id text)");
 after(() => server.stop());
 const client = server.client(QUIET);
 const inbox = new PostgresInbox(pool);

@@ -12,6 +12,8 @@ export function deliveredOf(delivery: Delivery, serial: number): Delivered {
     serial,
     hasDependency: delivery.limited && !delivery.ownLimitsOnly,
     enqueuedAtMs: toMs(message.enqueuedAt) ?? 0,
+    firstEnqueuedAtMs: Math.floor(toMs(delivery.firstEnqueuedAt ?? message.enqueuedAt) ?? 0),
+    progress: delivery.progress,
     task: {
       ...{ id, queue, body, contentType, type, tags, headers, group, priority, receiveCount, failures },
       event: event && {

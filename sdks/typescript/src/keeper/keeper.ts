@@ -226,6 +226,7 @@ export class Keeper {
     }
     const held = this.#held.get(message.serial);
     if (held?.state !== "open") return;
+    if (message.type === "progress") return this.#leases.report(held, message.progress);
     clearTimeout(held.limit);
     held.limit = setTimeout(() => this.#onTimeout(held, message), message.ms);
   }
@@ -261,7 +262,7 @@ export class Keeper {
       this.#settling--;
       this.#settled(held);
     };
-    this.#settler.settle({ token: held.token, origin: held.origin, verdict, done });
+    this.#settler.settle({ token: held.token, origin: held.origin, verdict, progress: held.progress, done });
   }
 
   #settled(held: Held): void {

@@ -1,6 +1,6 @@
 import { ATTEMPT_MS, type Rpc } from "../rpc/rpc.js";
 import { now, toDuration, toMs } from "../time.js";
-import { QueueService, type SettleResult } from "../wire.js";
+import { QueueService, type ExtendResult } from "../wire.js";
 
 /** The most items in one call. */
 export const BATCH_MAX = 1_000;
@@ -10,6 +10,8 @@ const LEAST_MS = 100;
 const LAST_MINUTE_MS = 60_000;
 /** The least time for the answer to an extension. */
 const LEAST_PATIENCE_MS = 1_000;
+/** How long a new progress waits for its extension. Later ones replace it meanwhile. */
+const PROGRESS_DELAY_MS = 1_000;
 
 /** The lease of one delivery. */
 export interface Lease {
@@ -22,6 +24,8 @@ export interface Lease {
   dueAt: number;
   /** Whether the local clock has passed its end. */
   isOver: boolean;
+  /** The handler's latest progress, while the server may not have it. */
+  progress?: Uint8Array | undefined;
 }
 
 export interface LeaseEvents<L> {
@@ -52,6 +56,15 @@ export class Leases<L extends Lease> {
     lease.endsAt = from + remainingMs;
     lease.thirdMs = Math.max((this.leaseMs ?? remainingMs) / 3, LEAST_MS);
     lease.dueAt = Math.max(lease.endsAt - 2 * lease.thirdMs, now() + LEAST_MS);
+    if (lease.progress) this.report(lease, lease.progress);
+    this.#wakeFor(lease);
+  }
+
+  /** Has the next extension carry this progress, and brings it forward. */
+  report(lease: L, progress: Uint8Array): void {
+    lease.progress = progress;
+    if (lease.dueAt === Infinity) return;
+    lease.dueAt = Math.min(lease.dueAt, now() + PROGRESS_DELAY_MS);
     this.#wakeFor(lease);
   }
 
@@ -87,20 +100,21 @@ export class Leases<L extends Lease> {
   }
 
   async #extend(leases: L[]): Promise<void> {
-    const verdict = { case: "extend" as const, value: { lease: toDuration(this.leaseMs) } };
-    const settlements = leases.map(({ token }) => ({ leaseToken: token, verdict }));
+    const extensions = leases.map(({ token, progress }) => ({ leaseToken: token, lease: toDuration(this.leaseMs), progress }));
     // A silent node must be left while there is still time to ask another one.
     const attemptMs = Math.max(Math.min(ATTEMPT_MS, ...leases.map((lease) => lease.thirdMs * 0.75)), LEAST_PATIENCE_MS);
     const options = { signal: this.ended, attemptMs, timeoutMs: 2 * attemptMs };
     const answer = await this.rpc
-      .write(QueueService.method.settle, { settlements }, ({ results }, sentAt) => ({ results, sentAt }), options)
+      .write(QueueService.method.extend, { extensions }, ({ results }, sentAt) => ({ results, sentAt }), options)
       .catch(() => undefined);
     for (const [index, lease] of leases.entries()) {
-      if (this.#kept.has(lease)) this.#extended(lease, answer?.results[index]?.outcome, answer?.sentAt ?? 0);
+      const outcome = answer?.results[index]?.outcome;
+      if (outcome?.case === "extended" && lease.progress === extensions[index]?.progress) lease.progress = undefined;
+      if (this.#kept.has(lease)) this.#extended(lease, outcome, answer?.sentAt ?? 0);
     }
   }
 
-  #extended(lease: L, outcome: SettleResult["outcome"] | undefined, sentAt: number): void {
+  #extended(lease: L, outcome: ExtendResult["outcome"] | undefined, sentAt: number): void {
     if (outcome?.case === "extended") return this.keep(lease, sentAt, toMs(outcome.value.leaseRemaining) ?? 0);
     const reason = outcome?.case === "error" ? outcome.value.reason : "";
     if (reason === "LEASE_LOST") {

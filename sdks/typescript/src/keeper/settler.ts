@@ -8,7 +8,7 @@ import { sleep, toDuration } from "../time.js";
 import { CommitRequestSchema, QueueService, SettlementSchema } from "../wire.js";
 import { logLine, type Origin } from "../worker/origin.js";
 import { TaskError } from "../worker/task.js";
-import { afterWork, CODE_MAX, failureOf, TEXT_MAX, type Verdict } from "../worker/verdict.js";
+import { afterWork, CODE_MAX, failureOf, PROGRESS_MAX, STACK_TRACE_MAX, TEXT_MAX, type Verdict } from "../worker/verdict.js";
 import { BATCH_MAX } from "./leases.js";
 
 const BATCH_BYTES = 1 << 20;
@@ -22,6 +22,7 @@ interface Item {
   token: Uint8Array;
   origin: Origin;
   verdict: Verdict;
+  progress: Uint8Array | undefined;
   /** Called once, with the reason if the server did not take the verdict. */
   done: (refused?: string) => void;
 }
@@ -57,7 +58,7 @@ export class Settler {
     while (this.#inFlight < BATCHES_IN_FLIGHT && this.#queue.length > 0 && !this.ended.aborted) {
       let [count, bytes] = [0, 0];
       for (const { verdict } of this.#queue) {
-        bytes += verdict.kind === "ack" ? (verdict.output?.length ?? 0) : CODE_MAX + TEXT_MAX;
+        bytes += verdict.kind === "ack" ? (verdict.output?.length ?? 0) : CODE_MAX + TEXT_MAX + PROGRESS_MAX + STACK_TRACE_MAX;
         if (++count === BATCH_MAX || bytes >= BATCH_BYTES) break;
       }
       this.#inFlight++;
@@ -139,12 +140,14 @@ function plainer(verdict: Verdict): Verdict | undefined {
   return verdict.dependency === undefined ? undefined : { ...verdict, dependency: undefined };
 }
 
-function settlementOf({ token: leaseToken, verdict }: Item): MessageInitShape<typeof SettlementSchema> {
+function settlementOf({ token: leaseToken, verdict, progress }: Item): MessageInitShape<typeof SettlementSchema> {
   if (verdict.kind === "ack") return { leaseToken, verdict: { case: "ack", value: { output: verdict.output } } };
-  if (verdict.kind === "release") return { leaseToken, verdict: { case: "release", value: {} } };
-  const { kind, code, text, dependency } = verdict;
+  if (verdict.kind === "release") return { leaseToken, verdict: { case: "release", value: { progress } } };
+  const { kind, code, text, dependency, stackTrace } = verdict;
   const delay = toDuration(verdict.delayMs);
-  if (kind === "retry") return { leaseToken, verdict: { case: "retry", value: { code, text, delay } } };
-  if (kind === "unavailable") return { leaseToken, verdict: { case: "unavailable", value: { dependency, text, delay } } };
-  return { leaseToken, verdict: { case: "reject", value: { code, text, noEffect: kind === "noEffect" } } };
+  if (kind === "unavailable")
+    return { leaseToken, verdict: { case: "unavailable", value: { dependency, text, delay, progress } } };
+  const failure = { code, text, progress, stackTrace };
+  if (kind === "retry") return { leaseToken, verdict: { case: "retry", value: { ...failure, delay } } };
+  return { leaseToken, verdict: { case: "reject", value: { ...failure, noEffect: kind === "noEffect" } } };
 }

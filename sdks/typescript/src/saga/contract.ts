@@ -104,14 +104,14 @@ export class Contract {
 }
 
 /** A result as the inbox keeps it: a commit whose first settlement is the ack. So a repeat tells the saga the same. */
-export function encodeResult({ output, commit }: Result): Uint8Array {
+export function encodeResult({ output, commit }: Result, isInSaga = true): Uint8Array {
   const request = commit ? fromBinary(CommitRequestSchema, commit) : create(CommitRequestSchema);
   request.settle.unshift(create(SettlementSchema, { verdict: { case: "ack", value: { output } } }));
   const result = toBinary(CommitRequestSchema, request);
   if (output.length <= OUTPUT_MAX && result.length <= RESULT_MAX) return result;
   const expected = `expected an output of at most ${OUTPUT_MAX} bytes, and ${RESULT_MAX} with its commit`;
   const code = output.length > OUTPUT_MAX ? "OUTPUT" : "COMMIT";
-  throw afterWork(code, `${expected}, but they have ${output.length} and ${result.length}`, true);
+  throw afterWork(code, `${expected}, but they have ${output.length} and ${result.length}`, isInSaga);
 }
 
 export function decodeResult(result: Uint8Array): Result {

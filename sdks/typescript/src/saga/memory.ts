@@ -1,6 +1,5 @@
+import { DAY_MS } from "../time.js";
 import type { StepRecord, Transition } from "./record.js";
-
-const DAY_MS = 24 * 3_600_000;
 
 /** An inbox for tests. It forgets everything when the process ends, and then skips the undo of an earlier step. */
 export class MemoryInbox {

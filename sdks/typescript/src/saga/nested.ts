@@ -1,29 +1,50 @@
 // The connection that a handler gets. An ORM's transaction on it becomes a savepoint in the inbox's.
 
+import { types } from "node:util";
+
 import type { PostgresConnection } from "./postgres.js";
 
 const CONTROL = /^\s*(begin|start|commit|end|rollback|abort)\b(?:\s+(?:work|transaction))?\s*([^;]*?)\s*;?\s*$/i;
 /** The modes that the inbox's transaction has anyway. */
 const SAME_MODES = /^(?:(?:isolation\s+level\s+read\s+committed|read\s+write)[\s,]*)*$/i;
 
-/** The connection for one handler, and the function that ends its use. */
-export function lend<Db extends PostgresConnection>(db: Db): [Db, () => void] {
-  let depth = 0;
+/** What has happened on a lent connection. */
+export interface Loan {
+  /** How many transactions are open on it. */
+  depth: number;
+  /** Whether an outermost one was rolled back. */
+  wasRolledBack: boolean;
+  /** The error of the last statement that failed, as `pg` gave it, before an ORM has changed it. */
+  lastError?: unknown;
+}
+
+/** The connection for one handler, the function that ends its use, and what happens on it. */
+export function lend<Db extends PostgresConnection>(db: Db): [Db, () => void, Readonly<Loan>] {
+  const loan: Loan = { depth: 0, wasRolledBack: false };
   let isOver = false;
   const translate = (sql: string): string => {
     const [, given = "", rest = ""] = (sql.length < 200 && CONTROL.exec(sql)) || [];
     const verb = given.toLowerCase();
     if (verb === "begin" || verb === "start") {
       if (!SAME_MODES.test(rest)) throw new Error(`expected a plain BEGIN in the transaction of the inbox, but got ${sql}`);
-      depth++;
+      loan.depth++;
       return "SAVEPOINT ticketrail_nested";
     }
     if (verb === "" || rest !== "") return sql;
-    if (depth === 0) throw new Error(`expected a handler that leaves the transaction of the inbox open, but it sent ${sql}`);
-    depth--;
-    return `${verb === "commit" || verb === "end" ? "" : "ROLLBACK TO ticketrail_nested; "}RELEASE ticketrail_nested`;
+    if (loan.depth === 0) throw new Error(`expected a handler that leaves the transaction of the inbox open, but it sent ${sql}`);
+    loan.depth--;
+    if (verb === "commit" || verb === "end") return "RELEASE ticketrail_nested";
+    loan.wasRolledBack ||= loan.depth === 0;
+    return "ROLLBACK TO ticketrail_nested; RELEASE ticketrail_nested";
   };
-  const send = db.query.bind(db) as (...parts: unknown[]) => unknown;
+  const send = (...parts: unknown[]): unknown => {
+    const result = (db.query as (...parts: unknown[]) => unknown)(...parts);
+    if (!types.isPromise(result)) return result;
+    return result.catch((error: unknown) => {
+      loan.lastError = error;
+      throw error;
+    });
+  };
   const query = (first: unknown, ...more: unknown[]): unknown => {
     try {
       if (isOver) throw new Error("expected a statement while the handler runs, but its transaction has ended");
@@ -47,5 +68,5 @@ export function lend<Db extends PostgresConnection>(db: Db): [Db, () => void] {
       return typeof value === "function" && name !== "constructor" ? value.bind(db) : value;
     },
   });
-  return [lent, () => (isOver = true)];
+  return [lent, () => (isOver = true), loan];
 }

@@ -9,12 +9,11 @@ import type { Call } from "./call.js";
 import { Contract, NOTHING } from "./contract.js";
 import type { MemoryInbox } from "./memory.js";
 import { PostgresInbox } from "./postgres.js";
-import type { Transaction } from "./transaction.js";
 
 /** Carries out a step, or undoes it. It gets the saga's input; what it returns is the step's output. */
 export type StepHandler<T> = (input: T, call: Call) => unknown;
 
-/** As {@link StepHandler}, with a connection inside the inbox's transaction. Do not commit, release or keep it. */
+/** As {@link StepHandler}, with the inbox's transaction: a connection, or that of an ORM. Do not commit, release or keep it. */
 export type TransactionHandler<T, Db> = (input: T, call: Call, db: Db) => unknown;
 
 /** The options of an undo. */
@@ -72,7 +71,7 @@ export class Participant<Db = never> {
   stepInTransaction<T = unknown>(queue: string, handler: TransactionHandler<T, Db>, options: DecodeOptions<T> = {}): this {
     const [inbox, decode] = [this.#postgres(), this.#decoderOf(options)];
     return this.#add(queue, "step", (job, contract) =>
-      this.#transact(inbox, job, (transaction) => {
+      inbox.transactFor(job.task, this.#timeoutMs, (transaction) => {
         const handle = (call: Call) => transaction.guarded((db) => job.handle(decode, (input) => handler(input, call, db)));
         return contract.step(transaction, handle, () => transaction.abandon());
       }),
@@ -86,7 +85,7 @@ export class Participant<Db = never> {
       // Calls must stay refused even if the handler fails. So this is a transaction of its own.
       const call = await contract.beginUndo(inbox, options.ask);
       if (!call) return NOTHING;
-      return this.#transact(inbox, job, async (transaction) => {
+      return inbox.transactFor(job.task, this.#timeoutMs, async (transaction) => {
         // Two workers may have come this far.
         if (!(await contract.isUndoing(transaction))) return NOTHING;
         const handle = () => transaction.guarded((db) => job.handle(decode, (input) => handler(input, call, db)));
@@ -108,16 +107,6 @@ export class Participant<Db = never> {
       if (handle) return handle(job, new Contract(job, saga, this.#timeoutMs));
       const what = saga.undo ? "an undo" : "a step";
       throw TaskError.permanent("NO_HANDLER", `expected a handler for ${what} on ${queue}, but this worker has none`);
-    });
-  }
-
-  /** The transaction ends when its message is given up: a handler that ignores its signal must not keep the connection. */
-  #transact(inbox: PostgresInbox<Db>, job: Job, work: (transaction: Transaction<Db>) => Promise<Result>): Promise<Result> {
-    return inbox.transact(this.#timeoutMs, (transaction) => {
-      const { signal } = job.task;
-      if (signal.aborted) transaction.abandon();
-      else signal.addEventListener("abort", () => transaction.abandon());
-      return work(transaction);
     });
   }
 

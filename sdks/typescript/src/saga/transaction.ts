@@ -3,8 +3,10 @@ import { TIMER_MAX_MS, within } from "../time.js";
 import { chainOf, codeOf } from "../worker/causes.js";
 import { TaskError } from "../worker/task.js";
 import { lend } from "./nested.js";
+import type { Session } from "./orm.js";
 import type { PostgresConnection, PostgresPool } from "./postgres.js";
 import type { State, StepRecord, Store, Transition } from "./record.js";
+import { inTransaction } from "./scope.js";
 
 /** How long the database may take for a statement that waits for no lock. A firewall can forget a connection. */
 const SILENCE_MS = 15_000;
@@ -40,17 +42,25 @@ interface Row {
   now: string;
 }
 
+/** Where transactions get their connections, and what a handler gets for one. */
+export interface Source<Db> {
+  pool: PostgresPool<unknown>;
+  session: Session<Db>;
+}
+
 /** A transaction of the inbox. */
 export class Transaction<Db> implements Store {
-  readonly db: Db & PostgresConnection;
+  readonly db: PostgresConnection;
+  readonly #session: Session<Db>;
   readonly #idleMs: number;
   #isReleased = false;
   #isLost = false;
   // PostgreSQL may end the connection between two statements. The next one then fails.
   readonly #onLost = () => (this.#isLost = true);
 
-  private constructor(db: Db & PostgresConnection, idleMs: number) {
+  private constructor(db: PostgresConnection, session: Session<Db>, idleMs: number) {
     this.db = db;
+    this.#session = session;
     this.#idleMs = idleMs;
     db.on("error", this.#onLost);
   }
@@ -60,7 +70,7 @@ export class Transaction<Db> implements Store {
    * worker that stands still must not lock a record for ever.
    */
   static async run<Db, T>(
-    pool: PostgresPool<Db>,
+    { pool, session }: Source<Db>,
     idleMs: number,
     work: (transaction: Transaction<Db>) => Promise<T>,
   ): Promise<T> {
@@ -69,7 +79,7 @@ export class Transaction<Db> implements Store {
       connecting.then((late) => late.release()).catch(() => undefined);
       return new Error(`the pool gave no connection within ${SILENCE_MS} ms`);
     });
-    const transaction = new Transaction<Db>(db, idleMs);
+    const transaction = new Transaction<Db>(db, session, idleMs);
     try {
       // A record that PostgreSQL forgets in a crash would have a step carried out twice, or not undone.
       await transaction.query(
@@ -98,12 +108,15 @@ export class Transaction<Db> implements Store {
   async guarded<T>(handle: (db: Db) => Promise<T>): Promise<T> {
     const run = (sql: string) => this.query(sql).catch((error: unknown) => Promise.reject(asTaskError(error)));
     await run(OPEN_GUARD);
-    const [db, takeBack] = lend(this.db);
+    const [db, takeBack, loan] = lend(this.db);
     let done;
     try {
-      done = await handle(db);
+      done = await inTransaction(() => this.#session(db, loan, handle));
     } catch (error) {
-      throw !(error instanceof TaskError) && (this.#isLost || isOutage(error)) ? asTaskError(error) : error;
+      if (error instanceof TaskError) throw error;
+      // The pool must not use this connection again, whatever an ORM has made of its error.
+      if (isOutage(loan.lastError)) this.abandon();
+      throw this.#isLost || isOutage(error) || isOutage(loan.lastError) ? asTaskError(error) : error;
     } finally {
       takeBack();
     }

@@ -19,12 +19,16 @@ export interface Handled {
   readonly text?: string;
   /** After a failure: the delay that the handler asked for. */
   readonly delayMs?: number;
+  /** The last progress that the handler reported. */
+  readonly progress?: unknown;
 }
 
 /** The options of {@link runHandler}. */
 export interface RunHandlerOptions<T> extends DecodeOptions<T> {
   /** Fields of the task, instead of those of a first delivery. */
   task?: Partial<Omit<Task, "body">> | undefined;
+  /** The progress of an earlier attempt. */
+  progress?: unknown;
 }
 
 /** The options of {@link runStep}. */
@@ -52,15 +56,22 @@ export async function runHandler<T>(handler: Handler<T>, body: unknown, options:
     ...{ event: undefined, saga: undefined, ...options.task, ...encode(body, options.task?.contentType) },
   };
   const ignore = () => undefined;
-  const host = { namespace: "default", warn: ignore, limit: ignore };
-  const job = new Job({ serial: 1, hasDependency: false, enqueuedAtMs: Date.now(), task }, host);
+  const host = { namespace: "default", hooks: [], warn: ignore, limit: ignore, report: ignore };
+  const times = { enqueuedAtMs: Date.now(), firstEnqueuedAtMs: Date.now() };
+  const job = new Job({ serial: 1, hasDependency: false, ...times, progress: encodeOutput(options.progress), task }, host);
   let returned: unknown;
-  const watched: Handler<T> = async (decoded, given) => (returned = await handler(decoded, { ...given, ...options.task }));
+  let reported = {};
+  const reportProgress = (progress: unknown) => {
+    job.task.reportProgress(progress);
+    reported = { progress };
+  };
+  const watched: Handler<T> = async (decoded, given) =>
+    (returned = await handler(decoded, { ...given, reportProgress, ...options.task }));
   const verdict = await job.run(plainWork(watched, decoderOf(options.decode)));
   if (verdict.kind === "release") throw new Error("expected a verdict of the handler, but it was interrupted");
   if (verdict.kind !== "ack") {
     const { kind, code, text, delayMs } = verdict;
-    return { verdict: kind, code, text, ...(delayMs !== undefined && { delayMs }) };
+    return { verdict: kind, code, text, ...(delayMs !== undefined && { delayMs }), ...reported };
   }
   const { output, commit } = partsOf(returned);
   const format = ArrayBuffer.isView(output) || output instanceof ArrayBuffer ? "bytes" : "json";
@@ -68,6 +79,7 @@ export async function runHandler<T>(handler: Handler<T>, body: unknown, options:
     verdict: "ack",
     ...(verdict.output?.length && { output: decodeOutput(verdict.output, format) }),
     ...(commit && { commit }),
+    ...reported,
   };
 }
 

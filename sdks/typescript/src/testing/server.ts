@@ -3,17 +3,27 @@ import { closeSync, openSync, readFileSync } from "node:fs";
 import { mkdtemp, readFile, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { fileURLToPath } from "node:url";
 
 import { Client } from "../client.js";
 import type { ClientOptions } from "../settings.js";
-import { now, sleep } from "../time.js";
+import { DELAY_MAX_MS, inRange, now, sleep } from "../time.js";
+import { findProgram, hasTestMode } from "./program.js";
 
 const START_MS = 30_000;
 
 /** The options of {@link TestServer.start}. */
 export interface TestServerOptions {
-  /** The program. Default: `TICKETRAIL_TEST_RAIL_BIN`, or else `rail` on the `PATH`. */
+  /** The program. Default: `TICKETRAIL_TEST_RAIL_BIN`, or else the `rail` of its npm package, or else that on the `PATH`. */
   program?: string | undefined;
+  /** The URL of a PostgreSQL database. The server creates the outbox there if it is missing, and runs its relay. */
+  databaseUrl?: string | undefined;
+}
+
+/** The options of {@link TestServer.advance}. */
+export interface AdvanceOptions {
+  /** How long time waits for a handler that makes no progress. Default 3 s. */
+  patienceMs?: number | undefined;
 }
 
 /** A real server for tests: a `rail` process with its own directory, on a free port. It ends with this process at the latest. */
@@ -25,12 +35,13 @@ export class TestServer {
   #address = "";
   #ended: string | undefined;
 
-  private constructor(program: string, directory: string) {
+  private constructor(program: string, command: string[], directory: string) {
     this.#program = program;
     this.#directory = directory;
     const log = openSync(join(directory, "server.log"), "w");
     const args = [
-      ...["serve", "--stop-with-stdin", "--listen", "127.0.0.1:0", "--http-listen", "none"],
+      ...command,
+      ...["--stop-with-stdin", "--listen", "127.0.0.1:0", "--http-listen", "none"],
       ...["--disk-low-bytes", "64MiB", "--disk-critical-bytes", "0", "--ballast-bytes", "0"],
       ...["--data-dir", join(directory, "data"), "--ready-file", join(directory, "ready")],
     ];
@@ -39,7 +50,7 @@ export class TestServer {
     // A test that forgets to stop it must still end.
     this.#child.unref();
     this.#exited = new Promise<string>((resolve) => {
-      const hint = "put `rail` on the PATH, or its path into TICKETRAIL_TEST_RAIL_BIN";
+      const hint = "install the npm package with `rail`, or put `rail` on the PATH or its path into TICKETRAIL_TEST_RAIL_BIN";
       this.#child.on("error", (error) => resolve(`${error.message}; ${hint}`));
       this.#child.on("exit", (code, signal) => resolve(`it ended with ${String(code ?? signal)}`));
     }).then((why) => {
@@ -49,8 +60,15 @@ export class TestServer {
 
   /** Starts one node with an empty directory, and waits until it is ready. */
   static async start(options: TestServerOptions = {}): Promise<TestServer> {
+    const { program = findProgram(), databaseUrl } = options;
+    const isForTests = await hasTestMode(program);
+    if (!isForTests && databaseUrl !== undefined) {
+      throw new Error(`expected rail 0.3.0 or later for a test server with a database, but ${program} is older`);
+    }
+    const command = isForTests ? ["dev", "--for-tests"] : ["serve"];
+    if (databaseUrl !== undefined) command.push("--database-url", databaseUrl);
     const directory = await mkdtemp(join(tmpdir(), "ticketrail-test-"));
-    const server = new TestServer(options.program ?? process.env.TICKETRAIL_TEST_RAIL_BIN ?? "rail", directory);
+    const server = new TestServer(program, command, directory);
     for (const deadline = now() + START_MS; server.#ended === undefined && now() < deadline; await sleep(5)) {
       server.#address = (await readFile(join(directory, "ready"), "utf8").catch(() => "")).trim();
       if (server.#address.includes(":")) return server;
@@ -70,9 +88,25 @@ export class TestServer {
     return new Client({ env: {}, ...options, addresses: this.#address });
   }
 
-  /** Runs `rail apply` on a text with queues, topics and saga definitions, in YAML or TOML. */
+  /** Runs `rail apply` on a text in YAML, JSON or TOML: queues, topics, sagas and schedules, or the definition of one saga. */
   async apply(text: string): Promise<void> {
     await this.rail(["apply", "--yes", "-f", "-"], { input: text });
+  }
+
+  /** Runs `rail apply` on a file. */
+  async applyFile(path: string | URL): Promise<void> {
+    await this.rail(["apply", "--yes", "-f", typeof path === "string" ? path : fileURLToPath(path)]);
+  }
+
+  /**
+   * Skips time, and returns the server's time. What falls due happens in order, and the server waits for the outbox and for your
+   * workers in between. So start those first.
+   */
+  async advance(ms: number, { patienceMs = 3_000 }: AdvanceOptions = {}): Promise<Date> {
+    const by = `${Math.ceil(inRange("ms", ms, 0, DELAY_MAX_MS))}ms`;
+    const patience = `${Math.ceil(inRange("patienceMs", patienceMs, 0, 3_600_000))}ms`;
+    const printed = await this.rail(["clock", "advance", by, "--patience", patience, "-o", "json"]);
+    return new Date((JSON.parse(printed) as { now: string }).now);
   }
 
   /** Runs a command of `rail` against this server, and returns what it printed. It rejects if the command fails. */

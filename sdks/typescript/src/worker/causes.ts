@@ -49,9 +49,10 @@ export function verdictIn(error: unknown, depth = 0): TaskError | undefined {
   return verdicts.sort((a, b) => MILDEST_FIRST.indexOf(a?.kind) - MILDEST_FIRST.indexOf(b?.kind))[0];
 }
 
-function adopted({ kind, code, message, delayMs, dependency, cause }: TaskError): TaskError {
+function adopted({ kind, code, message, delayMs, dependency, cause, stack }: TaskError): TaskError {
   const options = { delayMs, dependency, cause };
-  return kind === "unavailable" ? TaskError.unavailable(message, options) : TaskError[kind](code, message, options);
+  const error = kind === "unavailable" ? TaskError.unavailable(message, options) : TaskError[kind](code, message, options);
+  return Object.assign(error, { stack });
 }
 
 /** The first `code` in the chain, as Node.js and most drivers set it, or else the error's name. */

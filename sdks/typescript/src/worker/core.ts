@@ -2,12 +2,17 @@ import { Worker } from "node:worker_threads";
 
 import { KEEPER_SOURCE } from "../../target/generated/keeper-source.js";
 import { textOf } from "../errors.js";
+import { aroundSend, type Hook, type Operation } from "../hook.js";
 import { Rpc } from "../rpc/rpc.js";
+import { isInTransaction } from "../saga/scope.js";
 import type { ClientOptions, Logger, Settings } from "../settings.js";
+import { telemetry } from "../telemetry.js";
 import type { FromThread, Start, ToThread } from "./protocol.js";
 
 /** The most warnings about other clusters that are remembered, so as not to repeat them. */
 const REMEMBERED_WARNINGS = 64;
+
+let hasWarnedOfDirectCall = false;
 
 interface Thread {
   worker: Worker;
@@ -18,15 +23,34 @@ interface Thread {
 /** What the queues and participants of one client share: its calls, and one thread for as long as any of its workers runs. */
 export class Core {
   readonly rpc: Rpc;
+  readonly hooks: readonly Hook[];
   readonly #logger: Logger;
   readonly #tokenFunction: ClientOptions["tokenFunction"];
   readonly #warned = new Set<string>();
   #thread: Thread | undefined;
 
-  constructor(settings: Settings, { logger = console, tokenFunction, codec }: ClientOptions) {
+  constructor(settings: Settings, { logger = console, tokenFunction, codec, hooks = [] }: ClientOptions) {
     this.rpc = new Rpc(settings, { onOtherCluster: (warning) => this.#warnOnce(warning), tokenSource: tokenFunction, codec });
     this.#tokenFunction = tokenFunction;
     this.#logger = logger;
+    this.hooks = [telemetry, ...hooks];
+  }
+
+  /** Makes a direct call within the hooks. It gets the headers that they have added. */
+  send<T>(
+    operation: Operation,
+    destination: string,
+    count: number,
+    call: (headers: Readonly<Record<string, string>>) => Promise<T>,
+  ): Promise<T> {
+    if (!hasWarnedOfDirectCall && isInTransaction()) {
+      hasWarnedOfDirectCall = true;
+      const what = `${operation} ${destination}`.trimEnd();
+      this.warn(
+        `a direct call inside a transaction takes effect even if the transaction rolls back (${what}); use client.outbox(…)`,
+      );
+    }
+    return aroundSend(this.hooks, { operation, destination, count, via: "direct" }, call);
   }
 
   warn(text: string): void {

@@ -5,16 +5,18 @@ import { inspect, types } from "node:util";
 import { toBinary } from "@bufbuild/protobuf";
 
 import { encodeOutput, type Codec } from "../body.js";
-import { partsOf } from "../commit.js";
+import { partsOf, type Commit } from "../commit.js";
 import { textOf } from "../errors.js";
+import { aroundHandler, aroundSend, type Hook } from "../hook.js";
 import { LossyValueError } from "../json.js";
-import { commitRequest } from "../requests.js";
+import { addCommitHeaders, commitRequest, countOf } from "../requests.js";
 import { now, timers } from "../time.js";
-import { inSpan } from "../trace.js";
 import { CommitRequestSchema } from "../wire.js";
 import { textWithCauses, verdictIn } from "./causes.js";
 import { logLine, originOf } from "./origin.js";
+import { decodeProgress, encodeProgress } from "./progress.js";
 import type { Delivered } from "./protocol.js";
+import { stackTraceOf } from "./stack.js";
 import { TaskError, type Handler, type Task } from "./task.js";
 import { afterWork, failureOf, OUTPUT_MAX, type Failure, type Verdict } from "./verdict.js";
 
@@ -35,7 +37,10 @@ export type Decoder<T> = (body: Uint8Array, contentType: string) => T | Promise<
 export interface Host {
   namespace: string;
   codec?: Codec | undefined;
+  hooks: readonly Hook[];
   warn(text: string): void;
+  /** Has the keeper send this progress. */
+  report(serial: number, progress: Uint8Array): void;
   /** Has the keeper settle with this failure after `ms`, even if the handler blocks the event loop then. */
   limit(serial: number, ms: number, failure: Failure): void;
 }
@@ -44,6 +49,7 @@ export class Job {
   readonly serial: number;
   readonly task: Task;
   readonly hasDependency: boolean;
+  readonly firstEnqueuedAtMs: number;
   readonly host: Host;
   /** Once the handler was told to stop: the verdict that replaces its failure. */
   interruption: Verdict | undefined;
@@ -52,9 +58,10 @@ export class Job {
   #controller: AbortController | undefined;
   #timer: NodeJS.Timeout | undefined;
 
-  constructor({ serial, task, hasDependency, enqueuedAtMs }: Delivered, host: Host) {
+  constructor({ serial, task, hasDependency, enqueuedAtMs, firstEnqueuedAtMs, progress }: Delivered, host: Host) {
     this.serial = serial;
     this.hasDependency = hasDependency;
+    this.firstEnqueuedAtMs = firstEnqueuedAtMs;
     this.host = host;
     const signal = () => (this.#controller ??= new AbortController()).signal;
     this.task = {
@@ -64,6 +71,8 @@ export class Job {
         return signal();
       },
       remainingMs: () => Math.max(Math.floor(this.deadline - now()), 0),
+      reportProgress: (value) => host.report(serial, encodeProgress(value, host.codec)),
+      earlierProgress: (format) => decodeProgress(progress, format, host.codec),
     };
   }
 
@@ -109,19 +118,37 @@ export class Job {
         TaskError.permanent("DECODE", `expected a body that the handler can read, but ${textOf(cause)}`, { cause })
       );
     }
-    let returned;
     try {
-      returned = partsOf(await handler(body));
-      if (types.isNativeError(returned.output)) throw returned.output;
+      return await this.#resultOf(await handler(body));
     } catch (error) {
       throw verdictIn(error) ?? error;
     }
-    const { output, commit } = returned;
-    const { namespace, codec } = this.host;
-    return {
-      output: this.#afterWork("OUTPUT", () => this.#encodeOutput(output)),
-      commit: commit && this.#afterWork("COMMIT", () => toBinary(CommitRequestSchema, commitRequest(namespace, commit, codec))),
-    };
+  }
+
+  /** Encodes what a handler or a hook has returned. */
+  async #resultOf(returned: unknown): Promise<Result> {
+    const { output, commit } = partsOf(returned);
+    if (types.isNativeError(output)) throw output;
+    let code = "OUTPUT";
+    try {
+      const encoded = this.#encodeOutput(output);
+      if (encoded.length > OUTPUT_MAX) {
+        throw new Error(`expected an output of at most ${OUTPUT_MAX} bytes, but the handler gave ${encoded.length}`);
+      }
+      code = "COMMIT";
+      return { output: encoded, commit: commit && (await this.#encodeCommit(commit)) };
+    } catch (error) {
+      throw afterWork(code, textOf(error), this.task.saga !== undefined);
+    }
+  }
+
+  #encodeCommit(commit: Commit): Promise<Uint8Array> {
+    const { namespace, codec, hooks } = this.host;
+    const request = commitRequest(namespace, commit, codec);
+    return aroundSend(hooks, { operation: "commit", destination: "", count: countOf(request), via: "ack" }, (headers) => {
+      addCommitHeaders(request, headers);
+      return Promise.resolve(toBinary(CommitRequestSchema, request));
+    });
   }
 
   #encodeOutput(output: unknown): Uint8Array {
@@ -138,14 +165,6 @@ export class Job {
     }
   }
 
-  #afterWork<T>(code: string, encode: () => T): T {
-    try {
-      return encode();
-    } catch (error) {
-      throw afterWork(code, textOf(error), this.task.saga !== undefined);
-    }
-  }
-
   #warn(text: string): void {
     this.host.warn(logLine(originOf(this.task), text));
   }
@@ -153,17 +172,20 @@ export class Job {
   /** It never rejects. */
   async run(work: Work): Promise<Verdict> {
     try {
-      const { output, commit } = await inSpan(this.task, () => work(this));
-      if (output.length <= OUTPUT_MAX) return output.length > 0 || commit ? { kind: "ack", output, commit } : { kind: "ack" };
-      const text = `expected an output of at most ${OUTPUT_MAX} bytes, but the handler gave ${output.length}`;
-      throw afterWork("OUTPUT", text, this.task.saga !== undefined);
-    } catch (error) {
+      const { output, commit } = await aroundHandler(
+        this.host.hooks,
+        this.task,
+        () => work(this),
+        (returned) => this.#resultOf(returned),
+      );
+      return output.length > 0 || commit ? { kind: "ack", output, commit } : { kind: "ack" };
+    } catch (thrown) {
       if (this.interruption) return this.interruption;
-      // The server keeps the code and the text, but not the stack.
+      const error = verdictIn(thrown) ?? thrown;
       if (!(error instanceof TaskError)) this.#warn(`failed: ${inspect(error)}`);
       else if (error.kind === "unavailable") this.#warn(`is held: ${textWithCauses(error)}`);
       else if (SDK_FAILURE_CODES.has(error.code)) this.#warn(`failed with ${error.code}: ${error.message}`);
-      return failureOf(error);
+      return { ...failureOf(error), stackTrace: stackTraceOf(error) };
     }
   }
 }
@@ -172,10 +194,16 @@ export class Job {
 export function plainWork<T>(handler: Handler<T>, decode: Decoder<T>, timeoutMs?: number): Work {
   const handle: Work = (job) => job.handle(decode, (body) => handler(body, job.task));
   if (timeoutMs === undefined) return handle;
+  const late = lateError(timeoutMs);
+  return (job) => job.limited(now() + timeoutMs, late(job), () => handle(job));
+}
+
+/** The failure of a job that is past this timeout. */
+export function lateError(timeoutMs: number): (job: Job) => TaskError {
   const text = `the handler gave no answer within ${timeoutMs} ms`;
   // Without a breaker, nothing would ever end the holds of a message that always hangs.
   const [held, retried] = [TaskError.unavailable(text), TaskError.retry("TIMEOUT", text)];
-  return (job) => job.limited(now() + timeoutMs, job.hasDependency ? held : retried, () => handle(job));
+  return (job) => (job.hasDependency ? held : retried);
 }
 
 /** Whether a value stands for work that may not have been done yet. */

@@ -31,7 +31,11 @@ export interface Delivered {
   serial: number;
   hasDependency: boolean;
   enqueuedAtMs: number;
-  task: Omit<Task, "signal" | "remainingMs" | "enqueuedAt">;
+  /** It differs from `enqueuedAtMs` once the message has been a dead letter. */
+  firstEnqueuedAtMs: number;
+  /** That of earlier attempts; empty if there is none. */
+  progress: Uint8Array;
+  task: Omit<Task, "signal" | "remainingMs" | "enqueuedAt" | "reportProgress" | "earlierProgress">;
 }
 
 export type ToKeeper =
@@ -39,6 +43,8 @@ export type ToKeeper =
   | { type: "returned"; verdicts: [serial: number, verdict: Verdict][] }
   /** Settle with this failure, unless the handler returns in time. */
   | { type: "limit"; serial: number; ms: number; failure: Failure }
+  /** A handler has reported this. */
+  | { type: "progress"; serial: number; progress: Uint8Array }
   /** The answer to a ping: the event loop runs. */
   | { type: "pong" }
   | { type: "stop" };

@@ -75,7 +75,9 @@ class Handlers {
     this.#host = {
       namespace: core.rpc.settings.namespace,
       codec: core.rpc.codec,
+      hooks: core.hooks,
       warn: (text) => core.warn(text),
+      report: (serial, progress) => this.#post({ type: "progress", serial, progress }),
       limit: (serial, ms, failure) => this.#post({ type: "limit", serial, ms, failure }),
     };
   }

@@ -5,6 +5,8 @@ import { TaskError } from "./task.js";
 export const CODE_MAX = 256;
 export const TEXT_MAX = 512;
 export const OUTPUT_MAX = 64 << 10;
+export const PROGRESS_MAX = 1 << 10;
+export const STACK_TRACE_MAX = 4 << 10;
 
 /** What a handler has failed with, within the server's limits. */
 export interface Failure {
@@ -13,6 +15,7 @@ export interface Failure {
   text: string;
   delayMs?: number | undefined;
   dependency?: string | undefined;
+  stackTrace?: string | undefined;
 }
 
 /** What becomes of a message, as plain data that can be passed to a thread. `commit` is an encoded `CommitRequest`. */

@@ -1,0 +1,185 @@
+// The NestJS module. It uses only the public API, and is bundled apart, so that no other entry point loads NestJS.
+
+import { setMaxListeners } from "node:events";
+
+import { Logger, type DynamicModule, type FactoryProvider, type ModuleMetadata } from "@nestjs/common";
+import { DiscoveryModule, DiscoveryService } from "@nestjs/core";
+
+import { Client, ConfigError, Participant, PostgresInbox } from "./index.js";
+import type { ClientOptions, MemoryInbox, ParticipantOptions, UndoOptions, WorkerOptions } from "./index.js";
+import { declaredOn, type Declared } from "./nestjs/decorators.js";
+
+export { Handle, Step, Undo } from "./nestjs/decorators.js";
+export type { HandleOptions, StepOptions, TransactionOption, UndoStepOptions } from "./nestjs/decorators.js";
+
+const OPTIONS = Symbol("TicketrailOptions");
+/** The most queues of one participant. */
+const QUEUES_MAX = 16;
+
+/** The settings of the client, and of the workers. */
+export interface TicketrailOptions extends ClientOptions {
+  /** The inbox of steps and undos, and of the processed markers of handlers in a transaction. */
+  inbox?: MemoryInbox | PostgresInbox<unknown> | undefined;
+  /** The options of all workers. With `false`, this process runs none, and only sends. */
+  workers?: Omit<WorkerOptions, "signal"> | false | undefined;
+  /** The options of steps and undos. */
+  participant?: ParticipantOptions | undefined;
+  /** Is called if a worker ends with an error, as for a wrong token. By default, the error is uncaught, and ends the process. */
+  onError?: ((error: unknown) => void) | undefined;
+}
+
+/** Settings that depend on other providers. */
+export interface TicketrailAsyncOptions {
+  /** The modules that export those providers. */
+  imports?: ModuleMetadata["imports"];
+  /** The arguments of `useFactory`. */
+  inject?: FactoryProvider["inject"];
+  /** Makes the settings. */
+  useFactory: (...providers: never[]) => TicketrailOptions | Promise<TicketrailOptions>;
+}
+
+/** A global module that provides the `Client`, and runs the decorated methods of all providers while the application runs. */
+export class TicketrailModule {
+  /** Import this once, in the root module. */
+  static forRoot(options: TicketrailOptions = {}): DynamicModule {
+    return moduleOf({ useFactory: () => options });
+  }
+
+  /** The same, with settings from a factory. */
+  static forRootAsync(options: TicketrailAsyncOptions): DynamicModule {
+    return moduleOf(options);
+  }
+}
+
+function moduleOf({ imports = [], inject = [], useFactory }: TicketrailAsyncOptions): DynamicModule {
+  return {
+    module: TicketrailModule,
+    global: true,
+    imports: [DiscoveryModule, ...imports],
+    providers: [
+      { provide: OPTIONS, inject, useFactory },
+      {
+        provide: Client,
+        inject: [OPTIONS],
+        useFactory: (options: TicketrailOptions) =>
+          new Client({ ...options, logger: options.logger ?? new Logger("Ticketrail") }),
+      },
+      {
+        provide: Workers,
+        inject: [Client, OPTIONS, DiscoveryService],
+        useFactory: (...providers: ConstructorParameters<typeof Workers>) => new Workers(...providers),
+      },
+    ],
+    exports: [Client],
+  };
+}
+
+type Method = (...given: unknown[]) => unknown;
+
+/** A decorated method of a provider. */
+interface Found extends Declared {
+  handler: Method;
+  ask: Method | undefined;
+}
+
+/** Runs the workers from the application's start to its shutdown. */
+class Workers {
+  readonly #stop = new AbortController();
+  #running: Promise<void>[] = [];
+
+  constructor(
+    private readonly client: Client,
+    private readonly options: TicketrailOptions,
+    private readonly discovery: DiscoveryService,
+  ) {}
+
+  onApplicationBootstrap(): void {
+    const { workers, onError = throwUncaught } = this.options;
+    if (workers === false) return;
+    const found = discover(this.discovery);
+    const steps = found.filter(({ kind }) => kind !== "handle");
+    // All are checked before the first one starts.
+    const starts = [
+      ...found.filter(({ kind }) => kind === "handle").map((handler) => this.#worker(handler)),
+      ...this.#participants(steps).map((participant) => (options: WorkerOptions) => participant.run(options)),
+    ];
+    // Each worker adds a listener.
+    setMaxListeners(0, this.#stop.signal);
+    this.#running = starts.map((start) => start({ ...workers, signal: this.#stop.signal }).catch(onError));
+  }
+
+  /** This is the first phase of a shutdown. Database modules close their pools in the last. */
+  async onModuleDestroy(): Promise<void> {
+    this.#stop.abort();
+    await Promise.allSettled(this.#running);
+  }
+
+  onApplicationShutdown(): void {
+    this.client.close();
+  }
+
+  #worker({ queue: name, handler, options: own }: Found): (options: WorkerOptions) => Promise<void> {
+    const queue = this.client.queue(name);
+    if (!own.transaction) return (options) => queue.work(handler, { ...options, ...own });
+    const { inbox } = this.options;
+    if (inbox instanceof PostgresInbox) return (options) => queue.workInTransaction(inbox, handler, { ...options, ...own });
+    throw new ConfigError(`expected a PostgresInbox as the module's inbox for the transaction of ${name}, but it has none`);
+  }
+
+  #participants(steps: Found[]): Participant<unknown>[] {
+    const { inbox, participant: settings } = this.options;
+    const queues = [...new Set(steps.map(({ queue }) => queue))];
+    const participants = [];
+    while (queues.length > 0) {
+      if (!inbox)
+        throw new ConfigError(`expected an inbox in the module's options for the steps of ${queues[0]}, but it has none`);
+      const [participant, own] = [new Participant(this.client, inbox, settings), queues.splice(0, QUEUES_MAX)];
+      for (const { kind, queue, handler, ask, options } of steps.filter(({ queue }) => own.includes(queue))) {
+        const given = { decode: options.decode, ask: ask as UndoOptions<unknown>["ask"] };
+        if (kind === "step") participant[options.transaction ? "stepInTransaction" : "step"](queue, handler, given);
+        else participant[options.transaction ? "undoInTransaction" : "undo"](queue, handler, given);
+      }
+      participants.push(participant);
+    }
+    return participants;
+  }
+}
+
+function discover(discovery: DiscoveryService): Found[] {
+  const found: Found[] = [];
+  // An alias has the same instance.
+  const seen = new Set<unknown>();
+  for (const wrapper of [...discovery.getProviders(), ...discovery.getControllers()]) {
+    const instance = wrapper.instance as Record<string | symbol, unknown>;
+    const isSingleton = wrapper.isDependencyTreeStatic() && !wrapper.isTransient;
+    const declared = declaredOn(isSingleton ? prototypeOf(instance) : wrapper.metatype?.prototype);
+    if (declared.length === 0 || seen.has(instance)) continue;
+    seen.add(instance);
+    const owner = String(wrapper.name);
+    if (!isSingleton) throw new ConfigError(`expected handlers in a singleton, but ${owner} is request-scoped or transient`);
+    const bound = (name: string | symbol): Method => {
+      const method = instance[name];
+      if (typeof method === "function") return method.bind(instance) as Method;
+      throw new ConfigError(`expected the method ${String(name)} in ${owner}, but there is none`);
+    };
+    for (const one of declared) {
+      // Only a step and an undo can share a queue.
+      if (found.some(({ kind, queue }) => queue === one.queue && (kind === one.kind || [kind, one.kind].includes("handle")))) {
+        throw new ConfigError(`expected one handler for ${one.queue}, but ${owner} has another`);
+      }
+      found.push({ ...one, handler: bound(one.method), ask: one.options.ask === undefined ? undefined : bound(one.options.ask) });
+    }
+  }
+  return found;
+}
+
+/** A provider may be any value, also a proxy that answers or throws for every property. */
+function prototypeOf(provider: unknown): unknown {
+  return typeof provider === "object" && provider !== null ? Object.getPrototypeOf(provider) : undefined;
+}
+
+function throwUncaught(error: unknown): void {
+  process.nextTick(() => {
+    throw error;
+  });
+}

@@ -1,0 +1,129 @@
+import { toBinary } from "@bufbuild/protobuf";
+
+import type { Commit } from "./commit.js";
+import { ConfigError } from "./errors.js";
+import { aroundSend, type Operation } from "./hook.js";
+import { runnerOf, type Database } from "./outbox/adapters.js";
+import { BODY_MAX, checkLimits } from "./outbox/limits.js";
+import { SCHEMA } from "./outbox/schema.js";
+import type { MessageOptions } from "./queue.js";
+import { addCommitHeaders, commitRequest } from "./requests.js";
+import type { CancelOptions, SignalOptions, StartOptions } from "./saga.js";
+import { SCHEMA as INBOX_SCHEMA } from "./saga/schema.js";
+import { wholeInRange } from "./time.js";
+import type { EventOptions } from "./topic.js";
+import { CommitRequestSchema } from "./wire.js";
+import type { Core } from "./worker/core.js";
+
+// A row is written only if both statements run in one transaction. A check before the INSERT would not do: when another branch of
+// a `Promise.all` rejects, the caller's ROLLBACK comes between the two, and the INSERT would commit by itself.
+const TRANSACTION_ID = "SELECT pg_current_xact_id()::text AS id";
+const INSERT = `INSERT INTO ticketrail_outbox (queue, aggregate, type, body_bytes, created_at)
+  SELECT $1::text, nullif($2::text, ''), $3::text, $4::bytea, clock_timestamp() WHERE pg_current_xact_id()::text = $5::text
+  RETURNING 1 AS written`;
+
+// One statement, so it is atomic with or without a transaction. The locks make two programs take turns. The inbox comes first,
+// because its statement has the session notice the tables that another one has created meanwhile.
+const INSTALL = `DO $install$ BEGIN
+  PERFORM pg_advisory_xact_lock(hashtext('ticketrail_outbox'));
+  PERFORM pg_advisory_xact_lock(hashtext('ticketrail_inbox'));
+  EXECUTE $schema$${INBOX_SCHEMA}$schema$;
+  IF to_regclass('ticketrail_outbox') IS NULL THEN EXECUTE $schema$${SCHEMA}$schema$; END IF;
+END $install$`;
+
+/** The options of an outbox. */
+export interface OutboxOptions {
+  /** The servers' `max_body_bytes`, if that is not the default of 1 MiB. */
+  maxBodyBytes?: number | undefined;
+}
+
+/** A queue, through the outbox. */
+export interface OutboxQueue<Body = unknown> {
+  /** Sends a message when the transaction commits. */
+  send(body: Body, options?: MessageOptions): Promise<void>;
+}
+
+/** A topic, through the outbox. */
+export interface OutboxTopic {
+  /** Publishes an event when the transaction commits. */
+  publish(body: unknown, options?: EventOptions): Promise<void>;
+}
+
+/** The sagas of one definition, through the outbox. */
+export interface OutboxSaga<Input = unknown> {
+  /** Starts a saga when the transaction commits. */
+  start(id: string, input: Input, options?: StartOptions): Promise<void>;
+  /** Ends a step that waits for a signal when the transaction commits. */
+  signal(id: string, step: string, options?: SignalOptions): Promise<void>;
+  /** Cancels a saga when the transaction commits. */
+  cancel(id: string, options?: CancelOptions): Promise<void>;
+}
+
+/**
+ * Calls that take effect if and only if a PostgreSQL transaction commits. Get it from `client.outbox(transaction)`. Each writes a
+ * row, which the relay forwards.
+ *
+ * A call rejects with a `RefusedError` or a `ConfigError` for a value beyond a limit, with a `ConfigError` if the transaction is
+ * not open, and with the driver's own error if the database refuses the row.
+ */
+export class Outbox {
+  /** The SQL that creates its tables, for your own migrations. */
+  static readonly schema: string = SCHEMA;
+  readonly #core: Core;
+  readonly #run: ReturnType<typeof runnerOf>;
+  readonly #bodyMax: number;
+
+  /** @internal */
+  constructor(core: Core, transaction: Database, options: OutboxOptions) {
+    this.#core = core;
+    this.#run = runnerOf(transaction);
+    this.#bodyMax = wholeInRange("maxBodyBytes", options.maxBodyBytes, 1, 4 << 20) ?? BODY_MAX;
+  }
+
+  /** The queue with this name. */
+  queue<Body = unknown>(name: string): OutboxQueue<Body> {
+    return {
+      send: (body, options) =>
+        this.#write("send", "@queue", name, options?.group, { enqueue: [{ ...options, queue: name, body }] }),
+    };
+  }
+
+  /** The topic with this name. */
+  topic(name: string): OutboxTopic {
+    return {
+      publish: (body, options) =>
+        this.#write("publish", "@topic", name, options?.aggregateId, { publish: [{ ...options, topic: name, body }] }),
+    };
+  }
+
+  /** The sagas of the definition with this name. */
+  saga<Input = unknown>(definition: string): OutboxSaga<Input> {
+    const write = (operation: Operation, id: string, change: Commit) => this.#write(operation, "@saga", definition, id, change);
+    return {
+      start: (id, input, options) => write("start", id, { start: [{ ...options, definition, id, input }] }),
+      signal: (id, step, options) => write("signal", id, { signal: [{ ...options, definition, id, step }] }),
+      cancel: (id, options) => write("cancel", id, { cancel: [{ ...options, definition, id }] }),
+    };
+  }
+
+  async #write(operation: Operation, kind: string, name: string, aggregate: string | undefined, change: Commit): Promise<void> {
+    const { rpc, hooks } = this.#core;
+    const request = commitRequest(rpc.settings.namespace, change, rpc.codec);
+    await aroundSend(hooks, { operation, destination: name, count: 1, via: "outbox" }, async (headers) => {
+      addCommitHeaders(request, headers);
+      checkLimits(request, this.#bodyMax);
+      const encoded = Buffer.from(toBinary(CommitRequestSchema, request));
+      const [row] = (await this.#run(TRANSACTION_ID, [])) as ({ id?: string } | undefined)[];
+      const written = await this.#run(INSERT, [`${kind} ${name}`, aggregate ?? "", operation, encoded, row?.id ?? ""]);
+      if (written.length === 1) return;
+      throw new ConfigError(
+        "expected an open transaction for the outbox, but got a pool, or a transaction that has not begun or has ended",
+      );
+    });
+  }
+}
+
+/** Creates the tables of the outbox and of the inbox, unless they exist. It works in a transaction and outside one. */
+export async function installSchema(database: Database): Promise<void> {
+  await runnerOf(database)(INSTALL, []);
+}

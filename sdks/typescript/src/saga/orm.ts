@@ -1,0 +1,74 @@
+// Runs a handler in the transaction of the application's own ORM, on the inbox's connection.
+//
+// The inbox does not join a transaction of the ORM instead, because it must be able to close the connection: after a rollback,
+// some ORMs let a late handler go on writing, outside any transaction.
+
+import { AsyncLocalStorage } from "node:async_hooks";
+
+import { TaskError } from "../worker/task.js";
+import type { Loan } from "./nested.js";
+import type { OrmTransaction, PostgresConnection, PostgresPool } from "./postgres.js";
+
+/** Calls a handler with what it gets for the lent connection. */
+export type Session<Db> = <T>(connection: PostgresConnection, loan: Readonly<Loan>, handle: (db: Db) => Promise<T>) => Promise<T>;
+
+type Connected = (error: undefined, connection: PostgresConnection, release: () => void) => void;
+
+/** The connection that a pool gives out in this async context, until the ORM has begun. */
+const offers = new AsyncLocalStorage<{ pool: object; connection: PostgresConnection | undefined }>();
+const wrapped = new WeakSet<object>();
+
+export function plainSession<Db, T>(
+  connection: PostgresConnection,
+  _: Readonly<Loan>,
+  handle: (db: Db) => Promise<T>,
+): Promise<T> {
+  return handle(connection as Db);
+}
+
+export function ormSession<Tx>(pool: PostgresPool<unknown>, transaction: OrmTransaction<Tx, unknown>): Session<Tx> {
+  wrapConnect(pool);
+  return async <T>(connection: PostgresConnection, loan: Readonly<Loan>, handle: (tx: Tx) => Promise<T>): Promise<T> => {
+    const offer = { pool, connection: connection as PostgresConnection | undefined };
+    let ended: { result: T } | { error: unknown } | undefined;
+    const run = async (tx: Tx) => {
+      offer.connection = undefined;
+      try {
+        if (loan.depth !== 1) {
+          const text =
+            "expected an ORM that begins its transaction on the inbox's connection, but it did not; give both one pool";
+          throw TaskError.retry("ROLLED_BACK", text);
+        }
+        ended = { result: await handle(tx) };
+      } catch (error) {
+        ended = { error };
+        throw error;
+      }
+    };
+    try {
+      await offers.run(offer, async () => transaction(run, connection));
+    } catch (error) {
+      // The handler's verdict counts, whatever the ORM has made of it.
+      throw ended && "error" in ended ? ended.error : error;
+    } finally {
+      offer.connection = undefined;
+    }
+    if (ended && "error" in ended) throw ended.error;
+    if (ended && loan.depth === 0 && !loan.wasRolledBack) return ended.result;
+    throw TaskError.retry("ROLLED_BACK", "expected the ORM to run the handler and commit its transaction, but it did not");
+  };
+}
+
+/** Outside an offer, the pool works as before. */
+function wrapConnect(pool: PostgresPool<unknown>): void {
+  if (wrapped.has(pool)) return;
+  wrapped.add(pool);
+  const connect = pool.connect.bind(pool) as (callback?: Connected) => unknown;
+  const value = (callback?: Connected): unknown => {
+    const offer = offers.getStore();
+    const connection = offer?.pool === pool ? offer.connection : undefined;
+    if (!connection) return connect(callback);
+    return callback ? queueMicrotask(() => callback(undefined, connection, () => undefined)) : Promise.resolve(connection);
+  };
+  Object.defineProperty(pool, "connect", { value, configurable: true, writable: true });
+}

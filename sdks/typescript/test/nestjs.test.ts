@@ -1,0 +1,119 @@
+// The module on NestJS 11. The shop and the page run it on NestJS 12.
+
+import assert from "node:assert/strict";
+import { spawnSync } from "node:child_process";
+import { after, test } from "node:test";
+
+import { Inject, Injectable, Module, Scope, type Provider } from "@nestjs/common";
+import { NestFactory } from "@nestjs/core";
+import { Client, MemoryInbox, TaskError, type Task } from "@ticketrail/client";
+import { Handle, Step, TicketrailModule, Undo, type TicketrailOptions } from "@ticketrail/client/nestjs";
+import { TestServer } from "@ticketrail/client/testing";
+
+import { until } from "./support.js";
+
+const server = await TestServer.start();
+after(() => server.stop());
+
+function start(providers: Provider[], options: TicketrailOptions = {}) {
+  @Module({ imports: [TicketrailModule.forRoot({ addresses: server.address, env: {}, ...options })], providers })
+  class App {}
+  return NestFactory.createApplicationContext(App, { logger: false, abortOnError: false });
+}
+
+test("handlers, steps and undos run with their provider", async (t) => {
+  @Injectable()
+  class Shop {
+    readonly seen: string[] = [];
+    constructor(@Inject(Client) readonly client: Client) {}
+
+    @Handle("orders", { decode: "text" })
+    async order(id: string) {
+      await this.client.saga("order").start(id, id);
+    }
+
+    @Step("reserve")
+    reserve(id: string) {
+      this.seen.push(`reserved ${id}`);
+      // It may have had an effect, so the undo asks.
+      throw TaskError.retry("LOST", "no answer");
+    }
+
+    @Undo("release", { ask: "isReserved" })
+    release(id: string) {
+      this.seen.push(`released ${id}`);
+    }
+
+    isReserved() {
+      return this.seen.push("asked") > 0;
+    }
+  }
+  // These make more queues than one participant can have.
+  class Others {
+    step() {}
+  }
+  for (let n = 0; n < 16; n++) Step(`other-${n}`)(Others.prototype, "step", {});
+  await server.apply(
+    "sagas: { order: { deadline: 1h, steps: [{ name: a, queue: reserve, undo: release, retry: { max_attempts: 1 } }] } }",
+  );
+  const app = await start([Others, Shop, { provide: "alias", useExisting: Shop }, { provide: "nothing", useValue: null }], {
+    inbox: new MemoryInbox(),
+  });
+  t.after(() => app.close());
+  await app.get(Client).queue("orders").send("o-1");
+  await until("the undo", () => app.get(Shop).seen.length === 3);
+  assert.deepEqual(app.get(Shop).seen, ["reserved o-1", "asked", "released o-1"]);
+});
+
+test("a shutdown waits for a running handler, and a web process runs none", async () => {
+  const states: string[] = [];
+  class Slow {
+    @Handle("slow")
+    async run(_: unknown, task: Task) {
+      states.push("began");
+      await until("the shutdown", () => states.includes("draining"));
+      states.push(task.signal.aborted ? "interrupted" : "ended");
+    }
+  }
+  const web = await start([Slow], { workers: false });
+  await web.get(Client).queue("slow").send({});
+  await server.advance(0);
+  await web.close();
+  assert.equal(states.length, 0);
+  const app = await start([Slow], { workers: { onState: (state) => states.push(state) } });
+  await until("the handler", () => states.includes("began"));
+  await app.close();
+  assert.deepEqual(states, ["working", "began", "draining", "ended", "stopped"]);
+  assert.deepEqual(await server.client().queue("slow").counts(), { ready: 0, delayed: 0, blocked: 0, leased: 0 });
+});
+
+test("an application whose handlers cannot run does not start", async () => {
+  const provider = (decorator: MethodDecorator, scope = Scope.DEFAULT) => {
+    @Injectable({ scope })
+    class Service {
+      @decorator
+      run() {}
+    }
+    return Service;
+  };
+  const inbox = new MemoryInbox();
+  await assert.rejects(start([provider(Handle("q"), Scope.REQUEST)]), /singleton/);
+  await assert.rejects(start([provider(Handle("q")), provider(Step("q"))], { inbox }), /one handler for q/);
+  await assert.rejects(start([provider(Step("q"))]), /expected an inbox/);
+  await assert.rejects(start([provider(Handle("q", { transaction: true }))], { inbox }), /PostgresInbox/);
+  await assert.rejects(start([provider(Undo("q", { ask: "typo" }))], { inbox }), /the method typo/);
+});
+
+test("it loads from CommonJS, and a worker that is refused ends the process", () => {
+  const program = `
+    const { Handle, TicketrailModule } = require("@ticketrail/client/nestjs");
+    class Service { run() {} }
+    Handle("two words")(Service.prototype, "run");
+    const app = { module: class App {}, imports: [TicketrailModule.forRoot()], providers: [Service] };
+    require("@nestjs/core").NestFactory.createApplicationContext(app, { logger: false });`;
+  const flags = "require_module" in process.features ? ["--no-experimental-require-module"] : [];
+  const options = { env: { TICKETRAIL_ADDR: server.address }, timeout: 60_000, encoding: "utf8" } as const;
+  const { status, stderr } = spawnSync(process.execPath, [...flags, "--input-type=commonjs", "-e", program], options);
+  assert.match(stderr, /RefusedError: queue: /);
+  assert.equal(status, 1);
+});

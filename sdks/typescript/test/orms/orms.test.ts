@@ -1,0 +1,199 @@
+// The outbox and the inbox with the real drivers and ORMs. `tasks test-shop` runs this.
+
+import assert from "node:assert/strict";
+import { after, before, describe, it } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
+
+import {
+  installSchema,
+  Participant,
+  TaskError,
+  withCommit,
+  type Database,
+  type MarkedHandler,
+  type WorkOptions,
+} from "@ticketrail/client";
+import { TestServer } from "@ticketrail/client/testing";
+import pg from "pg";
+
+import { url, withDrizzle, withKnex, withKysely, withPg, withPrisma, withTypeOrm, type Orm } from "./orms.js";
+
+const pool = new pg.Pool({ connectionString: url });
+await pool.query("CREATE TABLE effects (id serial PRIMARY KEY, name text NOT NULL)");
+const server = await TestServer.start({ databaseUrl: url });
+after(() => server.stop().finally(() => pool.end()));
+const client = server.client({ logger: { warn: () => undefined } });
+
+async function count(from: string, value: string): Promise<number> {
+  return Number((await pool.query(`SELECT count(*) FROM ${from} = $1`, [value])).rows[0].count);
+}
+
+const effects = (name: string) => count("effects WHERE name", name);
+const rows = (queue: string) => count("ticketrail_outbox WHERE queue", `@queue ${queue}`);
+
+async function until(holds: () => boolean | Promise<boolean>): Promise<void> {
+  for (const deadline = Date.now() + 60_000; !(await holds()); await sleep(20))
+    assert.ok(Date.now() < deadline, "the time is over");
+}
+
+async function during<T>(work: (signal: AbortSignal) => Promise<void>, meanwhile: () => Promise<T>): Promise<T> {
+  const stop = new AbortController();
+  return (await Promise.all([meanwhile().finally(() => stop.abort()), work(stop.signal)]))[0];
+}
+
+/** Has a handler in a transaction work on one message with one attempt, and returns the result. */
+async function handled<Tx extends Database>(
+  orm: Orm<Tx>,
+  name: string,
+  handler: MarkedHandler<unknown, Tx>,
+  options?: WorkOptions<unknown>,
+) {
+  await server.apply(`queues: { ${name}: { outcome_retention: 1h, max_attempts: 1 } }`);
+  const queue = client.queue(name);
+  const sent = await queue.send({});
+  const work = (signal: AbortSignal) => queue.workInTransaction(orm.inbox, handler, { ...options, signal });
+  return during(work, () => queue.result(sent));
+}
+
+function suite<Tx extends Database>(name: string, orm: Orm<Tx>): void {
+  describe(name, () => {
+    before(() => installSchema(orm.root));
+    after(() => orm.close());
+
+    it("sends if the transaction commits", async () => {
+      // A driver must not take the group for a time, or for a parameter.
+      const [queue, group, body] = [`${name}.commit`, "2027-01-01T00:00:00.000Z", Uint8Array.of(0, 255, 63, 36, 49)];
+      await orm.transaction((tx) => client.outbox(tx).queue(queue).send(body, { group }));
+      const got: unknown[] = [];
+      await during(
+        (signal) =>
+          client
+            .queue<Uint8Array>(queue)
+            .work((bytes, task) => void got.push([...bytes], task.group), { decode: "bytes", signal }),
+        () => until(() => got.length > 0),
+      );
+      assert.deepEqual(got, [[...body], group]);
+      assert.equal(await count(`ticketrail_outbox WHERE aggregate = '${group}' AND queue`, `@queue ${queue}`), 1);
+    });
+
+    it("sends nothing if it rolls back, also while the call is under way", async () => {
+      const queue = `${name}.rollback`;
+      let late: Promise<unknown> | undefined;
+      const failing = orm.transaction(async (tx) => {
+        await client.outbox(tx).queue(queue).send(1);
+        late = client
+          .outbox(tx)
+          .queue(queue)
+          .send(2)
+          .catch(() => undefined);
+        throw new Error("a late check");
+      });
+      await assert.rejects(failing, /a late check/);
+      await late;
+      assert.equal(await rows(queue), 0);
+    });
+
+    it("refuses what is no open transaction", async () => {
+      const queue = `${name}.closed`;
+      const ended: Database[] = [];
+      await orm.transaction((tx) => Promise.resolve(void ended.push(tx)));
+      for (const db of [orm.root, ...ended])
+        await assert.rejects(client.outbox(db).queue(queue).send(1), /transaction|released/i);
+      assert.equal(await rows(queue), 0);
+    });
+
+    it("commits a handler's changes and its outbox with the marker", async () => {
+      const queue = `${name}.marked`;
+      const result = await handled(orm, queue, async (_, __, tx) => {
+        await orm.write(tx, queue);
+        await client.outbox(tx).queue(`${queue}.next`).send(1);
+        return { seenOutside: await effects(queue) };
+      });
+      assert.deepEqual(result, { state: "acked", output: { seenOutside: 0 } });
+      const marked = "effects JOIN ticketrail_inbox inbox ON key LIKE '%|' || name || '|%' WHERE name";
+      assert.deepEqual([await count(marked, queue), await rows(`${queue}.next`)], [1, 1]);
+    });
+
+    it("rolls them back if the marker cannot be written", async () => {
+      const queue = `${name}.unmarked`;
+      const result = await handled(orm, queue, async (_, __, tx) => {
+        await orm.write(tx, queue);
+        return withCommit({ enqueue: [{ queue, body: "x".repeat(1 << 20) }] });
+      });
+      assert.deepEqual([result?.state === "deadLettered" && result.code, await effects(queue)], ["COMMIT", 0]);
+    });
+
+    it("keeps the verdict of a handler that fails, and none of its changes", async () => {
+      const queue = `${name}.fails`;
+      const result = await handled(orm, queue, async (_, __, tx) => {
+        await orm.write(tx, queue);
+        throw TaskError.permanent("NO", "never");
+      });
+      assert.deepEqual([result, await effects(queue)], [{ state: "deadLettered", code: "NO", text: "never" }, 0]);
+    });
+
+    it("lets no handler write after its timeout", async () => {
+      const queue = `${name}.late`;
+      let wasRefused = false;
+      const handler: MarkedHandler<unknown, Tx> = async (_, task, tx) => {
+        await until(() => task.signal.aborted);
+        await orm.write(tx, queue).then(undefined, () => (wasRefused = true));
+      };
+      const result = await handled(orm, queue, handler, { timeoutMs: 1_000 });
+      assert.deepEqual([result?.state === "deadLettered" && result.code, wasRefused, await effects(queue)], ["TIMEOUT", true, 0]);
+    });
+
+    it("holds a message whose connection is lost", async () => {
+      const queue = `${name}.lost`;
+      const result = await handled(orm, queue, async (_, task, tx) => {
+        await orm.write(tx, queue);
+        if (task.receiveCount > 1) return;
+        await pool.query("SELECT pg_terminate_backend(pid, 60000) FROM pg_locks WHERE relation = 'effects'::regclass");
+        await orm.write(tx, queue);
+      });
+      assert.deepEqual([result?.state, await effects(queue)], ["acked", 1]);
+    });
+
+    it("gives each of many steps and undos its own transaction", async () => {
+      const steps = `[{ name: a, queue: ${name}.do, undo: ${name}.undo }, { name: b, queue: ${name}.end }]`;
+      await server.apply(`sagas: { ${name}: { deadline: 10m, steps: ${steps} } }`);
+      const participant = new Participant(client, orm.inbox)
+        .stepInTransaction(`${name}.do`, async (_, __, tx) => void (await orm.write(tx, `${name}.do`)))
+        .undoInTransaction(`${name}.undo`, async (_, __, tx) => void (await orm.write(tx, `${name}.undo`)))
+        .stepInTransaction(`${name}.end`, async (n: number, _, tx) => {
+          await orm.write(tx, `${name}.end`);
+          if (n % 2 === 1) throw TaskError.noEffect("ODD", "");
+        });
+      const [sagas, numbers] = [client.saga(name), [...Array(12).keys()]];
+      await Promise.all(numbers.map((n) => sagas.start(String(n), n)));
+      await during(
+        (signal) => participant.run({ signal }),
+        () => Promise.all(numbers.map((n) => sagas.wait(String(n)))),
+      );
+      assert.deepEqual(await Promise.all(["do", "undo", "end"].map((kind) => effects(`${name}.${kind}`))), [12, 6, 6]);
+    });
+  });
+}
+
+suite("pg", withPg());
+suite("typeorm", await withTypeOrm());
+suite("drizzle", withDrizzle());
+suite("kysely", withKysely());
+suite("knex", withKnex());
+suite("prisma", withPrisma());
+
+it("a handler that rolls back Knex's transaction is not marked as done", async (t) => {
+  const orm = withKnex();
+  t.after(() => orm.close());
+  const result = await handled(orm, "knex.own", async (_, __, tx) => void (await tx.rollback()));
+  assert.equal(result?.state === "deadLettered" && result.code, "ROLLED_BACK");
+});
+
+it("no handler runs in an ORM on another pool", async (t) => {
+  const [orm, other] = [withKysely(), withPg()];
+  t.after(() => Promise.all([orm.close(), other.close()]));
+  const inbox = other.inbox.withOrm<Parameters<typeof orm.write>[0]>((run) => orm.transaction(run));
+  const result = await handled({ ...orm, inbox }, "other", (_, __, tx) => orm.write(tx, "other"));
+  assert.match(result?.state === "deadLettered" ? result.text : "", /one pool/);
+  assert.equal(await effects("other"), 0);
+});

@@ -1,0 +1,89 @@
+// The test server, and tests that skip time with it.
+
+import assert from "node:assert/strict";
+import { mkdtemp, rm, writeFile } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { describe, it, type TestContext } from "node:test";
+
+import { TaskError, type Task } from "@ticketrail/client";
+import { TestServer } from "@ticketrail/client/testing";
+
+import { during, QUIET, until } from "./support.js";
+
+const DAY_MS = 86_400_000;
+
+async function started(t: TestContext): Promise<TestServer> {
+  const server = await TestServer.start();
+  t.after(() => server.stop());
+  return server;
+}
+
+describe("a test server", { concurrency: true }, () => {
+  it("skips the backoffs of twenty retries", async (t) => {
+    const server = await started(t);
+    await server.apply("[queues.flaky]\noutcome_retention = '7d'\nfailure_window = '7d'\n");
+    const queue = server.client(QUIET).queue("flaky");
+    const sent = await queue.send({}, { maxAttempts: 21, backoffBaseMs: 600_000, backoffCapMs: 3_600_000 });
+    let attempts = 0;
+    const handler = (_: unknown, task: Task) => {
+      task.reportProgress((task.earlierProgress<number>() ?? 0) + 1);
+      if (++attempts <= 20) throw TaskError.retry("DOWN", "not yet");
+      return task.earlierProgress();
+    };
+    const result = await during(
+      (signal) => queue.work(handler, { signal }),
+      async () => {
+        await until("the first attempt", () => attempts > 0);
+        await server.advance(DAY_MS, { patienceMs: 60_000 });
+        return queue.result(sent);
+      },
+    );
+    assert.deepEqual(result, { state: "acked", output: 20 });
+  });
+
+  it("runs tomorrow's schedules", async (t) => {
+    const server = await started(t);
+    await server.apply(
+      '{"topics": {"news": {}}, "sagas": {"count": {"deadline": "7d", "steps": [{"name": "a", "signal": true}]}}}',
+    );
+    const client = server.client();
+    const tomorrow = new Date(Date.now() + DAY_MS);
+    const expression = `0 ${tomorrow.getUTCHours()} ${tomorrow.getUTCDate()} * *`;
+    const targets = { a: { queue: "reports", body: 1 }, b: { topic: "news", body: 2 }, c: { saga: "count", input: 3 } };
+    for (const [name, target] of Object.entries(targets)) await client.schedule(name).put({ expression, target });
+    const [planned] = (await client.schedule("a").get()).nextRuns;
+    assert.equal(planned?.getTime(), new Date(tomorrow).setUTCMinutes(0, 0, 0));
+
+    assert.ok((await server.advance(DAY_MS)).getTime() >= Number(planned));
+    assert.deepEqual(
+      (await client.schedules()).map(({ name, started }) => `${name} ${started}`),
+      ["a 1", "b 1", "c 1"],
+    );
+    assert.equal((await client.queue("reports").counts()).ready, 1);
+    await assert.rejects(client.schedule("c").trigger(), { reason: "RUN_UNFINISHED" });
+    await client.schedule("c").put({ expression, target: targets.c, overlap: "allow" });
+    assert.equal((await client.saga("count").get((await client.schedule("c").trigger()).id)).phase, "running");
+  });
+
+  it("takes the file of a single saga, and reaches its deadline", async (t) => {
+    const server = await started(t);
+    await server.applyFile("examples/shop/shop.yaml");
+    const sagas = server.client().saga("order");
+    await sagas.start("o-1", {});
+    await sagas.start("o-2", {}, { deadline: new Date(Date.now() + DAY_MS) });
+    await server.advance(15 * 60_000);
+    assert.deepEqual([(await sagas.get("o-1")).failure?.code, (await sagas.get("o-2")).failure], ["deadline", undefined]);
+  });
+
+  it("is `rail serve` with an old program, which takes no database", async (t) => {
+    const folder = await mkdtemp(join(tmpdir(), "ticketrail-old-"));
+    t.after(() => rm(folder, { recursive: true }));
+    const program = join(folder, "rail");
+    await writeFile(program, '#!/bin/sh\nif [ "$1" = --version ]; then echo rail 0.2.0; else echo "ran $1"; fi\n', {
+      mode: 0o755,
+    });
+    await assert.rejects(TestServer.start({ program }), /ran serve/);
+    await assert.rejects(TestServer.start({ program, databaseUrl: "postgres://127.0.0.1/none" }), /0\.3\.0 or later/);
+  });
+});
