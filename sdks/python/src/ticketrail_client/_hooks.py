@@ -43,7 +43,10 @@ class Hook:
     """
 
     def send(self, outgoing: Outgoing) -> Iterator[None]:
-        """Runs around a call, with all its retries. To refuse the call, raise before the `yield`. It cannot hide a failure."""
+        """Runs around a call, with all its retries. To refuse the call, raise before the `yield`.
+
+        It cannot hide a failure. What it raises after a direct call has succeeded is only logged.
+        """
         yield
 
     def handle(self, task: Task) -> Iterator[None]:
@@ -84,8 +87,14 @@ def _around_send(hook: Hook, outgoing: Outgoing) -> Iterator[None]:
             if raised is not failure and not isinstance(raised, StopIteration):
                 log.exception("%s has failed after its call had", steps.__qualname__)
         raise
-    if next(steps, steps) is not steps:
-        raise _misbehaved(steps, "yielded again")
+    try:
+        if next(steps, steps) is not steps:
+            raise _misbehaved(steps, "yielded again")
+    except Exception:
+        if outgoing.via != "direct":
+            raise
+        # An error would make the caller send again.
+        log.exception("%s has failed, but its call has taken effect", steps.__qualname__)
 
 
 class Hooks:

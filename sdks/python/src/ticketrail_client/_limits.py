@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import re
 import time
-import unicodedata
 from collections.abc import Mapping
 
 from . import _pb, _time
@@ -21,6 +20,7 @@ _FIELD = 256
 _ID = 200
 _TAGS = 64
 _SEARCH_KEYS = 3
+_CONTROL = re.compile(r"[\x00-\x1f\x7f-\x9f]")
 _NAME = re.compile(r"(?!\.)[A-Za-z0-9._/:-]{1,200}(?<!\.)")
 
 
@@ -32,6 +32,13 @@ def _sizes(most: int, **fields: str | bytes) -> None:
     for field, value in fields.items():
         if (size := len(value.encode() if isinstance(value, str) else value)) > most:
             raise _refused(field, f"at most {most} bytes", size)
+
+
+def _ids(least: int, most: int, **fields: str) -> None:
+    _sizes(most, **fields)
+    for field, id in fields.items():
+        if len(id) < least or _CONTROL.search(id):
+            raise _refused(field, f"{least} to {most} bytes without control characters", id)
 
 
 def _name(field: str, name: str) -> None:
@@ -56,22 +63,22 @@ def _tags(tags: Mapping[str, str]) -> None:
 
 def _saga(key: _pb.SagaKey) -> None:
     _name("definition", key.definition)
-    _sizes(_ID, id=key.id)
-    if not key.id or any(unicodedata.category(character) == "Cc" for character in key.id):
-        raise _refused("id", f"1 to {_ID} bytes without control characters", key.id)
+    _ids(1, _ID, id=key.id)
 
 
 def message(queue: str, new: _pb.NewMessage, body_bytes: int) -> None:
     _name("queue", queue)
     _sizes(body_bytes, body=new.body)
-    _sizes(_FIELD, content_type=new.content_type, type=new.type, group=new.group, dedup_id=new.dedup_id)
+    _sizes(_FIELD, content_type=new.content_type, type=new.type)
+    _ids(0, _FIELD, group=new.group, dedup_id=new.dedup_id)
     _headers(new.headers)
 
 
 def event(topic: str, new: _pb.NewEvent, body_bytes: int) -> None:
     _name("topic", topic)
     _sizes(body_bytes, body=new.body)
-    _sizes(_FIELD, content_type=new.content_type, type=new.type, event_id=new.event_id, aggregate_id=new.aggregate_id)
+    _sizes(_FIELD, content_type=new.content_type, type=new.type)
+    _ids(0, _FIELD, event_id=new.event_id, aggregate_id=new.aggregate_id)
     _tags(new.tags)
     _headers(new.headers)
 
@@ -83,7 +90,7 @@ def start(request: _pb.StartSagaRequest) -> None:
     if len(request.search_keys) > _SEARCH_KEYS:
         raise _refused("search_keys", f"at most {_SEARCH_KEYS}", len(request.search_keys))
     for key in request.search_keys:
-        _sizes(_FIELD, search_keys=key)
+        _ids(1, _FIELD, search_keys=key)
     if request.HasField("deadline"):
         deadline = _time.from_timestamp(request.deadline)
         if not 0 < deadline.timestamp() - time.time() <= _time.LONGEST_DELAY:
