@@ -11,6 +11,7 @@ import psycopg
 import pytest
 
 from support import until
+from ticketrail_client.postgres import install
 from ticketrail_client.testing import Server
 
 
@@ -59,3 +60,15 @@ def postgres():
                 yield f"host={folder} port=5432 user=test"
             finally:
                 process.send_signal(2)
+
+
+@pytest.fixture
+def rail_database_url(postgres: str, name: str) -> str:
+    """A database of this test alone, with the outbox, the inbox and a table `effects`."""
+    with psycopg.connect(f"{postgres} dbname=postgres", autocommit=True) as db:
+        db.execute(f"CREATE DATABASE {name}")
+    url = f"postgresql://test@/{name}?host={psycopg.conninfo.conninfo_to_dict(postgres)['host']}&port=5432"
+    install(url)
+    with psycopg.connect(url) as db:
+        db.execute("CREATE TABLE effects (key text)")
+    return url

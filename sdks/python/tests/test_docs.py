@@ -1,4 +1,3 @@
-import re
 import signal
 import subprocess
 import sys
@@ -6,12 +5,8 @@ from pathlib import Path
 
 import psycopg
 
-from support import ROOT, environment
+from support import blocks, column, environment
 from ticketrail_client.testing import Server
-
-
-def blocks(page, language):
-    return re.findall(rf"^```{language}\n(.*?)^```", (ROOT / page).read_text(), re.MULTILINE | re.DOTALL)
 
 
 def test_the_readme(rail_server):
@@ -44,9 +39,14 @@ def test_the_manual(rail_server, postgres):
     rail_server.apply(blocks(page, "yaml")[0])
     with psycopg.connect(f"{postgres} dbname=postgres", autocommit=True) as db:
         db.execute("CREATE DATABASE shop")
+    with psycopg.connect(f"{postgres} dbname=shop") as db:
+        db.execute("CREATE TABLE orders (id text)")
     variables = {f"PG{name.upper()}": value for name, value in psycopg.conninfo.conninfo_to_dict(postgres).items()}
-    program = "\n".join([*blocks(page, "python"), "test_handlers()", "with Server() as node: test_publishing(node)"])
+    program = "\n".join(
+        [*blocks(page, "python"), "test_handlers()", "with Server() as node: test_a_reminder(node); test_publishing(node)"]
+    )
     printed = subprocess.check_output(
         [sys.executable, "-c", program], env=environment(rail_server, **variables), text=True, timeout=60
     )
     assert "charged for shelf 7 under the key default|order|charge|do|o-1" in printed
+    assert column(f"{postgres} dbname=shop", "SELECT type FROM ticketrail_outbox ORDER BY id") == ["start", "send"]

@@ -1,0 +1,174 @@
+import contextlib
+import logging
+from collections.abc import Callable, Iterator
+from typing import Any
+
+import pytest
+from django.core import checks
+from django.core.exceptions import ImproperlyConfigured
+from django.db import IntegrityError, connection, transaction
+
+from shop.models import LedgerEntry, Order
+from support import stats, until
+from ticketrail_client import AsyncClient, Hook, Outgoing, PermanentError, RetryError, Task, _dual_write
+from ticketrail_client.django import DjangoInbox, get_client, outbox
+from ticketrail_client.django.testing import running_server
+from ticketrail_client.testing import Server
+
+
+class Refusing(Hook):
+    def send(self, outgoing: Outgoing) -> Iterator[None]:
+        raise PermissionError(outgoing.destination)
+        yield
+
+
+@pytest.fixture
+def node(transactional_db: None) -> Iterator[Server]:
+    with running_server("queues: { jobs: { outcome_retention: 1h, backoff_base: 1ms } }", workers=False) as server:
+        yield server
+
+
+def kinds() -> list[str]:
+    return list(LedgerEntry.objects.order_by("id").values_list("kind", flat=True))
+
+
+def handled(handler: Callable[..., object], attempts: int = 1, **options: Any) -> Any:
+    jobs = get_client().queue("jobs")
+    with jobs.worker(handler, inbox=DjangoInbox(), **options):
+        return jobs.result(jobs.send({}, max_attempts=attempts).id)
+
+
+def test_the_outbox_needs_an_atomic_block(node: Server) -> None:
+    with transaction.atomic():
+        get_client().outbox(connection).queue("mail").send(1)
+        with contextlib.suppress(KeyError), transaction.atomic():
+            outbox().queue("mail").send(2)
+            raise KeyError
+    with pytest.raises(RuntimeError, match=r"transaction\.atomic"):
+        outbox().queue("mail").send(3)
+    node.advance(0)
+    assert stats(node, "mail")["enqueued"] == 1
+
+
+def test_the_orm_commits_with_the_marker(node: Server, caplog: pytest.LogCaptureFixture) -> None:
+    def after_commit(attempt: int) -> None:
+        LedgerEntry.objects.create(kind=f"after {attempt}")
+        raise PermanentError("TOO_LATE")
+
+    def handle(body: object, task: Task) -> None:
+        LedgerEntry.objects.create(kind=f"attempt {task.receive_count}")
+        outbox().queue("mail").send(1)
+        transaction.on_commit(lambda: after_commit(task.receive_count))
+        if task.receive_count == 1:
+            raise RetryError("BUSY")
+
+    assert handled(handle, attempts=2).failure is None
+    node.advance(0)
+    assert (kinds(), stats(node, "mail")["enqueued"]) == (["attempt 2", "after 2"], 1)
+    assert "an on_commit callback has failed" in caplog.text
+
+
+def swallows() -> None:
+    with contextlib.suppress(IntegrityError):
+        Order.objects.create(id="o-1", quantity=-1)
+
+
+def runs(sql: str) -> Callable[[], object]:
+    return lambda: connection.cursor().execute(sql) and None
+
+
+async def later() -> None: ...
+
+
+@pytest.mark.parametrize(
+    ("then", "code"),
+    [
+        (swallows, "ROLLED_BACK"),
+        (lambda: transaction.set_rollback(True), "ROLLED_BACK"),
+        (runs("ROLLBACK"), "ROLLED_BACK"),
+        (runs("COMMIT"), "ProgrammingError"),
+        (runs("CREATE TABLE seats (n int UNIQUE INITIALLY DEFERRED); INSERT INTO seats VALUES (1), (1)"), "23505"),
+        (later, "TypeError"),
+    ],
+)
+def test_a_handler_cannot_leave_the_transaction_unnoticed(node: Server, then: Callable[[], object], code: str) -> None:
+    def handle(body: object) -> object:
+        LedgerEntry.objects.create(kind="lost")
+        return then()
+
+    assert (handled(handle).failure.code, kinds()) == (code, [])
+
+
+@pytest.mark.parametrize("reuse_threads", [False, True])
+def test_a_lost_connection_counts_no_failure(node: Server, reuse_threads: bool) -> None:
+    def handle(body: object, task: Task) -> None:
+        LedgerEntry.objects.create(kind=f"attempt {task.receive_count}")
+        if task.receive_count == 1:
+            runs("SELECT pg_terminate_backend(pg_backend_pid())")()
+
+    assert handled(handle, concurrency=1, reuse_threads=reuse_threads).failure is None
+    assert (kinds(), stats(node, "jobs")["failed"]) == (["attempt 2"], 0)
+
+
+def test_a_handlers_connection_is_closed_with_its_thread(node: Server) -> None:
+    used = []
+    jobs = get_client().queue("jobs")
+    jobs.send(1)
+    with jobs.worker(lambda _: used.append(kinds() or connection.connection)):
+        until(lambda: used)
+    assert used[0].closed
+
+
+@pytest.mark.django_db
+def test_only_the_applications_atomic_warns(
+    server: Server,
+    name: str,
+    caplog: pytest.LogCaptureFixture,
+    monkeypatch: pytest.MonkeyPatch,
+    django_capture_on_commit_callbacks: Any,
+) -> None:
+    monkeypatch.setattr(_dual_write, "_warned", {})
+    queue = server.client().queue(name)
+    queue.send("in the transaction of the test")
+    with django_capture_on_commit_callbacks(execute=True), transaction.atomic():
+        outbox().queue(name).send("through the outbox")
+        transaction.on_commit(lambda: queue.send("after the commit"))
+    assert (queue.counts().ready, caplog.records) == (2, [])
+    with transaction.atomic():
+        queue.send(1)
+        queue.send(2)
+    assert [(record.levelno, "inside a transaction" in record.message) for record in caplog.records] == [(logging.WARNING, True)]
+
+
+def test_on_commit_does_not_warn(node: Server, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch) -> None:
+    def handle(body: object) -> None:
+        transaction.on_commit(lambda: get_client().queue("mail").send(1))
+
+    monkeypatch.setattr(_dual_write, "_warned", {})
+    with transaction.atomic():
+        handle(None)
+    handled(handle)
+    assert stats(node, "mail")["enqueued"] == 2 and "inside a transaction" not in caplog.text
+
+
+def test_the_settings_are_checked(settings: Any, dead_address: str) -> None:
+    settings.TICKETRAIL = {"ADDRESSES": dead_address, "HOOKS": [f"{__name__}.Refusing"]}
+    with pytest.raises(PermissionError):
+        get_client().queue("mail").send(1)
+    settings.TICKETRAIL = {"ADRESSES": dead_address}
+    with pytest.raises(ImproperlyConfigured, match="ADRESSES"):
+        get_client()
+    assert [problem.id for problem in checks.run_checks()] == ["ticketrail.E001"]
+
+
+def test_an_async_handler_is_refused(dead_address: str) -> None:
+    async def handle(body: object) -> None: ...
+
+    with pytest.raises(TypeError, match="Django has no transactions for that"):
+        AsyncClient(dead_address).queue("jobs").worker(handle, inbox=DjangoInbox())
+
+
+@pytest.mark.django_db
+def test_a_test_that_never_commits_is_refused() -> None:
+    with pytest.raises(RuntimeError, match="TransactionTestCase"), running_server():
+        pass

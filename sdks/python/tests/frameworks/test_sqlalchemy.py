@@ -1,0 +1,192 @@
+import asyncio
+import contextlib
+from collections.abc import Callable
+from typing import Any
+
+import pytest
+from sqlalchemy import create_engine, exc, text
+from sqlalchemy.ext.asyncio import async_sessionmaker, create_async_engine
+from sqlalchemy.orm import DeclarativeBase, Mapped, Session, mapped_column, scoped_session, sessionmaker
+
+from support import column, stats
+from ticketrail_client import AsyncClient, Call, Client, RetryError, Task, schema
+from ticketrail_client.sqlalchemy import SQLAlchemyInbox
+from ticketrail_client.testing import Server
+
+EFFECTS = "SELECT key FROM effects ORDER BY key"
+GROUPS = "SELECT aggregate FROM ticketrail_outbox ORDER BY id"
+BLOCKING = ["psycopg", "psycopg2"]
+FOR_ASYNCIO = ["psycopg", "asyncpg"]
+
+
+class Base(DeclarativeBase):
+    pass
+
+
+class Effect(Base):
+    __tablename__ = "effects"
+    key: Mapped[str] = mapped_column(primary_key=True)
+
+
+def url_of(url: str, driver: str) -> str:
+    return url.replace("postgresql:", f"postgresql+{driver}:")
+
+
+def handled(server: Server, name: str, url: str, driver: str, work: Callable[[Session, Task], object], attempts: int = 1) -> Any:
+    """Runs `work` in a handler that is `async def` if the driver's name says so."""
+
+    async def handle_async(body: object, task: Task, db: Any) -> None:
+        await db.run_sync(work, task)
+
+    def handle(body: object, task: Task, db: Session) -> None:
+        work(db, task)
+
+    async def main() -> Any:
+        is_async = "async" in driver
+        engine = (create_async_engine if is_async else create_engine)(url_of(url, driver))
+        inbox = SQLAlchemyInbox((async_sessionmaker if is_async else sessionmaker)(engine))
+        queue = server.async_client().queue(name)
+        async with queue.worker(handle_async if is_async else handle, inbox=inbox):
+            result = await queue.result((await queue.send({}, max_attempts=attempts)).id)
+        assert engine.pool.checkedout() == 0
+        await engine.dispose() if is_async else engine.dispose()
+        return result
+
+    server.apply(f"queues: {{ {name}: {{ outcome_retention: 1h, backoff_base: 1ms }} }}")
+    return asyncio.run(main())
+
+
+each_driver = pytest.mark.parametrize("driver", [*BLOCKING, "psycopg_async", "asyncpg"])
+
+
+@pytest.mark.parametrize("driver", BLOCKING)
+def test_the_outbox_takes_sessions_and_connections(rail_database_url: str, dead_address: str, driver: str) -> None:
+    client, engine = Client(dead_address), create_engine(url_of(rail_database_url, driver))
+    with engine.begin() as connection:
+        client.outbox(connection).queue("mail").send(1, group="connection")
+    scoped = scoped_session(sessionmaker(engine))
+    for end in (scoped.rollback, scoped.commit):
+        scoped.add(Effect(key="a"))
+        client.outbox(scoped).queue("mail").send(1, group=end.__name__)
+        end()
+    with pytest.raises(RuntimeError, match="expected an open transaction"):
+        client.outbox(scoped()).queue("mail").send(1, group="after the commit")
+    with (
+        engine.execution_options(isolation_level="AUTOCOMMIT").begin() as connection,
+        pytest.raises(RuntimeError, match="AUTOCOMMIT"),
+    ):
+        client.outbox(connection).queue("mail").send(1, group="autocommit")
+    engine.dispose()
+    assert column(rail_database_url, GROUPS) == ["connection", "commit"]
+
+
+@pytest.mark.parametrize("driver", FOR_ASYNCIO)
+def test_the_outbox_takes_those_for_asyncio(rail_database_url: str, dead_address: str, driver: str) -> None:
+    async def main() -> None:
+        client, engine = AsyncClient(dead_address), create_async_engine(url_of(rail_database_url, driver))
+        async with engine.begin() as connection:
+            await connection.execute(text("CREATE SCHEMA other"))
+            await connection.execute(text("SET LOCAL search_path = other"))
+            await connection.execute(text(schema.INSTALL))
+            await client.outbox(connection).queue("mail").send(1, group="connection")
+        async with async_sessionmaker(engine)() as session:
+            for end in (session.rollback, session.commit):
+                await session.begin()
+                await client.outbox(session).queue("mail").send(1, group=end.__name__)
+                await end()
+            with pytest.raises(RuntimeError, match="expected an open transaction"):
+                await client.outbox(session).queue("mail").send(1)
+        async with engine.execution_options(isolation_level="AUTOCOMMIT").begin() as connection:
+            with pytest.raises(RuntimeError, match="AUTOCOMMIT"):
+                await client.outbox(connection).queue("mail").send(1)
+        await engine.dispose()
+
+    asyncio.run(main())
+    assert column(rail_database_url, GROUPS) == ["commit"]
+    assert column(rail_database_url, "SELECT aggregate FROM other.ticketrail_outbox") == ["connection"]
+
+
+@each_driver
+def test_a_session_commits_only_with_the_marker(
+    server: Server, client: Client, rail_database_url: str, name: str, driver: str
+) -> None:
+    def work(db: Session, task: Task) -> None:
+        client.outbox(db).queue("mail").send(1, group=f"attempt {task.receive_count}")
+        db.add(Effect(key=f"committed {task.receive_count}"))
+        db.commit()
+        db.add(Effect(key=f"pending {task.receive_count}"))
+        if task.receive_count == 1:
+            raise RetryError("BUSY")
+        if task.receive_count == 2:
+            db.execute(text("SELECT pg_terminate_backend(pg_backend_pid())"))
+
+    assert handled(server, name, rail_database_url, driver, work, attempts=2).failure is None
+    assert column(rail_database_url, EFFECTS) == ["committed 3", "pending 3"]
+    assert (column(rail_database_url, GROUPS), stats(server, name)["failed"]) == (["attempt 3"], 1)
+
+
+@each_driver
+@pytest.mark.parametrize(
+    ("sql", "code"),
+    [
+        ("SELECT 1 / 0", "ROLLED_BACK"),
+        ("ROLLBACK", "ROLLED_BACK"),
+        ("COMMIT", "ROLLED_BACK"),
+        ("INSERT INTO seats VALUES (1), (1)", "23505"),
+    ],
+)
+def test_a_handler_cannot_leave_the_transaction_unnoticed(
+    server: Server, rail_database_url: str, name: str, driver: str, sql: str, code: str
+) -> None:
+    def work(db: Session, task: Task) -> None:
+        db.add(Effect(key="lost"))
+        db.flush()
+        db.execute(text("CREATE TABLE seats (n int UNIQUE INITIALLY DEFERRED)"))
+        with contextlib.suppress(exc.DBAPIError):
+            db.execute(text(sql))
+        db.add(Effect(key="pending"))
+
+    assert (handled(server, name, rail_database_url, driver, work).failure.code, column(rail_database_url, EFFECTS)) == (code, [])
+
+
+@pytest.mark.parametrize(("call", "code"), [("flush", "PendingRollbackError"), ("commit", "ROLLED_BACK")])
+def test_an_error_that_sqlalchemy_remembers_is_the_handlers(
+    server: Server, rail_database_url: str, name: str, call: str, code: str
+) -> None:
+    def work(db: Session, task: Task) -> None:
+        db.execute(text("ALTER TABLE effects ADD CHECK (key <> 'wrong')"))
+        db.add(Effect(key="wrong"))
+        with contextlib.suppress(exc.DBAPIError):
+            db.flush() if call == "flush" else db.connection().commit()
+
+    assert handled(server, name, rail_database_url, "psycopg", work).failure.code == code
+
+
+@pytest.mark.parametrize("driver", BLOCKING)
+def test_a_step_and_its_undo(server: Server, client: Client, rail_database_url: str, name: str, driver: str) -> None:
+    steps = f"[{{ name: a, queue: {name}, undo: {name}.undo }}, {{ name: b, signal: true, status: DONE }}]"
+    server.apply(f"saga: {name}\ndeadline: 1h\nsteps: {steps}")
+    engine = create_engine(url_of(rail_database_url, driver), isolation_level="SERIALIZABLE")
+    participant, sagas = client.participant(SQLAlchemyInbox(sessionmaker(engine))), client.saga(name)
+
+    @participant.step(name, transaction=True)
+    def step(input: object, call: Call, db: Session) -> str:
+        with db.begin():
+            db.add(Effect(key=db.scalar(text("SHOW transaction_isolation"))))
+        sagas.cancel("é")
+        return "shelf 7"
+
+    @participant.undo(f"{name}.undo", transaction=True)
+    def undo(input: object, call: Call, db: Session) -> None:
+        db.add(Effect(key=call.own_output(str)))
+
+    with participant:
+        sagas.start("é", {})
+        assert sagas.wait("é").phase == "compensated"
+    engine.dispose()
+    assert column(rail_database_url, EFFECTS) == ["serializable", "shelf 7"]
+
+
+def test_a_handler_must_fit_its_sessions(client: Client) -> None:
+    with pytest.raises(TypeError, match="an inbox with a sessionmaker"):
+        client.queue("q").worker(lambda body, task, db: None, inbox=SQLAlchemyInbox(async_sessionmaker()))

@@ -1,0 +1,88 @@
+"""The backend for Django's tasks."""
+
+import contextlib
+import importlib
+from collections.abc import Iterator
+from datetime import timedelta
+from typing import Any
+
+import django
+import pytest
+from django.db import transaction
+from django.utils import timezone
+
+from shop.models import LedgerEntry
+from support import stats
+from ticketrail_client.django import get_client
+from ticketrail_client.django.backend import _priority
+from ticketrail_client.django.testing import running_server
+from ticketrail_client.testing import Server
+
+tasks = importlib.import_module("django.tasks" if django.VERSION >= (6,) else "django_tasks")
+
+
+@tasks.task
+def note(kind: str, *, times: int = 1) -> str:
+    return LedgerEntry.objects.create(kind=kind * times).kind
+
+
+@tasks.task(backend="once", queue_name="once", takes_context=True)
+async def flaky(context: Any) -> None:
+    await LedgerEntry.objects.acreate(kind=f"attempt {context.attempt}")
+    if context.attempt == 1:
+        raise ConnectionRefusedError
+
+
+@tasks.task
+def unsendable() -> object:
+    return object()
+
+
+@pytest.fixture
+def node(transactional_db: None) -> Iterator[Server]:
+    with running_server("queues: { default: { outcome_retention: 2d, dedup_window: 2d } }") as server:
+        yield server
+
+
+def kinds_after(node: Server, **time: float) -> list[str]:
+    node.advance(timedelta(**time), patience=30)
+    return sorted(LedgerEntry.objects.values_list("kind", flat=True))
+
+
+def test_a_task_runs_if_its_transaction_commits(node: Server) -> None:
+    with contextlib.suppress(KeyError), transaction.atomic():
+        note.enqueue("rolled back")
+        raise KeyError
+    with transaction.atomic():
+        enqueued = note.enqueue("a", times=2)
+    note.enqueue("without a transaction")
+    note.using(run_after=timezone.now() + timedelta(days=1), priority=100).enqueue("tomorrow")
+    assert kinds_after(node, hours=23) == ["aa", "without a transaction"]
+    assert kinds_after(node, hours=2) == ["aa", "tomorrow", "without a transaction"]
+    assert get_client().queue("default").result(dedup_id=enqueued.id).output() == "aa"
+
+
+def test_a_task_can_run_in_one_transaction_with_its_marker(node: Server) -> None:
+    finished = []
+
+    def listen(task_result: Any, **_: object) -> None:
+        finished.append((task_result.id, task_result.status, [error.exception_class for error in task_result.errors]))
+
+    tasks.signals.task_finished.connect(listen)
+    id = flaky.enqueue().id
+    assert kinds_after(node, minutes=1) == ["attempt 2"]
+    assert finished == [(id, "FAILED", [ConnectionRefusedError]), (id, "SUCCESSFUL", [])]
+
+
+def test_what_no_retry_can_mend_is_dead_lettered(node: Server) -> None:
+    with pytest.raises(TypeError):
+        note.enqueue(object())
+    unsendable.enqueue()
+    fields = {"id": "1", "args": [], "kwargs": {}, "priority": 0, "enqueued_at": "2030-01-01T00:00:00"}
+    get_client().queue("default").send_many(["no task", {**fields, "task": "os.getpid"}])
+    assert kinds_after(node, minutes=1) == []
+    assert (stats(node, "default")["failed"], stats(node, "default.dlq")["ready"]) == (3, 3)
+
+
+def test_priorities_keep_their_order() -> None:
+    assert [_priority(given) for given in (-100, -26, -25, -1, 0, 1, 20, 21, 100)] == [0, 2, 3, 3, 4, 5, 5, 6, 9]

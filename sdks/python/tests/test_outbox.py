@@ -1,0 +1,117 @@
+import asyncio
+import concurrent.futures
+from collections.abc import Callable
+from datetime import datetime, timedelta, timezone
+
+import psycopg
+import pytest
+
+from support import ROOT, column, stats
+from ticketrail_client import AsyncClient, Client, Outbox, OutboxRow, RefusedError, _pb, schema
+from ticketrail_client.postgres import install
+from ticketrail_client.testing import Server
+
+ROWS = "SELECT queue FROM ticketrail_outbox ORDER BY id"
+
+
+class Recorder:
+    def __init__(self) -> None:
+        self.rows: list[OutboxRow] = []
+
+    def insert_outbox_row(self, row: OutboxRow) -> None:
+        self.rows.append(row)
+
+
+def test_the_schema_is_that_of_the_relay() -> None:
+    assert (ROOT / "crates/client/src/outbox/schema.sql").read_bytes() == schema.OUTBOX.encode()
+
+
+def test_programs_can_install_at_the_same_time(postgres: str, name: str) -> None:
+    with psycopg.connect(f"{postgres} dbname=postgres") as db:
+        db.execute(f"CREATE SCHEMA {name}")
+    conninfo = f"{postgres} dbname=postgres options='-c search_path={name}'"
+    with concurrent.futures.ThreadPoolExecutor(4) as pool:
+        list(pool.map(install, [conninfo] * 4))
+    tables = column(conninfo, f"SELECT tablename FROM pg_tables WHERE schemaname = '{name}' ORDER BY 1")
+    assert tables == ["ticketrail_inbox", "ticketrail_outbox", "ticketrail_outbox_home"]
+
+
+def test_only_committed_calls_reach_the_cluster(rail_server_with_relay: Server, rail_database_url: str) -> None:
+    server = rail_server_with_relay
+    server.apply("saga: order\ndeadline: 1h\nsteps: [{ name: paid, signal: true }]")
+    client = server.client()
+    with psycopg.connect(rail_database_url, cursor_factory=psycopg.RawCursor) as db, db.transaction() as transaction:
+        client.outbox(transaction).queue("mail").send("kept")
+        with db.transaction(force_rollback=True):
+            client.outbox(db).queue("mail").send("in a savepoint that is rolled back")
+        client.outbox(db).saga("order").start("o-1", {})
+        client.outbox(db).saga("order").signal_failure("o-1", "paid", "DECLINED", "no funds")
+    server.advance(0)
+    failure = client.saga("order").get("o-1").failure
+    assert failure and (failure.step, failure.code, failure.text) == ("paid", "DECLINED", "no funds")
+    assert stats(server, "mail")["enqueued"] == 1
+
+
+@pytest.mark.parametrize("autocommit", [False, True])
+def test_a_transaction_that_has_ended_is_refused(rail_database_url: str, dead_address: str, autocommit: bool) -> None:
+    client = Client(dead_address)
+    with psycopg.connect(rail_database_url, autocommit=autocommit) as db:
+        with db.transaction() as ended:
+            kept = client.outbox(db).queue("mail")
+            kept.send(1)
+        with pytest.raises(RuntimeError, match="expected an open transaction"):
+            kept.send(2)
+        with db.transaction(), pytest.raises(RuntimeError, match="expected an open transaction"):
+            client.outbox(ended).queue("mail").send(3)
+    assert column(rail_database_url, ROWS) == ["@queue mail"]
+
+
+def test_each_client_takes_only_its_kind_of_transaction(rail_database_url: str, dead_address: str) -> None:
+    async def write() -> None:
+        async with await psycopg.AsyncConnection.connect(rail_database_url) as db, db.transaction() as transaction:
+            with pytest.raises(TypeError, match=r"AsyncClient\.outbox"):
+                Client(dead_address).outbox(db)
+            await AsyncClient(dead_address).outbox(transaction).topic("news").publish(1)
+
+    asyncio.run(write())
+    with pytest.raises(TypeError, match=r"Client\.outbox"):
+        AsyncClient(dead_address).outbox(Recorder())
+    assert column(rail_database_url, ROWS) == ["@topic news"]
+
+
+def test_a_row_is_a_commit_with_one_part(dead_address: str) -> None:
+    recorder = Recorder()
+    outbox = Client(dead_address, namespace="shop").outbox(recorder, max_body_bytes=2 << 20)
+    outbox.queue("mail").send(bytes(2 << 20), group="g", max_attempts=0, backoff_base=1, backoff_cap=timedelta(minutes=1))
+    ((queue, aggregate, operation, body),) = recorder.rows
+    change = _pb.CommitRequest.FromString(body)
+    retry = change.enqueue[0].message.retry
+    assert (queue, aggregate, operation, change.namespace) == ("@queue mail", "g", "send", "shop")
+    assert (retry.HasField("max_attempts"), retry.backoff_base.seconds, retry.backoff_cap.seconds) == (True, 1, 60)
+
+
+@pytest.mark.parametrize(
+    ("call", "cause"),
+    [
+        (lambda outbox: outbox.queue("mail.").send(1), "queue: "),
+        (lambda outbox: outbox.queue("mail\n").send(1), "queue: "),
+        (lambda outbox: outbox.queue("mail").send(1, headers={"": "x"}), "headers: "),
+        (lambda outbox: outbox.queue("mail").send(1, backoff_base=2, backoff_cap=1), "backoff_cap"),
+        (lambda outbox: outbox.topic("news").publish(1, tags={str(n): "" for n in range(65)}), "tags: "),
+        (lambda outbox: outbox.topic("news").publish(1, aggregate_id="é" * 129), "aggregate_id: "),
+        (lambda outbox: outbox.queue("mail").send(1, group="a\0"), "group: "),
+        (lambda outbox: outbox.queue("mail").send(1, dedup_id="a\x85"), "dedup_id: "),
+        (lambda outbox: outbox.topic("news").publish(1, id="a\n"), "event_id: "),
+        (lambda outbox: outbox.saga("order").start("o", 1, search_keys=[""]), "search_keys: "),
+        (lambda outbox: outbox.saga("order").start("", 1), "id: "),
+        (lambda outbox: outbox.saga("order").start("o", 1, search_keys=["a", "b", "c", "d"]), "search_keys: "),
+        (lambda outbox: outbox.saga("order").start("o", 1, deadline=datetime(2100, 1, 1)), "time zone"),
+        (lambda outbox: outbox.saga("order").start("o", 1, deadline=datetime.now(timezone.utc) + timedelta(367)), "deadline: "),
+        (lambda outbox: outbox.saga("order").signal_failure("o", "paid", "NO", "x" * 513), "text: "),
+    ],
+)
+def test_a_value_beyond_a_limit_writes_no_row(dead_address: str, call: Callable[[Outbox], None], cause: str) -> None:
+    recorder = Recorder()
+    with pytest.raises((RefusedError, ValueError), match=cause):
+        call(Client(dead_address).outbox(recorder))
+    assert recorder.rows == []
