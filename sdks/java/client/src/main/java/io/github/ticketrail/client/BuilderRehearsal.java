@@ -39,7 +39,7 @@ final class BuilderRehearsal extends Rehearsal {
             delivery.setSaga(given.getSaga().toBuilder().setSaga(wire.key(key.getDefinition(), key.getId())));
         }
         try {
-            return work.apply(new Task(delivery.build(), new Cancellation(), wire)).asCommit();
+            return wire.hooks.handle(new Task(delivery.build(), new Cancellation(), wire), work).asCommit();
         } catch (TaskException error) {
             return Verdict.failed(error).asCommit();
         }

@@ -4,6 +4,9 @@ import com.google.protobuf.Empty;
 import com.google.protobuf.InvalidProtocolBufferException;
 import com.google.protobuf.MessageLite;
 import com.google.protobuf.Parser;
+import io.github.ticketrail.v1.CancelRequest;
+import io.github.ticketrail.v1.CancelResponse;
+import io.github.ticketrail.v1.CancelResult;
 import io.github.ticketrail.v1.CancelSagaRequest;
 import io.github.ticketrail.v1.CancelSagaResponse;
 import io.github.ticketrail.v1.CommitRequest;
@@ -13,8 +16,15 @@ import io.github.ticketrail.v1.CompleteStepResponse;
 import io.github.ticketrail.v1.EnqueueRequest;
 import io.github.ticketrail.v1.EnqueueResponse;
 import io.github.ticketrail.v1.EnqueueResult;
+import io.github.ticketrail.v1.ExtendRequest;
+import io.github.ticketrail.v1.ExtendResponse;
+import io.github.ticketrail.v1.Extension;
 import io.github.ticketrail.v1.GetClusterRequest;
 import io.github.ticketrail.v1.GetClusterResponse;
+import io.github.ticketrail.v1.GetQueueRequest;
+import io.github.ticketrail.v1.GetQueueResponse;
+import io.github.ticketrail.v1.GetRequest;
+import io.github.ticketrail.v1.GetResponse;
 import io.github.ticketrail.v1.GetSagaRequest;
 import io.github.ticketrail.v1.GetSagaResponse;
 import io.github.ticketrail.v1.ItemError;
@@ -23,6 +33,9 @@ import io.github.ticketrail.v1.PublishResponse;
 import io.github.ticketrail.v1.PublishResult;
 import io.github.ticketrail.v1.ReceiveRequest;
 import io.github.ticketrail.v1.ReceiveResponse;
+import io.github.ticketrail.v1.RequestId;
+import io.github.ticketrail.v1.RescheduleRequest;
+import io.github.ticketrail.v1.RescheduleResponse;
 import io.github.ticketrail.v1.SagaKey;
 import io.github.ticketrail.v1.SagaPart;
 import io.github.ticketrail.v1.SettleRequest;
@@ -39,6 +52,7 @@ import java.util.List;
 import java.util.Map;
 import java.util.Set;
 import java.util.concurrent.atomic.AtomicInteger;
+import java.util.function.Function;
 import java.util.function.Supplier;
 import org.jspecify.annotations.Nullable;
 
@@ -58,6 +72,16 @@ final class Calls {
             method("QueueService/Receive", ReceiveRequest::parser, ReceiveResponse::parser);
     private static final MethodDescriptor<SettleRequest, SettleResponse> SETTLE =
             method("QueueService/Settle", SettleRequest::parser, SettleResponse::parser);
+    private static final MethodDescriptor<ExtendRequest, ExtendResponse> EXTEND =
+            method("QueueService/Extend", ExtendRequest::parser, ExtendResponse::parser);
+    private static final MethodDescriptor<GetRequest, GetResponse> GET =
+            method("QueueService/Get", GetRequest::parser, GetResponse::parser);
+    private static final MethodDescriptor<CancelRequest, CancelResponse> CANCEL_MESSAGE =
+            method("QueueService/Cancel", CancelRequest::parser, CancelResponse::parser);
+    private static final MethodDescriptor<RescheduleRequest, RescheduleResponse> RESCHEDULE =
+            method("QueueService/Reschedule", RescheduleRequest::parser, RescheduleResponse::parser);
+    private static final MethodDescriptor<GetQueueRequest, GetQueueResponse> GET_QUEUE =
+            method("AdminService/GetQueue", GetQueueRequest::parser, GetQueueResponse::parser);
     private static final MethodDescriptor<CommitRequest, CommitResponse> COMMIT =
             method("CommitService/Commit", CommitRequest::parser, CommitResponse::parser);
     private static final MethodDescriptor<PublishRequest, PublishResponse> PUBLISH =
@@ -123,9 +147,45 @@ final class Calls {
                 .ofWorker();
     }
 
-    void commit(CommitRequest request) {
+    Exchange<ExtendRequest, ExtendResponse> extending(List<Extension> extensions) {
+        return new Exchange<>(routes, EXTEND,
+                (id, wait) -> ExtendRequest.newBuilder().setRequestId(id).addAllExtensions(extensions).build())
+                .ofWorker();
+    }
+
+    GetResponse getMessage(GetRequest request, long hold) {
+        return new Exchange<>(routes, GET, (id, wait) ->
+                wait < Time.MILLISECOND ? request : request.toBuilder().setWait(Wire.duration(Duration.ofNanos(wait))).build())
+                .run(timeout, hold);
+    }
+
+    CancelResult cancelOne(CancelRequest request) {
+        return new Exchange<>(routes, CANCEL_MESSAGE, (id, wait) -> request.toBuilder().setRequestId(id).build())
+                .withOneItem(
+                        reply -> refused(reply.getResults(0).hasError(), reply.getResults(0).getError(), reply.hasPosition()))
+                .run(timeout, 0)
+                .getResults(0);
+    }
+
+    void rescheduleOne(RescheduleRequest request) {
+        new Exchange<>(routes, RESCHEDULE, (id, wait) -> request.toBuilder().setRequestId(id).build())
+                .withOneItem(
+                        reply -> refused(reply.getResults(0).hasError(), reply.getResults(0).getError(), reply.hasPosition()))
+                .run(timeout, 0);
+    }
+
+    GetQueueResponse getQueue(GetQueueRequest request) {
+        return call(GET_QUEUE, id -> request);
+    }
+
+    /** A call that the server does not hold, and whose reply has no items. */
+    <Q extends MessageLite, R> R call(MethodDescriptor<Q, R> method, Function<RequestId, Q> request) {
+        return new Exchange<>(routes, method, (id, wait) -> request.apply(id)).run(timeout, 0);
+    }
+
+    CommitResponse commit(CommitRequest request) {
         checkFormat(request);
-        committing(request).run(timeout, 0);
+        return committing(request).run(timeout, 0);
     }
 
     Exchange<CommitRequest, CommitResponse> committing(CommitRequest request) {
@@ -137,12 +197,12 @@ final class Calls {
         return new Exchange<>(routes, START, (id, wait) -> request.toBuilder().setRequestId(id).build()).run(timeout, 0);
     }
 
-    void complete(CompleteStepRequest request) {
-        new Exchange<>(routes, COMPLETE, (id, wait) -> request.toBuilder().setRequestId(id).build()).run(timeout, 0);
+    CompleteStepResponse complete(CompleteStepRequest request) {
+        return call(COMPLETE, id -> request.toBuilder().setRequestId(id).build());
     }
 
-    void cancel(CancelSagaRequest request) {
-        new Exchange<>(routes, CANCEL, (id, wait) -> request.toBuilder().setRequestId(id).build()).run(timeout, 0);
+    CancelSagaResponse cancel(CancelSagaRequest request) {
+        return call(CANCEL, id -> request.toBuilder().setRequestId(id).build());
     }
 
     GetSagaResponse getSaga(SagaKey key, long hold) {
@@ -193,12 +253,12 @@ final class Calls {
         return format.accumulateAndGet(cluster(timeout).getEntryFormat(), Math::max);
     }
 
-    private static <Q extends MessageLite, R extends MessageLite> MethodDescriptor<Q, R> method(
+    static <Q extends MessageLite, R extends MessageLite> MethodDescriptor<Q, R> method(
             String name, Supplier<Parser<Q>> requests, Supplier<Parser<R>> replies) {
         return MethodDescriptor.newBuilder(new Marshaller<>(requests), new Marshaller<>(replies))
                 .setType(MethodDescriptor.MethodType.UNARY)
                 .setFullMethodName("ticketrail.v1." + name)
-                .setSafe(name.contains("/Get"))
+                .setSafe(name.contains("/Get") || name.contains("/List"))
                 .build();
     }
 

@@ -86,6 +86,11 @@ final class Cancellation {
                 .anyMatch(frame -> frame.getClassName().equals("java.lang.Runtime") && frame.getMethodName().equals("exit"));
     }
 
+    /** Where the handler is; empty if it does not run. */
+    synchronized StackTraceElement[] frames() {
+        return thread == null ? new StackTraceElement[0] : thread.getStackTrace();
+    }
+
     /** The failure of a handler that is still running after its time; otherwise null. */
     @Nullable TaskException overdue() {
         Limit within = limit;

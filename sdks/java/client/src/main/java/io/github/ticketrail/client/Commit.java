@@ -67,6 +67,10 @@ public final class Commit {
         return this;
     }
 
+    int size() {
+        return parts.size();
+    }
+
     CommitRequest toWire(Wire wire) {
         CommitRequest.Builder commit = CommitRequest.newBuilder().setNamespace(wire.namespace);
         parts.forEach(part -> part.accept(wire, commit));

@@ -68,7 +68,7 @@ record Contract(Inbox inbox, Duration timeout, Map<String, AskHandler> asks) {
         }
         ByteString result;
         try {
-            result = step.run(new Call(saga.task, begun.epoch(), false, ByteString.EMPTY, until)).toResult();
+            result = step.run(new Call(saga.task, begun.epoch(), false, ByteString.EMPTY, until)).toResult(true);
         } catch (TaskException error) {
             if (recordsFailure && (error.kind == TaskException.Kind.PERMANENT || error.kind == TaskException.Kind.NO_EFFECT)) {
                 recordFailure(key, begun.epoch());

@@ -2,6 +2,7 @@ package io.github.ticketrail.client;
 
 import com.google.protobuf.ByteString;
 import io.github.ticketrail.client.StepRecord.State;
+import io.github.ticketrail.client.internal.DirectCalls;
 import java.sql.Connection;
 import java.sql.PreparedStatement;
 import java.sql.ResultSet;
@@ -32,8 +33,11 @@ record InboxTable(Connection connection, Duration lockWait) {
             UPDATE ticketrail_inbox SET state = ?, repeated = ?, epoch = ?, result = ?, undoing_since = ?, changed_at = ?
             WHERE key = ?""";
     private static final String FORGET = """
-            DELETE FROM ticketrail_inbox WHERE changed_at < now() - make_interval(secs => ?)
+            DELETE FROM ticketrail_inbox WHERE changed_at < now() - make_interval(secs => ?) AND key NOT LIKE '|%'
             AND (state IN ('failed', 'done', 'undone') OR changed_at < now() - interval '400 days')""";
+    private static final String PRUNE = """
+            DELETE FROM ticketrail_inbox WHERE key IN (SELECT key FROM ticketrail_inbox
+            WHERE key LIKE '|%' AND changed_at < now() - make_interval(secs => ?) LIMIT ? FOR UPDATE SKIP LOCKED)""";
     private static final String ROLLED_BACK = "expected a handler that throws the error of its failed statement, "
             + "but it went on, and its changes are rolled back; give a statement that may fail a savepoint";
     private static final String ENDED = "expected a handler that leaves its transaction open, but it has ended it";
@@ -81,6 +85,14 @@ record InboxTable(Connection connection, Duration lockWait) {
         }
     }
 
+    int pruneMarkers(Duration keep, int most) throws SQLException {
+        try (PreparedStatement delete = connection.prepareStatement(PRUNE)) {
+            delete.setDouble(1, keep.toMillis() / 1e3);
+            delete.setInt(2, most);
+            return within(connection, lockWait, delete::executeUpdate);
+        }
+    }
+
     StepRecord.Changed change(String key, StepRecord.Change change) {
         try {
             String stored = storable(key);
@@ -98,7 +110,7 @@ record InboxTable(Connection connection, Duration lockWait) {
         guard(OPEN_GUARD);
         Object result;
         try {
-            result = handler.call();
+            result = DirectCalls.inInbox(handler);
         } catch (Exception error) {
             throw TaskException.within(error) == null && isOutage(error) ? failed(error) : error;
         }

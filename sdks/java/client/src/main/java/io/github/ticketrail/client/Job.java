@@ -1,6 +1,8 @@
 package io.github.ticketrail.client;
 
+import com.google.protobuf.ByteString;
 import io.github.ticketrail.v1.Delivery;
+import io.github.ticketrail.v1.Extension;
 import io.github.ticketrail.v1.Settlement;
 import java.util.Objects;
 import org.jspecify.annotations.Nullable;
@@ -9,6 +11,8 @@ import org.jspecify.annotations.Nullable;
 final class Job {
     /** The shortest time between two extensions. */
     private static final long LEAST = 100 * Time.MILLISECOND;
+    /** The shortest time between two reports of progress. Later values replace one that waits. */
+    private static final long REPORT_EVERY = Time.SECOND;
     /** How long the lease of a step lasts at most once its saga is being undone, or its window is over. */
     private static final long LAST_MINUTE = 60 * Time.SECOND;
 
@@ -19,6 +23,11 @@ final class Job {
     private long third;
     private long extendAt;
     private boolean extendable = true;
+    /** The progress that the server has. */
+    private ByteString reported = ByteString.EMPTY;
+    private long reportAt = System.nanoTime() + REPORT_EVERY;
+    /** Only one report is on its way at a time, or an older one could overtake it. */
+    private boolean isReporting;
 
     /** The lease is counted from {@code since}. */
     Job(Delivery delivery, Wire wire, long since) {
@@ -51,7 +60,7 @@ final class Job {
     }
 
     Settlement settlement() {
-        return verdict().settlement().toBuilder().setLeaseToken(task.delivery.getLeaseToken()).build();
+        return verdict().withProgress(task.progress).toBuilder().setLeaseToken(task.delivery.getLeaseToken()).build();
     }
 
     synchronized void leased(long since, long remaining) {
@@ -63,13 +72,32 @@ final class Job {
         }
     }
 
-    /** Whether to send an extension now. One that gets no answer is followed by another, before the lease is over. */
-    synchronized boolean takeExtension() {
-        if (!extendable || !Time.isOver(extendAt)) {
-            return false;
+    /**
+     * The extension to send now, because the lease needs it or for a new progress; otherwise null. One that gets no answer is
+     * followed by another, before the lease is over.
+     */
+    synchronized Extension.@Nullable Builder takeExtension() {
+        ByteString progress = task.progress;
+        boolean reports = !concluded && !isReporting && Time.isOver(reportAt) && !progress.equals(reported);
+        if (!extendable || !(reports || Time.isOver(extendAt))) {
+            return null;
         }
-        extendAt = System.nanoTime() + Math.max(third / 2, 2 * LEAST);
-        return true;
+        if (Time.isOver(extendAt)) {
+            extendAt = System.nanoTime() + Math.max(third / 2, 2 * LEAST);
+        }
+        if (reports) {
+            isReporting = true;
+            reportAt = System.nanoTime() + REPORT_EVERY;
+        }
+        return Extension.newBuilder().setLeaseToken(task.delivery.getLeaseToken()).setProgress(reports ? progress : ByteString.EMPTY);
+    }
+
+    /** An extension has ended. Without an answer, nobody knows which progress the server has, so the latest is sent again. */
+    synchronized void extensionEnded(Extension extension, boolean hasArrived) {
+        if (!extension.getProgress().isEmpty()) {
+            isReporting = false;
+            reported = hasArrived ? extension.getProgress() : ByteString.EMPTY;
+        }
     }
 
     synchronized void stopExtending() {

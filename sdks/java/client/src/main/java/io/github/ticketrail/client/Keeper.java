@@ -1,19 +1,20 @@
 package io.github.ticketrail.client;
 
-import io.github.ticketrail.v1.Extend;
-import io.github.ticketrail.v1.SettleResponse;
-import io.github.ticketrail.v1.SettleResult;
-import io.github.ticketrail.v1.Settlement;
+import io.github.ticketrail.v1.ExtendResponse;
+import io.github.ticketrail.v1.ExtendResult;
+import io.github.ticketrail.v1.Extension;
 import java.lang.System.Logger.Level;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.concurrent.Executor;
 import java.util.function.Consumer;
-import java.util.function.Function;
 import org.jspecify.annotations.Nullable;
 
-/** Extends a worker's leases, and watches its handlers' time. It has a thread of its own, which never waits for a call. */
+/**
+ * Extends a worker's leases, sends its handlers' progress, and watches their time. It has a thread of its own, which never waits
+ * for a call.
+ */
 final class Keeper implements Runnable {
     private static final long TICK = 50 * Time.MILLISECOND;
     private static final long TIMEOUT = 5 * Time.SECOND;
@@ -23,7 +24,9 @@ final class Keeper implements Runnable {
     private final Settler settler;
     private final Executor background;
     private final Consumer<Throwable> failed;
-    private final Extend extend;
+    private final @Nullable Duration lease;
+
+    private record Due(Job job, Extension extension) {}
 
     Keeper(Calls calls, Slots slots, Settler settler, Executor background, @Nullable Duration lease, Consumer<Throwable> failed) {
         this.calls = calls;
@@ -31,7 +34,7 @@ final class Keeper implements Runnable {
         this.settler = settler;
         this.background = background;
         this.failed = failed;
-        extend = lease == null ? Extend.getDefaultInstance() : Extend.newBuilder().setLease(Wire.duration(lease)).build();
+        this.lease = lease;
     }
 
     /** It goes on after an error, because handlers that drain still need their leases. */
@@ -47,7 +50,7 @@ final class Keeper implements Runnable {
     }
 
     private void tick() {
-        List<Job> due = new ArrayList<>();
+        List<Due> due = new ArrayList<>();
         for (Job job : slots.unsettled()) {
             TaskException overdue = job.task.cancellation.overdue();
             if (overdue != null) {
@@ -55,12 +58,13 @@ final class Keeper implements Runnable {
             } else if (job.isLeaseOver()) {
                 job.task.cancellation.cancel();
             }
-            if (job.takeExtension()) {
-                due.add(job);
+            Extension.Builder extension = job.takeExtension();
+            if (extension != null) {
+                due.add(new Due(job, (lease == null ? extension : extension.setLease(Wire.duration(lease))).build()));
             }
         }
         for (int from = 0; from < due.size(); from += Settler.BATCH) {
-            List<Job> batch = due.subList(from, Math.min(from + Settler.BATCH, due.size()));
+            List<Due> batch = due.subList(from, Math.min(from + Settler.BATCH, due.size()));
             background.execute(() -> extend(batch));
         }
         if (slots.areAll(Cancellation::isHung)) {
@@ -69,28 +73,30 @@ final class Keeper implements Runnable {
     }
 
     private void timeOut(Job job, TaskException failure) {
+        String hangsAt = "";
         if (!job.task.isStopRequested()) {
+            hangsAt = StackTraces.of("the handler at its timeout", job.task.cancellation.frames());
             Log.LOG.log(Level.WARNING, Log.withIds("a handler of " + job.task.queue() + " is past its timeout", job.task));
         }
-        settler.conclude(job, Verdict.failed(failure));
+        settler.conclude(job, Verdict.failed(failure, hangsAt));
         job.task.cancellation.cancel();
     }
 
-    private void extend(List<Job> jobs) {
-        Function<Job, Settlement> extension =
-                job -> Settlement.newBuilder().setLeaseToken(job.task.delivery.getLeaseToken()).setExtend(extend).build();
+    private void extend(List<Due> batch) {
         // A repeat may get the answer of the first attempt, so the lease counts from that.
         long since = System.nanoTime();
-        SettleResponse reply;
+        ExtendResponse reply;
         try {
-            reply = calls.settling(jobs.stream().map(extension).toList()).run(TIMEOUT, 0);
+            reply = calls.extending(batch.stream().map(Due::extension).toList()).run(TIMEOUT, 0);
         } catch (TicketrailException error) {
             Log.LOG.log(error instanceof RefusedException ? Level.WARNING : Level.DEBUG, "leases are not extended yet", error);
+            batch.forEach(due -> due.job.extensionEnded(due.extension, false));
             return;
         }
-        for (int index = 0; index < jobs.size(); index++) {
-            Job job = jobs.get(index);
-            SettleResult result = reply.getResults(index);
+        for (int index = 0; index < batch.size(); index++) {
+            Job job = batch.get(index).job;
+            ExtendResult result = reply.getResults(index);
+            job.extensionEnded(batch.get(index).extension, result.hasExtended());
             String reason = result.getError().getReason();
             if (result.hasExtended()) {
                 job.leased(since, Wire.nanos(result.getExtended().getLeaseRemaining()));

@@ -42,6 +42,20 @@ public final class Message {
         return this;
     }
 
+    /** Sets after how many failures the message is dead-lettered, 1 to 100; 0 means never. Default: the queue's. */
+    public Message maxAttempts(int attempts) {
+        options.setRetry(options.getRetry().toBuilder().setMaxAttempts(Settings.within("a number of attempts", attempts, 0, 100)));
+        return this;
+    }
+
+    /** Sets the backoff, which doubles from {@code base} up to {@code cap}; both are 1 ms to 1 day. Default: the queue's. */
+    public Message backoff(Duration base, Duration cap) {
+        Settings.within("a backoff", base, Duration.ofMillis(1), Duration.ofDays(1));
+        Settings.within("a longest backoff", cap, base, Duration.ofDays(1));
+        options.setRetry(options.getRetry().toBuilder().setBackoffBase(Wire.duration(base)).setBackoffCap(Wire.duration(cap)));
+        return this;
+    }
+
     /** Sets a header. */
     public Message header(String name, String value) {
         options.putHeaders(name, value);

@@ -1,9 +1,5 @@
 package io.github.ticketrail.client;
 
-import java.io.IOException;
-import java.io.InputStream;
-import java.io.UncheckedIOException;
-import java.nio.charset.StandardCharsets;
 import java.sql.SQLException;
 import java.time.Duration;
 import java.util.concurrent.atomic.AtomicBoolean;
@@ -23,6 +19,7 @@ public final class PostgresInbox extends Inbox {
     private static final Duration IDLE = Duration.ofSeconds(60);
 
     private final Transactions transactions;
+    private volatile Duration keepMarkers = Duration.ofDays(30);
 
     private PostgresInbox(Transactions transactions) {
         this.transactions = transactions;
@@ -38,13 +35,22 @@ public final class PostgresInbox extends Inbox {
         return new PostgresInbox(transactions);
     }
 
-    /** Returns the SQL that creates the table, for your own migrations. */
+    /**
+     * Returns the SQL that creates the table, for your own migrations. It is also the resource
+     * {@code io/github/ticketrail/client/postgres.sql}.
+     */
     public static String schema() {
-        try (InputStream sql = PostgresInbox.class.getResourceAsStream("postgres.sql")) {
-            return new String(sql.readAllBytes(), StandardCharsets.UTF_8);
-        } catch (IOException error) {
-            throw new UncheckedIOException(error);
-        }
+        return Schemas.INBOX.sql();
+    }
+
+    /**
+     * Sets how long {@linkplain Queue#workerInTransaction(PostgresInbox, Class, DatabaseHandler) workers} keep the marker of a
+     * message, and returns this inbox. Make it longer than a message can wait, also as a dead letter, and the same in all programs
+     * that share the table. Default: 30 days.
+     */
+    public PostgresInbox keepMarkers(Duration keep) {
+        keepMarkers = Settings.within("a time to keep markers", keep, Duration.ofSeconds(1), Duration.ofDays(36_500));
+        return this;
     }
 
     /**
@@ -59,12 +65,17 @@ public final class PostgresInbox extends Inbox {
     /**
      * Forgets the records that last changed longer than {@code keep} ago, and returns how many. Call it about once a day, with
      * more than the longest saga takes, such as 30 days. Records of calls that did not end are kept for at least 400 days.
+     * Processed markers stay: their workers delete them.
      *
      * @throws IllegalStateException if the database refuses it, or does not answer
      */
     public long forget(Duration keep) {
         Settings.within("a time to keep records", keep, Duration.ZERO, Duration.ofDays(36_500));
         return administer("clean", db -> db.forget(keep));
+    }
+
+    int pruneMarkers(int most) {
+        return administer("clean", db -> db.pruneMarkers(keepMarkers, most));
     }
 
     private interface Work<T> {

@@ -1,8 +1,13 @@
 package io.github.ticketrail.client;
 
+import io.github.ticketrail.client.Outgoing.Operation;
+import io.github.ticketrail.v1.DedupRef;
 import io.github.ticketrail.v1.EnqueueRequest;
 import io.github.ticketrail.v1.EnqueueResult;
 import io.github.ticketrail.v1.Enqueued;
+import io.github.ticketrail.v1.GetQueueRequest;
+import io.github.ticketrail.v1.MessageRef;
+import io.github.ticketrail.v1.QueueStats;
 import java.util.List;
 import java.util.Optional;
 
@@ -26,7 +31,8 @@ public final class Queue {
      * queue is full, this waits for room until the client's deadline.
      */
     public Sent send(Object message) {
-        return sent(client.calls.enqueueOne(request(List.of(message))).getEnqueued());
+        return client.wire.hooks.direct(Operation.SEND, name, 1,
+                headers -> sent(client.calls.enqueueOne(request(List.of(message), headers)).getEnqueued()));
     }
 
     /**
@@ -37,7 +43,22 @@ public final class Queue {
         if (messages.isEmpty()) {
             return List.of();
         }
-        return client.calls.enqueue(request(messages)).stream().map(Queue::result).toList();
+        return client.wire.hooks.direct(Operation.SEND, name, messages.size(),
+                headers -> client.calls.enqueue(request(messages, headers)).stream().map(Queue::result).toList());
+    }
+
+    /** Returns the message that was sent to this queue with this dedup id. Nothing is sent. */
+    public QueuedMessage messageWithDedupId(String dedupId) {
+        DedupRef.Builder dedup = DedupRef.newBuilder().setQueue(name).setDedupId(dedupId);
+        return new QueuedMessage(client, MessageRef.newBuilder().setDedup(dedup).build());
+    }
+
+    /** Returns how many messages the queue has now. If there is no such queue, it is refused with {@code QUEUE_NOT_FOUND}. */
+    public QueueCounts counts() {
+        record Counts(long ready, long delayed, long blocked, long leased) implements QueueCounts {}
+        GetQueueRequest request = GetQueueRequest.newBuilder().setNamespace(client.namespace()).setQueue(name).build();
+        QueueStats stats = client.calls.getQueue(request).getQueue().getStats();
+        return new Counts(stats.getReady(), stats.getDelayed(), stats.getBlocked(), stats.getLeased());
     }
 
     /** Returns the builder of a worker that decodes each body as {@code type}, and calls {@code handler}. */
@@ -50,9 +71,23 @@ public final class Queue {
         return new Worker.Builder(client, name, type, handler);
     }
 
-    private EnqueueRequest request(List<?> messages) {
+    /**
+     * As {@link #worker(Class, Handler)}, but the handler's changes in the database and the marker that its message is done are one
+     * transaction. A message that comes again is acked with its first output and commit, and the handler does not run. The
+     * timeout is 60 s unless you set one. The worker deletes {@linkplain PostgresInbox#keepMarkers old markers}.
+     */
+    public <T> Worker.Builder workerInTransaction(PostgresInbox inbox, Class<T> type, DatabaseHandler<T> handler) {
+        return workerInTransaction(inbox, TypeRef.of(type), handler);
+    }
+
+    /** As {@link #workerInTransaction(PostgresInbox, Class, DatabaseHandler)}, for a generic type. */
+    public <T> Worker.Builder workerInTransaction(PostgresInbox inbox, TypeRef<T> type, DatabaseHandler<T> handler) {
+        return new Worker.Builder(client, name, new Markers(inbox), type, handler);
+    }
+
+    private EnqueueRequest request(List<?> messages, Headers headers) {
         EnqueueRequest.Builder request = EnqueueRequest.newBuilder().setNamespace(client.namespace()).setQueue(name);
-        messages.forEach(message -> request.addMessages(Message.from(message).toWire(client.wire)));
+        messages.forEach(message -> request.addMessages(headers.addTo(Message.from(message).toWire(client.wire))));
         return request.build();
     }
 

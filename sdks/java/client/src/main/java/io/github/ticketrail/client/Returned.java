@@ -47,7 +47,7 @@ final class Returned {
                 items.add(finished(iterator.next()));
             }
             return items;
-        } else if (value instanceof Output output) {
+        } else if (value instanceof Output output && output.value != null) {
             Output done = Output.of(finished(output.value));
             return output.commit == null ? done : done.with(output.commit);
         }

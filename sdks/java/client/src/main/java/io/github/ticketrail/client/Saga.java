@@ -1,18 +1,14 @@
 package io.github.ticketrail.client;
 
+import io.github.ticketrail.client.Outgoing.Operation;
 import io.github.ticketrail.v1.StartSagaResponse;
 import java.time.Duration;
 import java.util.Optional;
-import java.util.concurrent.TimeUnit;
+import java.util.function.Function;
 import org.jspecify.annotations.Nullable;
 
 /** The sagas of one definition. Definitions are stored with {@code rail apply}. */
 public final class Saga {
-    /** Proxies cut calls that are silent for a minute. */
-    private static final long HOLD = TimeUnit.SECONDS.toNanos(30);
-    private static final long FIRST_PAUSE = TimeUnit.MILLISECONDS.toNanos(50);
-    private static final long LONGEST_PAUSE = TimeUnit.SECONDS.toNanos(1);
-
     private final TicketrailClient client;
     private final String definition;
 
@@ -37,7 +33,8 @@ public final class Saga {
     /** As {@link #start(String, Object)}, with options. */
     public Started start(String id, Object input, StartOptions options) {
         record Result(boolean isAlreadyStarted, SagaInfo.Phase phase) implements Started {}
-        StartSagaResponse started = client.calls.start(options.toWire(client.wire, definition, id, input));
+        StartSagaResponse started = hooked(
+                Operation.START, headers -> client.calls.start(headers.addTo(options.toWire(client.wire, definition, id, input))));
         return new Result(started.getAlreadyStarted(), SagaInfo.Phase.of(started.getPhase()));
     }
 
@@ -48,12 +45,12 @@ public final class Saga {
 
     /** As {@link #signal(String, String)}, with an output for later steps. */
     public void signal(String id, String step, @Nullable Object output) {
-        client.calls.complete(client.wire.signal(definition, id, step, output));
+        hooked(Operation.SIGNAL, headers -> client.calls.complete(client.wire.signal(definition, id, step, output)));
     }
 
     /** Fails a step that no worker has, such as a signal. */
     public void fail(String id, String step, String code, String text) {
-        client.calls.complete(client.wire.fail(definition, id, step, code, text));
+        hooked(Operation.SIGNAL, headers -> client.calls.complete(client.wire.fail(definition, id, step, code, text)));
     }
 
     /**
@@ -61,7 +58,7 @@ public final class Saga {
      * with {@code TOO_LATE}.
      */
     public void cancel(String id, String reason) {
-        client.calls.cancel(client.wire.cancel(definition, id, reason));
+        hooked(Operation.CANCEL, headers -> client.calls.cancel(client.wire.cancel(definition, id, reason)));
     }
 
     /** Returns where a saga is now. If there is none with this id, it is refused with {@code SAGA_NOT_FOUND}. */
@@ -71,21 +68,11 @@ public final class Saga {
 
     /** Waits until a saga is completed or compensated. The result is empty if the time is over first; the saga goes on. */
     public Optional<SagaInfo> await(String id, Duration timeout) {
-        long until = System.nanoTime() + Time.nanos(timeout);
-        for (long pause = FIRST_PAUSE; ; pause = Math.min(pause * 3 / 2, LONGEST_PAUSE)) {
-            long asked = System.nanoTime();
-            SagaInfo saga = look(id, Math.min(Time.left(until), HOLD));
-            if (saga.isFinished()) {
-                return Optional.of(saga);
-            }
-            if (Time.isOver(until)) {
-                return Optional.empty();
-            }
-            // An older server does not hold the call.
-            if (!Time.sleep(Math.min(Time.left(asked + pause), Time.left(until)))) {
-                throw new UnavailableException("expected to wait for the saga, but the thread was interrupted", "");
-            }
-        }
+        return LongWait.until("the saga", timeout, hold -> Optional.of(look(id, hold)).filter(SagaInfo::isFinished));
+    }
+
+    private <T> T hooked(Operation operation, Function<Headers, T> call) {
+        return client.wire.hooks.direct(operation, definition, 1, call);
     }
 
     private SagaInfo look(String id, long hold) {

@@ -31,6 +31,18 @@ public final class SagaInfo {
         }
     }
 
+    /** What has made a saga compensate. Only the SDK implements this. */
+    public interface Failure {
+        /** Returns the step that failed; empty if the saga was cancelled, or its deadline passed. */
+        String step();
+
+        /** Returns the code of the step's failure. Without a step, it is {@code cancelled} or {@code deadline}. */
+        String code();
+
+        /** Returns the text of the step's failure, or the reason of the cancel. */
+        String text();
+    }
+
     private final io.github.ticketrail.v1.Saga saga;
     private final Bodies bodies;
 
@@ -57,6 +69,13 @@ public final class SagaInfo {
     /** Returns its status, in the words of its definition; empty if it has none. */
     public String status() {
         return saga.getStatus();
+    }
+
+    /** Returns why it is being undone, or was; empty if it is not. */
+    public Optional<Failure> failure() {
+        record Why(String step, String code, String text) implements Failure {}
+        var why = saga.getFailure();
+        return saga.hasFailure() ? Optional.of(new Why(why.getStep(), why.getCode(), why.getText())) : Optional.empty();
     }
 
     /** Returns the names of its steps, in the order of the definition. */

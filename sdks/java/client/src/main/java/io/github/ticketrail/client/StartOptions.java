@@ -34,8 +34,7 @@ public final class StartOptions {
 
     /** Cancels the saga if it has not reached its pivot by then. Default: the deadline of its definition. */
     public StartOptions deadline(Instant deadline) {
-        options.setDeadline(
-                com.google.protobuf.Timestamp.newBuilder().setSeconds(deadline.getEpochSecond()).setNanos(deadline.getNano()));
+        options.setDeadline(Wire.timestamp(deadline));
         return this;
     }
 

@@ -1,5 +1,6 @@
 package io.github.ticketrail.client;
 
+import com.google.protobuf.ByteString;
 import io.github.ticketrail.v1.Delivery;
 import io.github.ticketrail.v1.EventHeader;
 import java.time.Instant;
@@ -8,9 +9,13 @@ import java.util.Optional;
 
 /** What a handler gets beside the decoded body: the message, its counters, and whether to stop. */
 public final class Task {
+    private static final int PROGRESS_BYTES = 1 << 10;
+
     final Delivery delivery;
     final Cancellation cancellation;
     final Wire wire;
+    /** The last progress of this attempt; empty if there is none. */
+    volatile ByteString progress = ByteString.EMPTY;
 
     Task(Delivery delivery, Cancellation cancellation, Wire wire) {
         this.delivery = delivery;
@@ -60,8 +65,7 @@ public final class Task {
 
     /** Returns when the message was added to its queue, in cluster time. */
     public Instant enqueuedAt() {
-        var at = delivery.getMessage().getEnqueuedAt();
-        return Instant.ofEpochSecond(at.getSeconds(), at.getNanos());
+        return Wire.instant(delivery.getMessage().getEnqueuedAt());
     }
 
     /** Returns how often the message was leased, this lease included. It can serve as a fencing token. */
@@ -101,6 +105,36 @@ public final class Task {
     /** Returns when the handler's timeout is over, if it has one. */
     public Optional<Instant> deadline() {
         return cancellation.deadline();
+    }
+
+    /**
+     * Reports how far the work has come, and returns at once. The worker sends the latest value within about a second, and with a
+     * failure, a hold or a release. Later attempts get it from {@link #earlierProgress}, and {@code rail msg get} shows it.
+     *
+     * @throws IllegalArgumentException unless it has 1 to 1,024 bytes when it is encoded like an output
+     */
+    public void reportProgress(Object progress) {
+        ByteString bytes = wire.bodies.encode(progress);
+        Settings.within("a progress with a size in bytes", bytes.size(), 1, PROGRESS_BYTES);
+        this.progress = bytes;
+    }
+
+    /**
+     * Returns the last progress that an earlier attempt has reported. What it reported just before a crash may be missing.
+     *
+     * @throws TaskException a retry with the code {@code DECODE}, if the progress is no such type
+     */
+    public <T> Optional<T> earlierProgress(Class<T> type) {
+        return earlierProgress(TypeRef.of(type));
+    }
+
+    /** As {@link #earlierProgress(Class)}, for a generic type. */
+    public <T> Optional<T> earlierProgress(TypeRef<T> type) {
+        try {
+            return wire.bodies.output(delivery.getProgress(), type);
+        } catch (IllegalArgumentException error) {
+            throw TaskException.retry("DECODE", "the earlier progress: " + error.getMessage());
+        }
     }
 
     /** The decoded body. One that cannot be decoded never will be. */

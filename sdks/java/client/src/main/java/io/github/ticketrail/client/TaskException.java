@@ -22,6 +22,8 @@ public final class TaskException extends RuntimeException {
     final String code;
     final String dependency;
     final @Nullable Duration delay;
+    /** Whether it only stands for its cause, an ordinary exception. */
+    private boolean isImplied;
 
     private TaskException(Kind kind, String code, String text, String dependency, @Nullable Duration delay) {
         super(text);
@@ -94,7 +96,14 @@ public final class TaskException extends RuntimeException {
         if (meant != null) {
             return meant;
         }
-        return retry(Causes.code(error), Objects.requireNonNullElse(error.getMessage(), error.getClass().getName())).because(error);
+        TaskException implied = retry(Causes.code(error), Objects.requireNonNullElse(error.getMessage(), error.getClass().getName()));
+        implied.isImplied = true;
+        return implied.because(error);
+    }
+
+    /** The stack trace of what the handler has thrown. */
+    String trace() {
+        return StackTraces.of(isImplied ? getCause() : this);
     }
 
     /** The outermost one in a chain of causes. */

@@ -1,9 +1,14 @@
 package io.github.ticketrail.client;
 
+import io.github.ticketrail.client.Outgoing.Operation;
+import io.github.ticketrail.v1.MessageRef;
 import java.nio.file.Path;
+import java.sql.Connection;
 import java.time.Duration;
+import java.util.ArrayList;
 import java.util.List;
 import java.util.Map;
+import java.util.Objects;
 import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.function.Supplier;
@@ -30,7 +35,7 @@ public final class TicketrailClient implements AutoCloseable {
     private TicketrailClient(Builder builder) {
         Settings settings = builder.settings;
         routes = settings.routes();
-        wire = new Wire(settings.namespace(), new Bodies(builder.codec), builder.tracing);
+        wire = new Wire(settings.namespace(), new Bodies(builder.codec), builder.tracing, builder.hooks);
         calls = new Calls(routes, builder.timeout);
     }
 
@@ -64,6 +69,35 @@ public final class TicketrailClient implements AutoCloseable {
         return new Saga(this, definition);
     }
 
+    /**
+     * Returns the outbox in the open transaction of a PostgreSQL connection, whose auto-commit is off. Its calls take effect if and
+     * only if that transaction commits.
+     */
+    public Outbox outbox(Connection transaction) {
+        Objects.requireNonNull(transaction, "expected a connection, but it is null");
+        return outbox(work -> work.run(transaction));
+    }
+
+    /** Returns an outbox that finds the caller's transaction at each call. It can be kept, and shared among threads. */
+    public Outbox outbox(Outbox.Transaction transaction) {
+        return new Outbox(wire, transaction, Limits.BODY);
+    }
+
+    /** Returns the message with this {@linkplain Sent#id id}, in whichever queue it is. Nothing is sent. */
+    public QueuedMessage message(String id) {
+        return new QueuedMessage(this, MessageRef.newBuilder().setMessageId(id).build());
+    }
+
+    /** Returns the schedule with this name. Nothing is sent. */
+    public Schedule schedule(String name) {
+        return new Schedule(this, name);
+    }
+
+    /** Returns all schedules of the namespace, by name. */
+    public List<ScheduleInfo> schedules() {
+        return Schedule.list(this);
+    }
+
     /** Returns a participant without steps. All workers of a step and of its undo must share one inbox. */
     public Participant participant(Inbox inbox) {
         return new Participant(this, inbox);
@@ -71,7 +105,7 @@ public final class TicketrailClient implements AutoCloseable {
 
     /** Makes all changes in one atomic step. If one is refused, none happens. */
     public void commit(Commit commit) {
-        calls.commit(commit.toWire(wire));
+        wire.hooks.direct(Operation.COMMIT, "", commit.size(), headers -> calls.commit(headers.addTo(commit.toWire(wire))));
     }
 
     /**
@@ -98,6 +132,7 @@ public final class TicketrailClient implements AutoCloseable {
         private Duration timeout = Duration.ofSeconds(30);
         private @Nullable JsonCodec codec;
         private Tracing tracing = Tracing.global();
+        private final List<Hook> hooks = new ArrayList<>();
 
         private Builder() {}
 
@@ -180,9 +215,15 @@ public final class TicketrailClient implements AutoCloseable {
             return this;
         }
 
-        /** Sets where spans go. Default: {@link Tracing#global}. */
+        /** Sets where spans and metrics go. Default: {@link Tracing#global}. */
         public Builder tracing(Tracing tracing) {
             this.tracing = tracing;
+            return this;
+        }
+
+        /** Adds a hook around sends and handlers. The first one is the outermost, inside the span of {@link #tracing}. */
+        public Builder hook(Hook hook) {
+            hooks.add(Objects.requireNonNull(hook, "expected a hook, but it is null"));
             return this;
         }
 

@@ -1,5 +1,6 @@
 package io.github.ticketrail.client;
 
+import io.github.ticketrail.client.Outgoing.Operation;
 import io.github.ticketrail.v1.PublishRequest;
 
 /** A topic. It copies each event to the queues that subscribe to it. Topics are created with {@code rail apply}. */
@@ -21,7 +22,8 @@ public final class Topic {
     public Published publish(Event event) {
         record Result(int copies, boolean isDuplicate) implements Published {}
         PublishRequest.Builder request = PublishRequest.newBuilder().setNamespace(client.namespace()).setTopic(name);
-        var published = client.calls.publishOne(request.addEvents(event.toWire(client.wire)).build()).getPublished();
+        var published = client.wire.hooks.direct(Operation.PUBLISH, name, 1,
+                headers -> client.calls.publishOne(request.addEvents(headers.addTo(event.toWire(client.wire))).build()).getPublished());
         return new Result(published.getCopies(), published.getDuplicate());
     }
 }

@@ -2,11 +2,11 @@ package io.github.ticketrail.client;
 
 import io.opentelemetry.api.OpenTelemetry;
 import java.util.Map;
-import java.util.function.Supplier;
+import java.util.stream.Stream;
 
 /**
- * Traces with OpenTelemetry. Messages, events and saga starts carry the current span in the header {@code traceparent}, and each
- * handler runs in a span {@code process QUEUE} that continues it.
+ * Spans and metrics with OpenTelemetry. Each send has a span such as {@code send QUEUE}, which messages, events and saga starts
+ * carry in the header {@code traceparent}. Each handler runs in a span {@code process QUEUE} that continues it.
  */
 public sealed class Tracing permits OtelTracing {
     private static final Tracing NONE = new Tracing();
@@ -28,7 +28,7 @@ public sealed class Tracing permits OtelTracing {
         return OtelTracing.ofInstance(openTelemetry);
     }
 
-    /** Writes no headers, and makes no spans. */
+    /** Writes no headers, and makes no spans or metrics. */
     public static Tracing none() {
         return NONE;
     }
@@ -38,8 +38,8 @@ public sealed class Tracing permits OtelTracing {
         return Map.of();
     }
 
-    /** Runs a handler in its span. */
-    <T> T process(Task task, Supplier<T> handler) {
-        return handler.get();
+    /** The hook that makes the spans and metrics, if there is one. */
+    Stream<Hook> hooks() {
+        return Stream.empty();
     }
 }

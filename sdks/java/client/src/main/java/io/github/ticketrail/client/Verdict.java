@@ -59,23 +59,50 @@ record Verdict(Settlement settlement, @Nullable CommitRequest commit) {
         return inSaga ? TaskException.retry(code, text, Duration.ofDays(365)) : TaskException.permanent(code, text);
     }
 
+    /** This ack with further changes. */
+    Verdict and(@Nullable CommitRequest more) {
+        return more == null ? this : new Verdict(settlement, commit == null ? more : commit.toBuilder().mergeFrom(more).build());
+    }
+
     static Verdict failed(TaskException error) {
+        return failed(error, "");
+    }
+
+    static Verdict failed(TaskException error, String stackTrace) {
         String code = Wire.code(error.code);
         String text = Wire.text(Causes.text(error));
         Settlement.Builder settlement = Settlement.newBuilder();
         switch (error.kind) {
             case RETRY -> {
-                Retry.Builder retry = Retry.newBuilder().setCode(code).setText(text);
+                Retry.Builder retry = Retry.newBuilder().setCode(code).setText(text).setStackTrace(stackTrace);
                 if (error.delay != null) {
                     retry.setDelay(Wire.duration(error.delay.compareTo(LONGEST_DELAY) > 0 ? LONGEST_DELAY : error.delay));
                 }
                 settlement.setRetry(retry);
             }
-            case PERMANENT -> settlement.setReject(Reject.newBuilder().setCode(code).setText(text));
-            case NO_EFFECT -> settlement.setReject(Reject.newBuilder().setCode(code).setText(text).setNoEffect(true));
+            case PERMANENT, NO_EFFECT -> settlement.setReject(Reject.newBuilder()
+                    .setCode(code)
+                    .setText(text)
+                    .setStackTrace(stackTrace)
+                    .setNoEffect(error.kind == TaskException.Kind.NO_EFFECT));
             case UNAVAILABLE -> settlement.setUnavailable(Unavailable.newBuilder().setDependency(error.dependency).setText(text));
         }
         return new Verdict(settlement.build(), null);
+    }
+
+    /** The settlement with the handler's last progress. An ack has no use for it. */
+    Settlement withProgress(ByteString progress) {
+        if (progress.isEmpty()) {
+            return settlement;
+        }
+        Settlement.Builder changed = settlement.toBuilder();
+        return switch (settlement.getVerdictCase()) {
+            case RETRY -> changed.setRetry(settlement.getRetry().toBuilder().setProgress(progress)).build();
+            case REJECT -> changed.setReject(settlement.getReject().toBuilder().setProgress(progress)).build();
+            case RELEASE -> changed.setRelease(settlement.getRelease().toBuilder().setProgress(progress)).build();
+            case UNAVAILABLE -> changed.setUnavailable(settlement.getUnavailable().toBuilder().setProgress(progress)).build();
+            default -> settlement;
+        };
     }
 
     /** The commit with the settlement in its first place. It has a namespace only if the handler returned a commit. */
@@ -84,12 +111,12 @@ record Verdict(Settlement settlement, @Nullable CommitRequest commit) {
     }
 
     /** This ack as the inboxes of all languages keep it, so that a repeat tells the saga the same as the first call. */
-    ByteString toResult() {
+    ByteString toResult(boolean inSaga) {
         ByteString result = asCommit().toByteString();
         if (result.size() > RESULT_BYTES) {
             String text = "expected at most " + RESULT_BYTES + " bytes of output and commit, but they have " + result.size();
             // The output is within its own limit, so the commit is to blame.
-            throw afterWork("COMMIT", text, true);
+            throw afterWork("COMMIT", text, inSaga);
         }
         return result;
     }

@@ -1,11 +1,15 @@
 package io.github.ticketrail.client;
 
+import com.google.protobuf.Timestamp;
 import io.github.ticketrail.v1.CancelSagaRequest;
 import io.github.ticketrail.v1.CompleteStepRequest;
 import io.github.ticketrail.v1.SagaKey;
 import io.github.ticketrail.v1.StepFailure;
 import java.nio.charset.StandardCharsets;
 import java.time.Duration;
+import java.time.Instant;
+import java.util.List;
+import java.util.stream.Stream;
 import org.jspecify.annotations.Nullable;
 
 /** What it takes to turn the values of the public API into those of the protocol. */
@@ -16,11 +20,17 @@ final class Wire {
     final String namespace;
     final Bodies bodies;
     final Tracing tracing;
+    final Hooks hooks;
 
     Wire(String namespace, Bodies bodies, Tracing tracing) {
+        this(namespace, bodies, tracing, List.of());
+    }
+
+    Wire(String namespace, Bodies bodies, Tracing tracing, List<Hook> own) {
         this.namespace = namespace;
         this.bodies = bodies;
         this.tracing = tracing;
+        hooks = new Hooks(Stream.concat(tracing.hooks(), own.stream()).toList());
     }
 
     SagaKey key(String definition, String id) {
@@ -49,6 +59,14 @@ final class Wire {
 
     static long nanos(com.google.protobuf.Duration duration) {
         return Time.nanos(Duration.ofSeconds(duration.getSeconds(), duration.getNanos()));
+    }
+
+    static Timestamp timestamp(Instant at) {
+        return Timestamp.newBuilder().setSeconds(at.getEpochSecond()).setNanos(at.getNano()).build();
+    }
+
+    static Instant instant(Timestamp at) {
+        return Instant.ofEpochSecond(at.getSeconds(), at.getNanos());
     }
 
     static String code(String code) {

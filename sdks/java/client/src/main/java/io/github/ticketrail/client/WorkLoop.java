@@ -37,6 +37,7 @@ final class WorkLoop {
     private final Calls calls;
     private final Wire wire;
     private final Function<Task, Verdict> work;
+    private final @Nullable Runnable upkeep;
     private final ReceiveRequest.Builder request = ReceiveRequest.newBuilder();
     private final long drain;
     private final Slots slots;
@@ -58,6 +59,7 @@ final class WorkLoop {
         calls = options.client.calls;
         wire = options.client.wire;
         work = options.work();
+        upkeep = options.upkeep();
         List<String> queues = List.copyOf(options.queues);
         Settings.within("a number of queues", queues.size(), 1, QUEUES);
         request.setNamespace(wire.namespace).setQueue(queues.get(0)).addAllMoreQueues(queues.subList(1, queues.size()));
@@ -78,6 +80,9 @@ final class WorkLoop {
         try {
             background.execute(watched(settler));
             background.execute(watched(keeper));
+            if (upkeep != null) {
+                background.execute(watched(upkeep));
+            }
             receive();
             stop();
             if (open != null && open.isInDoubt()) {
@@ -222,14 +227,14 @@ final class WorkLoop {
             return;
         }
         try {
-            settler.conclude(job, wire.tracing.process(task, () -> work.apply(task)));
+            settler.conclude(job, wire.hooks.handle(task, work));
         } catch (Throwable thrown) {
             if (task.isStopRequested()) {
                 settler.conclude(job, Verdict.RELEASE);
                 return;
             }
             TaskException error = TaskException.of(thrown);
-            settler.conclude(job, Verdict.failed(error));
+            settler.conclude(job, Verdict.failed(error, error.trace()));
             Log.failure(task, error);
             if (error.kind == TaskException.Kind.UNAVAILABLE && !Job.hasDependency(task.delivery)) {
                 rest();

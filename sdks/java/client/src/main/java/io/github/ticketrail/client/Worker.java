@@ -7,6 +7,7 @@ import java.util.Set;
 import java.util.concurrent.Callable;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ExecutionException;
+import java.util.function.BiFunction;
 import java.util.function.Function;
 import org.jspecify.annotations.Nullable;
 
@@ -144,15 +145,29 @@ public final class Worker implements AutoCloseable {
 
     /** A worker that has not started yet: see {@link Queue#worker(Class, Handler)}. */
     public static final class Builder extends WorkerBuilder<Builder> {
-        private final Function<Task, Callable<@Nullable Object>> decoding;
+        /** Handles a message within a timeout, if there is one. */
+        private final BiFunction<Task, @Nullable Duration, Verdict> handling;
+        private @Nullable Runnable upkeep;
         private @Nullable Duration timeout;
 
         <T> Builder(TicketrailClient client, String queue, TypeRef<T> type, Handler<T> handler) {
             super(client);
             queues.add(queue);
-            decoding = task -> {
+            handling = (task, limit) -> {
                 T body = task.body(type);
-                return () -> Returned.finished(handler.handle(body, task));
+                return limited(task, limit, () -> Returned.finished(handler.handle(body, task)));
+            };
+        }
+
+        <T> Builder(TicketrailClient client, String queue, Markers markers, TypeRef<T> type, DatabaseHandler<T> handler) {
+            super(client);
+            queues.add(queue);
+            timeout = Markers.TIMEOUT;
+            upkeep = markers::keepPruning;
+            handling = (task, limit) -> {
+                T body = task.body(type);
+                return markers.once(task, limit, db -> limited(
+                        task, limit, () -> db.guarded(() -> Returned.finished(handler.handle(body, task, db.connection())))));
             };
         }
 
@@ -164,7 +179,8 @@ public final class Worker implements AutoCloseable {
 
         /**
          * Sets the longest time for a handler. It is then told to stop, and its message is retried with the code {@code TIMEOUT},
-         * or held if its queue names a dependency. The handler keeps its slot until it returns. Default: no limit.
+         * or held if its queue names a dependency. The handler keeps its slot until it returns. Default: no limit, and
+         * 60 s in a transaction.
          */
         public Builder timeout(Duration timeout) {
             this.timeout = Settings.positive("a timeout", timeout);
@@ -179,11 +195,16 @@ public final class Worker implements AutoCloseable {
         @Override
         Function<Task, Verdict> work() {
             Duration limit = timeout;
-            return task -> {
-                Callable<@Nullable Object> handler = decoding.apply(task);
-                Cancellation.Limit until = limit == null ? null : overdue(task, limit);
-                return Verdict.returned(task.cancellation.run(until, handler), task);
-            };
+            return task -> handling.apply(task, limit);
+        }
+
+        @Override
+        @Nullable Runnable upkeep() {
+            return upkeep;
+        }
+
+        private static Verdict limited(Task task, @Nullable Duration limit, Callable<@Nullable Object> handler) {
+            return Verdict.returned(task.cancellation.run(limit == null ? null : overdue(task, limit), handler), task);
         }
 
         private static Cancellation.Limit overdue(Task task, Duration timeout) {

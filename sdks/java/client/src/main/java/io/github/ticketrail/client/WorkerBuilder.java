@@ -38,6 +38,11 @@ public abstract sealed class WorkerBuilder<B extends WorkerBuilder<B>> permits W
     /** What to do for each message, with the options as they are now. */
     abstract Function<Task, Verdict> work();
 
+    /** What runs beside the handlers until its thread is interrupted, if anything. */
+    @Nullable Runnable upkeep() {
+        return null;
+    }
+
     /** Sets how many handlers run at a time, 1 to 5,000. Default: 8. */
     public B concurrency(int handlers) {
         concurrency = Settings.within("a concurrency", handlers, 1, 5_000);

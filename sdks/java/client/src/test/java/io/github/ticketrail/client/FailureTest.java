@@ -139,7 +139,9 @@ class FailureTest {
         var worker = node.client.queue("q")
                 .worker(String.class, (body, task) -> new CountDownLatch(1).await(30, TimeUnit.SECONDS))
                 .timeout(Duration.ofSeconds(1));
-        assertEquals("TIMEOUT", settlement(PLAIN, worker).getRetry().getCode());
+        Retry retry = settlement(PLAIN, worker).getRetry();
+        assertEquals("TIMEOUT", retry.getCode());
+        assertTrue(retry.getStackTrace().contains("FailureTest.lambda$aTimeoutIsLogged"), retry.getStackTrace());
         assertLogged("is past its timeout message_id=m-1");
     }
 }

@@ -177,15 +177,20 @@ class HandlerTest {
                 "COMMIT", TestTask.of("a").run(String.class, (body, task) -> Commit.create().enqueue("q", new Object())).code());
     }
 
+    private static NewMessage sentBy(Task task, Message message) {
+        Verdict verdict = task.wire.hooks.handle(task, same -> Verdict.returned(Commit.create().enqueue("q", message), task));
+        return verdict.commit().getEnqueue(0).getMessage();
+    }
+
     @Test
     void aHandlerContinuesTheTraceOfItsMessage() {
         String parent = "00-" + "a1".repeat(16) + "-00f067aa0ba902b7-01";
         var message = io.github.ticketrail.v1.Message.newBuilder().putHeaders("traceparent", parent);
         Wire wire = new Wire("default", new Bodies(null), Tracing.global());
         Task task = new Task(Delivery.newBuilder().setMessage(message).build(), new Cancellation(), wire);
-        NewMessage next = wire.tracing.process(task, () -> Message.of("b").toWire(wire));
+        NewMessage next = sentBy(task, Message.of("b"));
         assertEquals(Map.of("traceparent", parent), next.getHeadersMap());
-        NewMessage own = wire.tracing.process(task, () -> Message.of("b").header("traceparent", "own").toWire(wire));
+        NewMessage own = sentBy(task, Message.of("b").header("traceparent", "own"));
         assertEquals(Map.of("traceparent", "own"), own.getHeadersMap());
         assertFalse(Span.current().getSpanContext().isValid());
     }

@@ -1,95 +1,48 @@
 package io.github.ticketrail.client;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
 
+import io.github.ticketrail.client.internal.DirectCalls;
 import io.github.ticketrail.client.testing.Outcome;
 import io.github.ticketrail.client.testing.TestTask;
-import java.net.InetAddress;
-import java.net.ServerSocket;
-import java.nio.charset.StandardCharsets;
-import java.nio.file.Files;
-import java.nio.file.Path;
 import java.sql.Connection;
 import java.sql.SQLException;
-import java.sql.Statement;
 import java.time.Duration;
-import java.util.ArrayList;
-import java.util.Comparator;
 import java.util.List;
 import java.util.Map;
 import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
 import java.util.stream.Stream;
-import org.junit.jupiter.api.AfterAll;
+import javax.sql.DataSource;
 import org.junit.jupiter.api.BeforeAll;
 import org.junit.jupiter.api.BeforeEach;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
-import org.junit.jupiter.api.io.TempDir;
-import org.postgresql.ds.PGSimpleDataSource;
 
 @Timeout(60)
 class PostgresInboxTest {
-    private static final PGSimpleDataSource DATABASE = new PGSimpleDataSource();
     private static final TestTask STEP = TestTask.of("kettle").step("order", "o-1", "reserve");
 
-    @TempDir
-    static Path directory;
+    private static DataSource database;
 
-    private final PostgresInbox inbox = PostgresInbox.of(DATABASE);
-    private final Participant participant = TicketrailClient.builder().environment(Map.of()).build().participant(inbox);
+    private final PostgresInbox inbox = PostgresInbox.of(database);
+    private final TicketrailClient client = TicketrailClient.builder().environment(Map.of()).build();
+    private final Participant participant = client.participant(inbox);
 
     @BeforeAll
     static void start() throws Exception {
-        int port;
-        try (ServerSocket free = new ServerSocket(0, 1, InetAddress.getByName("127.0.0.1"))) {
-            port = free.getLocalPort();
-        }
-        if (isRoot()) {
-            Files.setOwner(
-                    directory, directory.getFileSystem().getUserPrincipalLookupService().lookupPrincipalByName("postgres"));
-        }
-        // This encoding lacks most characters, and the inbox must override these defaults.
-        postgres("initdb", "--no-sync", "--auth=trust", "--username=test", "--encoding=LATIN1", "--locale=C");
-        postgres("pg_ctl", "start", "--wait", "--log=" + directory.resolve("log"), "-o",
-                "-h 127.0.0.1 -p " + port + " -k '' -c synchronous_commit=off -c default_transaction_isolation=serializable");
-        DATABASE.setUrl("jdbc:postgresql://127.0.0.1:" + port + "/postgres?user=test&sslmode=disable");
-    }
-
-    @AfterAll
-    static void stop() throws Exception {
-        postgres("pg_ctl", "stop", "--wait", "--mode=immediate");
-    }
-
-    private static boolean isRoot() {
-        return System.getProperty("user.name").equals("root");
-    }
-
-    private static void postgres(String program, String... arguments) throws Exception {
-        Path debian = Path.of("/usr/lib/postgresql");
-        try (Stream<Path> versions = Files.isDirectory(debian) ? Files.list(debian) : Stream.empty()) {
-            List<String> line = new ArrayList<>(isRoot() ? List.of("runuser", "-u", "postgres", "--") : List.of());
-            line.add(versions.map(version -> version.resolve("bin").resolve(program)).filter(Files::exists)
-                    .max(Comparator.naturalOrder()).map(Path::toString).orElse(program));
-            line.addAll(List.of("--pgdata", directory.resolve("data").toString()));
-            line.addAll(List.of(arguments));
-            Process process = new ProcessBuilder(line).directory(directory.toFile()).redirectErrorStream(true).start();
-            String printed = new String(process.getInputStream().readAllBytes(), StandardCharsets.UTF_8);
-            assertEquals(0, process.waitFor(), printed);
-        }
+        database = Postgres.create("inbox");
     }
 
     private static String sql(Connection db, String sql) throws SQLException {
-        try (Statement statement = db.createStatement()) {
-            return statement.execute(sql) && statement.getResultSet().next() ? statement.getResultSet().getString(1) : "";
-        }
+        return Postgres.sql(db, sql);
     }
 
     private static String sql(String sql) throws SQLException {
-        try (Connection db = DATABASE.getConnection()) {
-            return sql(db, sql);
-        }
+        return Postgres.sql(database, sql);
     }
 
     @BeforeEach
@@ -163,6 +116,32 @@ class PostgresInboxTest {
         TestTask.of("a").step("order", "é'🧀\\", "s").run(participant);
         assertEquals("\\default|order|s|do|\\u{e9}\\'\\u{1f9c0}\\\\ default|order|s|do|é",
                 sql("SELECT string_agg(key, ' ' ORDER BY key) FROM ticketrail_inbox"));
+    }
+
+    @Test
+    void aPlainHandlerCommitsWithItsMarkerOnce() throws SQLException {
+        Worker.Builder worker = client.queue("stock").workerInTransaction(inbox, String.class, (item, task, db) -> {
+            sql(db, "INSERT INTO stock VALUES ('" + item + "')");
+            assertTrue(DirectCalls.isInTransaction() && task.deadline().isPresent());
+            return item.equals("huge") ? Commit.create().enqueue("mail", new byte[1 << 20]) : task.receiveCount();
+        });
+        TestTask.of("kettle").run(worker);
+        assertEquals(Optional.of(1), TestTask.of("kettle").receiveCount(2).run(worker).output(Integer.class));
+        Outcome tooLarge = TestTask.of("huge").id("other").run(worker);
+        assertEquals(List.of(Outcome.Verdict.PERMANENT, "COMMIT"), List.of(tooLarge.verdict(), tooLarge.code()));
+        assertEquals("kettle |default|stock|test|0",
+                sql("SELECT (SELECT item FROM stock) || ' ' || (SELECT key FROM ticketrail_inbox)"));
+        assertFalse(DirectCalls.isInTransaction());
+    }
+
+    @Test
+    void markersHaveTheirOwnRetention() throws SQLException {
+        sql("INSERT INTO ticketrail_inbox (key, state, changed_at) SELECT key, 'done', now() - days * interval '1 day' "
+                + "FROM (VALUES ('|young', 6), ('|old', 8), ('|older', 9), ('step', 8)) AS rows (key, days)");
+        inbox.keepMarkers(Duration.ofDays(7));
+        assertEquals(List.of(1, 1, 0), List.of(inbox.pruneMarkers(1), inbox.pruneMarkers(9), inbox.pruneMarkers(9)));
+        assertEquals(1, inbox.forget(Duration.ZERO));
+        assertEquals("|young", sql("SELECT string_agg(key, ' ') FROM ticketrail_inbox"));
     }
 
     @Test

@@ -11,15 +11,9 @@ import io.github.ticketrail.client.Saga;
 import io.github.ticketrail.client.SagaInfo;
 import io.github.ticketrail.client.SendResult;
 import io.github.ticketrail.client.Sent;
-import io.github.ticketrail.client.StartOptions;
 import io.github.ticketrail.client.TicketrailClient;
 import io.github.ticketrail.client.Worker;
 import io.github.ticketrail.client.WorkerBuilder;
-import io.opentelemetry.api.trace.Span;
-import io.opentelemetry.api.trace.SpanContext;
-import io.opentelemetry.api.trace.TraceFlags;
-import io.opentelemetry.api.trace.TraceState;
-import io.opentelemetry.context.Scope;
 import java.io.BufferedReader;
 import java.io.IOException;
 import java.io.InputStreamReader;
@@ -32,7 +26,6 @@ import java.util.Locale;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.SubmissionPublisher;
 import java.util.stream.Stream;
-import org.postgresql.ds.PGSimpleDataSource;
 
 /** The driver of the conformance suite: see cluster-tests/conformance/DRIVER.md. */
 public final class Driver {
@@ -47,27 +40,14 @@ public final class Driver {
         BufferedReader commands = new BufferedReader(new InputStreamReader(System.in, StandardCharsets.UTF_8));
         for (String line = commands.readLine(); line != null; line = commands.readLine()) {
             try {
-                Json.print(Json.object().set("ok", driver.traced(Json.MAPPER.readTree(line))));
+                JsonNode command = Json.MAPPER.readTree(line);
+                Json.print(Json.object().set("ok", Json.traced(command, () -> driver.obey(command))));
             } catch (Exception error) {
                 Json.print(Json.object().set("error", Json.error(error)));
             }
         }
         // An exit would stop the worker gracefully.
         Runtime.getRuntime().halt(0);
-    }
-
-    private ObjectNode traced(JsonNode command) throws Exception {
-        if (!command.hasNonNull("traceparent")) {
-            return obey(command);
-        }
-        String[] parts = command.get("traceparent").asText().split("-");
-        SpanContext span = SpanContext.create(parts[1], parts[2], TraceFlags.fromHex(parts[3], 0), TraceState.getDefault());
-        Scope scope = Span.wrap(span).makeCurrent();
-        try {
-            return obey(command);
-        } finally {
-            scope.close();
-        }
     }
 
     private ObjectNode obey(JsonNode command) throws Exception {
@@ -79,13 +59,8 @@ public final class Driver {
             case "send_many" -> sendMany(command, reply.putArray("results"));
             case "publish" -> client.topic(command.get("topic").asText()).publish(Json.event(command.get("event")));
             case "commit" -> client.commit(Json.commit(command));
-            case "start" -> {
-                StartOptions options = StartOptions.create();
-                command.path("headers").properties()
-                        .forEach(header -> options.header(header.getKey(), header.getValue().asText()));
-                Json.with(command, "priority", value -> options.priority(value.asInt()));
-                reply.put("already_started", saga(command).start(id, command.get("input"), options).isAlreadyStarted());
-            }
+            case "start" -> reply.put(
+                    "already_started", saga(command).start(id, command.get("input"), Json.start(command)).isAlreadyStarted());
             case "signal" -> saga(command).signal(id, command.get("step").asText(), Json.value(command, "output"));
             case "cancel" -> saga(command).cancel(id, command.get("reason").asText());
             case "wait" -> saga(command).await(id, Json.millis(command.get("timeout_ms"))).ifPresent(saga -> ended(reply, saga));
@@ -101,7 +76,7 @@ public final class Driver {
             }
             case "send_lossy" -> sendLossy(command, reply.putArray("sent"));
             case "send_from_child" -> sendFromChild(command);
-            default -> throw new IllegalArgumentException("expected a known command, but it is " + command);
+            default -> new Applications(client).obey(command, reply);
         }
         return reply;
     }
@@ -113,6 +88,9 @@ public final class Driver {
         Json.with(command, "token", value -> builder.token(value.asText()));
         Json.with(command, "ca_file", value -> builder.caFile(Path.of(value.asText())));
         Json.with(command, "timeout_ms", value -> builder.timeout(Json.millis(value)));
+        if (command.path("hooks").asBoolean()) {
+            builder.hook(new PrintingHook());
+        }
         client = builder.build();
         connect = command;
     }
@@ -157,9 +135,11 @@ public final class Driver {
 
     private void work(JsonNode command) {
         var queue = client.queue(command.get("queue").asText());
-        Worker.Builder worker = command.path("empty").asBoolean()
-                ? queue.worker(byte[].class, (body, task) -> null)
-                : queue.worker(Script.Body.class, Script::handle);
+        Script script = new Script(client);
+        Worker.Builder worker = command.path("empty").asBoolean() ? queue.worker(byte[].class, (body, task) -> null)
+                : command.hasNonNull("postgres")
+                        ? queue.workerInTransaction(postgres(command.get("postgres")), Script.Body.class, script::handle)
+                        : queue.worker(Script.Body.class, (body, task) -> script.handle(body, task, null));
         Json.with(command, "timeout_ms", value -> worker.timeout(Json.millis(value)));
         start(command, worker);
     }
@@ -167,19 +147,20 @@ public final class Driver {
     private void participate(JsonNode command) {
         Participant participant =
                 client.participant(command.hasNonNull("postgres") ? postgres(command.get("postgres")) : Inbox.memory());
+        Script script = new Script(client);
         boolean inTransaction = command.path("in_transaction").asBoolean();
         for (JsonNode queue : command.path("steps")) {
             if (inTransaction) {
-                participant.stepInTransaction(queue.asText(), Script.Body.class, Script::participate);
+                participant.stepInTransaction(queue.asText(), Script.Body.class, script::participate);
             } else {
-                participant.step(queue.asText(), Script.Body.class, (body, call) -> Script.participate(body, call, null));
+                participant.step(queue.asText(), Script.Body.class, (body, call) -> script.participate(body, call, null));
             }
         }
         for (JsonNode queue : command.path("undos")) {
             if (inTransaction) {
-                participant.undoInTransaction(queue.asText(), Script.Body.class, Script::participate);
+                participant.undoInTransaction(queue.asText(), Script.Body.class, script::participate);
             } else {
-                participant.undo(queue.asText(), Script.Body.class, (body, call) -> Script.participate(body, call, null));
+                participant.undo(queue.asText(), Script.Body.class, (body, call) -> script.participate(body, call, null));
             }
             Json.with(command, "ask", answer -> participant.ask(queue.asText(), call -> {
                 Json.print(Json.object().put("event", "asked").put("forward_key", call.forwardKey()));
@@ -190,14 +171,8 @@ public final class Driver {
         start(command, participant);
     }
 
-    private static Inbox postgres(JsonNode settings) {
-        PGSimpleDataSource database = new PGSimpleDataSource();
-        database.setServerNames(new String[] {settings.get("host").asText()});
-        database.setPortNumbers(new int[] {settings.get("port").asInt()});
-        database.setUser(settings.get("user").asText());
-        database.setDatabaseName(settings.get("database").asText());
-        database.setSslMode("disable");
-        PostgresInbox inbox = PostgresInbox.of(database);
+    private static PostgresInbox postgres(JsonNode settings) {
+        PostgresInbox inbox = PostgresInbox.of(Json.database(settings));
         inbox.createTable();
         return inbox;
     }

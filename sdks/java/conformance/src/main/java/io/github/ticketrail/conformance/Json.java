@@ -7,13 +7,23 @@ import io.github.ticketrail.client.Commit;
 import io.github.ticketrail.client.Event;
 import io.github.ticketrail.client.Message;
 import io.github.ticketrail.client.RefusedException;
+import io.github.ticketrail.client.StartOptions;
 import io.github.ticketrail.client.TicketrailException;
 import io.github.ticketrail.client.UnavailableException;
 import io.github.ticketrail.client.UnknownOutcomeException;
+import io.opentelemetry.api.trace.Span;
+import io.opentelemetry.api.trace.SpanContext;
+import io.opentelemetry.api.trace.TraceFlags;
+import io.opentelemetry.api.trace.TraceState;
+import io.opentelemetry.context.Context;
 import java.nio.charset.StandardCharsets;
 import java.time.Duration;
+import java.time.Instant;
 import java.util.Optional;
+import java.util.concurrent.Callable;
 import java.util.function.Consumer;
+import javax.sql.DataSource;
+import org.postgresql.ds.PGSimpleDataSource;
 
 /** The values of the driver protocol. */
 final class Json {
@@ -53,6 +63,7 @@ final class Json {
         with(given, "group", value -> message.group(value.asText()));
         with(given, "dedup_id", value -> message.dedupId(value.asText()));
         with(given, "priority", value -> message.priority(value.asInt()));
+        with(given, "max_attempts", value -> message.maxAttempts(value.asInt()));
         given.path("headers").properties().forEach(header -> message.header(header.getKey(), header.getValue().asText()));
         return message;
     }
@@ -62,6 +73,34 @@ final class Json {
         with(given, "id", value -> event.id(value.asText()));
         with(given, "aggregate_id", value -> event.aggregateId(value.asText()));
         return event;
+    }
+
+    static StartOptions start(JsonNode given) {
+        StartOptions options = StartOptions.create();
+        given.path("headers").properties().forEach(header -> options.header(header.getKey(), header.getValue().asText()));
+        with(given, "priority", value -> options.priority(value.asInt()));
+        with(given, "deadline_ms", value -> options.deadline(Instant.ofEpochMilli(value.asLong())));
+        return options;
+    }
+
+    static DataSource database(JsonNode settings) {
+        PGSimpleDataSource database = new PGSimpleDataSource();
+        database.setServerNames(new String[] {settings.get("host").asText()});
+        database.setPortNumbers(new int[] {settings.get("port").asInt()});
+        database.setUser(settings.get("user").asText());
+        database.setDatabaseName(settings.get("database").asText());
+        database.setSslMode("disable");
+        return database;
+    }
+
+    /** Makes the command's {@code traceparent} the current span, if it has one. */
+    static <T> T traced(JsonNode command, Callable<T> call) throws Exception {
+        if (!command.hasNonNull("traceparent")) {
+            return call.call();
+        }
+        String[] parts = command.get("traceparent").asText().split("-");
+        SpanContext span = SpanContext.create(parts[1], parts[2], TraceFlags.fromHex(parts[3], 0), TraceState.getDefault());
+        return Context.current().with(Span.wrap(span)).wrap(call).call();
     }
 
     static Commit commit(JsonNode given) {

@@ -7,6 +7,7 @@ import io.github.ticketrail.client.Call;
 import io.github.ticketrail.client.Output;
 import io.github.ticketrail.client.Task;
 import io.github.ticketrail.client.TaskException;
+import io.github.ticketrail.client.TicketrailClient;
 import io.opentelemetry.api.trace.Span;
 import io.opentelemetry.api.trace.SpanContext;
 import java.io.IOException;
@@ -15,6 +16,7 @@ import java.nio.file.Files;
 import java.nio.file.Path;
 import java.sql.Connection;
 import java.sql.PreparedStatement;
+import java.sql.SQLException;
 import java.sql.Statement;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
@@ -26,14 +28,20 @@ final class Script {
 
     private static final ThreadLocal<String> CUSTOMER = new InheritableThreadLocal<>();
 
-    private Script() {}
+    private final TicketrailClient client;
 
-    static Object handle(Body body, Task task) throws Exception {
-        Json.print(began(body, task));
-        return follow(pick(body.attempts(), task), body, task, event("ended", body));
+    Script(TicketrailClient client) {
+        this.client = client;
     }
 
-    static Object participate(Body body, Call call, Connection db) throws Exception {
+    Object handle(Body body, Task task, Connection db) throws Exception {
+        Json.print(began(body, task));
+        JsonNode script = pick(body.attempts(), task);
+        change(db, body.key(), script);
+        return follow(script, body, task, event("ended", body));
+    }
+
+    Object participate(Body body, Call call, Connection db) throws Exception {
         ObjectNode began = began(body, call.task())
                 .put("undo", call.isUndo())
                 .put("step", call.step())
@@ -45,9 +53,14 @@ final class Script {
         began.set("earlier", call.output("first", JsonNode.class).orElse(null));
         Json.print(began);
         JsonNode script = pick(call.isUndo() ? body.undoAttempts() : body.attempts(), call.task());
+        change(db, call.idempotencyKey(), script);
+        return follow(script, body, call.task(), event("ended", body).put("undo", call.isUndo()));
+    }
+
+    private static void change(Connection db, String key, JsonNode script) throws SQLException {
         if (db != null) {
             try (PreparedStatement insert = db.prepareStatement("INSERT INTO effects (key) VALUES (?)")) {
-                insert.setString(1, call.idempotencyKey());
+                insert.setString(1, key);
                 insert.executeUpdate();
             }
             if (script.hasNonNull("sql")) {
@@ -56,7 +69,6 @@ final class Script {
                 }
             }
         }
-        return follow(script, body, call.task(), event("ended", body).put("undo", call.isUndo()));
     }
 
     private static ObjectNode event(String name, Body body) {
@@ -69,6 +81,7 @@ final class Script {
         task.headers().forEach(began.putObject("headers")::put);
         began.put("inherited", CUSTOMER.get());
         CUSTOMER.set(body.key());
+        began.set("progress", task.earlierProgress(JsonNode.class).orElse(null));
         return began.put("trace_id", span.isValid() ? span.getTraceId() : "");
     }
 
@@ -77,7 +90,9 @@ final class Script {
         return hasScript ? scripts.get(Math.min(task.receiveCount(), scripts.size()) - 1) : Json.object();
     }
 
-    private static Object follow(JsonNode script, Body body, Task task, ObjectNode ended) throws Exception {
+    private Object follow(JsonNode script, Body body, Task task, ObjectNode ended) throws Exception {
+        Json.with(script, "direct", queue -> client.queue(queue.asText()).send("direct"));
+        Json.with(script, "progress", task::reportProgress);
         if (script.hasNonNull("gate")) {
             await(Path.of(script.get("gate").asText()), script.path("waits").asText("politely"), body);
         }

@@ -6,10 +6,16 @@ import java.io.UncheckedIOException;
 import java.nio.charset.StandardCharsets;
 import java.nio.file.Files;
 import java.nio.file.Path;
+import java.time.Duration;
+import java.time.Instant;
+import java.util.ArrayList;
 import java.util.Comparator;
+import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.Optional;
 import java.util.concurrent.TimeUnit;
+import java.util.regex.Pattern;
 import java.util.stream.Stream;
 import org.jspecify.annotations.Nullable;
 
@@ -18,7 +24,10 @@ import org.jspecify.annotations.Nullable;
  * {@code TICKETRAIL_TEST_RAIL_BIN}, or else {@code rail} on the {@code PATH}. It ends with the JVM, even if that is killed.
  */
 public final class TestServer implements AutoCloseable {
-    private static final long PATIENCE_SECONDS = 30;
+    private static final Duration PATIENCE = Duration.ofSeconds(30);
+    /** Each due event costs the node a few milliseconds, and each handler its real time. */
+    private static final Duration LONGEST_ADVANCE = Duration.ofHours(1);
+    private static final Pattern NOW = Pattern.compile("\"now\":\\s*\"([^\"]+)\"");
 
     private final Path directory;
     private final Process process;
@@ -36,14 +45,42 @@ public final class TestServer implements AutoCloseable {
      * @throws IllegalStateException if there is no program, or if the server does not get ready; then with its log
      */
     public static TestServer start() {
+        return start(List.of(), Map.of());
+    }
+
+    /**
+     * As {@link #start()}, and the node runs the relay for the {@link io.github.ticketrail.client.Outbox} of this PostgreSQL
+     * database. It creates the outbox if that is missing.
+     *
+     * @param databaseUrl such as {@code jdbc:postgresql://localhost/shop?user=shop} or {@code postgres://shop@localhost/shop}
+     */
+    public static TestServer start(String databaseUrl) {
+        return start(databaseUrl, null, null);
+    }
+
+    /** As {@link #start(String)}, with a user and a password for a URL that has none. */
+    public static TestServer start(String databaseUrl, @Nullable String user, @Nullable String password) {
+        Map<String, String> variables = new HashMap<>();
+        Optional.ofNullable(user).ifPresent(value -> variables.put("PGUSER", value));
+        Optional.ofNullable(password).ifPresent(value -> variables.put("PGPASSWORD", value));
+        return start(List.of("--database-url", DatabaseUrls.forRail(databaseUrl)), variables);
+    }
+
+    private static TestServer start(List<String> relay, Map<String, String> variables) {
         Path directory = unchecked(() -> Files.createTempDirectory("ticketrail-test-"));
-        List<String> serve = List.of(
-                "serve", "--stop-with-stdin", "--listen", "127.0.0.1:0", "--http-listen", "none",
-                "--disk-low-bytes", "64MiB", "--disk-critical-bytes", "0", "--ballast-bytes", "0",
-                "--data-dir", directory.resolve("data").toString(), "--ready-file", directory.resolve("ready").toString());
         TestServer server = null;
         try {
-            server = new TestServer(directory, launch(serve, Map.of(), directory.resolve("server.log")));
+            String version = run(directory, Map.of(), PATIENCE, "--version").strip();
+            boolean isOld = version.startsWith("rail 0.1.") || version.startsWith("rail 0.2.");
+            if (isOld && !relay.isEmpty()) {
+                throw new IllegalStateException("expected rail 0.3.0 or later for a database, but it is " + version);
+            }
+            List<String> serve = new ArrayList<>(isOld ? List.of("serve") : List.of("dev", "--for-tests"));
+            serve.addAll(relay);
+            serve.addAll(List.of("--stop-with-stdin", "--listen", "127.0.0.1:0", "--http-listen", "none",
+                    "--disk-low-bytes", "64MiB", "--disk-critical-bytes", "0", "--ballast-bytes", "0",
+                    "--data-dir", directory.resolve("data").toString(), "--ready-file", directory.resolve("ready").toString()));
+            server = new TestServer(directory, launch(serve, variables, directory.resolve("server.log")));
             server.address = unchecked(server::awaitAddress);
             return server;
         } catch (RuntimeException error) {
@@ -74,14 +111,37 @@ public final class TestServer implements AutoCloseable {
         return TicketrailClient.builder().environment(Map.of()).addresses(address);
     }
 
-    /** Applies the queues, topics and saga definitions of a YAML file, as {@code rail apply} does. */
+    /** Runs {@code rail apply} on a file in YAML, JSON or TOML: queues, topics, sagas and schedules, or a single saga. */
     public void apply(Path file) {
         rail("apply", "--yes", "--file", file.toString());
     }
 
     /** As {@link #apply(Path)}, with the text of the file. */
-    public void apply(String yaml) {
-        apply(unchecked(() -> Files.writeString(Files.createTempFile(directory, "apply-", ".yaml"), yaml)));
+    public void apply(String text) {
+        apply(unchecked(() -> Files.writeString(Files.createTempFile(directory, "apply-", ""), text)));
+    }
+
+    /**
+     * Skips time, at most 366 days, and returns the node's time. The node first waits until the outbox is empty and workers are
+     * idle. Then what falls due happens in order, and it waits for workers in between. So start your workers first.
+     */
+    public Instant advance(Duration by) {
+        return advance(by, Duration.ofSeconds(3));
+    }
+
+    /** As {@link #advance(Duration)}, which waits 3 s for a handler that makes no progress, with another such time. */
+    public Instant advance(Duration by, Duration patience) {
+        String printed = run(directory, Map.of("TICKETRAIL_ADDR", address), LONGEST_ADVANCE,
+                "clock", "advance", millis(by), "--patience", millis(patience), "-o", "json");
+        return NOW.matcher(printed).results().findFirst().map(now -> Instant.parse(now.group(1))).orElseThrow(
+                () -> new IllegalStateException("expected the node's time, but `rail clock advance` printed:\n" + printed));
+    }
+
+    private static String millis(Duration duration) {
+        if (duration.isNegative()) {
+            throw new IllegalArgumentException("expected a time of at least 0, but it is " + duration);
+        }
+        return duration.plusNanos(999_999).toMillis() + "ms";
     }
 
     /**
@@ -90,12 +150,16 @@ public final class TestServer implements AutoCloseable {
      * @throws IllegalStateException if it fails, or takes more than 30 s
      */
     public String rail(String... arguments) {
+        return run(directory, Map.of("TICKETRAIL_ADDR", address), PATIENCE, arguments);
+    }
+
+    private static String run(Path directory, Map<String, String> variables, Duration limit, String... arguments) {
         return unchecked(() -> {
             Path printed = Files.createTempFile(directory, "rail-", ".log");
-            Process command = launch(List.of(arguments), Map.of("TICKETRAIL_ADDR", address), printed);
+            Process command = launch(List.of(arguments), variables, printed);
             try {
                 command.getOutputStream().close();
-                if (!command.waitFor(PATIENCE_SECONDS, TimeUnit.SECONDS) || command.exitValue() != 0) {
+                if (!command.waitFor(limit.toSeconds(), TimeUnit.SECONDS) || command.exitValue() != 0) {
                     throw new IllegalStateException(
                             "expected `rail " + String.join(" ", arguments) + "` to succeed, but it printed:\n" + read(printed));
                 }
@@ -123,7 +187,7 @@ public final class TestServer implements AutoCloseable {
 
     private String awaitAddress() throws InterruptedException {
         Path ready = directory.resolve("ready");
-        long until = System.nanoTime() + TimeUnit.SECONDS.toNanos(PATIENCE_SECONDS);
+        long until = System.nanoTime() + PATIENCE.toNanos();
         while (!process.waitFor(5, TimeUnit.MILLISECONDS) && System.nanoTime() - until < 0) {
             String written = Files.exists(ready) ? read(ready).strip() : "";
             if (written.contains(":")) {

@@ -9,6 +9,7 @@ import io.github.ticketrail.v1.SagaDelivery;
 import io.github.ticketrail.v1.SagaKey;
 import java.util.HashMap;
 import java.util.Map;
+import org.jspecify.annotations.Nullable;
 
 /**
  * A message that runs a handler on the calling thread, without a server. Bodies and outputs are encoded and decoded as in a
@@ -25,6 +26,7 @@ public final class TestTask {
     private final io.github.ticketrail.v1.Message.Builder message =
             io.github.ticketrail.v1.Message.newBuilder().setId("test").setPriority(4);
     private final Map<String, Object> outputs = new HashMap<>();
+    private @Nullable Object progress;
 
     private TestTask(Object body) {
         this.body = body;
@@ -72,6 +74,12 @@ public final class TestTask {
         return this;
     }
 
+    /** Sets the progress that an earlier attempt has reported. */
+    public TestTask earlierProgress(Object progress) {
+        this.progress = progress;
+        return this;
+    }
+
     /** Makes this the message of a step of the saga with this definition and id. */
     public TestTask step(String definition, String id, String step) {
         return saga(definition, id, step, false);
@@ -102,11 +110,15 @@ public final class TestTask {
     }
 
     /**
-     * Runs the handler of a participant or a worker that has not started, with its client's codec. The client does not connect.
+     * Runs the handler of a participant or a worker that has not started, with its client's codec and hooks. The client does
+     * not connect.
      */
     public Outcome run(WorkerBuilder<?> builder) {
         Rehearsal rehearsal = Rehearsal.of(builder);
         Delivery.Builder whole = delivery.clone().setMessage(message.clone().setBody(rehearsal.encode(body)));
+        if (progress != null) {
+            whole.setProgress(rehearsal.encode(progress));
+        }
         if (whole.hasSaga()) {
             SagaDelivery.Builder saga = whole.getSaga().toBuilder();
             outputs.forEach((step, output) -> saga.putOutputs(step, rehearsal.encode(output)));

@@ -1,0 +1,125 @@
+package io.github.ticketrail.client;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertInstanceOf;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import io.github.ticketrail.client.testing.TestServer;
+import java.sql.Connection;
+import java.sql.SQLException;
+import java.time.Duration;
+import java.time.Instant;
+import java.util.List;
+import java.util.Map;
+import java.util.concurrent.CompletableFuture;
+import java.util.stream.Stream;
+import javax.sql.DataSource;
+import org.junit.jupiter.api.AfterEach;
+import org.junit.jupiter.api.BeforeAll;
+import org.junit.jupiter.api.BeforeEach;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.Timeout;
+import org.junit.jupiter.api.function.Executable;
+
+/** The conformance suite has the rows and their options. */
+@Timeout(120)
+class OutboxTest {
+    private static DataSource database;
+
+    private final TicketrailClient client = TicketrailClient.builder().environment(Map.of()).build();
+    private Connection db;
+    private Outbox outbox;
+
+    @BeforeAll
+    static void install() throws Exception {
+        database = Postgres.create("outbox");
+        Stream.generate(() -> CompletableFuture.runAsync(() -> Outbox.install(database), work -> new Thread(work).start()))
+                .limit(3).toList().forEach(CompletableFuture::join);
+    }
+
+    @BeforeEach
+    void begin() throws SQLException {
+        db = database.getConnection();
+        db.setAutoCommit(false);
+        outbox = client.outbox(db);
+    }
+
+    @AfterEach
+    void rollBack() throws SQLException {
+        db.close();
+    }
+
+    @Test
+    void theRelayOfATestServerForwardsOnlyWhatCommits() throws Exception {
+        try (Connection own = Postgres.create("relayed").getConnection();
+                TestServer server = TestServer.start(Postgres.url("relayed"))) {
+            server.apply("saga: order\ndeadline: 15m\nsteps: [{ name: paid, signal: true }]");
+            Outbox relayed = server.client().outbox(own);
+            own.setAutoCommit(false);
+            relayed.saga("order").start("never", "mug");
+            own.rollback();
+            relayed.saga("order").start("o-1", "mug");
+            relayed.saga("order").fail("o-1", "paid", "DECLINED", "no funds");
+            own.commit();
+            server.advance(Duration.ZERO, Duration.ofSeconds(60));
+
+            Saga orders = server.client().saga("order");
+            SagaInfo.Failure why = orders.get("o-1").failure().orElseThrow();
+            assertEquals(List.of("paid", "DECLINED", "no funds"), List.of(why.step(), why.code(), why.text()));
+            assertEquals("SAGA_NOT_FOUND", assertThrows(RefusedException.class, () -> orders.get("never")).reason());
+        }
+    }
+
+    @Test
+    void aConnectionWithoutATransactionIsRefused() throws SQLException {
+        Executable send = () -> outbox.queue("mail").send("a");
+        db.setAutoCommit(true);
+        assertTrue(assertThrows(IllegalStateException.class, send).getMessage().contains("auto-commit"));
+        db.close();
+        assertTrue(assertThrows(IllegalStateException.class, send).getMessage().contains("is closed"));
+        assertEquals("0", Postgres.sql(database, "SELECT count(*) FROM ticketrail_outbox"));
+    }
+
+    @Test
+    void aMissingTableIsNamedAndItsSchemaCreatesIt() throws SQLException {
+        String elsewhere = "CREATE SCHEMA own; SET LOCAL search_path = own";
+        Postgres.sql(db, elsewhere);
+        OutboxException missing = assertThrows(OutboxException.class, () -> outbox.queue("mail").send("a"));
+        assertTrue(missing.getMessage().contains("Outbox.install"), missing.getMessage());
+        assertEquals("42P01", assertInstanceOf(SQLException.class, missing.getCause()).getSQLState());
+
+        db.rollback();
+        Postgres.sql(db, elsewhere + ";" + Outbox.schema());
+        outbox.queue("mail").send("a");
+        assertEquals("@queue mail", Postgres.sql(db, "SELECT queue FROM own.ticketrail_outbox"));
+    }
+
+    private static void assertRefused(String field, Executable call) {
+        RefusedException refused = assertThrows(RefusedException.class, call);
+        assertEquals(List.of("INVALID", field), List.of(refused.reason(), refused.metadata().get("field")));
+    }
+
+    @Test
+    void aValueAtItsLimitIsWrittenAndOneBeyondIsRefused() throws SQLException {
+        Outbox.Saga orders = outbox.saga("order");
+        outbox.queue("q".repeat(200)).send(Message.of(new byte[1 << 20]).group("é".repeat(128)).delay(Duration.ofDays(366)));
+        outbox.withMaxBodyBytes(2 << 20).topic("a.b/c:d-e_f").publish(Event.of("placed", new byte[2 << 20]));
+        orders.cancel("x".repeat(200), "x".repeat(512));
+
+        for (String name : List.of("", ".mail", "mail.", "é", "mail\n", "q".repeat(201))) {
+            assertRefused("queue", () -> outbox.queue(name).send("a"));
+        }
+        assertRefused("body", () -> outbox.topic("t").publish(Event.of("placed", new byte[(1 << 20) + 1])));
+        assertRefused("tags", () -> outbox.topic("t").publish(Event.of("placed", "a").tag("", "a")));
+        assertRefused("headers", () -> outbox.queue("q").send(Message.of("a").header("", "a")));
+        assertRefused("id", () -> orders.start("", "a"));
+        assertRefused("input", () -> outbox.withMaxBodyBytes(2 << 20).saga("order").start("o-1", new byte[(1 << 20) + 1]));
+        assertRefused("search_keys",
+                () -> orders.start("o-1", "a", StartOptions.create().searchKey("a").searchKey("b").searchKey("c").searchKey("d")));
+        assertRefused("deadline",
+                () -> orders.start("o-1", "a", StartOptions.create().deadline(Instant.now().plus(Duration.ofDays(400)))));
+        assertRefused("text", () -> orders.fail("o-1", "paid", "NO", "x".repeat(513)));
+        assertEquals("3", Postgres.sql(db, "SELECT count(*) FROM ticketrail_outbox"));
+    }
+}
