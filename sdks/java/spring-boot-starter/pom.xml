@@ -59,6 +59,11 @@
       <artifactId>opentelemetry-api</artifactId>
       <optional>true</optional>
     </dependency>
+    <dependency>
+      <groupId>io.micrometer</groupId>
+      <artifactId>micrometer-core</artifactId>
+      <optional>true</optional>
+    </dependency>
     <!-- Only to compile against the package in which Spring Boot 3 has HealthIndicator. -->
     <dependency>
       <groupId>org.springframework.boot</groupId>

@@ -14,11 +14,12 @@ import org.springframework.boot.autoconfigure.condition.ConditionalOnMissingBean
 import org.springframework.boot.sql.init.dependency.DependsOnDatabaseInitialization;
 import org.springframework.context.annotation.Bean;
 import org.springframework.context.annotation.Configuration;
+import org.springframework.context.annotation.DependsOn;
 import org.springframework.context.annotation.Lazy;
 import org.springframework.jdbc.datasource.DataSourceUtils;
 import org.springframework.transaction.PlatformTransactionManager;
 
-/** The inbox in the application's database. It is lazy, so that an application without sagas may have any database, or none. */
+/** The inbox in the application's database. It is lazy, so that an application that does not use it may have any database. */
 @Configuration(proxyBeanMethods = false)
 @ConditionalOnClass(DataSourceUtils.class)
 class InboxConfiguration {
@@ -27,6 +28,7 @@ class InboxConfiguration {
     @Bean(INBOX)
     @Lazy
     @ConditionalOnMissingBean(Inbox.class)
+    @DependsOn(OutboxConfiguration.TABLES)
     @DependsOnDatabaseInitialization
     PostgresInbox ticketrailInbox(
             ObjectProvider<Transactions> own,
@@ -34,9 +36,9 @@ class InboxConfiguration {
             ObjectProvider<PlatformTransactionManager> managers,
             TicketrailProperties properties)
             throws Exception {
-        Transactions transactions = own.getIfAvailable(
-                () -> SpringTransactions.of(one(databases, "DataSource"), one(managers, "PlatformTransactionManager")));
-        PostgresInbox inbox = PostgresInbox.of(transactions);
+        Transactions transactions =
+                own.getIfAvailable(() -> SpringTransactions.ofOnly(databases, managers, "the inbox", WorkerFinder.NO_INBOX));
+        PostgresInbox inbox = PostgresInbox.of(transactions).keepMarkers(properties.workers().keepMarkers());
         // PostgreSQL refuses even CREATE TABLE IF NOT EXISTS to a user who may not create tables.
         if (!transactions.run(InboxConfiguration::hasTable)) {
             if (!properties.sagas().createTable()) {
@@ -48,19 +50,11 @@ class InboxConfiguration {
         return inbox;
     }
 
-    private static <T> T one(ObjectProvider<T> beans, String type) {
-        return beans.getIfUnique(() -> {
-            long found = beans.stream().count();
-            throw new IllegalStateException("expected one " + type + " for the inbox of sagas, but there are " + found + "; "
-                    + (found == 0 ? WorkerFinder.NO_INBOX : "choose one with a bean SpringTransactions.of(...)"));
-        });
-    }
-
     private static boolean hasTable(Connection db) throws SQLException {
         String product = db.getMetaData().getDatabaseProductName();
         if (!product.equals("PostgreSQL")) {
             throw new IllegalStateException(
-                    "expected PostgreSQL for the inbox of sagas, but the database is " + product + "; " + WorkerFinder.NO_INBOX);
+                    "expected PostgreSQL for the inbox, but the database is " + product + "; " + WorkerFinder.NO_INBOX);
         }
         try (Statement statement = db.createStatement();
                 ResultSet found = statement.executeQuery("SELECT to_regclass('ticketrail_inbox') IS NOT NULL")) {

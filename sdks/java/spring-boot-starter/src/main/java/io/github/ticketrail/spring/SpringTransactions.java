@@ -1,12 +1,17 @@
 package io.github.ticketrail.spring;
 
+import io.github.ticketrail.client.Outbox;
 import io.github.ticketrail.client.TaskException;
+import io.github.ticketrail.client.TicketrailClient;
 import io.github.ticketrail.client.Transactions;
+import java.sql.Connection;
 import java.sql.SQLException;
 import java.util.Objects;
 import javax.sql.DataSource;
+import org.springframework.beans.factory.ObjectProvider;
 import org.springframework.jdbc.datasource.DataSourceUtils;
 import org.springframework.jdbc.datasource.TransactionAwareDataSourceProxy;
+import org.springframework.transaction.IllegalTransactionStateException;
 import org.springframework.transaction.PlatformTransactionManager;
 import org.springframework.transaction.TransactionDefinition;
 import org.springframework.transaction.TransactionStatus;
@@ -14,10 +19,15 @@ import org.springframework.transaction.UnexpectedRollbackException;
 import org.springframework.transaction.support.DefaultTransactionDefinition;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
 
-/** Runs the inbox in Spring's transactions. Declare one as a bean to choose among several databases or transaction managers. */
+/**
+ * Runs the inbox and the outbox in Spring's transactions. Declare one as a bean to choose among several databases or transaction
+ * managers.
+ */
 public final class SpringTransactions implements Transactions {
     private static final TransactionDefinition NEW =
             new DefaultTransactionDefinition(TransactionDefinition.PROPAGATION_REQUIRES_NEW);
+    private static final TransactionDefinition CURRENT =
+            new DefaultTransactionDefinition(TransactionDefinition.PROPAGATION_MANDATORY);
 
     private final DataSource database;
     private final PlatformTransactionManager manager;
@@ -31,21 +41,79 @@ public final class SpringTransactions implements Transactions {
     public static SpringTransactions of(DataSource database, PlatformTransactionManager manager) {
         // A manager binds its connection to the target of such a proxy.
         DataSource target = database instanceof TransactionAwareDataSourceProxy proxy ? proxy.getTargetDataSource() : database;
+        TransactionWatch.watch(manager);
         return new SpringTransactions(Objects.requireNonNull(target), manager);
+    }
+
+    /** Those of the application's only database. {@code hint} ends the error if there is none. */
+    static SpringTransactions ofOnly(
+            ObjectProvider<DataSource> databases, ObjectProvider<PlatformTransactionManager> managers, String use, String hint) {
+        return of(only(databases, "DataSource for " + use, hint), only(managers, "PlatformTransactionManager for " + use, hint));
+    }
+
+    private static <T> T only(ObjectProvider<T> beans, String what, String hint) {
+        return beans.getIfUnique(() -> {
+            long found = beans.stream().count();
+            throw new IllegalStateException("expected one " + what + ", but there are " + found + "; "
+                    + (found == 0 ? hint : "choose one with a bean SpringTransactions.of(...)"));
+        });
+    }
+
+    /**
+     * Returns an outbox whose calls join the current transaction, as a method with {@code Propagation.MANDATORY} does: without one
+     * they throw {@link IllegalTransactionStateException}, and a call that fails marks it for rollback.
+     */
+    public Outbox outbox(TicketrailClient client) {
+        return client.outbox(this::join);
+    }
+
+    DataSource database() {
+        return database;
+    }
+
+    private void join(Work<?> work) throws Exception {
+        if (TransactionWatch.hasEnded()) {
+            throw new IllegalTransactionStateException("expected an open transaction for the outbox, but it has ended; "
+                    + "call the outbox before the commit, or in a transaction with Propagation.REQUIRES_NEW");
+        }
+        TransactionStatus transaction;
+        try {
+            transaction = manager.getTransaction(CURRENT);
+        } catch (IllegalTransactionStateException none) {
+            throw new IllegalTransactionStateException(
+                    "expected a transaction for the outbox, but there is none to join; call it in a @Transactional method", none);
+        }
+        // No flush: JPA may be flushing now, if an entity's callback calls the outbox.
+        within(transaction, work);
+        manager.commit(transaction);
     }
 
     @Override
     public <T> T run(Work<T> work) throws Exception {
         TransactionStatus transaction = manager.getTransaction(NEW);
-        T result;
+        T result = within(transaction, db -> {
+            T done = work.run(db);
+            flush(transaction);
+            return done;
+        });
+        commit(transaction);
+        return result;
+    }
+
+    /** Works on the transaction's connection, and rolls back if that fails. */
+    private <T> T within(TransactionStatus transaction, Work<T> work) throws Exception {
         try {
-            // Otherwise the record would be written outside the transaction, and nothing would say so.
+            // Otherwise the row would be written outside the transaction, and nothing would say so.
             if (!TransactionSynchronizationManager.hasResource(database)) {
-                throw new IllegalStateException("expected the transaction manager of the inbox's DataSource, but "
+                throw new IllegalStateException("expected the transaction manager of Ticketrail's DataSource, but "
                         + manager.getClass().getSimpleName() + " has no connection to it");
             }
-            result = work.run(DataSourceUtils.doGetConnection(database));
-            flush(transaction);
+            Connection db = DataSourceUtils.doGetConnection(database);
+            try {
+                return work.run(db);
+            } finally {
+                DataSourceUtils.releaseConnection(db, database);
+            }
         } catch (Exception | Error error) {
             try {
                 manager.rollback(transaction);
@@ -54,8 +122,6 @@ public final class SpringTransactions implements Transactions {
             }
             throw error;
         }
-        commit(transaction);
-        return result;
     }
 
     /** JPA writes a handler's changes late. If they are wrong, the handler has failed: the inbox is not down. */

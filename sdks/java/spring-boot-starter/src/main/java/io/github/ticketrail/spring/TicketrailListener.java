@@ -20,12 +20,22 @@ public @interface TicketrailListener {
     /** The queues, 1 to 16. The messages of earlier queues come first. */
     String[] value();
 
+    /**
+     * Whether the method runs in the Spring transaction that writes the marker that its message is done, so that its changes
+     * through JDBC or JPA commit with that marker. A message that comes again is then acked, and the method does not run. It may
+     * take the {@link java.sql.Connection} too.
+     */
+    boolean inTransaction() default false;
+
     /** How many calls run at a time. Default: {@code ticketrail.workers.concurrency}. */
     String concurrency() default "";
 
     /** The lease, such as {@code 30s}. It is extended while the method runs. Default: the queue's. */
     String lease() default "";
 
-    /** The time after which the method is interrupted, and its message retried, such as {@code 2m}. Default: no limit. */
+    /**
+     * The time after which the method is interrupted, and its message retried, such as {@code 2m}. Default: no limit, and 60 s in a
+     * transaction.
+     */
     String timeout() default "";
 }

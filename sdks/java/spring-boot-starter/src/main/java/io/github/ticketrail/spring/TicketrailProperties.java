@@ -5,6 +5,7 @@ import java.util.List;
 import org.jspecify.annotations.Nullable;
 import org.springframework.boot.context.properties.ConfigurationProperties;
 import org.springframework.boot.context.properties.bind.DefaultValue;
+import org.springframework.util.unit.DataSize;
 
 /**
  * The settings. Their names are such that Spring binds the variables of `rail` to them.
@@ -15,6 +16,7 @@ import org.springframework.boot.context.properties.bind.DefaultValue;
  * @param token Token that the client presents.
  * @param tokenFile File with the token. It is read at the start, unless a token is set.
  * @param timeout Deadline of a call, over all its attempts; at most 5 minutes.
+ * @param createTables Whether to create the tables of the outbox and the inbox at the start, unless they exist.
  */
 @ConfigurationProperties("ticketrail")
 record TicketrailProperties(
@@ -24,7 +26,9 @@ record TicketrailProperties(
         @Nullable String token,
         @Nullable String tokenFile,
         @DefaultValue("30s") Duration timeout,
+        @DefaultValue("false") boolean createTables,
         @DefaultValue Tls tls,
+        @DefaultValue Outbox outbox,
         @DefaultValue Workers workers,
         @DefaultValue Sagas sagas) {
 
@@ -38,14 +42,25 @@ record TicketrailProperties(
     record Tls(@Nullable String ca, @Nullable String cert, @Nullable String key) {}
 
     /**
+     * For the Outbox bean.
+     *
+     * @param maxBodySize Largest body of a message or an event, which must be the max_body_bytes of the servers.
+     */
+    record Outbox(@DefaultValue("1MB") DataSize maxBodySize) {}
+
+    /**
      * For all annotated methods.
      *
      * @param autoStartup Whether the workers start with the application.
      * @param concurrency Number of calls that a worker runs at a time, unless its annotation says otherwise.
      * @param drain Time for which running calls may go on when the application stops.
+     * @param keepMarkers Time for which the processed markers of listeners in a transaction are kept.
      */
     record Workers(
-            @DefaultValue("true") boolean autoStartup, @DefaultValue("8") int concurrency, @DefaultValue("20s") Duration drain) {}
+            @DefaultValue("true") boolean autoStartup,
+            @DefaultValue("8") int concurrency,
+            @DefaultValue("20s") Duration drain,
+            @DefaultValue("30d") Duration keepMarkers) {}
 
     /**
      * For steps and undos. They share one timeout, because an undo in doubt waits for that of its step.

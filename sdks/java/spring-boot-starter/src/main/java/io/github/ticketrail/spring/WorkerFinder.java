@@ -7,6 +7,8 @@ import static io.github.ticketrail.spring.HandlerMethod.Argument.TASK;
 
 import io.github.ticketrail.client.Inbox;
 import io.github.ticketrail.client.Participant;
+import io.github.ticketrail.client.PostgresInbox;
+import io.github.ticketrail.client.Queue;
 import io.github.ticketrail.client.StepHandler;
 import io.github.ticketrail.client.TicketrailClient;
 import io.github.ticketrail.client.TransactionHandler;
@@ -36,8 +38,8 @@ import org.springframework.util.ReflectionUtils;
 
 /** Turns annotated methods into workers: one for each listener, and one for each queue of a step or an undo. */
 final class WorkerFinder {
-    static final String NO_INBOX = "add spring-boot-starter-jdbc and set spring.datasource.url to a PostgreSQL database, or, "
-            + "in a test, declare a bean Inbox.memory()";
+    static final String NO_DATABASE = "add spring-boot-starter-jdbc and set spring.datasource.url to a PostgreSQL database";
+    static final String NO_INBOX = NO_DATABASE + ", or, in a test, declare a bean Inbox.memory()";
 
     private final ConfigurableApplicationContext context;
     private final TicketrailClient client;
@@ -126,12 +128,29 @@ final class WorkerFinder {
         if (queues.isEmpty() || queues.contains("")) {
             throw new IllegalArgumentException("expected the names of queues, but they are " + queues);
         }
-        HandlerMethod handler = handler(site, Set.of(BODY, TASK));
-        Worker.Builder worker =
-                client.queue(queues.get(0)).worker(handler.body(), (body, task) -> handler.call(body, task, null, null));
+        HandlerMethod handler = handler(site, listener.inTransaction() ? Set.of(BODY, TASK, CONNECTION) : Set.of(BODY, TASK));
+        Queue first = client.queue(queues.get(0));
+        Worker.Builder worker = listener.inTransaction()
+                ? first.workerInTransaction(markers(handler), handler.body(), (body, task, db) -> handler.call(body, task, null, db))
+                : first.worker(handler.body(), (body, task) -> handler.call(body, task, null, null));
         queues.stream().skip(1).forEach(worker::also);
         duration(listener.timeout()).ifPresent(worker::timeout);
         add(site.name(), configure(worker, options(listener.concurrency(), listener.lease())));
+    }
+
+    private PostgresInbox markers(HandlerMethod handler) {
+        if (!(context.getBeanProvider(Inbox.class).getIfAvailable() instanceof PostgresInbox inbox)) {
+            throw new IllegalStateException("expected a PostgresInbox for processed markers, but there is none; " + NO_DATABASE);
+        }
+        requireSpringsTransaction(handler);
+        return inbox;
+    }
+
+    private void requireSpringsTransaction(HandlerMethod handler) {
+        if (!context.containsBean(InboxConfiguration.INBOX) && !handler.takes(CONNECTION)) {
+            throw new IllegalArgumentException("expected the inbox of the starter, which is in Spring's transactions, but "
+                    + "the application has its own Inbox bean; remove it, or have the method work on a Connection parameter");
+        }
     }
 
     private void addStep(Site site, String queue, boolean undo, boolean inTransaction, Options options) {
@@ -141,10 +160,7 @@ final class WorkerFinder {
         HandlerMethod handler = handler(site, inTransaction ? Set.of(BODY, TASK, CALL, CONNECTION) : Set.of(BODY, TASK, CALL));
         Participant participant = participant(site, queue, options);
         if (inTransaction) {
-            if (!context.containsBean(InboxConfiguration.INBOX) && !handler.takes(CONNECTION)) {
-                throw new IllegalArgumentException("expected the inbox of the starter, which is in Spring's transactions, but "
-                        + "the application has its own Inbox bean; remove it, or have the method work on a Connection parameter");
-            }
+            requireSpringsTransaction(handler);
             TransactionHandler<Object> work = (input, call, db) -> handler.call(input, call.task(), call, db);
             if (undo) {
                 participant.undoInTransaction(queue, handler.body(), work);

@@ -6,6 +6,7 @@ import static io.github.ticketrail.spring.Servers.eventually;
 import static org.assertj.core.api.Assertions.assertThat;
 
 import io.github.ticketrail.client.Call;
+import io.github.ticketrail.client.Inbox;
 import io.github.ticketrail.client.PostgresInbox;
 import io.github.ticketrail.client.Transactions;
 import java.util.concurrent.CountDownLatch;
@@ -44,6 +45,19 @@ class InboxTest {
                 assertThat(context).getFailure().hasMessageContainingAll("expected one DataSource", "spring.datasource.url"));
         application().withClassLoader(new FilteredClassLoader("org.springframework.jdbc")).withBean(Step.class).run(context ->
                 assertThat(context).getFailure().hasMessageContainingAll("expected an inbox", "spring-boot-starter-jdbc"));
+    }
+
+    static class Marked {
+        @TicketrailListener(value = "inbox.marked", inTransaction = true)
+        void mark() {}
+    }
+
+    @Test
+    void aListenerInATransactionNeedsTheStartersInbox() {
+        application().withBean(Inbox.class, Inbox::memory).withBean(Marked.class)
+                .run(context -> assertThat(context).getFailure().hasMessageContaining("expected a PostgresInbox"));
+        application().withBean(Inbox.class, () -> PostgresInbox.of(new DriverManagerDataSource())).withBean(Marked.class)
+                .run(context -> assertThat(context).getFailure().hasMessageContaining("has its own Inbox bean"));
     }
 
     /** Spring Boot falls back to such a database if it has no URL. */

@@ -3,8 +3,14 @@ package io.github.ticketrail.spring;
 import static io.github.ticketrail.spring.Servers.RAIL;
 import static io.github.ticketrail.spring.Servers.eventually;
 import static org.assertj.core.api.Assertions.assertThat;
+import static org.assertj.core.api.Assertions.assertThatThrownBy;
 
 import io.github.ticketrail.client.Call;
+import io.github.ticketrail.client.Commit;
+import io.github.ticketrail.client.Event;
+import io.github.ticketrail.client.Message;
+import io.github.ticketrail.client.Outbox;
+import io.github.ticketrail.client.Queue;
 import io.github.ticketrail.client.SagaInfo;
 import io.github.ticketrail.client.TaskException;
 import jakarta.persistence.Entity;
@@ -13,6 +19,7 @@ import jakarta.persistence.Id;
 import java.sql.Connection;
 import java.sql.SQLException;
 import java.sql.Statement;
+import java.time.Duration;
 import java.util.List;
 import org.junit.jupiter.api.AfterAll;
 import org.junit.jupiter.api.BeforeAll;
@@ -23,13 +30,14 @@ import org.springframework.boot.SpringApplication;
 import org.springframework.boot.autoconfigure.EnableAutoConfiguration;
 import org.springframework.context.ConfigurableApplicationContext;
 import org.springframework.context.annotation.Import;
+import org.springframework.dao.DataIntegrityViolationException;
 import org.springframework.jdbc.core.JdbcTemplate;
 import org.springframework.transaction.annotation.Transactional;
 import org.springframework.transaction.interceptor.TransactionAspectSupport;
 import org.springframework.transaction.support.TransactionSynchronization;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
 
-/** A whole application with JPA, whose steps are in Spring's transactions. */
+/** A whole application with JPA, whose steps and listeners are in Spring's transactions. */
 class TransactionTest {
     private static ConfigurableApplicationContext context;
     private static JdbcTemplate sql;
@@ -50,8 +58,10 @@ class TransactionTest {
     static class Hotel {
         private final EntityManager entities;
         private final JdbcTemplate jdbc;
+        private final Outbox outbox;
 
-        Hotel(EntityManager entities, JdbcTemplate jdbc) {
+        Hotel(EntityManager entities, JdbcTemplate jdbc, Outbox outbox) {
+            this.outbox = outbox;
             this.entities = entities;
             this.jdbc = jdbc;
         }
@@ -88,6 +98,22 @@ class TransactionTest {
             }
         }
 
+        /** The ack is refused for as long as the topic is missing, so the message comes again. */
+        @TicketrailListener(value = "hotel.walk-ins", inTransaction = true)
+        Commit walkIn(String guest) {
+            checkIn(guest);
+            return Commit.create().publish("hotel.events", Event.of("arrived", guest));
+        }
+
+        void checkIn(String guest) {
+            Booking booking = new Booking();
+            booking.id = guest;
+            booking.note = guest.startsWith("long") ? "more than ten characters" : "";
+            entities.persist(booking);
+            jdbc.update("INSERT INTO ledger VALUES (?)", guest);
+            outbox.saga("stay").start(guest, guest);
+        }
+
         @TicketrailListener("hotel.notes")
         void note(String text) {
             jdbc.update("INSERT INTO ledger VALUES (?)", text);
@@ -113,7 +139,7 @@ class TransactionTest {
                 """);
         context = SpringApplication.run(Application.class, "--spring.main.banner-mode=off", "--logging.level.root=error",
                 "--spring.main.register-shutdown-hook=false", "--spring.datasource.url=" + url,
-                "--ticketrail.addr=" + RAIL.address());
+                "--ticketrail.addr=" + RAIL.address(), "--ticketrail.create-tables=true");
     }
 
     @AfterAll
@@ -153,6 +179,43 @@ class TransactionTest {
         assertThat(end(how)).isEqualTo(SagaInfo.Phase.COMPENSATED);
         assertThat(RAIL.rail("saga", "show", "trip", how)).contains(code);
         assertThat(sql.queryForList("SELECT id FROM booking UNION SELECT id FROM ledger", String.class)).doesNotContain(how);
+    }
+
+    private static List<String> guestWriters(String guest) {
+        return sql.queryForList("SELECT xmin::text FROM booking WHERE id = ? UNION ALL SELECT xmin::text FROM ledger WHERE id = ? "
+                + "UNION ALL SELECT xmin::text FROM ticketrail_outbox WHERE aggregate = ?", String.class, guest, guest, guest);
+    }
+
+    @Test
+    void theOutboxJoinsAJpaTransaction() {
+        context.getBean(Hotel.class).checkIn("ann");
+        List<String> kept = guestWriters("ann");
+        assertThat(kept).hasSize(3).containsOnly(kept.get(0));
+
+        // JPA finds this out only when it commits.
+        assertThatThrownBy(() -> context.getBean(Hotel.class).checkIn("long ann")).isInstanceOf(DataIntegrityViolationException.class);
+        assertThat(guestWriters("long ann")).isEmpty();
+    }
+
+    @Test
+    void aListenerCommitsWithItsMarkerOnce() {
+        RAIL.apply("queues: { hotel.walk-ins: { outcome_retention: 1h } }");
+        Queue walkIns = RAIL.client().queue("hotel.walk-ins");
+        Duration backoff = Duration.ofDays(1);
+        String id = walkIns.send(Message.of("bob").backoff(backoff, backoff)).id();
+        String failing = walkIns.send(Message.of("long bob").maxAttempts(1)).id();
+        assertThat(RAIL.client().message(failing).await(Servers.PATIENCE).orElseThrow().failure().orElseThrow().code())
+                .isEqualTo("DataIntegrityViolationException");
+        eventually().until(() -> walkIns.counts().delayed() == 1);
+        List<String> first = guestWriters("bob");
+        String markers = "SELECT xmin::text FROM ticketrail_inbox WHERE key LIKE '|default|hotel.walk-ins|%'";
+        assertThat(first).hasSize(3).containsOnly(sql.queryForObject(markers, String.class));
+
+        RAIL.apply("topics: { hotel.events: {} }");
+        RAIL.client().message(id).reschedule(Duration.ZERO);
+        assertThat(RAIL.client().message(id).await(Servers.PATIENCE).orElseThrow().failure()).isEmpty();
+        assertThat(guestWriters("bob")).isEqualTo(first);
+        assertThat(guestWriters("long bob")).isEmpty();
     }
 
     @Test
