@@ -23,6 +23,7 @@
     <module>spring-boot-starter</module>
     <module>conformance</module>
     <module>examples/quickcart</module>
+    <module>examples/shop</module>
   </modules>
 
   <properties>

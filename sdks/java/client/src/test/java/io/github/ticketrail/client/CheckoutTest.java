@@ -2,6 +2,7 @@ package io.github.ticketrail.client;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import java.io.ByteArrayOutputStream;
 import java.io.IOException;
@@ -29,8 +30,9 @@ class CheckoutTest {
     }
 
     @Test
-    void theTableIsThatOfTheOtherSdks() throws IOException {
+    void theTablesAreThoseOfTheOtherSdks() throws IOException {
         assertEquals(read("crates/client/src/saga/inbox/postgres.sql"), PostgresInbox.schema());
+        assertEquals(read("crates/client/src/outbox/schema.sql"), Outbox.schema());
     }
 
     @Test
@@ -48,6 +50,13 @@ class CheckoutTest {
     }
 
     @Test
+    void theSpringPageShowsTheShopsTestConfiguration() throws IOException {
+        String shown = found("(?s)```java\n(@TestConfiguration.*?)```", "docs/how-to/use-with-spring-boot.md").get(0);
+        String test = read("sdks/java/examples/shop/src/test/java/shop/ShopTest.java");
+        assertTrue(test.replaceAll("\\s", "").contains(shown.replaceAll("\\s", "")), shown);
+    }
+
+    @Test
     void theExamplesCompile(@TempDir Path directory) throws IOException {
         String blocks = "(?s)```java\n(.*?)```";
         List<String> sources = new ArrayList<>(found(blocks, "sdks/java/README.md"));
@@ -58,10 +67,13 @@ class CheckoutTest {
                 import io.github.ticketrail.client.*;
                 import io.github.ticketrail.client.testing.*;
                 import java.nio.file.Path;
+                import java.sql.Connection;
                 import java.time.Duration;
+                import java.time.ZoneId;
                 import java.util.List;
                 import java.util.Map;
                 import java.util.Optional;
+                import java.util.function.Supplier;
 
                 public class Manual {
                     record Order(String item, int cents) {}
@@ -72,7 +84,8 @@ class CheckoutTest {
                         boolean knows(String key) throws java.io.IOException;
                     }
 
-                    void examples(TicketrailClient client, Order order, javax.sql.DataSource database, Gateway gateway) {
+                    void examples(TicketrailClient client, Order order, javax.sql.DataSource database, Gateway gateway)
+                            throws java.sql.SQLException {
                         {%s}
                     }
                 }""".formatted(String.join("}{", found(blocks, "docs/how-to/use-from-java.md"))));
