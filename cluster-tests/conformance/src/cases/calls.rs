@@ -127,6 +127,11 @@ pub(super) fn traces(stage: &Stage<'_>) -> anyhow::Result<()> {
         same("the handler's trace", &began["trace_id"], &json!(trace))?;
     }
     driver.ask(send("orders", "untraced"))?;
-    same("headers outside a span", &driver.event("began", "untraced")?["headers"], &json!({}))?;
+    let mut headers = driver.event("began", "untraced")?["headers"].take();
+    // In a driver with a tracer provider, the producer span begins a trace of its own.
+    let own = headers.as_object_mut().and_then(|headers| headers.remove("traceparent")).unwrap_or_default();
+    let has_leaked = ["a1", "b2"].iter().any(|byte| own.as_str().is_some_and(|own| own.contains(&byte.repeat(16))));
+    ensure!(!has_leaked, "expected none of the earlier traces outside a span, but got {own}");
+    same("other headers outside a span", headers, json!({}))?;
     judge.step_is(("order", "o-1"), "cook", SagaStepState::Done).map(drop)
 }
