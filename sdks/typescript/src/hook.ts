@@ -20,7 +20,10 @@ export interface Outgoing {
 
 /** Code that runs around the sends and the handlers of a client. Give it to the client in `hooks`. */
 export interface Hook {
-  /** Runs around a call, with all its retries. It must call `next` once, or throw. It cannot hide the call's failure. */
+  /**
+   * Runs around a call, with all its retries. It must call `next` once, or throw. It cannot hide the call's failure. If it throws
+   * after a direct call has taken effect, that is only logged.
+   */
   send?(outgoing: Outgoing, next: () => Promise<void>): void | Promise<void>;
   /**
    * Runs around a handler, outside the inbox's transaction. It settles the message as a handler does, by returning or throwing.
@@ -34,11 +37,15 @@ export type Planned = Omit<Outgoing, "headers">;
 
 const ignore = () => undefined;
 
-/** @internal Makes a call within the hooks. It gets the headers that they have added. */
+/**
+ * @internal Makes a call within the hooks. It gets the headers that they have added. If the call cannot be undone, `onLateError`
+ * gets the error of a hook that fails after it, and the call succeeds.
+ */
 export function aroundSend<T>(
   hooks: readonly Hook[],
   planned: Planned,
   call: (headers: Readonly<Record<string, string>>) => Promise<T>,
+  onLateError?: (error: unknown) => void,
 ): Promise<T> {
   const outgoing = { ...planned, headers: {} };
   const from = async (index: number): Promise<T> => {
@@ -55,7 +62,8 @@ export function aroundSend<T>(
     } catch (error) {
       // The call's own failure says whether it took effect.
       await inner;
-      throw error;
+      if (!inner || !onLateError) throw error;
+      onLateError(error);
     } finally {
       isOver = true;
     }

@@ -52,10 +52,14 @@ test("a send hook can refuse a call, but cannot skip it, repeat it or hide its f
     send(() => undefined),
     /calls next or throws/,
   );
-  await assert.rejects(
-    send((_, next) => next().then(next)),
-    /calls next once/,
-  );
+  // The first call has taken effect, so the caller must not hear that it failed.
+  const warnings: string[] = [];
+  const twice = server.client({
+    logger: { warn: (text) => warnings.push(text) },
+    hooks: [{ send: (_, next) => next().then(next) }],
+  });
+  assert.equal((await twice.queue("sends").send(1)).duplicate, false);
+  assert.match(warnings.join(), /after its send took effect: expected a hook that calls next once/);
   assert.equal((await hooked().queue("sends").counts()).ready, 1);
   const hiding: Hook["send"][] = [
     (_, next) => next().catch(() => undefined),

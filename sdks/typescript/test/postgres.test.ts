@@ -85,7 +85,8 @@ describe("an inbox in PostgreSQL", { concurrency: true }, () => {
   it("forgets old records, and those that did not end much later", async () => {
     await pool.query(`INSERT INTO ticketrail_inbox (key, state, changed_at) VALUES
       ('old a', 'done', now() - interval '31 days'), ('old b', 'done', now() - interval '29 days'),
-      ('old c', 'begun', now() - interval '31 days'), ('old d', 'begun', now() - interval '401 days')`);
+      ('old c', 'begun', now() - interval '31 days'), ('old d', 'begun', now() - interval '401 days'),
+      ('|marker', 'done', now() - interval '31 days')`);
     assert.equal(await inbox.forget(30 * 86_400_000), 2);
     assert.deepEqual(await column("SELECT key FROM ticketrail_inbox WHERE key LIKE 'old %' ORDER BY key"), ["old b", "old c"]);
   });

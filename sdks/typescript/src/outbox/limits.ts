@@ -35,10 +35,12 @@ export function checkLimits({ enqueue, publish, saga }: wire.CommitRequest, body
   }
 }
 
-function checkContent(content: wire.NewMessage | wire.NewEvent, bodyMax: number, texts: Record<string, string>): void {
+function checkContent(content: wire.NewMessage | wire.NewEvent, bodyMax: number, ids: Record<string, string>): void {
   const { body, contentType, type, tags, headers } = content;
   checkSize("body", body, bodyMax);
-  for (const [field, text] of Object.entries({ content_type: contentType, type, ...texts })) checkSize(field, text, FIELD_MAX);
+  checkSize("content_type", contentType, FIELD_MAX);
+  checkSize("type", type, FIELD_MAX);
+  for (const [field, id] of Object.entries(ids)) if (id !== "") checkId(field, id, FIELD_MAX);
   if (Object.keys(tags).length > TAGS_MAX || "" in tags) refuse("tags", `at most ${TAGS_MAX}, each with a key`);
   for (const text of Object.entries(tags).flat()) checkSize("tags", text, FIELD_MAX);
   checkHeaders(headers);

@@ -83,11 +83,11 @@ export class PostgresInbox<Db = PostgresConnection> {
   /**
    * Deletes the records that changed last more than `keepMs` ago, and returns their number. Call it once a day or so. Make
    * `keepMs` longer than the longest saga, such as 30 days. Records of calls that did not end are kept for at least 400 days.
-   * Processed markers count as records.
+   * It leaves processed markers alone.
    */
   async forget(keepMs: number): Promise<number> {
     const sql =
-      "DELETE FROM ticketrail_inbox WHERE changed_at < now() - make_interval(secs => $1) AND " +
+      "DELETE FROM ticketrail_inbox WHERE key NOT LIKE '|%' AND changed_at < now() - make_interval(secs => $1) AND " +
       "(state IN ('failed', 'done', 'undone') OR changed_at < now() - interval '400 days')";
     const values = [inRange("keepMs", keepMs, 0, Number.MAX_SAFE_INTEGER) / 1000];
     const { rowCount } = await Transaction.run(this.#source, IDLE_MS, (transaction) => transaction.query(sql, values, Infinity));

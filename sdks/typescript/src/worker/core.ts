@@ -50,7 +50,8 @@ export class Core {
         `a direct call inside a transaction takes effect even if the transaction rolls back (${what}); use client.outbox(…)`,
       );
     }
-    return aroundSend(this.hooks, { operation, destination, count, via: "direct" }, call);
+    const onLateError = (error: unknown) => this.warn(`a hook has failed after its ${operation} took effect: ${textOf(error)}`);
+    return aroundSend(this.hooks, { operation, destination, count, via: "direct" }, call, onLateError);
   }
 
   warn(text: string): void {
