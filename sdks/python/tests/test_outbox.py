@@ -1,13 +1,16 @@
 import asyncio
 import concurrent.futures
+import re
+import uuid
 from collections.abc import Callable
 from datetime import datetime, timedelta, timezone
+from typing import Any
 
 import psycopg
 import pytest
 
 from support import ROOT, column, stats
-from ticketrail_client import AsyncClient, Client, Outbox, OutboxRow, RefusedError, _pb, schema
+from ticketrail_client import AsyncClient, Client, Commit, Outbox, OutboxRow, RefusedError, _pb, schema
 from ticketrail_client.postgres import install
 from ticketrail_client.testing import Server
 
@@ -103,6 +106,8 @@ def test_a_row_is_a_commit_with_one_part(dead_address: str) -> None:
         (lambda outbox: outbox.queue("mail").send(1, dedup_id="a\x85"), "dedup_id: "),
         (lambda outbox: outbox.topic("news").publish(1, id="a\n"), "event_id: "),
         (lambda outbox: outbox.saga("order").start("o", 1, search_keys=[""]), "search_keys: "),
+        (lambda outbox: outbox.queue("mail").send(1, available_at=datetime(2100, 1, 1)), "time zone"),
+        (lambda outbox: outbox.queue("mail").send(1, available_at=datetime.now(timezone.utc) + timedelta(367)), "available_at: "),
         (lambda outbox: outbox.saga("order").start("", 1), "id: "),
         (lambda outbox: outbox.saga("order").start("o", 1, search_keys=["a", "b", "c", "d"]), "search_keys: "),
         (lambda outbox: outbox.saga("order").start("o", 1, deadline=datetime(2100, 1, 1)), "time zone"),
@@ -115,3 +120,45 @@ def test_a_value_beyond_a_limit_writes_no_row(dead_address: str, call: Callable[
     with pytest.raises((RefusedError, ValueError), match=cause):
         call(Client(dead_address).outbox(recorder))
     assert recorder.rows == []
+
+
+@pytest.mark.parametrize("value", [0, uuid.UUID(int=7)])
+def test_an_argument_that_is_no_str_is_named(dead_address: str, value: Any) -> None:
+    client, recorder = Client(dead_address), Recorder()
+    shared: list[tuple[str, Callable[[Any], object]]] = [
+        ("`name`", lambda via: via.queue(value).send(1)),
+        ("`name`", lambda via: via.topic(value).publish(1)),
+        ("`group`", lambda via: via.queue("q").send(1, group=value)),
+        ("`dedup_id`", lambda via: via.queue("q").send(1, dedup_id=value)),
+        ("`headers['user']`", lambda via: via.queue("q").send(1, headers={"user": value})),
+        ("`id`", lambda via: via.topic("t").publish(1, id=value)),
+        ("`aggregate_id`", lambda via: via.topic("t").publish(1, aggregate_id=value)),
+        ("a key of `tags`", lambda via: via.topic("t").publish(1, tags={value: ""})),
+        ("`definition`", lambda via: via.saga(value).start("o", 1)),
+        ("`id`", lambda via: via.saga("s").start(value, 1)),
+        ("each of `search_keys`", lambda via: via.saga("s").start("o", 1, search_keys=[value])),
+        ("`step`", lambda via: via.saga("s").signal("o", value)),
+        ("`code`", lambda via: via.saga("s").signal_failure("o", "paid", value)),
+        ("`reason`", lambda via: via.saga("s").cancel("o", value)),
+    ]
+    direct: list[tuple[str, Callable[[Any], object]]] = [
+        ("`id`", lambda via: via.saga("s").get(value)),
+        ("`id`", lambda via: asyncio.run(AsyncClient(dead_address).saga("s").wait(value))),
+        ("`id`", lambda via: Commit().cancel("s", value)),
+        ("`dedup_id`", lambda via: via.queue("q").result(dedup_id=value)),
+        ("`group`", lambda via: via.schedule("s").put("@every 1h", 1, queue="q", group=value)),
+    ]
+    for via, calls in ((client, shared + direct), (client.outbox(recorder), shared)):
+        for argument, call in calls:
+            with pytest.raises(TypeError, match=re.escape(f"expected a str as {argument}, but got {type(value).__name__}")):
+                call(via)
+    assert recorder.rows == []
+
+
+def test_a_message_has_a_delay_or_a_time(client: Client, name: str) -> None:
+    queue, now = client.queue(name), datetime.now(timezone.utc)
+    with pytest.raises(TypeError, match="either a delay or available_at"):
+        queue.send(1, delay=0, available_at=now)
+    queue.send(1, available_at=now + timedelta(days=1))
+    queue.send(2, available_at=now - timedelta(days=1))
+    assert (queue.counts().delayed, queue.counts().ready) == (1, 1)

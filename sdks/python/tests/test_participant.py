@@ -136,6 +136,31 @@ def test_writes_after_a_handlers_own_rollback_are_discarded(server, client, inbo
 
 
 @pytest.mark.parametrize("goes_on", [False, True])
+def test_a_handler_that_closes_its_connection_fails(server, client, inbox, conninfo, name, goes_on, caplog):
+    define(server, name)
+    participant = client.participant(inbox)
+
+    @participant.step(name, transaction=True)
+    def step(input, call, db):
+        db.execute("INSERT INTO effects VALUES (%s)", [f"attempt {call.task.receive_count}"])
+        if call.task.receive_count == 1:
+            with contextlib.suppress(psycopg.OperationalError):
+                db.execute("SELECT pg_terminate_backend(pg_backend_pid())")
+        if call.task.receive_count < 3:
+            db.close()
+        if goes_on:
+            db.execute("SELECT 1")
+
+    with participant:
+        client.saga(name).start("1", {})
+        client.saga(name).signal("1", "b")
+        assert client.saga(name).wait("1").phase == "completed"
+    # The first attempt met an outage.
+    assert (query(conninfo, "SELECT key FROM effects"), stats(server, name)["failed"]) == ([("attempt 3",)], 1)
+    assert "ROLLED_BACK: expected a handler that leaves its connection open" in caplog.text
+
+
+@pytest.mark.parametrize("goes_on", [False, True])
 def test_a_timeout_in_a_transaction_is_no_outage(server, client, inbox, conninfo, name, goes_on, caplog):
     define(server, name)
     caplog.set_level(logging.INFO, "ticketrail_client")

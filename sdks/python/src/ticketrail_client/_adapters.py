@@ -1,13 +1,15 @@
 """Writes a row of the outbox in the transaction that a program has. It imports no library that the program has not.
 
-A transaction must have begun. Drivers would begin one by themselves, but after the caller's commit nobody would commit that.
+With psycopg and Django, a transaction must have begun. SQLAlchemy begins one at any use, even a read after a commit, so that
+would prove nothing there: instead, a row that nobody commits or rolls back is logged.
 """
 
 from __future__ import annotations
 
+import contextlib
 import inspect
 import sys
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterator
 from functools import partial
 from typing import Any, Protocol
 
@@ -18,8 +20,7 @@ _INSERT = (
 )
 _POSITIONAL = _INSERT.format(*["%s"] * 4)
 _NAMED = _INSERT.format(*(f":{column}" for column in OutboxRow._fields))
-# In `Session.info`: the inbox commits this session.
-COMMITTED_BY_INBOX = "ticketrail_inbox"
+_UNDEFINED_TABLE = "42P01"
 
 
 class OutboxAdapter(Protocol):
@@ -58,9 +59,21 @@ def _psycopg(given: Any, row: OutboxRow) -> Any:
     return cursor(connection).execute(_POSITIONAL, row, prepare=False)
 
 
+@contextlib.contextmanager
+def suggesting_migrate() -> Iterator[None]:
+    """For Django's statements on our tables. The error keeps its type and its cause."""
+    try:
+        yield
+    except Exception as error:
+        if _UNDEFINED_TABLE in (getattr(error.__cause__, "sqlstate", None), getattr(error.__cause__, "pgcode", None)):
+            advice = 'run `manage.py migrate`, with "ticketrail_client.django" in INSTALLED_APPS'
+            error.args = (f"{str(error).splitlines()[0]}; {advice}",)
+        raise
+
+
 def _django(connection: Any, row: OutboxRow) -> None:
     _require_open(connection.in_atomic_block or not connection.get_autocommit(), "transaction.atomic()")
-    with connection.cursor() as cursor:
+    with suggesting_migrate(), connection.cursor() as cursor:
         cursor.execute(_POSITIONAL, row)
 
 
@@ -71,11 +84,12 @@ def require_no_autocommit(connection: Any) -> None:
 
 
 def _sqlalchemy(given: Any, row: OutboxRow) -> None:
-    is_session = _is(given, "sqlalchemy.orm", "Session")
-    _require_open(given.in_transaction() or (is_session and given.info.get(COMMITTED_BY_INBOX)), "begin()")
-    connection = given.connection() if is_session else given
+    from ._sqlalchemy_ends import expect_commit
+
+    connection = given.connection() if _is(given, "sqlalchemy.orm", "Session") else given
     require_no_autocommit(connection)
     connection.execute(sys.modules["sqlalchemy"].text(_NAMED), row._asdict())
+    expect_commit(given, row)
 
 
 def _unknown(given: object, expected: str, other: str) -> TypeError:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 from typing import TYPE_CHECKING
 
+from . import _texts
 from ._changes import EventOptions, MessageOptions, StartOptions
 from ._rows import OutboxRow, Rows
 
@@ -37,6 +38,7 @@ class AsyncOutboxQueue:
     """A queue, from `AsyncOutbox.queue`."""
 
     def __init__(self, rows: Rows, insert: Insert, name: str) -> None:
+        _texts.require(name=name)
         self._rows, self._insert, self._name = rows, insert, name
 
     async def send(self, body: object, **options: Unpack[MessageOptions]) -> None:
@@ -49,6 +51,7 @@ class AsyncOutboxTopic:
     """A topic, from `AsyncOutbox.topic`."""
 
     def __init__(self, rows: Rows, insert: Insert, name: str) -> None:
+        _texts.require(name=name)
         self._rows, self._insert, self._name = rows, insert, name
 
     async def publish(self, body: object, **options: Unpack[EventOptions]) -> None:

@@ -7,7 +7,7 @@ from collections.abc import Awaitable, Callable
 from time import monotonic
 from typing import Any, TypeVar
 
-from . import _pb
+from . import _pb, _texts
 from ._core import Core
 from ._errors import RefusedError, item_error
 from ._results import Cancelled, Published, SagaFailure, SagaInfo, Sent, Started, phase, with_codec
@@ -60,6 +60,7 @@ async def cancel(core: Core, request: _pb.CancelSagaRequest) -> Cancelled:
 
 
 async def get(core: Core, key: _pb.SagaKey, hold: float = 0, while_status: str | None = None) -> SagaInfo:
+    _texts.require(while_status=while_status)
     saga = (await core.call(_pb.GetSagaRequest(saga=key, with_payloads=True, while_status=while_status), wait=hold)).saga
     outputs = {step.name: step.output for step in saga.steps if step.output}
     why = saga.failure

@@ -7,7 +7,7 @@ from collections.abc import Callable, Mapping, MutableMapping, Sequence
 from datetime import datetime, timedelta
 from typing import TYPE_CHECKING, ParamSpec, TypedDict
 
-from . import _bodies, _causes, _pb, _time, _trace
+from . import _bodies, _causes, _pb, _texts, _time, _trace
 from ._bodies import Codec
 from ._settings import check_keywords
 
@@ -23,6 +23,8 @@ class MessageOptions(TypedDict, total=False):
 
     delay: float | timedelta | None
     """How long until the message becomes ready."""
+    available_at: datetime | None
+    """When it becomes ready, in place of a delay. It needs a time zone, and a past time means now."""
     group: str | None
     """The messages of a group are delivered one at a time, in order."""
     dedup_id: str | None
@@ -95,8 +97,9 @@ def retry_policy(options: MessageOptions) -> _pb.RetryPolicy | None:
     )
 
 
-def search_keys(given: Sequence[str] | None) -> Sequence[str] | None:
-    return [given] if isinstance(given, str) else given
+def saga_key(definition: str, id: str, namespace: str = "") -> _pb.SagaKey:
+    _texts.require(definition=definition, id=id)
+    return _pb.SagaKey(namespace=namespace, definition=definition, id=id)
 
 
 def cut(text: str, size: int) -> str:
@@ -106,14 +109,18 @@ def cut(text: str, size: int) -> str:
 
 def message(body: object, options: MessageOptions, codec: Codec | None) -> _pb.NewMessage:
     check_keywords(options, MessageOptions)
+    _texts.require_in(options)
     data, content_type = _bodies.encode(body, codec)
-    delay = options.get("delay")
+    delay, available_at = options.get("delay"), options.get("available_at")
+    if delay is not None and available_at is not None:
+        raise TypeError("expected either a delay or available_at, but got both")
     return _pb.NewMessage(
         body=data,
         content_type=options.get("content_type") or content_type,
         type=options.get("type"),
         headers=_trace.with_span(options.get("headers")),
         delay=None if delay is None else _time.to_wire(_time.seconds("delay", delay)),
+        available_at=_time.to_timestamp("available_at", available_at),
         group=options.get("group"),
         priority=_priority(options.get("priority")),
         dedup_id=options.get("dedup_id"),
@@ -123,6 +130,7 @@ def message(body: object, options: MessageOptions, codec: Codec | None) -> _pb.N
 
 def event(body: object, options: EventOptions, codec: Codec | None) -> _pb.NewEvent:
     check_keywords(options, EventOptions)
+    _texts.require_in(options)
     data, content_type = _bodies.encode(body, codec)
     return _pb.NewEvent(
         body=data,
@@ -138,12 +146,13 @@ def event(body: object, options: EventOptions, codec: Codec | None) -> _pb.NewEv
 
 def start(key: _pb.SagaKey, input: object, options: StartOptions, codec: Codec | None) -> _pb.StartSagaRequest:
     check_keywords(options, StartOptions)
+    _texts.require_in(options)
     data, content_type = _bodies.encode(input, codec)
     return _pb.StartSagaRequest(
         saga=key,
         input=data,
         content_type=content_type,
-        search_keys=search_keys(options.get("search_keys")),
+        search_keys=_texts.search_keys(options.get("search_keys")),
         deadline=_time.to_timestamp("deadline", options.get("deadline")),
         headers=_trace.with_span(options.get("headers")),
         priority=_priority(options.get("priority")),
@@ -151,15 +160,18 @@ def start(key: _pb.SagaKey, input: object, options: StartOptions, codec: Codec |
 
 
 def signal(key: _pb.SagaKey, step: str, output: object, codec: Codec | None) -> _pb.CompleteStepRequest:
+    _texts.require(step=step)
     return _pb.CompleteStepRequest(saga=key, step=step, output=_bodies.encode_output(output, codec))
 
 
 def signal_failure(key: _pb.SagaKey, step: str, code: str, text: str, *, cuts: bool = True) -> _pb.CompleteStepRequest:
+    _texts.require(step=step, code=code, text=text)
     failure = _pb.StepFailure(code=cut(code, 256), text=cut(text, 512)) if cuts else _pb.StepFailure(code=code, text=text)
     return _pb.CompleteStepRequest(saga=key, step=step, failure=failure)
 
 
 def cancel(key: _pb.SagaKey, reason: str, *, cuts: bool = True) -> _pb.CancelSagaRequest:
+    _texts.require(reason=reason)
     return _pb.CancelSagaRequest(saga=key, reason=cut(reason, 512) if cuts else reason)
 
 
@@ -208,41 +220,39 @@ class Commit:
     @_encodes
     def enqueue(self, queue: str, body: object, **options: Unpack[MessageOptions]) -> Commit:
         """Sends a message, as `Queue.send` does."""
+        _texts.require(queue=queue)
         self._parts.enqueue.append(_pb.Enqueue(queue=queue, message=message(body, options, self._codec)))
         return self._note_span(options.get("headers"))
 
     @_encodes
     def publish(self, topic: str, body: object, **options: Unpack[EventOptions]) -> Commit:
         """Publishes an event, as `Topic.publish` does."""
+        _texts.require(topic=topic)
         self._parts.publish.append(_pb.Publish(topic=topic, event=event(body, options, self._codec)))
         return self._note_span(options.get("headers"))
 
     @_encodes
     def start(self, definition: str, id: str, input: object, **options: Unpack[StartOptions]) -> Commit:
         """Starts a saga, as `Saga.start` does."""
-        self._parts.saga.append(_pb.SagaPart(start=start(_pb.SagaKey(definition=definition, id=id), input, options, self._codec)))
+        self._parts.saga.append(_pb.SagaPart(start=start(saga_key(definition, id), input, options, self._codec)))
         return self._note_span(options.get("headers"))
 
     @_encodes
     def signal(self, definition: str, id: str, step: str, output: object = None) -> Commit:
         """Completes a step that no worker has, as `Saga.signal` does."""
-        self._parts.saga.append(
-            _pb.SagaPart(complete=signal(_pb.SagaKey(definition=definition, id=id), step, output, self._codec))
-        )
+        self._parts.saga.append(_pb.SagaPart(complete=signal(saga_key(definition, id), step, output, self._codec)))
         return self
 
     @_encodes
     def signal_failure(self, definition: str, id: str, step: str, code: str, text: str = "") -> Commit:
         """Fails a step that no worker has, as `Saga.signal_failure` does."""
-        self._parts.saga.append(
-            _pb.SagaPart(complete=signal_failure(_pb.SagaKey(definition=definition, id=id), step, code, text))
-        )
+        self._parts.saga.append(_pb.SagaPart(complete=signal_failure(saga_key(definition, id), step, code, text)))
         return self
 
     @_encodes
     def cancel(self, definition: str, id: str, reason: str = "") -> Commit:
         """Cancels a saga, as `Saga.cancel` does."""
-        self._parts.saga.append(_pb.SagaPart(cancel=cancel(_pb.SagaKey(definition=definition, id=id), reason)))
+        self._parts.saga.append(_pb.SagaPart(cancel=cancel(saga_key(definition, id), reason)))
         return self
 
     def _note_span(self, headers: Mapping[str, str] | None) -> Commit:

@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable, Sequence
 from datetime import timedelta
 from typing import TYPE_CHECKING
 
-from . import _adapters, _calls, _io, _limits, _messages, _pb, _schedules, _time
+from . import _adapters, _calls, _changes, _io, _limits, _messages, _pb, _schedules, _texts, _time
 from ._changes import Commit, EventOptions, MessageOptions, StartOptions
 from ._core import Core
 from ._errors import RefusedError
@@ -85,6 +85,7 @@ class Queue:
     """A queue, from `Client.queue`."""
 
     def __init__(self, core: Core, name: str) -> None:
+        _texts.require(name=name)
         self._core = core
         self.name = name
 
@@ -129,6 +130,7 @@ class Topic:
     """A topic, from `Client.topic`."""
 
     def __init__(self, core: Core, name: str) -> None:
+        _texts.require(name=name)
         self._core = core
         self.name = name
 
@@ -142,11 +144,12 @@ class Saga:
     """The sagas of one definition, from `Client.saga`."""
 
     def __init__(self, core: Core, definition: str) -> None:
+        _texts.require(definition=definition)
         self._core = core
         self.definition = definition
 
     def _key(self, id: str) -> _pb.SagaKey:
-        return _pb.SagaKey(namespace=self._core.namespace, definition=self.definition, id=id)
+        return _changes.saga_key(self.definition, id, self._core.namespace)
 
     def start(self, id: str, input: object, **options: Unpack[StartOptions]) -> Started:
         """Starts a saga. A second start with the same id and input does nothing."""

@@ -71,6 +71,8 @@ def message(queue: str, new: _pb.NewMessage, body_bytes: int) -> None:
     _sizes(body_bytes, body=new.body)
     _sizes(_FIELD, content_type=new.content_type, type=new.type)
     _ids(0, _FIELD, group=new.group, dedup_id=new.dedup_id)
+    if new.HasField("available_at") and new.available_at.seconds - time.time() > _time.LONGEST_DELAY:
+        raise _refused("available_at", "a time at most 366 days ahead", _time.from_timestamp(new.available_at).isoformat())
     _headers(new.headers)
 
 

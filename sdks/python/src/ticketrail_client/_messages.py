@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from datetime import timedelta
 
-from . import _calls, _pb, _time
+from . import _calls, _pb, _texts, _time
 from ._core import Core
 from ._results import Failure, MessageResult, QueueCounts, with_codec
 
@@ -13,6 +13,7 @@ _REASONS = {3: "expired", 4: "group", 5: "held"}
 
 
 def named(queue: str, id: str | None, dedup_id: str | None) -> _pb.MessageRef:
+    _texts.require(id=id, dedup_id=dedup_id)
     if bool(id) == bool(dedup_id):
         raise TypeError(f"expected either a message's id or its dedup_id, but got {'both' if id else 'neither'}")
     return _pb.MessageRef(message_id=id) if id else _pb.MessageRef(dedup=_pb.DedupRef(queue=queue, dedup_id=dedup_id))

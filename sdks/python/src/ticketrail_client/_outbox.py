@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
+from . import _texts
 from ._changes import EventOptions, MessageOptions, StartOptions
 from ._rows import OutboxRow, Rows
 
@@ -18,6 +19,7 @@ class Outbox:
     """Calls that take effect if and only if a transaction commits. It comes from `Client.outbox`.
 
     A value beyond the server's limits raises `RefusedError` or ValueError, and a transaction that is not open RuntimeError.
+    SQLAlchemy begins one by itself; a warning is logged if that is closed without a commit or a rollback.
     The database's errors are those of your driver.
     """
 
@@ -41,6 +43,7 @@ class OutboxQueue:
     """A queue, from `Outbox.queue`."""
 
     def __init__(self, rows: Rows, insert: Insert, name: str) -> None:
+        _texts.require(name=name)
         self._rows, self._insert, self._name = rows, insert, name
 
     def send(self, body: object, **options: Unpack[MessageOptions]) -> None:
@@ -53,6 +56,7 @@ class OutboxTopic:
     """A topic, from `Outbox.topic`."""
 
     def __init__(self, rows: Rows, insert: Insert, name: str) -> None:
+        _texts.require(name=name)
         self._rows, self._insert, self._name = rows, insert, name
 
     def publish(self, body: object, **options: Unpack[EventOptions]) -> None:

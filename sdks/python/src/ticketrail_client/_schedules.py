@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from datetime import datetime
 from typing import TYPE_CHECKING, Literal, TypedDict
 
-from . import _bodies, _changes, _io, _pb, _time
+from . import _bodies, _changes, _io, _pb, _texts, _time
 from ._core import Core
 from ._settings import check_keywords
 
@@ -86,6 +86,8 @@ class Triggered:
 
 def _settings(core: Core, expression: str, body: object, options: ScheduleOptions) -> _pb.ScheduleSettings:
     check_keywords(options, ScheduleOptions)
+    _texts.require(expression=expression)
+    _texts.require_in(options)
     given = {name for name, value in options.items() if value is not None}
     if len(targets := given & _KEYWORDS.keys()) != 1:
         raise TypeError(f"expected exactly one of the keywords queue, topic and saga, but got {len(targets)}")
@@ -121,7 +123,7 @@ def _settings(core: Core, expression: str, body: object, options: ScheduleOption
         event = _pb.NewEvent(body=data, content_type=content_type, type=kind, headers=headers)
         settings.publish.CopyFrom(_pb.Publish(topic=options["topic"], event=event))
     else:
-        keys = _changes.search_keys(options.get("search_keys"))
+        keys = _texts.search_keys(options.get("search_keys"))
         settings.saga.CopyFrom(
             _pb.ScheduledSaga(definition=options["saga"], input=data, content_type=content_type, search_keys=keys)
         )
@@ -153,6 +155,7 @@ class _Calls:
     """The coroutines run on the I/O thread."""
 
     def __init__(self, core: Core, name: str) -> None:
+        _texts.require(name=name)
         self._core, self._namespace, self._name = core, core.namespace, name
 
     async def put(self, settings: _pb.ScheduleSettings) -> bool:
@@ -163,6 +166,7 @@ class _Calls:
         return _info((await self._core.call(_pb.GetScheduleRequest(namespace=self._namespace, schedule=self._name))).schedule)
 
     async def pause(self, reason: str, until: datetime | None) -> None:
+        _texts.require(reason=reason)
         pause = _pb.Pause(reason=reason, until=_time.to_timestamp("until", until))
         await self._core.call(_pb.PauseScheduleRequest(namespace=self._namespace, schedule=self._name, pause=pause))
 

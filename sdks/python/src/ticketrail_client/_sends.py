@@ -52,7 +52,7 @@ class Sends:
 
     def _key(self, definition: str, id: str) -> _pb.SagaKey:
         # A row is a commit, which names the namespace for its part.
-        return _pb.SagaKey(namespace=self._namespace if self._via == "direct" else "", definition=definition, id=id)
+        return _changes.saga_key(definition, id, self._namespace if self._via == "direct" else "")
 
     def message(self, queue: str, body: object, options: MessageOptions) -> AbstractContextManager[_pb.NewMessage]:
         return self._hooked("send", queue, lambda: _changes.message(body, options, self._codec), _own_headers)

@@ -56,6 +56,14 @@ def outage(error: Exception) -> TaskError:
     return DependencyUnavailableError(f"expected the inbox to answer, but {error}")
 
 
+def _closed() -> TaskError:
+    return RetryError(
+        "ROLLED_BACK",
+        "expected a handler that leaves its connection open, but it has closed it, and its changes are rolled back; "
+        "remove the call that closes it, such as `close()` or Django's `close_old_connections()`",
+    )
+
+
 def _escape(key: str) -> str:
     """As Rust's `escape_default`. No namespace has a backslash, so this is no other step's key."""
     return "\\" + "".join(_ESCAPES.get(c) or (c if " " <= c <= "~" else f"\\u{{{ord(c):x}}}") for c in key)
@@ -77,6 +85,7 @@ class Transaction(abc.ABC):
     # The driver's own connection.
     raw: Any = None
     met_outage = False
+    _closed_by_handler = False
 
     def __init__(self, idle: float) -> None:
         """PostgreSQL ends the transaction after `idle`: a worker that stands still must not lock a record for ever."""
@@ -91,6 +100,13 @@ class Transaction(abc.ABC):
     @abc.abstractmethod
     def is_broken(self) -> bool:
         """Whether the connection is lost."""
+
+    @abc.abstractmethod
+    def is_closed(self) -> bool:
+        """Whether the program has closed the connection, which was not lost before that."""
+
+    def require_nothing_discarded(self) -> None:  # noqa: B027
+        """Raises if the handler has had an ORM discard changes, in a way that leaves the transaction open."""
 
     def flush(self) -> object:
         """Writes what an ORM still holds after the handler. It may return an awaitable."""
@@ -146,8 +162,12 @@ class Transaction(abc.ABC):
         await self.run(_OPEN_GUARD)
         with self._as_handler():
             result = await handler()
+        if self._closed_by_handler:
+            raise _closed()
         # Before the flush, which some drivers would commit at once if the handler had ended the transaction.
         await self.run(_CLOSE_GUARD)
+        # Only now: a handler may have rolled back because of an outage.
+        self.require_nothing_discarded()
         with self._as_handler():
             await resolved(self.flush())
         return result
@@ -160,10 +180,16 @@ class Transaction(abc.ABC):
             with _dual_write.inbox_transaction():
                 yield
         except Exception as error:
-            if not isinstance(error, TaskError) and self._note_outage(error):
+            if isinstance(error, TaskError):
+                raise
+            if self.is_closed():
+                if isinstance(error, self.errors) or isinstance(error.__cause__, self.errors):
+                    raise _closed() from error
+            elif self._note_outage(error):
                 raise outage(error) from error
             raise
         finally:
+            self._closed_by_handler = self.is_closed()
             watchdog.cancel()
 
     async def commit(self, action: Callable[[], object]) -> None:
@@ -185,6 +211,8 @@ class Transaction(abc.ABC):
         try:
             return await resolved(action())
         except self.errors as error:
+            if self._closed_by_handler:
+                raise _closed() from error
             self._note_outage(error)
             raise self._spoiled(error) or outage(error) from error
         finally:
@@ -198,7 +226,9 @@ class Transaction(abc.ABC):
         await asyncio.sleep(limit)
         # The connection may have been closed meanwhile, and each driver has its own error for that.
         with contextlib.suppress(Exception):
-            self.hang_up()
+            # After a handler's `close`, a pool may have lent it to someone else.
+            if not self.is_closed():
+                self.hang_up()
 
     async def _storable(self, key: str) -> str:
         """The key as it is stored: with escapes, if the encoding of the database lacks one of its characters."""

@@ -182,3 +182,6 @@ class _Transaction(Transaction):
 
     def is_broken(self) -> bool:
         return bool(self.raw.broken)
+
+    def is_closed(self) -> bool:
+        return bool(self.raw.closed and not self.raw.broken)

@@ -13,18 +13,29 @@ from typing import Any
 from sqlalchemy import exc, text
 from sqlalchemy.orm import sessionmaker
 
-from . import _adapters, _io
+from . import _adapters, _io, _sqlalchemy_ends
+from ._errors import RetryError
 from ._sql_inbox import KEEP_MARKERS, SqlInbox
 from ._sql_transaction import IN_FAILED_TRANSACTION, SILENCE, Transaction, outage, resolved
 
 __all__ = ["SQLAlchemyInbox"]
+
+# The transaction holds the lock of its own id, and so does each open savepoint in which something was written.
+_HAS_WRITTEN = "SELECT count(*) > 1 FROM pg_locks WHERE locktype = 'transactionid' AND pid = pg_backend_pid()"
+_DISCARDED = {
+    "rollback": "expected a handler that keeps its changes, but its session was rolled back; "
+    "put a statement that may fail into `begin_nested()`",
+    "close": "expected a handler that keeps its changes, but it has closed its session before a commit, which discards them; "
+    "remove `close()` or `with db`, or commit first",
+}
 
 
 class SQLAlchemyInbox(SqlInbox):
     """The inbox in the database of a `sessionmaker`, or of an `async_sessionmaker` for `async def` handlers.
 
     A handler in its transaction gets a session as `db`, which is committed with the inbox's record after the handler returns.
-    The session's own `commit` and `rollback` only end a savepoint. Processed markers are kept for `keep_markers`.
+    The session's own `commit` only ends a savepoint. Its `rollback`, or a `close` that discards changes, fails the attempt with
+    `ROLLED_BACK`. Processed markers are kept for `keep_markers`.
     """
 
     def __init__(self, sessions: Any, *, keep_markers: float | timedelta = KEEP_MARKERS) -> None:
@@ -56,7 +67,7 @@ class SQLAlchemyInbox(SqlInbox):
             yield db
             await db.commit(connection.commit)
         finally:
-            session.info.pop(_adapters.COMMITTED_BY_INBOX, None)
+            db.stop_watching()
             if db.met_outage:
                 # It may lead to a former primary, which is read-only now.
                 await db.roll_back(connection.invalidate)
@@ -74,13 +85,49 @@ class _Transaction(Transaction):
         self._blocking = connection.sync_connection if is_async else connection
         self._loop = asyncio.get_running_loop() if is_async else None
         self.raw = self._blocking.connection.driver_connection
+        self._session = session.sync_session if is_async else session
+        self._is_watching = True
+        self._is_invalidated = self._closes_clean = False
+        self._discarded_by: str | None = None
 
     async def begin(self) -> None:
         _adapters.require_no_autocommit(self._blocking)
         if self.db.get_bind() is not self._blocking:
             raise TypeError("expected a session that uses the connection which it is given, but its `get_bind` chooses another")
-        self.db.info[_adapters.COMMITTED_BY_INBOX] = True
+        _sqlalchemy_ends.leave_to_inbox(self._session)
+        _sqlalchemy_ends.leave_to_inbox(self._blocking)
+        _sqlalchemy_ends.on_end(self._session, self._after_end)
+        _sqlalchemy_ends.before(self._session, "close", self._before_close)
+        _sqlalchemy_ends.before(self._blocking, "invalidate", self._before_invalidate)
         await self.execute(self.settings, None)
+
+    def stop_watching(self) -> None:
+        self._is_watching = False
+        # A handler may have kept it.
+        _sqlalchemy_ends.take_from_inbox(self._session)
+
+    def _before_close(self) -> None:
+        """A session that has only read since its last commit, as for a `refresh`, loses nothing."""
+        session = self._session
+        if not self._is_watching or not session.in_transaction() or session.new or session.dirty or session.deleted:
+            return
+        # Such an error comes again when the inbox goes on, or else the close counts as a loss.
+        with contextlib.suppress(*self.errors):
+            self._closes_clean = not (self._blocking.in_nested_transaction() and self._blocking.scalar(text(_HAS_WRITTEN)))
+
+    def _after_end(self, end: _sqlalchemy_ends.End) -> None:
+        if end == "rollback" or (end == "close" and not self._closes_clean):
+            self._discarded_by = self._discarded_by or end
+        self._closes_clean = False
+
+    def _before_invalidate(self, exception: BaseException | None = None) -> None:
+        # SQLAlchemy gives the exception when it finds the connection lost.
+        if self._is_watching and exception is None and not self._blocking.invalidated:
+            self._is_invalidated = True
+
+    def require_nothing_discarded(self) -> None:
+        if self._discarded_by:
+            raise RetryError("ROLLED_BACK", _DISCARDED[self._discarded_by])
 
     async def execute(self, sql: str, values: Sequence[object] | None) -> Any:
         numbers = itertools.count()
@@ -91,13 +138,19 @@ class _Transaction(Transaction):
     def is_broken(self) -> bool:
         return bool(self._blocking.invalidated)
 
+    def is_closed(self) -> bool:
+        if self._blocking.invalidated:
+            return self._is_invalidated
+        return bool(self._blocking.closed or not self._blocking.connection.is_valid)
+
     def sqlstate(self, error: BaseException | None) -> str:
         # SQLAlchemy refuses by itself to go on in a transaction that has failed.
         is_spoiled = isinstance(error, exc.InvalidRequestError) and not self.is_broken()
         return IN_FAILED_TRANSACTION if is_spoiled else super().sqlstate(error)
 
     def flush(self) -> object:
-        return self.db.commit()
+        # With `close_resets_only=False`, a closed session refuses even an empty commit.
+        return self.db.commit() if self._session.in_transaction() else None
 
     def hang_up(self) -> None:
         if self._loop is not None and hasattr(self.raw, "terminate"):

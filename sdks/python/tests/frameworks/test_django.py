@@ -6,11 +6,11 @@ from typing import Any
 import pytest
 from django.core import checks
 from django.core.exceptions import ImproperlyConfigured
-from django.db import IntegrityError, connection, transaction
+from django.db import IntegrityError, OperationalError, ProgrammingError, close_old_connections, connection, transaction
 
 from shop.models import LedgerEntry, Order
 from support import stats, until
-from ticketrail_client import AsyncClient, Hook, Outgoing, PermanentError, RetryError, Task, _dual_write
+from ticketrail_client import AsyncClient, Call, Hook, Outgoing, PermanentError, RetryError, Task, _dual_write
 from ticketrail_client.django import DjangoInbox, get_client, outbox
 from ticketrail_client.django.testing import running_server
 from ticketrail_client.testing import Server
@@ -108,6 +108,51 @@ def test_a_lost_connection_counts_no_failure(node: Server, reuse_threads: bool) 
 
     assert handled(handle, concurrency=1, reuse_threads=reuse_threads).failure is None
     assert (kinds(), stats(node, "jobs")["failed"]) == (["attempt 2"], 0)
+
+
+@pytest.mark.parametrize("goes_on", [False, True])
+@pytest.mark.parametrize("close", [lambda: connection.close(), close_old_connections])
+def test_a_handler_that_closes_its_connection_fails(node: Server, close: Callable[[], None], goes_on: bool) -> None:
+    def handle(body: object) -> None:
+        LedgerEntry.objects.create(kind="lost")
+        close()
+        if goes_on:
+            LedgerEntry.objects.create(kind="lost too")
+
+    failure = handled(handle).failure
+    assert (failure.code, kinds()) == ("ROLLED_BACK", [])
+    assert "close_old_connections" in failure.text
+
+
+def test_a_step_counts_a_close_but_not_one_after_an_outage(node: Server) -> None:
+    def step(input: object, call: Call) -> None:
+        LedgerEntry.objects.create(kind=f"attempt {call.task.receive_count}")
+        if call.task.receive_count == 1:
+            with contextlib.suppress(OperationalError):
+                runs("SELECT pg_terminate_backend(pg_backend_pid())")()
+        if call.task.receive_count < 3:
+            close_old_connections()
+
+    node.apply("saga: s\ndeadline: 1h\nsteps: [{ name: a, queue: steps, retry: { backoff_base: 1ms } }]")
+    participant = get_client().participant(DjangoInbox(), concurrency=1, reuse_threads=True)
+    participant.step("steps", transaction=True)(step)
+    with participant:
+        get_client().saga("s").start("1", {})
+        assert get_client().saga("s").wait("1").phase == "completed"
+    assert (kinds(), stats(node, "steps")["failed"]) == (["attempt 3"], 1)
+
+
+def test_a_missing_table_suggests_migrate(transactional_db: None) -> None:
+    runs("SET search_path = nowhere")()
+    try:
+        with pytest.raises(ProgrammingError, match=r"ticketrail_outbox.*manage\.py migrate"), transaction.atomic():
+            outbox().queue("mail").send(1)
+        with pytest.raises(ProgrammingError, match=r"ticketrail_inbox.*manage\.py migrate"):
+            DjangoInbox().forget(0)
+        with pytest.raises(ProgrammingError, match=r"manage\.py migrate"), running_server():
+            pass
+    finally:
+        runs("RESET search_path")()
 
 
 def test_a_handlers_connection_is_closed_with_its_thread(node: Server) -> None:

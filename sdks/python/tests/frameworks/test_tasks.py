@@ -62,6 +62,16 @@ def test_a_task_runs_if_its_transaction_commits(node: Server) -> None:
     assert get_client().queue("default").result(dedup_id=enqueued.id).output() == "aa"
 
 
+@pytest.mark.parametrize("use_tz", [True, False])
+def test_run_after_is_a_time_on_the_nodes_clock(node: Server, settings: Any, use_tz: bool) -> None:
+    settings.USE_TZ = use_tz
+    node.advance(timedelta(days=1))
+    note.using(run_after=timezone.now() + timedelta(hours=12)).enqueue("past")
+    note.using(run_after=timezone.now() + timedelta(hours=26)).enqueue("soon")
+    assert kinds_after(node, hours=1) == ["past"]
+    assert kinds_after(node, hours=2) == ["past", "soon"]
+
+
 def test_a_task_can_run_in_one_transaction_with_its_marker(node: Server) -> None:
     finished = []
 

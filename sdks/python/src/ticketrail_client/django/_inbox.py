@@ -10,6 +10,7 @@ from typing import Any
 
 from django.db import Error, connections, transaction
 
+from .._adapters import suggesting_migrate
 from .._core import log
 from .._sql_inbox import KEEP_MARKERS, SqlInbox
 from .._sql_transaction import IN_FAILED_TRANSACTION, Transaction
@@ -72,12 +73,17 @@ class _Transaction(Transaction):
         self.raw = self.db.connection
 
     async def execute(self, sql: str, values: Sequence[object] | None) -> Any:
-        with self.db.cursor() as cursor:
+        with suggesting_migrate(), self.db.cursor() as cursor:
             cursor.execute(sql, values)
             return cursor.fetchone() if cursor.description else None
 
     def is_broken(self) -> bool:
         return self.raw is None or bool(self.raw.closed)
+
+    def is_closed(self) -> bool:
+        is_given_up = self.db.closed_in_transaction or self.db.connection is not self.raw
+        # psycopg2 does not remember that a closed connection was lost before.
+        return is_given_up and not getattr(self.raw, "broken", False)
 
     def sqlstate(self, error: BaseException | None) -> str:
         # Django refuses by itself to go on in a transaction that it will roll back.

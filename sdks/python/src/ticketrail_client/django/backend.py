@@ -74,7 +74,8 @@ class TaskBackend(_BaseTaskBackend):
         fields = {"id": result.id, "task": task.module_path, "args": result.args, "kwargs": result.kwargs}
         # As bytes, because Django's tasks are JSON whatever codec the client has.
         body, content_type = _bodies.encode({**fields, "priority": task.priority, "enqueued_at": now})
-        delay = None if task.run_after is None else max(0, task.run_after.timestamp() - now.timestamp())
+        # Without USE_TZ it is naive, and in the process's time zone.
+        available_at = None if task.run_after is None else task.run_after.astimezone()
         with transaction.atomic(using=database()):
             outbox().queue(task.queue_name).send(
                 body,
@@ -82,7 +83,7 @@ class TaskBackend(_BaseTaskBackend):
                 type=task.module_path,
                 dedup_id=result.id,
                 priority=_priority(task.priority),
-                delay=delay,
+                available_at=available_at,
             )
         _signals.task_enqueued.send(type(self), task_result=result)
         return result

@@ -12,6 +12,7 @@ from django.core import mail
 from django.db import connections
 from django.test import override_settings
 
+from .._adapters import suggesting_migrate
 from .._worker import Worker
 from ..testing import Server, _isolated
 from . import _workers
@@ -48,7 +49,7 @@ def running_server(*definitions: str | os.PathLike[str], workers: bool = True) -
             "expected a test that commits, but it is inside a transaction, whose rows the relay and the workers cannot see; "
             "use TransactionTestCase, or django_db(transaction=True)"
         )
-    with connection.cursor() as cursor:
+    with suggesting_migrate(), connection.cursor() as cursor:
         cursor.execute("DELETE FROM ticketrail_outbox; DELETE FROM ticketrail_inbox")
     with contextlib.ExitStack() as running:
         server = running.enter_context(Server(database_url=_url(connection)))
