@@ -5,7 +5,7 @@ import { existsSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
 
 import { context, isSpanContextValid, trace } from "@opentelemetry/api";
-import { TaskError, withCommit, type Call, type Client, type Task } from "@ticketrail/client";
+import { progressOf, TaskError, withCommit, type Call, type Client, type Task } from "@ticketrail/client";
 
 import { block, commitOf, print, type Input, type Script } from "./protocol.js";
 
@@ -40,13 +40,13 @@ export async function follow(client: Client, input: Input, task: Task, more?: { 
     headers: task.headers,
     trace_id: traceId,
     inherited: stored.getStore() ?? null,
-    progress: task.earlierProgress() ?? null,
+    progress: progressOf(task).earlier() ?? null,
     ...more,
   });
   stored.enterWith(key);
   if (effect) await effect(script.sql);
   if (script.direct !== undefined) await client.queue(script.direct).send({ key });
-  if (script.progress !== undefined) task.reportProgress(script.progress);
+  if (script.progress !== undefined) progressOf(task).report(script.progress);
   let wasTold = false;
   while (script.gate !== undefined && !existsSync(script.gate)) {
     if (script.waits === "blocking") {

@@ -18,5 +18,6 @@ export type { OrmTransaction, PostgresConnection, PostgresInboxOptions, Postgres
 export type { PauseOptions, Schedule, ScheduleInfo, ScheduleSettings, ScheduleTarget, Triggered } from "./schedule.js";
 export type { CallOptions, ClientOptions, Logger } from "./settings.js";
 export type { EventOptions, Published, Topic } from "./topic.js";
+export { progressOf, type Progress } from "./worker/progress.js";
 export { stopSignal, TaskError } from "./worker/task.js";
 export type { EventHeader, Handler, SagaKey, SagaStep, Task, WorkerOptions, WorkerState } from "./worker/task.js";

@@ -1,16 +1,16 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
-import type { Task } from "@ticketrail/client";
+import { progressOf, type Task } from "@ticketrail/client";
 import { runHandler } from "@ticketrail/client/testing";
 
 import { stackTraceOf } from "../src/worker/stack.js";
 
 test("a handler's progress is checked, and goes on from the earlier one", async () => {
-  const count = (_: unknown, task: Task) => task.reportProgress((task.earlierProgress<number>() ?? 0) + 1);
+  const count = (_: unknown, task: Task) => progressOf(task).report((progressOf(task).earlier<number>() ?? 0) + 1);
   assert.deepEqual(await runHandler(count, {}, { progress: 41 }), { verdict: "ack", progress: 42 });
   for (const progress of [undefined, new Uint8Array(), NaN, "x".repeat(1_023)]) {
-    assert.equal((await runHandler((_, task) => task.reportProgress(progress), {})).code, "PROGRESS");
+    assert.equal((await runHandler((_, task) => progressOf(task).report(progress), {})).code, "PROGRESS");
   }
 });
 

@@ -6,7 +6,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { describe, it, type TestContext } from "node:test";
 
-import { TaskError, type Task } from "@ticketrail/client";
+import { progressOf, TaskError, type Task } from "@ticketrail/client";
 import { TestServer } from "@ticketrail/client/testing";
 
 import { during, QUIET, until } from "./support.js";
@@ -27,9 +27,9 @@ describe("a test server", { concurrency: true }, () => {
     const sent = await queue.send({}, { maxAttempts: 21, backoffBaseMs: 600_000, backoffCapMs: 3_600_000 });
     let attempts = 0;
     const handler = (_: unknown, task: Task) => {
-      task.reportProgress((task.earlierProgress<number>() ?? 0) + 1);
+      progressOf(task).report((progressOf(task).earlier<number>() ?? 0) + 1);
       if (++attempts <= 20) throw TaskError.retry("DOWN", "not yet");
-      return task.earlierProgress();
+      return progressOf(task).earlier();
     };
     const result = await during(
       (signal) => queue.work(handler, { signal }),

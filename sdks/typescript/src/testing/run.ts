@@ -3,6 +3,7 @@ import { partsOf, type Commit } from "../commit.js";
 import { callOf, keyOf } from "../saga/call.js";
 import type { StepHandler } from "../saga/participant.js";
 import { Job, plainWork } from "../worker/job.js";
+import { PROGRESS, progressOf } from "../worker/progress.js";
 import type { Handler, SagaKey, Task, TaskError } from "../worker/task.js";
 
 /** What a worker would tell the server of a handler's run. */
@@ -61,12 +62,13 @@ export async function runHandler<T>(handler: Handler<T>, body: unknown, options:
   const job = new Job({ serial: 1, hasDependency: false, ...times, progress: encodeOutput(options.progress), task }, host);
   let returned: unknown;
   let reported = {};
-  const reportProgress = (progress: unknown) => {
-    job.task.reportProgress(progress);
+  const report = (progress: unknown) => {
+    progressOf(job.task).report(progress);
     reported = { progress };
   };
+  const watching = { [PROGRESS]: { ...progressOf(job.task), report } };
   const watched: Handler<T> = async (decoded, given) =>
-    (returned = await handler(decoded, { ...given, reportProgress, ...options.task }));
+    (returned = await handler(decoded, { ...given, ...watching, ...options.task }));
   const verdict = await job.run(plainWork(watched, decoderOf(options.decode)));
   if (verdict.kind === "release") throw new Error("expected a verdict of the handler, but it was interrupted");
   if (verdict.kind !== "ack") {

@@ -14,10 +14,10 @@ import { now, timers } from "../time.js";
 import { CommitRequestSchema } from "../wire.js";
 import { textWithCauses, verdictIn } from "./causes.js";
 import { logLine, originOf } from "./origin.js";
-import { decodeProgress, encodeProgress } from "./progress.js";
+import { decodeProgress, encodeProgress, PROGRESS, type TaskWithProgress } from "./progress.js";
 import type { Delivered } from "./protocol.js";
 import { stackTraceOf } from "./stack.js";
-import { TaskError, type Handler, type Task } from "./task.js";
+import { TaskError, type Handler } from "./task.js";
 import { afterWork, failureOf, OUTPUT_MAX, type Failure, type Verdict } from "./verdict.js";
 
 /** The codes of the SDK's own failures. No handler has chosen them, so they are logged. */
@@ -47,7 +47,7 @@ export interface Host {
 
 export class Job {
   readonly serial: number;
-  readonly task: Task;
+  readonly task: TaskWithProgress;
   readonly hasDependency: boolean;
   readonly firstEnqueuedAtMs: number;
   readonly host: Host;
@@ -71,8 +71,10 @@ export class Job {
         return signal();
       },
       remainingMs: () => Math.max(Math.floor(this.deadline - now()), 0),
-      reportProgress: (value) => host.report(serial, encodeProgress(value, host.codec)),
-      earlierProgress: (format) => decodeProgress(progress, format, host.codec),
+      [PROGRESS]: {
+        report: (value) => host.report(serial, encodeProgress(value, host.codec)),
+        earlier: (format) => decodeProgress(progress, format, host.codec),
+      },
     };
   }
 

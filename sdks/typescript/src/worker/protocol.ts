@@ -35,7 +35,7 @@ export interface Delivered {
   firstEnqueuedAtMs: number;
   /** That of earlier attempts; empty if there is none. */
   progress: Uint8Array;
-  task: Omit<Task, "signal" | "remainingMs" | "enqueuedAt" | "reportProgress" | "earlierProgress">;
+  task: Omit<Task, "signal" | "remainingMs" | "enqueuedAt">;
 }
 
 export type ToKeeper =

@@ -1,5 +1,3 @@
-import type { Format } from "../body.js";
-
 /** Handles one message. To return acks it, with the return value as its output; to throw retries it. See {@link TaskError}. */
 export type Handler<T> = (body: T, task: Task) => unknown;
 
@@ -37,15 +35,6 @@ export interface Task {
   readonly signal: AbortSignal;
   /** The time until the handler's timeout; `Infinity` if it has none. */
   remainingMs(): number;
-  /**
-   * Reports how far the work has come: a value of at most 1 KiB, encoded like an output. The worker sends the latest one within
-   * about a second, and with a failure or a release.
-   *
-   * @throws TaskError with the code `PROGRESS` if the value cannot be encoded, or is too large.
-   */
-  reportProgress(progress: unknown): void;
-  /** The last progress that an earlier attempt has reported. What that reported just before a crash may be missing. */
-  earlierProgress<T = unknown>(format?: Format<T>): T | undefined;
 }
 
 /** What the copy of an event says of the event. */
