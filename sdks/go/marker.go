@@ -53,7 +53,7 @@ func WorkTx[T, O any](
 		err = inbox.transact(context.WithoutCancel(ctx), settings.timeout, func(t *transaction) (err error) {
 			done, err = j.once(ctx, t, func(ctx context.Context) (outcome, error) {
 				return invoke(ctx, client, j.body, j.task, func(body T) (output O, err error) {
-					err = t.guarded(ctx, func(ctx context.Context) (err error) {
+					err = t.guarded(ctx, j.task, func(ctx context.Context) (err error) {
 						output, err = handler(ctx, body, j.task, t.tx)
 						return err
 					})

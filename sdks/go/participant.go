@@ -185,7 +185,7 @@ func bind[T, O any](c *contract, handler func(context.Context, T, *Call) (O, err
 
 func bindTx[T, O any](c *contract, t *transaction, handler func(context.Context, T, *Call, *sql.Tx) (O, error)) boundHandler {
 	return bind(c, func(ctx context.Context, body T, call *Call) (output O, err error) {
-		err = t.guarded(ctx, func(ctx context.Context) (err error) {
+		err = t.guarded(ctx, call.Task, func(ctx context.Context) (err error) {
 			output, err = handler(ctx, body, call, t.tx)
 			return err
 		})

@@ -168,7 +168,9 @@ func (c *Client) warnInTransaction(ctx context.Context, method string) {
 }
 
 // guarded runs a handler, whose context has a deadline, and makes sure that it leaves the transaction open.
-func (t *transaction) guarded(ctx context.Context, handle func(context.Context) error) error {
+func (t *transaction) guarded(ctx context.Context, task *Task, handle func(context.Context) error) error {
+	// With it, the handler would skip work that was rolled back.
+	task.Progress = nil
 	// A handler that ignores its deadline must not keep the record locked.
 	deadline, _ := ctx.Deadline()
 	defer time.AfterFunc(time.Until(deadline), func() { t.abort(context.DeadlineExceeded) }).Stop()
@@ -182,6 +184,10 @@ func (t *transaction) guarded(ctx context.Context, handle func(context.Context) 
 		return t.failed(err)
 	}
 	closed := t.exec(inboxSilence, closeGuardSQL)
+	if errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) {
+		// A driver closes the connection when the context of a statement ends. That is the handler's doing, and no outage.
+		return err
+	}
 	if t.metOutage && sqlState(closed) == "" && t.wasOnlyBusy() {
 		if err != nil && !errors.Is(err, driver.ErrBadConn) {
 			return err

@@ -33,7 +33,8 @@ type Task struct {
 	Event *EventHeader
 	// Saga is set if the message belongs to a saga.
 	Saga *SagaStep
-	// Progress is the last one that an earlier attempt has reported with [Task.ReportProgress]. It is empty if there is none.
+	// Progress is the last one that an earlier attempt has reported with [Task.ReportProgress]. It is empty if there is none,
+	// and for a handler in the inbox's transaction, because the writes of its earlier attempts were rolled back.
 	Progress Payload
 
 	progress *progress // of this attempt

@@ -157,6 +157,18 @@ func TestHandlersUseTheirDataLayerInTheTransactionOfTheMarker(t *testing.T) {
 			return nil, errors.New("a bug")
 		case what == "commits":
 			_ = tx.Commit()
+		case what == "rolls back":
+			_ = tx.Rollback()
+		case what == "runs ROLLBACK":
+			_, _ = tx.ExecContext(ctx, "ROLLBACK")
+		case what == "goes on":
+			_ = tx.Rollback()
+			return nil, orm.Create(&Effect{"late " + what}).Error
+		case what == "gives up":
+			hurried, cancel := context.WithTimeout(ctx, 100*time.Millisecond)
+			defer cancel()
+			_, err := tx.ExecContext(hurried, "SELECT pg_sleep(30)")
+			return nil, err
 		case what == "is large":
 			return ticketrail.Commit{Enqueue: []ticketrail.Enqueue{{Queue: "mail", Message: ticketrail.Message{Body: make([]byte, 1<<20)}}}}, nil
 		}
@@ -171,6 +183,7 @@ func TestHandlersUseTheirDataLayerInTheTransactionOfTheMarker(t *testing.T) {
 	}()
 	for what, want := range map[string]string{
 		"works": "3 <nil>", "fails": "(attempts): ERROR: a bug", "commits": "ROLLED_BACK", "is large": "(rejected): COMMIT",
+		"rolls back": "ROLLED_BACK", "runs ROLLBACK": "ROLLED_BACK", "goes on": sql.ErrTxDone.Error(), "gives up": "deadline exceeded",
 	} {
 		sent, err := a.client.Send(ctx, "orders", ticketrail.Message{Body: what})
 		check(t, err)
@@ -188,4 +201,59 @@ func TestHandlersUseTheirDataLayerInTheTransactionOfTheMarker(t *testing.T) {
 	}
 	stop()
 	check(t, <-ended)
+}
+
+func TestAHandlerInTheTransactionGetsNoEarlierProgress(t *testing.T) {
+	a := startApplication(t)
+	a.server.Apply(`
+queues: { pages: { outcome_retention: 1h } }
+sagas: { book: { deadline: 1h, steps: [{ name: print, queue: print, undo: pulp }, { name: bind, queue: bind }] } }`)
+	// Its first attempt fails after one of two pages.
+	resume := func(ctx context.Context, _ string, task *ticketrail.Task, tx *sql.Tx) (any, error) {
+		var done int
+		if err := task.Progress.Decode(&done); err != nil {
+			return nil, err
+		}
+		for page := done + 1; page <= 2; page++ {
+			_, err := tx.ExecContext(ctx, "INSERT INTO effects VALUES ($1)", fmt.Sprint(task.Queue, page))
+			if err := errors.Join(err, task.ReportProgress(page)); err != nil {
+				return nil, err
+			}
+			if task.Failures == 0 {
+				return nil, ticketrail.Retry("JAM", errors.New("the paper is stuck")).After(time.Millisecond)
+			}
+		}
+		return nil, nil
+	}
+	step := func(ctx context.Context, body string, call *ticketrail.Call, tx *sql.Tx) (any, error) {
+		return resume(ctx, body, call.Task, tx)
+	}
+	inbox := ticketrail.NewPostgresInbox(a.db)
+	p := ticketrail.NewParticipant(a.client, inbox)
+	ticketrail.StepTx(p, "print", step)
+	ticketrail.UndoTx(p, "pulp", step)
+	ticketrail.Step(p, "bind", func(context.Context, string, *ticketrail.Call) (any, error) {
+		return nil, ticketrail.Permanent("NO_GLUE", errors.New("there is no glue"))
+	})
+	ctx, stop := context.WithCancel(a.ctx)
+	defer stop()
+	ended := make(chan error, 2)
+	go func() { ended <- p.Run(ctx) }()
+	go func() { ended <- ticketrail.WorkTx(ctx, a.client, inbox, "pages", resume) }()
+
+	sent, err := a.client.Send(ctx, "pages", ticketrail.Message{Body: "a"})
+	check(t, err)
+	_, err = a.client.StartSaga(ctx, ticketrail.Start{Definition: "book", ID: "b-1", Input: "a"})
+	check(t, err)
+	_, err = a.client.WaitResult(ctx, ticketrail.ByID(sent.ID))
+	check(t, err)
+	_, err = a.client.WaitSaga(ctx, "book", "b-1")
+	check(t, err)
+	var got string
+	check(t, a.db.QueryRowContext(ctx, "SELECT string_agg(what, ' ' ORDER BY what) FROM effects").Scan(&got))
+	if want := "pages1 pages2 print1 print2 pulp1 pulp2"; got != want {
+		t.Errorf("expected %s, but got %s", want, got)
+	}
+	stop()
+	check(t, errors.Join(<-ended, <-ended))
 }
