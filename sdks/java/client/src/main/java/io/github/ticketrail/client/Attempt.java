@@ -21,6 +21,8 @@ final class Attempt<R> {
     private static final long PATIENCE = Time.SECOND;
 
     final CompletableFuture<Status> ended = new CompletableFuture<>();
+    /** Completes when the whole request is written to a connection that is ready. */
+    final CompletableFuture<@Nullable Void> written = new CompletableFuture<>();
     /** The headers and trailers of the reply. Read it only after the end. */
     final Metadata metadata = new Metadata();
 
@@ -114,6 +116,11 @@ final class Attempt<R> {
                 public void streamCreated(Attributes transport, Metadata headers) {
                     sentAt = System.nanoTime();
                     sent = true;
+                }
+
+                @Override
+                public void outboundMessageSent(int number, long wireSize, long uncompressedSize) {
+                    written.complete(null);
                 }
             };
         }

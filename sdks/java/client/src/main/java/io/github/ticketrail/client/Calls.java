@@ -135,6 +135,10 @@ final class Calls {
         return isRefused ? new Exchange.RefusedItem(Refusal.of(error), logged) : null;
     }
 
+    List<String> addresses() {
+        return routes.addresses();
+    }
+
     Exchange<ReceiveRequest, ReceiveResponse> receiving(ReceiveRequest request) {
         return new Exchange<>(routes, RECEIVE,
                 (id, wait) -> request.toBuilder().setRequestId(id).setWait(Wire.duration(Duration.ofNanos(wait))).build())

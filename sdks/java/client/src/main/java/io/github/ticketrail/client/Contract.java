@@ -36,7 +36,7 @@ record Contract(Inbox inbox, Duration timeout, Map<String, AskHandler> asks) {
     record InTransaction<T>(TypeRef<T> type, TransactionHandler<T> handler, PostgresInbox inbox) implements Step<T> {
         Plain<T> on(InboxTable db) {
             return new Plain<>(type, (input, call) ->
-                    db.guarded(() -> Returned.finished(handler.handle(input, call, db.connection()))));
+                    db.guarded(call.task, () -> Returned.finished(handler.handle(input, call, db.connection()))));
         }
     }
 

@@ -32,6 +32,7 @@ final class Exchange<Q extends MessageLite, R> {
     private final MethodDescriptor<Q, R> method;
     private final Maker<Q> maker;
     private Function<R, @Nullable RefusedItem> item = reply -> null;
+    private @Nullable Runnable onSent;
     private ByteString token = newToken();
     private boolean repeat;
     private long sentAt;
@@ -53,6 +54,12 @@ final class Exchange<Q extends MessageLite, R> {
     /** The server gives a reason, so a refusal without one is a proxy's. A worker must outlast it. */
     Exchange<Q, R> ofWorker() {
         isOfWorker = true;
+        return this;
+    }
+
+    /** Runs {@code action}, which must not block, whenever an attempt has written its request to a connection. */
+    Exchange<Q, R> whenSent(Runnable action) {
+        onSent = action;
         return this;
     }
 
@@ -103,6 +110,9 @@ final class Exchange<Q extends MessageLite, R> {
             Metadata headers = routes.headers(node);
             String authorization = headers.get(Routes.AUTHORIZATION);
             Attempt<R> attempt = new Attempt<>(routes, node, method, request, headers, limit);
+            if (onSent != null) {
+                attempt.written.thenRun(onSent);
+            }
             Status status = attempt.await(hold);
             R reply = attempt.reply();
             Refusal said;

@@ -10,7 +10,8 @@ import org.jspecify.annotations.Nullable;
 public interface Hook {
     /**
      * Runs around a send, a publish, a commit, or the start, signal or cancel of a saga, with all its retries. It must run
-     * {@code next} once, or throw to refuse the call. It cannot hide the call's failure.
+     * {@code next} once, or throw to refuse the call. It cannot hide the call's failure. If it throws after a direct call has
+     * succeeded, the caller gets an {@link UnknownOutcomeException} with that cause.
      */
     default void send(Outgoing outgoing, Runnable next) {
         next.run();

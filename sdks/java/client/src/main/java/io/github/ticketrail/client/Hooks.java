@@ -41,7 +41,9 @@ record Hooks(List<Hook> all) {
 
         private void enter(int index) {
             if (index < entered) {
-                throw new IllegalStateException("expected a hook that runs next once, but it has run it again");
+                var again = new IllegalStateException("expected a hook that runs next once, but it has run it again");
+                failure = failure == null ? again : failure;
+                throw again;
             }
             entered++;
             try {
@@ -52,7 +54,7 @@ record Hooks(List<Hook> all) {
                     all.get(index).send(outgoing, () -> enter(index + 1));
                 }
             } catch (RuntimeException error) {
-                failure = failure == null ? error : failure;
+                failure = failure == null ? forCaller(error) : failure;
             }
             if (failure == null && !isDone) {
                 failure = new IllegalStateException("expected a hook that runs next or throws, but "
@@ -61,6 +63,16 @@ record Hooks(List<Hook> all) {
             if (failure != null) {
                 throw failure;
             }
+        }
+
+        /** After a direct call, a hook's own exception would pass for a refusal, and the caller would send again. */
+        private RuntimeException forCaller(RuntimeException error) {
+            if (!isDone || outgoing.via() != Via.DIRECT) {
+                return error;
+            }
+            RuntimeException late = new UnknownOutcomeException("a send hook failed after the call: " + error);
+            late.initCause(error);
+            return late;
         }
     }
 

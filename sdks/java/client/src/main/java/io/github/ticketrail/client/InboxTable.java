@@ -41,6 +41,7 @@ record InboxTable(Connection connection, Duration lockWait) {
     private static final String ROLLED_BACK = "expected a handler that throws the error of its failed statement, "
             + "but it went on, and its changes are rolled back; give a statement that may fail a savepoint";
     private static final String ENDED = "expected a handler that leaves its transaction open, but it has ended it";
+    private static final String CLOSED = "expected a handler that leaves its connection open, but it is closed";
     /**
      * Makes a handler's own COMMIT fail and roll back: PostgreSQL runs the query of such a cursor when it commits, and this one
      * fails. The cursor ends with its transaction, so closing it also shows that the transaction is still the same.
@@ -52,6 +53,7 @@ record InboxTable(Connection connection, Duration lockWait) {
     static final String READ_ONLY = "25006";
     /** The beginnings of the SQLSTATEs that no message is to blame for. All SDKs have this table. */
     private static final Set<String> OUTAGES = Set.of("080", READ_ONLY, "53", "57P", "58", "XX");
+    private static final String CONNECTION_CLOSED = "08003";
     private static final String IN_FAILED_TRANSACTION = "25P02";
     private static final String NO_SUCH_CURSOR = "34000";
     /** A prepared statement is missing, or exists already. */
@@ -106,16 +108,22 @@ record InboxTable(Connection connection, Duration lockWait) {
     }
 
     /** Runs a handler, and makes sure that it leaves the transaction open. */
-    @Nullable Object guarded(Callable<@Nullable Object> handler) throws Exception {
+    @Nullable Object guarded(Task task, Callable<@Nullable Object> handler) throws Exception {
+        task.hideEarlierProgress();
         guard(OPEN_GUARD);
         Object result;
         try {
             result = DirectCalls.inInbox(handler);
         } catch (Exception error) {
-            throw TaskException.within(error) == null && isOutage(error) ? failed(error) : error;
+            if (TaskException.within(error) != null || !isOutage(error)) {
+                throw error;
+            }
+            // The statement that finds a connection lost has another state. So the handler has closed it, or has ignored that error.
+            boolean usedClosed = Causes.sqlState(error).equals(CONNECTION_CLOSED) && connection.isClosed();
+            throw usedClosed ? TaskException.retry("ROLLED_BACK", CLOSED).because(error) : failed(error);
         }
         if (connection.isClosed()) {
-            throw TaskException.retry("ROLLED_BACK", "expected a handler that leaves its connection open, but it is closed");
+            throw TaskException.retry("ROLLED_BACK", CLOSED);
         }
         guard(CLOSE_GUARD);
         return result;

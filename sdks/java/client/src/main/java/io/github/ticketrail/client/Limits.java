@@ -44,8 +44,8 @@ final class Limits {
         bytes("body", message.getBody().size(), bodyBytes);
         text("content_type", message.getContentType(), FIELD);
         text("type", message.getType(), FIELD);
-        text("group", message.getGroup(), FIELD);
-        text("dedup_id", message.getDedupId(), FIELD);
+        id("group", message.getGroup(), 0, FIELD);
+        id("dedup_id", message.getDedupId(), 0, FIELD);
         headers(message.getHeadersMap());
         if (Wire.nanos(message.getDelay()) > LONGEST.toNanos()) {
             throw refused("delay", "at most 366 days", Time.text(Duration.ofNanos(Wire.nanos(message.getDelay()))));
@@ -57,8 +57,8 @@ final class Limits {
         bytes("body", event.getBody().size(), bodyBytes);
         text("content_type", event.getContentType(), FIELD);
         text("type", event.getType(), FIELD);
-        text("event_id", event.getEventId(), FIELD);
-        text("aggregate_id", event.getAggregateId(), FIELD);
+        id("event_id", event.getEventId(), 0, FIELD);
+        id("aggregate_id", event.getAggregateId(), 0, FIELD);
         headers(event.getHeadersMap());
         if (event.getTagsCount() > TAGS || event.containsTags("")) {
             throw refused("tags", "at most " + TAGS + ", each with a name", event.getTagsMap().keySet());
@@ -72,10 +72,7 @@ final class Limits {
     private static void saga(SagaPart part) {
         SagaKey saga = OutboxTable.saga(part);
         name("definition", saga.getDefinition());
-        text("id", saga.getId(), ID);
-        if (saga.getId().isEmpty() || saga.getId().chars().anyMatch(Character::isISOControl)) {
-            throw refused("id", "1 to " + ID + " bytes without control characters", '"' + saga.getId() + '"');
-        }
+        id("id", saga.getId(), 1, ID);
         if (part.hasStart()) {
             start(part.getStart());
         } else if (part.hasComplete()) {
@@ -95,7 +92,7 @@ final class Limits {
         if (start.getSearchKeysCount() > SEARCH_KEYS) {
             throw refused("search_keys", "at most " + SEARCH_KEYS, start.getSearchKeysCount());
         }
-        start.getSearchKeysList().forEach(key -> text("search_keys", key, FIELD));
+        start.getSearchKeysList().forEach(key -> id("search_keys", key, 1, FIELD));
         if (start.hasDeadline()) {
             Instant deadline = Wire.instant(start.getDeadline());
             Instant now = Instant.now();
@@ -108,6 +105,13 @@ final class Limits {
     private static void name(String field, String name) {
         if (!NAME.matcher(name).matches()) {
             throw refused(field, "1 to 200 of A-Z a-z 0-9 . _ - / : with no dot at either end", '"' + name + '"');
+        }
+    }
+
+    private static void id(String field, String id, int least, int most) {
+        text(field, id, most);
+        if (size(id) < least || id.chars().anyMatch(Character::isISOControl)) {
+            throw refused(field, least + " to " + most + " bytes without control characters", '"' + id + '"');
         }
     }
 

@@ -14,6 +14,7 @@ import java.util.ArrayList;
 import java.util.HashMap;
 import java.util.HashSet;
 import java.util.List;
+import java.util.Locale;
 import java.util.Map;
 import java.util.Set;
 import java.util.concurrent.TimeUnit;
@@ -78,6 +79,11 @@ final class Routes {
         this.token = token;
         this.followsHints = followsHints;
         current = configured.get(0);
+    }
+
+    /** The configured addresses, as {@code HOST:PORT} in lower case. */
+    List<String> addresses() {
+        return configured.stream().map(address -> address.toString().toLowerCase(Locale.ROOT)).toList();
     }
 
     /** Routes to the same cluster, with connections of their own. */

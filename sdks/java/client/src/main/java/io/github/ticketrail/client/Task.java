@@ -16,6 +16,7 @@ public final class Task {
     final Wire wire;
     /** The last progress of this attempt; empty if there is none. */
     volatile ByteString progress = ByteString.EMPTY;
+    private volatile boolean hidesEarlierProgress;
 
     Task(Delivery delivery, Cancellation cancellation, Wire wire) {
         this.delivery = delivery;
@@ -121,6 +122,7 @@ public final class Task {
 
     /**
      * Returns the last progress that an earlier attempt has reported. What it reported just before a crash may be missing.
+     * A handler in the inbox's transaction gets none, because the writes of its earlier attempts were rolled back.
      *
      * @throws TaskException a retry with the code {@code DECODE}, if the progress is no such type
      */
@@ -131,10 +133,15 @@ public final class Task {
     /** As {@link #earlierProgress(Class)}, for a generic type. */
     public <T> Optional<T> earlierProgress(TypeRef<T> type) {
         try {
-            return wire.bodies.output(delivery.getProgress(), type);
+            return wire.bodies.output(hidesEarlierProgress ? ByteString.EMPTY : delivery.getProgress(), type);
         } catch (IllegalArgumentException error) {
             throw TaskException.retry("DECODE", "the earlier progress: " + error.getMessage());
         }
+    }
+
+    /** For a handler in the inbox's transaction, which would otherwise skip work that was rolled back. */
+    void hideEarlierProgress() {
+        hidesEarlierProgress = true;
     }
 
     /** The decoded body. One that cannot be decoded never will be. */

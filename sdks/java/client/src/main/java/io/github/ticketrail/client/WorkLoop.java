@@ -1,5 +1,6 @@
 package io.github.ticketrail.client;
 
+import io.github.ticketrail.client.internal.StartingWorkers;
 import io.github.ticketrail.v1.ReceiveRequest;
 import io.github.ticketrail.v1.ReceiveResponse;
 import java.io.IOException;
@@ -36,6 +37,7 @@ final class WorkLoop {
 
     private final Calls calls;
     private final Wire wire;
+    private final List<String> queues;
     private final Function<Task, Verdict> work;
     private final @Nullable Runnable upkeep;
     private final ReceiveRequest.Builder request = ReceiveRequest.newBuilder();
@@ -54,13 +56,14 @@ final class WorkLoop {
     private @Nullable Thread receiver;
     private volatile @Nullable Exchange<ReceiveRequest, ReceiveResponse> open;
     private volatile @Nullable Throwable failure;
+    private volatile boolean hasSentReceive;
 
     WorkLoop(WorkerBuilder<?> options) {
         calls = options.client.calls;
         wire = options.client.wire;
         work = options.work();
         upkeep = options.upkeep();
-        List<String> queues = List.copyOf(options.queues);
+        queues = List.copyOf(options.queues);
         Settings.within("a number of queues", queues.size(), 1, QUEUES);
         request.setNamespace(wire.namespace).setQueue(queues.get(0)).addAllMoreQueues(queues.subList(1, queues.size()));
         request.setWorker(Wire.code(options.name == null ? host() + ":" + ProcessHandle.current().pid() : options.name));
@@ -74,6 +77,18 @@ final class WorkLoop {
         keeper = new Keeper(calls, slots, settler, watching, options.lease, this::fail);
         threads = options.threads == null ? daemons("ticketrail-" + queues.get(0) + "-") : options.threads;
         handlers = options.reuseThreads ? pool(threads) : null;
+    }
+
+    /** Makes test servers wait for the first receive, which asks for all the queues. */
+    void announce() {
+        StartingWorkers.add(this, calls.addresses(), queues);
+    }
+
+    private void receiveSent() {
+        if (!hasSentReceive) {
+            hasSentReceive = true;
+            StartingWorkers.remove(this);
+        }
     }
 
     void run() {
@@ -130,6 +145,7 @@ final class WorkLoop {
     }
 
     synchronized void stop() {
+        StartingWorkers.remove(this);
         if (stoppedAt.complete(System.nanoTime()) && receiver != null) {
             receiver.interrupt();
         }
@@ -146,7 +162,7 @@ final class WorkLoop {
             while (!isStopping() && failure == null && !Thread.currentThread().isInterrupted()) {
                 if (open == null) {
                     int room = slots.awaitRoom();
-                    open = room == 0 ? null : calls.receiving(request.setMaxMessages(room).build());
+                    open = room == 0 ? null : calls.receiving(request.setMaxMessages(room).build()).whenSent(this::receiveSent);
                 } else if (poll(open)) {
                     open = null;
                 }

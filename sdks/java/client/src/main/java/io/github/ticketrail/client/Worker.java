@@ -49,7 +49,13 @@ public final class Worker implements AutoCloseable {
         running.add(worker);
         Thread receiver = new Thread(() -> worker.run(running, hook), "ticketrail-receiver-" + options.queues.iterator().next());
         receiver.setDaemon(false);
-        receiver.start();
+        worker.loop.announce();
+        try {
+            receiver.start();
+        } catch (RuntimeException | Error error) {
+            worker.stop();
+            throw error;
+        }
         return worker;
     }
 
@@ -167,7 +173,7 @@ public final class Worker implements AutoCloseable {
             handling = (task, limit) -> {
                 T body = task.body(type);
                 return markers.once(task, limit, db -> limited(
-                        task, limit, () -> db.guarded(() -> Returned.finished(handler.handle(body, task, db.connection())))));
+                        task, limit, () -> db.guarded(task, () -> Returned.finished(handler.handle(body, task, db.connection())))));
             };
         }
 

@@ -5,20 +5,23 @@ import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
+import io.github.ticketrail.client.internal.StartingWorkers;
 import io.github.ticketrail.client.testing.TestServer;
 import java.time.Duration;
 import java.time.Instant;
 import java.time.ZoneOffset;
 import java.util.List;
 import java.util.Optional;
+import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CopyOnWriteArrayList;
+import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicInteger;
 import org.junit.jupiter.api.AfterAll;
 import org.junit.jupiter.api.BeforeAll;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
 
-/** Tests that skip time. Each lets its worker handle a message first, so that the node knows the worker. */
+/** Tests that skip time. */
 @Timeout(120)
 class ClockTest {
     private static final Duration PATIENCE = Duration.ofSeconds(60);
@@ -54,6 +57,42 @@ class ClockTest {
             MessageResult result = client.message(sent.id()).await(Duration.ZERO).orElseThrow();
             assertEquals("dead-lettered with DOWN: attempt 21", result.toString());
             assertThrows(IllegalStateException.class, () -> result.output(String.class));
+        }
+    }
+
+    @Test
+    void anAdvanceDoesNotOvertakeAWorkerThatIsSlowToStart() {
+        server.apply("saga: slow\ndeadline: 15m\nsteps: [{ name: a, queue: slow.a, undo: slow.undo }, { name: b, signal: true }]");
+        client.saga("slow").start("s-1", "mug");
+        // The builder's reading is stale when it ends. The next one holds up the first receive for longer than the node would wait.
+        AtomicInteger readings = new AtomicInteger();
+        TicketrailClient.Builder slow = server.clientBuilder().addresses(server.address().replace("127.0.0.1", "localhost"))
+                .tokenSupplier(() -> readings.incrementAndGet() > 2 ? "any"
+                        : new CompletableFuture<String>().completeOnTimeout("any", 2, TimeUnit.SECONDS).join());
+        List<String> ran = new CopyOnWriteArrayList<>();
+        try (TicketrailClient own = slow.build()) {
+            own.participant(Inbox.memory())
+                    .step("slow.a", String.class, (item, call) -> ran.add("step"))
+                    .undo("slow.undo", String.class, (item, call) -> ran.add("undo"))
+                    .start();
+            server.advance(Duration.ofMinutes(16), PATIENCE);
+            assertEquals(List.of("step", "undo"), ran);
+            assertTrue(readings.get() >= 2, "expected a worker that has read its token");
+        }
+    }
+
+    @Test
+    void onlyARunningWorkerOfTheSameServerIsAwaited() throws Exception {
+        // This node speaks no TLS, so no receive ever leaves.
+        try (FakeNode other = new FakeNode();
+                TicketrailClient own = server.clientBuilder().addresses("https://" + other.address).build()) {
+            Worker worker = own.queue("elsewhere").worker(String.class, (body, task) -> null).start();
+            server.advance(Duration.ZERO, PATIENCE);
+            List<String> addresses = List.of(other.address);
+            String why = assertThrows(IllegalStateException.class, () -> StartingWorkers.await(addresses, Duration.ZERO)).getMessage();
+            assertTrue(why.contains("[elsewhere]"), why);
+            worker.stop();
+            StartingWorkers.await(addresses, Duration.ZERO);
         }
     }
 

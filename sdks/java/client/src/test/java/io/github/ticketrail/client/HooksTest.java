@@ -104,6 +104,22 @@ class HooksTest {
     }
 
     @Test
+    void aSendHookThatFailsAfterTheCallDoesNotDenyIt() {
+        node.on("Commit", request -> CommitResponse.getDefaultInstance());
+        RefusedException ofAudit = new RefusedException("the audit queue is full", "QUEUE_FULL", Map.of(), null);
+        Hook late = sending((outgoing, next) -> {
+            next.run();
+            throw ofAudit;
+        });
+        assertEquals(ofAudit, assertThrows(UnknownOutcomeException.class, () -> commit(named("a"), late)).getCause());
+        Hook early = sending((outgoing, next) -> {
+            throw ofAudit;
+        });
+        assertEquals(ofAudit, assertThrows(RefusedException.class, () -> commit(early)));
+        assertEquals(1, node.requests.stream().filter(request -> request.method().equals("Commit")).count());
+    }
+
+    @Test
     void aRefusedCommitOfAHandlerFailsItsMessage() {
         Hook refusing = sending((outgoing, next) -> {
             throw new IllegalArgumentException("no tenant");

@@ -98,6 +98,22 @@ class OutboxTest {
     private static void assertRefused(String field, Executable call) {
         RefusedException refused = assertThrows(RefusedException.class, call);
         assertEquals(List.of("INVALID", field), List.of(refused.reason(), refused.metadata().get("field")));
+        assertTrue(refused.getMessage().contains(field), refused.getMessage());
+    }
+
+    @Test
+    void idsAndKeysHaveNoControlCharacters() throws SQLException {
+        Outbox.Saga orders = outbox.saga("order");
+        for (String bad : List.of("a\nb", "\0", "\177", "\205")) {
+            assertRefused("group", () -> outbox.queue("q").send(Message.of("a").group(bad)));
+            assertRefused("dedup_id", () -> outbox.queue("q").send(Message.of("a").dedupId(bad)));
+            assertRefused("event_id", () -> outbox.topic("t").publish(Event.of("placed", "a").id(bad)));
+            assertRefused("aggregate_id", () -> outbox.topic("t").publish(Event.of("placed", "a").aggregateId(bad)));
+            assertRefused("search_keys", () -> orders.start("o-1", "a", StartOptions.create().searchKey(bad)));
+            assertRefused("id", () -> orders.start(bad, "a"));
+        }
+        assertRefused("search_keys", () -> orders.start("o-1", "a", StartOptions.create().searchKey("")));
+        assertEquals("0", Postgres.sql(db, "SELECT count(*) FROM ticketrail_outbox"));
     }
 
     @Test

@@ -15,6 +15,8 @@ import java.util.List;
 import java.util.Map;
 import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CopyOnWriteArrayList;
+import java.util.function.Function;
 import java.util.stream.Stream;
 import javax.sql.DataSource;
 import org.junit.jupiter.api.BeforeAll;
@@ -93,6 +95,47 @@ class PostgresInboxTest {
                 "RETRY ROLLED_BACK expected a handler that leaves its connection open, but it is closed",
                 STEP.run(participant).toString());
         assertEquals("0", sql("SELECT (SELECT count(*) FROM stock) + (SELECT count(*) FROM ticketrail_inbox)"));
+    }
+
+    @Test
+    void aHandlerThatEndsItsTransactionIsNeitherAckedNorHeld() throws SQLException {
+        Worker.Builder worker = client.queue("stock").workerInTransaction(inbox, String.class, (how, task, db) -> {
+            sql(db, "INSERT INTO stock VALUES ('kettle')");
+            switch (how) {
+                case "close" -> db.close();
+                case "abort" -> db.abort(Runnable::run);
+                case "roll back" -> db.rollback();
+                default -> assertThrows(SQLException.class, db::commit);
+            }
+            return sql(db, "INSERT INTO stock VALUES ('mug')");
+        });
+        for (String how : List.of("close", "abort", "roll back", "commit")) {
+            Outcome outcome = TestTask.of(how).run(worker);
+            assertEquals(List.of(Outcome.Verdict.RETRY, "ROLLED_BACK"), List.of(outcome.verdict(), outcome.code()), how);
+        }
+        assertEquals("0", sql("SELECT (SELECT count(*) FROM stock) + (SELECT count(*) FROM ticketrail_inbox)"));
+    }
+
+    @Test
+    void aLostConnectionIsAnOutage() {
+        participant.stepInTransaction(
+                "reserve", String.class, (item, call, db) -> sql(db, "SELECT pg_terminate_backend(pg_backend_pid()), pg_sleep(30)"));
+        assertEquals(Outcome.Verdict.UNAVAILABLE, STEP.run(participant).verdict());
+    }
+
+    @Test
+    void aHandlerInTheTransactionGetsNoEarlierProgress() {
+        List<Integer> seen = new CopyOnWriteArrayList<>();
+        Function<Task, Boolean> resume = task -> seen.add(task.earlierProgress(Integer.class).orElse(0));
+        TestTask.of("a").earlierProgress(7)
+                .run(client.queue("stock").workerInTransaction(inbox, String.class, (item, task, db) -> resume.apply(task)));
+        participant.stepInTransaction("reserve", String.class, (item, call, db) -> resume.apply(call.task))
+                .undoInTransaction("release", String.class, (item, call, db) -> resume.apply(call.task))
+                .step("charge", String.class, (item, call) -> resume.apply(call.task));
+        TestTask.of("a").earlierProgress(7).queue("reserve").step("order", "o-1", "reserve").run(participant);
+        TestTask.of("a").earlierProgress(7).queue("release").undo("order", "o-1", "reserve").run(participant);
+        TestTask.of("a").earlierProgress(7).queue("charge").step("order", "o-1", "charge").run(participant);
+        assertEquals(List.of(0, 0, 0, 7), seen);
     }
 
     @Test

@@ -32,6 +32,7 @@ import org.springframework.context.ConfigurableApplicationContext;
 import org.springframework.context.annotation.Import;
 import org.springframework.dao.DataIntegrityViolationException;
 import org.springframework.jdbc.core.JdbcTemplate;
+import org.springframework.orm.jpa.EntityManagerFactoryUtils;
 import org.springframework.transaction.annotation.Transactional;
 import org.springframework.transaction.interceptor.TransactionAspectSupport;
 import org.springframework.transaction.support.TransactionSynchronization;
@@ -51,23 +52,32 @@ class TransactionTest {
     }
 
     @EnableAutoConfiguration
-    @Import(Hotel.class)
+    @Import({Hotel.class, Spa.class})
     static class Application {}
+
+    @Transactional
+    static class Spa {
+        void book() {
+            throw new UnsupportedOperationException("the spa is closed");
+        }
+    }
 
     @Transactional
     static class Hotel {
         private final EntityManager entities;
         private final JdbcTemplate jdbc;
         private final Outbox outbox;
+        private final Spa spa;
 
-        Hotel(EntityManager entities, JdbcTemplate jdbc, Outbox outbox) {
+        Hotel(EntityManager entities, JdbcTemplate jdbc, Outbox outbox, Spa spa) {
+            this.spa = spa;
             this.outbox = outbox;
             this.entities = entities;
             this.jdbc = jdbc;
         }
 
         @SagaStep(value = "hotel.book", inTransaction = true)
-        String book(String how, Call call) {
+        String book(String how, Call call, Connection db) throws SQLException {
             Booking booking = new Booking();
             booking.id = call.sagaId();
             booking.note = how.equals("too-long") ? "more than ten characters" : "";
@@ -79,6 +89,15 @@ class TransactionTest {
                     throw TaskException.permanent("FULL", "no room");
                 }
                 case "mark" -> TransactionAspectSupport.currentTransactionStatus().setRollbackOnly();
+                case "catch" -> assertThatThrownBy(spa::book).isInstanceOf(UnsupportedOperationException.class);
+                case "mark-session" -> session().getTransaction().setRollbackOnly();
+                case "undo-session" -> session().getTransaction().rollback();
+                case "close-session" -> session().close();
+                case "close" -> db.close();
+                case "close-and-use" -> {
+                    db.close();
+                    entities.flush();
+                }
                 case "veto" -> TransactionSynchronizationManager.registerSynchronization(new TransactionSynchronization() {
                     @Override
                     public void beforeCommit(boolean readOnly) {
@@ -88,6 +107,11 @@ class TransactionTest {
                 default -> {}
             }
             return "room of " + call.sagaId();
+        }
+
+        /** The injected one is a proxy, which ignores a close and hides its transaction. */
+        private EntityManager session() {
+            return EntityManagerFactoryUtils.getTransactionalEntityManager(entities.getEntityManagerFactory());
         }
 
         @SagaUndo(value = "hotel.cancel", inTransaction = true)
@@ -173,7 +197,9 @@ class TransactionTest {
 
     /** None of these may count as an inbox that is down, which would hold the message for ever. */
     @ParameterizedTest
-    @CsvSource({"refuse, FULL", "too-long, DataIntegrityViolationException", "mark, ROLLED_BACK", "veto, ArithmeticException"})
+    @CsvSource({"refuse, FULL", "too-long, DataIntegrityViolationException", "mark, ROLLED_BACK", "veto, ArithmeticException",
+        "catch, ROLLED_BACK", "mark-session, ROLLED_BACK", "undo-session, ROLLED_BACK", "close-session, is closed",
+        "close, ROLLED_BACK", "close-and-use, is closed"})
     void aFailedStepLeavesNothing(String how, String code) {
         RAIL.client().saga("trip").start(how, how);
         assertThat(end(how)).isEqualTo(SagaInfo.Phase.COMPENSATED);

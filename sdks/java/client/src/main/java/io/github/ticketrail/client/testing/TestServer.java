@@ -1,6 +1,7 @@
 package io.github.ticketrail.client.testing;
 
 import io.github.ticketrail.client.TicketrailClient;
+import io.github.ticketrail.client.internal.StartingWorkers;
 import java.io.IOException;
 import java.io.UncheckedIOException;
 import java.nio.charset.StandardCharsets;
@@ -124,6 +125,10 @@ public final class TestServer implements AutoCloseable {
     /**
      * Skips time, at most 366 days, and returns the node's time. The node first waits until the outbox is empty and workers are
      * idle. Then what falls due happens in order, and it waits for workers in between. So start your workers first.
+     *
+     * <p>Before that, it waits until each worker that this JVM has started for this server has sent its first receive.
+     *
+     * @throws IllegalStateException if a worker has sent none within 30 s
      */
     public Instant advance(Duration by) {
         return advance(by, Duration.ofSeconds(3));
@@ -131,10 +136,19 @@ public final class TestServer implements AutoCloseable {
 
     /** As {@link #advance(Duration)}, which waits 3 s for a handler that makes no progress, with another such time. */
     public Instant advance(Duration by, Duration patience) {
-        String printed = run(directory, Map.of("TICKETRAIL_ADDR", address), LONGEST_ADVANCE,
-                "clock", "advance", millis(by), "--patience", millis(patience), "-o", "json");
+        String[] command = {"clock", "advance", millis(by), "--patience", millis(patience), "-o", "json"};
+        awaitWorkers();
+        String printed = run(directory, Map.of("TICKETRAIL_ADDR", address), LONGEST_ADVANCE, command);
         return NOW.matcher(printed).results().findFirst().map(now -> Instant.parse(now.group(1))).orElseThrow(
                 () -> new IllegalStateException("expected the node's time, but `rail clock advance` printed:\n" + printed));
+    }
+
+    /** The node gives a worker that it has never heard of less time than a cold JVM needs to connect. */
+    private void awaitWorkers() {
+        unchecked(() -> {
+            StartingWorkers.await(List.of(address, "localhost" + address.substring(address.lastIndexOf(':'))), PATIENCE);
+            return address;
+        });
     }
 
     private static String millis(Duration duration) {
