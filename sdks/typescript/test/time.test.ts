@@ -2,10 +2,12 @@
 
 import assert from "node:assert/strict";
 import { mkdtemp, rm, writeFile } from "node:fs/promises";
+import { createRequire } from "node:module";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { describe, it, type TestContext } from "node:test";
 
+import type * as sdk from "@ticketrail/client";
 import { progressOf, TaskError, type Task } from "@ticketrail/client";
 import { TestServer } from "@ticketrail/client/testing";
 
@@ -40,6 +42,28 @@ describe("a test server", { concurrency: true }, () => {
       },
     );
     assert.deepEqual(result, { state: "acked", output: 20 });
+  });
+
+  it("waits for workers that are still starting, also those of another copy of the package", async (t) => {
+    const [server, other] = await Promise.all([started(t), started(t)]);
+    await server.apply("sagas: { a: { deadline: 15m, steps: [{ name: s, queue: a.do }] } }");
+    const copy = createRequire(import.meta.url)("../lib/cjs/index.js") as typeof sdk;
+    // No worker of this client can receive before it has its token.
+    let giveToken: (token: string) => void = () => undefined;
+    const token = new Promise<string>((resolve) => (giveToken = resolve));
+    const client = new copy.Client({ env: {}, addresses: server.address, tokenFunction: () => token });
+    await server.client().saga("a").start("1", {});
+    await during(
+      (signal) => new copy.Participant(client, new copy.MemoryInbox()).step("a.do", () => undefined).run({ signal }),
+      async () => {
+        await new Promise((resolve) => setImmediate(resolve));
+        const advanced = server.advance(15 * 60_000, { patienceMs: 60_000 });
+        for (let round = 0; round < 3; round++) await other.advance(60_000);
+        giveToken("any");
+        await advanced;
+      },
+    );
+    assert.equal((await server.client().saga("a").get("1")).phase, "completed");
   });
 
   it("runs tomorrow's schedules", async (t) => {

@@ -67,6 +67,7 @@ export class Keeper {
   #isHung = false;
   #isLoopBlocked = false;
   #isDisconnected = false;
+  #hasAsked = false;
   #state: WorkerState = "working";
 
   constructor(rpc: Rpc, start: Start) {
@@ -131,7 +132,11 @@ export class Keeper {
       {
         method: QueueService.method.receive,
         ticket,
-        request: (waitMs) => ({ ...request, requestId: ticket.id, wait: toDuration(waitMs) }),
+        request: (waitMs) => {
+          if (!this.#hasAsked) this.#post({ type: "receiving" });
+          this.#hasAsked = true;
+          return { ...request, requestId: ticket.id, wait: toDuration(waitMs) };
+        },
         read: ({ deliveries, waited }, sentAt) => {
           this.#reportAt = undefined;
           this.#isDisconnected = false;

@@ -8,6 +8,7 @@ import { fileURLToPath } from "node:url";
 import { Client } from "../client.js";
 import type { ClientOptions } from "../settings.js";
 import { DELAY_MAX_MS, inRange, now, sleep } from "../time.js";
+import { startingQueues } from "../worker/starting.js";
 import { findProgram, hasTestMode } from "./program.js";
 
 const START_MS = 30_000;
@@ -100,13 +101,25 @@ export class TestServer {
 
   /**
    * Skips time, and returns the server's time. What falls due happens in order, and the server waits for the outbox and for your
-   * workers in between. So start those first.
+   * workers in between. First it waits until the workers that this process has started for it are receiving, for 30 s at most.
    */
   async advance(ms: number, { patienceMs = 3_000 }: AdvanceOptions = {}): Promise<Date> {
     const by = `${Math.ceil(inRange("ms", ms, 0, DELAY_MAX_MS))}ms`;
     const patience = `${Math.ceil(inRange("patienceMs", patienceMs, 0, 3_600_000))}ms`;
+    await this.#waitForWorkers();
     const printed = await this.rail(["clock", "advance", by, "--patience", patience, "-o", "json"]);
     return new Date((JSON.parse(printed) as { now: string }).now);
+  }
+
+  /** The server knows a worker only from its first receive, and a worker's thread takes a while to send that. */
+  async #waitForWorkers(): Promise<void> {
+    const port = this.#address.slice(this.#address.lastIndexOf(":") + 1);
+    for (const deadline = now() + START_MS; this.#ended === undefined; await sleep(5)) {
+      const queues = startingQueues(port);
+      if (queues.length === 0) return;
+      if (now() < deadline) continue;
+      throw new Error(`expected the workers of ${queues.join(", ")} to reach the server within ${START_MS} ms, but they did not`);
+    }
   }
 
   /** Runs a command of `rail` against this server, and returns what it printed. It rejects if the command fails. */

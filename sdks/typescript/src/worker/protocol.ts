@@ -52,6 +52,8 @@ export type ToKeeper =
 export type FromKeeper =
   | { type: "delivered"; batch: Delivered[]; claims: Int32Array }
   | { type: "ping" }
+  /** The first receive, which is for all its queues, is being sent on an open connection. */
+  | { type: "receiving" }
   | { type: "state"; state: WorkerState }
   /** These handlers are to stop. */
   | { type: "interrupt"; serials: number[]; why: string }

@@ -9,6 +9,7 @@ import { inRange, now, TIMER_MAX_MS, timers, wholeInRange } from "../time.js";
 import type { Core } from "./core.js";
 import { Job, type Host, type Work } from "./job.js";
 import { claim, type FromKeeper, type ToKeeper } from "./protocol.js";
+import { markStarting } from "./starting.js";
 import type { WorkerOptions, WorkerState } from "./task.js";
 import type { Verdict } from "./verdict.js";
 
@@ -31,6 +32,7 @@ export async function runWorker(core: Core, queues: string[], options: WorkerOpt
       core.warn(`onState failed: ${textOf(error)}`);
     }
   };
+  const endStart = markStarting({ origins: core.rpc.settings.origins, queues });
   report("working");
   const { port1, port2 } = new MessageChannel();
   const handlers = new Handlers(core, port1, work);
@@ -41,6 +43,7 @@ export async function runWorker(core: Core, queues: string[], options: WorkerOpt
     await new Promise<void>((resolve, reject) => {
       port1.on("message", (message: FromKeeper) => {
         if (message.type === "state") report(message.state);
+        else if (message.type === "receiving") endStart();
         else if (message.type !== "ended") handlers.onMessage(message);
         else if (message.isHung) reject(new Error("expected handlers that end at their timeout, but all of them hang"));
         else if (message.refusal) reject(new RefusedError(message.refusal.message, message.refusal));
@@ -49,6 +52,7 @@ export async function runWorker(core: Core, queues: string[], options: WorkerOpt
       leaveThread = core.startKeeper({ port: port2, queues, concurrency, leaseMs, drainMs, name }, reject);
     });
   } finally {
+    endStart();
     signal?.removeEventListener("abort", stop);
     handlers.interruptAll("the worker has ended");
     port1.close();
@@ -82,7 +86,7 @@ class Handlers {
     };
   }
 
-  onMessage(message: Exclude<FromKeeper, { type: "ended" | "state" }>): void {
+  onMessage(message: Exclude<FromKeeper, { type: "ended" | "state" | "receiving" }>): void {
     switch (message.type) {
       case "delivered":
         for (const [index, delivered] of message.batch.entries()) {
