@@ -1,5 +1,6 @@
 import { ConfigError, textOf } from "./errors.js";
 import { parse, stringify } from "./json.js";
+import { refuseLazy } from "./lazy.js";
 
 /** Turns values into bodies and back, in place of JSON. Give it to a client as `codec`. */
 export interface Codec {
@@ -54,6 +55,11 @@ export function encode(value: unknown, contentType?: string, codec?: Codec): { b
     return { body: new Uint8Array(value.buffer, value.byteOffset, value.byteLength).slice(), contentType: contentType ?? "" };
   }
   if (typeof value === "string" && contentType?.startsWith("text/")) return { body: encoder.encode(value), contentType };
+  try {
+    refuseLazy(value);
+  } catch (cause) {
+    throw new ConfigError(`expected data to send, but ${textOf(cause)}`, { cause });
+  }
   if (codec) return { body: codec.encode(value), contentType: contentType ?? codec.contentType };
   let json;
   try {

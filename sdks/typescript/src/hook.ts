@@ -1,4 +1,5 @@
 import { ConfigError } from "./errors.js";
+import { isThenable } from "./lazy.js";
 import type { Task } from "./worker/task.js";
 
 /** What a call does. */
@@ -27,7 +28,7 @@ export interface Hook {
   send?(outgoing: Outgoing, next: () => Promise<void>): void | Promise<void>;
   /**
    * Runs around a handler, outside the inbox's transaction. It settles the message as a handler does, by returning or throwing.
-   * If it returns nothing, the handler's output and commit stay.
+   * If it returns nothing, the handler's output and commit stay. If it returns without calling `next`, the message is acked.
    */
   handle?(task: Task, next: () => Promise<void>): unknown;
 }
@@ -115,8 +116,4 @@ function observed(inner: Promise<unknown>): Promise<void> {
   const done = inner.then(ignore);
   done.catch(ignore);
   return done;
-}
-
-function isThenable(value: unknown): value is PromiseLike<unknown> {
-  return typeof (value as Partial<PromiseLike<unknown>> | null | undefined)?.then === "function";
 }

@@ -1,5 +1,7 @@
 // JSON.stringify and JSON.parse change some values without an error. These do not.
 
+import { refuseLazy } from "./lazy.js";
+
 /** A value that JSON.stringify would write as something else. */
 export class LossyValueError extends TypeError {}
 
@@ -9,6 +11,7 @@ const FLOAT_DIGITS = 17;
 
 export function stringify(value: unknown): string | undefined {
   return JSON.stringify(value, function (this: Record<string, unknown>, key: string, written: unknown) {
+    refuseLazy(written);
     const lost = typeof written === "string" ? undefined : lossOf(written, this[key]);
     if (lost === undefined) return written;
     throw new LossyValueError(`JSON cannot hold ${lost}${key === "" ? "" : ` at ${JSON.stringify(key)}`}`);

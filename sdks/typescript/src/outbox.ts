@@ -1,9 +1,9 @@
 import { toBinary } from "@bufbuild/protobuf";
 
 import type { Commit } from "./commit.js";
-import { ConfigError } from "./errors.js";
 import { aroundSend, type Operation } from "./hook.js";
 import { runnerOf, type Database } from "./outbox/adapters.js";
+import { inserterOf } from "./outbox/insert.js";
 import { BODY_MAX, checkLimits } from "./outbox/limits.js";
 import { SCHEMA } from "./outbox/schema.js";
 import type { MessageOptions } from "./queue.js";
@@ -14,13 +14,6 @@ import { wholeInRange } from "./time.js";
 import type { EventOptions } from "./topic.js";
 import { CommitRequestSchema } from "./wire.js";
 import type { Core } from "./worker/core.js";
-
-// A row is written only if both statements run in one transaction. A check before the INSERT would not do: when another branch of
-// a `Promise.all` rejects, the caller's ROLLBACK comes between the two, and the INSERT would commit by itself.
-const TRANSACTION_ID = "SELECT pg_current_xact_id()::text AS id";
-const INSERT = `INSERT INTO ticketrail_outbox (queue, aggregate, type, body_bytes, created_at)
-  SELECT $1::text, nullif($2::text, ''), $3::text, $4::bytea, clock_timestamp() WHERE pg_current_xact_id()::text = $5::text
-  RETURNING 1 AS written`;
 
 // One statement, so it is atomic with or without a transaction. The locks make two programs take turns. The inbox comes first,
 // because its statement has the session notice the tables that another one has created meanwhile.
@@ -64,19 +57,19 @@ export interface OutboxSaga<Input = unknown> {
  * row, which the relay forwards.
  *
  * A call rejects with a `RefusedError` or a `ConfigError` for a value beyond a limit, with a `ConfigError` if the transaction is
- * not open, and with the driver's own error if the database refuses the row.
+ * not open or the table is missing, and with the driver's own error if the database refuses the row.
  */
 export class Outbox {
   /** The SQL that creates its tables, for your own migrations. */
   static readonly schema: string = SCHEMA;
   readonly #core: Core;
-  readonly #run: ReturnType<typeof runnerOf>;
+  readonly #insert: ReturnType<typeof inserterOf>;
   readonly #bodyMax: number;
 
   /** @internal */
   constructor(core: Core, transaction: Database, options: OutboxOptions) {
     this.#core = core;
-    this.#run = runnerOf(transaction);
+    this.#insert = inserterOf(transaction);
     this.#bodyMax = wholeInRange("maxBodyBytes", options.maxBodyBytes, 1, 4 << 20) ?? BODY_MAX;
   }
 
@@ -106,19 +99,15 @@ export class Outbox {
     };
   }
 
+  /** Nothing is awaited before the insert, so the call keeps its place among the statements of its transaction. */
   async #write(operation: Operation, kind: string, name: string, aggregate: string | undefined, change: Commit): Promise<void> {
     const { rpc, hooks } = this.#core;
     const request = commitRequest(rpc.settings.namespace, change, rpc.codec);
     await aroundSend(hooks, { operation, destination: name, count: 1, via: "outbox" }, async (headers) => {
       addCommitHeaders(request, headers);
       checkLimits(request, this.#bodyMax);
-      const encoded = Buffer.from(toBinary(CommitRequestSchema, request));
-      const [row] = (await this.#run(TRANSACTION_ID, [])) as ({ id?: string } | undefined)[];
-      const written = await this.#run(INSERT, [`${kind} ${name}`, aggregate ?? "", operation, encoded, row?.id ?? ""]);
-      if (written.length === 1) return;
-      throw new ConfigError(
-        "expected an open transaction for the outbox, but got a pool, or a transaction that has not begun or has ended",
-      );
+      const body = toBinary(CommitRequestSchema, request);
+      await this.#insert({ queue: `${kind} ${name}`, aggregate: aggregate ?? "", type: operation, body });
     });
   }
 }

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
-import { TaskError, withCommit, type Call } from "@ticketrail/client";
+import { Client, TaskError, withCommit, type Call } from "@ticketrail/client";
 import { runHandler, runStep } from "@ticketrail/client/testing";
 import { z } from "zod";
 
@@ -88,6 +88,34 @@ test("work and commits are refused at any depth of an output", async () => {
     assert.deepEqual([verdict, code], ["permanent", "OUTPUT"]);
   }
   assert.deepEqual(await runHandler(() => ({ promise, toJSON: () => 1 }), {}), { verdict: "ack", output: 1 });
+});
+
+test("a query that has not run is no output and no body", async () => {
+  class Builder {
+    execute() {
+      return Promise.resolve();
+    }
+  }
+  for (const output of [new Builder(), [new Builder()], withCommit({}, { query: new Builder() })]) {
+    const { code, text = "" } = await runHandler(() => output, {});
+    assert.deepEqual([code, /execute\(\)/.test(text)], ["OUTPUT", true]);
+  }
+  const query = { table: "orders", then: () => assert.fail("it was run") };
+  const codec = { contentType: "x/y", encode: () => assert.fail("it was encoded"), decode: echo };
+  const outbox = (options = {}) =>
+    new Client({ env: {}, addresses: "127.0.0.1:1", ...options }).outbox({ query: () => assert.fail("it was written") });
+  for (const body of [query, { rows: [query] }, new Builder(), [new Builder()]]) {
+    await assert.rejects(outbox().queue("q").send(body), { name: "ConfigError", message: /has not run/ });
+  }
+  await assert.rejects(outbox({ codec }).queue("q").send(query), /has not run/);
+  const command = Object.assign(new Builder(), { to: "ada" });
+  assert.equal((await runHandler((body: typeof command) => body.to, command)).output, "ada");
+});
+
+test("an output that cannot be encoded says what to do", async () => {
+  const { code, text = "" } = await runHandler(() => [{ inserted: 1n }], {});
+  assert.equal(code, "OUTPUT");
+  assert.match(text, /return nothing .* or convert/);
 });
 
 test("an error as the output of a commit is thrown, and a deeper one is not", async () => {

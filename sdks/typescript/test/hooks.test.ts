@@ -109,7 +109,7 @@ test("OpenTelemetry gets messaging spans and metrics, even if it is set up late"
   await handled([], () => Promise.reject(TaskError.permanent("NO", "never")));
   await assert.rejects(hooked().topic("none").publish(1));
   await hooked()
-    .outbox({ query: () => Promise.resolve([{ id: "1" }]) })
+    .outbox({ query: () => Promise.resolve([{ state: "open" }]) })
     .saga("order")
     .start("o-1", {});
 

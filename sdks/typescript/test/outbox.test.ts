@@ -4,7 +4,17 @@ import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { after, test } from "node:test";
 
-import { installSchema, Outbox, PostgresInbox, type Database, type Queryable } from "@ticketrail/client";
+import {
+  installSchema,
+  Outbox,
+  Participant,
+  PostgresInbox,
+  progressOf,
+  TaskError,
+  type Database,
+  type Queryable,
+  type Task,
+} from "@ticketrail/client";
 import { TestServer } from "@ticketrail/client/testing";
 import pg from "pg";
 
@@ -41,13 +51,67 @@ test("the test server's relay forwards what was committed", async () => {
   assert.deepEqual(await client.queue("mail").counts(), { ready: 0, delayed: 1, blocked: 0, leased: 0 });
 });
 
-test("a rollback in the middle of a call leaves no row", async () => {
+test("a call keeps its place among the statements of its transaction", async () => {
   const db = await pool.connect();
+  const sent: string[] = [];
+  let last: Promise<unknown> = Promise.resolve();
+  const query = (text: string, values: unknown[] = []) => {
+    sent.push(text);
+    return (last = last.then(() => db.query(text, values)));
+  };
+  const send = (queue: string) => client.outbox({ query }).queue(queue).send(1);
+  const work = [query("BEGIN"), send("kept"), query("SAVEPOINT s"), send("cut"), query("ROLLBACK TO s"), query("COMMIT")];
+  const late = assert.rejects(send("cut"), /expected an open transaction.*await/);
+  await Promise.all([...work, late]).finally(() => db.release());
+  assert.deepEqual([sent.length, await rows("kept"), await rows("cut")], [7, 1, 0]);
+});
+
+test("the extended protocol writes no row outside a transaction either", async (t) => {
+  const db = await pool.connect();
+  t.after(() => db.release(true));
+  const extended: Queryable = { query: (text, values) => db.query(Object.assign({ text, values }, { queryMode: "extended" })) };
+  const send = () => client.outbox(extended).queue("extended").send(1);
+  await assert.rejects(send(), /extended protocol/);
   await db.query("BEGIN");
-  const interrupted: Queryable = { query: (text, values) => db.query(text, values).finally(() => db.query("ROLLBACK")) };
-  await assert.rejects(client.outbox(interrupted).queue("cut").send(1), /expected an open transaction/);
-  db.release();
-  assert.equal(await rows("cut"), 0);
+  await assert.rejects(send(), /write first/);
+  await db.query("CREATE TABLE written ()");
+  await send();
+  await db.query("COMMIT");
+  await assert.rejects(send(), /extended protocol/);
+  assert.equal(await rows("extended"), 1);
+});
+
+test("a group is written as it is", async () => {
+  const group = String.raw`'); \ $1 ? é🧀`;
+  await inTransaction("COMMIT", (db) => client.outbox(db).queue("quoted").send(1, { group }));
+  const written = await pool.query("SELECT aggregate, type FROM ticketrail_outbox WHERE queue = '@queue quoted'");
+  assert.deepEqual(written.rows, [{ aggregate: group, type: "send" }]);
+});
+
+test("an argument that is no string is named", async () => {
+  const outbox = client.outbox(pool);
+  const number = JSON.parse("7") as string;
+  const calls = {
+    id: () => outbox.saga("order").start(number, {}),
+    step: () => outbox.saga("order").signal("o", number),
+    queue: () => outbox.queue(number).send(1),
+    group: () => outbox.queue("q").send(1, { group: number }),
+  };
+  for (const [name, call] of Object.entries(calls)) await assert.rejects(call(), new RegExp(`${name}: expected a string`));
+});
+
+test("a missing table says how to create it", async (t) => {
+  const bare = new pg.Pool({ connectionString: database.url, options: "-c search_path=none" });
+  t.after(() => bare.end());
+  await assert.rejects(client.outbox(bare).queue("bare").send(1), /ticketrail_outbox.*installSchema/);
+  const logged: string[] = [];
+  const queue = server.client({ logger: { warn: (text) => logged.push(text) } }).queue("bare");
+  await queue.send(1);
+  const held = await during(
+    (signal) => queue.workInTransaction(new PostgresInbox(bare), () => undefined, { signal }),
+    () => until("the hold", () => logged.find((text) => text.includes("is held"))),
+  );
+  assert.match(held, /ticketrail_inbox.*installSchema/);
 });
 
 test("a pool is refused, and so is what is no database", async () => {
@@ -101,4 +165,38 @@ test("a worker deletes old markers in batches, and warns once of direct calls", 
   );
   assert.equal(warnings.length, 1);
   assert.match(warnings.join(), /a direct call inside a transaction takes effect even if the transaction rolls back/);
+});
+
+test("a handler, a step and an undo in a transaction get no earlier progress", async () => {
+  const step = "{ name: a, queue: pages.do, undo: pages.undo }";
+  await server.apply(`sagas: { pages: { deadline: 1h, steps: [${step}, { name: b, signal: true }] } }`);
+  const seen = new Map<string, unknown>();
+  const resume = (task: Task) => {
+    if (task.receiveCount > 1) return void seen.set(task.queue, progressOf(task).earlier());
+    progressOf(task).report(3);
+    throw TaskError.retry("PAGE", "page 3 failed", { delayMs: 0 });
+  };
+  const inbox = new PostgresInbox(pool);
+  const participant = new Participant(client, inbox)
+    .stepInTransaction("pages.do", (_, { task }) => resume(task))
+    .undoInTransaction("pages.undo", (_, { task }) => resume(task));
+  const work = async (signal: AbortSignal) => {
+    await Promise.all([
+      participant.run({ signal }),
+      client.queue("pages.marked").workInTransaction(inbox, (_, task) => resume(task), { signal }),
+      client.queue("pages.plain").work((_, task) => resume(task), { signal }),
+    ]);
+  };
+  await during(work, async () => {
+    await Promise.all([
+      client.queue("pages.marked").send(1),
+      client.queue("pages.plain").send(1),
+      client.saga("pages").start("1", 1),
+    ]);
+    await until("the step", () => seen.has("pages.do"));
+    await client.saga("pages").cancel("1");
+    await until("all second attempts", () => seen.size === 4);
+  });
+  const none = { "pages.marked": undefined, "pages.do": undefined, "pages.undo": undefined };
+  assert.deepEqual(Object.fromEntries(seen), { ...none, "pages.plain": 3 });
 });

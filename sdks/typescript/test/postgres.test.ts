@@ -45,7 +45,7 @@ describe("an inbox in PostgreSQL", { concurrency: true }, () => {
       await db.query("INSERT INTO effects VALUES ('swallows')");
       await db.query("SELECT 1 / 0").catch(() => undefined);
     });
-    assert.match(timeline, /ROLLED_BACK/);
+    assert.match(timeline, /ROLLED_BACK.*an earlier statement/s);
     assert.deepEqual(await column("SELECT id FROM effects WHERE id = 'swallows'"), []);
   });
 

@@ -4,7 +4,10 @@ import { ConfigError } from "../errors.js";
 
 /** What the outbox needs of a transaction. A client of `pg` and TypeORM's `EntityManager` have it; wrap other drivers in it. */
 export interface Queryable {
-  /** Runs one statement with the parameters `$1`, `$2` and so on. Resolves to its rows, or to an object with `rows`. */
+  /**
+   * Runs one statement with the parameters `$1`, `$2` and so on. Resolves to its rows, or to an object with `rows`. It should send
+   * one without parameters in the simple protocol, as `pg` does.
+   */
   query(text: string, values: unknown[]): PromiseLike<unknown>;
 }
 
@@ -40,11 +43,25 @@ interface Prisma {
 /** A PostgreSQL database or transaction of `pg`, TypeORM, Drizzle, Kysely, Knex or Prisma. */
 export type Database = Queryable | Drizzle | Kysely | Knex | Prisma;
 
-/** @internal The function that runs a statement, and returns its rows. */
+/** What marks Prisma's client for a transaction, in its newer and its older versions. */
+const PRISMA_MARKS = ["scope_context", "id"].map((name) => Symbol.for(`prisma.client.transaction.${name}`));
+
+/**
+ * @internal Whether this is a transaction that refuses statements from the moment when it begins to end. Those of the other drivers
+ * and ORMs pass them on to their connection.
+ */
+export function isTransaction(database: Database): boolean {
+  const db = database as Partial<Knex & Prisma> & { isTransaction?: unknown } & Record<symbol, unknown>;
+  if (typeof db.$queryRawUnsafe === "function") return PRISMA_MARKS.some((mark) => db[mark] !== undefined);
+  return typeof database === "function" && typeof db.raw === "function" && db.isTransaction === true;
+}
+
+/** @internal The function that hands a statement to the driver at once, and returns its rows. */
 export function runnerOf(database: Database): (text: string, values: unknown[]) => Promise<unknown[]> {
   const queryable = queryableOf(database);
   return async (text, values) => {
-    const result = await queryable.query(text, values);
+    // A query of Knex or Prisma begins with its `then`, which `await` would call later.
+    const result = await new Promise((resolve, reject) => void queryable.query(text, values).then(resolve, reject));
     const rows = Array.isArray(result) ? result : (result as { rows?: unknown } | undefined)?.rows;
     if (Array.isArray(rows)) return rows as unknown[];
     throw new ConfigError("expected a query that resolves to its rows, or to an object with rows, but it does not");

@@ -75,13 +75,19 @@ function checkId(field: string, id: string, max: number): void {
 }
 
 function checkName(field: string, name: string): void {
+  checkType(field, name);
   if (NAME.test(name)) return;
   refuse(field, `1 to 200 of A-Z a-z 0-9 . _ - / : with no dot at either end, but got ${JSON.stringify(name)}`);
 }
 
 function checkSize(field: string, value: string | Uint8Array, max: number): void {
+  if (!ArrayBuffer.isView(value)) checkType(field, value);
   const size = Buffer.byteLength(value);
   if (size > max) refuse(field, `at most ${max} bytes, but got ${size}`);
+}
+
+function checkType(field: string, value: unknown): void {
+  if (typeof value !== "string") refuse(field, `a string, but got a value of the type ${typeof value}`);
 }
 
 function refuse(field: string, expected: string): never {

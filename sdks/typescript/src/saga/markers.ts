@@ -22,7 +22,7 @@ export function markedWork<T, Db>(
   }
   const late = lateError(timeoutMs);
   return (job) =>
-    inbox.transactFor(job.task, timeoutMs, async (transaction) => {
+    inbox.transactFor(job, timeoutMs, async (transaction) => {
       const { task } = job;
       const key = keyOf(job);
       const begun = await transaction.change(key, record.begin(task.receiveCount));

@@ -6,7 +6,7 @@
 import { AsyncLocalStorage } from "node:async_hooks";
 
 import { TaskError } from "../worker/task.js";
-import type { Loan } from "./nested.js";
+import { followsFailure, wentOnError, type Loan } from "./nested.js";
 import type { OrmTransaction, PostgresConnection, PostgresPool } from "./postgres.js";
 
 /** Calls a handler with what it gets for the lent connection. */
@@ -49,7 +49,8 @@ export function ormSession<Tx>(pool: PostgresPool<unknown>, transaction: OrmTran
       await offers.run(offer, async () => transaction(run, connection));
     } catch (error) {
       // The handler's verdict counts, whatever the ORM has made of it.
-      throw ended && "error" in ended ? ended.error : error;
+      if (ended && "error" in ended) throw ended.error;
+      throw ended && followsFailure(loan.lastError) ? wentOnError(loan.lastCause) : error;
     } finally {
       offer.connection = undefined;
     }

@@ -71,7 +71,7 @@ export class Participant<Db = never> {
   stepInTransaction<T = unknown>(queue: string, handler: TransactionHandler<T, Db>, options: DecodeOptions<T> = {}): this {
     const [inbox, decode] = [this.#postgres(), this.#decoderOf(options)];
     return this.#add(queue, "step", (job, contract) =>
-      inbox.transactFor(job.task, this.#timeoutMs, (transaction) => {
+      inbox.transactFor(job, this.#timeoutMs, (transaction) => {
         const handle = (call: Call) => transaction.guarded((db) => job.handle(decode, (input) => handler(input, call, db)));
         return contract.step(transaction, handle, () => transaction.abandon());
       }),
@@ -85,7 +85,7 @@ export class Participant<Db = never> {
       // Calls must stay refused even if the handler fails. So this is a transaction of its own.
       const call = await contract.beginUndo(inbox, options.ask);
       if (!call) return NOTHING;
-      return inbox.transactFor(job.task, this.#timeoutMs, async (transaction) => {
+      return inbox.transactFor(job, this.#timeoutMs, async (transaction) => {
         // Two workers may have come this far.
         if (!(await contract.isUndoing(transaction))) return NOTHING;
         const handle = () => transaction.guarded((db) => job.handle(decode, (input) => handler(input, call, db)));

@@ -1,5 +1,5 @@
 import { DAY_MS, inRange } from "../time.js";
-import type { Task } from "../worker/task.js";
+import type { Job } from "../worker/job.js";
 import { ormSession, plainSession } from "./orm.js";
 import type { Transition } from "./record.js";
 import { SCHEMA } from "./schema.js";
@@ -106,7 +106,9 @@ export class PostgresInbox<Db = PostgresConnection> {
   }
 
   /** @internal It ends when its message is given up: a handler that ignores its signal must not keep the connection. */
-  transactFor<T>({ signal }: Task, idleMs: number, work: (transaction: Transaction<Db>) => Promise<T>): Promise<T> {
+  transactFor<T>(job: Job, idleMs: number, work: (transaction: Transaction<Db>) => Promise<T>): Promise<T> {
+    const { signal } = job.task;
+    job.dropEarlierProgress();
     return this.transact(idleMs, (transaction) => {
       if (signal.aborted) transaction.abandon();
       else signal.addEventListener("abort", () => transaction.abandon());

@@ -2,7 +2,7 @@ import { textOf } from "../errors.js";
 import { TIMER_MAX_MS, within } from "../time.js";
 import { chainOf, codeOf } from "../worker/causes.js";
 import { TaskError } from "../worker/task.js";
-import { lend } from "./nested.js";
+import { followsFailure, lend, wentOnError } from "./nested.js";
 import type { Session } from "./orm.js";
 import type { PostgresConnection, PostgresPool } from "./postgres.js";
 import type { State, StepRecord, Store, Transition } from "./record.js";
@@ -12,7 +12,7 @@ import { inTransaction } from "./scope.js";
 const SILENCE_MS = 15_000;
 /** A rollback waits behind any statement that the handler has left running. */
 const ROLLBACK_MS = 1_000;
-const IN_FAILED_TRANSACTION = "25P02";
+const NO_SUCH_TABLE = "42P01";
 const NO_SUCH_CURSOR = "34000";
 /** The beginnings of the SQLSTATEs that no message is to blame for. All SDKs have this table. */
 const OUTAGES = ["080", "25006", "53", "57P", "58", "XX"];
@@ -106,8 +106,7 @@ export class Transaction<Db> implements Store {
 
   /** Runs a handler, and makes sure that it leaves the transaction open. */
   async guarded<T>(handle: (db: Db) => Promise<T>): Promise<T> {
-    const run = (sql: string) => this.query(sql).catch((error: unknown) => Promise.reject(asTaskError(error)));
-    await run(OPEN_GUARD);
+    await this.query(OPEN_GUARD).catch((error: unknown) => Promise.reject(asTaskError(error)));
     const [db, takeBack, loan] = lend(this.db);
     let done;
     try {
@@ -120,7 +119,9 @@ export class Transaction<Db> implements Store {
     } finally {
       takeBack();
     }
-    await run(CLOSE_GUARD);
+    await this.query(CLOSE_GUARD).catch((error: unknown) => {
+      throw followsFailure(error) ? wentOnError(loan.lastCause) : asTaskError(error);
+    });
     return done;
   }
 
@@ -134,6 +135,9 @@ export class Transaction<Db> implements Store {
     return within(this.db.query(sql, values), limitMs, () => {
       this.abandon();
       return new Error(`PostgreSQL was silent for ${limitMs} ms`);
+    }).catch((cause: unknown) => {
+      if (codeOf(cause) !== NO_SUCH_TABLE || !sql.includes("ticketrail_inbox")) throw cause;
+      throw new Error(`${textOf(cause)}; create it with installSchema, or in a migration`, { cause });
     });
   }
 
@@ -204,13 +208,8 @@ export function asTaskError(cause: unknown): TaskError {
   if (codeOf(cause) === NO_SUCH_CURSOR) {
     return TaskError.retry("ROLLED_BACK", "expected a handler that leaves its transaction open, but it has ended it");
   }
-  if (codeOf(cause) !== IN_FAILED_TRANSACTION) {
-    return TaskError.unavailable(`expected the store of the inbox to answer, but ${textOf(cause)}`, { cause });
-  }
-  const text =
-    "expected a handler that throws the error of its failed statement, but it went on, and its changes are rolled back; " +
-    "put a statement that may fail between SAVEPOINT and ROLLBACK TO";
-  return TaskError.retry("ROLLED_BACK", text, { cause });
+  if (followsFailure(cause)) return wentOnError(undefined);
+  return TaskError.unavailable(`expected the store of the inbox to answer, but ${textOf(cause)}`, { cause });
 }
 
 function recordOf(row: Row): StepRecord | undefined {

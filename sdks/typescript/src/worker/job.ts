@@ -9,6 +9,7 @@ import { partsOf, type Commit } from "../commit.js";
 import { textOf } from "../errors.js";
 import { aroundHandler, aroundSend, type Hook } from "../hook.js";
 import { LossyValueError } from "../json.js";
+import { isQueryBuilder } from "../lazy.js";
 import { addCommitHeaders, commitRequest, countOf } from "../requests.js";
 import { now, timers } from "../time.js";
 import { CommitRequestSchema } from "../wire.js";
@@ -57,12 +58,14 @@ export class Job {
   /** Made on first use: most handlers never look at their signal. */
   #controller: AbortController | undefined;
   #timer: NodeJS.Timeout | undefined;
+  #earlierProgress: Uint8Array;
 
   constructor({ serial, task, hasDependency, enqueuedAtMs, firstEnqueuedAtMs, progress }: Delivered, host: Host) {
     this.serial = serial;
     this.hasDependency = hasDependency;
     this.firstEnqueuedAtMs = firstEnqueuedAtMs;
     this.host = host;
+    this.#earlierProgress = progress;
     const signal = () => (this.#controller ??= new AbortController()).signal;
     this.task = {
       ...task,
@@ -73,9 +76,14 @@ export class Job {
       remainingMs: () => Math.max(Math.floor(this.deadline - now()), 0),
       [PROGRESS]: {
         report: (value) => host.report(serial, encodeProgress(value, host.codec)),
-        earlier: (format) => decodeProgress(progress, format, host.codec),
+        earlier: (format) => decodeProgress(this.#earlierProgress, format, host.codec),
       },
     };
+  }
+
+  /** For a handler in the inbox's transaction: what its earlier attempts wrote was rolled back, so it must not resume. */
+  dropEarlierProgress(): void {
+    this.#earlierProgress = new Uint8Array();
   }
 
   /** Tells the handler to stop. */
@@ -161,7 +169,10 @@ export class Job {
       return encodeOutput(output, this.host.codec);
     } catch (error) {
       // `() => fetch(…)` returns a value by accident. Outside a saga, no later step needs it.
-      if (this.task.saga || !((error as Error).cause instanceof LossyValueError)) throw error;
+      if (this.task.saga || !((error as Error).cause instanceof LossyValueError)) {
+        const advice = "return nothing from the handler, or convert its output (a BigInt to a string, say)";
+        throw new Error(`${advice}: ${textOf(error)}`, { cause: error });
+      }
       this.#warn(`is acked without its output: ${textOf(error)}`);
       return new Uint8Array();
     }
@@ -222,6 +233,11 @@ function requireData(value: unknown, seen: Set<object>): void {
   const { then, toJSON } = value as Record<string, unknown>;
   if (typeof then === "function" || types.isGeneratorObject(value)) {
     throw new Error("expected a handler that has done its work, but its output has a promise or a generator");
+  }
+  if (isQueryBuilder(value)) {
+    throw new Error(
+      "expected a handler that has done its work, but its output has a query that has not run; await its execute()",
+    );
   }
   if (partsOf(value).commit) {
     throw new Error("expected data as the output, but it has a commit; return one withCommit(…), and put the output in it");

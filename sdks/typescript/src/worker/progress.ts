@@ -12,7 +12,10 @@ export interface Progress {
    * @throws TaskError with the code `PROGRESS` if the value cannot be encoded, or is too large.
    */
   report(progress: unknown): void;
-  /** The last value that an earlier attempt has reported. What that reported just before a crash may be missing. */
+  /**
+   * The last value that an earlier attempt has reported. What that reported just before a crash may be missing. A handler in the
+   * inbox's transaction gets none, because the writes of its earlier attempts were rolled back.
+   */
   earlier<T = unknown>(format?: Format<T>): T | undefined;
 }
 

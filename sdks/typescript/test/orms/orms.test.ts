@@ -3,6 +3,7 @@
 import assert from "node:assert/strict";
 import { after, before, describe, it } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
+import { inspect } from "node:util";
 
 import {
   installSchema,
@@ -98,8 +99,44 @@ function suite<Tx extends Database>(name: string, orm: Orm<Tx>): void {
       const ended: Database[] = [];
       await orm.transaction((tx) => Promise.resolve(void ended.push(tx)));
       for (const db of [orm.root, ...ended])
-        await assert.rejects(client.outbox(db).queue(queue).send(1), /transaction|released/i);
+        await assert.rejects(client.outbox(db).queue(queue).send(1), /expected an open transaction.*await/);
       assert.equal(await rows(queue), 0);
+    });
+
+    it("stays on its side of a savepoint", async () => {
+      const [inside, before] = [`${name}.inside`, `${name}.before`];
+      await orm.transaction(async (tx) => {
+        await Promise.all([client.outbox(tx).queue(before).send(1), orm.run(tx, "SAVEPOINT s")]);
+        await Promise.all([client.outbox(tx).queue(inside).send(1), orm.run(tx, "ROLLBACK TO s")]);
+      });
+      assert.deepEqual([await rows(before), await rows(inside)], [1, 0]);
+    });
+
+    it("keeps the body out of its errors", async () => {
+      const faults = {
+        "SET LOCAL search_path = none": /ticketrail_outbox.*installSchema/,
+        "SET TRANSACTION READ ONLY": /read-only/,
+      };
+      for (const [sql, expected] of Object.entries(faults)) {
+        const failing = orm.transaction(async (tx) => {
+          await orm.run(tx, sql);
+          await client.outbox(tx).queue("q").send("x".repeat(99));
+        });
+        const shown = inspect(await failing.catch((error: unknown) => error), { depth: 9 });
+        assert.match(shown, expected);
+        assert.doesNotMatch(shown, /xxxxxx|eHh4eHh4|78 ?78 ?78/);
+      }
+    });
+
+    it("tells a handler that has caught an error of the database", async () => {
+      const queue = `${name}.caught`;
+      const result = await handled(orm, queue, async (_, __, tx) => {
+        await orm.write(tx, queue);
+        await orm.run(tx, "SELECT 1 / 0").catch(() => undefined);
+      });
+      const failure = result?.state === "deadLettered" ? `${result.code} ${result.text}` : "";
+      assert.match(failure, /^ROLLED_BACK an earlier statement.*savepoint.*division by zero/);
+      assert.equal(await effects(queue), 0);
     });
 
     it("commits a handler's changes and its outbox with the marker", async () => {
@@ -187,6 +224,30 @@ it("a handler that rolls back Knex's transaction is not marked as done", async (
   t.after(() => orm.close());
   const result = await handled(orm, "knex.own", async (_, __, tx) => void (await tx.rollback()));
   assert.equal(result?.state === "deadLettered" && result.code, "ROLLED_BACK");
+});
+
+it("a send beside Drizzle's nested transactions has the fate of an insert", async (t) => {
+  const orm = withDrizzle();
+  t.after(() => orm.close());
+  const fail = () => Promise.reject(new Error("sold out"));
+  const send = (tx: Database, queue: string) => client.outbox(tx).queue(queue).send({});
+  await orm.transaction(async (tx) => {
+    await tx
+      .transaction((inner) => Promise.all([orm.write(inner, "inner").execute().then(fail), send(inner, "inner")]))
+      .catch(String);
+    const failing = () => tx.transaction((inner) => orm.write(inner, "inner").then(fail)).catch(String);
+    await Promise.all([orm.write(tx, "outer").execute(), send(tx, "outer"), failing()]);
+  });
+  assert.deepEqual([await effects("inner"), await rows("inner"), await effects("outer"), await rows("outer")], [0, 0, 1, 1]);
+});
+
+it("a query that has not run is refused", async (t) => {
+  const [kysely, drizzle] = [withKysely(), withDrizzle()];
+  t.after(() => Promise.all([kysely.close(), drizzle.close()]));
+  const result = await handled(kysely, "lazy", (_, __, tx) => tx.insertInto("effects").values({ name: "lazy" }));
+  assert.equal(result?.state === "deadLettered" && result.code, "OUTPUT");
+  const sending = drizzle.transaction((tx) => client.outbox(tx).queue("lazy").send(tx.execute("SELECT 1")));
+  await assert.rejects(sending, /has not run/);
 });
 
 it("no handler runs in an ORM on another pool", async (t) => {

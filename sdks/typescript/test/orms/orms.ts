@@ -5,7 +5,7 @@ import { PostgresInbox, type Database } from "@ticketrail/client";
 import { drizzle } from "drizzle-orm/node-postgres";
 import { pgTable, text } from "drizzle-orm/pg-core";
 import createKnex, { type Knex } from "knex";
-import { Kysely, PostgresDialect, type Transaction } from "kysely";
+import { CompiledQuery, Kysely, PostgresDialect, type Transaction } from "kysely";
 import pg from "pg";
 import { DataSource, EntitySchema, type EntityManager } from "typeorm";
 import type { PostgresDriver } from "typeorm/driver/postgres/PostgresDriver.js";
@@ -19,6 +19,8 @@ export interface Orm<Tx extends Database> {
   transaction(work: (tx: Tx) => Promise<void>): Promise<unknown>;
   /** Adds a row to the table `effects`, in the ORM's own way. */
   write(tx: Tx, name: string): PromiseLike<unknown>;
+  /** Runs a statement, as early as the ORM can. */
+  run(tx: Tx, sql: string): Promise<unknown>;
   close(): Promise<void>;
 }
 
@@ -44,6 +46,7 @@ export function withPg(): Orm<pg.PoolClient> {
       }
     },
     write: (db, name) => db.query("INSERT INTO effects (name) VALUES ($1)", [name]),
+    run: (db, sql) => db.query(sql),
     close: () => pool.end(),
   };
 }
@@ -58,6 +61,7 @@ export async function withTypeOrm(): Promise<Orm<EntityManager>> {
     inbox: new PostgresInbox(pool).withOrm<EntityManager>((run) => dataSource.transaction(run)),
     transaction: (work) => dataSource.transaction(work),
     write: (manager, name) => manager.save(effects, { name }),
+    run: (manager, sql) => manager.query(sql),
     close: () => dataSource.destroy(),
   };
 }
@@ -72,6 +76,7 @@ export function withDrizzle() {
     inbox: new PostgresInbox(pool).withOrm<Tx>((run) => db.transaction(run)),
     transaction: (work) => db.transaction(work),
     write: (tx, name) => tx.insert(effects).values({ name }),
+    run: (tx, sql) => tx.execute(sql).execute(),
     close: () => pool.end(),
   } satisfies Orm<Tx>;
 }
@@ -88,6 +93,7 @@ export function withKysely(): Orm<Transaction<Tables>> {
     inbox: new PostgresInbox(pool).withOrm<Transaction<Tables>>((run) => db.transaction().execute(run)),
     transaction: (work) => db.transaction().execute(work),
     write: (tx, name) => tx.insertInto("effects").values({ name }).execute(),
+    run: (tx, sql) => tx.executeQuery(CompiledQuery.raw(sql)),
     close: () => pool.end(),
   };
 }
@@ -100,6 +106,7 @@ export function withKnex(): Orm<Knex.Transaction> {
     inbox: new PostgresInbox(pool).withOrm<Knex.Transaction>((run, connection) => knex.transaction(run, { connection })),
     transaction: (work) => knex.transaction(work),
     write: (tx, name) => tx("effects").insert({ name }),
+    run: (tx, sql) => tx.raw(sql).then(() => undefined),
     close: () => knex.destroy().finally(() => pool.end()),
   };
 }
@@ -112,6 +119,7 @@ export function withPrisma(): Orm<Prisma.TransactionClient> {
     inbox: new PostgresInbox(pool).withOrm<Prisma.TransactionClient>((run) => prisma.$transaction(run)),
     transaction: (work) => prisma.$transaction(work),
     write: (tx, name) => tx.effects.create({ data: { name } }),
+    run: (tx, sql) => tx.$executeRawUnsafe(sql).then(() => undefined),
     close: () => prisma.$disconnect().finally(() => pool.end()),
   };
 }
