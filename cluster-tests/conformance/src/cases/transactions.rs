@@ -142,8 +142,10 @@ pub(super) fn marker(stage: &Stage<'_>) -> anyhow::Result<()> {
     let commit = json!({"publish": [{"topic": "late", "event": {"body": {}, "type": "Credited"}}]});
     let done =
         judge.send("orders", body("done", [json!({"output": {"points": 7}, "commit": commit, "direct": "direct"})]))?;
-    let failing =
-        judge.send("orders", body("fails", [json!({"then": "throw", "text": "a bug", "direct": "direct"})]))?;
+    let failing = judge.send(
+        "orders",
+        body("fails", [json!({"then": "throw", "text": "a bug", "direct": "direct", "progress": 1})]),
+    )?;
     let enqueued_at = judge.message(&done)?.message.and_then(|message| message.enqueued_at).unwrap_or_default();
     driver.ask(json!({"do": "work", "queue": "orders", "postgres": postgres}))?;
     same("the refusal", judge.failed(&done, 1)?.history[0].code.as_str(), "TOPIC_NOT_FOUND")?;
@@ -161,6 +163,8 @@ pub(super) fn marker(stage: &Stage<'_>) -> anyhow::Result<()> {
         (driver.events("began", "done").len(), inbox.effects("done")?, judge.stats("late")?.enqueued),
         (1, 1, 1),
     )?;
+    let again = driver.events("began", "fails").pop().unwrap_or_default();
+    same("the progress of work that was rolled back", &again["progress"], &Value::Null)?;
     until("the old marker to be deleted", || same("it", inbox.read("|old").is_ok(), false))?;
     inbox.read("|young").and(inbox.read("shop|order|pay|do|old"))?;
     let log = stage.whole_log();

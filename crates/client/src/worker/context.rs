@@ -88,7 +88,8 @@ impl TaskContext {
         Ok(())
     }
 
-    /// The last progress that an earlier attempt has reported. What it reported just before a crash may be missing.
+    /// The last progress that an earlier attempt has reported. What it reported just before a crash may be missing. A handler in
+    /// the inbox's transaction has none, since its earlier work was rolled back.
     ///
     /// # Errors
     /// A retry with the code `DECODE` if it is no `T`.
@@ -103,6 +104,12 @@ impl TaskContext {
         let mut text = stack_trace.to_string();
         text.truncate(text.floor_char_boundary(STACK_TRACE));
         self.0.send_modify(|state| state.report.stack_trace = text);
+    }
+
+    /// For a handler in the inbox's transaction: what its earlier attempts did was rolled back.
+    #[cfg(feature = "postgres")]
+    pub(crate) fn drop_earlier_progress(&self) {
+        self.0.send_modify(|state| state.earlier_progress.clear());
     }
 
     pub(super) fn report(&self) -> Report {

@@ -468,6 +468,7 @@ where
     F: Future<Output = Result<O, TaskError>> + Send + 'static,
     O: Into<Output> + Send + 'static,
 {
+    call.context().drop_earlier_progress();
     let handling = participant::input(&call).map(|input| handler(input, call, db.clone()));
     Box::pin(async move { db.guarded(async { handling?.await.map(Into::into) }).await })
 }
