@@ -5,13 +5,14 @@
 
 mod idle;
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
 use ticketrail_core::command::SkipTime;
-use ticketrail_core::{Command, Effect, Timestamp};
+use ticketrail_core::{Command, Effect, QueueId, Timestamp};
 use tokio::sync::Mutex;
 
 use self::idle::Idle;
@@ -27,12 +28,16 @@ const SKIP: Duration = Duration::from_secs(10);
 /// Returns a number that names the newest work on its way to the node; `None`: there is none.
 type Inbound = Arc<dyn Fn() -> BoxFuture<'static, Option<i64>> + Send + Sync>;
 
+/// Says why time should not move.
+type Check = Arc<dyn Fn() -> BoxFuture<'static, Result<(), String>> + Send + Sync>;
+
 /// Makes a node one for tests.
 #[derive(Clone, Default)]
 pub struct TestClock {
     inbound: Option<Inbound>,
-    /// One call advances the clock at a time.
-    turn: Arc<Mutex<()>>,
+    check: Option<Check>,
+    /// The queues that have waited for a worker in vain. Its lock lets one call advance the clock at a time.
+    unattended: Arc<Mutex<BTreeSet<QueueId>>>,
 }
 
 impl fmt::Debug for TestClock {
@@ -51,6 +56,15 @@ impl TestClock {
         self.inbound = Some(Arc::new(move || Box::pin(newest())));
         self
     }
+
+    /// Runs `check` once the node is idle, before time moves. Its error refuses the call.
+    pub fn checking<F>(mut self, check: impl Fn() -> F + Send + Sync + 'static) -> Self
+    where
+        F: Future<Output = Result<(), String>> + Send + 'static,
+    {
+        self.check = Some(Arc::new(move || Box::pin(check())));
+        self
+    }
 }
 
 impl RaftGroups {
@@ -65,11 +79,14 @@ impl RaftGroups {
         if node.peers.members().nodes.len() > 1 || self.statuses().len() > 1 {
             return refuse("expected a test node that is alone and has one Raft group, but this one has more");
         }
-        let _turn = test_clock.turn.lock().await;
+        let mut unattended = test_clock.unattended.lock().await;
         let term =
             node.lead.borrow().clone().ok_or_else(|| ChangeError::NoLeader("it is still starting".to_owned()))?;
-        let mut idle = Idle::new(node, &term, test_clock.inbound.as_ref(), patience);
+        let mut idle = Idle::new(node, &term, test_clock.inbound.as_ref(), patience, &mut unattended);
         let mut next = idle.wait().await?;
+        if let Some(check) = &test_clock.check {
+            check().await.map_err(ChangeError::Precondition)?;
+        }
         let end = term.clock.now().plus(u64::try_from(by.as_millis()).unwrap_or(u64::MAX));
         while term.clock.now() < end {
             // In a task of its own: once the state has skipped, the clock must follow, even if the client has hung up.

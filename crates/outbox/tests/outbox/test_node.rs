@@ -40,6 +40,22 @@ async fn time_waits_for_the_outbox_and_each_test_node_takes_it_over() {
 }
 
 #[tokio::test]
+async fn an_advance_names_each_row_that_is_not_forwarded_once() {
+    let database = Database::start().await;
+    let server = Server::start_with_database(&database.config()).await.expect("a node");
+    server.apply("saga: order\ndeadline: 15m\nsteps: [{name: paid, signal: true}]").expect("applied");
+    let (client, mut connection) = (server.client().expect("a client"), database.connect().await);
+    let transaction = connection.transaction().await.expect("begun");
+    client.outbox(&transaction).saga(client.saga("order").complete("unknown", "paid")).await.expect("a row");
+    client.outbox(&transaction).saga(client.saga("ordre").start("o-1", "mug")).await.expect("a row");
+    transaction.commit().await.expect("committed");
+
+    let refused = server.advance(MINUTE).await.expect_err("two rows").to_string();
+    assert!(refused.contains("to saga order is refused") && refused.contains("to saga ordre waits"), "{refused}");
+    client.admin().advance_clock(MINUTE, Duration::from_millis(50)).await.expect("both were reported");
+}
+
+#[tokio::test]
 async fn one_advance_runs_all_retries_and_runs_in_order_and_a_running_handler_keeps_its_lease() {
     let server = Server::start().await.expect("a node");
     let toml = "[queues.flaky]\nmax_attempts = 20\nfailure_window = \"1d\"\n[queues.slow]\n[queues.limited]\ndispatch_rate = 0.01\n";
@@ -75,7 +91,7 @@ async fn a_real_node_keeps_its_time_and_its_outbox() {
     assert_eq!(refused.reason(), Some(&Reason::ClusterUnsafe), "{refused}");
 
     // Only a probe can find the row before the next poll.
-    let relay = shop.relay("1s", &["--poll", "1h", "--probe", "10ms"]);
+    let relay = shop.start(&mut shop.command(&["run", "--poll", "1h", "--probe", "10ms"]));
     relay.says("works under epoch").await;
     for body in ["first", "second"] {
         shop.look.execute(ROW, &[&"orders", &"o-1", &body]).await.expect("a row");

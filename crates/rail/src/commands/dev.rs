@@ -1,6 +1,7 @@
 //! `rail dev`: one node for trials and for tests.
 
 mod relay;
+mod stuck;
 
 use std::net::SocketAddr;
 

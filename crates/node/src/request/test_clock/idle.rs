@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use ticketrail_core::query::QueueInfo;
 use ticketrail_core::{Answer, Effect, Fault, Query, QueueId, Timestamp, limits};
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use super::Inbound;
 use crate::leader::leadership::LedTerm;
@@ -16,8 +16,10 @@ use crate::request::shared::Shared;
 
 /// The pause between two looks.
 const LOOK: Duration = Duration::from_millis(1);
-/// How long ready messages wait for a worker that has just been started. Only the first wait of a call allows for that.
-const FIRST_POLL: Duration = Duration::from_millis(250);
+/// How long after the start of a call ready messages wait for a worker, in case one has just been started.
+const FIRST_POLL: Duration = Duration::from_secs(1);
+/// The same for a queue that has waited in vain before, and so probably has none.
+const LATER_POLL: Duration = Duration::from_millis(250);
 
 /// Something that time waits for. It differs from the last look if there was progress.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -58,20 +60,27 @@ pub(super) struct Idle<'a> {
     term: &'a LedTerm,
     inbound: Option<&'a Inbound>,
     patience: Duration,
-    first_poll: Duration,
+    began: Instant,
+    /// The queues that have waited for a worker in vain.
+    unattended: &'a mut BTreeSet<QueueId>,
     given_up: BTreeSet<Work>,
 }
 
 impl<'a> Idle<'a> {
-    pub(super) fn new(node: &'a Shared, term: &'a LedTerm, inbound: Option<&'a Inbound>, patience: Duration) -> Self {
-        Self { node, term, inbound, patience, first_poll: FIRST_POLL.min(patience), given_up: BTreeSet::new() }
+    pub(super) fn new(
+        node: &'a Shared,
+        term: &'a LedTerm,
+        inbound: Option<&'a Inbound>,
+        patience: Duration,
+        unattended: &'a mut BTreeSet<QueueId>,
+    ) -> Self {
+        Self { node, term, inbound, patience, began: node.config.clock.now(), unattended, given_up: BTreeSet::new() }
     }
 
     /// Waits until the node is idle, and returns when something falls due next.
     pub(super) async fn wait(&mut self) -> Result<Option<Timestamp>, ChangeError> {
         let (node, clock) = (self.node, &self.node.config.clock);
         let broken = |fault: Fault| ChangeError::Unknown(node.fault(&fault).to_string());
-        let workers_by = clock.now() + std::mem::take(&mut self.first_poll);
         let (mut last, mut since) = (BTreeSet::new(), clock.now());
         loop {
             node.ensure_serving().map_err(|error| ChangeError::NoLeader(error.to_string()))?;
@@ -80,7 +89,7 @@ impl<'a> Idle<'a> {
                 Some(newest) => newest().await,
                 None => None,
             };
-            let Look { mut work, next } = self.look(clock.now() < workers_by).map_err(broken)?;
+            let Look { mut work, next } = self.look().map_err(broken)?;
             work.extend(inbound.map(Work::Inbound));
             work.retain(|work| !self.given_up.contains(work));
             // Work may have moved from one place to another during the look.
@@ -96,8 +105,7 @@ impl<'a> Idle<'a> {
         }
     }
 
-    /// `expects_workers`: a queue that has no worker may get one.
-    fn look(&self, expects_workers: bool) -> Result<Look, Fault> {
+    fn look(&mut self) -> Result<Look, Fault> {
         let (state, now, mut look) = (&self.node.state, self.term.clock.now(), Look::default());
         for due in [state.next_timer_of_data()?, state.next_schedule()?, state.next_topic_job(self.node.has_no_room())?]
         {
@@ -115,13 +123,22 @@ impl<'a> Idle<'a> {
             let mut reached = queue.limits.iter().filter(|limit| limit.free == 0).peekable();
             if reached.peek().is_some() {
                 look.falls_due(reached.filter_map(|limit| limit.more_at).max().map(|at| at.max(now.plus(1))));
-            } else if expects_workers || self.has_worker(&queue) {
+            } else if self.has_worker(&queue) || self.expects_worker(queue.id) {
                 // A limit may have room since the skip, while its receives still sleep in real time.
                 self.node.hints.applied(queue.limits.iter().map(|_| Effect::Wake(queue.id)).take(1).collect());
                 look.work.insert(Work::Ready { queue: queue.id, received: queue.stats.received });
             }
         }
         Ok(look)
+    }
+
+    fn expects_worker(&mut self, queue: QueueId) -> bool {
+        let wait = if self.unattended.contains(&queue) { LATER_POLL } else { FIRST_POLL };
+        let expects = self.node.config.clock.now() < self.began + wait.min(self.patience);
+        if !expects {
+            self.unattended.insert(queue);
+        }
+        expects
     }
 
     fn has_worker(&self, queue: &QueueInfo) -> bool {

@@ -10,6 +10,7 @@ use ticketrail_outbox::{Outbox, variable};
 use ticketrail_server::{Config, TestClock};
 use tokio::sync::watch;
 
+use super::stuck::Stuck;
 use crate::commands::outbox::{COMMIT, log};
 use crate::exit::Failure;
 use crate::output;
@@ -49,6 +50,8 @@ impl DevRelay {
             );
         }
         let (outbox, backlog) = (self.outbox.clone(), Arc::new(self.outbox.backlog().await?));
+        let stuck = Arc::new(Stuck::new(outbox.clone(), backlog.newest().await?).await?);
+        let test_clock = test_clock.checking(move || Arc::clone(&stuck).check());
         Ok(Some(test_clock.waiting_for(move || {
             let (outbox, backlog) = (outbox.clone(), Arc::clone(&backlog));
             async move {
