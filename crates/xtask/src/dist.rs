@@ -25,9 +25,10 @@ use crate::workspace::{Profile, Workspace};
 /// The help text.
 pub(crate) const USAGE: &str = "\
 Makes these in `dist` in the target folder, and publishes nothing: an archive with an optimised `rail` and its
-completions, the container image, the Helm package, the packages of the five SDKs, a wheel with `rail`, and
-SHA256SUMS. Then it tries each outside the checkout, and ends with `N passed, N failed`. The trials from a git URL
-take the last commit. It needs Debian or a derivative, but no Docker; for the toolchains, see `cargo xtask help sdks`.
+completions, the container image, the Helm package, the packages of the five SDKs, a wheel and an npm package with
+`rail`, and SHA256SUMS. Then it tries each outside the checkout, and ends with `N passed, N failed`. The trials from a
+git URL take the last commit. It needs Debian or a derivative, but no Docker; for the toolchains, see
+`cargo xtask help sdks`.
 To run the image it needs root or user namespaces; without them that step is skipped, and with CI=true it fails.
 
   --rail PROGRAM  packs this program instead of building one, which compiles RocksDB once more
