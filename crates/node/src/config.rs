@@ -2,10 +2,10 @@
 
 use crate::membership::Peering;
 use crate::raft::RaftSettings;
-use crate::request::test_clock::TestClock;
 use crate::system::clock::Clock;
 use crate::system::random::Random;
 use crate::system::threads::BlockingWork;
+use crate::test_clock::TestClock;
 
 /// The settings of a node.
 #[derive(Debug, Clone)]

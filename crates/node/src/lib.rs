@@ -27,6 +27,7 @@ mod raft;
 mod replica;
 mod request;
 mod system;
+mod test_clock;
 
 pub use call::refusals::Refused;
 pub use config::NodeConfig;
@@ -51,9 +52,9 @@ pub use raft::{Production, RaftStartError, Runtime, Simulated};
 pub use request::backup::{Backup, BackupChunk, BackupError, backup_prefix};
 pub use request::format::Finalized;
 pub use request::status::{Leadership, NodeStatus};
-pub use request::test_clock::TestClock;
 pub use system::clock::Clock;
 pub use system::disk::Disk;
 pub use system::random::{Random, RandomError};
 pub use system::threads::{BlockingWork, WorkerError};
+pub use test_clock::TestClock;
 pub use ticketrail_storage::metadata::Recovery;

@@ -35,6 +35,6 @@ pub(crate) mod session_renewal;
 pub(crate) mod shared;
 pub(crate) mod singleton;
 pub(crate) mod status;
-pub(crate) mod test_clock;
+mod test_clock;
 pub(crate) mod wait;
 pub(crate) mod workers;

@@ -2,14 +2,14 @@
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use ticketrail_proto::v1;
 use ticketrail_proto::v1::complete_step_request::Outcome;
 use ticketrail_proto::v1::new_message::Available;
 use ticketrail_proto::v1::saga_part::Change;
 
-use crate::{Code, Error, Reason, Refusal, wire};
+use crate::{Code, Error, Reason, Refusal, retry, wire};
 
 /// The default limit of a body, and the limit of an input, in bytes.
 pub(super) const BODY: usize = 1 << 20;
@@ -168,9 +168,8 @@ fn within(field: &'static str, time: Option<prost_types::Duration>, least: Durat
 }
 
 /// Checks a time against this machine's clock.
-#[expect(clippy::disallowed_methods, reason = "no server is asked for its time")]
 fn ahead(field: &'static str, at: Option<prost_types::Timestamp>, must_be_ahead: bool) -> Checked {
-    match at.map(|at| wire::some_time(Some(at)).duration_since(SystemTime::now())) {
+    match at.map(|at| wire::some_time(Some(at)).duration_since(retry::wall())) {
         Some(Ok(ahead)) if ahead > LONGEST => Err((field, "expected a time at most 366 days ahead".to_owned())),
         Some(Err(past)) if must_be_ahead => {
             Err((field, format!("expected a time to come, but it was {:?} ago", past.duration())))

@@ -5,15 +5,11 @@
 
 mod idle;
 
-use std::collections::BTreeSet;
-use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::BoxFuture;
 use ticketrail_core::command::SkipTime;
-use ticketrail_core::{Command, Effect, QueueId, Timestamp};
-use tokio::sync::Mutex;
+use ticketrail_core::{Command, Effect, Timestamp};
 
 use self::idle::Idle;
 use crate::call::Call;
@@ -24,48 +20,6 @@ use crate::request::shared::Shared;
 
 /// How long one skip may take.
 const SKIP: Duration = Duration::from_secs(10);
-
-/// Returns a number that names the newest work on its way to the node; `None`: there is none.
-type Inbound = Arc<dyn Fn() -> BoxFuture<'static, Option<i64>> + Send + Sync>;
-
-/// Says why time should not move.
-type Check = Arc<dyn Fn() -> BoxFuture<'static, Result<(), String>> + Send + Sync>;
-
-/// Makes a node one for tests.
-#[derive(Clone, Default)]
-pub struct TestClock {
-    inbound: Option<Inbound>,
-    check: Option<Check>,
-    /// The queues that have waited for a worker in vain. Its lock lets one call advance the clock at a time.
-    unattended: Arc<Mutex<BTreeSet<QueueId>>>,
-}
-
-impl fmt::Debug for TestClock {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("TestClock").finish_non_exhaustive()
-    }
-}
-
-impl TestClock {
-    /// Makes time also wait for work on its way to the node, such as rows of an outbox. `newest` returns a number that names the newest
-    /// such work, or `None`.
-    pub fn waiting_for<F>(mut self, newest: impl Fn() -> F + Send + Sync + 'static) -> Self
-    where
-        F: Future<Output = Option<i64>> + Send + 'static,
-    {
-        self.inbound = Some(Arc::new(move || Box::pin(newest())));
-        self
-    }
-
-    /// Runs `check` once the node is idle, before time moves. Its error refuses the call.
-    pub fn checking<F>(mut self, check: impl Fn() -> F + Send + Sync + 'static) -> Self
-    where
-        F: Future<Output = Result<(), String>> + Send + 'static,
-    {
-        self.check = Some(Arc::new(move || Box::pin(check())));
-        self
-    }
-}
 
 impl RaftGroups {
     /// Advances the clock by `by`, from the time at which the node is idle.

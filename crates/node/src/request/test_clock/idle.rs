@@ -9,10 +9,10 @@ use ticketrail_core::query::QueueInfo;
 use ticketrail_core::{Answer, Effect, Fault, Query, QueueId, Timestamp, limits};
 use tokio::time::{Instant, sleep};
 
-use super::Inbound;
 use crate::leader::leadership::LedTerm;
 use crate::membership::ChangeError;
 use crate::request::shared::Shared;
+use crate::test_clock::Inbound;
 
 /// The pause between two looks.
 const LOOK: Duration = Duration::from_millis(1);
