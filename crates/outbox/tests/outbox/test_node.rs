@@ -85,6 +85,25 @@ async fn one_advance_runs_all_retries_and_runs_in_order_and_a_running_handler_ke
 }
 
 #[tokio::test]
+async fn an_advance_fails_if_the_work_never_ends() {
+    let server = Server::start().await.expect("a node");
+    let client = server.client().expect("a client");
+    let queue = client.queue("endless");
+    queue.send("a").await.expect("sent");
+    let again = move |_: Task| {
+        let queue = queue.clone();
+        async move { queue.send("a").await.map(drop).map_err(|error| TaskError::retry("SEND", error)) }
+    };
+    let worker = tokio::spawn(client.queue("endless").worker().run(again, pending()));
+    until_async("it runs", async || client.admin().queue("endless").await.expect("a queue").stats.acked > 0).await;
+    // The node waits after each run, so a worker that stalls once does not let it through.
+    client.schedule("often").put("* * * * *").enqueue("other", "due").await.expect("a schedule");
+    let refused = client.admin().advance_clock(30 * DAY, Duration::from_millis(500)).await.expect_err("never idle");
+    assert!(refused.to_string().contains("idle within 5 s"), "{refused}");
+    worker.abort();
+}
+
+#[tokio::test]
 async fn a_real_node_keeps_its_time_and_its_outbox() {
     let shop = Shop::open("1").await;
     let refused = shop.client.admin().advance_clock(MINUTE, MINUTE).await.expect_err("real time");

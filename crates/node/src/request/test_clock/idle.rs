@@ -20,6 +20,9 @@ const LOOK: Duration = Duration::from_millis(1);
 const FIRST_POLL: Duration = Duration::from_secs(1);
 /// The same for a queue that has waited in vain before, and so probably has none.
 const LATER_POLL: Duration = Duration::from_millis(250);
+/// A node that is not idle after so many times the patience, and after [`BUSY`], probably never will be.
+const BUSY_PATIENCES: u32 = 10;
+const BUSY: Duration = Duration::from_secs(5);
 
 /// Something that time waits for. It differs from the last look if there was progress.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -82,6 +85,8 @@ impl<'a> Idle<'a> {
         let (node, clock) = (self.node, &self.node.config.clock);
         let broken = |fault: Fault| ChangeError::Unknown(node.fault(&fault).to_string());
         let (mut last, mut since) = (BTreeSet::new(), clock.now());
+        let longest = self.patience.saturating_mul(BUSY_PATIENCES).max(BUSY);
+        let idle_by = since + longest;
         loop {
             node.ensure_serving().map_err(|error| ChangeError::NoLeader(error.to_string()))?;
             let applied = node.state.applied();
@@ -95,6 +100,13 @@ impl<'a> Idle<'a> {
             // Work may have moved from one place to another during the look.
             if work.is_empty() && node.state.applied() == applied {
                 return Ok(next);
+            }
+            if clock.now() >= idle_by {
+                return Err(ChangeError::Precondition(format!(
+                    "expected the node to become idle within {} s, but it keeps getting work; look for a handler that is always \
+                     unavailable or sends to its own queue, or give more patience",
+                    longest.as_secs()
+                )));
             }
             if work != last {
                 (last, since) = (work, clock.now());
