@@ -50,7 +50,7 @@ record InboxTable(Connection connection, Duration lockWait) {
             DECLARE ticketrail_guard NO SCROLL CURSOR WITH HOLD FOR
             SELECT current_setting('a handler must not commit the transaction of the Ticketrail inbox')""";
     private static final String CLOSE_GUARD = "CLOSE ticketrail_guard";
-    static final String READ_ONLY = "25006";
+    private static final String READ_ONLY = "25006";
     /** The beginnings of the SQLSTATEs that no message is to blame for. All SDKs have this table. */
     private static final Set<String> OUTAGES = Set.of("080", READ_ONLY, "53", "57P", "58", "XX");
     private static final String CONNECTION_CLOSED = "08003";
@@ -115,7 +115,7 @@ record InboxTable(Connection connection, Duration lockWait) {
         try {
             result = DirectCalls.inInbox(handler);
         } catch (Exception error) {
-            if (TaskException.within(error) != null || !isOutage(error)) {
+            if (TaskException.within(error) != null || !isOutage(error) || isOfAnotherTransaction(error)) {
                 throw error;
             }
             // The statement that finds a connection lost has another state. So the handler has closed it, or has ignored that error.
@@ -127,6 +127,25 @@ record InboxTable(Connection connection, Duration lockWait) {
         }
         guard(CLOSE_GUARD);
         return result;
+    }
+
+    /** Whether a "read-only" error is not of this transaction, which it would have aborted, but of one that the handler began. */
+    private boolean isOfAnotherTransaction(Exception error) {
+        return isReadOnly(error) && isWritable(connection);
+    }
+
+    static boolean isReadOnly(Throwable error) {
+        return Causes.sqlState(error).equals(READ_ONLY);
+    }
+
+    /** False also if the transaction is aborted, or does not answer. */
+    static boolean isWritable(Connection connection) {
+        try (Statement statement = connection.createStatement();
+                ResultSet readOnly = within(connection, SILENCE, () -> statement.executeQuery("SHOW transaction_read_only"))) {
+            return readOnly.next() && readOnly.getString(1).equals("off");
+        } catch (SQLException aborted) {
+            return false;
+        }
     }
 
     private void guard(String sql) {

@@ -3,7 +3,6 @@ package io.github.ticketrail.client;
 import io.github.ticketrail.client.Outgoing.Operation;
 import io.github.ticketrail.v1.CancelSagaRequest;
 import io.github.ticketrail.v1.CommitRequest;
-import io.github.ticketrail.v1.CompleteStepRequest;
 import io.github.ticketrail.v1.SagaPart;
 import io.github.ticketrail.v1.StepFailure;
 import java.sql.Connection;
@@ -115,7 +114,7 @@ public final class Outbox {
         private final String definition;
 
         private Saga(String definition) {
-            this.definition = definition;
+            this.definition = Wire.required("the definition of a saga", definition);
         }
 
         /** Starts a saga under your own id when the transaction commits. */
@@ -140,16 +139,17 @@ public final class Outbox {
 
         /** Fails a step that no worker has when the transaction commits. The text has at most 512 bytes. */
         public void fail(String id, String step, String code, String text) {
-            change(Operation.SIGNAL, () -> SagaPart.newBuilder().setComplete(CompleteStepRequest.newBuilder()
-                    .setSaga(wire.key(definition, id))
-                    .setStep(step)
-                    .setFailure(StepFailure.newBuilder().setCode(code).setText(text))));
+            change(Operation.SIGNAL, () -> SagaPart.newBuilder().setComplete(wire.completion(definition, id, step)
+                    .setFailure(StepFailure.newBuilder()
+                            .setCode(Wire.required("the code of a failure", code))
+                            .setText(Wire.required("the text of a failure", text)))));
         }
 
         /** Cancels a saga when the transaction commits. The reason has at most 512 bytes. */
         public void cancel(String id, String reason) {
-            change(Operation.CANCEL, () -> SagaPart.newBuilder()
-                    .setCancel(CancelSagaRequest.newBuilder().setSaga(wire.key(definition, id)).setReason(reason)));
+            change(Operation.CANCEL, () -> SagaPart.newBuilder().setCancel(CancelSagaRequest.newBuilder()
+                    .setSaga(wire.key(definition, id))
+                    .setReason(Wire.required("the reason of a cancel", reason))));
         }
 
         private void change(Operation operation, Supplier<SagaPart.Builder> part) {

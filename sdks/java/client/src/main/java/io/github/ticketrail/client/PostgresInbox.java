@@ -107,14 +107,16 @@ public final class PostgresInbox extends Inbox {
                     return result;
                 } catch (TaskException error) {
                     // A pool would keep a connection to a former primary, which answers but is read-only.
-                    if (Causes.sqlState(error).equals(InboxTable.READ_ONLY)) {
+                    if (InboxTable.isReadOnly(error) && !InboxTable.isWritable(db)) {
                         db.abort(Runnable::run);
                     }
                     throw error;
                 }
             });
         } catch (TaskException verdict) {
-            throw isCommitting.get() && InboxTable.isOutage(verdict) ? InboxTable.failed(verdict) : verdict;
+            // The inbox has just written, so "read-only" is then of another transaction, in a framework's callback.
+            boolean isOutage = isCommitting.get() && InboxTable.isOutage(verdict) && !InboxTable.isReadOnly(verdict);
+            throw isOutage ? InboxTable.failed(verdict) : verdict;
         } catch (Exception error) {
             throw isCommitting.get() ? InboxTable.commitFailed(error) : InboxTable.failed(error);
         }

@@ -14,7 +14,7 @@ public final class Saga {
 
     Saga(TicketrailClient client, String definition) {
         this.client = client;
-        this.definition = definition;
+        this.definition = Wire.required("the definition of a saga", definition);
     }
 
     /** Returns the name of the definition. */

@@ -34,17 +34,34 @@ final class Wire {
     }
 
     SagaKey key(String definition, String id) {
-        return SagaKey.newBuilder().setNamespace(namespace).setDefinition(definition).setId(id).build();
-    }
-
-    CompleteStepRequest signal(String definition, String id, String step, @Nullable Object output) {
-        return CompleteStepRequest.newBuilder().setSaga(key(definition, id)).setStep(step).setOutput(bodies.encode(output))
+        return SagaKey.newBuilder()
+                .setNamespace(namespace)
+                .setDefinition(required("the definition of a saga", definition))
+                .setId(required("the id of a saga", id))
                 .build();
     }
 
+    /** Protobuf's own exception for a null has no message. */
+    static String required(String what, @Nullable String value) {
+        if (value == null) {
+            throw new NullPointerException("expected " + what + ", but it is null");
+        }
+        return value;
+    }
+
+    CompleteStepRequest signal(String definition, String id, String step, @Nullable Object output) {
+        return completion(definition, id, step).setOutput(bodies.encode(output)).build();
+    }
+
+    CompleteStepRequest.Builder completion(String definition, String id, String step) {
+        return CompleteStepRequest.newBuilder().setSaga(key(definition, id)).setStep(required("the name of a step", step));
+    }
+
     CompleteStepRequest fail(String definition, String id, String step, String code, String text) {
-        StepFailure.Builder failure = StepFailure.newBuilder().setCode(code(code)).setText(text(text));
-        return CompleteStepRequest.newBuilder().setSaga(key(definition, id)).setStep(step).setFailure(failure).build();
+        StepFailure.Builder failure = StepFailure.newBuilder()
+                .setCode(code(required("the code of a failure", code)))
+                .setText(text(text));
+        return completion(definition, id, step).setFailure(failure).build();
     }
 
     CancelSagaRequest cancel(String definition, String id, String reason) {

@@ -7,6 +7,9 @@ import io.github.ticketrail.client.Transactions;
 import java.sql.Connection;
 import java.sql.SQLException;
 import java.util.Objects;
+import java.util.Optional;
+import java.util.concurrent.atomic.AtomicBoolean;
+import java.util.stream.Stream;
 import javax.sql.DataSource;
 import org.springframework.beans.factory.ObjectProvider;
 import org.springframework.jdbc.datasource.DataSourceUtils;
@@ -17,6 +20,7 @@ import org.springframework.transaction.TransactionDefinition;
 import org.springframework.transaction.TransactionStatus;
 import org.springframework.transaction.UnexpectedRollbackException;
 import org.springframework.transaction.support.DefaultTransactionDefinition;
+import org.springframework.transaction.support.TransactionSynchronization;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
 
 /**
@@ -28,6 +32,9 @@ public final class SpringTransactions implements Transactions {
             new DefaultTransactionDefinition(TransactionDefinition.PROPAGATION_REQUIRES_NEW);
     private static final TransactionDefinition CURRENT =
             new DefaultTransactionDefinition(TransactionDefinition.PROPAGATION_MANDATORY);
+    private static final String READ_ONLY = "25006";
+    /** A chain of causes can be a cycle. */
+    private static final int DEPTH = 32;
 
     private final DataSource database;
     private final PlatformTransactionManager manager;
@@ -129,25 +136,41 @@ public final class SpringTransactions implements Transactions {
         try {
             transaction.flush();
         } catch (RuntimeException error) {
-            throw failureOfHandler(error);
+            throw find(TaskException.class, error).orElseGet(() -> failureOfHandler(error));
         }
     }
 
     private void commit(TransactionStatus transaction) {
+        AtomicBoolean isRolledBack = new AtomicBoolean();
+        if (TransactionSynchronizationManager.isSynchronizationActive()) {
+            TransactionSynchronizationManager.registerSynchronization(new TransactionSynchronization() {
+                @Override
+                public void afterCompletion(int status) {
+                    isRolledBack.set(status == STATUS_ROLLED_BACK);
+                }
+            });
+        }
         try {
             manager.commit(transaction);
         } catch (UnexpectedRollbackException error) {
             String text = "expected to commit, but the transaction is marked for rollback; did the handler catch an exception?";
             throw TaskException.retry("ROLLED_BACK", text).because(error);
         } catch (RuntimeException error) {
-            // The inbox judges the database's errors. Any other comes from a callback of the application.
-            for (Throwable cause = error; cause != null; cause = cause.getCause()) {
-                if (cause instanceof SQLException) {
-                    throw error;
-                }
+            Optional<TaskException> verdict = find(TaskException.class, error);
+            if (verdict.isPresent()) {
+                throw isRolledBack.get() ? verdict.get() : failureOfHandler(error);
             }
-            throw failureOfHandler(error);
+            // The inbox judges the database's errors. Any other comes from a callback of the application. So does "read-only":
+            // the inbox has just written in this transaction.
+            boolean isOfDatabase = find(SQLException.class, error).filter(sql -> !READ_ONLY.equals(sql.getSQLState())).isPresent();
+            throw isOfDatabase ? error : failureOfHandler(error);
         }
+    }
+
+    /** The outermost exception of this type in a chain of causes. */
+    private static <T extends Throwable> Optional<T> find(Class<T> type, Throwable error) {
+        return Stream.iterate(error, Objects::nonNull, Throwable::getCause).limit(DEPTH)
+                .filter(type::isInstance).map(type::cast).findFirst();
     }
 
     /** Always a retry: a callback may run after the commit, when a permanent failure would deny an effect. */

@@ -129,6 +129,9 @@ final class WorkerFinder {
             throw new IllegalArgumentException("expected the names of queues, but they are " + queues);
         }
         HandlerMethod handler = handler(site, listener.inTransaction() ? Set.of(BODY, TASK, CONNECTION) : Set.of(BODY, TASK));
+        if (listener.inTransaction()) {
+            requireJoining(site);
+        }
         Queue first = client.queue(queues.get(0));
         Worker.Builder worker = listener.inTransaction()
                 ? first.workerInTransaction(markers(handler), handler.body(), (body, task, db) -> handler.call(body, task, null, db))
@@ -146,6 +149,12 @@ final class WorkerFinder {
         return inbox;
     }
 
+    private static void requireJoining(Site site) {
+        if (ClassUtils.isPresent("org.springframework.transaction.TransactionDefinition", WorkerFinder.class.getClassLoader())) {
+            TransactionAttributes.requireJoining(site.type, site.method);
+        }
+    }
+
     private void requireSpringsTransaction(HandlerMethod handler) {
         if (!context.containsBean(InboxConfiguration.INBOX) && !handler.takes(CONNECTION)) {
             throw new IllegalArgumentException("expected the inbox of the starter, which is in Spring's transactions, but "
@@ -160,6 +169,7 @@ final class WorkerFinder {
         HandlerMethod handler = handler(site, inTransaction ? Set.of(BODY, TASK, CALL, CONNECTION) : Set.of(BODY, TASK, CALL));
         Participant participant = participant(site, queue, options);
         if (inTransaction) {
+            requireJoining(site);
             requireSpringsTransaction(handler);
             TransactionHandler<Object> work = (input, call, db) -> handler.call(input, call.task(), call, db);
             if (undo) {

@@ -18,6 +18,8 @@ import org.springframework.jdbc.core.JdbcTemplate;
 import org.springframework.jdbc.datasource.DriverManagerDataSource;
 import org.springframework.jdbc.support.JdbcTransactionManager;
 import org.springframework.transaction.PlatformTransactionManager;
+import org.springframework.transaction.annotation.Propagation;
+import org.springframework.transaction.annotation.Transactional;
 
 /** Which database the inbox is in. It is never in memory unless the application says so. */
 class InboxTest {
@@ -58,6 +60,22 @@ class InboxTest {
                 .run(context -> assertThat(context).getFailure().hasMessageContaining("expected a PostgresInbox"));
         application().withBean(Inbox.class, () -> PostgresInbox.of(new DriverManagerDataSource())).withBean(Marked.class)
                 .run(context -> assertThat(context).getFailure().hasMessageContaining("has its own Inbox bean"));
+    }
+
+    @Transactional(readOnly = true, propagation = Propagation.REQUIRES_NEW)
+    static class Overriding {
+        @Transactional
+        @TicketrailListener(value = "inbox.joining", inTransaction = true)
+        void joining() {}
+
+        @TicketrailListener("inbox.plain")
+        void plain() {}
+    }
+
+    @Test
+    void onlyTheEffectiveAttributeOfAMethodInATransactionCounts() throws Exception {
+        DataSource database = database("overriding");
+        with(database, database).withBean(Overriding.class).run(context -> assertThat(context).hasNotFailed());
     }
 
     /** Spring Boot falls back to such a database if it has no URL. */

@@ -2,11 +2,13 @@ package io.github.ticketrail.spring;
 
 import static io.github.ticketrail.spring.Servers.application;
 import static org.assertj.core.api.Assertions.assertThat;
+import static org.assertj.core.api.Assertions.assertThatNullPointerException;
 import static org.assertj.core.api.Assertions.assertThatThrownBy;
 
 import io.github.ticketrail.client.Outbox;
 import io.github.ticketrail.client.OutboxException;
 import io.github.ticketrail.client.RefusedException;
+import io.github.ticketrail.client.Saga;
 import io.github.ticketrail.client.internal.DirectCalls;
 import java.util.ArrayList;
 import java.util.List;
@@ -112,6 +114,30 @@ class OutboxTest {
             })).isInstanceOf(UnexpectedRollbackException.class);
             assertThat(rows()).isEmpty();
         });
+    }
+
+    private void assertNames(String argument, Runnable call) {
+        assertThatNullPointerException().isThrownBy(() -> required.executeWithoutResult(transaction -> call.run()))
+                .withMessage("expected " + argument + ", but it is null");
+    }
+
+    @Test
+    void aNullArgumentIsNamed() {
+        withOutbox(outbox -> {
+            assertNames("the id of a saga", () -> outbox.saga("order").start(null, "a"));
+            assertNames("the name of a step", () -> outbox.saga("order").signal("o-1", null));
+            assertNames("the definition of a saga", () -> outbox.saga(null).start("o-1", "a"));
+            assertNames("the code of a failure", () -> outbox.saga("order").fail("o-1", "pay", null, ""));
+            assertNames("the text of a failure", () -> outbox.saga("order").fail("o-1", "pay", "LATE", null));
+            assertNames("the reason of a cancel", () -> outbox.saga("order").cancel("o-1", null));
+            assertThat(rows()).isEmpty();
+        });
+        Saga direct = Servers.RAIL.client().saga("order");
+        assertNames("the id of a saga", () -> direct.start(null, "a"));
+        assertNames("the id of a saga", () -> direct.get(null));
+        assertNames("the name of a step", () -> direct.signal("o-1", null));
+        assertNames("the code of a failure", () -> direct.fail("o-1", "pay", null, ""));
+        assertNames("the definition of a saga", () -> Servers.RAIL.client().saga(null).start("o-1", "a"));
     }
 
     @Test

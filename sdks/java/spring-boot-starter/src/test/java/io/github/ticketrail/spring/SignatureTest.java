@@ -7,6 +7,7 @@ import static org.junit.jupiter.params.provider.Arguments.arguments;
 import io.github.ticketrail.client.Call;
 import io.github.ticketrail.client.Inbox;
 import io.github.ticketrail.client.Message;
+import jakarta.transaction.Transactional.TxType;
 import java.sql.Connection;
 import java.util.concurrent.CompletableFuture;
 import java.util.stream.Stream;
@@ -16,6 +17,8 @@ import org.junit.jupiter.params.provider.Arguments;
 import org.junit.jupiter.params.provider.MethodSource;
 import org.springframework.aop.framework.ProxyFactory;
 import org.springframework.scheduling.annotation.Async;
+import org.springframework.transaction.annotation.Propagation;
+import org.springframework.transaction.annotation.Transactional;
 
 /** A method that cannot work fails the start, and the error names it. */
 class SignatureTest {
@@ -115,8 +118,48 @@ class SignatureTest {
         void on() {}
     }
 
+    static class NewTransaction {
+        @Transactional(propagation = Propagation.REQUIRES_NEW)
+        @TicketrailListener(value = "q", inTransaction = true)
+        void on() {}
+    }
+
+    @Transactional(propagation = Propagation.NOT_SUPPORTED)
+    static class ClassWithoutTransaction {
+        @SagaStep(value = "q", inTransaction = true)
+        void on() {}
+    }
+
+    @Transactional(propagation = Propagation.NEVER)
+    interface Never {
+        void on();
+    }
+
+    static class InterfaceWithoutTransaction implements Never {
+        @Override
+        @SagaUndo(value = "q", inTransaction = true)
+        public void on() {}
+    }
+
+    static class NewJakartaTransaction {
+        @jakarta.transaction.Transactional(TxType.REQUIRES_NEW)
+        @SagaStep(value = "q", inTransaction = true)
+        void on() {}
+    }
+
+    @Transactional(readOnly = true)
+    static class ReadOnly {
+        @TicketrailListener(value = "q", inTransaction = true)
+        void on() {}
+    }
+
     static Stream<Arguments> wrong() {
         return Stream.of(
+                arguments(NewTransaction.class, "it is @Transactional with REQUIRES_NEW"),
+                arguments(ClassWithoutTransaction.class, "it is @Transactional with NOT_SUPPORTED"),
+                arguments(InterfaceWithoutTransaction.class, "it is @Transactional with NEVER"),
+                arguments(NewJakartaTransaction.class, "it is @Transactional with REQUIRES_NEW"),
+                arguments(ReadOnly.class, "it is @Transactional with readOnly"),
                 arguments(TwoBodies.class, "parameter 2 is a body too"),
                 arguments(ListenerWithCall.class, "[a body, a Task] as parameters, but parameter 1 is a Call"),
                 arguments(WithMessage.class, "a body of your own type"),

@@ -21,6 +21,7 @@ import java.sql.SQLException;
 import java.sql.Statement;
 import java.time.Duration;
 import java.util.List;
+import java.util.concurrent.CopyOnWriteArrayList;
 import org.junit.jupiter.api.AfterAll;
 import org.junit.jupiter.api.BeforeAll;
 import org.junit.jupiter.api.Test;
@@ -28,12 +29,16 @@ import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.CsvSource;
 import org.springframework.boot.SpringApplication;
 import org.springframework.boot.autoconfigure.EnableAutoConfiguration;
+import org.springframework.context.ApplicationEventPublisher;
 import org.springframework.context.ConfigurableApplicationContext;
 import org.springframework.context.annotation.Import;
 import org.springframework.dao.DataIntegrityViolationException;
 import org.springframework.jdbc.core.JdbcTemplate;
 import org.springframework.orm.jpa.EntityManagerFactoryUtils;
+import org.springframework.transaction.annotation.Propagation;
 import org.springframework.transaction.annotation.Transactional;
+import org.springframework.transaction.event.TransactionPhase;
+import org.springframework.transaction.event.TransactionalEventListener;
 import org.springframework.transaction.interceptor.TransactionAspectSupport;
 import org.springframework.transaction.support.TransactionSynchronization;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
@@ -42,6 +47,8 @@ import org.springframework.transaction.support.TransactionSynchronizationManager
 class TransactionTest {
     private static ConfigurableApplicationContext context;
     private static JdbcTemplate sql;
+    /** The bodies of the calls of {@link Desk}. */
+    private static final List<String> CALLS = new CopyOnWriteArrayList<>();
 
     @Entity(name = "booking")
     static class Booking {
@@ -52,7 +59,7 @@ class TransactionTest {
     }
 
     @EnableAutoConfiguration
-    @Import({Hotel.class, Spa.class})
+    @Import({Hotel.class, Spa.class, Audit.class, Desk.class})
     static class Application {}
 
     @Transactional
@@ -147,13 +154,72 @@ class TransactionTest {
         }
     }
 
+    static class Audit {
+        private final Outbox outbox;
+
+        Audit(Outbox outbox) {
+            this.outbox = outbox;
+        }
+
+        @Transactional(readOnly = true, propagation = Propagation.REQUIRES_NEW)
+        void write() {
+            outbox.queue("hotel.audit").send("seen");
+        }
+    }
+
+    record Desk(JdbcTemplate jdbc, Audit audit, ApplicationEventPublisher events) {
+        record Served(String how) {}
+
+        @SagaStep(value = "desk.step", inTransaction = true)
+        @TicketrailListener(value = "desk.messages", inTransaction = true)
+        void serve(String how) {
+            boolean isFirst = !CALLS.contains(how);
+            CALLS.add(how);
+            jdbc.update("INSERT INTO ledger VALUES (?)", how);
+            events.publishEvent(new Served(how));
+            if (how.startsWith("read-only-call")) {
+                audit.write();
+            } else if (how.startsWith("read-only-inbox") && isFirst) {
+                jdbc.execute("SET TRANSACTION READ ONLY; DELETE FROM ledger");
+            } else if (how.startsWith("after-commit")) {
+                TransactionSynchronizationManager.registerSynchronization(new TransactionSynchronization() {
+                    @Override
+                    public void afterCommit() {
+                        throw TaskException.permanent("TOO_LATE", "it has committed");
+                    }
+                });
+            }
+        }
+
+        @SagaUndo(value = "desk.step", inTransaction = true)
+        void undo() {}
+
+        @TransactionalEventListener(phase = TransactionPhase.BEFORE_COMMIT)
+        void check(Served served) {
+            if (served.how.startsWith("verdict")) {
+                throw TaskException.permanent("BANNED", served.how);
+            } else if (served.how.startsWith("wrapped-verdict")) {
+                throw new IllegalStateException(TaskException.permanent("BANNED", served.how));
+            } else if (served.how.startsWith("read-only-event")) {
+                audit.write();
+            }
+        }
+    }
+
     @BeforeAll
     static void start() throws Exception {
         String url = Servers.database("hotel");
         sql = Servers.sql(url);
         sql.execute("CREATE TABLE booking (id text PRIMARY KEY, note varchar(10)); CREATE TABLE ledger (id text)");
         RAIL.apply("""
+                queues:
+                  desk.messages: { outcome_retention: 1h }
                 sagas:
+                  visit:
+                    deadline: 15m
+                    steps:
+                      - { name: serve, queue: desk.step, undo: desk.step, retry: { max_attempts: 2 } }
+                      - { name: confirm, pivot: true }
                   trip:
                     deadline: 15m
                     steps:
@@ -205,6 +271,36 @@ class TransactionTest {
         assertThat(end(how)).isEqualTo(SagaInfo.Phase.COMPENSATED);
         assertThat(RAIL.rail("saga", "show", "trip", how)).contains(code);
         assertThat(sql.queryForList("SELECT id FROM booking UNION SELECT id FROM ledger", String.class)).doesNotContain(how);
+    }
+
+    /** A verdict ends the attempts, and another read-only transaction uses them up. */
+    @ParameterizedTest
+    @CsvSource({"verdict, BANNED, 1", "wrapped-verdict, BANNED, 1", "read-only-call, OutboxException, 2",
+        "read-only-event, OutboxException, 2"})
+    void aFailureInACallbackOrAnotherTransactionIsThatOfTheMessage(String how, String code, int calls) {
+        String step = how + " of a step";
+        RAIL.client().saga("visit").start(how, step);
+        String id = RAIL.client().queue("desk.messages").send(soon(how, 2)).id();
+
+        assertThat(RAIL.client().message(id).await(Servers.PATIENCE).orElseThrow().failure().orElseThrow().code()).isEqualTo(code);
+        SagaInfo saga = RAIL.client().saga("visit").await(how, Servers.PATIENCE).orElseThrow();
+        assertThat(saga.failure().orElseThrow().code()).isEqualTo(code);
+        assertThat(CALLS).filteredOn(how::equals).hasSize(calls);
+        assertThat(CALLS).filteredOn(step::equals).hasSize(calls);
+        assertThat(sql.queryForList("SELECT id FROM ledger", String.class)).doesNotContain(how, step);
+    }
+
+    /** An outage uses up no attempt, and a verdict after the commit must not deny its effect. */
+    @ParameterizedTest
+    @CsvSource({"read-only-inbox, 1", "after-commit, 2"})
+    void aMessageOutlasts(String how, int attempts) {
+        String id = RAIL.client().queue("desk.messages").send(soon(how, attempts)).id();
+        assertThat(RAIL.client().message(id).await(Servers.PATIENCE).orElseThrow().failure()).isEmpty();
+        assertThat(sql.queryForList("SELECT id FROM ledger", String.class)).containsOnlyOnce(how);
+    }
+
+    private static Message soon(String body, int attempts) {
+        return Message.of(body).maxAttempts(attempts).backoff(Duration.ofMillis(10), Duration.ofMillis(10));
     }
 
     private static List<String> guestWriters(String guest) {
