@@ -6,7 +6,7 @@ import psycopg
 import pytest
 
 from support import column, stats, until
-from ticketrail_client import Client, MemoryInbox, RetryError, Task
+from ticketrail_client import Call, Client, MemoryInbox, RetryError, Task
 from ticketrail_client.postgres import PostgresInbox
 from ticketrail_client.testing import Server
 
@@ -27,6 +27,27 @@ def test_a_handler_and_its_outbox_commit_with_the_marker(
     assert column(rail_database_url, "SELECT aggregate FROM ticketrail_outbox") == ["attempt 2"]
     (key,) = column(rail_database_url, "SELECT key FROM ticketrail_inbox WHERE state = 'done'")
     assert key.startswith(f"|default|{name}|{sent.id}|")
+
+
+def test_a_step_in_the_transaction_gets_no_earlier_progress(
+    server: Server, client: Client, rail_database_url: str, name: str
+) -> None:
+    found = []
+
+    def step(input: object, call: Call, db: psycopg.Connection) -> None:
+        found.append(call.task.earlier_progress())
+        call.task.report_progress(3)
+        if call.task.receive_count == 1:
+            raise RetryError("BUSY", delay=0)
+
+    server.apply(f"saga: {name}\ndeadline: 1h\nsteps: [{{name: export, queue: {name}}}]")
+    client.saga(name).start("s-1", {})
+    with contextlib.closing(PostgresInbox(rail_database_url)) as inbox:
+        steps = client.participant(inbox)
+        steps.step(name, transaction=True)(step)
+        with steps:
+            until(lambda: stats(server, name)["acked"])
+    assert found == [None, None]
 
 
 def test_markers_and_steps_are_deleted_apart(server: Server, rail_database_url: str, name: str) -> None:

@@ -21,6 +21,8 @@ def _key(delivery: _pb.Delivery) -> str:
 
 
 async def once(inbox: SqlInbox, timeout: float, handler: Handler, job: Job) -> Result:
+    # What earlier attempts did was rolled back.
+    job.delivery.ClearField("progress")
     key = _key(job.delivery)
     async with inbox._begin(timeout, handler.is_async) as db:
         # This locks the marker, so a second worker with the same message waits.

@@ -104,6 +104,8 @@ class BaseParticipant(BaseWorker):
         return await _contract.undo(store, self._timeout, call, handle)
 
     async def _in_transaction(self, inbox: SqlInbox, handler: Handler, ask: Function | None, job: Job) -> Result:
+        # What earlier attempts did was rolled back.
+        job.delivery.ClearField("progress")
         call = Call(job)
         # That calls are refused must last, even if the undo's handler fails. So it is a transaction of its own.
         apart = partial(self._inbox._change, call.forward_key, is_async=handler.is_async)
