@@ -18,7 +18,7 @@ pub(super) const KEEP: Duration = Duration::from_secs(30 * 24 * 3_600);
 const TIMEOUT: Duration = Duration::from_secs(60);
 /// The time between two prunings.
 const PRUNE_EVERY: Duration = Duration::from_secs(3_600);
-/// The most markers that one transaction deletes.
+/// The maximum number of processed markers that the worker deletes in one transaction.
 const PRUNED: u64 = 10_000;
 
 impl PostgresInbox {
