@@ -20,8 +20,9 @@ import {
 import { Pool, type PoolClient } from "pg";
 
 import { hook, install, schedule, throughOutbox } from "./applications.js";
-import { commitOf, contextOf, errorOf, eventOf, messageOf, print, refOf, startOf, type Command, type Input } from "./protocol.js";
+import { commitOf, contextOf, errorOf, messageOf, print, refOf, type Command, type Input } from "./protocol.js";
 import { follow, participate, type Effect } from "./script.js";
+import { together, writeOf } from "./together.js";
 
 let connected: { client: Client; command: Command } | undefined;
 let state = "stopped";
@@ -39,23 +40,20 @@ async function obey(command: Command): Promise<object> {
   const { client } = connected;
   switch (command.do) {
     case "send":
-      return client.queue(command.queue).send(command.message.body, messageOf(command.message));
+    case "publish":
+    case "start":
+      return writeOf(client, command)();
+    case "together":
+      return together(client, command.calls, command.times);
     case "send_many": {
       const [queue, messages] = [client.queue(command.queue), command.messages.map(messageOf)];
       let results = await queue.sendMany(messages);
       for (let time = 1; time < (command.times ?? 1); time++) results = await queue.sendMany(messages);
       return { results: results.map((result) => (result instanceof RefusedError ? { reason: result.reason } : result)) };
     }
-    case "publish":
-      await client.topic(command.topic).publish(command.event.body, eventOf(command.event));
-      return {};
     case "commit":
       await client.commit(commitOf(command));
       return {};
-    case "start": {
-      const started = await client.saga(command.definition).start(command.id, command.input, startOf(command));
-      return { already_started: started.alreadyStarted };
-    }
     case "signal":
       await client.saga(command.definition).signal(command.id, command.step, { output: command.output });
       return {};

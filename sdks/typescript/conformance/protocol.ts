@@ -56,6 +56,9 @@ export type Change = { traceparent?: string } & (
   | { do: "cancel"; definition: string; id: string; reason: string }
 );
 
+/** The calls that can be made together. */
+export type Write = Extract<Change, { do: "send" | "publish" | "start" }> & { cancel_ms?: number | null };
+
 export type ScheduleCommand = { do: "schedule"; name: string } & (
   | { verb: "put"; expression: string; time_zone: string; queue: string; body: unknown }
   | { verb: "get" | "list" | "pause" | "resume" | "trigger" | "delete" }
@@ -84,6 +87,7 @@ export type Command = { traceparent?: string } & (
   | ({ do: "reschedule"; delay_ms: number } & OnMessage)
   | { do: "send_from_child"; queue: string; message: Message }
   | { do: "send_many"; queue: string; messages: Message[]; times?: number }
+  | { do: "together"; calls: Write[]; times?: number }
   | ({ do: "commit" } & Changes)
   | { do: "wait"; definition: string; id: string; timeout_ms: number }
   | { do: "wait_many"; definition: string; id: string; count: number }

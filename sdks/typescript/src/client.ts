@@ -82,6 +82,7 @@ export class Client {
    * this: an idle client does not keep it alive.
    */
   close(): void {
+    this.#core.sharing.flush();
     this.#core.rpc.close();
   }
 }

@@ -91,7 +91,11 @@ export class Queue<Body = unknown> {
   /** Sends a message: bytes as they are, anything else as JSON. If the queue is full, it waits for room until its deadline. */
   async send(body: Body, options: MessageOptions & CallOptions = {}): Promise<Sent> {
     const message = newMessage(body, options, this.#core.rpc.codec);
-    return this.#enqueue([message], ({ results }) => orThrow(sentOf(results[0])), options);
+    const alone = (left: CallOptions) => this.#enqueue([message], ({ results }) => orThrow(sentOf(results[0])), left);
+    return this.#core.send("send", this.name, 1, (headers) => {
+      addHeaders(message, headers);
+      return this.#core.sharing.messages.send(this.name, message, options, alone);
+    });
   }
 
   /**
@@ -101,7 +105,10 @@ export class Queue<Body = unknown> {
   async sendMany(messages: readonly NewMessage<Body>[], options: CallOptions = {}): Promise<(Sent | RefusedError)[]> {
     if (messages.length === 0) return [];
     const encoded = messages.map((message) => newMessage(message.body, message, this.#core.rpc.codec));
-    return this.#enqueue(encoded, ({ results }) => encoded.map((_, index) => sentOf(results[index])), options);
+    return this.#core.send("send", this.name, encoded.length, (headers) => {
+      for (const message of encoded) addHeaders(message, headers);
+      return this.#enqueue(encoded, ({ results }) => encoded.map((_, index) => sentOf(results[index])), options);
+    });
   }
 
   /**
@@ -168,10 +175,7 @@ export class Queue<Body = unknown> {
 
   #enqueue<T>(messages: WireMessage[], read: (reply: EnqueueResponse) => T, options: CallOptions): Promise<T> {
     const { rpc } = this.#core;
-    return this.#core.send("send", this.name, messages.length, (headers) => {
-      for (const message of messages) addHeaders(message, headers);
-      const request = { namespace: rpc.settings.namespace, queue: this.name, messages };
-      return rpc.write(QueueService.method.enqueue, request, read, callOptions(options));
-    });
+    const request = { namespace: rpc.settings.namespace, queue: this.name, messages };
+    return rpc.write(QueueService.method.enqueue, request, read, callOptions(options));
   }
 }

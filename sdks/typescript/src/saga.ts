@@ -113,10 +113,11 @@ export class Saga<Input = unknown> {
   /** Starts a saga. A second start with the same id and input changes nothing; one with another input is refused. */
   async start(id: string, input: Input, options: StartOptions & CallOptions = {}): Promise<Started> {
     const request = startRequest(this.#key(id), input, options, this.#rpc.codec);
+    const alone = (left: CallOptions) => this.#rpc.write(SagaService.method.startSaga, request, startedOf, callOptions(left));
     return this.#core.send("start", this.definition, 1, async (headers) => {
       addHeaders(request, headers);
       await checkStart(this.#rpc, request, callOptions(options));
-      return this.#rpc.write(SagaService.method.startSaga, request, startedOf, callOptions(options));
+      return this.#core.sharing.starts.send(this.definition, request, options, alone);
     });
   }
 

@@ -45,14 +45,16 @@ export class Topic {
   async publish(body: unknown, options: EventOptions & CallOptions = {}): Promise<Published> {
     const { rpc } = this.#core;
     const event = newEvent(body, options, rpc.codec);
-    return this.#core.send("publish", this.name, 1, (headers) => {
-      addHeaders(event, headers);
-      return rpc.write(
+    const alone = (left: CallOptions) =>
+      rpc.write(
         TopicService.method.publish,
         { namespace: rpc.settings.namespace, topic: this.name, events: [event] },
         ({ results }) => orThrow(publishedOf(results[0])),
-        callOptions(options),
+        callOptions(left),
       );
+    return this.#core.send("publish", this.name, 1, (headers) => {
+      addHeaders(event, headers);
+      return this.#core.sharing.events.send(this.name, event, options, alone);
     });
   }
 }

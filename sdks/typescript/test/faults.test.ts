@@ -124,8 +124,9 @@ test("calls stay with a slow leader while no other node leads", async (t) => {
       return { leaderId: 1n, answeredBy: 2n };
     }),
   );
-  const queue = new Client({ ...QUIET, env: {}, addresses: [slow.address, follower.address] }).queue("q");
-  await Promise.all(Array.from({ length: 30 }, () => queue.send(1)));
+  const client = new Client({ ...QUIET, env: {}, addresses: [slow.address, follower.address] });
+  // Sends to one queue would share calls.
+  await Promise.all(Array.from({ length: 30 }, (_, index) => client.queue(`q${index}`).send(1)));
   assert.equal(attempts, 30);
   assert.ok(questions < 30, `expected the calls to share their questions, but there were ${questions}`);
 });

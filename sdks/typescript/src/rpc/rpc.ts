@@ -28,7 +28,7 @@ export const ATTEMPT_MS = 5_000;
 const BACKOFF_BASE_MS = 25;
 const BACKOFF_CAP_MS = 1_000;
 /** A retry with less time than this could only turn "nothing happened" into "unknown". */
-const LEAST_ATTEMPT_MS = 50;
+export const LEAST_ATTEMPT_MS = 50;
 
 // A proxy may allow only 100 calls at a time on a connection, and makes the others wait. So long polls fill only a part of the main
 // connection, and those beyond that get connections of their own.
@@ -46,6 +46,18 @@ const BLIND = new Set(["", "UNAUTHENTICATED", "PERMISSION_DENIED", "QUOTA", "REQ
 /** Whether the same request may be accepted later. */
 export function waitingHelps({ reason, retryAfterMs }: RefusedError): boolean {
   return BUSY.has(reason) || (FULL.has(reason) && retryAfterMs !== undefined);
+}
+
+/** Whether a call that has had no effect is tried again after this refusal. */
+export function isRetried(refusal: RefusedError): boolean {
+  // Nothing changes until an operator finalizes the upgrade.
+  if (refusal.reason === "UPGRADING") return refusal.retryAfterMs !== undefined;
+  return NOT_SERVING.has(refusal.reason) || waitingHelps(refusal);
+}
+
+/** The pause after so many failed attempts. */
+export function backoff(refusal: RefusedError | undefined, failed: number): number {
+  return (refusal?.retryAfterMs ?? 0) + Math.random() * Math.min(BACKOFF_BASE_MS * 2 ** failed, BACKOFF_CAP_MS);
 }
 
 /** The id of one write, and what is known of it. */
@@ -67,6 +79,8 @@ export interface Options extends CallOptions {
   attemptMs?: number;
   /** Whether a refusal for lack of room ends the call at once. */
   isImpatient?: boolean;
+  /** Whether a failed attempt ends the call, unless it may have taken effect. */
+  retriesOnlyInDoubt?: boolean;
   /** The call's metadata. */
   headers?: Record<string, string>;
   /** Hears of each failed attempt that is retried. */
@@ -134,6 +148,11 @@ export class Rpc {
     return free ?? this.#lanes[MAX_LANES] ?? this.#addLane(POLLS_PER_LANE);
   }
 
+  /** The time that a call has for all its attempts. */
+  timeoutOf({ timeoutMs }: CallOptions): number {
+    return inRange("timeoutMs", timeoutMs, 1, TIMEOUT_MAX_MS) ?? this.settings.timeoutMs;
+  }
+
   /** Makes a write under one request id. */
   write<I extends DescMessage, O extends DescMessage, T>(
     method: DescMethodUnary<I, O>,
@@ -149,7 +168,7 @@ export class Rpc {
   async call<I extends DescMessage, O extends DescMessage, T>(call: Call<I, O, T>, options: Options): Promise<T> {
     const { ticket } = call;
     const { signal, waitMs = 0 } = options;
-    const timeoutMs = inRange("timeoutMs", options.timeoutMs, 1, TIMEOUT_MAX_MS) ?? this.settings.timeoutMs;
+    const timeoutMs = this.timeoutOf(options);
     const waitEnds = now() + waitMs;
     const deadline = waitEnds + timeoutMs;
     // A reason that a server gave says more than a failed connection at the end.
@@ -175,12 +194,12 @@ export class Rpc {
         ticket.inDoubt ||= failure instanceof NoAnswer && failure.wasSent;
       }
       const inDoubt = ticket?.inDoubt ?? false;
+      if (options.retriesOnlyInDoubt && !inDoubt) throw failure;
       const refusal = failure instanceof RefusedError ? failure : undefined;
       const isFinal = refusal && !NOT_SERVING.has(refusal.reason);
       if (!isFinal) {
         told = refusal ?? told;
-        // Nothing changes until an operator finalizes the upgrade.
-        if (refusal?.reason === "UPGRADING" && refusal.retryAfterMs === undefined && !inDoubt) throw this.#unavailable(refusal);
+        if (refusal && !isRetried(refusal) && !inDoubt) throw this.unavailable(refusal);
       } else if (!waitingHelps(refusal)) {
         throw inDoubt && BLIND.has(refusal.reason) ? unknown(refusal.message, refusal) : refusal;
       } else if (!inDoubt) {
@@ -189,9 +208,9 @@ export class Rpc {
         if (ticket) Object.assign(ticket, new Ticket());
       }
       if (signal?.aborted) continue;
-      const pause = (refusal?.retryAfterMs ?? 0) + Math.random() * Math.min(BACKOFF_BASE_MS * 2 ** failed, BACKOFF_CAP_MS);
+      const pause = backoff(refusal, failed);
       if (now() + pause + LEAST_ATTEMPT_MS >= deadline) {
-        throw inDoubt ? unknown(failure.message, failure) : isFinal ? refusal : this.#unavailable(told ?? failure);
+        throw inDoubt ? unknown(failure.message, failure) : isFinal ? refusal : this.unavailable(told ?? failure);
       }
       options.onRetry?.(failure.message);
       await sleep(pause, signal);
@@ -266,7 +285,8 @@ export class Rpc {
     return read(message, sentAt);
   }
 
-  #unavailable(cause: RefusedError | NoAnswer): UnavailableError {
+  /** The error of a call that has had no effect. */
+  unavailable(cause: RefusedError | NoAnswer): UnavailableError {
     const { origins } = this.settings;
     const reason = cause instanceof RefusedError ? cause.reason : "";
     // The cause names only the node of the last attempt.
@@ -278,6 +298,6 @@ export class Rpc {
   }
 }
 
-function unknown(why: string, cause: unknown): UnknownError {
+export function unknown(why: string, cause: unknown): UnknownError {
   return new UnknownError(`expected an outcome, but it is unknown: ${why}`, { cause });
 }

@@ -6,6 +6,7 @@ import { aroundSend, type Hook, type Operation } from "../hook.js";
 import { Rpc } from "../rpc/rpc.js";
 import { isInTransaction } from "../saga/scope.js";
 import type { ClientOptions, Logger, Settings } from "../settings.js";
+import { Sharing } from "../sharing.js";
 import { telemetry } from "../telemetry.js";
 import type { FromThread, Start, ToThread } from "./protocol.js";
 
@@ -23,6 +24,7 @@ interface Thread {
 /** What the queues and participants of one client share: its calls, and one thread for as long as any of its workers runs. */
 export class Core {
   readonly rpc: Rpc;
+  readonly sharing: Sharing;
   readonly hooks: readonly Hook[];
   readonly #logger: Logger;
   readonly #tokenFunction: ClientOptions["tokenFunction"];
@@ -31,6 +33,7 @@ export class Core {
 
   constructor(settings: Settings, { logger = console, tokenFunction, codec, hooks = [] }: ClientOptions) {
     this.rpc = new Rpc(settings, { onOtherCluster: (warning) => this.#warnOnce(warning), tokenSource: tokenFunction, codec });
+    this.sharing = new Sharing(this.rpc);
     this.#tokenFunction = tokenFunction;
     this.#logger = logger;
     this.hooks = [telemetry, ...hooks];
