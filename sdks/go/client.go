@@ -11,6 +11,8 @@ import (
 	"strings"
 	"sync/atomic"
 	"time"
+
+	"github.com/ticketrail/ticketrail/sdks/go/internal/wire"
 )
 
 const (
@@ -30,6 +32,9 @@ type Client struct {
 	format       atomic.Uint32 // of the cluster's log entries, as far as it is known; it never falls
 	hooks        *hooks
 	maxBodyBytes int
+	sends        *sharing[*wire.EnqueueResult]
+	publishes    *sharing[*wire.PublishResult]
+	starts       *sharing[*wire.SagaPartResult]
 }
 
 // A ClientOption is a setting for [NewClient].
@@ -166,6 +171,7 @@ func NewClient(options ...ClientOption) (*Client, error) {
 		return nil, err
 	}
 	c.lanes = &lanes{open: open, all: []*lane{{c.routes, pollsOnMain}}}
+	c.initSharing()
 	return c, nil
 }
 

@@ -41,6 +41,8 @@ type request struct {
 	refusal func() (*wire.ItemError, *wire.Position)
 	// failed hears of each attempt that fails.
 	failed func(*Error)
+	// retries, if set, is that of an item that may have had attempts in shared calls. It replaces timeout.
+	retries *retries
 
 	inDoubt bool      // an attempt may have taken effect
 	sentAt  time.Time // of the last attempt
@@ -61,15 +63,12 @@ func (c *Client) do(ctx context.Context, r *request) error {
 		c.warnInTransaction(ctx, r.method)
 	}
 	began := time.Now()
-	deadline := began.Add(cmp.Or(r.timeout, c.timeout) + r.wait)
-	var overdue error
-	if callers, ok := ctx.Deadline(); ok && callers.Before(deadline) {
-		deadline, overdue = callers, context.DeadlineExceeded
+	t := r.retries
+	if t == nil {
+		t = newRetries(ctx, began, cmp.Or(r.timeout, c.timeout)+r.wait)
 	}
-	lastStart := deadline.Add(-min(leastAttempt, deadline.Sub(began)/4))
-	var last *Error
-	for failures := 1; ctx.Err() == nil; failures++ {
-		failed, err := c.attempt(ctx, r, max(r.wait-time.Since(began), 0), deadline)
+	for ctx.Err() == nil {
+		failed, err := c.attempt(ctx, r, max(r.wait-time.Since(began), 0), t.deadline)
 		if err != nil && !r.inDoubt {
 			return err
 		} else if err != nil {
@@ -89,25 +88,51 @@ func (c *Client) do(ctx context.Context, r *request) error {
 		if failed.final {
 			return r.giveUp(failed, nil)
 		}
-		// A reason that a server gave says more than a connection that failed afterwards.
-		if last == nil || last.Reason == "" || failed.Reason != "" || r.inDoubt {
-			last = failed
+		if !c.backOff(ctx, t, failed, r.inDoubt) {
+			return r.giveUp(t.last, cmp.Or(ctx.Err(), t.overdue))
 		}
-		pause := failed.RetryAfter + random.N(min(backoffBase<<min(failures, 8), backoffCap))
-		if time.Until(lastStart) <= failed.RetryAfter {
-			if last.Reason == "" && !r.inDoubt && len(c.routes.addresses) > 1 {
-				// The text names only the node of the last attempt.
-				last.Text += " (addresses: " + strings.Join(c.routes.addresses, ", ") + ")"
-			}
-			return r.giveUp(last, cmp.Or(ctx.Err(), overdue))
-		}
-		sleep(ctx, min(pause, time.Until(lastStart)))
 		if answered && !r.inDoubt {
 			// The server may have stored the refusal as the outcome of this id.
 			r.id.Token = newRequestID().Token
 		}
 	}
-	return r.giveUp(cmp.Or(last, &Error{Kind: ErrUnavailable, Text: ctx.Err().Error()}), ctx.Err())
+	return r.giveUp(cmp.Or(t.last, &Error{Kind: ErrUnavailable, Text: ctx.Err().Error()}), ctx.Err())
+}
+
+// retries is the time that a call has for its attempts, and how they have failed.
+type retries struct {
+	deadline, lastStart time.Time
+	overdue             error // the cause of an error for missing the deadline, if that is the caller's
+	failures            int
+	last                *Error
+}
+
+func newRetries(ctx context.Context, began time.Time, timeout time.Duration) *retries {
+	t := &retries{deadline: began.Add(timeout)}
+	if callers, ok := ctx.Deadline(); ok && callers.Before(t.deadline) {
+		t.deadline, t.overdue = callers, context.DeadlineExceeded
+	}
+	t.lastStart = t.deadline.Add(-min(leastAttempt, t.deadline.Sub(began)/4))
+	return t
+}
+
+// backOff notes a failed attempt, and waits for the next one. It reports false if there is no time for that.
+func (c *Client) backOff(ctx context.Context, t *retries, failed *Error, inDoubt bool) bool {
+	// A reason that a server gave says more than a connection that failed afterwards.
+	if t.last == nil || t.last.Reason == "" || failed.Reason != "" || inDoubt {
+		t.last = failed
+	}
+	if time.Until(t.lastStart) <= failed.RetryAfter {
+		if t.last.Reason == "" && !inDoubt && len(c.routes.addresses) > 1 {
+			// The text names only the node of the last attempt.
+			t.last.Text += " (addresses: " + strings.Join(c.routes.addresses, ", ") + ")"
+		}
+		return false
+	}
+	t.failures++
+	pause := failed.RetryAfter + random.N(min(backoffBase<<min(t.failures, 8), backoffCap))
+	sleep(ctx, min(pause, time.Until(t.lastStart)))
+	return true
 }
 
 // checkSendable finds what would fail in the transport, where the outcome would look unknown.

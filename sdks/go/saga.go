@@ -99,7 +99,7 @@ type SagaFailure struct {
 // StartSaga starts a saga. A second start with the same id and input changes nothing; with another input it is refused with
 // SAGA_EXISTS.
 func (c *Client) StartSaga(ctx context.Context, start Start) (Started, error) {
-	out := &wire.StartSagaResponse{}
+	var result *wire.SagaPartResult
 	err := c.hooks.aroundSend(ctx, direct(OperationStart, start.Definition, 1), func(ctx context.Context, added headers) error {
 		in, err := start.toWire(ctx, c.namespace, c.bodies)
 		if err != nil {
@@ -109,10 +109,22 @@ func (c *Client) StartSaga(ctx context.Context, start Start) (Started, error) {
 		if err := c.checkFormat(ctx, in); err != nil {
 			return err
 		}
-		in.RequestId = newRequestID()
-		return c.do(ctx, &request{method: wire.MethodStartSaga, in: in, out: out, id: in.RequestId})
+		alone := func(t *retries) (*wire.SagaPartResult, error) {
+			in.RequestId = newRequestID()
+			out := &wire.StartSagaResponse{}
+			err := c.do(ctx, &request{method: wire.MethodStartSaga, in: in, out: out, id: in.RequestId, retries: t})
+			return &wire.SagaPartResult{Outcome: &wire.SagaPartResult_Started{Started: out}}, err
+		}
+		part := &wire.CommitRequest{Saga: []*wire.SagaPart{{Change: &wire.SagaPart_Start{Start: in}}}}
+		if result, err = c.starts.send(ctx, start.Definition, wire.MethodStartSaga, part, alone); err != nil {
+			return err
+		}
+		if result.GetStarted() == nil {
+			return unexpected("a result for the start")
+		}
+		return nil
 	})
-	return started(out), err
+	return started(result.GetStarted()), err
 }
 
 // SignalSaga ends a step that waits for a signal.
@@ -238,7 +250,7 @@ func (c *Cancel) toWire(namespace string) *wire.CancelSagaRequest {
 }
 
 func started(response *wire.StartSagaResponse) Started {
-	return Started{AlreadyStarted: response.AlreadyStarted, Phase: phase(response.Phase)}
+	return Started{AlreadyStarted: response.GetAlreadyStarted(), Phase: phase(response.GetPhase())}
 }
 
 // phase returns "" for a phase that this version does not know.

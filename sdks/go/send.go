@@ -94,15 +94,22 @@ type Published struct {
 // database transaction, use [Client.Outbox].
 func (c *Client) Send(ctx context.Context, queue string, message Message) (sent Sent, err error) {
 	err = c.hooks.aroundSend(ctx, direct(OperationSend, queue, 1), func(ctx context.Context, added headers) error {
-		r, out, err := c.enqueue(ctx, queue, []Message{message}, added)
+		encoded, err := c.encodeMessages(ctx, []Message{message}, added)
 		if err != nil {
 			return err
 		}
-		r.refusal = func() (*wire.ItemError, *wire.Position) { return first(out.Results).GetError(), out.Position }
-		if err := c.do(ctx, r); err != nil {
+		alone := func(t *retries) (*wire.EnqueueResult, error) {
+			r, out := c.enqueueRequest(queue, encoded)
+			r.retries = t
+			r.refusal = func() (*wire.ItemError, *wire.Position) { return first(out.Results).GetError(), out.Position }
+			err := c.do(ctx, r)
+			return first(out.Results), err
+		}
+		answer, err := c.sends.send(ctx, queue, wire.MethodEnqueue, &wire.EnqueueRequest{Messages: encoded}, alone)
+		if err != nil {
 			return err
 		}
-		result := sendResult(first(out.Results))
+		result := sendResult(answer)
 		sent = result.Sent
 		return result.Err
 	})
@@ -116,10 +123,11 @@ func (c *Client) SendMany(ctx context.Context, queue string, messages []Message)
 		return nil, nil
 	}
 	err = c.hooks.aroundSend(ctx, direct(OperationSend, queue, len(messages)), func(ctx context.Context, added headers) error {
-		r, out, err := c.enqueue(ctx, queue, messages, added)
+		encoded, err := c.encodeMessages(ctx, messages, added)
 		if err != nil {
 			return err
 		}
+		r, out := c.enqueueRequest(queue, encoded)
 		if err := c.do(ctx, r); err != nil {
 			return err
 		}
@@ -137,39 +145,55 @@ func (c *Client) SendMany(ctx context.Context, queue string, messages []Message)
 
 // Publish publishes an event, and returns when the queues of all matching subscriptions have it.
 func (c *Client) Publish(ctx context.Context, topic string, event Event) (Published, error) {
-	out := &wire.PublishResponse{}
+	var result *wire.PublishResult
 	err := c.hooks.aroundSend(ctx, direct(OperationPublish, topic, 1), func(ctx context.Context, added headers) error {
 		encoded, err := event.toWire(ctx, c.bodies)
 		if err != nil {
 			return err
 		}
 		encoded.Headers = added.under(encoded.Headers)
-		in := &wire.PublishRequest{RequestId: newRequestID(), Namespace: c.namespace, Topic: topic, Events: []*wire.NewEvent{encoded}}
-		refusal := func() (*wire.ItemError, *wire.Position) { return first(out.Results).GetError(), out.Position }
-		if err := c.do(ctx, &request{method: wire.MethodPublish, in: in, out: out, id: in.RequestId, refusal: refusal}); err != nil {
+		events := []*wire.NewEvent{encoded}
+		alone := func(t *retries) (*wire.PublishResult, error) {
+			r, out := c.publishRequest(topic, events)
+			r.retries = t
+			r.refusal = func() (*wire.ItemError, *wire.Position) { return first(out.Results).GetError(), out.Position }
+			err := c.do(ctx, r)
+			return first(out.Results), err
+		}
+		if result, err = c.publishes.send(ctx, topic, wire.MethodPublish, &wire.PublishRequest{Events: events}, alone); err != nil {
 			return err
 		}
-		if first(out.Results).GetPublished() == nil {
+		if result.GetPublished() == nil {
 			return unexpected("a result for the event")
 		}
 		return nil
 	})
-	return published(first(out.Results)), err
+	return published(result), err
 }
 
-func (c *Client) enqueue(
-	ctx context.Context, queue string, messages []Message, added headers,
-) (*request, *wire.EnqueueResponse, error) {
-	in, out := &wire.EnqueueRequest{RequestId: newRequestID(), Namespace: c.namespace, Queue: queue}, &wire.EnqueueResponse{}
-	for _, message := range messages {
+func (c *Client) encodeMessages(ctx context.Context, messages []Message, added headers) ([]*wire.NewMessage, error) {
+	all := make([]*wire.NewMessage, len(messages))
+	for i, message := range messages {
 		encoded, err := message.toWire(ctx, c.bodies)
 		if err != nil {
-			return nil, nil, err
+			return nil, err
 		}
 		encoded.Headers = added.under(encoded.Headers)
-		in.Messages = append(in.Messages, encoded)
+		all[i] = encoded
 	}
-	return &request{method: wire.MethodEnqueue, in: in, out: out, id: in.RequestId}, out, nil
+	return all, nil
+}
+
+func (c *Client) enqueueRequest(queue string, messages []*wire.NewMessage) (*request, *wire.EnqueueResponse) {
+	in := &wire.EnqueueRequest{RequestId: newRequestID(), Namespace: c.namespace, Queue: queue, Messages: messages}
+	out := &wire.EnqueueResponse{}
+	return &request{method: wire.MethodEnqueue, in: in, out: out, id: in.RequestId}, out
+}
+
+func (c *Client) publishRequest(topic string, events []*wire.NewEvent) (*request, *wire.PublishResponse) {
+	in := &wire.PublishRequest{RequestId: newRequestID(), Namespace: c.namespace, Topic: topic, Events: events}
+	out := &wire.PublishResponse{}
+	return &request{method: wire.MethodPublish, in: in, out: out, id: in.RequestId}, out
 }
 
 func (m *Message) toWire(ctx context.Context, b bodies) (*wire.NewMessage, error) {
