@@ -57,6 +57,7 @@ type command struct {
 
 	Hooks                  bool
 	Calls                  []command
+	CancelMS               *int `json:"cancel_ms"`
 	End                    string
 	DedupID                string `json:"dedup_id"`
 	DelayMS                int    `json:"delay_ms"`
@@ -234,18 +235,14 @@ func (d *driver) run(line json.RawMessage) (object, error) {
 		}
 		d.connect = line
 		d.client, err = ticketrail.NewClient(options...)
-	case "send":
-		sent, err := d.client.Send(ctx, c.Queue, c.Message.convert())
-		return object{"id": sent.ID, "duplicate": sent.Duplicate}, err
+	case "send", "publish", "start":
+		return d.write(ctx, &c, 1)
+	case "together":
+		return d.together(c), nil
 	case "send_many":
 		return d.sendMany(ctx, c)
-	case "publish":
-		_, err = d.client.Publish(ctx, c.Topic, c.Event.convert())
 	case "commit":
 		_, err = d.client.Commit(ctx, c.commit.convert())
-	case "start":
-		started, err := d.client.StartSaga(ctx, c.start.convert())
-		return object{"already_started": started.AlreadyStarted}, err
 	case "signal":
 		err = d.client.SignalSaga(ctx, c.signal())
 	case "cancel":
@@ -294,6 +291,59 @@ func (d *driver) run(line json.RawMessage) (object, error) {
 		err = fmt.Errorf("expected a command, but got %q", c.Do)
 	}
 	return object{}, err
+}
+
+// write makes a send, a publish or a start so many times, or until it fails.
+func (d *driver) write(ctx context.Context, c *command, times int) (_ object, err error) {
+	switch c.Do {
+	case "send":
+		var sent ticketrail.Sent
+		for message := c.Message.convert(); times > 0 && err == nil; times-- {
+			sent, err = d.client.Send(ctx, c.Queue, message)
+		}
+		return object{"id": sent.ID, "duplicate": sent.Duplicate}, err
+	case "publish":
+		for event := c.Event.convert(); times > 0 && err == nil; times-- {
+			_, err = d.client.Publish(ctx, c.Topic, event)
+		}
+		return object{}, err
+	case "start":
+		var started ticketrail.Started
+		for start := c.start.convert(); times > 0 && err == nil; times-- {
+			started, err = d.client.StartSaga(ctx, start)
+		}
+		return object{"already_started": started.AlreadyStarted}, err
+	}
+	return nil, fmt.Errorf("expected send, publish or start, but got %q", c.Do)
+}
+
+func (d *driver) together(c command) object {
+	results := make([]object, len(c.Calls))
+	var running sync.WaitGroup
+	for index, call := range c.Calls {
+		running.Add(1)
+		go func() {
+			defer running.Done()
+			ctx, cancel := context.WithCancel(call.context())
+			defer cancel()
+			if call.CancelMS != nil {
+				defer time.AfterFunc(millis(*call.CancelMS), cancel).Stop()
+			}
+			switch reply, err := d.write(ctx, &call, cmp.Or(c.Times, 1)); {
+			case errors.Is(err, context.Canceled):
+				results[index] = object{"cancelled": true}
+			case err != nil:
+				results[index] = object{"error": describe(err)}
+			default:
+				results[index] = object{"ok": reply}
+			}
+			if c.Times == 0 {
+				emit(object{"event": "ended", "index": index})
+			}
+		}()
+	}
+	running.Wait()
+	return object{"results": results}
 }
 
 func (d *driver) sendMany(ctx context.Context, c command) (_ object, err error) {
