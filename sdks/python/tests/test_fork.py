@@ -4,6 +4,7 @@ import sys
 from pathlib import Path
 
 from support import environment, stats
+from ticketrail_client.testing import Server
 
 
 def run(server, *arguments):
@@ -70,3 +71,29 @@ if os.fork() == 0:
 os.wait()
 """
     assert run(server, "-c", program, name).split() == ["True"]
+
+
+def test_a_child_has_none_of_its_parents_gatherings(server: Server, name: str) -> None:
+    # Four sends wait for room, and a fifth gathers without a time limit. The child's send is a duplicate, which needs no room.
+    program = """
+import os, signal, sys, threading, time
+from ticketrail_client import Client, _sharing
+
+_sharing._LONGEST_WAIT = 3_600
+client = Client(timeout=300)
+queue = client.queue(sys.argv[1])
+queue.send(0, dedup_id="first")
+senders = [threading.Thread(target=queue.send, args=(1,), daemon=True) for _ in range(5)]
+for sender in senders:
+    sender.start()
+while not any(gathering.waiting for gathering in list(client._core.gatherings.values())):
+    time.sleep(0.01)
+if (child := os.fork()) == 0:
+    signal.alarm(30)
+    print(queue.send(0, dedup_id="first").duplicate)
+    sys.exit(0)
+print(os.waitpid(child, 0)[1])
+"""
+    server.apply(f"queues: {{ {name}: {{ max_depth: 1 }} }}")
+    assert run(server, "-c", program, name).split() == ["True", "0"]
+    assert stats(server, name)["enqueued"] == 1

@@ -7,8 +7,8 @@ from collections.abc import Awaitable, Callable
 from time import monotonic
 from typing import Any, TypeVar
 
-from . import _pb, _texts
-from ._core import Core
+from . import _pb, _sharing, _texts
+from ._core import Attempts, Core
 from ._errors import RefusedError, item_error
 from ._results import Cancelled, Published, SagaFailure, SagaInfo, Sent, Started, phase, with_codec
 
@@ -21,25 +21,32 @@ def refusal(reply: Any) -> RefusedError | None:
     return item_error(reply.results[0].error) if reply.results[0].HasField("error") else None
 
 
-def _sent(result: _pb.EnqueueResult) -> Sent:
-    return Sent(id=result.enqueued.message_id, duplicate=result.enqueued.duplicate)
+def _sent(enqueued: _pb.Enqueued) -> Sent:
+    return Sent(id=enqueued.message_id, duplicate=enqueued.duplicate)
 
 
 async def send(core: Core, queue: str, message: _pb.NewMessage) -> Sent:
-    reply = await core.call(_pb.EnqueueRequest(namespace=core.namespace, queue=queue, messages=[message]), refusal=refusal)
-    return _sent(reply.results[0])
+    async def alone(attempts: Attempts) -> Any:
+        request = _pb.EnqueueRequest(namespace=core.namespace, queue=queue, messages=[message])
+        return (await core.call(request, refusal=refusal, attempts=attempts)).results[0].enqueued
+
+    return _sent(await _sharing.send(core, _sharing.MESSAGES, queue, message, alone))
 
 
 async def send_many(core: Core, queue: str, batch: list[_pb.NewMessage]) -> list[Sent | RefusedError]:
     if not batch:
         return []
     reply = await core.call(_pb.EnqueueRequest(namespace=core.namespace, queue=queue, messages=batch))
-    return [item_error(result.error) if result.HasField("error") else _sent(result) for result in reply.results]
+    return [item_error(result.error) if result.HasField("error") else _sent(result.enqueued) for result in reply.results]
 
 
 async def publish(core: Core, topic: str, event: _pb.NewEvent) -> Published:
-    reply = await core.call(_pb.PublishRequest(namespace=core.namespace, topic=topic, events=[event]), refusal=refusal)
-    return Published(copies=reply.results[0].published.copies, duplicate=reply.results[0].published.duplicate)
+    async def alone(attempts: Attempts) -> Any:
+        request = _pb.PublishRequest(namespace=core.namespace, topic=topic, events=[event])
+        return (await core.call(request, refusal=refusal, attempts=attempts)).results[0].published
+
+    published = await _sharing.send(core, _sharing.EVENTS, topic, event, alone)
+    return Published(copies=published.copies, duplicate=published.duplicate)
 
 
 async def commit(core: Core, request: _pb.CommitRequest) -> None:
@@ -49,8 +56,11 @@ async def commit(core: Core, request: _pb.CommitRequest) -> None:
 
 
 async def start(core: Core, request: _pb.StartSagaRequest) -> Started:
+    async def alone(attempts: Attempts) -> Any:
+        return await core.call(request, attempts=attempts)
+
     await core.check_starts([request])
-    reply = await core.call(request)
+    reply = await _sharing.send(core, _sharing.STARTS, request.saga.definition, request, alone)
     return Started(already_started=reply.already_started, phase=phase(reply.phase))
 
 

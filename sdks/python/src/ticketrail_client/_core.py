@@ -9,7 +9,7 @@ import random
 import weakref
 from collections.abc import Callable, Iterable, Mapping
 from time import monotonic
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from . import _io, _pb, _time, _trace
 from ._errors import RefusedError, TicketrailError, UnavailableError, UnknownOutcomeError
@@ -18,6 +18,9 @@ from ._isolation import DjangoUpkeep
 from ._routes import Routes
 from ._sends import Sends
 from ._settings import ClientSettings, format_address
+
+if TYPE_CHECKING:
+    from ._sharing import Gathering, Kind
 
 log = logging.getLogger("ticketrail_client")
 
@@ -43,6 +46,52 @@ def backoff(failed: int) -> float:
 
 def waiting_helps(error: TicketrailError) -> bool:
     return error.reason in _BUSY or (error.reason in _FULL and error.retry_after is not None)
+
+
+def is_final(error: TicketrailError, in_doubt: bool) -> bool:
+    """Whether another attempt would be in vain."""
+    if isinstance(error, RefusedError):
+        return not waiting_helps(error)
+    return isinstance(error, UnavailableError) and error.reason == "UPGRADING" and error.retry_after is None and not in_doubt
+
+
+class Attempts:
+    """The deadline of a call, and its backoff."""
+
+    def __init__(self, settings: ClientSettings, timeout: float, wait: float = 0) -> None:
+        self._settings, self._timeout = settings, timeout
+        self.started = monotonic()
+        self.deadline = self.started + timeout + wait
+        self.failed = 0
+        self._told: TicketrailError | None = None
+
+    def is_too_late(self, pause: float = 0) -> bool:
+        """An attempt without time for an answer could only put the call in doubt."""
+        return monotonic() + pause + min(0.1, self._timeout / 10) >= self.deadline
+
+    def after(self, error: TicketrailError, in_doubt: bool) -> float:
+        """Counts a failed attempt. Returns the pause before the next one, or raises the call's error."""
+        self.failed += 1
+        if is_final(error, in_doubt):
+            raise (unknown(error) if in_doubt and error.reason in _BLIND else error)
+        pause = backoff(self.failed)
+        if isinstance(error, RefusedError):
+            pause += error.retry_after or 0
+        elif error.reason and not isinstance(error, UnknownOutcomeError):
+            self._told, pause = error, max(pause, error.retry_after or 0)
+        if not self.is_too_late(pause):
+            return pause
+        if in_doubt:
+            raise unknown(error)
+        raise (error if isinstance(error, RefusedError) else self.unavailable(error))
+
+    def unavailable(self, error: TicketrailError) -> UnavailableError:
+        last = self._told or error
+        text = f"no server accepted the call within {monotonic() - self.started:.1f} s, so nothing happened: {last}"
+        if not last.reason and len(self._settings.addresses) > 1:
+            # The error names only the node of the last attempt.
+            text += f" (addresses: {', '.join(map(format_address, self._settings.addresses))})"
+        return UnavailableError(text, reason=last.reason, metadata=last.metadata, retry_after=last.retry_after)
 
 
 def _discard(loop: _io.Loop, lanes: list[Routes], pid: int) -> None:
@@ -74,6 +123,7 @@ class Core:
         self._format = 0
         # By I/O loop, and so by process. The first routes are the main ones.
         self._lanes: dict[_io.Loop, list[Routes]] = {}
+        self.gatherings: dict[tuple[_io.Loop, Kind, str], Gathering] = {}
 
     def _route(self, *, for_poll: bool = False) -> Routes:
         loop = _io.loop()
@@ -93,7 +143,7 @@ class Core:
         for routes in self._lanes.get(_io.loop(), []):
             routes.close()
 
-    async def _attempt(self, request: Any, wait: float, deadline: float, headers: Mapping[str, str]) -> tuple[Any, float]:
+    async def attempt(self, request: Any, wait: float, deadline: float, headers: Mapping[str, str]) -> tuple[Any, float]:
         routes, polls = self._route(for_poll=wait > 0), int(wait > 0)
         routes.polls += polls
         try:
@@ -106,9 +156,16 @@ class Core:
         finally:
             routes.polls -= polls
 
-    async def call(self, request: Any, *, refusal: Callable[[Any], RefusedError | None] | None = None, wait: float = 0) -> Any:
-        """A user's call. `refusal` finds the refusal of the only item in a reply."""
-        reply, _ = await self.exchange(request, self.settings.timeout, refusal=refusal, wait=wait)
+    async def call(
+        self,
+        request: Any,
+        *,
+        refusal: Callable[[Any], RefusedError | None] | None = None,
+        wait: float = 0,
+        attempts: Attempts | None = None,
+    ) -> Any:
+        """A user's call. `refusal` finds the refusal of the only item in a reply. With `attempts`, it continues those."""
+        reply, _ = await self.exchange(request, self.settings.timeout, refusal=refusal, wait=wait, attempts=attempts)
         return reply
 
     async def exchange(
@@ -118,6 +175,7 @@ class Core:
         *,
         refusal: Callable[[Any], RefusedError | None] | None = None,
         wait: float = 0,
+        attempts: Attempts | None = None,
         on_failure: Callable[[], object] | None = None,
     ) -> tuple[Any, float]:
         """Returns the reply, and when the attempt that got it was sent. A request that has an id keeps it."""
@@ -126,15 +184,13 @@ class Core:
             request.request_id.token = os.urandom(16)
         if (size := request.ByteSize()) > _REQUEST_BYTES:
             raise RefusedError(f"expected a request of at most {_REQUEST_BYTES} bytes, but this one has {size}", reason="INVALID")
-        headers, started = _trace.headers(), monotonic()
-        deadline = started + timeout + wait
-        in_doubt, failed, wait_left = False, 0, wait
-        told: TicketrailError | None = None
+        headers, attempts = _trace.headers(), attempts or Attempts(self.settings, timeout, wait)
+        in_doubt, wait_left = False, wait
         while True:
             if wait:
                 request.wait.CopyFrom(_time.to_wire(wait_left))
             try:
-                reply, sent = await self._attempt(request, wait_left, deadline, headers)
+                reply, sent = await self.attempt(request, wait_left, attempts.deadline, headers)
                 refused = refusal(reply) if refusal else None
                 if refused is None:
                     return reply, sent
@@ -143,41 +199,19 @@ class Core:
                 error: TicketrailError = refused
             except TicketrailError as ended:
                 error = ended
-            failed += 1
             if on_failure:
                 on_failure()
-            pause = backoff(failed)
-            if isinstance(error, RefusedError):
-                if not waiting_helps(error):
-                    raise (_unknown(error) if in_doubt and error.reason in _BLIND else error)
-                pause += error.retry_after or 0
-                if changes and not in_doubt:
-                    # The server may have stored the refusal under the old id.
-                    request.request_id.CopyFrom(_pb.RequestId(token=os.urandom(16)))
-            elif isinstance(error, UnknownOutcomeError):
-                if changes:
-                    in_doubt = request.request_id.repeat = True
-            elif error.reason == "UPGRADING" and error.retry_after is None and not in_doubt:
-                raise error
-            elif error.reason:
-                told, pause = error, max(pause, error.retry_after or 0)
-            # An attempt without time for an answer could only put the call in doubt.
-            if monotonic() + pause + min(0.1, timeout / 10) >= deadline:
-                if in_doubt:
-                    raise _unknown(error)
-                if isinstance(error, RefusedError):
-                    raise error
-                last = told or error
-                text = f"no server accepted the call within {monotonic() - started:.1f} s, so nothing happened: {last}"
-                if not last.reason and len(self.settings.addresses) > 1:
-                    # The error names only the node of the last attempt.
-                    text += f" (addresses: {', '.join(map(format_address, self.settings.addresses))})"
-                raise UnavailableError(text, reason=last.reason, metadata=last.metadata, retry_after=last.retry_after)
+            if changes and isinstance(error, UnknownOutcomeError):
+                in_doubt = request.request_id.repeat = True
+            pause = attempts.after(error, in_doubt)
+            if changes and isinstance(error, RefusedError) and not in_doubt:
+                # The server may have stored the refusal under the old id.
+                request.request_id.CopyFrom(_pb.RequestId(token=os.urandom(16)))
             # A worker never gives up, so this is all that tells of a wrong address.
-            loud = isinstance(request, _pb.ReceiveRequest) and failed % 60 == 6
+            loud = isinstance(request, _pb.ReceiveRequest) and attempts.failed % 60 == 6
             log.log(logging.WARNING if loud else logging.DEBUG, "retrying a %s: %s", type(request).__name__, error)
             await asyncio.sleep(pause)
-            wait_left = max(0, started + wait - monotonic())
+            wait_left = max(0, attempts.started + wait - monotonic())
 
     async def check_starts(self, starts: Iterable[_pb.StartSagaRequest]) -> None:
         """An older node would drop a start's headers and priority, and carry out the rest."""
@@ -203,7 +237,7 @@ class Core:
         await self.check_starts(part.start for part in commit.saga if part.HasField("start"))
 
 
-def _unknown(last: TicketrailError) -> UnknownOutcomeError:
+def unknown(last: object) -> UnknownOutcomeError:
     return UnknownOutcomeError(
         f"expected an outcome, but it is unknown: {last}; check whether it took effect before repeating it"
     )
