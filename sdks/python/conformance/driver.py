@@ -17,6 +17,7 @@ import threading
 import time
 import traceback
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import asdict, dataclass, field
 from datetime import datetime, timezone
 from typing import Any
@@ -259,19 +260,41 @@ def sent(outcome: rail.Sent | rail.RefusedError) -> Json:
     return {"id": outcome.id, "duplicate": outcome.duplicate} if isinstance(outcome, rail.Sent) else {"reason": outcome.reason}
 
 
-def write(outbox: Any, c: Json) -> Any:
+def write(through: Any, c: Json) -> Any:
+    """Makes a call through a client or an outbox."""
     match c["do"]:
         case "send":
-            return outbox.queue(c["queue"]).send(body_of(c["message"]), **message_options(c["message"]))
+            return through.queue(c["queue"]).send(body_of(c["message"]), **message_options(c["message"]))
         case "publish":
-            return outbox.topic(c["topic"]).publish(body_of(c["event"]), **event_options(c["event"]))
+            return through.topic(c["topic"]).publish(body_of(c["event"]), **event_options(c["event"]))
         case "start":
-            return outbox.saga(c["definition"]).start(c["id"], c["input"], **start_options(c))
+            return through.saga(c["definition"]).start(c["id"], c["input"], **start_options(c))
         case "signal":
-            return outbox.saga(c["definition"]).signal(c["id"], c["step"], c.get("output"))
+            return through.saga(c["definition"]).signal(c["id"], c["step"], c.get("output"))
         case "cancel":
-            return outbox.saga(c["definition"]).cancel(c["id"], c["reason"])
+            return through.saga(c["definition"]).cancel(c["id"], c["reason"])
     raise ValueError(f"expected a call that the outbox takes, but got {c['do']}")
+
+
+def written(outcome: rail.Sent | rail.Published | rail.Started) -> Json:
+    if isinstance(outcome, rail.Started):
+        return {"already_started": outcome.already_started}
+    return sent(outcome) if isinstance(outcome, rail.Sent) else {}
+
+
+def repeat(call: Json, times: int, all_ready: threading.Barrier) -> Json:
+    with span_of(call):
+        all_ready.wait()
+        for _ in range(times):
+            outcome = write(Driver.client, call)
+    return written(outcome)
+
+
+async def repeat_async(call: Json, times: int) -> Json:
+    with span_of(call):
+        for _ in range(times):
+            outcome = await write(Driver.client, call)
+    return written(outcome)
 
 
 class Driver:
@@ -296,6 +319,30 @@ class Driver:
 
     async def publish(self, c: Json) -> None:
         await result(self.client.topic(c["topic"]).publish(c["event"]["body"], **event_options(c["event"])))
+
+    async def together(self, c: Json) -> Json:
+        calls, times = c["calls"], c.get("times") or 1
+        threads, all_ready = ThreadPoolExecutor(len(calls)), threading.Barrier(len(calls))
+
+        def on_thread(call: Json) -> asyncio.Future[Json]:
+            # A blocking call cannot be cancelled, so `cancel_ms` only ends the wait for it.
+            return asyncio.shield(asyncio.wrap_future(threads.submit(repeat, call, times, all_ready)))
+
+        async def make(index: int, call: Json) -> Json:
+            work = repeat_async(call, times) if ASYNC else on_thread(call)
+            try:
+                return {"ok": await asyncio.wait_for(work, pick(call, "cancel_ms").get("cancel"))}
+            except asyncio.TimeoutError:
+                return {"cancelled": True}
+            except Exception as error:
+                return {"error": describe(error)}
+            finally:
+                if not c.get("times"):
+                    say(event="ended", index=index)
+
+        results = await asyncio.gather(*(make(index, call) for index, call in enumerate(calls)))
+        threads.shutdown(wait=False)
+        return {"results": results}
 
     async def commit(self, c: Json) -> None:
         await result(self.client.commit(commit_of(c)))
