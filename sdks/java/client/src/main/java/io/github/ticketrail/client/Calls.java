@@ -111,24 +111,28 @@ final class Calls {
         return enqueuing(request).run(timeout, 0).getResultsList();
     }
 
-    EnqueueResult enqueueOne(EnqueueRequest request) {
+    EnqueueResult enqueueOne(EnqueueRequest request, Exchange.Tries earlier) {
         return enqueuing(request)
                 .withOneItem(
                         reply -> refused(reply.getResults(0).hasError(), reply.getResults(0).getError(), reply.hasPosition()))
-                .run(timeout, 0)
+                .resume(timeout, earlier)
                 .getResults(0);
     }
 
-    private Exchange<EnqueueRequest, EnqueueResponse> enqueuing(EnqueueRequest request) {
+    Exchange<EnqueueRequest, EnqueueResponse> enqueuing(EnqueueRequest request) {
         return new Exchange<>(routes, ENQUEUE, (id, wait) -> request.toBuilder().setRequestId(id).build());
     }
 
-    PublishResult publishOne(PublishRequest request) {
-        return new Exchange<>(routes, PUBLISH, (id, wait) -> request.toBuilder().setRequestId(id).build())
+    PublishResult publishOne(PublishRequest request, Exchange.Tries earlier) {
+        return publishing(request)
                 .withOneItem(
                         reply -> refused(reply.getResults(0).hasError(), reply.getResults(0).getError(), reply.hasPosition()))
-                .run(timeout, 0)
+                .resume(timeout, earlier)
                 .getResults(0);
+    }
+
+    Exchange<PublishRequest, PublishResponse> publishing(PublishRequest request) {
+        return new Exchange<>(routes, PUBLISH, (id, wait) -> request.toBuilder().setRequestId(id).build());
     }
 
     private static Exchange.@Nullable RefusedItem refused(boolean isRefused, ItemError error, boolean logged) {
@@ -196,9 +200,9 @@ final class Calls {
         return new Exchange<>(routes, COMMIT, (id, wait) -> request.toBuilder().setRequestId(id).build());
     }
 
-    StartSagaResponse start(StartSagaRequest request) {
-        checkFormat(request);
-        return new Exchange<>(routes, START, (id, wait) -> request.toBuilder().setRequestId(id).build()).run(timeout, 0);
+    /** The start must have passed {@link #checkFormat(StartSagaRequest)}. */
+    StartSagaResponse startOne(StartSagaRequest request, Exchange.Tries earlier) {
+        return new Exchange<>(routes, START, (id, wait) -> request.toBuilder().setRequestId(id).build()).resume(timeout, earlier);
     }
 
     CompleteStepResponse complete(CompleteStepRequest request) {
@@ -233,7 +237,7 @@ final class Calls {
     }
 
     /** Refuses a start of which an older node would drop a part. The trace may be dropped: no order must fail for that. */
-    private void checkFormat(StartSagaRequest start) {
+    void checkFormat(StartSagaRequest start) {
         boolean needsIt = start.hasPriority() || !Set.of("traceparent", "tracestate").containsAll(start.getHeadersMap().keySet());
         if (!needsIt || format.get() >= ORDERS_FORMAT || askFormat() >= ORDERS_FORMAT) {
             return;

@@ -28,6 +28,20 @@ final class Exchange<Q extends MessageLite, R> {
     /** The only item of a reply is refused. {@code logged}: by the state machine, which has looked up the request id. */
     record RefusedItem(Refusal refusal, boolean logged) {}
 
+    /** An attempt has had no effect, for a reason that may pass. {@code refusal} is null if no server gave one. */
+    record Setback(@Nullable Refusal refusal, String text) {}
+
+    /** When a call began, how many of its attempts have failed without effect, and the last refusal and failure of those. */
+    record Tries(long began, int failed, @Nullable Refusal refusal, String last) {
+        static Tries none(long began) {
+            return new Tries(began, 0, null, "nothing was sent");
+        }
+
+        Tries and(Setback setback) {
+            return new Tries(began, failed + 1, setback.refusal == null ? refusal : setback.refusal, setback.text);
+        }
+    }
+
     private final Routes main;
     private final MethodDescriptor<Q, R> method;
     private final Maker<Q> maker;
@@ -37,6 +51,8 @@ final class Exchange<Q extends MessageLite, R> {
     private boolean repeat;
     private long sentAt;
     private boolean isOfWorker;
+    private boolean repeatsOnlyInDoubt;
+    private @Nullable Setback setback;
     private volatile boolean hasFailed;
 
     Exchange(Routes routes, MethodDescriptor<Q, R> method, Maker<Q> maker) {
@@ -57,6 +73,12 @@ final class Exchange<Q extends MessageLite, R> {
         return this;
     }
 
+    /** Gives up after a first attempt that had no effect. */
+    Exchange<Q, R> repeatOnlyInDoubt() {
+        repeatsOnlyInDoubt = true;
+        return this;
+    }
+
     /** Runs {@code action}, which must not block, whenever an attempt has written its request to a connection. */
     Exchange<Q, R> whenSent(Runnable action) {
         onSent = action;
@@ -71,6 +93,11 @@ final class Exchange<Q extends MessageLite, R> {
     /** Whether an attempt may have taken effect, and its answer did not arrive. */
     boolean isInDoubt() {
         return repeat;
+    }
+
+    /** The failure that would have been retried but for {@link #repeatOnlyInDoubt}. */
+    @Nullable Setback setback() {
+        return setback;
     }
 
     /** When the attempt that was answered was sent. */
@@ -91,15 +118,24 @@ final class Exchange<Q extends MessageLite, R> {
         }
     }
 
+    /** Tries for what is left of {@code timeout}. */
+    R resume(long timeout, Tries earlier) {
+        return run(main, timeout, 0, earlier);
+    }
+
     private R run(Routes routes, long timeout, long wait) {
         // A program's first call loads gRPC here, which must not use up a short deadline.
         routes.current();
-        long began = System.nanoTime();
+        return run(routes, timeout, wait, Tries.none(System.nanoTime()));
+    }
+
+    private R run(Routes routes, long timeout, long wait, Tries earlier) {
+        long began = earlier.began;
         long deadline = began + timeout + wait;
         boolean inDoubt = false;
-        Refusal refusal = null;
-        String last = "nothing was sent";
-        for (int failed = 1; !Thread.currentThread().isInterrupted(); failed++) {
+        Refusal refusal = earlier.refusal;
+        String last = earlier.last;
+        for (int failed = earlier.failed + 1; !Thread.currentThread().isInterrupted(); failed++) {
             long hold = failed == 1 ? wait : Time.left(began + wait);
             long limit = Math.min(Time.left(deadline), ATTEMPT + hold);
             Q request = maker.make(RequestId.newBuilder().setToken(token).setRepeat(repeat).build(), hold);
@@ -134,7 +170,6 @@ final class Exchange<Q extends MessageLite, R> {
                 reroute(routes, node, attempt, said, limit - hold);
             }
             hasFailed = true;
-            long pause = ThreadLocalRandom.current().nextLong(Math.min(BACKOFF << Math.min(failed - 1, 16), Time.SECOND));
             if (said == null) {
                 last = attempt.failure();
                 inDoubt |= attempt.wasSent() && !method.isSafe();
@@ -143,21 +178,35 @@ final class Exchange<Q extends MessageLite, R> {
                 refusal = said;
                 last = said.text();
                 if (!said.passes() && !(said.isAboutCredentials() && routes.renew(node, authorization))) {
-                    throw failure(said, inDoubt && said.leavesDoubt(), last, began);
+                    throw failure(main, said, inDoubt && said.leavesDoubt(), last, began);
                 }
-                pause += said.retryAfter() == null ? 0 : Time.nanos(said.retryAfter());
                 // The server may have stored the refusal as the outcome of this id.
                 token = repeat ? token : newToken();
             }
-            if (pause + Math.min(LAST_CHANCE, timeout / 10) >= Time.left(deadline)) {
-                throw failure(refusal, inDoubt, last, began);
+            if (repeatsOnlyInDoubt && !inDoubt) {
+                setback = new Setback(said, last);
+            }
+            long pause = pause(failed, said);
+            if (setback != null || pause + lastChance(timeout) >= Time.left(deadline)) {
+                throw failure(main, refusal, inDoubt, last, began);
             }
             if (failed > 5 && (said == null || said.isNotServing())) {
                 routes.warn(last);
             }
             Time.sleep(pause);
         }
-        throw failure(null, inDoubt, "the thread was interrupted; " + last, began);
+        throw failure(main, null, inDoubt, "the thread was interrupted; " + last, began);
+    }
+
+    /** How long to wait after so many attempts have failed, the last one with {@code said}. */
+    static long pause(int failed, @Nullable Refusal said) {
+        long backoff = ThreadLocalRandom.current().nextLong(Math.min(BACKOFF << Math.min(failed - 1, 16), Time.SECOND));
+        return backoff + (said == null || said.retryAfter() == null ? 0 : Time.nanos(said.retryAfter()));
+    }
+
+    /** A call with this timeout begins no further attempt when only so much time is left. */
+    static long lastChance(long timeout) {
+        return Math.min(LAST_CHANCE, timeout / 10);
     }
 
     private void reroute(Routes routes, Routes.Node node, Attempt<R> attempt, @Nullable Refusal said, long allowed) {
@@ -178,7 +227,7 @@ final class Exchange<Q extends MessageLite, R> {
         }
     }
 
-    private TicketrailException failure(@Nullable Refusal refusal, boolean inDoubt, String last, long began) {
+    static TicketrailException failure(Routes routes, @Nullable Refusal refusal, boolean inDoubt, String last, long began) {
         String waited = " within " + (System.nanoTime() - began) / Time.MILLISECOND + " ms, but ";
         if (inDoubt) {
             return new UnknownOutcomeException("expected an answer" + waited + "the outcome is unknown: " + last);
@@ -187,7 +236,7 @@ final class Exchange<Q extends MessageLite, R> {
             return refusal.exception();
         }
         // A reason that a server gave earlier says more than a failed connection at the end.
-        String why = refusal == null ? main.withAddresses(last) : refusal.text();
+        String why = refusal == null ? routes.withAddresses(last) : refusal.text();
         String text = "expected a node that accepts the call" + waited + "none did: " + why;
         return new UnavailableException(text, refusal == null ? "" : refusal.reason());
     }

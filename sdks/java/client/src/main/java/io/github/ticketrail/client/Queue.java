@@ -32,7 +32,7 @@ public final class Queue {
      */
     public Sent send(Object message) {
         return client.wire.hooks.direct(Operation.SEND, name, 1,
-                headers -> sent(client.calls.enqueueOne(request(List.of(message), headers)).getEnqueued()));
+                headers -> sent(client.sharing.enqueue(request(List.of(message), headers)).getEnqueued()));
     }
 
     /**

@@ -136,9 +136,13 @@ final class Routes {
     /** The connection to a configured address. */
     private Node node(Address address) {
         if (closed) {
-            throw new IllegalStateException("expected an open client, but it is closed");
+            throw closedError();
         }
         return nodes.computeIfAbsent(address, absent -> connect(absent, null));
+    }
+
+    static IllegalStateException closedError() {
+        return new IllegalStateException("expected an open client, but it is closed");
     }
 
     /** The connection over which a hinted address has shown its id, if that is still open. */

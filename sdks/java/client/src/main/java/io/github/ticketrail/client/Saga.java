@@ -34,7 +34,7 @@ public final class Saga {
     public Started start(String id, Object input, StartOptions options) {
         record Result(boolean isAlreadyStarted, SagaInfo.Phase phase) implements Started {}
         StartSagaResponse started = hooked(
-                Operation.START, headers -> client.calls.start(headers.addTo(options.toWire(client.wire, definition, id, input))));
+                Operation.START, headers -> client.sharing.start(headers.addTo(options.toWire(client.wire, definition, id, input))));
         return new Result(started.getAlreadyStarted(), SagaInfo.Phase.of(started.getPhase()));
     }
 

@@ -28,6 +28,7 @@ import org.jspecify.annotations.Nullable;
  */
 public final class TicketrailClient implements AutoCloseable {
     final Calls calls;
+    final Sharing sharing;
     final Wire wire;
     final Set<Worker> workers = ConcurrentHashMap.newKeySet();
     private final Routes routes;
@@ -37,6 +38,7 @@ public final class TicketrailClient implements AutoCloseable {
         routes = settings.routes();
         wire = new Wire(settings.namespace(), new Bodies(builder.codec), builder.tracing, builder.hooks);
         calls = new Calls(routes, builder.timeout);
+        sharing = new Sharing(routes, calls, builder.longestWait);
     }
 
     /** Returns a client with the settings of the environment: {@code TICKETRAIL_ADDR} and the others, as for {@code rail}. */
@@ -123,6 +125,7 @@ public final class TicketrailClient implements AutoCloseable {
         List<Worker> running = List.copyOf(workers);
         running.forEach(Worker::stop);
         running.forEach(Worker::close);
+        sharing.close();
         routes.close();
     }
 
@@ -133,6 +136,8 @@ public final class TicketrailClient implements AutoCloseable {
         private @Nullable JsonCodec codec;
         private Tracing tracing = Tracing.global();
         private final List<Hook> hooks = new ArrayList<>();
+        /** Only the SDK's tests change this. */
+        long longestWait = Sharing.LONGEST_WAIT;
 
         private Builder() {}
 

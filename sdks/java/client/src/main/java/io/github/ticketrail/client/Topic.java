@@ -23,7 +23,7 @@ public final class Topic {
         record Result(int copies, boolean isDuplicate) implements Published {}
         PublishRequest.Builder request = PublishRequest.newBuilder().setNamespace(client.namespace()).setTopic(name);
         var published = client.wire.hooks.direct(Operation.PUBLISH, name, 1,
-                headers -> client.calls.publishOne(request.addEvents(headers.addTo(event.toWire(client.wire))).build()).getPublished());
+                headers -> client.sharing.publish(request.addEvents(headers.addTo(event.toWire(client.wire))).build()).getPublished());
         return new Result(published.getCopies(), published.getDuplicate());
     }
 }

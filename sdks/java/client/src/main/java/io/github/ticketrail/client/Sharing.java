@@ -1,0 +1,136 @@
+package io.github.ticketrail.client;
+
+import com.google.protobuf.MessageLite;
+import io.github.ticketrail.client.Exchange.Tries;
+import io.github.ticketrail.client.Gatherings.Outcome;
+import io.github.ticketrail.v1.CommitRequest;
+import io.github.ticketrail.v1.CommitResponse;
+import io.github.ticketrail.v1.EnqueueRequest;
+import io.github.ticketrail.v1.EnqueueResponse;
+import io.github.ticketrail.v1.EnqueueResult;
+import io.github.ticketrail.v1.ItemError;
+import io.github.ticketrail.v1.PublishRequest;
+import io.github.ticketrail.v1.PublishResponse;
+import io.github.ticketrail.v1.PublishResult;
+import io.github.ticketrail.v1.SagaPart;
+import io.github.ticketrail.v1.StartSagaRequest;
+import io.github.ticketrail.v1.StartSagaResponse;
+import io.grpc.Status;
+import java.time.Duration;
+import java.util.Collections;
+import java.util.List;
+import java.util.Map;
+import java.util.concurrent.ExecutorService;
+import java.util.concurrent.Executors;
+import java.util.function.Function;
+import java.util.function.Predicate;
+
+/**
+ * Shared calls: concurrent sends to one queue go in one request. So do events of one topic, and starts of one definition. The
+ * rules are in docs/reference/sdks.md, "Shared calls". An item is the request with which it would go alone.
+ */
+final class Sharing {
+    /** The longest time for which items gather. */
+    static final long LONGEST_WAIT = 10 * Time.MILLISECOND;
+    private static final int MOST = 100;
+    /** The server's limit. */
+    private static final int MOST_EVENTS = 15;
+
+    private final Calls calls;
+    private final ExecutorService threads = Executors.newCachedThreadPool(Sharing::daemon);
+    private final Gatherings<EnqueueRequest, EnqueueResult> messages;
+    private final Gatherings<PublishRequest, PublishResult> events;
+    private final Gatherings<StartSagaRequest, StartSagaResponse> starts;
+
+    Sharing(Routes routes, Calls calls, long longestWait) {
+        this.calls = calls;
+        var common = new Gatherings.Common(routes, threads, calls.timeout, longestWait);
+        messages = new Gatherings<>(common, MOST, calls::enqueueOne, this::enqueueAll);
+        events = new Gatherings<>(common, MOST_EVENTS, calls::publishOne, this::publishAll);
+        starts = new Gatherings<>(common, MOST, calls::startOne, this::startAll);
+    }
+
+    EnqueueResult enqueue(EnqueueRequest item) {
+        return messages.send(item.getQueue(), item);
+    }
+
+    PublishResult publish(PublishRequest item) {
+        return events.send(item.getTopic(), item);
+    }
+
+    StartSagaResponse start(StartSagaRequest item) {
+        calls.checkFormat(item);
+        return starts.send(item.getSaga().getDefinition(), item);
+    }
+
+    /** Ends the items that gather, and cancels the shared calls in flight. */
+    void close() {
+        threads.shutdownNow();
+    }
+
+    private List<Outcome<EnqueueResult>> enqueueAll(List<EnqueueRequest> items, Tries tries) {
+        EnqueueRequest.Builder request = items.get(0).toBuilder().clearMessages();
+        items.forEach(item -> request.addMessages(item.getMessages(0)));
+        return call(calls.enqueuing(request.build()), items.size(), tries, EnqueueResponse::hasPosition,
+                EnqueueResponse::getResultsList,
+                result -> result.hasEnqueued() ? Outcome.answered(result) : failed(result.hasError(), result.getError()));
+    }
+
+    private List<Outcome<PublishResult>> publishAll(List<PublishRequest> items, Tries tries) {
+        PublishRequest.Builder request = items.get(0).toBuilder().clearEvents();
+        items.forEach(item -> request.addEvents(item.getEvents(0)));
+        return call(calls.publishing(request.build()), items.size(), tries, PublishResponse::hasPosition,
+                PublishResponse::getResultsList,
+                result -> result.hasPublished() ? Outcome.answered(result) : failed(result.hasError(), result.getError()));
+    }
+
+    /** StartSaga takes only one, so starts go in a commit whose parts stand alone. */
+    private List<Outcome<StartSagaResponse>> startAll(List<StartSagaRequest> items, Tries tries) {
+        CommitRequest.Builder request =
+                CommitRequest.newBuilder().setNamespace(items.get(0).getSaga().getNamespace()).setAllOrNothing(false);
+        items.forEach(item -> request.addSaga(SagaPart.newBuilder().setStart(item)));
+        return call(calls.committing(request.build()), items.size(), tries, CommitResponse::hasPosition,
+                CommitResponse::getSagaList,
+                part -> part.hasStarted() ? Outcome.answered(part.getStarted()) : failed(part.hasError(), part.getError()));
+    }
+
+    private static <A> Outcome<A> failed(boolean isRefused, ItemError error) {
+        return isRefused ? Outcome.noEffect(error.getMessage(), null)
+                : Outcome.unknown("expected the result of an item or its refusal, but got neither");
+    }
+
+    /** Makes one attempt, and repeats it only while its outcome is unknown. Returns an outcome for each of {@code count} items. */
+    private <Q extends MessageLite, R, T, A> List<Outcome<A>> call(Exchange<Q, R> exchange, int count, Tries tries,
+            Predicate<R> hasPosition, Function<R, List<T>> results, Function<T, Outcome<A>> read) {
+        exchange.repeatOnlyInDoubt().withOneItem(reply -> exchange.isInDoubt() && !hasPosition.test(reply) ? unlogged() : null);
+        Outcome<A> ofAll;
+        try {
+            List<T> all = results.apply(exchange.resume(calls.timeout, tries));
+            if (all.size() == count) {
+                return all.stream().map(read).toList();
+            }
+            ofAll = Outcome.unknown("expected " + count + " results, but got " + all.size());
+        } catch (TicketrailException error) {
+            String text = error.getMessage();
+            ofAll = exchange.isInDoubt() ? Outcome.unknown(text) : Outcome.noEffect(text, exchange.setback());
+        } catch (RuntimeException error) {
+            ofAll = Outcome.unknown(error.toString());
+        }
+        return Collections.nCopies(count, ofAll);
+    }
+
+    /** The leader's refusal without a log entry says nothing of an earlier attempt, which may still be on its way. */
+    private static Exchange.RefusedItem unlogged() {
+        Refusal full = new Refusal(Status.Code.RESOURCE_EXHAUSTED, "QUEUE_FULL", "the queue is full", Map.of(), Duration.ZERO);
+        return new Exchange.RefusedItem(full, false);
+    }
+
+    /** Any caller may create the thread, so it inherits neither thread locals nor a class loader. */
+    private static Thread daemon(Runnable work) {
+        Thread thread = new Thread(null, work, "ticketrail-shared-call", 0, false);
+        thread.setDaemon(true);
+        thread.setPriority(Thread.NORM_PRIORITY);
+        thread.setContextClassLoader(Sharing.class.getClassLoader());
+        return thread;
+    }
+}
