@@ -3,15 +3,19 @@ package io.github.ticketrail.conformance;
 import com.fasterxml.jackson.databind.JsonNode;
 import com.fasterxml.jackson.databind.node.ArrayNode;
 import com.fasterxml.jackson.databind.node.ObjectNode;
+import io.github.ticketrail.client.Event;
 import io.github.ticketrail.client.Inbox;
 import io.github.ticketrail.client.Message;
 import io.github.ticketrail.client.Participant;
 import io.github.ticketrail.client.PostgresInbox;
+import io.github.ticketrail.client.Queue;
 import io.github.ticketrail.client.Saga;
 import io.github.ticketrail.client.SagaInfo;
 import io.github.ticketrail.client.SendResult;
 import io.github.ticketrail.client.Sent;
+import io.github.ticketrail.client.StartOptions;
 import io.github.ticketrail.client.TicketrailClient;
+import io.github.ticketrail.client.Topic;
 import io.github.ticketrail.client.Worker;
 import io.github.ticketrail.client.WorkerBuilder;
 import java.io.BufferedReader;
@@ -25,6 +29,7 @@ import java.util.List;
 import java.util.Locale;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.SubmissionPublisher;
+import java.util.function.Supplier;
 import java.util.stream.Stream;
 
 /** The driver of the conformance suite: see cluster-tests/conformance/DRIVER.md. */
@@ -55,12 +60,10 @@ public final class Driver {
         String id = command.path("id").asText();
         switch (command.path("do").asText()) {
             case "connect" -> connect(command);
-            case "send" -> sent(reply, client.queue(command.get("queue").asText()).send(Json.message(command.get("message"))));
+            case "send", "publish", "start" -> reply.setAll(prepare(command).get());
+            case "together" -> reply.putArray("results").addAll(Together.run(command, this::prepare));
             case "send_many" -> sendMany(command, reply.putArray("results"));
-            case "publish" -> client.topic(command.get("topic").asText()).publish(Json.event(command.get("event")));
             case "commit" -> client.commit(Json.commit(command));
-            case "start" -> reply.put(
-                    "already_started", saga(command).start(id, command.get("input"), Json.start(command)).isAlreadyStarted());
             case "signal" -> saga(command).signal(id, command.get("step").asText(), Json.value(command, "output"));
             case "cancel" -> saga(command).cancel(id, command.get("reason").asText());
             case "wait" -> saga(command).await(id, Json.millis(command.get("timeout_ms"))).ifPresent(saga -> ended(reply, saga));
@@ -81,6 +84,32 @@ public final class Driver {
         return reply;
     }
 
+    /** Reads a send, a publish or a start once, so that it can be made many times. */
+    private Supplier<ObjectNode> prepare(JsonNode command) {
+        switch (command.path("do").asText()) {
+            case "send" -> {
+                Queue queue = client.queue(command.get("queue").asText());
+                Message message = Json.message(command.get("message"));
+                return () -> sent(Json.object(), queue.send(message));
+            }
+            case "publish" -> {
+                Topic topic = client.topic(command.get("topic").asText());
+                Event event = Json.event(command.get("event"));
+                return () -> {
+                    topic.publish(event);
+                    return Json.object();
+                };
+            }
+            case "start" -> {
+                Saga saga = saga(command);
+                String id = command.path("id").asText();
+                StartOptions options = Json.start(command);
+                return () -> Json.object().put("already_started", saga.start(id, command.get("input"), options).isAlreadyStarted());
+            }
+            default -> throw new IllegalArgumentException("expected send, publish or start, but got " + command);
+        }
+    }
+
     private void connect(JsonNode command) {
         List<String> addresses = command.get("addresses").valueStream().map(JsonNode::asText).toList();
         TicketrailClient.Builder builder = TicketrailClient.builder().addresses(addresses);
@@ -99,8 +128,8 @@ public final class Driver {
         return client.saga(command.get("definition").asText());
     }
 
-    private static void sent(ObjectNode reply, Sent sent) {
-        reply.put("id", sent.id()).put("duplicate", sent.isDuplicate());
+    private static ObjectNode sent(ObjectNode reply, Sent sent) {
+        return reply.put("id", sent.id()).put("duplicate", sent.isDuplicate());
     }
 
     private static void ended(ObjectNode reply, SagaInfo saga) {
