@@ -58,15 +58,13 @@ export const telemetry: Hook = {
 
   handle({ id, queue, saga, headers }, next) {
     const shared = attributesOf("process", "process", queue);
-    const attributes = {
-      ...shared,
-      "messaging.message.id": id,
-      ...(saga && {
-        "ticketrail.saga.definition": saga.definition,
-        "ticketrail.saga.id": saga.id,
-        "ticketrail.saga.step": saga.step,
-      }),
-    };
+    const attributes = attributesOf("process", "process", queue);
+    attributes["messaging.message.id"] = id;
+    if (saga) {
+      attributes["ticketrail.saga.definition"] = saga.definition;
+      attributes["ticketrail.saga.id"] = saga.id;
+      attributes["ticketrail.saga.step"] = saga.step;
+    }
     const parent = sender(headers);
     const span = trace.getTracer(SCOPE).startSpan(`process ${queue}`, { kind: SpanKind.CONSUMER, attributes }, parent);
     const { consumed, processing } = instruments();

@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { after, describe, it } from "node:test";
 import { promisify } from "node:util";
 
-import { TaskError, withCommit, type Task } from "@ticketrail/client";
+import { MemoryInbox, Participant, TaskError, withCommit, type Call, type Task } from "@ticketrail/client";
 import { TestServer } from "@ticketrail/client/testing";
 import { build } from "esbuild";
 
@@ -142,6 +142,25 @@ it("a timeout is settled while its handler blocks the event loop", async () => {
   };
   await queue.work(handler, { signal: stop.signal, concurrency: 1, timeoutMs: 100 });
   assert.match(seen, /TIMEOUT/);
+});
+
+it("steps that were delivered together have their limits before the first one blocks the event loop", async () => {
+  await server.apply("sagas: { blocks: { deadline: 15m, steps: [{ name: s, queue: blocks.do }] } }");
+  for (const id of ["1", "2"]) await client.saga("blocks").start(id, {});
+  const env = { PATH: process.env.PATH, TICKETRAIL_ADDR: server.address };
+  const history = (id: string) => execFileSync(process.env.TICKETRAIL_TEST_RAIL_BIN ?? "rail", ["msg", "get", id], { env });
+  const stop = new AbortController();
+  let seen = "";
+  let first: Call | undefined;
+  const handler = (_: unknown, call: Call) => {
+    first ??= { ...call };
+    for (const deadline = performance.now() + 60_000; !seen.includes("TIMEOUT") && performance.now() < deadline;)
+      seen = history(call.task.id).toString();
+    stop.abort();
+  };
+  await new Participant(client, new MemoryInbox(), { timeoutMs: 500 }).step("blocks.do", handler).run({ signal: stop.signal });
+  assert.match(seen, /TIMEOUT/);
+  assert.ok(first?.signal instanceof AbortSignal && first.signal === first.task.signal);
 });
 
 it("a server that cannot start says why", async () => {

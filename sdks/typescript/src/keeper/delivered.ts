@@ -15,7 +15,17 @@ export function deliveredOf(delivery: Delivery, serial: number): Delivered {
     firstEnqueuedAtMs: Math.floor(toMs(delivery.firstEnqueuedAt ?? message.enqueuedAt) ?? 0),
     progress: delivery.progress,
     task: {
-      ...{ id, queue, body, contentType, type, tags, headers, group, priority, receiveCount, failures },
+      id,
+      queue,
+      body,
+      contentType,
+      type,
+      tags,
+      headers,
+      group,
+      priority,
+      receiveCount,
+      failures,
       event: event && {
         topic: event.topic,
         id: event.eventId,

@@ -7,9 +7,9 @@ import { Ticket, waitingHelps, type Options, type Rpc } from "../rpc/rpc.js";
 import { now, sleep, TIMER_MAX_MS, toDuration, toMs } from "../time.js";
 import { QueueService, type Delivery } from "../wire.js";
 import { originOf, type Origin } from "../worker/origin.js";
-import { claim, type FromKeeper, type Start, type ToKeeper } from "../worker/protocol.js";
+import { claim, type FromKeeper, type Limit, type Start, type ToKeeper } from "../worker/protocol.js";
 import type { WorkerState } from "../worker/task.js";
-import type { Verdict } from "../worker/verdict.js";
+import type { Failure, Verdict } from "../worker/verdict.js";
 import { deliveredOf } from "./delivered.js";
 import { BATCH_MAX, Leases, type Lease } from "./leases.js";
 import { Settler } from "./settler.js";
@@ -199,7 +199,7 @@ export class Keeper {
     this.#wake();
   }
 
-  #onTimeout(held: Held, { ms, failure }: Extract<ToKeeper, { type: "limit" }>): void {
+  #onTimeout(held: Held, ms: number, failure: Failure): void {
     this.#settle(held, failure);
     if (this.#overdue.add(held.serial).size >= this.#start.concurrency) {
       const end = () => {
@@ -229,11 +229,16 @@ export class Keeper {
       for (const [serial, verdict] of message.verdicts) this.#returned(serial, verdict);
       return this.#wake();
     }
+    if (message.type === "limits") return message.limits.forEach((limit) => this.#limit(limit));
     const held = this.#held.get(message.serial);
+    if (held?.state === "open") this.#leases.report(held, message.progress);
+  }
+
+  #limit([serial, ms, failure]: Limit): void {
+    const held = this.#held.get(serial);
     if (held?.state !== "open") return;
-    if (message.type === "progress") return this.#leases.report(held, message.progress);
     clearTimeout(held.limit);
-    held.limit = setTimeout(() => this.#onTimeout(held, message), message.ms);
+    held.limit = setTimeout(() => this.#onTimeout(held, ms, failure), ms);
   }
 
   #returned(serial: number, verdict: Verdict): void {

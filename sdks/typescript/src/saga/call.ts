@@ -58,7 +58,7 @@ export function callOf(task: Task, saga: SagaStep, { epoch, inDoubt = false, own
       throw TaskError.retry("DECODE", `expected the output of ${of} as ${format ?? "json"}, but ${textOf(cause)}`, { cause });
     }
   };
-  return {
+  const call: Omit<Call, "signal"> = {
     saga: { namespace, definition, id },
     step,
     itemIndex: index === undefined ? undefined : Number(index),
@@ -68,9 +68,18 @@ export function callOf(task: Task, saga: SagaStep, { epoch, inDoubt = false, own
     inDoubt,
     epoch,
     task,
-    signal: task.signal,
     remainingMs: () => task.remainingMs(),
     output: (of, format) => decode(of, outputs.get(of), format),
     ownOutput: (format) => decode(step, ownOutput, format),
   };
+  return Object.defineProperty(call, "signal", SIGNAL) as Call;
 }
+
+/** A signal is costly, and most handlers never look at theirs. One getter for all calls lets them share a hidden class. */
+const SIGNAL: PropertyDescriptor = {
+  get(this: Call) {
+    return this.task.signal;
+  },
+  enumerable: true,
+  configurable: true,
+};

@@ -46,6 +46,9 @@ export class Contract {
         `expected a step to carry out, but ${this.saga.step} is undone, or is being undone`,
       );
     }
+    // Steps that were delivered together all get here before the first handler begins.
+    this.job.limit(deadline, LATE);
+    await Promise.resolve();
     let result;
     try {
       result = await this.job.limited(deadline, LATE, () => handle(callOf(task, this.saga, begun, host.codec)), onLate);

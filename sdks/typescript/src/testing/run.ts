@@ -57,7 +57,7 @@ export async function runHandler<T>(handler: Handler<T>, body: unknown, options:
     ...{ event: undefined, saga: undefined, ...options.task, ...encode(body, options.task?.contentType) },
   };
   const ignore = () => undefined;
-  const host = { namespace: "default", hooks: [], warn: ignore, limit: ignore, report: ignore };
+  const host = { namespace: "default", hooks: [], warn: ignore, limit: ignore, postLimits: ignore, report: ignore };
   const times = { enqueuedAtMs: Date.now(), firstEnqueuedAtMs: Date.now() };
   const job = new Job({ serial: 1, hasDependency: false, ...times, progress: encodeOutput(options.progress), task }, host);
   let returned: unknown;

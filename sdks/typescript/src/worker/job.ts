@@ -23,6 +23,7 @@ import { afterWork, failureOf, OUTPUT_MAX, type Failure, type Verdict } from "./
 
 /** The codes of the SDK's own failures. No handler has chosen them, so they are logged. */
 const SDK_FAILURE_CODES = new Set(["DECODE", "OUTPUT", "COMMIT", "ROLLED_BACK", "NO_SAGA", "NO_HANDLER"]);
+const LATE_FAILURES = new WeakMap<TaskError, Failure>();
 
 /** What a handler has returned, encoded. */
 export interface Result {
@@ -42,8 +43,10 @@ export interface Host {
   warn(text: string): void;
   /** Has the keeper send this progress. */
   report(serial: number, progress: Uint8Array): void;
-  /** Has the keeper settle with this failure after `ms`, even if the handler blocks the event loop then. */
-  limit(serial: number, ms: number, failure: Failure): void;
+  /** Has the keeper settle with this failure at `deadline`, even if the handler blocks the event loop then. */
+  limit(serial: number, deadline: number, failure: Failure): void;
+  /** Tells the keeper of the new limits, in one message. No handler may begin before that. */
+  postLimits(): void;
 }
 
 export class Job {
@@ -67,18 +70,17 @@ export class Job {
     this.host = host;
     this.#earlierProgress = progress;
     const signal = () => (this.#controller ??= new AbortController()).signal;
-    this.task = {
-      ...task,
+    const added: Pick<TaskWithProgress, "enqueuedAt" | "remainingMs" | typeof PROGRESS> = {
       enqueuedAt: new Date(enqueuedAtMs),
-      get signal() {
-        return signal();
-      },
       remainingMs: () => Math.max(Math.floor(this.deadline - now()), 0),
       [PROGRESS]: {
         report: (value) => host.report(serial, encodeProgress(value, host.codec)),
         earlier: (format) => decodeProgress(this.#earlierProgress, format, host.codec),
       },
     };
+    // A literal with a spread and further properties is several times slower.
+    const getter = { get: signal, enumerable: true, configurable: true };
+    this.task = Object.defineProperty(Object.assign(task, added), "signal", getter) as TaskWithProgress;
   }
 
   /** For a handler in the inbox's transaction: what its earlier attempts wrote was rolled back, so it must not resume. */
@@ -94,6 +96,12 @@ export class Job {
     (this.#controller ??= new AbortController()).abort(reason);
   }
 
+  /** Sets the limit ahead of {@link limited}. Jobs that do so at the same time share a message to the keeper. */
+  limit(deadline: number, late: TaskError): void {
+    this.deadline = deadline;
+    this.host.limit(this.serial, deadline, lateFailure(late));
+  }
+
   /**
    * Runs a handler. At `deadline` it is told to stop and its message is settled with `late`, but this goes on waiting for it.
    * If that time is over already, because the process stood still, the handler does not begin.
@@ -101,11 +109,10 @@ export class Job {
   async limited<T>(deadline: number, late: TaskError, handle: () => T | Promise<T>, onLate?: () => void): Promise<T> {
     const ms = deadline - now();
     if (ms <= 0) throw late;
-    const failure = failureOf(late);
-    this.deadline = deadline;
-    this.host.limit(this.serial, ms, failure);
+    if (deadline !== this.deadline) this.limit(deadline, late);
+    this.host.postLimits();
     const timer = timers.setTimeout(() => {
-      this.interrupt(new DOMException(late.message, "TimeoutError"), failure);
+      this.interrupt(new DOMException(late.message, "TimeoutError"), lateFailure(late));
       onLate?.();
     }, ms);
     this.#timer = this.interruption ? timer.unref() : timer;
@@ -217,6 +224,13 @@ export function lateError(timeoutMs: number): (job: Job) => TaskError {
   // Without a breaker, nothing would ever end the holds of a message that always hangs.
   const [held, retried] = [TaskError.unavailable(text), TaskError.retry("TIMEOUT", text)];
   return (job) => (job.hasDependency ? held : retried);
+}
+
+/** A message to the keeper copies each object once, so the jobs of a worker share this one. */
+function lateFailure(late: TaskError): Failure {
+  let failure = LATE_FAILURES.get(late);
+  if (!failure) LATE_FAILURES.set(late, (failure = failureOf(late)));
+  return failure;
 }
 
 /** Whether a value stands for work that may not have been done yet. */

@@ -38,11 +38,14 @@ export interface Delivered {
   task: Omit<Task, "signal" | "remainingMs" | "enqueuedAt">;
 }
 
+/** Settle with this failure, unless the handler returns within `ms`. */
+export type Limit = [serial: number, ms: number, failure: Failure];
+
 export type ToKeeper =
   /** These handlers have returned. */
   | { type: "returned"; verdicts: [serial: number, verdict: Verdict][] }
-  /** Settle with this failure, unless the handler returns in time. */
-  | { type: "limit"; serial: number; ms: number; failure: Failure }
+  /** These handlers are about to begin. */
+  | { type: "limits"; limits: Limit[] }
   /** A handler has reported this. */
   | { type: "progress"; serial: number; progress: Uint8Array }
   /** The answer to a ping: the event loop runs. */

@@ -8,10 +8,10 @@ import { RefusedError, textOf } from "../errors.js";
 import { inRange, now, TIMER_MAX_MS, timers, wholeInRange } from "../time.js";
 import type { Core } from "./core.js";
 import { Job, type Host, type Work } from "./job.js";
-import { claim, type FromKeeper, type ToKeeper } from "./protocol.js";
+import { claim, type FromKeeper, type Limit, type ToKeeper } from "./protocol.js";
 import { markStarting } from "./starting.js";
 import type { WorkerOptions, WorkerState } from "./task.js";
-import type { Verdict } from "./verdict.js";
+import type { Failure, Verdict } from "./verdict.js";
 
 /** Handlers are started for this long at a time. Then the event loop gets a turn, for verdicts, signals and timers. */
 const SLICE_MS = 5;
@@ -70,6 +70,7 @@ class Handlers {
   /** Those that have not begun, in the order of their delivery, each with the function that claims it. */
   readonly #waiting = new Map<Job, () => boolean>();
   #verdicts: [number, Verdict][] = [];
+  #limits: { serial: number; deadline: number; failure: Failure }[] = [];
   #isStopping = false;
   #hasTurn = false;
 
@@ -82,7 +83,8 @@ class Handlers {
       hooks: core.hooks,
       warn: (text) => core.warn(text),
       report: (serial, progress) => this.#post({ type: "progress", serial, progress }),
-      limit: (serial, ms, failure) => this.#post({ type: "limit", serial, ms, failure }),
+      limit: (serial, deadline, failure) => this.#limits.push({ serial, deadline, failure }),
+      postLimits: () => this.#postLimits(),
     };
   }
 
@@ -144,9 +146,22 @@ class Handlers {
   #returned(job: Job, verdict: Verdict): void {
     this.#jobs.delete(job.serial);
     this.#verdicts.push([job.serial, verdict]);
-    // If another handler blocked the loop before the next turn, the keeper would take this one for late.
-    if (job.deadline < Infinity) this.#flush();
-    else this.#askForTurn();
+    if (job.deadline === Infinity) return this.#askForTurn();
+    // If another handler blocked the loop before the next turn, the keeper would take this one for late. A microtask is soon
+    // enough, and lets handlers that end together share a message.
+    void Promise.resolve().then(() => this.#flush());
+  }
+
+  #postLimits(): void {
+    if (this.#limits.length === 0) return;
+    const time = now();
+    const limits = this.#limits.map(({ serial, deadline, failure }): Limit => [
+      serial,
+      Math.max(Math.ceil(deadline - time), 1),
+      failure,
+    ]);
+    this.#limits = [];
+    this.#post({ type: "limits", limits });
   }
 
   #flush(): void {
