@@ -21,7 +21,10 @@ const CALLS: u64 = 500;
 /// The commands that are measured. One more comes first, for compilers that warm up.
 const COMMANDS: u64 = 4;
 const BODY_BYTES: usize = 1_024;
-const CONCURRENCY: u32 = 256;
+/// The handlers of a worker, and the tasks that each send one message at a time.
+const CONCURRENCY: usize = 256;
+/// The sends of each such task in one command.
+const SINGLE_SENDS: u64 = 100;
 /// A worker is measured until the queue is empty, or for this long.
 const LONGEST: Duration = Duration::from_secs(20);
 const LOOK_EVERY: Duration = Duration::from_millis(50);
@@ -54,10 +57,14 @@ impl Reading {
 
 pub(crate) fn run(sdks: &[Sdk]) -> anyhow::Result<()> {
     println!(
-        "One node, bodies of {BODY_BYTES} bytes. Sends: one call of {BATCH} at a time. Worker: {CONCURRENCY} empty handlers."
+        "One node, bodies of {BODY_BYTES} bytes. Sends: one call of {BATCH} at a time. Worker: {CONCURRENCY} empty handlers. \
+         Single sends: {CONCURRENCY} tasks."
     );
     println!("Processor time is in µs for each message.\n");
-    println!("| SDK | Sent /s | Server | SDK | Handled /s | Server | SDK |\n|---|--:|--:|--:|--:|--:|--:|");
+    println!(
+        "| SDK | Sent /s | Server | SDK | Handled /s | Server | SDK | Single sends /s | Server | SDK |\n|---|{}",
+        "--:|".repeat(9)
+    );
     for sdk in sdks {
         println!("| {} | {} |", sdk.name, measure(sdk).with_context(|| sdk.name.clone())?);
     }
@@ -113,6 +120,13 @@ fn measure(sdk: &Sdk) -> anyhow::Result<String> {
     driver.ask(json!({"do": "connect", "addresses": [server.url()], "namespace": judge.namespace}))?;
 
     let message = json!({"body": {"key": "x".repeat(BODY_BYTES - r#"{"key":""}"#.len())}});
+    let single = json!({"do": "send", "queue": "single", "message": message});
+    let singles = json!({"do": "together", "calls": vec![single; CONCURRENCY], "times": SINGLE_SENDS});
+    driver.ask(singles.clone())?;
+    let before = Reading::take(judge.stats("single")?.enqueued, processes)?;
+    driver.ask(singles)?;
+    let singles = Reading::take(judge.stats("single")?.enqueued, processes)?.since(&before);
+
     let send = json!({"do": "send_many", "queue": "bench", "messages": vec![message; BATCH as usize], "times": CALLS});
     driver.ask(send.clone())?;
     let warm = Reading::take(judge.stats("bench")?.enqueued, processes)?;
@@ -131,7 +145,7 @@ fn measure(sdk: &Sdk) -> anyhow::Result<String> {
             break last;
         }
     };
-    Ok(format!("{} | {}", sent.since(&warm), last.since(&first)))
+    Ok(format!("{} | {} | {singles}", sent.since(&warm), last.since(&first)))
 }
 
 /// The processor time of a process, in user and kernel mode.

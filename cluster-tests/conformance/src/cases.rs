@@ -13,6 +13,7 @@ mod networks;
 mod participants;
 mod reports;
 mod results;
+mod sharing;
 mod stopping;
 mod transactions;
 mod transitions;
@@ -47,6 +48,10 @@ pub(crate) const ALL: &[Case] = &[
     case("certificates-renewed", credentials::certificates),
     case("unavailable-or-unknown", errors::unavailable_or_unknown),
     case("lost-writes", losses::writes),
+    case("shared-deadlines", sharing::deadlines),
+    case("shared-refusals", sharing::refusals),
+    case("shared-losses", sharing::losses),
+    case("shared-calls", sharing::calls),
     case("hint-taken-over", hints::taken_over),
     case("hint-after-restore", hints::after_restore),
     case("stopped-process", leases::stopped_process),

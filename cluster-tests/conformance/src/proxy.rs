@@ -48,6 +48,8 @@ pub(crate) enum StandIn {
 pub(crate) enum Answer {
     /// A send, a publish, a commit, or a change of a saga.
     Write,
+    /// A write with several results.
+    SharedWrite,
     /// A receive that has leased messages.
     Deliveries,
     /// Verdicts. Extensions are none.
@@ -91,6 +93,8 @@ pub(crate) struct Seen {
     pub(crate) probes_with_token: u32,
     /// Answers to writes.
     pub(crate) writes: u32,
+    /// The results in those of them that have several.
+    pub(crate) shared_results: usize,
     /// Answers that refuse the token.
     pub(crate) unauthenticated: u32,
     pub(crate) lost: u32,
@@ -109,6 +113,7 @@ struct Shared {
     /// The calls other than probes, by the address of the node that got them.
     calls_to: Mutex<BTreeMap<String, u32>>,
     is_open: watch::Sender<bool>,
+    holds_writes: watch::Sender<bool>,
     hints: Mutex<Hints>,
     /// The node that all ports lead to, instead of their own.
     diverted: watch::Sender<Option<String>>,
@@ -165,6 +170,7 @@ impl Proxy {
             seen: Mutex::default(),
             calls_to: Mutex::default(),
             is_open: watch::Sender::new(true),
+            holds_writes: watch::Sender::new(false),
             hints: Mutex::new(hints),
             diverted: watch::Sender::new(None),
             shown_id: Mutex::default(),
@@ -223,6 +229,11 @@ impl Proxy {
             ensure!(to_lose.is_none(), "none came for {to_lose:?}");
             Ok(())
         })
+    }
+
+    /// While it holds them, the answers to writes wait in the proxy.
+    pub(crate) fn hold_writes(&self, holds: bool) {
+        self.shared.holds_writes.send_replace(holds);
     }
 
     /// While it is not open, it closes all connections, and new ones before their handshake.
@@ -385,10 +396,13 @@ impl Shared {
     }
 
     /// How this answer is lost. `None`: it passes.
-    fn loss_of(&self, answer: Answer) -> Option<Loss> {
+    fn loss_of(&self, answer: Answer, results: usize) -> Option<Loss> {
         let (mut to_lose, mut seen) = (self.to_lose.lock(), self.seen.lock());
         seen.writes += u32::from(answer == Answer::Write);
-        let (_, loss) = to_lose.filter(|(wanted, _)| *wanted == answer)?;
+        let is_shared = results > 1;
+        seen.shared_results += if is_shared { results } else { 0 };
+        let (_, loss) =
+            to_lose.filter(|(wanted, _)| *wanted == answer || (is_shared && *wanted == Answer::SharedWrite))?;
         seen.lost += 1;
         to_lose.take_if(|_| loss != Loss::CutAll);
         Some(loss)
@@ -409,7 +423,13 @@ impl Reply {
     async fn next(&mut self) -> anyhow::Result<Option<Frame<Bytes>>> {
         loop {
             if let Some(message) = take_message(&mut self.unread) {
-                match about(&self.method, &message[PREFIX..]).and_then(|answer| self.shared.loss_of(answer)) {
+                let (method, reply) = (&self.method, &message[PREFIX..]);
+                let answer = about(method, reply);
+                match answer.and_then(|answer| self.shared.loss_of(answer, results_of_write(method, reply))) {
+                    None if answer == Some(Answer::Write) => {
+                        self.shared.holds_writes.subscribe().wait_for(|holds| !holds).await?;
+                        return Ok(Some(Frame::data(message)));
+                    }
                     None => return Ok(Some(Frame::data(message))),
                     Some(Loss::Cut | Loss::CutAll) => self.connection.cut.notify_one(),
                     Some(Loss::Silence) => {}
@@ -433,6 +453,16 @@ impl Reply {
 fn take_message(unread: &mut BytesMut) -> Option<Bytes> {
     let len = PREFIX + u32::from_be_bytes(unread.get(1..PREFIX)?.try_into().ok()?) as usize;
     (unread.len() >= len).then(|| unread.split_to(len).freeze())
+}
+
+/// How many messages, events or starts a reply of `method` has results for.
+fn results_of_write(method: &str, reply: &[u8]) -> usize {
+    match method {
+        "Enqueue" => v1::EnqueueResponse::decode(reply).map_or(0, |reply| reply.results.len()),
+        "Publish" => v1::PublishResponse::decode(reply).map_or(0, |reply| reply.results.len()),
+        "Commit" => v1::CommitResponse::decode(reply).map_or(0, |reply| reply.saga.len()),
+        _ => 0,
+    }
 }
 
 /// What a reply of `method` is about.

@@ -23,6 +23,7 @@ use crate::routes::{HintOptions, Routes};
 use crate::saga::{ListCall, Saga};
 use crate::session::{RENEW_AFTER, Sessions};
 use crate::settle::{self, Settled, Settlement};
+use crate::sharing::Sharing;
 use crate::{Admin, Batch, Commit, Error, Fence, Queue, RetryPolicy, Topic};
 
 /// The default address of a server.
@@ -55,6 +56,7 @@ pub struct Client {
 pub(crate) struct Inner {
     routes: Arc<Routes>,
     pub(crate) lanes: Lanes,
+    pub(crate) sharing: Sharing,
     /// Whether a refusal without a reason is retried. It comes from a proxy, and a worker must outlast that.
     pub(crate) outlasts_proxies: bool,
     /// See [`Routes::listed`].
@@ -79,7 +81,8 @@ impl Inner {
     fn new(routes: Routes, policy: RetryPolicy) -> Self {
         let (addresses, routes, sessions) = (routes.listed(), Arc::new(routes), Sessions::default());
         let (lanes, renewer, known_format) = (Lanes::beside(&routes), Mutex::new(None), AtomicU32::new(0));
-        Self { routes, lanes, outlasts_proxies: false, addresses, sessions, policy, renewer, known_format }
+        let sharing = Sharing::new();
+        Self { routes, lanes, sharing, outlasts_proxies: false, addresses, sessions, policy, renewer, known_format }
     }
 
     pub(crate) fn routes(&self) -> &Arc<Routes> {
@@ -235,6 +238,15 @@ impl Client {
     /// The conditions on a change of data.
     pub(crate) fn fences(&self) -> Vec<v1::Fence> {
         self.fences.to_vec()
+    }
+
+    /// Whether its changes have neither fences nor a reason, which hold for a whole request.
+    pub(crate) fn is_plain(&self) -> bool {
+        self.fences.is_empty() && self.reason.is_none()
+    }
+
+    pub(crate) fn shared_namespace(&self) -> Arc<str> {
+        Arc::clone(&self.namespace)
     }
 
     /// The client's namespace.

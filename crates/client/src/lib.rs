@@ -90,6 +90,7 @@ mod send;
 mod session;
 mod settings;
 mod settle;
+mod sharing;
 mod singleton;
 mod stream;
 mod test_clock;

@@ -199,9 +199,19 @@ impl Attempts {
         now() >= self.deadline
     }
 
+    /// When the user made the call.
+    pub(crate) fn started(&self) -> Instant {
+        self.started
+    }
+
+    /// The time until the deadline.
+    pub(crate) fn time_left(&self) -> Duration {
+        self.deadline.saturating_duration_since(now())
+    }
+
     /// The timeout of the next attempt.
     pub(crate) fn attempt_timeout(&self) -> Duration {
-        let left = self.deadline.saturating_duration_since(now());
+        let left = self.time_left();
         let left = if self.failed == 0 { left.min(self.first_timeout) } else { left };
         left.min(self.policy.attempt_timeout + self.wait).max(Duration::from_millis(1))
     }

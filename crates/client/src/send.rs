@@ -7,11 +7,12 @@ use ticketrail_proto::v1;
 use ticketrail_proto::v1::queue_service_client::QueueServiceClient;
 
 use crate::call::{Attempt, service};
-use crate::hook::{self, Operation, Outgoing};
+use crate::hook::{self, Headers, Operation, Outgoing};
 use crate::message::{DeadLetterReason, NewMessage};
 use crate::position::{Batch, Position};
 use crate::queue::Calling;
-use crate::{Error, Queue, Refusal, wire};
+use crate::retry::Attempts;
+use crate::{Error, Queue, Refusal, sharing, wire};
 
 /// A message that is in the queue.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -234,7 +235,8 @@ impl IntoFuture for SendCall {
 
     fn into_future(self) -> Self::IntoFuture {
         Box::pin(async move {
-            enqueue(&self.queue, vec![self.message], false, |response| {
+            let (queue, client) = (&self.queue, self.queue.client());
+            let read = |response: v1::EnqueueResponse| {
                 let position = Position::from_wire(response.position);
                 let mut results = response.results.into_iter();
                 match (results.next(), results.next()) {
@@ -244,8 +246,12 @@ impl IntoFuture for SendCall {
                         found: if first.is_none() { "none" } else { "more" }.to_owned(),
                     }),
                 }
-            })
-            .await
+            };
+            let alone = |message, attempts| request(queue, vec![message], false, attempts, read);
+            let call = |headers| async move {
+                sharing::send(client, queue.name(), to_wire(self.message, &headers), alone).await
+            };
+            client.hooks.send(Outgoing::direct(Operation::Send, queue.name(), 1), call).await
         })
     }
 }
@@ -278,20 +284,36 @@ async fn enqueue<T: Send>(
 ) -> Result<T, Error> {
     let outgoing = Outgoing::direct(Operation::Send, queue.name(), messages.len());
     let call = move |headers| async move {
-        let mut messages: Vec<_> = messages.into_iter().map(NewMessage::into_wire).collect();
-        messages.iter_mut().for_each(|message| hook::add(&mut message.headers, &headers));
-        let make = |attempt: Attempt| v1::EnqueueRequest {
-            request_id: Some(attempt.id),
-            namespace: queue.client().namespace().to_owned(),
-            queue: queue.name().to_owned(),
-            messages: messages.clone(),
-            all_or_nothing,
-            fences: queue.client().fences(),
-        };
-        let send = async |channel, request| service!(QueueServiceClient, channel).enqueue(request).await;
-        queue.client().changing().change(Duration::ZERO, make, send, read).await
+        let messages = messages.into_iter().map(|message| to_wire(message, &headers)).collect();
+        request(queue, messages, all_or_nothing, queue.client().reading().attempts(true, Duration::ZERO), read).await
     };
     queue.client().hooks.send(outgoing, call).await
+}
+
+/// The message with the headers that hooks have added.
+fn to_wire(message: NewMessage, headers: &Headers) -> v1::NewMessage {
+    let mut message = message.into_wire();
+    hook::add(&mut message.headers, headers);
+    message
+}
+
+async fn request<T>(
+    queue: &Queue,
+    messages: Vec<v1::NewMessage>,
+    all_or_nothing: bool,
+    attempts: Attempts,
+    read: impl Fn(v1::EnqueueResponse) -> Result<Result<T, Refusal>, Error>,
+) -> Result<T, Error> {
+    let make = |attempt: Attempt| v1::EnqueueRequest {
+        request_id: Some(attempt.id),
+        namespace: queue.client().namespace().to_owned(),
+        queue: queue.name().to_owned(),
+        messages: messages.clone(),
+        all_or_nothing,
+        fences: queue.client().fences(),
+    };
+    let send = async |channel, request| service!(QueueServiceClient, channel).enqueue(request).await;
+    queue.client().changing().change_within(attempts, make, send, read).await
 }
 
 pub(crate) fn item(result: v1::EnqueueResult, position: Position) -> Result<Result<Sent, Refusal>, Error> {

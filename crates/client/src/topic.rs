@@ -7,9 +7,10 @@ use ticketrail_proto::v1;
 use ticketrail_proto::v1::topic_service_client::TopicServiceClient;
 
 use crate::call::{Attempt, service};
-use crate::hook::{self, Operation, Outgoing};
+use crate::hook::{self, Headers, Operation, Outgoing};
 use crate::position::{Batch, Position};
-use crate::{Admin, Client, Error, Refusal, wire};
+use crate::retry::Attempts;
+use crate::{Admin, Client, Error, Refusal, sharing, wire};
 
 /// One topic of one namespace. It is cheap to clone.
 ///
@@ -56,13 +57,16 @@ impl Topic {
     /// queue of a subscription that refuses events is full, for which the client waits as its policy says; otherwise as
     /// for every change: see [`Error`].
     pub async fn publish(&self, event: impl Into<NewEvent>) -> Result<Published, Error> {
-        self.send(vec![event.into()], |response| {
+        let read = |response: v1::PublishResponse| {
             let position = Position::from_wire(response.position);
             let [result] = <[v1::PublishResult; 1]>::try_from(response.results)
                 .map_err(|results| Error::Protocol { expected: "one result", found: results.len().to_string() })?;
             item(result, position)
-        })
-        .await
+        };
+        let (event, alone) = (event.into(), |event, attempts| self.request(vec![event], attempts, read));
+        let call =
+            |headers| async move { sharing::send(&self.client, &self.name, to_wire(event, &headers), alone).await };
+        self.client.hooks.send(Outgoing::direct(Operation::Publish, &self.name, 1), call).await
     }
 
     /// Publishes up to 15 events, 4 MiB together, in one call. They become visible in one step. Each has its own result.
@@ -75,7 +79,7 @@ impl Topic {
     ) -> Result<Batch<Published>, Error> {
         let events: Vec<_> = events.into_iter().map(Into::into).collect();
         let count = events.len();
-        self.send(events, |response| {
+        let read = |response: v1::PublishResponse| {
             let position = Position::from_wire(response.position);
             if response.results.len() != count {
                 let found = format!("{} for {count} events", response.results.len());
@@ -84,32 +88,38 @@ impl Topic {
             let results =
                 response.results.into_iter().map(|result| item(result, position)).collect::<Result<_, _>>()?;
             Ok(Ok(Batch { results, position }))
-        })
-        .await
+        };
+        let call = |headers| async move {
+            let events = events.into_iter().map(|event| to_wire(event, &headers)).collect();
+            self.request(events, self.client.reading().attempts(true, Duration::ZERO), read).await
+        };
+        self.client.hooks.send(Outgoing::direct(Operation::Publish, &self.name, count), call).await
     }
 
-    async fn send<T: Send>(
+    async fn request<T>(
         &self,
-        events: Vec<NewEvent>,
-        read: impl Fn(v1::PublishResponse) -> Result<Result<T, Refusal>, Error> + Send,
+        events: Vec<v1::NewEvent>,
+        attempts: Attempts,
+        read: impl Fn(v1::PublishResponse) -> Result<Result<T, Refusal>, Error>,
     ) -> Result<T, Error> {
-        let outgoing = Outgoing::direct(Operation::Publish, &self.name, events.len());
-        let call = move |headers| async move {
-            let mut events: Vec<_> = events.into_iter().map(NewEvent::into_wire).collect();
-            events.iter_mut().for_each(|event| hook::add(&mut event.headers, &headers));
-            let make = |attempt: Attempt| v1::PublishRequest {
-                request_id: Some(attempt.id),
-                namespace: self.client.namespace().to_owned(),
-                topic: self.name.clone(),
-                events: events.clone(),
-                all_or_nothing: false,
-                fences: self.client.fences(),
-            };
-            let send = async |channel, request| service!(TopicServiceClient, channel).publish(request).await;
-            self.client.changing().change(Duration::ZERO, make, send, read).await
+        let make = |attempt: Attempt| v1::PublishRequest {
+            request_id: Some(attempt.id),
+            namespace: self.client.namespace().to_owned(),
+            topic: self.name.clone(),
+            events: events.clone(),
+            all_or_nothing: false,
+            fences: self.client.fences(),
         };
-        self.client.hooks.send(outgoing, call).await
+        let send = async |channel, request| service!(TopicServiceClient, channel).publish(request).await;
+        self.client.changing().change_within(attempts, make, send, read).await
     }
+}
+
+/// The event with the headers that hooks have added.
+fn to_wire(event: NewEvent, headers: &Headers) -> v1::NewEvent {
+    let mut event = event.into_wire();
+    hook::add(&mut event.headers, headers);
+    event
 }
 
 pub(crate) fn item(result: v1::PublishResult, position: Position) -> Result<Result<Published, Refusal>, Error> {

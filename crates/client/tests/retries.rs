@@ -1,5 +1,8 @@
 //! The SDK against a server that misbehaves on command: what it sends again, under which id, and what it gives up.
 
+#[path = "retries/sharing.rs"]
+mod sharing;
+
 use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
@@ -47,6 +50,8 @@ struct Script {
     closed: Vec<u64>,
     /// The ids that came, in order.
     ids: Vec<v1::RequestId>,
+    /// How many messages each enqueue had.
+    sizes: Vec<usize>,
 }
 
 #[derive(Debug, Clone, Default)]
@@ -114,12 +119,14 @@ fn item_error(act: &Act) -> Option<v1::ItemError> {
 impl QueueService for Scripted {
     async fn enqueue(&self, request: Request<v1::EnqueueRequest>) -> Result<Response<v1::EnqueueResponse>, Status> {
         use v1::enqueue_result::Outcome;
-        let act = self.act(request.into_inner().request_id).await?;
+        let v1::EnqueueRequest { request_id, messages, .. } = request.into_inner();
+        self.0.lock().expect("the script").sizes.push(messages.len());
+        let act = self.act(request_id).await?;
         let outcome = match item_error(&act) {
             Some(error) => Outcome::Error(error),
             None => Outcome::Enqueued(v1::Enqueued { message_id: "1.1.m4.1".to_owned(), ..Default::default() }),
         };
-        let results = vec![v1::EnqueueResult { outcome: Some(outcome) }];
+        let results = vec![v1::EnqueueResult { outcome: Some(outcome) }; messages.len()];
         Ok(Response::new(v1::EnqueueResponse { position: position(&act), results }))
     }
 
@@ -433,8 +440,9 @@ async fn a_burst_of_first_calls_opens_one_session_and_acked_below_follows() {
     let scripted = Scripted::default();
     let client = client(&scripted).await;
     let queue = client.queue("orders");
-    let calls = (0..50).map(|_| {
-        let queue = queue.clone();
+    // Sends to one queue would share calls.
+    let calls = (0..50).map(|number| {
+        let queue = client.queue(format!("orders-{number}"));
         tokio::spawn(async move { queue.send("x").await })
     });
     for call in calls.collect::<Vec<_>>() {

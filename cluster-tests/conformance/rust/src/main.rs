@@ -8,6 +8,7 @@ mod handler;
 mod naive;
 mod protocol;
 mod rail_work;
+mod together;
 mod workers;
 
 use std::path::PathBuf;
@@ -110,6 +111,7 @@ impl Driver {
             Command::Send(send) if *without == Some(Without::RequestIds) => naive::send(connect, send).await,
             Command::Send(send) => calls::send(client, send).await,
             Command::SendMany(many) => calls::send_many(client, many).await,
+            Command::Together(calls) => together::run(client, calls).await,
             Command::Publish(publish) => calls::publish(client, publish).await,
             Command::Commit(commit) => calls::commit(client, commit).await,
             Command::Start(start) => calls::start(client, start).await,

@@ -13,6 +13,7 @@ pub(crate) enum Command {
     Connect(Connect),
     Send(Send),
     SendMany(SendMany),
+    Together(Together),
     Publish(Publish),
     Commit(Commit),
     Start(Start),
@@ -33,6 +34,28 @@ pub(crate) enum Command {
     CancelMessage(OfMessage),
     Reschedule(OfMessage),
     Schedule(Schedule),
+}
+
+#[derive(Debug, Deserialize)]
+pub(crate) struct Together {
+    pub(crate) calls: Vec<Concurrent>,
+    pub(crate) times: Option<u32>,
+}
+
+/// One call of `together`.
+#[derive(Debug, Deserialize)]
+pub(crate) struct Concurrent {
+    #[serde(flatten)]
+    pub(crate) write: Write,
+    pub(crate) cancel_ms: Option<u64>,
+}
+
+#[derive(Debug, Clone, Deserialize)]
+#[serde(tag = "do", rename_all = "snake_case")]
+pub(crate) enum Write {
+    Send(Send),
+    Publish(Publish),
+    Start(Start),
 }
 
 #[derive(Debug, Deserialize)]

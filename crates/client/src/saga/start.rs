@@ -1,7 +1,7 @@
 //! Starting sagas.
 
 use std::future::IntoFuture;
-use std::time::{Duration, SystemTime};
+use std::time::SystemTime;
 
 use bytes::Bytes;
 use serde::Serialize;
@@ -13,7 +13,8 @@ use crate::call::{Attempt, service};
 use crate::format::ORDERS_FORMAT;
 use crate::hook::{self, Operation, Outgoing};
 use crate::queue::Calling;
-use crate::{Client, Error, Position, wire};
+use crate::retry::Attempts;
+use crate::{Client, Error, Position, sharing, wire};
 
 impl Saga {
     /// Starts a saga with `input` as JSON, at most 1 MiB. Set its options, then await it, or give it to a
@@ -142,17 +143,8 @@ impl IntoFuture for StartCall {
                 let mut request = self.into_wire()?;
                 hook::add(&mut request.headers, &headers);
                 check_format(client, &request).await?;
-                let make = |attempt: Attempt| v1::StartSagaRequest {
-                    request_id: Some(attempt.id),
-                    fences: client.fences(),
-                    ..request.clone()
-                };
-                let send = async |channel, request| service!(SagaServiceClient, channel).start_saga(request).await;
-                let read = |mut response: v1::StartSagaResponse| {
-                    let position = Position::from_wire(response.position.take());
-                    Ok(Ok(Started::from_wire(response, position)))
-                };
-                client.changing().change(Duration::ZERO, make, send, read).await
+                let definition = request.saga.as_ref().map(|saga| saga.definition.clone()).unwrap_or_default();
+                sharing::send(client, &definition, request, |request, attempts| alone(client, request, attempts)).await
             };
             client.hooks.send(outgoing, call).await
         };
@@ -160,6 +152,20 @@ impl IntoFuture for StartCall {
         let starting = opentelemetry::trace::FutureExt::with_context(starting, caller);
         Box::pin(starting)
     }
+}
+
+async fn alone(client: &Client, request: v1::StartSagaRequest, attempts: Attempts) -> Result<Started, Error> {
+    let make = |attempt: Attempt| v1::StartSagaRequest {
+        request_id: Some(attempt.id),
+        fences: client.fences(),
+        ..request.clone()
+    };
+    let send = async |channel, request| service!(SagaServiceClient, channel).start_saga(request).await;
+    let read = |mut response: v1::StartSagaResponse| {
+        let position = Position::from_wire(response.position.take());
+        Ok(Ok(Started::from_wire(response, position)))
+    };
+    client.changing().change_within(attempts, make, send, read).await
 }
 
 /// A started saga.
@@ -176,7 +182,7 @@ pub struct Started {
 }
 
 impl Started {
-    pub(super) fn from_wire(response: v1::StartSagaResponse, position: Position) -> Self {
+    pub(crate) fn from_wire(response: v1::StartSagaResponse, position: Position) -> Self {
         let phase = Phase::from_wire(response.phase());
         Self { already_started: response.already_started, phase, version: response.version, position }
     }
