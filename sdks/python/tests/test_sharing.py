@@ -287,7 +287,7 @@ def test_doubt_and_then_a_refusal_is_unknown(stage: Stage, error: Exception) -> 
     stage.finish()
 
 
-def test_doubt_ends_only_with_an_answer_that_has_a_position(stage: Stage) -> None:
+def test_doubt_ends_only_with_an_answer_that_the_server_keeps(stage: Stage) -> None:
     sends = stage.gather("a", "b")
     attempt = stage.release()
     repeated = copy.deepcopy(attempt.request)
@@ -296,9 +296,10 @@ def test_doubt_ends_only_with_an_answer_that_has_a_position(stage: Stage) -> Non
         attempt.answer.set_exception(error)
         attempt = stage.next()
         assert attempt.request == repeated
-    attempt.answer.set_result(_pb.EnqueueResponse(results=[FULL, FULL]))
-    attempt = stage.next()
-    assert attempt.request == repeated
+    for full in (_pb.EnqueueResponse(results=[FULL, FULL]), reply(FULL, FULL)):
+        attempt.answer.set_result(full)
+        attempt = stage.next()
+        assert attempt.request == repeated
     attempt.answer.set_result(reply(enqueued("a"), FULL))
     alone = stage.next()
     assert (alone.bodies, alone.request.request_id.repeat) == (["b"], False)

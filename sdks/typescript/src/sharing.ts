@@ -200,6 +200,14 @@ class Gatherings<Item, Answer, I extends DescMessage, O extends DescMessage> {
     }
   }
 
+  /** The server keeps no outcome of a request without effect. So an earlier attempt that is on its way could still find room. */
+  #settlesDoubt(reply: MessageShape<O>): boolean {
+    const results = Array.from({ length: this.#kind.countOf(reply) }, (_, index) => this.#kind.read(reply, index));
+    const refusals = results.filter((result): result is RefusedError => result instanceof RefusedError);
+    const mayFindRoom = refusals.length === results.length && refusals.some(({ retryAfterMs }) => retryAfterMs !== undefined);
+    return this.#kind.hasPosition(reply) && !mayFindRoom;
+  }
+
   /** It has one attempt, and is repeated only while its outcome is unknown. */
   #call(name: string, list: Waiting<Item, Answer>[], ticket: Ticket): Promise<MessageShape<O>> {
     const kind = this.#kind;
@@ -213,8 +221,7 @@ class Gatherings<Item, Answer, I extends DescMessage, O extends DescMessage> {
       return kind.request(ticket.id, this.#rpc.settings.namespace, name, items);
     };
     const read = (reply: MessageShape<O>) => {
-      // A refusal without a log entry says nothing of an earlier attempt, which may still be on its way.
-      if (ticket.inDoubt && !kind.hasPosition(reply)) throw new NoAnswer("the queue is full", true);
+      if (ticket.inDoubt && !this.#settlesDoubt(reply)) throw new NoAnswer("the queue is full", true);
       return reply;
     };
     const leftMs = Math.max(...list.map(({ deadline }) => deadline)) - now();

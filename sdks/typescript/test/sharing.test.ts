@@ -141,14 +141,15 @@ test("doubt and then a refusal of the whole call is unknown, and nothing is sent
   assert.deepEqual(names(), ["a,b", "a,b"]);
 });
 
-test("after doubt, only an answer with a position lets an item go alone", async (t) => {
+test("after doubt, only an answer that the server keeps lets an item go alone", async (t) => {
   const early: Answer = () => ({ results: [FULL, FULL] });
-  const { send, calls, names } = await busyQueue(t, lose, early, () => ({ position: {}, results: [enqueued("a"), FULL] }));
+  const full: Answer = () => ({ position: {}, results: [FULL, FULL] });
+  const { send, calls, names } = await busyQueue(t, lose, early, full, () => ({ position: {}, results: [enqueued("a"), FULL] }));
   assert.deepEqual(await Promise.all([send("a"), send("b")]), ["a", "b"]);
-  assert.deepEqual(names(), ["a,b", "a,b", "a,b", "b"]);
+  assert.deepEqual(names(), ["a,b", "a,b", "a,b", "a,b", "b"]);
   assert.deepEqual(
     calls.map(({ id }) => id?.token.join() === calls[0]?.id?.token.join()),
-    [true, true, true, false],
+    [true, true, true, true, false],
   );
 });
 

@@ -11,7 +11,7 @@ import contextvars
 import copy
 import functools
 import os
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from time import monotonic
 from typing import Any, NamedTuple, TypeVar
 
@@ -73,6 +73,12 @@ class _Waiting(NamedTuple):
     attempts: Attempts
     reply: asyncio.Future[Any]
     """Cancelled if the caller has left."""
+
+
+def _settles_doubt(reply: Any, results: Sequence[Any]) -> bool:
+    """The server keeps no outcome of a request without effect. So an earlier attempt that is on its way could still find room."""
+    has_effect = not all(result.HasField("error") for result in results)
+    return reply.HasField("position") and (has_effect or not any(result.error.HasField("retry_after") for result in results))
 
 
 async def send(core: Core, kind: Kind, name: str, item: Any, alone: Callable[[Attempts], Awaitable[T]]) -> T:
@@ -187,8 +193,7 @@ class Gathering:
         while True:
             try:
                 reply, _ = await core.attempt(request, 0, latest.deadline, {})
-                # A refusal without a position says nothing about an earlier attempt, which may still be on its way.
-                if reply.HasField("position") or not request.request_id.repeat:
+                if not request.request_id.repeat or _settles_doubt(reply, getattr(reply, self._kind.results)):
                     return reply
                 error: TicketrailError = UnknownOutcomeError("the leader has no room for the repeated call")
             except TicketrailError as ended:

@@ -13,6 +13,7 @@ import io.github.ticketrail.v1.PublishRequest;
 import io.github.ticketrail.v1.PublishResponse;
 import io.github.ticketrail.v1.PublishResult;
 import io.github.ticketrail.v1.SagaPart;
+import io.github.ticketrail.v1.SagaPartResult;
 import io.github.ticketrail.v1.StartSagaRequest;
 import io.github.ticketrail.v1.StartSagaResponse;
 import io.grpc.Status;
@@ -24,6 +25,7 @@ import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Executors;
 import java.util.function.Function;
 import java.util.function.Predicate;
+import java.util.stream.Stream;
 
 /**
  * Shared calls: concurrent sends to one queue go in one request. So do events of one topic, and starts of one definition. The
@@ -71,7 +73,8 @@ final class Sharing {
     private List<Outcome<EnqueueResult>> enqueueAll(List<EnqueueRequest> items, Tries tries) {
         EnqueueRequest.Builder request = items.get(0).toBuilder().clearMessages();
         items.forEach(item -> request.addMessages(item.getMessages(0)));
-        return call(calls.enqueuing(request.build()), items.size(), tries, EnqueueResponse::hasPosition,
+        return call(calls.enqueuing(request.build()), items.size(), tries,
+                reply -> settlesDoubt(reply.hasPosition(), reply.getResultsList().stream().map(EnqueueResult::getError)),
                 EnqueueResponse::getResultsList,
                 result -> result.hasEnqueued() ? Outcome.answered(result) : failed(result.hasError(), result.getError()));
     }
@@ -79,7 +82,8 @@ final class Sharing {
     private List<Outcome<PublishResult>> publishAll(List<PublishRequest> items, Tries tries) {
         PublishRequest.Builder request = items.get(0).toBuilder().clearEvents();
         items.forEach(item -> request.addEvents(item.getEvents(0)));
-        return call(calls.publishing(request.build()), items.size(), tries, PublishResponse::hasPosition,
+        return call(calls.publishing(request.build()), items.size(), tries,
+                reply -> settlesDoubt(reply.hasPosition(), reply.getResultsList().stream().map(PublishResult::getError)),
                 PublishResponse::getResultsList,
                 result -> result.hasPublished() ? Outcome.answered(result) : failed(result.hasError(), result.getError()));
     }
@@ -89,7 +93,8 @@ final class Sharing {
         CommitRequest.Builder request =
                 CommitRequest.newBuilder().setNamespace(items.get(0).getSaga().getNamespace()).setAllOrNothing(false);
         items.forEach(item -> request.addSaga(SagaPart.newBuilder().setStart(item)));
-        return call(calls.committing(request.build()), items.size(), tries, CommitResponse::hasPosition,
+        return call(calls.committing(request.build()), items.size(), tries,
+                reply -> settlesDoubt(reply.hasPosition(), reply.getSagaList().stream().map(SagaPartResult::getError)),
                 CommitResponse::getSagaList,
                 part -> part.hasStarted() ? Outcome.answered(part.getStarted()) : failed(part.hasError(), part.getError()));
     }
@@ -101,8 +106,8 @@ final class Sharing {
 
     /** Makes one attempt, and repeats it only while its outcome is unknown. Returns an outcome for each of {@code count} items. */
     private <Q extends MessageLite, R, T, A> List<Outcome<A>> call(Exchange<Q, R> exchange, int count, Tries tries,
-            Predicate<R> hasPosition, Function<R, List<T>> results, Function<T, Outcome<A>> read) {
-        exchange.repeatOnlyInDoubt().withOneItem(reply -> exchange.isInDoubt() && !hasPosition.test(reply) ? unlogged() : null);
+            Predicate<R> settlesDoubt, Function<R, List<T>> results, Function<T, Outcome<A>> read) {
+        exchange.repeatOnlyInDoubt().withOneItem(reply -> exchange.isInDoubt() && !settlesDoubt.test(reply) ? noRoom() : null);
         Outcome<A> ofAll;
         try {
             List<T> all = results.apply(exchange.resume(calls.timeout, tries));
@@ -119,8 +124,16 @@ final class Sharing {
         return Collections.nCopies(count, ofAll);
     }
 
-    /** The leader's refusal without a log entry says nothing of an earlier attempt, which may still be on its way. */
-    private static Exchange.RefusedItem unlogged() {
+    /**
+     * The server keeps no outcome of a request without effect. So an earlier attempt that is on its way could still find room. The
+     * error of an accepted item is empty.
+     */
+    private static boolean settlesDoubt(boolean hasPosition, Stream<ItemError> errors) {
+        List<ItemError> all = errors.toList();
+        return hasPosition && (all.contains(ItemError.getDefaultInstance()) || all.stream().noneMatch(ItemError::hasRetryAfter));
+    }
+
+    private static Exchange.RefusedItem noRoom() {
         Refusal full = new Refusal(Status.Code.RESOURCE_EXHAUSTED, "QUEUE_FULL", "the queue is full", Map.of(), Duration.ZERO);
         return new Exchange.RefusedItem(full, false);
     }

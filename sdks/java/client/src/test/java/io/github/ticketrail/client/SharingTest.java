@@ -138,7 +138,9 @@ class SharingTest {
     }
 
     private static EnqueueResult full() {
-        return EnqueueResult.newBuilder().setError(ItemError.newBuilder().setReason("QUEUE_FULL")).build();
+        ItemError.Builder error = ItemError.newBuilder().setReason("QUEUE_FULL");
+        error.getRetryAfterBuilder().setNanos(1);
+        return EnqueueResult.newBuilder().setError(error).build();
     }
 
     private EnqueueRequest repeatOfFirst() {
@@ -252,17 +254,18 @@ class SharingTest {
     }
 
     @Test
-    void afterDoubtOnlyAnAnswerWithAPositionLetsAnItemGoAlone() {
+    void afterDoubtOnlyAnAnswerThatTheServerKeepsLetsAnItemGoAlone() {
         List<Caller> callers = share((request, number) -> switch (number) {
             case 1 -> throw Status.UNAVAILABLE.asRuntimeException();
             case 2 -> EnqueueResponse.newBuilder().addResults(full()).addResults(full()).build();
-            case 3 -> accepted(request).toBuilder().setResults(1, full()).build();
+            case 3 -> accepted(request).toBuilder().setResults(0, full()).setResults(1, full()).build();
+            case 4 -> accepted(request).toBuilder().setResults(1, full()).build();
             default -> accepted(request);
         });
         assertEquals(List.of("a", "b"), ids(callers));
-        assertEquals(List.of(repeatOfFirst(), repeatOfFirst()), requests.subList(1, 3));
-        assertEquals(List.of(List.of("b")), sent().subList(3, requests.size()));
-        assertNotEquals(requests.get(0).getRequestId().getToken(), requests.get(3).getRequestId().getToken());
+        assertEquals(List.of(repeatOfFirst(), repeatOfFirst(), repeatOfFirst()), requests.subList(1, 4));
+        assertEquals(List.of(List.of("b")), sent().subList(4, requests.size()));
+        assertNotEquals(requests.get(0).getRequestId().getToken(), requests.get(4).getRequestId().getToken());
     }
 
     @Test
