@@ -46,6 +46,8 @@ pub(crate) const CURSOR_FORMAT: u32 = 11;
 /// The format in which workers report their progress and stack traces, a saga keeps why it compensates, and a dead letter when it was
 /// first enqueued.
 pub(crate) const REPORT_FORMAT: u32 = 11;
+/// The format in which a queue remembers more dedup ids, and a store may keep its messages in packs.
+pub(crate) const BACKLOG_FORMAT: u32 = 11;
 /// The format of entries that skip time.
 pub(crate) const SKIP_FORMAT: u32 = 11;
 /// The format of version 0.3.0.

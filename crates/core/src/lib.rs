@@ -82,6 +82,7 @@ pub use schedule::target::{PLANNED_AT_HEADER, SCHEDULE_HEADER};
 pub use session::share_of;
 pub use state::digest::state_checksum;
 pub use state::inline_key::InlineKey;
+pub use state::packing;
 pub use state::view::{self, MemView, View, ViewError};
 pub use state::writes::{self, Write, WriteSet};
 pub use time::overdue::{DueTimers, TimerOwner, due_timers};

@@ -90,7 +90,9 @@ pub const DEDUP_WINDOW_DEFAULT_MS: u64 = HOUR_MS;
 /// The longest dedup window.
 pub const DEDUP_WINDOW_MAX_MS: u64 = 30 * DAY_MS;
 /// Dedup ids that a queue remembers: each costs two small records.
-pub const DEDUP_IDS: u64 = 10_000_000;
+pub const DEDUP_IDS: u64 = 100_000_000;
+/// The same before entry format 11.
+pub(crate) const DEDUP_IDS_BEFORE_FORMAT_11: u64 = 10_000_000;
 /// The longest time for which the outcomes of acks are kept: a queue is not an archive.
 pub const OUTCOME_RETENTION_MAX_MS: u64 = 7 * DAY_MS;
 /// Outcomes that a queue keeps.

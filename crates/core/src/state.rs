@@ -4,6 +4,7 @@ pub(crate) mod digest;
 pub(crate) mod header;
 pub(crate) mod inline_key;
 pub(crate) mod overlay;
+pub mod packing;
 pub(crate) mod transaction;
 pub mod view;
 pub mod writes;

@@ -4,7 +4,7 @@ use crate::command::Enqueue;
 use crate::limits;
 use crate::planted::{Bug, is_planted};
 use crate::queue::rate::{self, Delivering};
-use crate::records::{ConfigRecord, QueueRecord};
+use crate::records::{ConfigRecord, Header, QueueRecord};
 use crate::rejection::Full;
 
 /// A message that a producer wants to enqueue.
@@ -19,6 +19,7 @@ pub(crate) struct IncomingMessage {
     /// Whether it takes the place of a message that its own commit acks. Then a bound does not refuse it.
     pub replaces_acked: bool,
     has_dedup_id: bool,
+    most_dedup_ids: u64,
 }
 
 impl IncomingMessage {
@@ -27,19 +28,27 @@ impl IncomingMessage {
         let priority = part.priority.and_then(|priority| u8::try_from(priority).ok());
         let has_dedup_id = !part.dedup_id.is_empty();
         let priority = priority.unwrap_or(limits::PRIORITY_DEFAULT);
-        Self { bytes, priority, delayed, replaces_acked: false, has_dedup_id }
+        Self { bytes, priority, delayed, replaces_acked: false, has_dedup_id, most_dedup_ids: limits::DEDUP_IDS }
+    }
+
+    /// The same message under the limits of a state's format.
+    pub(crate) fn in_format_of(self, header: &Header) -> Self {
+        if header.holds_large_backlogs() {
+            self
+        } else {
+            Self { most_dedup_ids: limits::DEDUP_IDS_BEFORE_FORMAT_11, ..self }
+        }
     }
 
     /// The copy of an event.
     pub(crate) fn copy(bytes: u64, replaces_acked: bool) -> Self {
         let priority = limits::PRIORITY_DEFAULT;
-        Self { bytes, priority, delayed: false, replaces_acked, has_dedup_id: false }
+        Self { bytes, priority, delayed: false, replaces_acked, has_dedup_id: false, most_dedup_ids: limits::DEDUP_IDS }
     }
 
     /// A message of a saga that wants to start.
     pub(crate) fn of_saga(bytes: u64) -> Self {
-        let priority = limits::PRIORITY_DEFAULT;
-        Self { bytes, priority, delayed: false, replaces_acked: false, has_dedup_id: false }
+        Self::copy(bytes, false)
     }
 }
 
@@ -87,7 +96,7 @@ pub(crate) fn exceeded(config: &ConfigRecord, record: &QueueRecord, incoming: In
 }
 
 fn dedup_ids(config: &ConfigRecord, record: &QueueRecord, incoming: IncomingMessage) -> Option<Full> {
-    full(config, "dedup_ids", limits::DEDUP_IDS, record.dedup_ids, incoming.has_dedup_id.into())
+    full(config, "dedup_ids", incoming.most_dedup_ids, record.dedup_ids, incoming.has_dedup_id.into())
 }
 
 /// The bound on depth or bytes that a message would exceed, if there is one. Dead letters are added nevertheless.
@@ -158,4 +167,21 @@ fn full(config: &ConfigRecord, bound: &str, limit: u64, held: u64, more: u64) ->
 fn refusal(config: &ConfigRecord, bound: &str, limit: u64, held: u64) -> Full {
     let queue = config.name.clone();
     Full { queue, bound: bound.into(), limit, held, retry_after_ms: limits::RETRY_AFTER_MS }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_limit_on_dedup_ids_rises_with_state_format_12() {
+        let part = Enqueue { dedup_id: "order-1".to_owned(), ..Enqueue::default() };
+        let limit = |format, dedup_ids| {
+            let incoming = IncomingMessage::new(&part, 1, false).in_format_of(&Header { format, ..Header::default() });
+            let record = QueueRecord { dedup_ids, ..QueueRecord::default() };
+            exceeded(&ConfigRecord::default(), &record, incoming).map(|full| full.limit)
+        };
+        assert_eq!([limit(11, 9_999_999), limit(11, 10_000_000)], [None, Some(10_000_000)]);
+        assert_eq!([limit(12, 99_999_999), limit(12, 100_000_000)], [None, Some(100_000_000)]);
+    }
 }

@@ -112,7 +112,17 @@ impl Ended {
 /// The record of a dedup id, unless the id is free. It is free when its window is over and its message has finished,
 /// even if its timer has not fired yet; and when its message was purged, from this queue or from its dead-letter queue.
 pub(crate) fn find(txn: &mut Txn<'_>, queue: QueueId, id: &str) -> Result<Option<DedupRecord>, Fault> {
-    let Some(record) = stored(txn, queue, id)? else { return Ok(None) };
+    let stored = stored(txn, queue, id)?;
+    unless_free(txn, queue, stored)
+}
+
+/// As [`find`], for a record that has been read.
+pub(crate) fn unless_free(
+    txn: &mut Txn<'_>,
+    queue: QueueId,
+    stored: Option<DedupRecord>,
+) -> Result<Option<DedupRecord>, Fault> {
+    let Some(record) = stored else { return Ok(None) };
     let is_free = if record.finished {
         let is_over = txn.header.cluster_ms >= record.until_ms;
         is_over || Ended::of(&record)? == Ended::DeadLettered && !exists(txn, queue, &record)?
@@ -160,13 +170,13 @@ pub(crate) fn first(txn: &mut Txn<'_>, record: &DedupRecord, found: Option<Store
     })
 }
 
-fn stored(txn: &Txn<'_>, queue: QueueId, id: &str) -> Result<Option<DedupRecord>, Fault> {
+/// The record of a dedup id, which may be free.
+pub(crate) fn stored(txn: &Txn<'_>, queue: QueueId, id: &str) -> Result<Option<DedupRecord>, Fault> {
     txn.record("a dedup id", &keys::dedup(queue, id))
 }
 
-/// Remembers the dedup id of a message that has just been enqueued at `place`.
-pub(crate) fn remember(txn: &mut Txn<'_>, place: Place, id: &str) -> Result<(), Fault> {
-    let is_new = stored(txn, place.queue, id)?.is_none();
+/// Remembers the dedup id of a message that has just been enqueued at `place`. `is_new`: the id has no record.
+pub(crate) fn remember(txn: &mut Txn<'_>, place: Place, id: &str, is_new: bool) -> Result<(), Fault> {
     let queue = txn.queue_mut(place.queue)?;
     let window_ms = queue.config.dedup_window_ms();
     if is_new {

@@ -124,12 +124,11 @@ pub(crate) fn run(
         return Err(expired.into());
     }
     let available_at_ms = now.saturating_add(part.delay_ms).max(part.deliver_at_ms);
-    let mut incoming = IncomingMessage::new(part, content.size(), available_at_ms > now);
+    let mut incoming = IncomingMessage::new(part, content.size(), available_at_ms > now).in_format_of(&txn.header);
     incoming.replaces_acked = replaces_acked;
     let id = find_or_create(txn, name, auto_create, incoming)?;
-    if !part.dedup_id.is_empty()
-        && let Some(known) = dedup::find(txn, id, &part.dedup_id)?
-    {
+    let stored = if part.dedup_id.is_empty() { None } else { dedup::stored(txn, id, &part.dedup_id)? };
+    if let Some(known) = dedup::unless_free(txn, id, stored)? {
         return Ok(duplicate(txn, id, &known)?);
     }
     let delivering = txn.delivering(id)?;
@@ -171,7 +170,7 @@ pub(crate) fn run(
         index::set_timer(txn, Timer::MessageTtl { due: expires_at_ms, place });
     }
     if !part.dedup_id.is_empty() {
-        dedup::remember(txn, place, &part.dedup_id)?;
+        dedup::remember(txn, place, &part.dedup_id, stored.is_none())?;
     }
     Ok(Enqueued { place: place.into(), available_at_ms, ..Enqueued::default() })
 }

@@ -6,8 +6,8 @@ use bytes::Bytes;
 
 use crate::command::AddRaftGroup;
 use crate::entry::{
-    CURSOR_FORMAT, DIGEST_FORMAT, FAIR_FORMAT, GIVE_UP_FORMAT, ORDERS_FORMAT, PROTECT_FORMAT, REPORT_FORMAT,
-    RETURN_FORMAT, SAGA_FORMAT,
+    BACKLOG_FORMAT, CURSOR_FORMAT, DIGEST_FORMAT, FAIR_FORMAT, GIVE_UP_FORMAT, ORDERS_FORMAT, PROTECT_FORMAT,
+    REPORT_FORMAT, RETURN_FORMAT, SAGA_FORMAT,
 };
 use crate::fault::Fault;
 use crate::keys::{self, Builder, Key, Tag};
@@ -259,6 +259,11 @@ impl Header {
     /// Whether all replicas keep the reports of workers, why a saga compensates, and when a dead letter was first enqueued.
     pub(crate) fn keeps_reports(&self) -> bool {
         self.format >= state_format(REPORT_FORMAT)
+    }
+
+    /// Whether all replicas have the higher limit on dedup ids, and read packs.
+    pub(crate) fn holds_large_backlogs(&self) -> bool {
+        self.format >= state_format(BACKLOG_FORMAT)
     }
 
     /// The key of a timer on cluster time.

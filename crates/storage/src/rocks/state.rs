@@ -16,6 +16,7 @@ mod current;
 mod generation;
 mod incoming;
 mod options;
+mod packs;
 mod saved;
 mod segments;
 mod view;

@@ -63,6 +63,48 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
+/// The header of a state of format 12, whose store may keep messages in packs.
+#[cfg(feature = "rocksdb")]
+fn allow_packs() -> Step {
+    Step::Commit(vec![Write::Put { key: Bytes::from_static(b"g"), value: Bytes::from_static(&[8, 12]) }])
+}
+
+/// The key of a message in a fresh lane. With `odd`, a longer key that lies between two of them.
+#[cfg(feature = "rocksdb")]
+fn message_key(sequence: u16, odd: bool) -> Bytes {
+    [&b"m"[..], &[0; 15], &sequence.to_be_bytes(), if odd { &[0] } else { &[] }].concat().into()
+}
+
+/// What a queue does with a backlog, and what none does.
+#[cfg(feature = "rocksdb")]
+fn step_of_backlog() -> impl Strategy<Value = Step> {
+    let key = || (0..400_u16, prop::bool::weighted(0.1)).prop_map(|(sequence, odd)| message_key(sequence, odd));
+    let run = (0..300_u16, 0..200_u16, 1..4_usize, prop::option::weighted(0.6, any::<u8>())).prop_map(
+        |(from, count, stride, fill)| {
+            let write = |sequence: u16| match fill {
+                Some(fill) => {
+                    let value = [fill, sequence as u8].repeat(usize::from(sequence % 20)).into();
+                    Write::Put { key: message_key(sequence, false), value }
+                }
+                None => Write::Delete { key: message_key(sequence, false) },
+            };
+            (from..from + count).step_by(stride).map(write).collect::<Vec<_>>()
+        },
+    );
+    let single = prop_oneof![
+        4 => (key(), 0..10_000_usize).prop_map(|(key, len)| Write::Put { key, value: vec![7; len].into() }),
+        4 => key().prop_map(|key| Write::Delete { key }),
+        1 => (key(), key()).prop_map(|(from, to)| Write::DeleteRange { from, to }),
+    ];
+    prop_oneof![
+        8 => run.prop_map(Step::Commit),
+        4 => prop::collection::vec(single, 0..6).prop_map(Step::Commit),
+        2 => Just(Step::Flush),
+        1 => prop::sample::select(vec![Step::Crash, Step::Checkpoint, Step::Install]),
+        10 => (key(), key(), 0..150_usize).prop_map(|(a, b, limit)| Step::Scan { from: a.clone().min(b.clone()), to: a.max(b), limit }),
+    ]
+}
+
 #[derive(Clone, Default, PartialEq)]
 struct Model {
     view: MemView,
@@ -145,15 +187,29 @@ proptest! {
 
     #[test]
     fn rocks_is_the_model(steps in prop::collection::vec(step(), 1..40), buffer_bytes in 0..200_000_usize) {
-        use ticketrail_storage::rocks::{RocksState, StateOptions};
-
-        let dir = tempfile::tempdir().unwrap();
-        let mut options = StateOptions::new(dir.path().join("1"), ticketrail_core::GroupId(1));
-        options.buffer_bytes = buffer_bytes;
-        let open = || RocksState::open(options.clone()).unwrap();
-        // Closing it flushes nothing, so that it is as good as a crash.
-        run(open(), |state| { drop(state); open() }, &steps);
+        run_on_rocks(&steps, buffer_bytes);
     }
+
+    #[test]
+    fn rocks_with_packs_is_the_model(steps in prop::collection::vec(step_of_backlog(), 1..80), buffer_bytes in 0..600_000_usize) {
+        run_on_rocks(&[vec![allow_packs(), Step::Flush], steps].concat(), buffer_bytes);
+    }
+}
+
+#[cfg(feature = "rocksdb")]
+fn run_on_rocks(steps: &[Step], buffer_bytes: usize) {
+    use ticketrail_storage::rocks::{RocksState, StateOptions};
+
+    let dir = tempfile::tempdir().unwrap();
+    let mut options = StateOptions::new(dir.path().join("1"), ticketrail_core::GroupId(1));
+    options.buffer_bytes = buffer_bytes;
+    let open = || RocksState::open(options.clone()).unwrap();
+    // Closing it flushes nothing, so that it is as good as a crash.
+    let crash = |state| {
+        drop(state);
+        open()
+    };
+    run(open(), crash, steps);
 }
 
 #[test]

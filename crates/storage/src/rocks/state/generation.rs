@@ -1,5 +1,7 @@
 //! One generation of a state: a RocksDB, the writes that it has not got yet, and the directory that it may own.
 
+mod batch;
+
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -9,20 +11,23 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
 use rocksdb::{ColumnFamily, DB, FlushOptions, ReadOptions, Snapshot, WriteBatch, WriteOptions};
-use ticketrail_core::{Family, InlineKey, Write, WriteSet};
+use ticketrail_core::{Family, InlineKey, Write, WriteSet, packing};
 
+use self::batch::Batch;
 use super::StateOptions;
 use super::blob_gc::BlobGc;
 use super::buffer::{self, Change, WriteBuffer};
 use super::options;
-use super::segments::segments;
+use super::packs::{self, PackId, PackReader};
+use super::view::RocksView;
 use crate::codec;
 use crate::error::OpenError;
 use crate::files;
 use crate::state::Applied;
 
-/// The format of the database as a whole.
-const FORMAT: u32 = 1;
+/// The format of a new database as a whole, and of one that has had a pack.
+const FIRST_FORMAT: u32 = 1;
+const FORMAT: u32 = 2;
 const FORMAT_KEY: &[u8] = b"format";
 const APPLIED_KEY: &[u8] = b"applied";
 /// So many deletions in a row are worth a look whether RocksDB has their keys. For fewer, the look costs more than they do.
@@ -62,23 +67,6 @@ impl Drop for OwnedDir {
     }
 }
 
-/// A write of an entry or a change of the buffer, borrowed on its way into a batch.
-enum BatchWrite<'a> {
-    /// A key and its value. `None`: it is deleted.
-    Key(&'a [u8], Option<&'a [u8]>),
-    DeleteRange(&'a [u8], &'a [u8]),
-}
-
-impl<'a> BatchWrite<'a> {
-    fn of(write: &'a Write) -> Self {
-        match write {
-            Write::Put { key, value } => BatchWrite::Key(key, Some(value)),
-            Write::Delete { key } => BatchWrite::Key(key, None),
-            Write::DeleteRange { from, to } => BatchWrite::DeleteRange(from, to),
-        }
-    }
-}
-
 pub(super) struct Generation {
     // Declared first, so that the database is closed before its directory is removed.
     db: DB,
@@ -86,6 +74,8 @@ pub(super) struct Generation {
     buffer: RwLock<Arc<WriteBuffer>>,
     /// How far that state is, also after a commit that has failed half way.
     applied: Mutex<Applied>,
+    /// Set before the first pack is written.
+    has_packs: AtomicBool,
     blob_gc: [BlobGc; 2],
     pub(super) number: u64,
     pub(super) dir: OwnedDir,
@@ -103,7 +93,7 @@ impl Generation {
             .and_then(|db| {
                 let mut batch = WriteBatch::default();
                 let meta = family(&db, options::META)?;
-                batch.put_cf(meta, FORMAT_KEY, FORMAT.to_be_bytes());
+                batch.put_cf(meta, FORMAT_KEY, FIRST_FORMAT.to_be_bytes());
                 batch.put_cf(meta, APPLIED_KEY, codec::encode_applied(&Applied::default()));
                 write(&db, batch)?;
                 flush(&db)
@@ -119,9 +109,9 @@ impl Generation {
                 DB::open_cf_descriptors(&database, dir.path(), options::families(options)).map_err(String::from)
             })
             .map_err(|says| OpenError::of_rocksdb(dir.path(), &says))?;
-        check_format(dir.path(), &db)?;
+        let format = check_format(dir.path(), &db)?;
         let applied = applied(&db).map_err(|says| OpenError::of_rocksdb(dir.path(), &says))?;
-        Ok((Generation::new(db, applied.clone(), number, dir), applied))
+        Ok((Generation::new(db, format, applied.clone(), number, dir), applied))
     }
 
     /// Opens the database in `dir`, and changes nothing there.
@@ -132,18 +122,19 @@ impl Generation {
                 DB::open_cf_descriptors_read_only(&database, dir, families, false).map_err(String::from)
             })
             .map_err(|says| OpenError::of_rocksdb(dir, &says))?;
-        check_format(dir, &db)?;
+        let format = check_format(dir, &db)?;
         let applied = applied(&db).map_err(|says| OpenError::of_rocksdb(dir, &says))?;
         let dir = OwnedDir::new(dir.to_path_buf());
         dir.set_stays(true);
-        Ok((Generation::new(db, applied.clone(), 0, dir), applied))
+        Ok((Generation::new(db, format, applied.clone(), 0, dir), applied))
     }
 
-    fn new(db: DB, applied: Applied, number: u64, dir: OwnedDir) -> Generation {
+    fn new(db: DB, format: u32, applied: Applied, number: u64, dir: OwnedDir) -> Generation {
         Generation {
             db,
             buffer: RwLock::default(),
             applied: Mutex::new(applied),
+            has_packs: AtomicBool::new(format > FIRST_FORMAT),
             blob_gc: Default::default(),
             number,
             dir,
@@ -156,6 +147,15 @@ impl Generation {
 
     pub(super) fn family(&self, of: Family) -> Result<&ColumnFamily, String> {
         family(&self.db, name(of))
+    }
+
+    pub(super) fn has_packs(&self) -> bool {
+        self.has_packs.load(Ordering::Acquire)
+    }
+
+    /// The packs of a snapshot, or the newest ones.
+    pub(super) fn packs<'a, 's>(&'a self, snapshot: Option<&'s Snapshot<'a>>) -> Result<PackReader<'a, 's>, String> {
+        Ok(PackReader { db: &self.db, family: self.family(Family::Body)?, snapshot })
     }
 
     /// The state as it is now.
@@ -171,7 +171,9 @@ impl Generation {
         if writes.iter().any(|write| matches!(write, Write::DeleteRange { .. })) {
             // Ranges are rare, so the buffer need not know them.
             self.write_back()?;
-            self.write(writes.iter().map(BatchWrite::of), writes.bytes(), applied)?;
+            let mut batch = Batch::new(self, writes.bytes())?;
+            writes.iter().try_for_each(|write| batch.add(write))?;
+            batch.write(applied)?;
             *self.applied.lock() = applied.clone();
             return Ok(());
         }
@@ -203,8 +205,16 @@ impl Generation {
     }
 
     fn write_changes(&self, changes: Vec<Change>) -> Result<(), String> {
-        let writes = changes.iter().map(|(key, value)| BatchWrite::Key(key.as_slice(), value.as_deref()));
-        self.write(writes, buffer::size_of_all(&changes), &self.applied.lock())?;
+        let mut batch = Batch::new(self, buffer::size_of_all(&changes))?;
+        // A header that cannot be read is for `apply` to report.
+        let may_pack = self.has_packs() || packing::is_allowed(&RocksView::new(self)).unwrap_or(false);
+        let pack_of = |(key, _): &Change| PackId::of(key.as_slice()).map(|(id, _)| id);
+        for neighbours in changes.chunk_by(|one, next| pack_of(one) == pack_of(next)) {
+            if !(may_pack && batch.pack(neighbours)?) {
+                neighbours.iter().try_for_each(|(key, value)| batch.set(key.as_slice(), value.as_deref()))?;
+            }
+        }
+        batch.write(&self.applied.lock())?;
         self.replace_buffer(WriteBuffer::default());
         Ok(())
     }
@@ -229,42 +239,27 @@ impl Generation {
         Ok(needed)
     }
 
-    /// False if RocksDB certainly has no key from `first` up to and including `last`.
+    /// False if RocksDB certainly has no key from `first` up to and including `last`, loose or packed.
     fn may_hold(&self, first: &[u8], last: &[u8]) -> Result<bool, String> {
-        let mut options = ReadOptions::default();
-        options.set_iterate_upper_bound([last, &[0]].concat());
-        options.set_max_skippable_internal_keys(MOST_SKIPPED);
-        let mut at = self.db.raw_iterator_cf_opt(self.family(Family::of(first))?, options);
-        at.seek(first);
-        Ok(at.valid() || at.status().is_err())
+        if let Some((low, high)) = packs::masks_between(first, &[last, &[0]].concat()).filter(|_| self.has_packs())
+            && self.may_have_key(Family::Body, &low, high)?
+        {
+            return Ok(true);
+        }
+        self.may_hold_loose(first, last)
     }
 
-    /// Writes about `bytes` bytes and `applied` in one batch.
-    fn write<'a>(
-        &self,
-        writes: impl Iterator<Item = BatchWrite<'a>>,
-        bytes: usize,
-        applied: &Applied,
-    ) -> Result<(), String> {
-        let (data, body) = (self.family(Family::Data)?, self.family(Family::Body)?);
-        let of = |key: &[u8]| match Family::of(key) {
-            Family::Data => data,
-            Family::Body => body,
-        };
-        let mut batch = WriteBatch::with_capacity_bytes(bytes);
-        for change in writes {
-            match change {
-                BatchWrite::Key(key, Some(value)) => batch.put_cf(of(key), key, value),
-                BatchWrite::Key(key, None) => batch.delete_cf(of(key), key),
-                BatchWrite::DeleteRange(from, to) => {
-                    for segment in segments(from, to) {
-                        batch.delete_range_cf(self.family(segment.family)?, segment.from, segment.to);
-                    }
-                }
-            }
-        }
-        batch.put_cf(family(&self.db, options::META)?, APPLIED_KEY, codec::encode_applied(applied));
-        write(&self.db, batch)
+    fn may_hold_loose(&self, first: &[u8], last: &[u8]) -> Result<bool, String> {
+        self.may_have_key(Family::of(first), first, [last, &[0]].concat())
+    }
+
+    fn may_have_key(&self, family: Family, from: &[u8], to: Vec<u8>) -> Result<bool, String> {
+        let mut options = ReadOptions::default();
+        options.set_iterate_upper_bound(to);
+        options.set_max_skippable_internal_keys(MOST_SKIPPED);
+        let mut at = self.db.raw_iterator_cf_opt(self.family(family)?, options);
+        at.seek(from);
+        Ok(at.valid() || at.status().is_err())
     }
 
     /// Syncs everything that was written back.
@@ -304,13 +299,13 @@ pub(super) fn link(from: &Path, to: &Path) -> io::Result<()> {
     files::sync_dir(files::parent(to))
 }
 
-fn check_format(dir: &Path, db: &DB) -> Result<(), OpenError> {
+fn check_format(dir: &Path, db: &DB) -> Result<u32, OpenError> {
     let format = family(db, options::META)
         .and_then(|meta| db.get_cf(meta, FORMAT_KEY).map_err(String::from))
         .map_err(|says| OpenError::of_rocksdb(dir, &says))?;
     match format.as_deref().and_then(|bytes| bytes.try_into().ok()).map(u32::from_be_bytes) {
         Some(found) if found > FORMAT => Err(OpenError::Newer { path: dir.to_path_buf(), found, known: FORMAT }),
-        Some(_) => Ok(()),
+        Some(found) => Ok(found),
         None => Err(OpenError::Foreign {
             path: dir.to_path_buf(),
             expected: "a state of Ticketrail".into(),
@@ -354,7 +349,6 @@ mod tests {
     use ticketrail_core::{GroupId, View as _};
 
     use super::*;
-    use crate::rocks::state::view::RocksView;
 
     /// Commits entry `index`: it puts 100 messages, and deletes those of the entry before.
     fn pass_messages(generation: &Generation, index: u32) {
@@ -378,6 +372,32 @@ mod tests {
         generation.write_back().unwrap();
         let written = generation.db().latest_sequence_number();
         assert!((100..200).contains(&written), "{written} of 200,000 writes");
+    }
+
+    /// How many keys RocksDB gets for 6,400 messages, and then for the acks of all but every 64th. And the database's format.
+    fn writes_of_a_backlog(state_format: u8) -> ([u64; 2], u32) {
+        let temp = tempfile::tempdir().unwrap();
+        let generation = empty(temp.path());
+        let key = |sequence: u64| Bytes::from([&b"m"[..], &[0; 9], &sequence.to_be_bytes()].concat());
+        let written = |writes: WriteSet| {
+            let before = generation.db().latest_sequence_number();
+            generation.commit(&writes, &Applied::default(), 1 << 30).unwrap();
+            generation.write_back().unwrap();
+            generation.db().latest_sequence_number() - before
+        };
+        written([Write::Put { key: "g".into(), value: vec![8, state_format].into() }].into_iter().collect());
+        let stored = written((0..6_400).map(|at| Write::Put { key: key(at), value: key(at) }).collect());
+        let acked = written((0..6_400).filter(|at| at % 64 != 5).map(|at| Write::Delete { key: key(at) }).collect());
+        let left: Vec<_> = (5..6_400).step_by(64).map(|at| (key(at), key(at))).collect();
+        assert_eq!(RocksView::new(&generation).scan(b"m", b"n", usize::MAX).unwrap(), left);
+        ([stored, acked], check_format(temp.path(), generation.db()).unwrap())
+    }
+
+    #[test]
+    fn a_backlog_is_packed_only_once_no_release_has_to_read_it_and_a_few_messages_keep_no_pack() {
+        assert_eq!(writes_of_a_backlog(11), ([6_401, 6_301], 1));
+        // Each of 100 packs and its mask are put, and then deleted, while its last message becomes loose.
+        assert_eq!(writes_of_a_backlog(12), ([202, 302], 2));
     }
 
     #[test]
@@ -431,7 +451,7 @@ mod tests {
         drop(generation);
         set(Some(7));
         let newer = open().err().unwrap();
-        assert_eq!(newer, OpenError::Newer { path: dir.clone(), found: 7, known: 1 });
+        assert_eq!(newer, OpenError::Newer { path: dir.clone(), found: 7, known: 2 });
         assert_eq!(read_applied(&options, &dir), Err(newer));
         fs::remove_dir_all(&dir).unwrap();
         Generation::create(&options, &dir).unwrap();

@@ -12,7 +12,7 @@ use crate::lock::DirLock;
 
 /// The column family for small records.
 pub(super) const DATA: &str = "data";
-/// The column family for large message bodies.
+/// The column family for large message bodies, and for packs.
 pub(super) const BODY: &str = "body";
 /// The column family for how far the state is, and for its format.
 pub(super) const META: &str = "meta";
@@ -20,6 +20,9 @@ pub(super) const META: &str = "meta";
 const BLOB_BYTES: u64 = 512;
 /// The size of the block cache.
 const CACHE_BYTES: usize = 32 << 20;
+
+/// The size of the cache for packs and large bodies. A receive of one message must not read its whole pack again.
+const BLOB_CACHE_BYTES: usize = 8 << 20;
 
 /// Where the state of a group is, and how much memory it may use.
 #[derive(Clone)]
@@ -35,31 +38,41 @@ pub struct StateOptions {
     /// The lock of the directory around it. The state keeps it until its databases are closed.
     pub lock: Option<Arc<DirLock>>,
     cache: Cache,
+    blob_cache: Cache,
 }
 
 impl StateOptions {
-    /// The settings for production, with a block cache of its own.
+    /// The settings for production, with caches of its own.
     pub fn new(dir: impl Into<PathBuf>, group: GroupId) -> StateOptions {
-        let cache = Cache::new_lru_cache(CACHE_BYTES);
-        StateOptions { dir: dir.into(), group, memtable_bytes: 64 << 20, buffer_bytes: 12 << 20, lock: None, cache }
+        let [cache, blob_cache] = [CACHE_BYTES, BLOB_CACHE_BYTES].map(Cache::new_lru_cache);
+        StateOptions {
+            dir: dir.into(),
+            group,
+            memtable_bytes: 64 << 20,
+            buffer_bytes: 12 << 20,
+            lock: None,
+            cache,
+            blob_cache,
+        }
     }
 
-    /// The same settings for another group. It shares the block cache.
+    /// The same settings for another group. It shares the caches.
     pub fn sibling(&self, dir: impl Into<PathBuf>, group: GroupId) -> StateOptions {
         StateOptions { dir: dir.into(), group, ..self.clone() }
     }
 
     /// Frees the blocks that are not in use.
     pub(super) fn empty_cache(&self) {
-        let mut cache = self.cache.clone();
-        cache.set_capacity(0);
-        cache.set_capacity(CACHE_BYTES);
+        for (mut cache, bytes) in [(self.cache.clone(), CACHE_BYTES), (self.blob_cache.clone(), BLOB_CACHE_BYTES)] {
+            cache.set_capacity(0);
+            cache.set_capacity(bytes);
+        }
     }
 }
 
 impl std::fmt::Debug for StateOptions {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let StateOptions { dir, group, memtable_bytes, buffer_bytes, lock: _, cache: _ } = self;
+        let StateOptions { dir, group, memtable_bytes, buffer_bytes, lock: _, cache: _, blob_cache: _ } = self;
         f.debug_struct("StateOptions")
             .field("dir", dir)
             .field("group", group)
@@ -112,7 +125,11 @@ pub(super) fn families(options: &StateOptions) -> Vec<ColumnFamilyDescriptor> {
         family
     };
     // Each blob is compressed by itself, which gains little below a few KiB.
-    let (data, body) = (with_blobs(DBCompressionType::None), with_blobs(DBCompressionType::Lz4));
+    let (mut data, mut body) = (with_blobs(DBCompressionType::None), with_blobs(DBCompressionType::Lz4));
+    body.set_blob_cache(&options.blob_cache);
+    // A new dedup id is looked for everywhere, and found nowhere.
+    data.set_memtable_whole_key_filtering(true);
+    data.set_memtable_prefix_bloom_ratio(0.02);
     let meta = family(options);
     vec![
         ColumnFamilyDescriptor::new(DATA, data),
