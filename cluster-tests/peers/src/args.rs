@@ -37,6 +37,10 @@ pub(crate) struct Args {
     pub(crate) growth: bool,
     /// Whether to measure a polite client beside a greedy one, instead of the usual figures.
     pub(crate) neighbours: bool,
+    /// Whether to run the flash sale instead.
+    pub(crate) flash_sale: bool,
+    /// Whether the flash sale leaves times unjudged.
+    pub(crate) untimed: bool,
     /// The file for the plot.
     pub(crate) plot: Option<PathBuf>,
     /// The program `rail`.
@@ -73,6 +77,8 @@ impl Args {
             nodes: None,
             growth: false,
             neighbours: false,
+            flash_sale: false,
+            untimed: false,
             plot: None,
             rail: "rail".into(),
             nats_server: "nats-server".into(),
@@ -83,7 +89,10 @@ impl Args {
             sides: vec![Side::Ticketrail, Side::NatsAlways, Side::NatsDefault, Side::RabbitMq, Side::Restate],
             help: false,
         };
-        let mut words = words;
+        let mut words = words.peekable();
+        if words.next_if_eq("flash-sale").is_some() {
+            args = Args { flash_sale: true, seconds: 600, size: 256, rate: 20_000, ..args };
+        }
         while let Some(word) = words.next() {
             if word == "--help" || word == "-h" {
                 args.help = true;
@@ -91,6 +100,10 @@ impl Args {
             }
             if word == "--latency" {
                 args.latency = true;
+                continue;
+            }
+            if word == "--untimed" && args.flash_sale {
+                args.untimed = true;
                 continue;
             }
             if word == "--growth" {
@@ -182,6 +195,8 @@ mod tests {
             parse("--sides ticketrail,before --before old").expect("sides").sides,
             [Side::Ticketrail, Side::Before]
         );
+        let sale = parse("flash-sale --seconds 5").expect("the flash sale");
+        assert_eq!((sale.flash_sale, sale.seconds, sale.rate, sale.size), (true, 5, 20_000, 256));
         assert!(parse("--help").expect("the help").help);
     }
 

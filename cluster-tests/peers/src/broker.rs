@@ -43,6 +43,11 @@ pub(crate) trait Broker {
         without_errors(deadline::run(load, callers, Vec::<Self::Consumer>::new()).await?)
     }
 
+    /// Sends from as many tasks as [`Broker::call`] has calls, each one message at a time, in the way that the client does that.
+    async fn send_from_tasks(&self, load: Load) -> anyhow::Result<Figures> {
+        self.call(load).await
+    }
+
     /// Runs a load with so many producers and consumers. Fails if a message is refused.
     async fn run(&self, load: Load, producers: usize, consumers: usize) -> anyhow::Result<Figures> {
         let producers = connected((0..producers).map(|number| self.producer(number))).await?;

@@ -6,6 +6,7 @@
 //! - [`process`]: the process of a node, with its ports and its log; [`disk`]: the disk that all of them share;
 //! - [`deadline`]: the limits on all waits;
 //! - [`measure`]: what is measured of each broker; [`growth`] and [`neighbours`]: what is measured of Ticketrail alone;
+//! - [`flash_sale`]: ten minutes of overload, with a check of each order;
 //! - [`one_node`]: single calls and sagas, beside [`restate`];
 //! - [`table`] and [`plot`]: the results of all runs side by side.
 
@@ -13,6 +14,7 @@ mod args;
 mod broker;
 mod deadline;
 mod disk;
+mod flash_sale;
 mod growth;
 mod measure;
 #[cfg(feature = "others")]
@@ -46,7 +48,7 @@ fn main() -> ExitCode {
         }
     };
     if args.help {
-        print!("{}", args::USAGE);
+        print!("{}", if args.flash_sale { flash_sale::USAGE } else { args::USAGE });
         return ExitCode::SUCCESS;
     }
     match run(&args) {
@@ -67,6 +69,9 @@ fn run(args: &Args) -> anyhow::Result<()> {
 }
 
 async fn measure_and_plot(args: &Args) -> anyhow::Result<()> {
+    if args.flash_sale {
+        return flash_sale::run(args).await;
+    }
     let panels = if args.growth { growth::all(args).await? } else { tables(args).await? };
     match &args.plot {
         Some(file) => std::fs::write(file, plot::svg(&panels)).with_context(|| format!("write {}", file.display())),

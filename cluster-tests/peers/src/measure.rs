@@ -41,12 +41,15 @@ pub(crate) async fn all(mut broker: impl Broker, args: &Args) -> anyhow::Result<
         drain.messages
     );
     let calls = calls(&broker, Load::of_messages(args.size, args.messages.div_ceil(3))).await?;
+    let tasks = broker.send_from_tasks(fixed).await.context("single sends")?.enqueue;
+    broker.run(fixed, 0, CLIENTS).await.context("drain after single sends")?;
     let bodies = both.enqueue.messages as f64 * (args.size * NODES) as f64;
     let mut run = vec![
         ("both at once /s", through(&both)),
         ("confirmed meanwhile /s", both.enqueue.per_second()),
         ("enqueue /s", enqueue.per_second()),
         ("drain /s", drain.per_second()),
+        ("single sends of 256 tasks /s", tasks.per_second()),
         ("calls of one message /s", calls.per_second()),
         ("processor µs a message", (after.cpu_seconds - before.cpu_seconds) * 1e6 / both.ack.messages as f64),
         ("write amplification", (after.written_bytes - before.written_bytes) / bodies),
@@ -62,9 +65,10 @@ pub(crate) async fn all(mut broker: impl Broker, args: &Args) -> anyhow::Result<
         let filled = broker.run(Load::of_messages(args.size, args.backlog), CLIENTS, 0).await.context("fill")?;
         run.push(("backlog: enqueue /s", filled.enqueue.per_second()));
         run.push(("backlog: memory MiB", Usage::of(broker.nodes())?.memory_mib));
-        let both = broker.run(load, CLIENTS, CLIENTS).await?;
-        run.push(("backlog: both at once /s", through(&both)));
-        run.push(("backlog: confirmed meanwhile /s", both.enqueue.per_second()));
+        let behind = broker.run(load, CLIENTS, CLIENTS).await?;
+        run.push(("backlog: both at once /s", through(&behind)));
+        run.push(("backlog: % of that without", 100.0 * through(&behind) / through(&both)));
+        run.push(("backlog: confirmed meanwhile /s", behind.enqueue.per_second()));
         broker.nodes().iter_mut().for_each(Process::kill);
         let killed = Instant::now();
         broker.nodes().iter_mut().try_for_each(Process::restart)?;

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use tempfile::TempDir;
-use ticketrail_bench::sdk::{Calls, StreamConsumer, StreamProducer};
+use ticketrail_bench::sdk::{Calls, Sends, StreamConsumer, StreamProducer};
 use ticketrail_bench::{Figures, Load};
 use ticketrail_client::{Client, QueueSettings, Reason};
 
@@ -87,6 +87,12 @@ impl Broker for Rail {
         let clients = connected((0..CLIENTS).map(|number| self.connect(number))).await?;
         let callers = Calls::spread(&clients, &[QUEUE.to_owned()], CLIENTS * CALLS, 1);
         without_errors(deadline::run(load, callers, Vec::<Calls>::new()).await?)
+    }
+
+    async fn send_from_tasks(&self, load: Load) -> anyhow::Result<Figures> {
+        let clients = connected((0..CLIENTS).map(|number| self.connect(number))).await?;
+        let tasks = clients.iter().cycle().take(CLIENTS * CALLS).map(|client| Sends(client.queue(QUEUE))).collect();
+        without_errors(deadline::run(load, tasks, Vec::<Calls>::new()).await?)
     }
 
     async fn producer(&self, number: usize) -> anyhow::Result<StreamProducer> {

@@ -94,6 +94,19 @@ impl Consumer for StreamConsumer {
     }
 }
 
+/// Sends one message at a time, as a web request does. The SDK lets concurrent sends share a call.
+pub struct Sends(pub Queue);
+
+impl Producer for Sends {
+    fn window(&self) -> usize {
+        1
+    }
+
+    async fn send(&mut self, bodies: Vec<Bytes>) -> anyhow::Result<Answer> {
+        Ok(all(bodies.into_iter().map(|body| self.0.send(body).into_future()).collect()))
+    }
+}
+
 /// Sends or receives with one call at a time.
 pub struct Calls {
     client: Client,

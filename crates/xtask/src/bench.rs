@@ -1,5 +1,5 @@
-//! `cargo xtask bench`: builds an optimised `rail` and runs `rail bench`, compares Ticketrail with another broker, or measures
-//! the SDKs.
+//! `cargo xtask bench`: builds an optimised `rail` and runs `rail bench`, compares Ticketrail with another broker, runs the flash
+//! sale, or measures the SDKs.
 
 use std::process::{Command, ExitCode};
 
@@ -10,6 +10,7 @@ use crate::{peers, sdks};
 pub(crate) fn run(workspace: &Workspace, args: &[String]) -> Result<ExitCode, String> {
     match args.split_first() {
         Some((first, rest)) if first == "peers" => peers::run(workspace, rest),
+        Some((first, rest)) if first == "flash-sale" => peers::flash_sale(workspace, rest),
         Some((first, rest)) if first == "sdks" => sdks::bench(workspace, rest),
         Some(_) | None => become_program(Command::new(workspace.build_rail(Profile::Release)?).arg("bench").args(args)),
     }

@@ -238,6 +238,7 @@ impl Command {
                  `cargo xtask bench peers` measures three nodes beside three of NATS JetStream, which it installs from\n\
                  PyPI into the target folder, and of RabbitMQ: throughput, latencies and costs, and the median ratios.\n\
                  `cargo xtask bench peers --help` shows what can be set.\n\
+                 `cargo xtask bench flash-sale` sends 20,000 orders a second for ten minutes, and accounts for each.\n\
                  `cargo xtask bench sdks [LANG]...` prints each SDK's messages a second, processor time and time to fail over.\n"
             }
             Command::CheckHistory => {

@@ -1,5 +1,5 @@
 //! `cargo xtask bench peers`: compares Ticketrail with NATS JetStream, RabbitMQ and Restate. All run on this machine, one after
-//! the other.
+//! the other. The same program runs `cargo xtask bench flash-sale`.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode, Stdio};
@@ -17,11 +17,43 @@ const RESTATE: &str = "1.8.1";
 /// The help text of the program, so that showing it needs no build.
 const USAGE: &str = include_str!("../../../cluster-tests/peers/src/usage.txt");
 
+const FLASH_SALE_USAGE: &str = include_str!("../../../cluster-tests/peers/src/flash_sale/usage.txt");
+
+/// The arguments for cargo that build the benchmark.
+const OPTIMISED: [&str; 5] = ["--package", "ticketrail-peers", "--features", "others", "--release"];
+
+/// Builds the programs, then replaces this process with the flash sale. Returns only if that fails.
+pub(crate) fn flash_sale(workspace: &Workspace, args: &[String]) -> Result<ExitCode, String> {
+    help_or_become(args, FLASH_SALE_USAGE, || {
+        sale(workspace, &workspace.build("peers", &OPTIMISED)?, &workspace.build_rail(Profile::Release)?)
+    })
+}
+
+/// A small flash sale, which checks its logic with the builds of the tests.
+pub(crate) fn short_flash_sale(workspace: &Workspace) -> Result<Command, String> {
+    let mut command =
+        sale(workspace, &workspace.build_as_for_tests("peers", &[])?, &workspace.build_rail(Profile::Dev)?)?;
+    command.args(["--rate", "2000", "--seconds", "20", "--untimed"]);
+    Ok(command)
+}
+
+fn sale(workspace: &Workspace, peers: &Path, rail: &Path) -> Result<Command, String> {
+    let mut command = Command::new(peers);
+    command.args(["flash-sale", "--rail"]).arg(rail).arg("--dir").arg(folder(workspace)?);
+    Ok(command)
+}
+
+/// The folder for the other brokers, and for the nodes' data.
+fn folder(workspace: &Workspace) -> Result<PathBuf, String> {
+    let dir = workspace.target().join("peers");
+    std::fs::create_dir_all(&dir).map_err(|error| format!("expected to make {}, but {error}", dir.display()))?;
+    Ok(dir)
+}
+
 /// Gets all programs, then replaces this process with the benchmark. Returns only if that fails.
 pub(crate) fn run(workspace: &Workspace, args: &[String]) -> Result<ExitCode, String> {
     help_or_become(args, USAGE, || {
-        let dir = workspace.target().join("peers");
-        std::fs::create_dir_all(&dir).map_err(|error| format!("expected to make {}, but {error}", dir.display()))?;
+        let dir = folder(workspace)?;
         let nats = nats_server(&dir)?;
         let mut report = Report::default();
         let sdks = Sdks::prepare(workspace, &[Sdk::TypeScript], &mut report);
@@ -29,8 +61,7 @@ pub(crate) fn run(workspace: &Workspace, args: &[String]) -> Result<ExitCode, St
         succeed(sdks.task(Sdk::TypeScript, "bench").stdout(std::io::stderr()))?;
         let restate = restate_server(&sdks, &dir)?;
         let rail = workspace.build_rail(Profile::Release)?;
-        let peers =
-            workspace.build("peers", &["--package", "ticketrail-peers", "--features", "others", "--release"])?;
+        let peers = workspace.build("peers", &OPTIMISED)?;
         let mut command = sdks.command(peers);
         // Paths in the arguments are the caller's.
         let here = std::env::current_dir().map_err(|error| format!("expected a working directory, but {error}"))?;

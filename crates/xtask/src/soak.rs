@@ -4,7 +4,7 @@ use std::process::{Command, ExitCode};
 
 use crate::report::Report;
 use crate::workspace::{Workspace, at_low_priority};
-use crate::{chaos, interop, kubernetes, planted, sdks, sim, upgrade};
+use crate::{chaos, interop, kubernetes, peers, planted, sdks, sim, upgrade};
 
 /// The help text.
 pub(crate) const USAGE: &str = "\
@@ -18,14 +18,15 @@ counts as one, except for interop, sdks and shops, whose tests are counted. The 
   interop     other projects' clients, also while leaders die    (cargo xtask interop --kill-leader 10s)
   sdks        the suite as leaders die, tutorials, QuickCart     (cargo xtask sdks TASK)
   shops       the example shops: their tests, and under kills    (cluster-tests/shops/soak.py)
+  flash-sale  20 s of overload, with each order accounted for    (cargo xtask bench flash-sale)
   upgrade     from each release: forward, back, forward again    (cargo xtask upgrade)
   kubernetes  the chart on a real Kubernetes, under load         (cargo xtask kubernetes)
 
 The first three are simulated, and run at low priority beside the others. The commands in brackets can run longer.
 ";
 
-const CAMPAIGNS: [&str; 9] =
-    ["seeds", "matrix", "planted", "drills", "interop", "sdks", "shops", "upgrade", "kubernetes"];
+const CAMPAIGNS: [&str; 10] =
+    ["seeds", "matrix", "planted", "drills", "interop", "sdks", "shops", "flash-sale", "upgrade", "kubernetes"];
 
 /// Runs the campaigns that `args` name, or all, and prints the summary line.
 pub(crate) fn run(workspace: &Workspace, args: &[String]) -> Result<ExitCode, String> {
@@ -38,6 +39,7 @@ pub(crate) fn run(workspace: &Workspace, args: &[String]) -> Result<ExitCode, St
     let upgrades = if chosen.contains(&"upgrade") { upgrade::drills(workspace, &[])? } else { Vec::new() };
     let drills = chosen.contains(&"drills").then(|| chaos::drills(workspace)).transpose()?;
     let kubernetes = chosen.contains(&"kubernetes").then(|| kubernetes::prepare(workspace, &[])).transpose()?;
+    let flash_sale = chosen.contains(&"flash-sale").then(|| peers::short_flash_sale(workspace)).transpose()?;
     let sim = |args: &[&str]| -> Result<Command, String> {
         let mut command = Command::new(sim::build(workspace, &[])?);
         command.args(args);
@@ -70,6 +72,9 @@ pub(crate) fn run(workspace: &Workspace, args: &[String]) -> Result<ExitCode, St
         }
         if chosen.contains(&"shops") {
             sdks::add_shops(workspace, &mut report);
+        }
+        if let Some(mut flash_sale) = flash_sale {
+            report.campaign("flash-sale", &mut flash_sale);
         }
         if let Some(kubernetes) = kubernetes {
             kubernetes.add_to(&mut report);
