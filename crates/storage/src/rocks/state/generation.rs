@@ -34,6 +34,8 @@ const APPLIED_KEY: &[u8] = b"applied";
 const DELETIONS_IN_A_ROW: usize = 8;
 /// That look ends after so many deleted keys in RocksDB.
 const MOST_SKIPPED: u64 = 128;
+/// What a batch needs for a key, beside its bytes and those of its value.
+const BATCH_KEY_BYTES: usize = 16;
 
 /// A directory that is removed when its owner is dropped, unless it is marked to stay.
 #[derive(Debug)]
@@ -76,7 +78,7 @@ pub(super) struct Generation {
     applied: Mutex<Applied>,
     /// Set before the first pack is written.
     has_packs: AtomicBool,
-    blob_gc: [BlobGc; 2],
+    blob_gc: [BlobGc; 3],
     pub(super) number: u64,
     pub(super) dir: OwnedDir,
 }
@@ -155,7 +157,7 @@ impl Generation {
 
     /// The packs of a snapshot, or the newest ones.
     pub(super) fn packs<'a, 's>(&'a self, snapshot: Option<&'s Snapshot<'a>>) -> Result<PackReader<'a, 's>, String> {
-        Ok(PackReader { db: &self.db, family: self.family(Family::Body)?, snapshot })
+        Ok(PackReader { db: &self.db, family: family(&self.db, options::META)?, snapshot })
     }
 
     /// The state as it is now.
@@ -205,7 +207,10 @@ impl Generation {
     }
 
     fn write_changes(&self, changes: Vec<Change>) -> Result<(), String> {
-        let mut batch = Batch::new(self, buffer::size_of_all(&changes))?;
+        // No more than it needs: from 8 MiB on, jemalloc takes new pages from the kernel each time.
+        let bytes =
+            |(key, value): &Change| BATCH_KEY_BYTES + key.as_slice().len() + value.as_ref().map_or(0, Bytes::len);
+        let mut batch = Batch::new(self, changes.iter().map(bytes).sum())?;
         // A header that cannot be read is for `apply` to report.
         let may_pack = self.has_packs() || packing::is_allowed(&RocksView::new(self)).unwrap_or(false);
         let pack_of = |(key, _): &Change| PackId::of(key.as_slice()).map(|(id, _)| id);
@@ -242,7 +247,7 @@ impl Generation {
     /// False if RocksDB certainly has no key from `first` up to and including `last`, loose or packed.
     fn may_hold(&self, first: &[u8], last: &[u8]) -> Result<bool, String> {
         if let Some((low, high)) = packs::masks_between(first, &[last, &[0]].concat()).filter(|_| self.has_packs())
-            && self.may_have_key(Family::Body, &low, high)?
+            && self.may_have_key(options::META, &low, high)?
         {
             return Ok(true);
         }
@@ -250,14 +255,14 @@ impl Generation {
     }
 
     fn may_hold_loose(&self, first: &[u8], last: &[u8]) -> Result<bool, String> {
-        self.may_have_key(Family::of(first), first, [last, &[0]].concat())
+        self.may_have_key(name(Family::of(first)), first, [last, &[0]].concat())
     }
 
-    fn may_have_key(&self, family: Family, from: &[u8], to: Vec<u8>) -> Result<bool, String> {
+    fn may_have_key(&self, family_name: &str, from: &[u8], to: Vec<u8>) -> Result<bool, String> {
         let mut options = ReadOptions::default();
         options.set_iterate_upper_bound(to);
         options.set_max_skippable_internal_keys(MOST_SKIPPED);
-        let mut at = self.db.raw_iterator_cf_opt(self.family(family)?, options);
+        let mut at = self.db.raw_iterator_cf_opt(family(&self.db, family_name)?, options);
         at.seek(from);
         Ok(at.valid() || at.status().is_err())
     }
@@ -265,8 +270,8 @@ impl Generation {
     /// Syncs everything that was written back.
     pub(super) fn flush(&self) -> Result<(), String> {
         flush(&self.db)?;
-        for (gc, family) in self.blob_gc.iter().zip([Family::Data, Family::Body]) {
-            gc.adjust(&self.db, self.family(family)?);
+        for (gc, name) in self.blob_gc.iter().zip([options::DATA, options::BODY, options::META]) {
+            gc.adjust(&self.db, family(&self.db, name)?);
         }
         Ok(())
     }

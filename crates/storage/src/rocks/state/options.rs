@@ -12,16 +12,16 @@ use crate::lock::DirLock;
 
 /// The column family for small records.
 pub(super) const DATA: &str = "data";
-/// The column family for large message bodies, and for packs.
+/// The column family for large message bodies.
 pub(super) const BODY: &str = "body";
-/// The column family for how far the state is, and for its format.
+/// The column family for the store's own records: how far the state is, its format, and packs.
 pub(super) const META: &str = "meta";
 /// Values of so many bytes go to blob files. A smaller one costs less to move than to read by itself.
 const BLOB_BYTES: u64 = 512;
 /// The size of the block cache.
 const CACHE_BYTES: usize = 32 << 20;
 
-/// The size of the cache for packs and large bodies. A receive of one message must not read its whole pack again.
+/// The size of the cache for packs. A receive of one message must not read its whole pack again.
 const BLOB_CACHE_BYTES: usize = 8 << 20;
 
 /// Where the state of a group is, and how much memory it may use.
@@ -125,12 +125,13 @@ pub(super) fn families(options: &StateOptions) -> Vec<ColumnFamilyDescriptor> {
         family
     };
     // Each blob is compressed by itself, which gains little below a few KiB.
-    let (mut data, mut body) = (with_blobs(DBCompressionType::None), with_blobs(DBCompressionType::Lz4));
-    body.set_blob_cache(&options.blob_cache);
+    let (mut data, body) = (with_blobs(DBCompressionType::None), with_blobs(DBCompressionType::Lz4));
     // A new dedup id is looked for everywhere, and found nowhere.
     data.set_memtable_whole_key_filtering(true);
     data.set_memtable_prefix_bloom_ratio(0.02);
-    let meta = family(options);
+    // Every replica would compress each pack, and most are deleted within minutes.
+    let mut meta = with_blobs(DBCompressionType::None);
+    meta.set_blob_cache(&options.blob_cache);
     vec![
         ColumnFamilyDescriptor::new(DATA, data),
         ColumnFamilyDescriptor::new(BODY, body),

@@ -4,7 +4,7 @@
 //! stores a run of messages as one pack, which never changes, beside a mask of those that are still there. An ack only clears a bit.
 //! A key that is in no pack is *loose*: it is stored under its own name. No key is both, and a view shows no difference.
 //!
-//! Packs and masks are in the column family for bodies, under first bytes that no key of a state has there.
+//! Packs and masks are in the store's own column family, which no view shows.
 
 mod read;
 mod write;
