@@ -100,7 +100,7 @@ pub(crate) async fn run(args: &Args) -> anyhow::Result<()> {
         ),
     ];
     let mut checks = vec![
-        (confirms.errors == 0, format!("{} refused{first_error}", confirms.errors)),
+        (confirms.errors == 0, format!("{} refused or unanswered{first_error}", confirms.errors)),
         (tally.lost == 0, format!("{} lost", tally.lost)),
         (tally.doubled == 0, format!("{} doubled", tally.doubled)),
         (

@@ -19,7 +19,7 @@ pub(super) struct Ledger {
 /// The ledger's sums.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Tally {
-    /// Orders that were never charged.
+    /// Orders that were confirmed, and never charged.
     pub(super) lost: usize,
     pub(super) doubled: u64,
     /// Sends that were answered as duplicates.
@@ -84,7 +84,9 @@ impl Ledger {
     }
 
     pub(super) fn tally(&self) -> Tally {
-        let lost = self.is_charged.iter().filter(|is_charged| !is_charged.load(Relaxed)).count();
+        let orders = self.messages.iter().zip(&self.is_charged);
+        let lost =
+            orders.filter(|(message, is_charged)| message.load(Relaxed) != 0 && !is_charged.load(Relaxed)).count();
         Tally { lost, doubled: self.doubled.load(Relaxed), repeats: self.repeats.load(Relaxed) }
     }
 }
@@ -94,8 +96,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_order_without_a_charge_is_lost_and_one_in_two_messages_is_doubled() {
-        let ledger = Ledger::of(3);
+    fn a_confirmed_order_without_a_charge_is_lost_and_one_in_two_messages_is_doubled() {
+        let ledger = Ledger::of(4);
         ledger.confirm(0, "a", false);
         ledger.confirm(0, "a", true);
         ledger.charge(0, "a");
