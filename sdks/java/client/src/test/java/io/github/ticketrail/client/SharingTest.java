@@ -139,7 +139,7 @@ class SharingTest {
 
     private static EnqueueResult full() {
         ItemError.Builder error = ItemError.newBuilder().setReason("QUEUE_FULL");
-        error.getRetryAfterBuilder().setNanos(1);
+        error.setRetryAfter(com.google.protobuf.Duration.newBuilder().setNanos(1));
         return EnqueueResult.newBuilder().setError(error).build();
     }
 
