@@ -89,16 +89,14 @@ describe("with a real server", { concurrency: true }, () => {
       const queue = server.client({ logger: { warn: (text) => warnings.push(text) } }).queue(name);
       const { id } = await queue.send(1);
       const handler = () => withCommit({ enqueue: [{ queue: name, body: new Uint8Array(size) }] });
-      const stats = await during(
+      const show = async () =>
+        JSON.parse(await server.rail(["queue", "show", name, "-o", "json"])) as { dead: number; stats: { failed: number } };
+      await during(
         (signal) => queue.work(handler, { signal }),
-        () =>
-          until("a dead letter", async () => {
-            const shown = await server.rail(["queue", "show", name, "-o", "json"]);
-            const { dead, stats } = JSON.parse(shown) as { dead: number; stats: { failed: number } };
-            return dead > 0 ? stats : undefined;
-          }),
+        () => until("a dead letter", async () => ((await show()).dead > 0 ? true : undefined)),
       );
-      assert.equal(stats.failed, 1);
+      // The server counts the dead letters after it has read the queue's counters, so those are read again.
+      assert.equal((await show()).stats.failed, 1);
       assert.match(warnings.join("\n"), new RegExp(`message_id=${id} on ${name} failed with COMMIT: .*at most`));
     });
   }
