@@ -91,7 +91,8 @@ impl Broker for Rail {
 
     async fn send_from_tasks(&self, load: Load) -> anyhow::Result<Figures> {
         let clients = connected((0..CLIENTS).map(|number| self.connect(number))).await?;
-        let tasks = clients.iter().cycle().take(CLIENTS * CALLS).map(|client| Sends(client.queue(QUEUE))).collect();
+        let tasks =
+            clients.iter().cycle().take(CLIENTS * CALLS).map(|client| Sends::new(client.queue(QUEUE))).collect();
         without_errors(deadline::run(load, tasks, Vec::<Calls>::new()).await?)
     }
 

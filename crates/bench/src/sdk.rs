@@ -95,7 +95,14 @@ impl Consumer for StreamConsumer {
 }
 
 /// Sends one message at a time, as a web request does. The SDK lets concurrent sends share a call.
-pub struct Sends(pub Queue);
+pub struct Sends(Queue);
+
+impl Sends {
+    /// A task that sends to `queue`.
+    pub fn new(queue: Queue) -> Self {
+        Self(queue)
+    }
+}
 
 impl Producer for Sends {
     fn window(&self) -> usize {
