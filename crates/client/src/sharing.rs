@@ -46,7 +46,7 @@ enum Reply<T: Item> {
     Again(T, Ended),
 }
 
-/// An item that gathers, and who waits for it.
+/// An item that gathers, and the channel to its caller.
 struct Waiting<T: Item> {
     item: T,
     /// When the user made the call.
@@ -97,7 +97,7 @@ impl std::fmt::Debug for Sharing {
     }
 }
 
-/// Where items gather.
+/// A client's destination for one kind of item, with the runtime for its shared calls.
 struct Place<T: Item> {
     client: Client,
     destination: Destination,

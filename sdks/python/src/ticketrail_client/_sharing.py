@@ -145,7 +145,7 @@ class Gathering:
         call.add_done_callback(functools.partial(self._delivered, waiting))
 
     def _delivered(self, waiting: list[_Waiting], call: asyncio.Task[None]) -> None:
-        """Whoever has no reply by now will never learn the outcome."""
+        """A caller that has no reply by now will never learn the outcome."""
         self._calls.remove(call)
         cause = "the call was cancelled" if call.cancelled() else call.exception() or "the reply has no result for it"
         for each in waiting:

@@ -25,8 +25,9 @@ use crate::error::OpenError;
 use crate::files;
 use crate::state::Applied;
 
-/// The format of a new database as a whole, and of one that has had a pack.
+/// The format of a database that has never had a pack.
 const FIRST_FORMAT: u32 = 1;
+/// The newest format of the database as a whole. A database gets it with its first pack.
 const FORMAT: u32 = 2;
 const FORMAT_KEY: &[u8] = b"format";
 const APPLIED_KEY: &[u8] = b"applied";
@@ -207,7 +208,7 @@ impl Generation {
     }
 
     fn write_changes(&self, changes: Vec<Change>) -> Result<(), String> {
-        // No more than it needs: from 8 MiB on, jemalloc takes new pages from the kernel each time.
+        // The batch gets only the capacity that the changes need: jemalloc maps new pages for each allocation of 8 MiB or more.
         let bytes =
             |(key, value): &Change| BATCH_KEY_BYTES + key.as_slice().len() + value.as_ref().map_or(0, Bytes::len);
         let mut batch = Batch::new(self, changes.iter().map(bytes).sum())?;

@@ -126,10 +126,10 @@ pub(super) fn families(options: &StateOptions) -> Vec<ColumnFamilyDescriptor> {
     };
     // Each blob is compressed by itself, which gains little below a few KiB.
     let (mut data, body) = (with_blobs(DBCompressionType::None), with_blobs(DBCompressionType::Lz4));
-    // A new dedup id is looked for everywhere, and found nowhere.
+    // A filter spares the search of the memtable for a new dedup id, which is not there.
     data.set_memtable_whole_key_filtering(true);
     data.set_memtable_prefix_bloom_ratio(0.02);
-    // Every replica would compress each pack, and most are deleted within minutes.
+    // Packs are not compressed: that would cost every replica CPU time just while a backlog grows.
     let mut meta = with_blobs(DBCompressionType::None);
     meta.set_blob_cache(&options.blob_cache);
     vec![

@@ -14,7 +14,7 @@ use ticketrail_core::packing::{self, KEY_BYTES};
 pub(super) use self::read::{LastPack, PackReader, Packed};
 pub(super) use self::write::PackWriter;
 
-/// The keys that one pack can hold: one for each bit of its mask.
+/// The maximum number of messages in a pack. The mask has one bit for each message.
 const SLOTS: u8 = 64;
 /// The fewest messages in a pack. When fewer are left they become loose, so a pack takes at most four times their room.
 const FEWEST: u32 = 17;

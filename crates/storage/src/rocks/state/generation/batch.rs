@@ -67,7 +67,7 @@ impl<'a> Batch<'a> {
         Ok(())
     }
 
-    /// Stores changes that one pack can hold as a pack, if they are worth one. Returns whether it did.
+    /// Stores the changes of neighbouring messages as a pack. Returns false, and stores nothing, if [`PackWriter::pack`] declines.
     pub(super) fn pack(&mut self, changes: &[Change]) -> Result<bool, String> {
         let generation = self.generation;
         let is_packed =

@@ -28,8 +28,9 @@ impl<'a> PackWriter<'a> {
         }[1])
     }
 
-    /// Writes `changes`, which one pack can hold, as a pack. It does not if they are too few or too large, or if the database
-    /// has any key of that pack: `may_be_loose` is asked for its first and its last. Returns whether it did.
+    /// Writes the messages in `changes`, which all have the same [`PackId`], as a pack. Returns false, and writes nothing, if the
+    /// messages are too few or too large, or if the database has a key in the pack's range. `may_be_loose` gets the first and the
+    /// last key of that range.
     pub(in crate::rocks::state) fn pack(
         &mut self,
         batch: &mut WriteBatch,
