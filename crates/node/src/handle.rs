@@ -425,13 +425,14 @@ impl Handle {
     /// status shows it.
     pub async fn serving(&self) {
         let (mut lead, mut raft_status) = (self.first().lead.clone(), self.first().raft_status.clone());
-        let mut opened = self.first().sessions.opened();
+        let (mut opened, mut cut_off) = (self.first().sessions.opened(), self.first().cut_off.clone());
         while !self.first().serves() && self.first().broken.reason().is_none() {
             tokio::select! {
                 // These fail only when the node has stopped.
                 changed = lead.changed() => if changed.is_err() { return },
                 changed = raft_status.changed() => if changed.is_err() { return },
                 changed = opened.changed() => if changed.is_err() { return },
+                Ok(()) = cut_off.changed() => {}
                 _ = self.first().broken.wait() => {}
             }
         }

@@ -57,6 +57,18 @@ async fn a_call_at_a_follower_takes_effect_at_the_leader() {
 }
 
 #[tokio::test]
+async fn a_node_serves_when_the_end_of_its_isolation_is_the_last_change() {
+    let (_net, leader, follower) = pair(node(1)).await;
+    follower.cut_off.send_replace(true);
+    let mut serving = Box::pin(follower.handle.serving());
+    assert!(futures::poll!(&mut serving).is_pending());
+    follower.cut_off.send_replace(false);
+    timeout(SOON, serving).await.expect("a node that serves");
+    follower.stop().await;
+    leader.stop().await;
+}
+
+#[tokio::test]
 async fn many_calls_share_one_connection() {
     let (net, leader, follower) = pair(node(1)).await;
     let mut calls = tokio::task::JoinSet::new();

@@ -99,6 +99,7 @@ pub(super) struct Follower {
     pub(super) handle: Handle,
     pub(super) shared: Arc<Shared>,
     raft_status: watch::Sender<RaftStatus>,
+    pub(super) cut_off: watch::Sender<bool>,
     state: Arc<Behind>,
     stop: watch::Sender<bool>,
     tasks: JoinSet<()>,
@@ -111,7 +112,8 @@ impl Follower {
         let id = config.node_id;
         let (raft_status, stands) = watch::channel(following(Some(1), 1));
         let state = Arc::new(Behind { live: AnyState::new(leader.state.clone()), held: Mutex::default() });
-        let shared = shared(net, config, stands, state.clone());
+        let cut_off = watch::Sender::new(false);
+        let shared = shared(net, config, (stands, cut_off.subscribe()), state.clone());
         let (stop, stopping) = watch::channel(false);
         let (tell, _) = watch::channel(None);
         let mut tasks = JoinSet::new();
@@ -126,7 +128,8 @@ impl Follower {
             }
         });
         let server = if id == 2 { JoinSet::new() } else { serve(net, &shared) };
-        Self { handle: Handle::new(RaftGroups::new(shared.clone())), shared, raft_status, state, stop, tasks, server }
+        let handle = Handle::new(RaftGroups::new(shared.clone()));
+        Self { handle, shared, raft_status, cut_off, state, stop, tasks, server }
     }
 
     /// Sets the leader that this node believes in.
@@ -173,7 +176,12 @@ fn serve(net: &Net, shared: &Arc<Shared>) -> JoinSet<()> {
     server
 }
 
-fn shared(net: &Net, config: NodeConfig, raft_status: watch::Receiver<RaftStatus>, state: Arc<Behind>) -> Arc<Shared> {
+fn shared(
+    net: &Net,
+    config: NodeConfig,
+    (raft_status, cut_off): (watch::Receiver<RaftStatus>, watch::Receiver<bool>),
+    state: Arc<Behind>,
+) -> Arc<Shared> {
     let state: Arc<dyn AppliedState> = state;
     let (broken, hints, in_flight) = (Arc::default(), Arc::default(), Arc::default());
     let queue = Arc::new(ProposalQueue::new(config.proposal_queue_bytes));
@@ -230,7 +238,7 @@ fn shared(net: &Net, config: NodeConfig, raft_status: watch::Receiver<RaftStatus
         schedules_pass: Arc::new(LastPass::default()),
         raft_status,
         lead: watch::channel(None).1,
-        cut_off: watch::channel(false).1,
+        cut_off,
         draining: AtomicBool::new(false),
         receiving: Arc::default(),
         peering: Peering::new(PeeringConfig::alone(), Box::new(MemMetadata::default())).expect("metadata in memory"),
