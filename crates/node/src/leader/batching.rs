@@ -17,6 +17,7 @@ use tokio::time::sleep_until;
 
 use crate::call::Unavailable;
 use crate::call::sessions::is_spoiled;
+use crate::leader::in_flight::Reservation;
 use crate::leader::leadership::LedTerm;
 use crate::leader::lease_release::LeaseReleases;
 use crate::leader::proposal_queue::{PendingRequest, ProposalQueue, RequestOutcome};
@@ -126,6 +127,7 @@ impl Proposer {
     }
 
     async fn propose(&self, lead: &LedTerm, mut requests: Vec<PendingRequest>) -> ProposedEntry {
+        requests.iter_mut().flat_map(|pending| &mut pending.reservation).for_each(Reservation::end_claims);
         let taken: Vec<Request> = requests.iter_mut().map(|pending| std::mem::take(&mut pending.request)).collect();
         let entry = Entry::stamped(lead.clock.stamp(), taken);
         lead.clock.proposed();

@@ -1,5 +1,8 @@
 //! What the requests in flight need from each queue. With it, the leader keeps a queue's limits although `apply` has not
 //! yet counted these requests, and does not propose a receive that would find no messages.
+//!
+//! A request's demand is the most that it can need: its messages may be duplicates, or applied already. So a refusal counts only
+//! *claims*, the demands of requests that are known to be new and are not proposed yet.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -18,6 +21,7 @@ pub(crate) struct InFlight {
 #[derive(Debug, Default)]
 struct Inner {
     queues: HashMap<QueueRef, Demand>,
+    claims: HashMap<QueueRef, Demand>,
     /// How many requests have the same id. A repeat may be proposed before the first attempt has its outcome.
     requests: HashMap<RequestKey, usize>,
     /// How many enqueues have the same deduplication id.
@@ -40,6 +44,7 @@ fn key_of(id: &RequestId) -> RequestKey {
 pub(crate) struct Reservation {
     in_flight: Arc<InFlight>,
     demands: Vec<(QueueRef, Demand)>,
+    claims: bool,
     request: Option<RequestKey>,
     dedup_ids: Vec<(QueueRef, String)>,
     dependencies: BTreeSet<u64>,
@@ -47,6 +52,22 @@ pub(crate) struct Reservation {
 }
 
 impl Reservation {
+    /// Counts the demands as claims too, unless one of the dedup ids is in flight twice.
+    pub(crate) fn claim(&mut self) {
+        let mut inner = self.in_flight.inner.lock();
+        self.claims = self.dedup_ids.iter().all(|named| inner.dedup_ids.get(named) == Some(&1));
+        if self.claims {
+            add(&mut inner.claims, &self.demands);
+        }
+    }
+
+    /// Ends the claims, before `apply` can count the same messages.
+    pub(crate) fn end_claims(&mut self) {
+        if std::mem::take(&mut self.claims) {
+            subtract(&mut self.in_flight.inner.lock().claims, &self.demands);
+        }
+    }
+
     /// Counts the leases that a receive may get for these dependencies too.
     pub(crate) fn with_leases(mut self, dependencies: BTreeSet<u64>, leases: u64) -> Self {
         let mut inner = self.in_flight.inner.lock();
@@ -69,14 +90,7 @@ impl InFlight {
     ) -> Reservation {
         let request = request.as_ref().map(key_of);
         let mut inner = self.inner.lock();
-        for (queue, demand) in &demands {
-            match inner.queues.get_mut(queue) {
-                Some(known) => known.add(demand),
-                None => {
-                    inner.queues.insert(queue.clone(), *demand);
-                }
-            }
-        }
+        add(&mut inner.queues, &demands);
         if let Some(request) = request {
             *inner.requests.entry(request).or_default() += 1;
         }
@@ -85,7 +99,7 @@ impl InFlight {
         }
         drop(inner);
         let (dependencies, leases) = (BTreeSet::new(), 0);
-        Reservation { in_flight: self.clone(), demands, request, dedup_ids, dependencies, leases }
+        Reservation { in_flight: self.clone(), demands, claims: false, request, dedup_ids, dependencies, leases }
     }
 
     /// How many leases of a dependency receives in flight may get.
@@ -108,6 +122,11 @@ impl InFlight {
         self.inner.lock().queues.get(queue).copied().unwrap_or_default()
     }
 
+    /// What the requests in flight will certainly add to a queue, if it has room.
+    pub(crate) fn claims(&self, queue: &QueueRef) -> Demand {
+        self.inner.lock().claims.get(queue).copied().unwrap_or_default()
+    }
+
     /// Whether a request with this id is in flight.
     pub(crate) fn has(&self, id: &RequestId) -> bool {
         self.inner.lock().requests.contains_key(&key_of(id))
@@ -122,15 +141,9 @@ impl InFlight {
 
 impl Drop for Reservation {
     fn drop(&mut self) {
+        self.end_claims();
         let mut inner = self.in_flight.inner.lock();
-        for (queue, demand) in &self.demands {
-            if let Some(known) = inner.queues.get_mut(queue) {
-                known.subtract(demand);
-                if *known == Demand::default() {
-                    inner.queues.remove(queue);
-                }
-            }
-        }
+        subtract(&mut inner.queues, &self.demands);
         if let Some(request) = &self.request {
             count_down(&mut inner.requests, request);
         }
@@ -145,6 +158,28 @@ impl Drop for Reservation {
                 }
             }
             inner.freed.insert(*id);
+        }
+    }
+}
+
+fn add(totals: &mut HashMap<QueueRef, Demand>, demands: &[(QueueRef, Demand)]) {
+    for (queue, demand) in demands {
+        match totals.get_mut(queue) {
+            Some(known) => known.add(demand),
+            None => {
+                totals.insert(queue.clone(), *demand);
+            }
+        }
+    }
+}
+
+fn subtract(totals: &mut HashMap<QueueRef, Demand>, demands: &[(QueueRef, Demand)]) {
+    for (queue, demand) in demands {
+        if let Some(known) = totals.get_mut(queue) {
+            known.subtract(demand);
+            if *known == Demand::default() {
+                totals.remove(queue);
+            }
         }
     }
 }

@@ -5,7 +5,7 @@
 //! term, and only if no earlier attempt of the request can have been proposed. The rules themselves are in
 //! `ticketrail_core::admission`.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -45,6 +45,8 @@ pub(crate) struct Admitted {
     pub(crate) delivering: Vec<bool>,
     /// The deduplication ids of its enqueues.
     pub(crate) dedup_ids: Vec<(QueueRef, String)>,
+    /// Whether it is known to be new, and so claims room. That costs a read for each dedup id, so it is found out only near a bound.
+    pub(crate) claims: bool,
 }
 
 impl Shared {
@@ -89,7 +91,7 @@ impl Shared {
                 }
                 self.refuse_on_very_low_disk(id, repeat)?;
             }
-            return Ok(Admitted { demands: Vec::new(), delivering: Vec::new(), dedup_ids: Vec::new() });
+            return Ok(Admitted { demands: Vec::new(), delivering: Vec::new(), dedup_ids: Vec::new(), claims: false });
         };
         let demands = admission::demands(commit);
         let dedup_ids = admission::dedup_ids(commit);
@@ -105,14 +107,13 @@ impl Shared {
             Some(CallError::DiskLow)
         } else if let Err(too_large) = admission::check_batch(commit) {
             Some(CallError::Rejected(too_large))
-        } else if may_pass_a_bound {
+        } else if may_pass_a_bound && dedup_ids.iter().collect::<HashSet<_>>().len() == dedup_ids.len() {
             self.full(commit)?.map(CallError::Rejected)
         } else {
             None
         };
-        if let Some(refusal) = refusal
-            && self.may_refuse(id, repeat, &dedup_ids)?
-        {
+        let is_new = (refusal.is_some() || may_pass_a_bound) && self.may_refuse(id, repeat, &dedup_ids)?;
+        if let Some(refusal) = refusal.filter(|_| is_new) {
             // `apply` looks at the fences first. A holder that has lost its singleton must not wait for room.
             self.check_fences(&commit.fences, id, repeat)?;
             return Err(refusal);
@@ -120,7 +121,7 @@ impl Shared {
         if lacks_room {
             self.refuse_on_very_low_disk(id, repeat)?;
         }
-        Ok(Admitted { demands, delivering, dedup_ids })
+        Ok(Admitted { demands, delivering, dedup_ids, claims: is_new })
     }
 
     /// A low disk lets repeats and known dedup ids pass, so that they get their true answers. But any request can claim to be a
@@ -199,7 +200,7 @@ impl Shared {
         let mut queues = Vec::with_capacity(commit.queues.len());
         for queue in &commit.queues {
             let info = self.state.queue(queue).map_err(|fault| self.fault(&fault))?;
-            queues.push((info, self.in_flight.demand(queue)));
+            queues.push((info, self.in_flight.claims(queue)));
         }
         Ok(admission::refusal(commit, queues))
     }

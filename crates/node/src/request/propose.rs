@@ -140,7 +140,10 @@ impl Shared {
             .filter(|((_, demand), delivers)| demand.ready > 0 && **delivers)
             .map(|((queue, demand), _)| (queue.clone(), demand.ready))
             .collect();
-        let reservation = self.in_flight.reservation(admitted.demands, admitted.dedup_ids, request.id);
+        let mut reservation = self.in_flight.reservation(admitted.demands, admitted.dedup_ids, request.id);
+        if admitted.claims {
+            reservation.claim();
+        }
         let (asked, mut waiting) = reply_channel();
         let pending = PendingRequest::new(request, repeat, asked, slot, Some(reservation));
         let served =

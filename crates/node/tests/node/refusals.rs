@@ -4,9 +4,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use futures::FutureExt as _;
 use ticketrail_core::command::{Ack, Failure, QueueSettings, Retry, Verdict};
 use ticketrail_core::reply::SettleOutcome;
-use ticketrail_core::{Answer, Query, Rejection, RequestId, limits};
+use ticketrail_core::{Answer, Command, Query, Rejection, RequestId, limits};
 use ticketrail_node::call::{Call, CallError, Freshness};
 use ticketrail_node::{BlockingWork, Clock, Disk, NodeConfig};
 use ticketrail_storage::disk::DiskState;
@@ -60,6 +61,42 @@ async fn never_one_message_over_a_bound_however_many_come_at_once() {
         outcomes.iter().filter(|outcome| matches!(outcome, Err(CallError::Rejected(Rejection::Full(_))))).count();
     assert_eq!((admitted, refused), (100, 200));
     assert_eq!(rig.info("orders").await.expect("the queue").stats.depth(), 100);
+    rig.stop().await;
+}
+
+/// An enqueue into "orders" of one message for each dedup id.
+fn with_dedup_ids(ids: &[&str]) -> Command {
+    let Command::Commit(mut commit) = enqueue("orders", ids, 0) else { panic!("expected a commit") };
+    commit.enqueue.iter_mut().zip(ids).for_each(|(part, id)| part.dedup_id = (*id).to_owned());
+    commit.atomic = true;
+    Command::Commit(commit)
+}
+
+#[tokio::test]
+async fn duplicates_in_flight_take_no_room() {
+    let rig = Rig::start().await;
+    rig.create("orders", QueueSettings { max_depth: Some(5), ..QueueSettings::default() }).await;
+    // All of one round are admitted before the first is proposed. In the second, "a" is in the queue already.
+    for last in ["b", "c"] {
+        let calls = ["a"; 20].into_iter().chain([last]).map(|id| rig.call(with_dedup_ids(&[id])));
+        futures::future::try_join_all(calls).await.expect("room for all");
+    }
+    rig.call(with_dedup_ids(&["d"; 5])).await.expect("room for one");
+    assert_eq!(rig.info("orders").await.expect("the queue").stats.depth(), 4);
+    rig.stop().await;
+}
+
+#[tokio::test]
+async fn a_flood_at_a_nearly_full_queue_stays_out_of_the_log() {
+    let rig = Rig::start().await;
+    rig.create("orders", QueueSettings { max_depth: Some(2), ..QueueSettings::default() }).await;
+    let ids: Vec<String> = (0..20).map(|number| format!("o-{number}")).collect();
+    let mut calls: Vec<_> = ids.iter().map(|id| Box::pin(rig.call(with_dedup_ids(&[id])))).collect();
+    let at_once = calls.iter_mut().filter_map(|call| call.now_or_never());
+    let refused = at_once.filter(|outcome| matches!(outcome, Err(CallError::Rejected(Rejection::Full(_))))).count();
+    // Two have room. The next two claim it, and `apply` refuses them.
+    assert_eq!(refused, 16);
+    drop(calls);
     rig.stop().await;
 }
 
