@@ -34,6 +34,9 @@ const AVOID: Duration = Duration::from_secs(10);
 /// If an answer takes longer than this, the client asks the other nodes for the leader. A quorum and its disks are
 /// mostly faster.
 const PATIENCE: Duration = Duration::from_secs(1);
+/// The same until any node has answered. The first address may be that of a node that is starting or catching up, and a program
+/// such as `rail find` makes hardly any other call.
+const FIRST_PATIENCE: Duration = Duration::from_millis(250);
 /// How often the client asks, one node at a time.
 const ASK_EVERY: Duration = Duration::from_millis(300);
 /// The timeout for that question.
@@ -103,6 +106,8 @@ struct State {
     asked: Option<(Arc<str>, Instant)>,
     /// Whether that question is still unanswered.
     asks: bool,
+    /// How long a call waits before that question.
+    patience: Duration,
     created_at: Instant,
     /// When the channels were last replaced, for new certificates.
     renewed_at: Option<Instant>,
@@ -122,6 +127,7 @@ impl State {
             deserted: BTreeMap::new(),
             asked: None,
             asks: false,
+            patience: FIRST_PATIENCE,
             created_at: retry::now(),
             renewed_at: None,
         }
@@ -242,13 +248,13 @@ impl Routes {
 
     /// The leader that a successful reply on `route` names, unless it is that node.
     fn other_leader(&self, route: &Route, metadata: &MetadataMap) -> Option<Arc<str>> {
-        if route.proof.is_none() && !metadata.contains_key(metadata::LEADER) {
+        let mut state = self.lock();
+        state.patience = PATIENCE;
+        if route.proof.is_none() && !metadata.contains_key(metadata::LEADER) && state.current.is(route) {
             // It leads, or gives no hints. Whether the hinted addresses are still of its cluster is not known.
-            let mut state = self.lock();
-            if state.current.is(route) {
-                state.belongs_to(route, None);
-            }
+            state.belongs_to(route, None);
         }
+        drop(state);
         self.leader_named(route, metadata).filter(|leader| *leader != route.address)
     }
 
@@ -496,7 +502,7 @@ impl Routes {
     /// answer has come for a while since `heard`. `None`: no answer is expected.
     pub(crate) async fn left(self: &Arc<Self>, route: &Route, heard: Option<Instant>) {
         let mut told = self.deserted.subscribe();
-        let mut next = heard.map(|heard| heard + PATIENCE);
+        let mut next = heard.map(|heard| heard + self.lock().patience);
         loop {
             if self.lock().deserted.get(&route.address).is_some_and(|at| *at >= route.since) {
                 return;

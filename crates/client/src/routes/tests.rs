@@ -1,4 +1,4 @@
-//! The probes that these tests start never run: the tests do not yield, and give the results themselves.
+//! The probes that these tests start never run: those tests do not yield, and give the results themselves.
 
 use super::*;
 
@@ -162,4 +162,16 @@ async fn one_address_is_kept_and_learned_ones_are_bounded() {
     assert_eq!(probing(&routes).len(), LEARNED);
     refuse(&routes);
     assert_eq!(current(&routes), "http://a:1");
+}
+
+#[tokio::test]
+async fn a_client_that_no_node_has_answered_asks_for_the_leader_sooner() {
+    let silent = [(); 2].map(|()| std::net::TcpListener::bind("127.0.0.1:0").expect("a port"));
+    let [first, second] = silent.each_ref().map(|node| node.local_addr().expect("an address").to_string());
+    let routes = routes(&[&first, &second]);
+    let route = routes.route();
+    tokio::time::timeout(PATIENCE / 2, routes.left(&route, Some(route.since))).await.expect_err("no other leader");
+    assert!(routes.lock().asked.is_some());
+    routes.answered(&route, &MetadataMap::new());
+    assert_eq!(routes.lock().patience, PATIENCE);
 }
