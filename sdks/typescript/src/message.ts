@@ -4,6 +4,7 @@ import { create } from "@bufbuild/protobuf";
 
 import { decodeOutput, type Format } from "./body.js";
 import { ConfigError } from "./errors.js";
+import { distinct } from "./id.js";
 import { pollUntil } from "./poll.js";
 import { callOptions, unreadable } from "./requests.js";
 import type { Rpc } from "./rpc/rpc.js";
@@ -88,6 +89,6 @@ export function rescheduleMessage(
 function refOf(queue: string, message: MessageRef): wire.MessageRef {
   const { id, dedupId } = message as { id?: string; dedupId?: string };
   if (id && !dedupId) return create(wire.MessageRefSchema, { which: { case: "messageId", value: id } });
-  if (dedupId && !id) return create(wire.MessageRefSchema, { which: { case: "dedup", value: { queue, dedupId } } });
+  if (dedupId && !id) return create(wire.MessageRefSchema, { which: { case: "dedup", value: { queue, dedupId: distinct("dedupId", dedupId) } } });
   throw new ConfigError(`expected either { id } or { dedupId } for a message, but got ${JSON.stringify(message)}`);
 }

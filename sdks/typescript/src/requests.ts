@@ -5,6 +5,7 @@ import { create } from "@bufbuild/protobuf";
 import { encode, encodeOutput, type Codec } from "./body.js";
 import type { Commit } from "./commit.js";
 import { UnknownError, type RefusedError } from "./errors.js";
+import { distinct } from "./id.js";
 import type { MessageOptions, Sent } from "./queue.js";
 import type { Options } from "./rpc/rpc.js";
 import { itemRefusal } from "./rpc/status.js";
@@ -34,9 +35,9 @@ export function newMessage(body: unknown, options: MessageOptions, codec: Codec 
     tags: { ...options.tags },
     headers: { ...options.headers },
     available: delay && { case: "delay", value: delay },
-    group: options.group,
+    group: distinct("group", options.group),
     priority: wholeInRange("priority", options.priority, 0, 9),
-    dedupId: options.dedupId,
+    dedupId: distinct("dedupId", options.dedupId),
     ttl: toDuration(inRange("ttlMs", options.ttlMs, 1, DELAY_MAX_MS)),
     retry: retryPolicy(options),
   });
@@ -57,8 +58,8 @@ export function newEvent(body: unknown, options: EventOptions, codec: Codec | un
     type: options.type,
     tags: { ...options.tags },
     headers: { ...options.headers },
-    eventId: options.id,
-    aggregateId: options.aggregateId,
+    eventId: distinct("id", options.id),
+    aggregateId: distinct("aggregateId", options.aggregateId),
     version: BigInt(wholeInRange("version", options.version, 0, Number.MAX_SAFE_INTEGER) ?? 0),
   });
 }
@@ -97,7 +98,7 @@ export function cancelRequest(saga: Key, { reason }: CancelOptions): wire.Cancel
 
 export function commitRequest(namespace: string, commit: Commit, codec: Codec | undefined): wire.CommitRequest {
   const { enqueue = [], publish = [], start = [], signal = [], cancel = [] } = commit;
-  const key = ({ definition, id }: Omit<Key, "namespace">) => ({ namespace, definition, id });
+  const key = ({ definition, id }: Omit<Key, "namespace">) => ({ namespace, definition, id: distinct("id", id) });
   const changes: wire.SagaPart["change"][] = [
     ...start.map((part) => ({ case: "start" as const, value: startRequest(key(part), part.input, part, codec) })),
     ...signal.map((part) => ({ case: "complete" as const, value: signalRequest(key(part), part.step, part, codec) })),

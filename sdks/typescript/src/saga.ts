@@ -1,4 +1,5 @@
 import { decodeOutput, type Format } from "./body.js";
+import { distinct } from "./id.js";
 import { pollUntil } from "./poll.js";
 import {
   addHeaders,
@@ -165,6 +166,6 @@ export class Saga<Input = unknown> {
   }
 
   #key(id: string) {
-    return { namespace: this.#rpc.settings.namespace, definition: this.definition, id };
+    return { namespace: this.#rpc.settings.namespace, definition: this.definition, id: distinct("id", id) };
   }
 }

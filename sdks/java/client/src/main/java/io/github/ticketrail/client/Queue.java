@@ -49,7 +49,7 @@ public final class Queue {
 
     /** Returns the message that was sent to this queue with this dedup id. Nothing is sent. */
     public QueuedMessage messageWithDedupId(String dedupId) {
-        DedupRef.Builder dedup = DedupRef.newBuilder().setQueue(name).setDedupId(dedupId);
+        DedupRef.Builder dedup = DedupRef.newBuilder().setQueue(name).setDedupId(Wire.distinct("a dedup id", dedupId));
         return new QueuedMessage(client, MessageRef.newBuilder().setDedup(dedup).build());
     }
 

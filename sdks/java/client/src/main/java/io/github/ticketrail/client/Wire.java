@@ -37,7 +37,7 @@ final class Wire {
         return SagaKey.newBuilder()
                 .setNamespace(namespace)
                 .setDefinition(required("the definition of a saga", definition))
-                .setId(required("the id of a saga", id))
+                .setId(distinct("the id of a saga", id))
                 .build();
     }
 
@@ -47,6 +47,15 @@ final class Wire {
             throw new NullPointerException("expected " + what + ", but it is null");
         }
         return value;
+    }
+
+    /** Protobuf sends {@code ?} for half of a surrogate pair, so the server would take two such ids for one. */
+    static String distinct(String what, @Nullable String id) {
+        String text = required(what, id);
+        if (text.codePoints().anyMatch(point -> Character.getType(point) == Character.SURROGATE)) {
+            throw new IllegalArgumentException("expected " + what + " in valid Unicode, but it has half of a surrogate pair");
+        }
+        return text;
     }
 
     CompleteStepRequest signal(String definition, String id, String step, @Nullable Object output) {

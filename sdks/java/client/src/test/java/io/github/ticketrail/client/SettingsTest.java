@@ -41,6 +41,17 @@ class SettingsTest {
     }
 
     @Test
+    void anIdThatWouldArriveAsTheSameTextAsOthersIsRefused() {
+        String half = "z" + Character.MIN_HIGH_SURROGATE;
+        wrong(() -> Message.of(1).dedupId(half));
+        wrong(() -> Message.of(1).group(half));
+        wrong(() -> Event.of("placed", 1).id(half));
+        wrong(() -> Event.of("placed", 1).aggregateId(half));
+        String whole = half + Character.MIN_LOW_SURROGATE;
+        assertEquals(whole, Wire.distinct("an id", whole));
+    }
+
+    @Test
     void theCodeComesBeforeTheEnvironment() throws IOException {
         Settings settings = new Settings();
         settings.environment = Map.of("TICKETRAIL_NAMESPACE", "shop", "TICKETRAIL_TOKEN", "inherited");
