@@ -88,7 +88,7 @@ impl Report {
         self.tally.add(tally);
     }
 
-    /// Prints why each failed test and each failed step failed, the time of each step, and the number of skipped tests. The last line is `N passed, N failed`.
+    /// Prints the time of each step, why each failed test and each failed step failed, and the number of skipped tests. The last line is `N passed, N failed`.
     pub(crate) fn finish(self) -> ExitCode {
         let (text, failed) = self.summary();
         println!("{text}");
@@ -104,15 +104,6 @@ impl Report {
 
     fn summary(&self) -> (String, u64) {
         let mut text = String::from("\n");
-        // CI may keep only the end of a long output.
-        for failure in &self.tally.failures {
-            text.push_str(&format!("FAILED {failure}\n\n"));
-        }
-        for step in &self.steps {
-            if let Some(problem) = &step.problem {
-                text.push_str(&format!("FAILED {}: {problem}\n\n", step.name));
-            }
-        }
         let parts = self.steps.iter().flat_map(|step| &step.parts).map(|(name, _)| name);
         let width = self.steps.iter().map(|step| &step.name).chain(parts).map(String::len).max().unwrap_or_default();
         let line = |name: &str, took: Duration, verdict: &str| {
@@ -124,6 +115,15 @@ impl Report {
             text.extend(step.parts.iter().map(|(name, took)| line(name, *took, "")));
         }
         text.push_str(&line("in all", self.begun.elapsed(), ""));
+        // CI may keep only the end of a long output.
+        for failure in &self.tally.failures {
+            text.push_str(&format!("\nFAILED {failure}\n"));
+        }
+        for step in &self.steps {
+            if let Some(problem) = &step.problem {
+                text.push_str(&format!("\nFAILED {}: {problem}\n", step.name));
+            }
+        }
         if self.tally.skipped > 0 {
             text.push_str(&format!("{} skipped, see `skipped:` above\n", self.tally.skipped));
         }
@@ -152,7 +152,8 @@ mod tests {
         assert!(text.lines().any(|line| line.starts_with("fmt ") && line.ends_with("FAILED")), "{text}");
         assert!(text.contains("1 skipped"), "{text}");
         assert!(text.contains("FAILED fmt: crooked\n"), "{text}");
-        assert!(text.contains("FAILED acks\n    assertion failed\n"), "{text}");
+        let after_the_times = text.split_once("in all").unwrap().1;
+        assert!(after_the_times.contains("FAILED acks\n    assertion failed\n"), "{text}");
     }
 
     #[test]
