@@ -89,6 +89,7 @@ export function rescheduleMessage(
 function refOf(queue: string, message: MessageRef): wire.MessageRef {
   const { id, dedupId } = message as { id?: string; dedupId?: string };
   if (id && !dedupId) return create(wire.MessageRefSchema, { which: { case: "messageId", value: id } });
-  if (dedupId && !id) return create(wire.MessageRefSchema, { which: { case: "dedup", value: { queue, dedupId: distinct("dedupId", dedupId) } } });
+  if (dedupId && !id)
+    return create(wire.MessageRefSchema, { which: { case: "dedup", value: { queue, dedupId: distinct("dedupId", dedupId) } } });
   throw new ConfigError(`expected either { id } or { dedupId } for a message, but got ${JSON.stringify(message)}`);
 }

@@ -19,7 +19,17 @@ function commitsWith(value: unknown): Commit[] {
 }
 
 test("an id that would arrive as the same text as others is refused", () => {
-  const values = [{ a: 1 }, [{ a: 1 }], Object.create(null), { toString: "a" }, Promise.resolve("a"), String, NaN, 2 ** 53, "z\ud800"];
+  const values = [
+    { a: 1 },
+    [{ a: 1 }],
+    Object.create(null),
+    { toString: "a" },
+    Promise.resolve("a"),
+    String,
+    NaN,
+    2 ** 53,
+    "z\ud800",
+  ];
   for (const commit of values.flatMap(commitsWith)) assert.throws(() => commitRequest("shop", commit, undefined), ConfigError);
 });
 

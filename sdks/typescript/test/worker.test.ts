@@ -67,7 +67,7 @@ describe("with a real server", { concurrency: true }, () => {
     await assert.rejects(queue.send(1n), { name: "ConfigError" });
     await assert.rejects(queue.send(1, { priority: 1.5 }), { name: "ConfigError" });
     // The encoder turns other values into strings, but fails on this one.
-    const wrong = { group: Object.create(null) as string };
+    const wrong = { type: Object.create(null) as string };
     await assert.rejects(queue.send(1, wrong), { name: "ConfigError", message: /values of the right types/ });
     await assert.rejects(queue.send(new Uint8Array(17 << 20)), { name: "RefusedError", reason: "INVALID" });
     await assert.rejects(queue.send(1, { group: "g".repeat(300) }), { name: "RefusedError", reason: "INVALID" });

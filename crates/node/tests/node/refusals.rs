@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use futures::FutureExt as _;
 use ticketrail_core::command::{Ack, Failure, QueueSettings, Retry, Verdict};
-use ticketrail_core::reply::SettleOutcome;
+use ticketrail_core::reply::{Answered, EnqueueOutcome, SettleOutcome};
 use ticketrail_core::{Answer, Command, Query, Rejection, RequestId, limits};
-use ticketrail_node::call::{Call, CallError, Freshness};
+use ticketrail_node::call::{Call, CallError, Done, Freshness};
 use ticketrail_node::{BlockingWork, Clock, Disk, NodeConfig};
 use ticketrail_storage::disk::DiskState;
 use tokio::time::Instant;
@@ -46,6 +46,19 @@ async fn a_full_queue_refuses_without_a_log_entry() {
     rig.stop().await;
 }
 
+/// Why the only message of a call was refused, by the leader or by `apply`.
+fn refusal_of_one(outcome: Result<Done, CallError>) -> Option<Rejection> {
+    match outcome.map(|done| done.reply.answered) {
+        Err(CallError::Rejected(rejection)) => Some(rejection),
+        Ok(Some(Answered::Committed(committed))) => match &committed.enqueued[0].outcome {
+            Some(EnqueueOutcome::Enqueued(_)) => None,
+            Some(EnqueueOutcome::Rejected(record)) => Some(record.rejection.clone().expect("a reason")),
+            other => panic!("expected a message or a refusal, but got {other:?}"),
+        },
+        other => panic!("expected a commit's answer, but got {other:?}"),
+    }
+}
+
 #[tokio::test]
 async fn never_one_message_over_a_bound_however_many_come_at_once() {
     let rig = Rig::start().await;
@@ -56,9 +69,9 @@ async fn never_one_message_over_a_bound_however_many_come_at_once() {
         calls.spawn(async move { call(&handle, enqueue("orders", &["x"], 0)).await });
     }
     let outcomes = calls.join_all().await;
-    let admitted = outcomes.iter().filter(|outcome| outcome.is_ok()).count();
-    let refused =
-        outcomes.iter().filter(|outcome| matches!(outcome, Err(CallError::Rejected(Rejection::Full(_))))).count();
+    let refusals: Vec<_> = outcomes.into_iter().map(refusal_of_one).collect();
+    let admitted = refusals.iter().filter(|refusal| refusal.is_none()).count();
+    let refused = refusals.iter().filter(|refusal| matches!(refusal, Some(Rejection::Full(_)))).count();
     assert_eq!((admitted, refused), (100, 200));
     assert_eq!(rig.info("orders").await.expect("the queue").stats.depth(), 100);
     rig.stop().await;
@@ -93,7 +106,7 @@ async fn a_flood_at_a_nearly_full_queue_stays_out_of_the_log() {
     let ids: Vec<String> = (0..20).map(|number| format!("o-{number}")).collect();
     let mut calls: Vec<_> = ids.iter().map(|id| Box::pin(rig.call(with_dedup_ids(&[id])))).collect();
     let at_once = calls.iter_mut().filter_map(|call| call.now_or_never());
-    let refused = at_once.filter(|outcome| matches!(outcome, Err(CallError::Rejected(Rejection::Full(_))))).count();
+    let refused = at_once.filter(|outcome| matches!(outcome, Err(CallError::Rejected(_)))).count();
     // Two have room. The next two claim it, and `apply` refuses them.
     assert_eq!(refused, 16);
     drop(calls);

@@ -26,6 +26,7 @@ use crate::call::refusals::Refusals;
 use crate::call::sessions::Sessions;
 use crate::call::{Call, CallError, Deliveries, Done, Freshness, ReceiveCall};
 use crate::leader::batching::Progress;
+use crate::leader::leadership::LedTerm;
 use crate::leader::lease_release::LeaseReleases;
 use crate::leader::proposal_queue::ProposalQueue;
 use crate::leader::scheduler::LastPass;
@@ -113,9 +114,9 @@ impl Follower {
         let (raft_status, stands) = watch::channel(following(Some(1), 1));
         let state = Arc::new(Behind { live: AnyState::new(leader.state.clone()), held: Mutex::default() });
         let cut_off = watch::Sender::new(false);
-        let shared = shared(net, config, (stands, cut_off.subscribe()), state.clone());
+        let (tell, lead) = watch::channel(None);
+        let shared = shared(net, config, (stands, lead, cut_off.subscribe()), state.clone());
         let (stop, stopping) = watch::channel(false);
-        let (tell, _) = watch::channel(None);
         let mut tasks = JoinSet::new();
         for job in crate::replica::jobs(&shared, tell, &stopping) {
             tasks.spawn(job);
@@ -179,7 +180,11 @@ fn serve(net: &Net, shared: &Arc<Shared>) -> JoinSet<()> {
 fn shared(
     net: &Net,
     config: NodeConfig,
-    (raft_status, cut_off): (watch::Receiver<RaftStatus>, watch::Receiver<bool>),
+    (raft_status, lead, cut_off): (
+        watch::Receiver<RaftStatus>,
+        watch::Receiver<Option<LedTerm>>,
+        watch::Receiver<bool>,
+    ),
     state: Arc<Behind>,
 ) -> Arc<Shared> {
     let state: Arc<dyn AppliedState> = state;
@@ -237,7 +242,7 @@ fn shared(
         stalled_sagas: Arc::new(LastScan::default()),
         schedules_pass: Arc::new(LastPass::default()),
         raft_status,
-        lead: watch::channel(None).1,
+        lead,
         cut_off,
         draining: AtomicBool::new(false),
         receiving: Arc::default(),
