@@ -77,11 +77,11 @@ async fn never_one_message_over_a_bound_however_many_come_at_once() {
     rig.stop().await;
 }
 
-/// An enqueue into "orders" of one message for each dedup id.
+/// An enqueue into "orders" of one message for each dedup id. Several are all or nothing.
 fn with_dedup_ids(ids: &[&str]) -> Command {
     let Command::Commit(mut commit) = enqueue("orders", ids, 0) else { panic!("expected a commit") };
     commit.enqueue.iter_mut().zip(ids).for_each(|(part, id)| part.dedup_id = (*id).to_owned());
-    commit.atomic = true;
+    commit.atomic = ids.len() > 1;
     Command::Commit(commit)
 }
 
@@ -92,7 +92,8 @@ async fn duplicates_in_flight_take_no_room() {
     // All of one round are admitted before the first is proposed. In the second, "a" is in the queue already.
     for last in ["b", "c"] {
         let calls = ["a"; 20].into_iter().chain([last]).map(|id| rig.call(with_dedup_ids(&[id])));
-        futures::future::try_join_all(calls).await.expect("room for all");
+        let outcomes = futures::future::join_all(calls).await;
+        assert_eq!(outcomes.into_iter().find_map(refusal_of_one), None);
     }
     rig.call(with_dedup_ids(&["d"; 5])).await.expect("room for one");
     assert_eq!(rig.info("orders").await.expect("the queue").stats.depth(), 4);
@@ -106,7 +107,7 @@ async fn a_flood_at_a_nearly_full_queue_stays_out_of_the_log() {
     let ids: Vec<String> = (0..20).map(|number| format!("o-{number}")).collect();
     let mut calls: Vec<_> = ids.iter().map(|id| Box::pin(rig.call(with_dedup_ids(&[id])))).collect();
     let at_once = calls.iter_mut().filter_map(|call| call.now_or_never());
-    let refused = at_once.filter(|outcome| matches!(outcome, Err(CallError::Rejected(_)))).count();
+    let refused = at_once.filter(|outcome| matches!(outcome, Err(CallError::Rejected(Rejection::Full(_))))).count();
     // Two have room. The next two claim it, and `apply` refuses them.
     assert_eq!(refused, 16);
     drop(calls);
