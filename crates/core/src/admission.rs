@@ -4,12 +4,20 @@
 
 use prost::Message as _;
 
-use crate::command::{Command, Commit, Enqueue, QueueRef, Request, SagaChange, SagaVerb, Verdict};
+use crate::command::Command;
+use crate::entry::Request;
 use crate::limits;
 use crate::query::QueueInfo;
 use crate::queue::bounds::{self, IncomingMessage};
-use crate::records::{ConfigRecord, QueueRecord, RateRecord};
+use crate::queue::commit::Commit;
+use crate::queue::counters::QueueRecord;
+use crate::queue::enqueue::Enqueue;
+use crate::queue::rate::RateRecord;
+use crate::queue::settings::ConfigRecord;
+use crate::queue::settle::Verdict;
+use crate::refs::QueueRef;
 use crate::rejection::{Full, Part, Rejection, invalid};
+use crate::saga::change::{SagaChange, SagaVerb};
 
 pub use crate::queue::receive::check as check_receive;
 

@@ -13,19 +13,9 @@ pub(crate) mod settings;
 
 use crate::fault::Error;
 use crate::names::{DependencyName, Namespace};
+use crate::refs::DependencyRef;
 use crate::rejection::{Rejection, invalid};
 use crate::state::Txn;
-
-/// A dependency by name.
-#[derive(Clone, PartialEq, Eq, Hash, PartialOrd, Ord, prost::Message)]
-pub struct DependencyRef {
-    /// The namespace.
-    #[prost(string, tag = "1")]
-    pub namespace: String,
-    /// The dependency's name.
-    #[prost(string, tag = "2")]
-    pub name: String,
-}
 
 /// Checks a dependency's name and its namespace's.
 pub(crate) fn check_name(dependency: Option<&DependencyRef>) -> Result<&DependencyRef, Rejection> {

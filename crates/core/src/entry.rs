@@ -7,7 +7,8 @@ use bytes::Bytes;
 use prost::Message;
 use siphasher::sip::SipHasher13;
 
-use crate::command::{AuditNote, Command};
+use crate::audit::AuditNote;
+use crate::command::Command;
 use crate::time::{Stamp, Timestamp};
 
 /// The formats of entries that this version knows. An entry has the lowest format that has its stamp and all of its requests
@@ -20,7 +21,7 @@ pub(crate) const SAGA_FORMAT: u32 = 2;
 /// The format of entries about redrives, dependencies and singletons.
 pub(crate) const PROTECT_FORMAT: u32 = 3;
 /// The format from which on no client can hold up or forge the work of others: see
-/// [`Header::is_fair`](crate::records::Header::is_fair). No command needs it but [`UseFormat`](crate::command::UseFormat).
+/// [`Header::is_fair`](crate::state::header::Header::is_fair). No command needs it but [`UseFormat`](crate::command::UseFormat).
 pub(crate) const FAIR_FORMAT: u32 = 4;
 /// The format of entries with notes for the audit log.
 pub(crate) const AUDIT_FORMAT: u32 = 5;
@@ -36,7 +37,7 @@ pub(crate) const OUTAGE_FORMAT: u32 = 9;
 /// its group, and queues can be frozen.
 pub(crate) const RETURN_FORMAT: u32 = 9;
 /// The format of sagas with conditions, items and events, and of topics with retention. From it on, steps in doubt are undone at
-/// once: see [`Header::knows_orders`](crate::records::Header::knows_orders).
+/// once: see [`Header::knows_orders`](crate::state::header::Header::knows_orders).
 pub(crate) const ORDERS_FORMAT: u32 = 10;
 /// The format in which a step is given up explicitly. It also brings draining queues of events, inputs in pages, and more ways to
 /// write a time.

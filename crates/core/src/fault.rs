@@ -1,7 +1,6 @@
 //! Why a request does not succeed: it is rejected, which is an answer, or this replica is broken, which stops the node.
 
 use crate::rejection::Rejection;
-use crate::state::view::ViewError;
 
 /// This replica's data is broken: the node stops. A user's mistake is never a fault.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -31,6 +30,11 @@ pub enum Fault {
         got: u64,
     },
 }
+
+/// The store failed. The node stops.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("expected to read the applied state, but the store failed: {0}")]
+pub struct ViewError(pub String);
 
 /// A fault about the record under `key`.
 pub(crate) fn broken(expected: &'static str, key: &[u8], found: impl Into<String>) -> Fault {

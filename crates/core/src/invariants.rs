@@ -26,15 +26,26 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use prost::Message;
 
-use crate::command::DependencyRef;
+use crate::dependency::record::DependencyRecord;
 use crate::queue::cause::CauseRecord;
+use crate::queue::counters::QueueRecord;
+use crate::queue::dedup::DedupRecord;
+use crate::queue::group::GroupRecord;
+use crate::queue::lanes::ReturnRecord;
+use crate::queue::lease::LeaseRecord;
+use crate::queue::message::{MessageRecord, StateRecord};
 use crate::queue::redrive::RedriveRecord;
-use crate::records::{
-    ConfigRecord, ContentUsersRecord, DedupRecord, DependencyRecord, EventIdRecord, GroupRecord, Header, LeaseRecord,
-    MessageRecord, QueueRecord, RetainedOutcomeRecord, ReturnRecord, ScheduleRecord, SingletonRecord, StateRecord,
-    TopicCounters, TopicRecord,
-};
+use crate::queue::retained_outcomes::RetainedOutcomeRecord;
+use crate::queue::settings::ConfigRecord;
+use crate::refs::DependencyRef;
+use crate::schedule::record::ScheduleRecord;
+use crate::singleton::record::SingletonRecord;
+use crate::state::header::Header;
 use crate::state::view::MemView;
+use crate::topic::TopicRecord;
+use crate::topic::counters::TopicCounters;
+use crate::topic::event_id::EventIdRecord;
+use crate::topic::shared_content::ContentUsersRecord;
 
 /// Checks every property. The error names the first one that does not hold, and where.
 pub fn check_all(view: &MemView) -> Result<(), String> {
@@ -103,13 +114,13 @@ struct Image {
     /// Bytes of the outcomes of requests without a session, by bucket.
     tokens: BTreeMap<u64, u64>,
     /// The same as each share counts them.
-    token_shares: BTreeMap<u64, crate::records::TokenShareRecord>,
+    token_shares: BTreeMap<u64, crate::session::request_token::TokenShareRecord>,
     namespaces: usize,
     /// The numbers of the failures of each message.
     failures: BTreeMap<At, Vec<u64>>,
     /// The messages that have a report.
     reports: BTreeSet<At>,
-    moved: BTreeMap<At, crate::reply::PlaceRecord>,
+    moved: BTreeMap<At, crate::ids::PlaceRecord>,
     /// Causes, by queue and code.
     causes: BTreeMap<(u64, String), CauseRecord>,
     /// Redrives, by queue and number.
@@ -118,12 +129,12 @@ struct Image {
     /// Keys of the timers.
     timers: Vec<Bytes>,
     session_timers: BTreeMap<u64, Vec<u64>>,
-    sessions: BTreeMap<u64, crate::records::SessionRecord>,
-    outcomes: BTreeMap<At, crate::records::OutcomesRecord>,
-    shares: crate::records::SharesRecord,
+    sessions: BTreeMap<u64, crate::session::SessionRecord>,
+    outcomes: BTreeMap<At, crate::session::outcomes::OutcomesRecord>,
+    shares: crate::session::SharesRecord,
     /// Idle keys: share, last use, session.
     idle: BTreeSet<(u64, u64, u64)>,
-    sweeps: BTreeMap<u64, crate::records::SweepRecord>,
+    sweeps: BTreeMap<u64, crate::queue::sweep::SweepRecord>,
     /// Topics, by namespace and name.
     topics: BTreeMap<(String, String), TopicRecord>,
     topic_counters: BTreeMap<u64, TopicCounters>,
@@ -231,14 +242,14 @@ impl Image {
                 }
                 b'j' => {
                     let (queue, group) = group(key, 8)?;
-                    let place: crate::reply::PlaceRecord = read(key, value)?;
+                    let place: crate::ids::PlaceRecord = read(key, value)?;
                     image.blocked.push((queue, group, number(key, 0)?, place.sequence));
                 }
                 b'z' => {
                     image.delayed_heads.insert((number(key, 1)?, number(key, 0)?));
                 }
                 b'a' => {
-                    let moving: crate::records::GroupMoveRecord = read(key, value)?;
+                    let moving: crate::queue::group_move::GroupMoveRecord = read(key, value)?;
                     image.group_moves.insert((moving.queue, moving.group));
                 }
                 b'd' => {

@@ -52,29 +52,29 @@ pub(crate) use crate::topic::topic_key as topic;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(u8)]
 pub(crate) enum Tag {
-    /// Nothing follows: the [`Header`](crate::records::Header).
+    /// Nothing follows: the [`Header`](crate::state::header::Header).
     Header = b'g',
     /// Nothing follows: the cluster's secret.
     Secret = b'k',
     /// Namespace's length, namespace, name: the queue's id.
     QueueName = b'n',
-    /// Queue: [`ConfigRecord`](crate::records::ConfigRecord).
+    /// Queue: [`ConfigRecord`](crate::queue::settings::ConfigRecord).
     QueueConfig = b'c',
-    /// Queue: [`QueueRecord`](crate::records::QueueRecord).
+    /// Queue: [`QueueRecord`](crate::queue::counters::QueueRecord).
     QueueCounters = b'q',
-    /// Queue, 9 - priority, sequence: the [`MessageRecord`](crate::records::MessageRecord) of a message that was ready
+    /// Queue, 9 - priority, sequence: the [`MessageRecord`](crate::queue::message::MessageRecord) of a message that was ready
     /// at its enqueue. The key is also its place in the fresh lane.
     FreshMessage = b'm',
     /// Queue, sequence: the `MessageRecord` of a message that was delayed or blocked at its enqueue.
     DeferredMessage = b'h',
-    /// Queue, 9 - priority, return number: [`ReturnRecord`](crate::records::ReturnRecord), a place in the returned
+    /// Queue, 9 - priority, return number: [`ReturnRecord`](crate::queue::lanes::ReturnRecord), a place in the returned
     /// lane.
     ReturnedMessage = b'r',
-    /// Queue, sequence: [`LeaseRecord`](crate::records::LeaseRecord).
+    /// Queue, sequence: [`LeaseRecord`](crate::queue::lease::LeaseRecord).
     Lease = b'l',
-    /// Queue, sequence: [`StateRecord`](crate::records::StateRecord).
+    /// Queue, sequence: [`StateRecord`](crate::queue::message::StateRecord).
     MessageState = b's',
-    /// Queue, sequence, number: [`FailureRecord`](crate::records::FailureRecord).
+    /// Queue, sequence, number: [`FailureRecord`](crate::queue::retry::FailureRecord).
     Failure = b'f',
     /// Queue, sequence: [`ReportRecord`](crate::queue::report::ReportRecord).
     Report = b'6',
@@ -86,41 +86,41 @@ pub(crate) enum Tag {
     Timer = b't',
     /// Due time, session: a timer on the lease clock.
     SessionTimer = b'y',
-    /// Session: [`SessionRecord`](crate::records::SessionRecord).
+    /// Session: [`SessionRecord`](crate::session::SessionRecord).
     Session = b'e',
-    /// Session, log index: [`OutcomesRecord`](crate::records::OutcomesRecord).
+    /// Session, log index: [`OutcomesRecord`](crate::session::outcomes::OutcomesRecord).
     SessionOutcomes = b'o',
-    /// Queue: [`SweepRecord`](crate::records::SweepRecord).
+    /// Queue: [`SweepRecord`](crate::queue::sweep::SweepRecord).
     Sweep = b'w',
-    /// Queue, length of the group's name (2 bytes), group: [`GroupRecord`](crate::records::GroupRecord).
+    /// Queue, length of the group's name (2 bytes), group: [`GroupRecord`](crate::queue::group::GroupRecord).
     Group = b'x',
     /// Queue, length of the group's name, group, position: the place of a message that is queued behind the group's
     /// head.
     GroupMember = b'j',
-    /// Queue, number: [`DelayedHeadRecord`](crate::records::DelayedHeadRecord).
+    /// Queue, number: [`DelayedHeadRecord`](crate::queue::group::DelayedHeadRecord).
     DelayedHead = b'z',
-    /// Number: [`GroupMoveRecord`](crate::records::GroupMoveRecord).
+    /// Number: [`GroupMoveRecord`](crate::queue::group_move::GroupMoveRecord).
     GroupMove = b'a',
-    /// Queue, dedup id: [`DedupRecord`](crate::records::DedupRecord).
+    /// Queue, dedup id: [`DedupRecord`](crate::queue::dedup::DedupRecord).
     DedupId = b'd',
-    /// Queue, sequence of the message's id: [`RetainedOutcomeRecord`](crate::records::RetainedOutcomeRecord).
+    /// Queue, sequence of the message's id: [`RetainedOutcomeRecord`](crate::queue::retained_outcomes::RetainedOutcomeRecord).
     RetainedOutcome = b'p',
     /// Bucket, 16 bytes: the outcome of a request without a session.
     RequestToken = b'u',
-    /// Share: [`TokenShareRecord`](crate::records::TokenShareRecord).
+    /// Share: [`TokenShareRecord`](crate::session::request_token::TokenShareRecord).
     RequestTokenShare = b'U',
     /// Namespace: [`NamespaceRecord`](crate::namespace::NamespaceRecord).
     Namespace = b'v',
-    /// Nothing follows: [`SharesRecord`](crate::records::SharesRecord).
+    /// Nothing follows: [`SharesRecord`](crate::session::SharesRecord).
     SessionShares = b'S',
     /// Share, last use, session: a session of that share. The order is that in which the sessions idle.
     IdleSession = b'I',
-    /// Namespace's length, namespace, name: [`TopicRecord`](crate::records::TopicRecord). Or a byte 0, topic:
-    /// [`TopicCounters`](crate::records::TopicCounters).
+    /// Namespace's length, namespace, name: [`TopicRecord`](crate::topic::TopicRecord). Or a byte 0, topic:
+    /// [`TopicCounters`](crate::topic::counters::TopicCounters).
     Topic = b'T',
-    /// Topic, event id: [`EventIdRecord`](crate::records::EventIdRecord).
+    /// Topic, event id: [`EventIdRecord`](crate::topic::event_id::EventIdRecord).
     EventId = b'D',
-    /// Body's id: [`ContentUsersRecord`](crate::records::ContentUsersRecord).
+    /// Body's id: [`ContentUsersRecord`](crate::topic::shared_content::ContentUsersRecord).
     ContentUsers = b'B',
     /// Log: [`LogRecord`](crate::topic::log::LogRecord). Or log, queue: [`CursorRecord`](crate::topic::cursor::CursorRecord).
     TopicLog = b'1',
@@ -134,7 +134,7 @@ pub(crate) enum Tag {
     SagaDefinition = b'A',
     /// Definition, version: a [`SagaDefinition`](crate::command::SagaDefinition).
     SagaVersion = b'V',
-    /// Saga: [`SagaRecord`](crate::records::SagaRecord).
+    /// Saga: [`SagaRecord`](crate::saga::instance::SagaRecord).
     Saga = b'G',
     /// Namespace's length, namespace, id's length, id, definition, whether it is a shadow: the saga's number.
     SagaId = b'J',
@@ -156,7 +156,7 @@ pub(crate) enum Tag {
     SagaTimer = b'Z',
     /// Namespace's length (2 bytes), namespace, queue's name: [`BindingRecord`](crate::saga::events::binding::BindingRecord).
     EventQueue = b'5',
-    /// Namespace's length, namespace, name: [`ScheduleRecord`](crate::records::ScheduleRecord).
+    /// Namespace's length, namespace, name: [`ScheduleRecord`](crate::schedule::record::ScheduleRecord).
     Schedule = b'C',
     /// Due time, namespace's length, namespace, name: a schedule that the leader must look at then.
     ScheduleDue = b'W',
@@ -164,9 +164,9 @@ pub(crate) enum Tag {
     Cause = b'N',
     /// Queue, number: a [`RedriveRecord`](crate::queue::redrive::RedriveRecord).
     Redrive = b'M',
-    /// Namespace's length, namespace, name: [`SingletonRecord`](crate::records::SingletonRecord).
+    /// Namespace's length, namespace, name: [`SingletonRecord`](crate::singleton::record::SingletonRecord).
     Singleton = b'X',
-    /// Namespace's length, namespace, name: [`DependencyRecord`](crate::records::DependencyRecord).
+    /// Namespace's length, namespace, name: [`DependencyRecord`](crate::dependency::record::DependencyRecord).
     Dependency = b'P',
     /// Dependency, queue: the queue names the dependency.
     Dependent = b'Q',

@@ -8,7 +8,8 @@
 //! - [`admission`] says what the leader may refuse before it proposes a command;
 //! - [`condition`] is the language in which a saga chooses its steps, and [`json`] the data that it reads;
 //! - [`first_release`] keeps the rules by which the entries of the first release are replayed;
-//! - [`ids`], [`names`] and [`limits`] are used everywhere.
+//! - [`ids`], [`names`] and [`limits`] are used everywhere. With `refs`, `effect`, `rejection` and `fault` they are the base, which
+//!   imports nothing else. The re-exports of [`command`] and [`reply`] are for other crates. `cargo xtask arrows` checks both.
 //!
 //! Pure: no IO, clock, randomness, threads, logging, floats or hash map iteration. The same view and entry give the
 //! same outcome on every replica.
@@ -40,7 +41,10 @@ mod cluster;
 pub mod command;
 pub mod condition;
 mod dependency;
+mod effect;
+mod empty;
 mod entry;
+mod failure;
 mod fault;
 pub mod first_release;
 pub mod ids;
@@ -55,6 +59,7 @@ pub mod planted;
 pub mod query;
 mod queue;
 mod records;
+mod refs;
 mod rejection;
 pub mod reply;
 mod saga;

@@ -1,15 +1,17 @@
 //! Namespaces: the default settings of their new queues, and whether an enqueue creates a queue.
 
-use crate::command::{QueueRef, QueueSettings};
+use crate::empty::Empty;
 use crate::fault::{Error, Fault};
 use crate::keys::{self, Builder, Key, Tag};
 use crate::limits;
 use crate::names::Namespace;
 use crate::query::NamespaceInfo;
 use crate::queue::settings;
+use crate::queue::settings::QueueSettings;
 use crate::records::decode;
+use crate::refs::QueueRef;
 use crate::rejection::{LimitReached, Rejection, invalid};
-use crate::reply::{Answered, Empty};
+use crate::reply::Answered;
 use crate::state::Txn;
 
 /// Sets the defaults for new queues of a namespace. Existing queues stay as they are.

@@ -13,38 +13,43 @@ pub use crate::query::message_info::{
     DeadLetter, DeadReason, Delivery, FailureClass, FailureInfo, LeaseInfo, MessageInfo, Page,
 };
 pub(crate) mod saga_figures;
-pub use crate::query::saga_figures::{SagaSpan, SagaSpanKind, SagaStatuses};
+pub use crate::effect::{SagaSpan, SagaSpanKind};
+pub use crate::query::saga_figures::SagaStatuses;
 pub(crate) mod size;
 
 use bytes::Bytes;
 
 pub use crate::audit::list::{AuditFilter, AuditPage};
 pub use crate::audit::record::AuditRecord;
-use crate::command::{
-    AddRaftGroup, Command, DependencyRef, Fence, Pause, QueueRef, QueueSettings, ScheduleRef, SingletonRef,
-    StartRedrive, StartReplay, TopicRef,
-};
+use crate::cluster::raft_groups::AddRaftGroup;
+use crate::command::Command;
 use crate::ids::{MessageId, QueueId};
 pub use crate::queue::cause::{CauseInfo, EXPIRED, LEASE_EXPIRED, NO_CODE, OTHER};
+use crate::queue::dedup::First;
 pub use crate::queue::limit::{DeliveryLimit, LimitKind, QueueLimits};
+use crate::queue::pause_and_close::Pause;
+use crate::queue::receive::Received;
 pub use crate::queue::redrive::RedriveState;
+use crate::queue::redrive::StartRedrive;
 pub use crate::queue::redrive::decision::Stayed;
 pub use crate::queue::redrive::info::{RedriveCount, RedriveInfo, RedrivePage};
-use crate::records::Header;
+use crate::queue::settings::QueueSettings;
+use crate::refs::{DependencyRef, QueueRef, SagaKey, SagaName, ScheduleRef, SingletonRef, TopicRef};
 use crate::rejection::Rejection;
-use crate::reply::{First, Received};
 pub use crate::saga::info::{
     SagaDefinitionInfo, SagaDelivery, SagaEvent, SagaEventKind, SagaFailure, SagaFilter, SagaInfo, SagaItem,
     SagaItemPage, SagaItems, SagaMessage, SagaOutput, SagaPage, SagaPastAttempts, SagaPhase, SagaStepAttempts,
     SagaStepInfo, SagaStepLease, SagaStepPreview, SagaStepRuns, SagaStepState, StallReason, StalledSaga, StalledSagas,
 };
-use crate::saga::{SagaKey, SagaName};
+use crate::singleton::fence::Fence;
+use crate::state::header::Header;
 use crate::time::{LeaseTime, Stamp, Timestamp, clock};
 pub use crate::topic::cursor::CursorState;
 pub use crate::topic::gap::{Gap, GapCause};
 pub use crate::topic::info::{CursorInfo, KeptEvents, SubscriptionInfo, TopicInfo, TopicStats};
 pub use crate::topic::read::{EventPage, EventRange, KeptEvent};
 pub use crate::topic::replay::ReplayCount;
+use crate::topic::replay::StartReplay;
 
 pub use crate::dependency::info::{BreakerInfo, BreakerState, DependencyInfo};
 pub use crate::schedule::info::{RunInfo, ScheduleInfo};

@@ -44,19 +44,9 @@ use crate::first_release::rules::{self as first_release, Rules};
 use crate::ids::QueueId;
 use crate::keys::{Builder, Key, Tag};
 use crate::names::{Namespace, QueueName};
+use crate::refs::QueueRef;
 use crate::rejection::{Rejection, invalid};
 use crate::state::Txn;
-
-/// A queue by name.
-#[derive(Clone, PartialEq, Eq, Hash, PartialOrd, Ord, prost::Message)]
-pub struct QueueRef {
-    /// The namespace.
-    #[prost(string, tag = "1")]
-    pub namespace: String,
-    /// The queue's name.
-    #[prost(string, tag = "2")]
-    pub name: String,
-}
 
 /// A queue was created or changed.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]

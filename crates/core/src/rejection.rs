@@ -1,8 +1,7 @@
 //! Rejections: answers that say why nothing happened. They are the same on every replica.
 
-use crate::command::{DependencyRef, QueueRef, ScheduleRef, SingletonRef, TopicRef};
-use crate::reply::Empty;
-use crate::saga::{SagaKey, SagaName};
+use crate::empty::Empty;
+use crate::refs::{DependencyRef, QueueRef, SagaKey, SagaName, ScheduleRef, SingletonRef, TopicRef};
 
 /// A rejection, as it is stored.
 #[derive(Clone, PartialEq, Eq, prost::Message)]

@@ -1,9 +1,11 @@
 //! The answers to commands, one variant each. An answer is defined beside the code that gives it. Replies are prost
 //! messages because the outcomes of requests are stored.
 
-pub use crate::apply::{BreakerChange, Effect, Outcome};
+pub use crate::apply::Outcome;
 pub use crate::cluster::Initialized;
 pub use crate::dependency::put::DependencyPut;
+pub use crate::effect::{BreakerChange, Effect};
+pub use crate::empty::Empty;
 pub use crate::fault::Fault;
 pub use crate::ids::PlaceRecord;
 pub use crate::queue::cancel::{CancelOutcome, CancelResult};
@@ -169,7 +171,3 @@ pub enum Answered {
     #[prost(message, tag = "90")]
     ChangeRecorded(Empty),
 }
-
-/// Nothing more to say.
-#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
-pub struct Empty {}

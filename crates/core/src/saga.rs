@@ -47,31 +47,3 @@ pub(crate) mod stalled;
 pub(crate) mod start;
 pub(crate) mod steps;
 pub(crate) mod timeline;
-
-/// A saga's identity.
-#[derive(Clone, PartialEq, Eq, Hash, PartialOrd, Ord, prost::Message)]
-pub struct SagaKey {
-    /// The namespace.
-    #[prost(string, tag = "1")]
-    pub namespace: String,
-    /// The name of its definition.
-    #[prost(string, tag = "2")]
-    pub definition: String,
-    /// The id that the caller gave it, such as an order number: 1 to 200 bytes.
-    #[prost(string, tag = "3")]
-    pub id: String,
-    /// Whether it is a shadow. A shadow has an identity of its own beside the saga with the same id.
-    #[prost(bool, tag = "4")]
-    pub shadow: bool,
-}
-
-/// A definition by name.
-#[derive(Clone, PartialEq, Eq, Hash, PartialOrd, Ord, prost::Message)]
-pub struct SagaName {
-    /// The namespace.
-    #[prost(string, tag = "1")]
-    pub namespace: String,
-    /// The definition's name.
-    #[prost(string, tag = "2")]
-    pub name: String,
-}

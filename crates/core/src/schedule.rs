@@ -17,20 +17,10 @@ pub(crate) mod trigger;
 
 use crate::fault::Error;
 use crate::names::{Namespace, ScheduleName};
+use crate::refs::ScheduleRef;
 use crate::rejection::{Rejection, invalid};
 use crate::schedule::record::Schedule;
 use crate::state::Txn;
-
-/// A schedule by name.
-#[derive(Clone, PartialEq, Eq, Hash, PartialOrd, Ord, prost::Message)]
-pub struct ScheduleRef {
-    /// The namespace.
-    #[prost(string, tag = "1")]
-    pub namespace: String,
-    /// The schedule's name.
-    #[prost(string, tag = "2")]
-    pub name: String,
-}
 
 /// Checks a schedule's name and its namespace's.
 pub(crate) fn check_name(schedule: Option<&ScheduleRef>) -> Result<&ScheduleRef, Rejection> {

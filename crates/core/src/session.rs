@@ -7,6 +7,7 @@ use std::hash::Hasher;
 
 use siphasher::sip::SipHasher13;
 
+use crate::empty::Empty;
 use crate::entry::RequestId;
 use crate::fault::{Error, Fault};
 use crate::first_release::leftovers;
@@ -14,7 +15,7 @@ use crate::first_release::rules::{self as first_release, Rules};
 use crate::keys::{self, Builder, Key, Tag};
 use crate::limits;
 use crate::rejection::{LimitReached, Rejection, invalid};
-use crate::reply::{Answered, Empty};
+use crate::reply::Answered;
 use crate::state::Txn;
 
 /// Opens a session, or renews one.
@@ -83,7 +84,7 @@ pub(crate) struct SharesRecord {
     pub idle_from: Vec<u64>,
 }
 
-/// Says which outcomes an [`OutcomesRecord`](crate::records::OutcomesRecord) holds.
+/// Says which outcomes an [`OutcomesRecord`](crate::session::outcomes::OutcomesRecord) holds.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub(crate) struct OutcomesRow {
     /// The entry's index.

@@ -13,18 +13,8 @@ pub(crate) mod renew;
 
 use crate::limits;
 use crate::names::{Namespace, SingletonName};
+use crate::refs::SingletonRef;
 use crate::rejection::{Rejection, invalid};
-
-/// A singleton by name.
-#[derive(Clone, PartialEq, Eq, Hash, PartialOrd, Ord, prost::Message)]
-pub struct SingletonRef {
-    /// The namespace.
-    #[prost(string, tag = "1")]
-    pub namespace: String,
-    /// The singleton's name.
-    #[prost(string, tag = "2")]
-    pub name: String,
-}
 
 /// Checks a singleton's name and its namespace's.
 pub(crate) fn check_name(singleton: Option<&SingletonRef>) -> Result<&SingletonRef, Rejection> {

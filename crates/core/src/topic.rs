@@ -26,22 +26,12 @@ pub(crate) mod waiting;
 use crate::fault::{Error, Fault};
 use crate::keys::{self, Builder, Key, Tag};
 use crate::names::{Namespace, TopicName};
-use crate::records::SubscriptionRecord;
+use crate::refs::TopicRef;
 use crate::rejection::{Rejection, invalid};
 use crate::state::Txn;
+use crate::topic::subscription::SubscriptionRecord;
 
-/// A topic by name.
-#[derive(Clone, PartialEq, Eq, Hash, PartialOrd, Ord, prost::Message)]
-pub struct TopicRef {
-    /// The namespace.
-    #[prost(string, tag = "1")]
-    pub namespace: String,
-    /// The topic's name.
-    #[prost(string, tag = "2")]
-    pub name: String,
-}
-
-/// A topic. What changes with each event is in its [`TopicCounters`](crate::records::TopicCounters).
+/// A topic. What changes with each event is in its [`TopicCounters`](crate::topic::counters::TopicCounters).
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub(crate) struct TopicRecord {
     /// Its id. A topic that is deleted and created again has a new one.

@@ -3,8 +3,10 @@
 //! - [`table`]: the rules for crates; [`graph`]: the dependencies, and which of them break a rule;
 //! - [`features`]: the rule that keeps cargo from compiling a crate twice;
 //! - [`places`]: the rules for code: where a library or the clock may be used;
-//! - [`circles`]: the rule for the folders of a crate: no import cycles.
+//! - [`circles`]: the rule for the folders of a crate: no import cycles;
+//! - [`base`]: the rules for the base modules of `core`.
 
+mod base;
 mod circles;
 mod features;
 mod graph;
@@ -38,5 +40,6 @@ pub(crate) fn check(workspace: &Workspace) -> Result<(), String> {
     breaches.extend(features::breaches(workspace)?);
     breaches.extend(places::breaches(&tree));
     breaches.extend(circles::breaches(&tree));
+    breaches.extend(base::breaches(&tree));
     if breaches.is_empty() { Ok(()) } else { Err(breaches.join("\n")) }
 }

@@ -2,13 +2,21 @@
 //! whole, part by part.
 
 use super::*;
-use crate::command::{
-    Ack, CloseQueue, Content, CreateQueue, InitCluster, QueueSettings, Receive, Reschedule, SagaChange, Settle, Shed,
-    ShedRule, Target, Verdict,
-};
+use crate::cluster::InitCluster;
 use crate::ids::QueueId;
 use crate::query::Stats;
-use crate::reply::{Answered, Committed, EnqueueOutcome};
+use crate::queue::cancel::Target;
+use crate::queue::commit::Committed;
+use crate::queue::create::CreateQueue;
+use crate::queue::enqueue::EnqueueOutcome;
+use crate::queue::message::Content;
+use crate::queue::pause_and_close::CloseQueue;
+use crate::queue::receive::Receive;
+use crate::queue::reschedule::Reschedule;
+use crate::queue::settings::{QueueSettings, Shed, ShedRule};
+use crate::queue::settle::{Ack, Settle, Verdict};
+use crate::reply::Answered;
+use crate::saga::change::SagaChange;
 use crate::time::Timestamp;
 use crate::{Answer, Entry, LogPosition, MemView, Outcome, Query, answer, apply};
 

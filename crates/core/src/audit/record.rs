@@ -5,7 +5,10 @@ use crate::command::Command;
 use crate::fault::{Error, Fault};
 use crate::keys::{self, Builder, Key, Tag};
 use crate::limits;
-use crate::reply::{Answered, SagaCancelled, SagaOutcome, StepCompleted};
+use crate::reply::Answered;
+use crate::saga::cancel::SagaCancelled;
+use crate::saga::change::SagaOutcome;
+use crate::saga::complete::StepCompleted;
 use crate::state::Txn;
 
 /// A change by an operator, as the audit log keeps it.

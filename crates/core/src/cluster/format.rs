@@ -1,9 +1,10 @@
 //! `UseFormat`: from one entry on, all replicas do what only newer versions can. Before that entry, a new version changes
 //! the state as the older ones do: all replicas must agree on it, also while their programs are replaced one by one.
 
+use crate::empty::Empty;
 use crate::entry::{AUDIT_FORMAT, ENTRY_FORMATS, PROTECT_FORMAT, RETURN_FORMAT, TIMERS_FORMAT};
 use crate::fault::{Error, Fault};
-use crate::reply::{Answered, Empty};
+use crate::reply::Answered;
 
 /// Lets the state use a newer format. It is proposed only when all members of the cluster can read that format.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]

@@ -1,13 +1,16 @@
 //! Which Raft groups a cluster has, and which of them serves a command or a query (ADR 0038). A namespace says its group
 //! in its name, and the id of a queue in its number. So no node can have an outdated table.
 
-use crate::command::{Command, Commit, Target};
+use crate::command::Command;
+use crate::empty::Empty;
 use crate::fault::Error;
 use crate::ids::{GroupId, LeaseToken, QueueId};
 use crate::limits;
 use crate::query::Query;
+use crate::queue::cancel::Target;
+use crate::queue::commit::Commit;
 use crate::rejection::{Rejection, invalid};
-use crate::reply::{Answered, Empty};
+use crate::reply::Answered;
 use crate::state::Txn;
 
 /// Adds a Raft group. The first group keeps this record, and each node starts the new group when it has applied it.

@@ -7,7 +7,9 @@ use prost::Message;
 
 use crate::fault::Fault;
 use crate::ids::QueueId;
-use crate::records::{Header, QueueRecord, decode};
+use crate::queue::counters::QueueRecord;
+use crate::records::decode;
+use crate::state::header::Header;
 use crate::state::view::View;
 use crate::state::writes::{Write, WriteSet};
 use crate::{keys, limits};

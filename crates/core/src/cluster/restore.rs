@@ -9,18 +9,27 @@ use prost::Message;
 
 use crate::cluster::secret::Secret;
 use crate::cluster::secret_key;
-use crate::command::{
-    Command, Commit, Expire, ExpiredLease, Pause, PauseQueue, PauseSchedule, Release, ReleaseSingleton, Request,
-    ScheduleRef, Settle, SingletonRef, Verdict,
-};
-use crate::entry::RETURN_FORMAT;
+use crate::command::Command;
+use crate::entry::{RETURN_FORMAT, Request};
 use crate::fault::{Fault, broken};
 use crate::ids::QueueId;
 use crate::keys::{self, Tag};
 use crate::limits;
+use crate::queue::commit::Commit;
 use crate::queue::freeze::FreezeRecord;
 use crate::queue::lease;
-use crate::records::{ConfigRecord, Header, LeaseRecord, ScheduleRecord, SingletonRecord, decode};
+use crate::queue::lease::LeaseRecord;
+use crate::queue::lease_expiry::{Expire, ExpiredLease};
+use crate::queue::pause_and_close::{Pause, PauseQueue};
+use crate::queue::settings::ConfigRecord;
+use crate::queue::settle::{Release, Settle, Verdict};
+use crate::records::decode;
+use crate::refs::{ScheduleRef, SingletonRef};
+use crate::schedule::pause::PauseSchedule;
+use crate::schedule::record::ScheduleRecord;
+use crate::singleton::record::SingletonRecord;
+use crate::singleton::release::ReleaseSingleton;
+use crate::state::header::Header;
 use crate::state::view::View;
 use crate::state::writes::{Write, WriteSet};
 

@@ -1,12 +1,13 @@
 //! Which queues name a dependency, and how many leases they have. These are the slots that its `max_leased` counts.
 
-use crate::apply::Effect;
-use crate::command::{DependencyRef, QueueSettings};
+use crate::effect::Effect;
 use crate::fault::{Error, Fault, broken};
 use crate::ids::QueueId;
 use crate::keys::{self, Builder, Key, Tag};
 use crate::limits;
 use crate::planted::{Bug, is_planted};
+use crate::queue::settings::QueueSettings;
+use crate::refs::DependencyRef;
 use crate::rejection::Rejection;
 use crate::state::Txn;
 

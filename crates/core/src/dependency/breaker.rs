@@ -1,7 +1,8 @@
 //! The breaker of a dependency: it stops delivery while the dependency is down, and lets a few messages find out when it is
 //! back. The rules are in docs/reference/dependency-rules.md.
 
-use crate::command::{DependencySettings, Failure};
+use crate::dependency::settings::DependencySettings;
+use crate::failure::Failure;
 use crate::limits;
 use crate::planted::{Bug, is_planted};
 use crate::query::BreakerState;

@@ -1,10 +1,11 @@
 //! What the end of a lease tells the dependencies of its queue.
 
-use crate::apply::{BreakerChange, Effect};
-use crate::command::{Failure, Unavailable, Verdict};
 use crate::dependency::breaker::{Moment, Said};
+use crate::effect::{BreakerChange, Effect};
+use crate::failure::Failure;
 use crate::fault::Fault;
 use crate::queue::lease::LeasedMessage;
+use crate::queue::settle::{Unavailable, Verdict};
 use crate::state::Txn;
 
 /// How a lease has ended.

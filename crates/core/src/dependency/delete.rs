@@ -1,10 +1,11 @@
 //! `DeleteDependency`.
 
-use crate::command::DependencyRef;
 use crate::dependency::existing;
+use crate::empty::Empty;
 use crate::fault::Error;
+use crate::refs::DependencyRef;
 use crate::rejection::{DependencyInUse, Rejection};
-use crate::reply::{Answered, Empty};
+use crate::reply::Answered;
 use crate::state::Txn;
 
 /// Deletes a dependency that no queue names. While queues name it, it is refused: they might be too many for one entry, and

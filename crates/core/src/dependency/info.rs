@@ -1,11 +1,14 @@
 //! Dependencies as a query shows them.
 
-use crate::command::{ByHand, DependencyRef, DependencySettings, Failure};
 use crate::dependency::bind;
+use crate::dependency::breaker::{BreakerRecord, ByHand};
+use crate::dependency::record::DependencyRecord;
+use crate::dependency::settings::DependencySettings;
+use crate::failure::Failure;
 use crate::fault::{Fault, broken};
 use crate::keys;
 use crate::limits;
-use crate::records::{BreakerRecord, DependencyRecord};
+use crate::refs::DependencyRef;
 use crate::state::Txn;
 use crate::time::Timestamp;
 

@@ -1,13 +1,14 @@
 //! `SetBreaker`: a person opens or closes the breaker of a dependency.
 
-use crate::apply::Effect;
-use crate::command::{ByHand, DependencyRef};
-use crate::dependency::breaker::Moment;
+use crate::dependency::breaker::{ByHand, Moment};
 use crate::dependency::existing;
+use crate::effect::Effect;
+use crate::empty::Empty;
 use crate::fault::Error;
 use crate::limits;
+use crate::refs::DependencyRef;
 use crate::rejection::invalid;
-use crate::reply::{Answered, Empty};
+use crate::reply::Answered;
 use crate::state::Txn;
 
 /// Opens a breaker until a person closes it, or closes it at once. What was known of earlier outcomes is forgotten.

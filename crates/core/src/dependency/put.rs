@@ -1,11 +1,12 @@
 //! `PutDependency`: creates a dependency, or changes its settings.
 
-use crate::apply::Effect;
-use crate::command::{DependencyRef, DependencySettings};
+use crate::dependency::record::DependencyRecord;
+use crate::dependency::settings::DependencySettings;
 use crate::dependency::{check_name, settings};
+use crate::effect::Effect;
 use crate::fault::Error;
 use crate::limits;
-use crate::records::DependencyRecord;
+use crate::refs::DependencyRef;
 use crate::rejection::{LimitReached, Rejection};
 use crate::reply::Answered;
 use crate::state::Txn;

@@ -1,8 +1,10 @@
 //! The record of a dependency.
 
-use crate::command::{DependencyRef, DependencySettings};
+use crate::dependency::breaker::BreakerRecord;
+use crate::dependency::settings::DependencySettings;
 use crate::keys::{Builder, Key, Tag};
-use crate::records::{BreakerRecord, CreditRecord};
+use crate::queue::credit::CreditRecord;
+use crate::refs::DependencyRef;
 
 /// A dependency. An entry that changes it writes it once.
 #[derive(Clone, PartialEq, Eq, prost::Message)]

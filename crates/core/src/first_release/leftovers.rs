@@ -5,8 +5,10 @@
 
 use crate::entry::TIMERS_FORMAT;
 use crate::first_release::rules::Rules;
-use crate::records::{Header, MessageRecord, SessionRecord};
+use crate::queue::message::MessageRecord;
+use crate::session::SessionRecord;
 use crate::state::Txn;
+use crate::state::header::Header;
 
 fn is_looked_after(header: &Header) -> bool {
     header.entry_format() > TIMERS_FORMAT

@@ -6,8 +6,9 @@
 
 use bytes::Bytes;
 
-use crate::command::{Command, OpenSession};
+use crate::command::Command;
 use crate::entry::{ENTRY_FORMATS, Entry, QUEUE_FORMAT, Request};
+use crate::session::OpenSession;
 
 /// What a marked entry has in place of format 1. Releases without the old rules refuse it as too new. It takes one byte, as
 /// 1 does, so the sizes that a log has noted stay true.
@@ -45,8 +46,11 @@ pub fn marked(entry: Bytes) -> Bytes {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::command::{CloseSession, RequestId, Tick, UseFormat};
+    use crate::cluster::format::UseFormat;
+    use crate::entry::RequestId;
+    use crate::session::CloseSession;
     use crate::time::Timestamp;
+    use crate::time::tick::Tick;
 
     fn entry(request: Request) -> Bytes {
         Entry::new(Timestamp(7), vec![Request::anonymous(Command::Tick(Tick {})), request]).to_bytes()

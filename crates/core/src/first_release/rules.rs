@@ -7,18 +7,24 @@
 use prost::Message as _;
 
 use crate::cluster::secret::Secret;
-use crate::command::{Command, Enqueue, OpenSession, QueueRef, QueueSettings, RequestId, SetNamespace};
-use crate::entry::{Entry, QUEUE_FORMAT};
+use crate::command::Command;
+use crate::entry::{Entry, QUEUE_FORMAT, RequestId};
 use crate::fault::{Error, Fault};
 use crate::first_release::mark::MARKED_FORMAT;
 use crate::ids::{GroupId, IdError, LeaseToken, Place};
 use crate::names::QueueName;
+use crate::namespace::SetNamespace;
+use crate::queue::enqueue::{Enqueue, EnqueueOutcome};
+use crate::queue::settings::QueueSettings;
 use crate::queue::{enqueue, settings};
-use crate::records::{Header, OutcomeRecord, SessionRecord, TokenBucket};
+use crate::refs::QueueRef;
 use crate::rejection::{LimitReached, Rejection, invalid};
-use crate::reply::{Answered, EnqueueOutcome, Reply, SessionOpened};
-use crate::session::outcomes;
+use crate::reply::{Answered, Reply};
+use crate::session::outcomes::OutcomeRecord;
+use crate::session::request_token::TokenBucket;
+use crate::session::{OpenSession, SessionOpened, SessionRecord, outcomes};
 use crate::state::Txn;
+use crate::state::header::Header;
 use crate::{apply, keys, limits};
 
 /// The bytes that a receive hands out unless it says otherwise. Only the sizes of messages count, not their encoding.

@@ -6,8 +6,9 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 
 use super::{number, read};
-use crate::command::{QueueRef, SagaDefinition};
 use crate::keys;
+use crate::refs::QueueRef;
+use crate::saga::definition::SagaDefinition;
 use crate::saga::definitions::DefinitionRecord;
 use crate::saga::events::binding::{BindingRecord, binding_key};
 

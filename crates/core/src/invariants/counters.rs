@@ -1,7 +1,7 @@
 //! A queue's counters agree with its records.
 
 use super::Image;
-use crate::records::LaneRecord;
+use crate::queue::lanes::LaneRecord;
 
 pub(super) fn check(image: &Image) -> Result<(), String> {
     for (id, q) in &image.queues {

@@ -3,7 +3,7 @@
 
 use super::Image;
 use crate::queue::dedup::Ended;
-use crate::records::MessageRecord;
+use crate::queue::message::MessageRecord;
 
 pub(super) fn check(image: &Image) -> Result<(), String> {
     for ((queue, id), record) in &image.dedups {

@@ -4,8 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::Image;
-use crate::command::DependencyRef;
 use crate::limits;
+use crate::refs::DependencyRef;
 
 pub(super) fn check(image: &Image) -> Result<(), String> {
     let mut named: BTreeMap<DependencyRef, (u64, u64)> = BTreeMap::new();

@@ -5,8 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::Image;
 use crate::first_release::leftovers;
-use crate::queue::message::position;
-use crate::records::MessageRecord;
+use crate::queue::message::{MessageRecord, position};
 
 pub(super) fn check(image: &Image) -> Result<(), String> {
     let mut behind: BTreeSet<(u64, String, u64, u64)> = BTreeSet::new();

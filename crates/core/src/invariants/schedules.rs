@@ -4,9 +4,9 @@
 use std::collections::BTreeSet;
 
 use super::Image;
-use crate::command::ScheduleRef;
 use crate::limits;
 use crate::query::RunOutcome;
+use crate::refs::ScheduleRef;
 
 pub(super) fn check(image: &Image) -> Result<(), String> {
     let due = image.schedules.iter().filter_map(|(name, record)| Some((record.due_ms()?, name.clone())));

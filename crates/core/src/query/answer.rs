@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use prost::Message;
 
-use crate::command::{Command, Content, QueueRef};
+use crate::command::Command;
 use crate::fault::{Error, Fault, broken};
 use crate::ids::{MessageId, Place, PlaceRecord, QueueId};
 use crate::keys::{self, Tag};
@@ -11,16 +11,21 @@ use crate::query::{
     Answer, Clock, DeadLetter, DeadReason, Delivery, FailureClass, FailureInfo, Filter, FirstMessage, LeaseInfo,
     MessageInfo, MessageState, Page, Query, QueueInfo, RetainedOutcome, Stats, census, find, held_by, size,
 };
-use crate::queue::lanes::LaneKind;
-use crate::queue::message::StoredMessage;
+use crate::queue::counters::QueueRecord;
+use crate::queue::dead_letter::DeadLetterRecord;
+use crate::queue::dedup::DedupRecord;
+use crate::queue::group::DelayedHeadRecord;
+use crate::queue::lanes::{LaneKind, ReturnRecord};
+use crate::queue::lease::LeaseRecord;
+use crate::queue::message::{Content, MessageRecord, StateRecord, StoredMessage};
+use crate::queue::receive::Received;
 use crate::queue::report::{self, Report};
+use crate::queue::retained_outcomes::RetainedOutcomeRecord;
+use crate::queue::retry::FailureRecord;
 use crate::queue::{cause, dedup, lanes, lease, limit, message, rate, redrive};
-use crate::records::{
-    DeadLetterRecord, DedupRecord, DelayedHeadRecord, FailureRecord, LeaseRecord, MessageRecord, QueueRecord,
-    RetainedOutcomeRecord, ReturnRecord, StateRecord, decode,
-};
+use crate::records::decode;
+use crate::refs::QueueRef;
 use crate::rejection::Rejection;
-use crate::reply::Received;
 use crate::saga::{self, show, stalled};
 use crate::session::{outcomes, request_token};
 use crate::singleton::fence;

@@ -3,10 +3,10 @@
 
 use std::collections::BTreeSet;
 
-use crate::command::{DependencyRef, ScheduleRef, SingletonRef};
 use crate::fault::{Fault, broken};
 use crate::keys::{self, Key, Tag};
 use crate::namespace;
+use crate::refs::{DependencyRef, ScheduleRef, SingletonRef};
 use crate::state::Txn;
 
 /// The most records that are read at one time. That of a schedule may have 64 KiB.
@@ -174,12 +174,15 @@ fn count_keys(txn: &Txn<'_>, mut from: Key, to: &Key, mut count: u64, most: u64)
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::command::{CreateQueue, CreateTopic, QueueRef, SetNamespace, TopicRef};
+    use crate::namespace::SetNamespace;
+    use crate::queue::create::CreateQueue;
+    use crate::refs::{QueueRef, TopicRef};
+    use crate::topic::create::CreateTopic;
     use crate::{Answer, Command, Entry, LogPosition, MemView, Query, Request, Timestamp, answer, apply};
 
     fn state(commands: Vec<Command>) -> MemView {
         let mut view = MemView::new();
-        let init = Command::InitCluster(crate::command::InitCluster { secret: vec![7; 32].into() });
+        let init = Command::InitCluster(crate::cluster::InitCluster { secret: vec![7; 32].into() });
         for (index, command) in (1..).zip(std::iter::once(init).chain(commands)) {
             let entry = Entry::new(Timestamp(1_000), vec![Request::anonymous(command)]);
             let outcome = apply(&view, LogPosition { term: 1, index }, &entry).expect("no fault");

@@ -5,7 +5,7 @@
 use bytes::Bytes;
 use prost::Message;
 
-use crate::command::QueueRef;
+use crate::empty::Empty;
 use crate::fault::Fault;
 use crate::ids::{MessageId, Place, PlaceRecord, QueueId};
 use crate::keys;
@@ -13,10 +13,11 @@ use crate::limits;
 use crate::query::answer::{dead_letter_info, id_of, outcome};
 use crate::query::held_by::held_by;
 use crate::query::{DeadLetter, HeldBy, MessageState, SagaFilter, SagaInfo};
-use crate::queue::message::{self, StoredMessage};
+use crate::queue::dedup::First;
+use crate::queue::message::{self, MessageRecord, StateRecord, StoredMessage};
 use crate::queue::{dedup, freeze, group};
-use crate::records::{MessageRecord, StateRecord, decode};
-use crate::reply::{Empty, First};
+use crate::records::decode;
+use crate::refs::QueueRef;
 use crate::saga::listing;
 use crate::state::Txn;
 use crate::time::Timestamp;

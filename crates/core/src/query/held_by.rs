@@ -1,12 +1,12 @@
 //! Why no worker gets a message. It is worked out for each query, and never stored.
 
-use crate::command::Pause;
 use crate::fault::Fault;
 use crate::ids::MessageId;
 use crate::keys;
 use crate::query::answer::id_of;
 use crate::query::{DeliveryLimit, LimitKind, MessageState};
 use crate::queue::message::{self, StoredMessage};
+use crate::queue::pause_and_close::Pause;
 use crate::queue::{group, limit};
 use crate::state::Txn;
 

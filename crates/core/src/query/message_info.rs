@@ -2,9 +2,12 @@
 
 use bytes::Bytes;
 
-use crate::command::{Content, QueueRef, Report, RetryPolicy};
 use crate::ids::{MessageId, Place, QueueId};
 use crate::query::{HeldBy, MessageState, SagaDelivery, SagaMessage};
+use crate::queue::message::Content;
+use crate::queue::report::Report;
+use crate::queue::retry::RetryPolicy;
+use crate::refs::QueueRef;
 use crate::time::{LeaseTime, Timestamp};
 
 /// A page of messages.

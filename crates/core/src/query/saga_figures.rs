@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 
 use crate::fault::Fault;
 use crate::query::SagaPhase;
+use crate::refs::SagaKey;
+use crate::saga::definitions;
 use crate::saga::instance::Instance;
-use crate::saga::{SagaKey, SagaName, definitions};
 use crate::state::Txn;
 use crate::time::Timestamp;
 use crate::{keys, limits};
@@ -30,28 +31,6 @@ impl SagaStatuses {
         let sagas = self.sagas.entry(status).or_default();
         *sagas = sagas.saturating_add(more);
     }
-}
-
-/// A span in the lives of the sagas of a definition.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub struct SagaSpan {
-    /// The definition.
-    pub saga: SagaName,
-    /// The span.
-    pub kind: SagaSpanKind,
-}
-
-/// From where to where a saga is timed.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub enum SagaSpanKind {
-    /// From its start until it has passed its pivot.
-    Pivot,
-    /// From its start until it is completed.
-    Completed,
-    /// From its start until it is compensated.
-    Compensated,
-    /// From the beginning of this step until it is done.
-    Step(String),
 }
 
 impl SagaKey {

@@ -3,10 +3,10 @@
 
 use prost::Message;
 
-use crate::command::QueueRef;
 use crate::limits;
 use crate::query::MessageInfo;
-use crate::records::MessageRecord;
+use crate::queue::message::MessageRecord;
+use crate::refs::QueueRef;
 
 /// An answer without its messages.
 pub(crate) const ENVELOPE: u64 = 128;

@@ -1,11 +1,13 @@
 //! The bounds of a queue. They refuse producers only (docs/semantics.md "Bounds").
 
-use crate::command::Enqueue;
 use crate::limits;
 use crate::planted::{Bug, is_planted};
+use crate::queue::counters::QueueRecord;
+use crate::queue::enqueue::Enqueue;
 use crate::queue::rate::{self, Delivering};
-use crate::records::{ConfigRecord, Header, QueueRecord};
+use crate::queue::settings::ConfigRecord;
 use crate::rejection::Full;
+use crate::state::header::Header;
 
 /// A message that a producer wants to enqueue.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

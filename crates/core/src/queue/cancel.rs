@@ -1,6 +1,6 @@
 //! The cancels of a commit: a message is deleted before a receiver gets it.
 
-use crate::command::QueueRef;
+use crate::empty::Empty;
 use crate::fault::Error;
 use crate::first_release::rules::{self as first_release, Rules};
 use crate::ids::{PlaceRecord, QueueId};
@@ -9,8 +9,8 @@ use crate::query::MessageState;
 use crate::queue::message::StoredMessage;
 use crate::queue::transition::Cause;
 use crate::queue::{dedup, find, finish, message};
+use crate::refs::QueueRef;
 use crate::rejection::{LeaseLost, Rejection, RejectionRecord, invalid};
-use crate::reply::Empty;
 use crate::state::Txn;
 use crate::{keys, saga};
 

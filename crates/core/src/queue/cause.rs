@@ -1,13 +1,15 @@
 //! Why the messages of a dead-letter queue are there: it counts them by the code of their last failure.
 
-use crate::command::QueueRef;
 use crate::fault::Fault;
 use crate::ids::{MessageId, Place, PlaceRecord, QueueId};
 use crate::keys::{self, Builder, Key, Tag};
 use crate::limits;
 use crate::planted::{Bug, is_planted};
 use crate::query::{DeadReason, FailureClass};
-use crate::records::{DeadLetterRecord, FailureRecord, decode};
+use crate::queue::dead_letter::DeadLetterRecord;
+use crate::queue::retry::FailureRecord;
+use crate::records::decode;
+use crate::refs::QueueRef;
 use crate::state::Txn;
 use crate::time::Timestamp;
 

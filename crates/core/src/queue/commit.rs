@@ -1,21 +1,26 @@
 //! `Commit`: enqueues, settlements, cancels, reschedules and events in one request.
 
-use crate::command::{Enqueue, Fence, Publish, QueueRef, Reschedule, SagaChange, SagaVerb, Settle, Target, Verdict};
+use crate::empty::Empty;
 use crate::fault::Error;
 use crate::first_release::rules::Rules;
 use crate::ids::{LeaseToken, QueueId};
 use crate::limits;
 use crate::planted::{Bug, is_planted};
+use crate::queue::cancel::{CancelOutcome, CancelResult, Target};
+use crate::queue::enqueue::{Enqueue, EnqueueOutcome, EnqueueResult};
+use crate::queue::reschedule::{Reschedule, RescheduleOutcome, RescheduleResult};
+use crate::queue::settle::{Settle, SettleOutcome, SettleResult, Verdict};
 use crate::queue::{cancel, enqueue, reschedule, settle};
+use crate::refs::QueueRef;
 use crate::rejection::{Part, Rejection, RejectionRecord, invalid};
-use crate::reply::{
-    Answered, CancelOutcome, CancelResult, Empty, EnqueueOutcome, EnqueueResult, PublishOutcome, PublishResult,
-    RescheduleOutcome, RescheduleResult, SagaOutcome, SagaResult, SettleOutcome, SettleResult,
-};
+use crate::reply::Answered;
 use crate::saga::change;
+use crate::saga::change::{SagaChange, SagaOutcome, SagaResult, SagaVerb};
 use crate::schedule::target;
+use crate::singleton::fence::Fence;
 use crate::state::Txn;
 use crate::topic::publish;
+use crate::topic::publish::{Publish, PublishOutcome, PublishResult};
 
 /// Changes of data, carried out kind by kind: sagas, settlements, cancels, reschedules, events, enqueues. Sagas come first,
 /// so one commit can complete a later step by hand and ack the current one: no message is sent for the later step. An

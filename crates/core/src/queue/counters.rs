@@ -2,7 +2,9 @@
 
 use crate::ids::QueueId;
 use crate::keys::{Builder, Key, Tag};
-use crate::records::{CreditRecord, LaneRecord, RateRecord};
+use crate::queue::credit::CreditRecord;
+use crate::queue::lanes::LaneRecord;
+use crate::queue::rate::RateRecord;
 use crate::topic::waiting::WaitingCursor;
 
 /// A queue's counters. An entry that touches the queue writes them once.

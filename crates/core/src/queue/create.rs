@@ -1,14 +1,15 @@
 //! `CreateQueue`, and the queues that a first enqueue, a subscription or a dead letter creates.
 
-use crate::command::{QueueRef, QueueSettings};
 use crate::dependency::bind;
 use crate::fault::Error;
 use crate::first_release::rules::{self as first_release, Rules};
 use crate::ids::{GroupId, QueueId};
 use crate::queue::bounds::{self, IncomingMessage};
+use crate::queue::counters::QueueRecord;
 use crate::queue::rate::Delivering;
+use crate::queue::settings::{ConfigRecord, QueueSettings};
 use crate::queue::{QueueChanged, check_name, settings};
-use crate::records::{ConfigRecord, QueueRecord};
+use crate::refs::QueueRef;
 use crate::rejection::{LimitReached, Rejection};
 use crate::reply::Answered;
 use crate::state::Txn;

@@ -3,18 +3,18 @@
 
 use bytes::Bytes;
 
-use crate::command::QueueRef;
 use crate::fault::Fault;
 use crate::first_release::rules::Rules;
 use crate::ids::{Place, QueueId};
 use crate::query::DeadReason;
 use crate::queue::group::Departure;
-use crate::queue::message::StoredMessage;
+use crate::queue::message::{MessageRecord, StateRecord, StoredMessage};
 use crate::queue::report::{self, ReportRecord};
+use crate::queue::settle::{DeadLettered, SettleOutcome};
 use crate::queue::transition::{Cause, apply_transition};
 use crate::queue::{bounds, cause, create, enqueue, finish, index, redrive};
-use crate::records::{MessageRecord, StateRecord, decode};
-use crate::reply::{DeadLettered, SettleOutcome};
+use crate::records::decode;
+use crate::refs::QueueRef;
 use crate::state::Txn;
 use crate::{keys, limits};
 

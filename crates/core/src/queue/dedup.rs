@@ -4,6 +4,7 @@
 
 use std::collections::BTreeSet;
 
+use crate::empty::Empty;
 use crate::fault::Fault;
 use crate::first_release::rules::Rules;
 use crate::ids::{Place, PlaceRecord, QueueId};
@@ -12,7 +13,6 @@ use crate::planted::{Bug, is_planted};
 use crate::query::{DeadReason, MessageState};
 use crate::queue::message::StoredMessage;
 use crate::queue::{index, message};
-use crate::reply::Empty;
 use crate::state::Txn;
 use crate::time::timer::Timer;
 

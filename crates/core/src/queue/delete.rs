@@ -1,10 +1,10 @@
 //! `DeleteQueue`: the name is free at once, and the leases are void. Later ticks delete the keys.
 
-use crate::command::QueueRef;
 use crate::dependency::bind;
 use crate::fault::Error;
+use crate::queue::sweep::SweepRecord;
 use crate::queue::{Removed, find, freeze, index, sweep};
-use crate::records::SweepRecord;
+use crate::refs::QueueRef;
 use crate::reply::Answered;
 use crate::state::Txn;
 use crate::time::timer::Timer;

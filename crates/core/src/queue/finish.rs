@@ -1,15 +1,14 @@
 //! The end of a message in its queue, and what follows from it for its dedup id, its group and its schedule.
 
-use crate::apply::Effect;
+use crate::effect::Effect;
 use crate::fault::Fault;
 use crate::ids::Place;
 use crate::keys;
 use crate::queue::dedup::Ended;
 use crate::queue::group::Departure;
-use crate::queue::message::{self, StoredMessage};
+use crate::queue::message::{self, MessageRecord, StateRecord, StoredMessage};
 use crate::queue::transition::{Cause, apply_transition};
 use crate::queue::{cause, dedup, group, index};
-use crate::records::{MessageRecord, StateRecord};
 use crate::saga::message_events;
 use crate::schedule::run;
 use crate::state::Txn;

@@ -6,16 +6,16 @@
 
 use bytes::Bytes;
 
-use crate::apply::Effect;
-use crate::command::QueueRef;
+use crate::effect::Effect;
 use crate::fault::Fault;
 use crate::ids::QueueId;
 use crate::keys;
 use crate::queue::message;
 use crate::queue::redrive::RedriveRecord;
-use crate::records::Header;
+use crate::refs::QueueRef;
 use crate::saga::instance::Instance;
 use crate::state::Txn;
+use crate::state::header::Header;
 use crate::time::tick::TimerKind;
 use crate::time::timer::Timer;
 

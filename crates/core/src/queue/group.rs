@@ -1,16 +1,19 @@
 //! Groups: the messages of one group are received in order. Its first unfinished message is the head, which alone can
 //! be received; the others are queued behind it (docs/semantics.md "Groups").
 
-use crate::apply::Effect;
-use crate::command::OnGroupFailure;
+use crate::effect::Effect;
 use crate::fault::Fault;
 use crate::ids::{Place, PlaceRecord, QueueId};
 use crate::keys::{self, Builder, Key, Tag};
 use crate::planted::{Bug, is_planted};
 use crate::query::MessageState;
+use crate::queue::dead_letter::DeadLetterRecord;
+use crate::queue::group_move::GroupMoveRecord;
+use crate::queue::message::{MessageRecord, StateRecord};
+use crate::queue::settings::OnGroupFailure;
 use crate::queue::transition::{Cause, apply_transition};
 use crate::queue::{index, message};
-use crate::records::{DeadLetterRecord, GroupMoveRecord, MessageRecord, StateRecord, decode};
+use crate::records::decode;
 use crate::saga::events::binding;
 use crate::state::Txn;
 

@@ -10,10 +10,11 @@ use crate::limits;
 use crate::queue::group::{advance, next_member, stored};
 use crate::queue::message::StoredMessage;
 use crate::queue::{dead_letter, message};
-use crate::records::{Header, decode};
+use crate::records::decode;
 use crate::state::Txn;
+use crate::state::header::Header;
 
-/// A group whose messages follow its head. The [`GroupRecord`](crate::records::GroupRecord) says how far they are.
+/// A group whose messages follow its head. The [`GroupRecord`](crate::queue::group::GroupRecord) says how far they are.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub(crate) struct GroupMoveRecord {
     /// The queue's id.

@@ -1,15 +1,15 @@
 //! Held messages: their dependency is unavailable, which is no fault of theirs. No attempt is counted.
 
-use crate::command::Failure;
 use crate::dependency::breaker_signals::Breakers;
+use crate::failure::Failure;
 use crate::fault::Fault;
 use crate::limits;
 use crate::query::{DeadReason, FailureClass};
 use crate::queue::lease::LeasedMessage;
+use crate::queue::message::{MessageRecord, StateRecord};
 use crate::queue::retry::{self, FailedAttempt};
 use crate::queue::settle;
-use crate::records::{MessageRecord, StateRecord};
-use crate::reply::SettleOutcome;
+use crate::queue::settle::SettleOutcome;
 use crate::state::Txn;
 
 /// How often a message was held since its last other outcome.

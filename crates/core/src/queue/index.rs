@@ -1,12 +1,13 @@
 //! The only place that writes or deletes a key of a lane, a group's queue, a timer or a place.
 
-use crate::apply::Effect;
+use crate::effect::Effect;
 use crate::fault::Fault;
 use crate::ids::{Place, PlaceRecord, QueueId, Space};
 use crate::query::MessageState;
-use crate::queue::lanes::LaneKind;
-use crate::queue::message::StoredMessage;
-use crate::records::{DelayedHeadRecord, LeaseRecord, MessageRecord, ReturnRecord, StateRecord};
+use crate::queue::group::DelayedHeadRecord;
+use crate::queue::lanes::{LaneKind, ReturnRecord};
+use crate::queue::lease::LeaseRecord;
+use crate::queue::message::{MessageRecord, StateRecord, StoredMessage};
 use crate::state::Txn;
 use crate::time::timer::Timer;
 use crate::{keys, limits};

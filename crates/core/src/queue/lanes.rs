@@ -5,8 +5,10 @@ use crate::ids::{Place, PlaceRecord, QueueId, Space};
 use crate::keys::{self, Builder, Key, Tag, rank};
 use crate::limits;
 use crate::planted::{Bug, is_planted};
+use crate::queue::counters::QueueRecord;
 use crate::queue::message;
-use crate::records::{MessageRecord, QueueRecord, decode};
+use crate::queue::message::MessageRecord;
+use crate::records::decode;
 use crate::state::Txn;
 
 /// The two lanes of one priority.

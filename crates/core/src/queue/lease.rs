@@ -10,9 +10,9 @@ use crate::keys::{self, Builder, Key, Tag};
 use crate::limits;
 use crate::planted::{Bug, is_planted};
 use crate::queue::message;
-use crate::records::StateRecord;
+use crate::queue::message::StateRecord;
+use crate::queue::receive::Handle;
 use crate::rejection::{LeaseLost, Rejection, invalid};
-use crate::reply::Handle;
 use crate::state::Txn;
 
 /// A lease. It copies what the ack of a plain message needs, so that the ack reads nothing else.

@@ -1,8 +1,8 @@
 //! `Expire`: ends leases that have expired. The leader names them, and each is checked here.
 
-use crate::apply::Effect;
-use crate::command::Failure;
 use crate::dependency::breaker_signals::{self, LeaseEnd};
+use crate::effect::Effect;
+use crate::failure::Failure;
 use crate::fault::Error;
 use crate::ids::QueueId;
 use crate::limits;

@@ -1,13 +1,14 @@
 //! What a queue may deliver now: its own limits and those of its dependencies. `apply`, the leader and people all ask here.
 
-use crate::command::DependencyRef;
+use crate::dependency::record::DependencyRecord;
 use crate::fault::Fault;
 use crate::ids::QueueId;
 use crate::query::BreakerState;
 use crate::queue::credit::{CreditRecord, DispatchRate};
-use crate::records::{DependencyRecord, Header};
-use crate::reply::Handle;
+use crate::queue::receive::Handle;
+use crate::refs::DependencyRef;
 use crate::state::Txn;
+use crate::state::header::Header;
 use crate::time::{Stamp, Timestamp, clock};
 
 /// What may hold back the ready messages of a queue.

@@ -4,16 +4,21 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
-use crate::command::{RetryPolicy, ScheduleRef};
 use crate::fault::{Fault, broken};
 use crate::first_release::leftovers;
 use crate::ids::{Place, PlaceRecord, QueueId, Space};
 use crate::keys::{self, Builder, Key, Tag, rank};
 use crate::query::MessageState;
+use crate::queue::dead_letter::DeadLetterRecord;
+use crate::queue::hold::HoldsRecord;
 use crate::queue::lease;
-use crate::records::{DeadLetterRecord, HoldsRecord, LeaseRecord, SharedContent, StepOfMessage};
+use crate::queue::lease::LeaseRecord;
+use crate::queue::retry::RetryPolicy;
+use crate::refs::ScheduleRef;
+use crate::saga::message::StepOfMessage;
 use crate::state::Txn;
 use crate::topic::shared_content;
+use crate::topic::shared_content::SharedContent;
 
 /// What the producer sends.
 #[derive(Clone, PartialEq, prost::Message)]
@@ -174,7 +179,7 @@ pub(crate) struct StateRecord {
     /// Rescheduled while it was blocked: the earliest time at which it is ready, on cluster time.
     #[prost(uint64, tag = "11")]
     pub not_before_ms: u64,
-    /// The number of its [`DelayedHeadRecord`](crate::records::DelayedHeadRecord), if it has one.
+    /// The number of its [`DelayedHeadRecord`](crate::queue::group::DelayedHeadRecord), if it has one.
     #[prost(uint64, tag = "12")]
     pub delayed_head: u64,
     /// Whether it has a group.

@@ -1,14 +1,15 @@
 //! Time to live: an expired message is never delivered. Its timer ends it, or the receive or settlement that finds it
 //! first (docs/semantics.md "Cancel and expire").
 
-use crate::command::OnExpired;
+use crate::empty::Empty;
 use crate::fault::Fault;
 use crate::ids::Place;
 use crate::query::{DeadReason, MessageState};
 use crate::queue::message::{self, StoredMessage};
+use crate::queue::settings::OnExpired;
+use crate::queue::settle::SettleOutcome;
 use crate::queue::transition::Cause;
 use crate::queue::{dead_letter, finish};
-use crate::reply::{Empty, SettleOutcome};
 use crate::saga::events::binding;
 use crate::state::Txn;
 

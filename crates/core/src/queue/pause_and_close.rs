@@ -1,11 +1,11 @@
 //! `PauseQueue` stops delivery and nothing else. `CloseQueue` refuses enqueues and nothing else.
 
-use crate::command::QueueRef;
 use crate::fault::{Error, Fault};
 use crate::ids::QueueId;
 use crate::limits;
+use crate::queue::settings::ConfigRecord;
 use crate::queue::{QueueChanged, find, freeze, index};
-use crate::records::ConfigRecord;
+use crate::refs::QueueRef;
 use crate::rejection::{Rejection, invalid};
 use crate::reply::Answered;
 use crate::state::Txn;

@@ -1,9 +1,9 @@
 //! `PurgeQueue`: every message that is not leased is gone at once. Later ticks delete the keys.
 
-use crate::command::QueueRef;
 use crate::fault::Error;
+use crate::queue::sweep::SweepRecord;
 use crate::queue::{Removed, cause, find, sweep};
-use crate::records::SweepRecord;
+use crate::refs::QueueRef;
 use crate::reply::Answered;
 use crate::state::Txn;
 

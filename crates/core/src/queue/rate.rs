@@ -6,7 +6,8 @@
 //! in `max_wait`.
 
 use crate::limits;
-use crate::records::{ConfigRecord, QueueRecord};
+use crate::queue::counters::QueueRecord;
+use crate::queue::settings::ConfigRecord;
 
 /// How fast a queue's workers are.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
@@ -24,7 +25,7 @@ pub(crate) struct RateRecord {
     #[prost(uint64, tag = "4")]
     pub busy_ms: u64,
     /// Whether the queue was idle up to `until_ms`: then what is finished now does not count. Never set before
-    /// [`Header::measures_busy_queues`](crate::records::Header::measures_busy_queues).
+    /// [`Header::measures_busy_queues`](crate::state::header::Header::measures_busy_queues).
     #[prost(bool, tag = "5")]
     pub idle: bool,
 }

@@ -10,16 +10,17 @@ use std::hash::Hasher as _;
 
 use siphasher::sip::SipHasher13;
 
-use crate::command::{OnGroupFailure, QueueRef};
 use crate::fault::{Error, Fault};
 use crate::ids::{PlaceRecord, QueueId};
 use crate::keys::{self, Builder, Key, Tag};
 use crate::limits;
 use crate::query::DeadReason;
 use crate::queue::enqueue::most;
+use crate::queue::message::MessageRecord;
 use crate::queue::redrive::decision::Stayed;
+use crate::queue::settings::OnGroupFailure;
 use crate::queue::{find, index, message};
-use crate::records::MessageRecord;
+use crate::refs::QueueRef;
 use crate::rejection::{RedriveRef, Rejection, invalid};
 use crate::reply::Answered;
 use crate::state::Txn;

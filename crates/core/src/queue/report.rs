@@ -7,8 +7,8 @@ use crate::ids::{Place, QueueId};
 use crate::keys::{Builder, Key, Tag};
 use crate::limits;
 use crate::queue::lease::LeasedMessage;
+use crate::queue::message::StateRecord;
 use crate::queue::{index, settle};
-use crate::records::StateRecord;
 use crate::rejection::{Rejection, invalid};
 use crate::state::Txn;
 

@@ -1,17 +1,17 @@
 //! The reschedules of a commit: a message becomes ready at another time, before a receiver gets it.
 
-use crate::command::Target;
+use crate::empty::Empty;
 use crate::fault::{Error, Fault};
 use crate::first_release::rules::Rules;
 use crate::ids::{Place, PlaceRecord, QueueId, Space};
 use crate::keys;
 use crate::query::MessageState;
-use crate::queue::message::{self, StoredMessage};
+use crate::queue::cancel::Target;
+use crate::queue::enqueue::Enqueued;
+use crate::queue::message::{self, MessageRecord, StateRecord, StoredMessage};
 use crate::queue::transition::{Cause, apply_transition};
 use crate::queue::{cancel, enqueue, group, index, retry};
-use crate::records::{MessageRecord, StateRecord};
 use crate::rejection::{Rejection, RejectionRecord, invalid};
-use crate::reply::{Empty, Enqueued};
 use crate::state::Txn;
 use crate::time::timer::Timer;
 

@@ -3,13 +3,14 @@
 
 use bytes::Bytes;
 
-use crate::command::{Ack, QueueRef};
 use crate::fault::Fault;
 use crate::ids::{Place, PlaceRecord, QueueId};
 use crate::keys::{self, Builder, Key, Tag};
 use crate::limits;
 use crate::queue::lease::LeasedMessage;
+use crate::queue::settle::Ack;
 use crate::queue::{index, message, settle};
+use crate::refs::QueueRef;
 use crate::state::Txn;
 use crate::time::timer::Timer;
 

@@ -1,6 +1,7 @@
 //! Failures and retries: the history, the attempt budget and the backoff.
 
-use crate::command::{Failure, OnExhausted, Verdict};
+use crate::empty::Empty;
+use crate::failure::Failure;
 use crate::fault::Fault;
 use crate::first_release::rules::{self as first_release, Rules};
 use crate::ids::{Place, QueueId};
@@ -9,10 +10,11 @@ use crate::limits;
 use crate::planted::{Bug, is_planted};
 use crate::query::{DeadReason, FailureClass, MessageState};
 use crate::queue::lease::LeasedMessage;
+use crate::queue::message::{MessageRecord, StateRecord};
+use crate::queue::settings::{ConfigRecord, OnExhausted};
+use crate::queue::settle::{DelayedUntil, SettleOutcome, Verdict};
 use crate::queue::transition::{Cause, apply_transition};
 use crate::queue::{dead_letter, finish, group, index, settle};
-use crate::records::{ConfigRecord, MessageRecord, StateRecord};
-use crate::reply::{DelayedUntil, Empty, SettleOutcome};
 use crate::saga::events::binding;
 use crate::saga::message_events;
 use crate::state::Txn;

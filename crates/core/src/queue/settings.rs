@@ -1,11 +1,12 @@
 //! A queue's settings: their defaults and limits.
 
-use crate::command::{DependencyRef, Pause, QueueRef};
 use crate::ids::QueueId;
 use crate::keys::{Builder, Key, Tag};
 use crate::limits;
 use crate::names::{DependencyName, QueueName};
 use crate::queue::credit::DispatchRate;
+use crate::queue::pause_and_close::Pause;
+use crate::refs::{DependencyRef, QueueRef};
 use crate::rejection::{Rejection, invalid};
 
 /// A queue's settings. An absent one has its default, or stays as it is in an update.

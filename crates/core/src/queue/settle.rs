@@ -2,23 +2,22 @@
 
 use bytes::Bytes;
 
-use crate::apply::Effect;
 use crate::dependency::breaker_signals::{self, LeaseEnd};
+use crate::effect::Effect;
+use crate::empty::Empty;
+use crate::failure::Failure;
 use crate::fault::{Error, Fault};
 use crate::ids::PlaceRecord;
 use crate::planted::{Bug, is_planted};
 use crate::query::{DeadReason, FailureClass, MessageState};
-use crate::queue::freeze;
 use crate::queue::group::Departure;
-use crate::queue::lease::{self, LeasedMessage};
-use crate::queue::message::StoredMessage;
+use crate::queue::lease::{self, LeaseRecord, LeasedMessage};
+use crate::queue::message::{MessageRecord, StateRecord, StoredMessage};
 use crate::queue::report::{self, Report};
 use crate::queue::retry::{self, FailedAttempt};
 use crate::queue::transition::{Cause, apply_transition};
-use crate::queue::{dead_letter, finish, hold, index, message, message_ttl, retained_outcomes};
-use crate::records::{LeaseRecord, MessageRecord, StateRecord};
+use crate::queue::{dead_letter, finish, freeze, hold, index, message, message_ttl, retained_outcomes};
 use crate::rejection::{Rejection, RejectionRecord, invalid};
-use crate::reply::Empty;
 use crate::state::Txn;
 use crate::time::timer::Timer;
 use crate::{keys, limits, saga};
@@ -80,17 +79,6 @@ pub struct Retry {
     /// Milliseconds until the next attempt, in place of the queue's backoff.
     #[prost(uint64, optional, tag = "2")]
     pub delay_ms: Option<u64>,
-}
-
-/// Why an attempt failed, in the worker's words.
-#[derive(Clone, PartialEq, Eq, prost::Message)]
-pub struct Failure {
-    /// A short code to group failures by.
-    #[prost(string, tag = "1")]
-    pub code: String,
-    /// A text for people.
-    #[prost(string, tag = "2")]
-    pub text: String,
 }
 
 /// A dependency did not answer.

@@ -2,13 +2,14 @@
 
 use bytes::Bytes;
 
-use crate::apply::Effect;
+use crate::effect::Effect;
 use crate::fault::{Fault, broken};
 use crate::ids::{Place, QueueId};
 use crate::keys::{self, Builder, Key, Tag};
 use crate::limits;
+use crate::queue::message::{MessageRecord, StateRecord};
 use crate::queue::{finish, index, lanes, lease, message};
-use crate::records::{MessageRecord, StateRecord, decode};
+use crate::records::decode;
 use crate::state::Txn;
 use crate::time::timer::Timer;
 

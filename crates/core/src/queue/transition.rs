@@ -4,7 +4,7 @@ use crate::fault::{Fault, broken};
 use crate::ids::QueueId;
 use crate::keys;
 use crate::query::MessageState;
-use crate::records::QueueRecord;
+use crate::queue::counters::QueueRecord;
 
 /// Why a message changes its state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

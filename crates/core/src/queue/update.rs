@@ -1,10 +1,10 @@
 //! `UpdateQueue`: changes settings.
 
-use crate::command::{QueueRef, QueueSettings};
 use crate::dependency::bind;
 use crate::fault::Error;
+use crate::queue::settings::{ConfigRecord, QueueSettings};
 use crate::queue::{QueueChanged, find, settings};
-use crate::records::ConfigRecord;
+use crate::refs::QueueRef;
 use crate::reply::Answered;
 use crate::state::Txn;
 

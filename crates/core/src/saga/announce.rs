@@ -3,16 +3,17 @@
 //!
 //! An event never stops its saga. If it cannot be published, the timeline says so.
 
-use crate::command::{Publish, TopicRef};
 use crate::fault::{Error, Fault};
 use crate::limits;
 use crate::query::SagaEventKind;
+use crate::refs::TopicRef;
 use crate::rejection::Rejection;
 use crate::saga::instance::Instance;
 use crate::saga::message;
 use crate::saga::timeline::Why;
 use crate::state::Txn;
 use crate::topic::publish;
+use crate::topic::publish::Publish;
 
 /// The type of the event when a step is done.
 const STEP_DONE: &str = "saga.step_done";

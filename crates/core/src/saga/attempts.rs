@@ -4,7 +4,7 @@ use prost::Message as _;
 
 use crate::fault::Fault;
 use crate::query::{SagaPastAttempts, answer};
-use crate::records::FailureRecord;
+use crate::queue::retry::FailureRecord;
 use crate::saga::at::At;
 use crate::saga::instance::Instance;
 use crate::saga::parts::Part;

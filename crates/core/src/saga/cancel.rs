@@ -3,7 +3,7 @@
 use crate::fault::Error;
 use crate::planted::{Bug, is_planted};
 use crate::query::{SagaEventKind, SagaPhase};
-use crate::saga::SagaKey;
+use crate::refs::SagaKey;
 use crate::saga::change::find;
 use crate::saga::complete::check_reason;
 use crate::saga::instance::Instance;

@@ -1,13 +1,17 @@
 //! The saga parts of a commit: one file for each verb.
 
-use crate::command::{CancelSaga, CompleteStep, RetryStep, StartSaga};
+use crate::empty::Empty;
 use crate::fault::{Error, Fault};
 use crate::keys;
+use crate::refs::SagaKey;
 use crate::rejection::{Rejection, RejectionRecord, SagaStepRef, invalid};
-use crate::reply::{Empty, SagaCancelled, SagaStarted, StepCompleted};
+use crate::saga::cancel::{CancelSaga, SagaCancelled};
+use crate::saga::complete::{CompleteStep, StepCompleted};
 use crate::saga::definitions::{self, DefinitionRecord};
 use crate::saga::instance::Instance;
-use crate::saga::{SagaKey, cancel, check, complete, retry, start};
+use crate::saga::retry::RetryStep;
+use crate::saga::start::{SagaStarted, StartSaga};
+use crate::saga::{cancel, check, complete, retry, start};
 use crate::schedule::target;
 use crate::state::Txn;
 

@@ -7,12 +7,13 @@ use prost::Message;
 use crate::limits;
 use crate::names::{Namespace, QueueName, TopicName, control_character};
 use crate::queue::{enqueue, settings};
+use crate::refs::SagaKey;
 use crate::rejection::{Rejection, invalid};
 use crate::saga::definition::{SagaDefinition, SagaStep, StepKind};
 use crate::saga::expressions::Expressions;
 use crate::saga::graph::Graph;
 use crate::saga::steps::Steps;
-use crate::saga::{SagaKey, check_items, events};
+use crate::saga::{check_items, events};
 
 type Checked = Result<(), Rejection>;
 

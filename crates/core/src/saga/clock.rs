@@ -1,7 +1,7 @@
 //! The clocks of a saga. What a step may take counts on the lease clock, which stands still in an outage, so that no
 //! outage of ours fails a step. All else counts on cluster time. Each is over when its timer has fired.
 
-use crate::apply::Effect;
+use crate::effect::Effect;
 use crate::fault::Fault;
 use crate::keys::{self, Builder, Key, Tag};
 use crate::limits;

@@ -2,13 +2,13 @@
 
 use bytes::Bytes;
 
-use crate::command::Failure;
+use crate::failure::Failure;
 use crate::fault::{Error, Fault};
 use crate::limits;
 use crate::query::{SagaEventKind, SagaPhase};
 use crate::queue::settle;
+use crate::refs::SagaKey;
 use crate::rejection::{Rejection, invalid};
-use crate::saga::SagaKey;
 use crate::saga::at::At;
 use crate::saga::change::existing;
 use crate::saga::definition::StepKind;

@@ -1,6 +1,6 @@
 //! What a saga consists of, as its author writes it.
 
-use crate::command::RetryPolicy;
+use crate::queue::retry::RetryPolicy;
 use crate::rejection::Rejection;
 use crate::saga::check;
 

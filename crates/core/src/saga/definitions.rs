@@ -6,8 +6,8 @@ use std::rc::Rc;
 
 use crate::fault::{Error, Fault, broken};
 use crate::keys::{self, Builder, Key, Tag};
+use crate::refs::SagaName;
 use crate::rejection::{Rejection, SagaLimit};
-use crate::saga::SagaName;
 use crate::saga::definition::{SagaDefinition, SagaStep};
 use crate::saga::events::draining::DrainingQueue;
 use crate::saga::expressions::Expressions;

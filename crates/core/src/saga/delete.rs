@@ -1,11 +1,13 @@
 //! `DeleteSaga`: deletes a definition.
 
+use crate::empty::Empty;
 use crate::fault::Error;
 use crate::keys;
+use crate::refs::SagaName;
 use crate::rejection::{Rejection, SagasUnfinished, invalid};
-use crate::reply::{Answered, Empty};
+use crate::reply::Answered;
+use crate::saga::definitions;
 use crate::saga::events::binding;
-use crate::saga::{SagaName, definitions};
 use crate::state::Txn;
 
 /// Deletes a definition with all its versions. Refused with `SagasUnfinished` while one of its sagas is not finished. Its

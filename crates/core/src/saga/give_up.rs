@@ -5,11 +5,12 @@ use std::hash::Hasher;
 
 use siphasher::sip::SipHasher13;
 
-use crate::command::{CompleteStep, Failure};
+use crate::failure::Failure;
 use crate::fault::{Error, Fault};
 use crate::query::SagaPhase;
 use crate::rejection::{Rejection, SagaStepRef, StepObstacle};
 use crate::saga::at::At;
+use crate::saga::complete::CompleteStep;
 use crate::saga::definition::StepKind;
 use crate::saga::instance::Instance;
 use crate::saga::timeline::Why;

@@ -1,9 +1,9 @@
 //! What a change of a saga tells the node: that callers who wait for it should look, and how long it took. None of it is state.
 
-use crate::apply::Effect;
+use crate::effect::{Effect, SagaSpan, SagaSpanKind};
 use crate::fault::Fault;
-use crate::query::{SagaEventKind, SagaPhase, SagaSpan, SagaSpanKind};
-use crate::saga::SagaName;
+use crate::query::{SagaEventKind, SagaPhase};
+use crate::refs::SagaName;
 use crate::saga::at::At;
 use crate::saga::instance::{Instance, SagaRecord};
 use crate::saga::marks::Marks;

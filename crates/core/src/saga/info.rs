@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use crate::ids::MessageId;
 use crate::query::FailureInfo;
-use crate::saga::SagaKey;
+use crate::refs::SagaKey;
 use crate::saga::definition::SagaDefinition;
 use crate::time::Timestamp;
 
@@ -363,7 +363,7 @@ pub struct StalledSagas {
     /// How many unfinished sagas were looked at.
     pub looked_at: u64,
     /// Those that were looked at, by definition and status.
-    pub statuses: BTreeMap<crate::saga::SagaName, crate::query::SagaStatuses>,
+    pub statuses: BTreeMap<crate::refs::SagaName, crate::query::SagaStatuses>,
     /// Where the next part begins; empty: this was the last.
     pub next: Bytes,
 }

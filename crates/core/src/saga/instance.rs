@@ -10,7 +10,7 @@ use crate::ids::PlaceRecord;
 use crate::keys::{self, Builder, Key, Tag};
 use crate::limits;
 use crate::query::SagaPhase;
-use crate::saga::SagaKey;
+use crate::refs::SagaKey;
 use crate::saga::announce::Announced;
 use crate::saga::at::{At, Item};
 use crate::saga::definition::{SagaDefinition, SagaStep};

@@ -75,7 +75,7 @@ pub(crate) fn listed(
 ) -> Result<Option<SagaInfo>, Fault> {
     // The rows of ids have the saga's number as their value.
     let number = keys::last_number(if key.first() == Some(&Tag::SagaId.byte()) { value } else { key })?;
-    let record = txn.record::<crate::records::SagaRecord>("a saga", &keys::saga(number))?;
+    let record = txn.record::<crate::saga::instance::SagaRecord>("a saga", &keys::saga(number))?;
     let Some(record) = record else { return Ok(None) };
     // Its definition may be deleted, and perhaps stored again under the same name.
     let (namespace, name) = (&record.key.namespace, &record.key.definition);

@@ -5,15 +5,17 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
-use crate::apply::Effect;
-use crate::command::{Content, QueueRef, RetryPolicy};
+use crate::effect::Effect;
 use crate::fault::{Fault, broken};
 use crate::ids::{Place, PlaceRecord, QueueId};
 use crate::query::{FailureInfo, MessageState, SagaDelivery, SagaMessage, SagaOutput, answer};
-use crate::queue::message::StoredMessage;
+use crate::queue::lease::LeaseRecord;
+use crate::queue::message::{Content, MessageRecord, StateRecord, StoredMessage};
+use crate::queue::retry::RetryPolicy;
 use crate::queue::transition::Cause;
 use crate::queue::{bounds, create, enqueue, finish, index, lease, message};
-use crate::records::{LeaseRecord, MessageRecord, StateRecord, decode};
+use crate::records::decode;
+use crate::refs::QueueRef;
 use crate::rejection::{Rejection, SagaStepRef};
 use crate::saga::at::{At, Item};
 use crate::saga::input;

@@ -1,11 +1,11 @@
 //! Another try of a step that is stuck or waits.
 
+use crate::empty::Empty;
 use crate::fault::Error;
 use crate::query::SagaEventKind;
 use crate::queue::reschedule;
+use crate::refs::SagaKey;
 use crate::rejection::Rejection;
-use crate::reply::Empty;
-use crate::saga::SagaKey;
 use crate::saga::change::existing;
 use crate::saga::complete::check_reason;
 use crate::saga::definition::StepKind;

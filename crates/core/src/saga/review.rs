@@ -6,14 +6,14 @@ use std::collections::BTreeMap;
 
 use prost::Message;
 
-use crate::command::{Content, QueueRef};
 use crate::fault::Fault;
 use crate::ids::{PlaceRecord, QueueId};
 use crate::keys;
 use crate::query::MessageState;
+use crate::queue::message::{Content, MessageRecord};
 use crate::queue::transition::Cause;
 use crate::queue::{finish, message as stored};
-use crate::records::MessageRecord;
+use crate::refs::QueueRef;
 use crate::saga::at::At;
 use crate::saga::instance::Instance;
 use crate::saga::message;

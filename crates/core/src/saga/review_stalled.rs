@@ -3,15 +3,16 @@
 
 use crate::fault::{Error, Fault};
 use crate::query::{SagaPhase, StallReason};
+use crate::refs::SagaKey;
 use crate::reply::Answered;
 use crate::saga::at::At;
 use crate::saga::change::find;
 use crate::saga::instance::{Instance, OpenStep};
+use crate::saga::message;
 use crate::saga::rule::{self, Next};
 use crate::saga::stalled::{self, Stall};
 use crate::saga::steps::Steps;
 use crate::saga::timeline::Why;
-use crate::saga::{SagaKey, message};
 use crate::state::Txn;
 
 /// Makes the steps at which sagas stand still need a person, who can send them again under their old keys

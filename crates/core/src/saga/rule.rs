@@ -70,7 +70,7 @@ fn next(open: Steps, begun: Steps, blocks: Steps, in_the_way: impl Fn(u32) -> St
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::command::{SagaAfter, SagaDefinition, SagaStep};
+    use crate::saga::definition::{SagaAfter, SagaDefinition, SagaStep};
 
     /// `a | b after a | c after a b`; every step has an undo.
     fn graph(text: &str) -> Graph {

@@ -8,7 +8,7 @@ use crate::keys::{self, Key, Tag};
 use crate::limits;
 use crate::query::{SagaPhase, SagaStatuses, StallReason, StalledSaga, StalledSagas};
 use crate::queue::freeze;
-use crate::saga::SagaName;
+use crate::refs::SagaName;
 use crate::saga::definition::StepKind;
 use crate::saga::instance::{Instance, OpenStep};
 use crate::saga::message::{self, Found};
@@ -130,9 +130,10 @@ mod tests {
     use crate::command::{
         Commit, InitCluster, PutSaga, RetryStep, ReviewSagas, SagaChange, SagaDefinition, SagaStep, SagaVerb, StartSaga,
     };
-    use crate::reply::{Answered, SagasReviewed};
+    use crate::reply::Answered;
     use crate::saga::SagaKey;
     use crate::saga::instance::SagaRecord;
+    use crate::saga::review_stalled::SagasReviewed;
     use crate::{
         Answer, Command, Entry, LogPosition, MemView, Query, Reply, Request, Timestamp, Write, WriteSet, answer, apply,
     };

@@ -5,12 +5,13 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use prost::Message as _;
 
-use crate::command::{Content, QueueRef};
 use crate::condition::TimeSyntax;
 use crate::fault::{Error, Fault, broken};
 use crate::query::{SagaEventKind, SagaPhase};
 use crate::queue::bounds::{self, IncomingMessage};
 use crate::queue::enqueue;
+use crate::queue::message::Content;
+use crate::refs::{QueueRef, SagaKey};
 use crate::rejection::{Rejection, invalid};
 use crate::saga::change::find;
 use crate::saga::definition::{SagaDefinition, StepKind};
@@ -20,7 +21,7 @@ use crate::saga::instance::{Instance, SagaRecord};
 use crate::saga::parts::Part;
 use crate::saga::preview::Preview;
 use crate::saga::timeline::Why;
-use crate::saga::{SagaKey, check, clock, input};
+use crate::saga::{check, clock, input};
 use crate::state::Txn;
 use crate::{keys, limits};
 

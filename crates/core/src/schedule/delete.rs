@@ -1,8 +1,9 @@
 //! `DeleteSchedule`. A run that has started goes on.
 
-use crate::command::ScheduleRef;
+use crate::empty::Empty;
 use crate::fault::Error;
-use crate::reply::{Answered, Empty};
+use crate::refs::ScheduleRef;
+use crate::reply::Answered;
 use crate::schedule::find;
 use crate::state::Txn;
 

@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
-use crate::apply::Effect;
-use crate::command::ScheduleRef;
+use crate::effect::Effect;
 use crate::fault::{Fault, broken};
 use crate::keys::{self, Builder, Key, Tag};
 use crate::limits;
-use crate::records::Header;
+use crate::refs::ScheduleRef;
 use crate::state::Txn;
+use crate::state::header::Header;
 use crate::state::view::View;
 use crate::time::Timestamp;
 

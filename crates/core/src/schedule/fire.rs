@@ -1,15 +1,16 @@
 //! `FireSchedules`: the leader says which schedules are due, and when each runs next. `apply` accepts a firing only for
 //! the planned time that is stored. So each planned time has one run, also if two leaders propose it.
 
-use crate::apply::Effect;
-use crate::command::{ScheduleRef, ScheduleSettings};
+use crate::effect::Effect;
 use crate::fault::{Error, Fault};
 use crate::limits;
+use crate::refs::ScheduleRef;
 use crate::rejection::{Rejection, RejectionRecord, invalid};
 use crate::reply::Answered;
 use crate::schedule::due;
 use crate::schedule::record::Schedule;
 use crate::schedule::run::{self, RunOutcome, RunRecord};
+use crate::schedule::settings::ScheduleSettings;
 use crate::state::Txn;
 
 /// Schedules that are due, as the leader sees it.

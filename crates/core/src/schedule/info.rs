@@ -2,16 +2,18 @@
 
 use prost::Message as _;
 
-use crate::command::{Pause, SagaKey, ScheduleRef, ScheduleSettings};
 use crate::fault::{Fault, broken};
 use crate::ids::MessageId;
 use crate::keys;
 use crate::limits;
 use crate::query::size::Page;
+use crate::queue::pause_and_close::Pause;
+use crate::refs::{SagaKey, ScheduleRef};
 use crate::rejection::Rejection;
 use crate::schedule::due;
 use crate::schedule::record::{Schedule, ScheduleRecord};
 use crate::schedule::run::{RunOutcome, RunRecord};
+use crate::schedule::settings::ScheduleSettings;
 use crate::state::Txn;
 use crate::time::Timestamp;
 

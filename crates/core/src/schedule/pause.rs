@@ -1,10 +1,12 @@
 //! `PauseSchedule`: no run starts by itself until the schedule is resumed. Runs that were planned for the time of the
 //! pause are left out.
 
-use crate::command::{Pause, ScheduleRef};
+use crate::empty::Empty;
 use crate::fault::Error;
 use crate::queue::pause_and_close;
-use crate::reply::{Answered, Empty};
+use crate::queue::pause_and_close::Pause;
+use crate::refs::ScheduleRef;
+use crate::reply::Answered;
 use crate::schedule::find;
 use crate::schedule::record::ScheduleRecord;
 use crate::state::Txn;

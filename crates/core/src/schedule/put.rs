@@ -1,14 +1,16 @@
 //! `PutSchedule`: creates a schedule, or replaces its settings.
 
-use crate::command::{ScheduleRef, ScheduleSettings, ScheduleTarget};
 use crate::fault::Error;
 use crate::limits;
 use crate::queue::bounds::IncomingMessage;
 use crate::queue::enqueue;
+use crate::refs::ScheduleRef;
 use crate::rejection::{LimitReached, Rejection};
 use crate::reply::Answered;
 use crate::saga::definitions;
 use crate::schedule::record::{Schedule, ScheduleRecord};
+use crate::schedule::settings::ScheduleSettings;
+use crate::schedule::target::ScheduleTarget;
 use crate::schedule::{check_name, settings};
 use crate::state::Txn;
 use crate::topic;

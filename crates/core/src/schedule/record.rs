@@ -1,11 +1,13 @@
 //! The record of a schedule: its settings, when it runs next, and what came of its last runs.
 
-use crate::command::{Overlap, Pause, SagaKey, ScheduleRef, ScheduleSettings};
 use crate::fault::Fault;
 use crate::ids::PlaceRecord;
 use crate::keys::{self, Builder, Key, Tag};
+use crate::queue::pause_and_close::Pause;
+use crate::refs::{SagaKey, ScheduleRef};
 use crate::schedule::due;
 use crate::schedule::run::RunRecord;
+use crate::schedule::settings::{Overlap, ScheduleSettings};
 use crate::state::Txn;
 
 /// A schedule, as it is stored.

@@ -1,22 +1,21 @@
 //! The runs of a schedule: how one starts, and what came of it.
 
-use crate::command::{
-    Overlap, SagaChange, SagaKey, SagaVerb, ScheduleRef, ScheduleTarget, ScheduledMessage, ScheduledSaga,
-};
 use crate::fault::{Error, Fault, broken};
 use crate::ids::{Place, PlaceRecord};
 use crate::keys;
 use crate::limits;
 use crate::query::{MessageState, SagaPhase};
-use crate::queue::message::StoredMessage;
+use crate::queue::message::{MessageRecord, StoredMessage};
 use crate::queue::transition::Cause;
 use crate::queue::{enqueue, find, finish, message};
-use crate::records::MessageRecord;
+use crate::refs::{SagaKey, ScheduleRef};
 use crate::rejection::{Rejection, RejectionRecord, invalid};
-use crate::reply::{SagaOutcome, SagaStarted};
 use crate::saga::change;
+use crate::saga::change::{SagaChange, SagaOutcome, SagaVerb};
+use crate::saga::start::SagaStarted;
 use crate::schedule::record::{Schedule, ScheduleRecord};
-use crate::schedule::target::{run_id, schedule_of};
+use crate::schedule::settings::Overlap;
+use crate::schedule::target::{ScheduleTarget, ScheduledMessage, ScheduledSaga, run_id, schedule_of};
 use crate::state::Txn;
 use crate::topic::publish;
 

@@ -1,9 +1,10 @@
 //! A schedule's settings and their limits.
 
-use crate::command::{ScheduleRef, ScheduleTarget};
 use crate::limits;
+use crate::refs::ScheduleRef;
 use crate::rejection::{Rejection, invalid};
 use crate::schedule::target;
+use crate::schedule::target::ScheduleTarget;
 use crate::time::Timestamp;
 
 /// When a schedule runs, and what a run is.

@@ -1,14 +1,18 @@
 //! What a run of a schedule does: it enqueues a message, publishes an event, or starts a saga. The schedule gives each run
 //! its time, and each event and saga its id.
 
-use crate::command::{Content, Enqueue, Publish, QueueRef, SagaKey, ScheduleRef, StartSaga, TopicRef};
 use crate::limits;
 use crate::names::ScheduleName;
+use crate::queue::enqueue::Enqueue;
+use crate::queue::message::Content;
 use crate::queue::{check_name, enqueue};
+use crate::refs::{QueueRef, SagaKey, ScheduleRef, TopicRef};
 use crate::rejection::{Rejection, invalid};
 use crate::saga;
+use crate::saga::start::StartSaga;
 use crate::state::Txn;
 use crate::time::Timestamp;
+use crate::topic::publish::Publish;
 use crate::topic::{self, publish};
 
 /// The header that names the schedule in the message or the event of a run.

@@ -1,8 +1,8 @@
 //! `TriggerSchedule`: one more run, now.
 
-use crate::command::{SagaKey, ScheduleRef};
 use crate::fault::Error;
 use crate::ids::PlaceRecord;
+use crate::refs::{SagaKey, ScheduleRef};
 use crate::reply::Answered;
 use crate::schedule::{find, run};
 use crate::state::Txn;

@@ -4,22 +4,27 @@ use std::collections::BTreeMap;
 
 use prost::Message;
 
+use crate::empty::Empty;
 use crate::entry::RequestId;
 use crate::fault::{Error, Fault};
 use crate::keys::{self, Builder, Key, Tag};
 use crate::limits;
 use crate::planted::{Bug, is_planted};
+use crate::queue::cancel::CancelOutcome;
+use crate::queue::enqueue::EnqueueOutcome;
 use crate::queue::lease;
-use crate::records::{self, OutcomesRow};
+use crate::queue::receive::{Handle, Received};
+use crate::queue::reschedule::RescheduleOutcome;
+use crate::queue::settle::SettleOutcome;
+use crate::records::decode;
 use crate::rejection::{LimitReached, Rejection, RequestIdOld, invalid};
-use crate::reply::{
-    Answered, CancelOutcome, Empty, EnqueueOutcome, Handle, PublishOutcome, Received, Reply, RescheduleOutcome,
-    SagaOutcome, SettleOutcome,
-};
-use crate::session::{is_live, touch};
+use crate::reply::{Answered, Reply};
+use crate::saga::change::SagaOutcome;
+use crate::session::{OutcomesRow, is_live, touch};
 use crate::state::Txn;
 use crate::state::overlay::Overlay;
 use crate::state::transaction::Session;
+use crate::topic::publish::PublishOutcome;
 
 /// A session's outcomes of one entry.
 #[derive(Clone, PartialEq, prost::Message)]
@@ -167,7 +172,7 @@ impl NewOutcomes {
 
     fn decode(&self, session: u64) -> Result<Vec<OutcomeRecord>, Fault> {
         let key = keys::session(session);
-        let record: OutcomesRecord = records::decode("outcomes of this entry", &key, self.bytes.clone().into())?;
+        let record: OutcomesRecord = decode("outcomes of this entry", &key, self.bytes.clone().into())?;
         Ok(record.outcomes)
     }
 }

@@ -9,10 +9,10 @@ use crate::first_release::rules::{self as first_release, Rules};
 use crate::keys::{self, Builder, Key, Tag};
 use crate::limits;
 use crate::planted::{Bug, is_planted};
-use crate::records::OutcomeRecord;
 use crate::rejection::{LimitReached, Rejection, invalid};
 use crate::reply::Reply;
 use crate::session::outcomes;
+use crate::session::outcomes::OutcomeRecord;
 use crate::state::Txn;
 
 /// The size of the outcomes of one bucket.
@@ -165,7 +165,7 @@ pub(crate) fn seen(txn: &Txn<'_>, high: u64, low: u64) -> Result<bool, Fault> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::records::Header;
+    use crate::state::header::Header;
     use crate::state::view::MemView;
     use crate::{LogPosition, Write};
 

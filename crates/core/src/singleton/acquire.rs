@@ -2,9 +2,9 @@
 
 use bytes::Bytes;
 
-use crate::apply::Effect;
-use crate::command::SingletonRef;
+use crate::effect::Effect;
 use crate::fault::{Error, Fault};
+use crate::refs::SingletonRef;
 use crate::rejection::{LimitReached, Rejection, SingletonHeld, invalid};
 use crate::reply::Answered;
 use crate::singleton::record::SingletonRecord;

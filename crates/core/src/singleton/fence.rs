@@ -3,8 +3,11 @@
 
 use bytes::Bytes;
 
-use crate::command::{Command, Commit, Receive, SingletonRef};
+use crate::command::Command;
 use crate::fault::{Error, Fault};
+use crate::queue::commit::Commit;
+use crate::queue::receive::Receive;
+use crate::refs::SingletonRef;
 use crate::rejection::invalid;
 use crate::singleton::record::SingletonRecord;
 use crate::singleton::{check_name, check_note};

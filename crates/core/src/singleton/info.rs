@@ -2,9 +2,9 @@
 
 use bytes::Bytes;
 
-use crate::command::SingletonRef;
 use crate::fault::{Fault, broken};
 use crate::records::decode;
+use crate::refs::SingletonRef;
 use crate::singleton::record::SingletonRecord;
 use crate::state::Txn;
 use crate::time::Timestamp;

@@ -2,10 +2,10 @@
 
 use bytes::Bytes;
 
-use crate::command::SingletonRef;
 use crate::fault::{Error, Fault};
 use crate::keys::{self, Builder, Key, Tag};
 use crate::planted::{Bug, is_planted};
+use crate::refs::SingletonRef;
 use crate::rejection::{Rejection, SingletonLost};
 use crate::state::Txn;
 

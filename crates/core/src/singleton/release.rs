@@ -1,10 +1,11 @@
 //! `ReleaseSingleton`: the next holder need not wait for the end of the lease.
 
-use crate::apply::Effect;
-use crate::command::SingletonRef;
+use crate::effect::Effect;
+use crate::empty::Empty;
 use crate::fault::Error;
+use crate::refs::SingletonRef;
 use crate::rejection::{Rejection, SingletonLost, invalid};
-use crate::reply::{Answered, Empty};
+use crate::reply::Answered;
 use crate::singleton::check_name;
 use crate::singleton::record::SingletonRecord;
 use crate::state::Txn;

@@ -2,11 +2,12 @@
 
 use bytes::Bytes;
 
-use crate::apply::Effect;
-use crate::command::SingletonRef;
+use crate::effect::Effect;
 use crate::fault::Error;
 use crate::keys;
-use crate::reply::{Answered, SingletonLease};
+use crate::refs::SingletonRef;
+use crate::reply::Answered;
+use crate::singleton::acquire::SingletonLease;
 use crate::singleton::record::SingletonRecord;
 use crate::singleton::{check_name, check_note, check_ttl};
 use crate::state::Txn;

@@ -9,8 +9,9 @@ use bytes::Bytes;
 use siphasher::sip::SipHasher13;
 use twox_hash::XxHash3_64;
 
+use crate::fault::ViewError;
 use crate::state::header::{Header, header_key};
-use crate::state::view::{View, ViewError};
+use crate::state::view::View;
 use crate::state::writes::{Write, WriteSet};
 
 /// A checksum of the whole state, for the price of one read: the hash of the header, which has the clocks, the counters and the

@@ -4,7 +4,7 @@ use std::ops::RangeInclusive;
 
 use bytes::Bytes;
 
-use crate::command::AddRaftGroup;
+use crate::cluster::raft_groups::AddRaftGroup;
 use crate::entry::{
     BACKLOG_FORMAT, CURSOR_FORMAT, DIGEST_FORMAT, FAIR_FORMAT, GIVE_UP_FORMAT, ORDERS_FORMAT, PROTECT_FORMAT,
     REPORT_FORMAT, RETURN_FORMAT, SAGA_FORMAT,
@@ -12,7 +12,8 @@ use crate::entry::{
 use crate::fault::Fault;
 use crate::keys::{self, Builder, Key, Tag};
 use crate::queue::freeze::FreezeRecord;
-use crate::records::{TokenBucket, decode};
+use crate::records::decode;
+use crate::session::request_token::TokenBucket;
 use crate::state::view::View;
 use crate::time::timer::Timer;
 use crate::time::{LeaseTime, Timestamp};
@@ -66,7 +67,7 @@ pub(crate) struct Header {
     /// Namespaces with defaults of their own.
     #[prost(uint64, tag = "15")]
     pub namespaces: u64,
-    /// The number of the last [`GroupMoveRecord`](crate::records::GroupMoveRecord).
+    /// The number of the last [`GroupMoveRecord`](crate::queue::group_move::GroupMoveRecord).
     #[prost(uint64, tag = "16")]
     pub last_group_move: u64,
     /// Group moves below this number are complete.

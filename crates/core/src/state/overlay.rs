@@ -5,10 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use prost::Message;
 
-use crate::fault::broken;
+use crate::fault::{Fault, broken};
 use crate::keys::Key;
 use crate::records::decode;
-use crate::reply::Fault;
 use crate::state::inline_key::InlineKey;
 use crate::state::view::View;
 use crate::state::writes::{Write, WriteSet};

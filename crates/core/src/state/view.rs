@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
+pub use crate::fault::ViewError;
 use crate::state::writes::{Write, WriteSet};
 
 /// An ordered, read-only map. Memory and RocksDB implement it.
@@ -23,11 +24,6 @@ pub trait View {
         Ok(self.scan(from, to, usize::MAX)?.into_iter().rev().take(limit).collect())
     }
 }
-
-/// The store failed. The node stops.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("expected to read the applied state, but the store failed: {0}")]
-pub struct ViewError(pub String);
 
 /// A view in memory, for tests, the simulation and the in-memory store.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

@@ -3,7 +3,7 @@
 use crate::entry::OUTAGE_FORMAT;
 use crate::limits;
 use crate::planted::{Bug, is_planted};
-use crate::records::Header;
+use crate::state::header::Header;
 use crate::time::{Stamp, Timestamp};
 
 /// Moves the clocks by an entry of `term` with this stamp.

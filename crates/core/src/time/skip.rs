@@ -2,15 +2,17 @@
 //!
 //! Workers and clients live in real time. So their leases and sessions move along, and keep the time that they had left.
 
-use crate::apply::Effect;
+use crate::effect::Effect;
 use crate::entry::SKIP_FORMAT;
 use crate::fault::{Error, Fault};
 use crate::ids::QueueId;
 use crate::keys::{self, Tag};
 use crate::queue::index;
-use crate::records::{LeaseRecord, SingletonRecord, decode};
+use crate::queue::lease::LeaseRecord;
+use crate::records::decode;
 use crate::rejection::invalid;
 use crate::reply::Answered;
+use crate::singleton::record::SingletonRecord;
 use crate::state::Txn;
 use crate::time::tick::Ticked;
 use crate::{limits, session};

@@ -2,16 +2,16 @@
 
 use bytes::Bytes;
 
-use crate::apply::Effect;
+use crate::effect::Effect;
 use crate::fault::{Error, Fault, broken};
 use crate::keys::{self, Key, Tag};
 use crate::limits::TickShare;
 use crate::planted::{Bug, is_planted};
 use crate::queue::{dedup, freeze, group_move, message_ttl, pause_and_close, redrive, retained_outcomes, retry, sweep};
-use crate::records::Header;
 use crate::reply::Answered;
 use crate::session::request_token;
 use crate::state::Txn;
+use crate::state::header::Header;
 use crate::state::transaction::Share;
 use crate::state::view::View;
 use crate::time::Timestamp;

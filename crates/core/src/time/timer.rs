@@ -72,7 +72,7 @@ impl Timer {
         }
     }
 
-    /// Its key among the timers of this tag. [`Header::timer_key`](crate::records::Header::timer_key) says which that is.
+    /// Its key among the timers of this tag. [`Header::timer_key`](crate::state::header::Header::timer_key) says which that is.
     pub(crate) fn key_in(&self, tag: Tag) -> Key {
         let of_saga = |kind, saga, step| {
             let key = Builder::new(tag).number(self.due()).byte(kind);

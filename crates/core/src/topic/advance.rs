@@ -6,18 +6,20 @@
 
 use bytes::Bytes;
 
-use crate::apply::Effect;
+use crate::effect::Effect;
 use crate::entry::ORDERS_FORMAT;
 use crate::fault::{Error, Fault};
 use crate::ids::QueueId;
 use crate::keys::{self, Builder, Tag};
 use crate::limits;
-use crate::records::{Header, decode};
-use crate::reply::{Answered, Ticked};
+use crate::records::decode;
+use crate::reply::Answered;
 use crate::state::Txn;
+use crate::state::header::Header;
 use crate::state::transaction::Share;
 use crate::state::view::View;
 use crate::time::Timestamp;
+use crate::time::tick::Ticked;
 use crate::topic::{cursor, retention};
 
 /// Goes on with the cursors and the retentions that are due. It is apart from `Tick`, because only the leader knows the disks.

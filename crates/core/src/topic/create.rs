@@ -4,12 +4,13 @@ use crate::fault::Error;
 use crate::keys;
 use crate::limits;
 use crate::queue::settings::check_range;
-use crate::records::{TopicCounters, TopicRecord};
+use crate::refs::TopicRef;
 use crate::rejection::{LimitReached, Rejection};
 use crate::reply::Answered;
 use crate::state::Txn;
+use crate::topic::counters::TopicCounters;
 use crate::topic::retention::{self, Retention};
-use crate::topic::{self, TopicRef, check_name};
+use crate::topic::{self, TopicRecord, check_name};
 
 /// Creates a topic. If it exists, only the given settings change: so a publisher can send this whenever it starts, and
 /// needs no subscriber to be there first.

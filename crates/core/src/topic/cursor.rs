@@ -3,18 +3,19 @@
 
 use bytes::Bytes;
 
-use crate::command::{EventFilter, QueueRef};
 use crate::fault::{Error, Fault, broken};
 use crate::ids::QueueId;
 use crate::keys::{Builder, Key, Tag};
 use crate::planted::{Bug, is_planted};
 use crate::queue::freeze;
-use crate::records::SharedContent;
+use crate::refs::QueueRef;
 use crate::rejection::invalid;
 use crate::state::Txn;
 use crate::topic::advance::{self, Budget, Job};
+use crate::topic::filter::EventFilter;
 use crate::topic::gap::{Gap, Range};
 use crate::topic::log::{self, KeptEventRecord, LogRecord};
+use crate::topic::shared_content::SharedContent;
 use crate::topic::waiting::{self, WaitingCursor};
 use crate::topic::{self, counters, publish, shared_content};
 use crate::{limits, saga};

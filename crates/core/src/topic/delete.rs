@@ -3,9 +3,10 @@
 
 use crate::fault::Error;
 use crate::keys::{self, Builder, Tag};
+use crate::refs::TopicRef;
 use crate::reply::Answered;
 use crate::state::Txn;
-use crate::topic::{self, TopicRef, retention, subscription};
+use crate::topic::{self, retention, subscription};
 
 /// Deletes a topic.
 #[derive(Clone, PartialEq, Eq, prost::Message)]

@@ -4,10 +4,9 @@
 use crate::fault::Fault;
 use crate::keys::{self, Builder, Key, Tag};
 use crate::queue::index;
-use crate::records::TopicRecord;
 use crate::state::Txn;
 use crate::time::timer::Timer;
-use crate::topic::counters;
+use crate::topic::{TopicRecord, counters};
 
 /// A remembered event id.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]

@@ -2,8 +2,8 @@
 
 use prost::Message;
 
-use crate::command::Content;
 use crate::limits;
+use crate::queue::message::Content;
 use crate::rejection::{Rejection, invalid};
 
 /// Selects events. An event must pass the types and every condition; without any, all events pass.

@@ -93,7 +93,7 @@ impl LogRecord {
         Ok(Range { first: start.highest, last: end.lowest.saturating_sub(1), gap })
     }
 
-    /// The range that `apply` gives to a cursor. Before [`Header::reports_gaps`](crate::records::Header::reports_gaps), a time stands
+    /// The range that `apply` gives to a cursor. Before [`Header::reports_gaps`](crate::state::header::Header::reports_gaps), a time stands
     /// for a kept event.
     pub(crate) fn range_of_cursor(
         &self,

@@ -7,9 +7,9 @@
 use crate::fault::Fault;
 use crate::keys::{Builder, Key, Tag};
 use crate::limits;
-use crate::records::{TopicCounters, TopicRecord};
 use crate::state::Txn;
-use crate::topic::{self, log::LogRecord};
+use crate::topic::counters::TopicCounters;
+use crate::topic::{self, TopicRecord, log::LogRecord};
 
 /// The times of all events before the oldest kept one.
 #[derive(Clone, PartialEq, Eq, prost::Message)]

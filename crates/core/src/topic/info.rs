@@ -1,16 +1,19 @@
 //! What queries tell of topics.
 
-use crate::command::{EventFilter, OnFull, QueueRef, Retention, TopicRef};
 use crate::fault::Fault;
 use crate::keys;
 use crate::limits;
-use crate::records::{TopicRecord, decode};
+use crate::records::decode;
+use crate::refs::{QueueRef, TopicRef};
 use crate::state::Txn;
 use crate::time::Timestamp;
 use crate::topic::cursor::{self, CursorRecord, CursorState};
+use crate::topic::filter::EventFilter;
 use crate::topic::gap::Gap;
 use crate::topic::log::{self, LogRecord};
-use crate::topic::{self, counters};
+use crate::topic::retention::Retention;
+use crate::topic::subscription::OnFull;
+use crate::topic::{self, TopicRecord, counters};
 
 /// A topic with its counters.
 #[derive(Debug, Clone, PartialEq, Eq)]

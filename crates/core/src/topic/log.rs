@@ -2,15 +2,16 @@
 
 use bytes::Bytes;
 
-use crate::command::TopicRef;
 use crate::fault::Fault;
 use crate::keys::{self, Builder, Key, Tag};
 use crate::limits;
-use crate::records::{SharedContent, decode};
+use crate::records::decode;
+use crate::refs::TopicRef;
 use crate::rejection::{Rejection, invalid};
 use crate::state::Txn;
 use crate::topic::advance::{self, Job};
 use crate::topic::retention::Retention;
+use crate::topic::shared_content::SharedContent;
 
 /// A place among the kept events of a topic. With neither field, it is the oldest event.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]

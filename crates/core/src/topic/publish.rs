@@ -1,6 +1,5 @@
 //! The events of a commit. One function publishes an event, for commits and for whatever else in the machine publishes.
 
-use crate::command::{Content, EventHeader};
 use crate::fault::{Error, Fault};
 use crate::ids::QueueId;
 use crate::limits;
@@ -8,13 +7,15 @@ use crate::planted::{Bug, is_planted};
 use crate::queue::bounds::{self, IncomingMessage};
 use crate::queue::enqueue::{check_content, most, put_ready};
 use crate::queue::index;
-use crate::records::{MessageRecord, SharedContent, SubscriptionRecord};
+use crate::queue::message::{Content, EventHeader, MessageRecord};
+use crate::refs::TopicRef;
 use crate::rejection::{Rejection, RejectionRecord, TopicFull, invalid};
 use crate::state::Txn;
 use crate::time::timer::Timer;
 use crate::topic::log::{self, KeptEventRecord};
-use crate::topic::subscription::OnFull;
-use crate::topic::{self, TopicRef, counters, event_id, room, shared_content};
+use crate::topic::shared_content::SharedContent;
+use crate::topic::subscription::{OnFull, SubscriptionRecord};
+use crate::topic::{self, counters, event_id, room, shared_content};
 
 /// One event to publish.
 #[derive(Clone, PartialEq, prost::Message)]

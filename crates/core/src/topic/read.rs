@@ -1,9 +1,10 @@
 //! Reads the kept events of a topic, by sequence number, time or aggregate. Nothing is consumed.
 
-use crate::command::{Content, TopicRef};
 use crate::fault::{Error, Fault};
 use crate::query::size::Page;
 use crate::queue::enqueue::most;
+use crate::queue::message::Content;
+use crate::refs::TopicRef;
 use crate::state::Txn;
 use crate::time::Timestamp;
 use crate::topic::gap::{Gap, Range};

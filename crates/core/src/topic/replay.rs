@@ -1,17 +1,18 @@
 //! `StartReplay` and `CancelReplay`: a fixed range of kept events goes to a live subscription once more.
 
-use crate::command::{EventFilter, TopicRef};
 use crate::fault::Error;
 use crate::ids::QueueId;
 use crate::limits;
 use crate::queue::settings::check_range;
-use crate::records::SubscriptionRecord;
+use crate::refs::TopicRef;
 use crate::rejection::{Rejection, invalid};
 use crate::reply::Answered;
 use crate::state::Txn;
 use crate::topic::cursor::{self, CursorRecord, CursorState};
+use crate::topic::filter::EventFilter;
 use crate::topic::gap::{Gap, Range};
 use crate::topic::log::{self, EventPosition, LogRecord};
+use crate::topic::subscription::SubscriptionRecord;
 use crate::topic::{self, subscription, waiting};
 
 /// Copies the kept events of a range that pass the filter of a subscription. The subscription stays live meanwhile.

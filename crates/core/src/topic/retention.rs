@@ -1,16 +1,15 @@
 //! The retention of a topic: how it is set, and how the oldest events are removed.
 
-use crate::command::TopicRef;
 use crate::fault::{Error, Fault};
 use crate::limits;
 use crate::queue::freeze;
 use crate::queue::settings::check_range;
-use crate::records::TopicRecord;
+use crate::refs::TopicRef;
 use crate::rejection::{Rejection, invalid};
 use crate::state::Txn;
 use crate::topic::advance::Budget;
 use crate::topic::log::{self, LogRecord};
-use crate::topic::{self, counters, cursor, gone, shared_content, waiting};
+use crate::topic::{self, TopicRecord, counters, cursor, gone, shared_content, waiting};
 
 /// Which events a topic keeps. The oldest are removed once either limit is passed.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]

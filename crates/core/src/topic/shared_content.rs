@@ -3,9 +3,9 @@
 
 use prost::Message;
 
-use crate::command::Content;
 use crate::fault::{Fault, broken};
 use crate::keys::{self, Builder, Key, Tag};
+use crate::queue::message::Content;
 use crate::state::Txn;
 
 /// Where the content of an event's copy is.

@@ -1,18 +1,20 @@
 //! Subscriptions: which queues get the events of a topic. `Subscribe` makes or changes one, `Unsubscribe` ends it.
 
-use crate::command::{EventFilter, QueueRef};
+use crate::empty::Empty;
 use crate::fault::{Error, Fault};
 use crate::ids::QueueId;
 use crate::names::QueueName;
 use crate::queue::create as create_queue;
-use crate::records::ConfigRecord;
+use crate::queue::settings::ConfigRecord;
+use crate::refs::{QueueRef, TopicRef};
 use crate::rejection::{LimitReached, Rejection, TopicFull, invalid};
-use crate::reply::{Answered, Empty};
+use crate::reply::Answered;
 use crate::state::Txn;
 use crate::topic::cursor::{self, CursorRecord};
+use crate::topic::filter::EventFilter;
 use crate::topic::gap::Gap;
 use crate::topic::log::{self, EventPosition};
-use crate::topic::{self, TopicRef, check_name, create, filter, waiting};
+use crate::topic::{self, check_name, create, filter, waiting};
 use crate::{limits, namespace};
 
 /// Subscribes a queue to a topic of its namespace, or changes its subscription. Events that were published before are

@@ -5,7 +5,8 @@ use crate::fault::Fault;
 use crate::ids::QueueId;
 use crate::planted::{Bug, is_planted};
 use crate::queue::bounds;
-use crate::records::{ConfigRecord, QueueRecord};
+use crate::queue::counters::QueueRecord;
+use crate::queue::settings::ConfigRecord;
 use crate::state::Txn;
 use crate::topic::cursor::{self, CursorRecord};
 

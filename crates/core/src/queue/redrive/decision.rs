@@ -1,13 +1,14 @@
 //! What becomes of one dead letter in a redrive.
 
-use crate::command::{DeadLetterFilter, QueueRef, StartRedrive};
 use crate::fault::{Fault, broken};
 use crate::ids::{Place, QueueId};
 use crate::query::MessageState;
 use crate::query::answer::content;
+use crate::queue::dead_letter::DeadLetterRecord;
 use crate::queue::dedup;
-use crate::queue::message::StoredMessage;
-use crate::records::{DeadLetterRecord, MessageRecord};
+use crate::queue::message::{MessageRecord, StoredMessage};
+use crate::queue::redrive::{DeadLetterFilter, StartRedrive};
+use crate::refs::QueueRef;
 use crate::state::Txn;
 use crate::{keys, limits};
 

@@ -3,15 +3,15 @@
 use bytes::Bytes;
 use prost::Message as _;
 
-use crate::command::{QueueRef, StartRedrive};
 use crate::fault::{Error, Fault};
 use crate::ids::QueueId;
 use crate::keys::{self, Tag};
 use crate::limits;
 use crate::query::size::Page;
 use crate::queue::redrive::decision::{self, Decision, Stayed};
-use crate::queue::redrive::{RedriveRecord, RedriveState, plan, run};
+use crate::queue::redrive::{RedriveRecord, RedriveState, StartRedrive, plan, run};
 use crate::records::decode;
+use crate::refs::QueueRef;
 use crate::state::Txn;
 use crate::time::Timestamp;
 

@@ -2,20 +2,19 @@
 
 use std::collections::VecDeque;
 
-use crate::command::StartRedrive;
 use crate::fault::Fault;
 use crate::first_release::leftovers;
 use crate::ids::{Place, PlaceRecord, QueueId};
 use crate::planted::{Bug, is_planted};
-use crate::queue::dead_letter::{Past, put_moved};
+use crate::queue::dead_letter::{DeadLetterRecord, Past, put_moved};
 use crate::queue::group::Departure;
 use crate::queue::lanes::fresh_place;
-use crate::queue::message::{self, StoredMessage};
+use crate::queue::message::{self, MessageRecord, StateRecord, StoredMessage};
 use crate::queue::redrive::decision::{self, Decision, Obstacle};
-use crate::queue::redrive::{RedriveRecord, RedriveState};
+use crate::queue::redrive::{RedriveRecord, RedriveState, StartRedrive};
 use crate::queue::transition::{Cause, apply_transition};
 use crate::queue::{bounds, cause, dedup, finish, group, index};
-use crate::records::{DeadLetterRecord, MessageRecord, StateRecord, decode};
+use crate::records::decode;
 use crate::state::Txn;
 use crate::time::timer::Timer;
 use crate::{keys, limits};

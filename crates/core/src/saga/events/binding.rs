@@ -3,13 +3,13 @@
 
 use std::collections::BTreeSet;
 
-use crate::apply::Effect;
-use crate::command::QueueRef;
+use crate::effect::Effect;
 use crate::fault::{Error, Fault};
 use crate::ids::QueueId;
 use crate::keys::{self, Builder, Key, Tag};
 use crate::limits;
 use crate::records::decode;
+use crate::refs::QueueRef;
 use crate::rejection::invalid;
 use crate::saga::instance::counted;
 use crate::state::Txn;

@@ -1,11 +1,17 @@
 //! The call that an event stands for: its group is the saga's id, and its type says what is to happen.
 
-use crate::command::{CancelSaga, CompleteStep, Content, Failure, SagaChange, SagaVerb, StartSaga, StepResult};
+use crate::failure::Failure;
 use crate::fault::Error;
+use crate::queue::message::Content;
+use crate::refs::SagaKey;
 use crate::rejection::invalid;
+use crate::saga::cancel::CancelSaga;
+use crate::saga::change::{SagaChange, SagaVerb};
+use crate::saga::complete::{CompleteStep, StepResult};
 use crate::saga::definition::SagaDefinition;
 use crate::saga::instance::Instance;
-use crate::saga::{SagaKey, change, definitions};
+use crate::saga::start::StartSaga;
+use crate::saga::{change, definitions};
 use crate::state::Txn;
 
 /// What a type means in one version of a definition.

@@ -1,10 +1,11 @@
 //! A saga keeps its version, and so its queue of events. A queue that the newest version no longer names *drains*: it goes on
 //! feeding the definition until the sagas that had started by then have ended.
 
-use crate::command::{QueueRef, SagaDefinition};
 use crate::fault::Error;
 use crate::limits;
+use crate::refs::QueueRef;
 use crate::rejection::invalid;
+use crate::saga::definition::SagaDefinition;
 use crate::saga::definitions::{self, DefinitionRecord};
 use crate::saga::events::binding;
 use crate::state::Txn;

@@ -1,6 +1,6 @@
 //! What a dead letter says of an event that was refused. Where the API has the same refusal, the code is its reason there.
 
-use crate::command::Failure;
+use crate::failure::Failure;
 use crate::limits;
 use crate::rejection::{Invalid, Rejection, StepObstacle};
 

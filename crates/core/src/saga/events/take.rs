@@ -2,22 +2,24 @@
 
 use std::collections::VecDeque;
 
-use crate::command::{Ack, Failure, QueueRef};
 use crate::dependency::bind;
 use crate::dependency::breaker_signals::Breakers;
+use crate::failure::Failure;
 use crate::fault::{Error, Fault};
 use crate::ids::QueueId;
 use crate::limits;
 use crate::planted::{Bug, is_planted};
 use crate::query::{DeliveryLimit, FailureClass, LimitKind, answer};
 use crate::queue::lease::LeasedMessage;
+use crate::queue::message::MessageRecord;
 use crate::queue::retry::FailedAttempt;
+use crate::queue::settle::Ack;
 use crate::queue::{hold, limit, receive, settle};
-use crate::records::MessageRecord;
+use crate::refs::{QueueRef, SagaKey};
 use crate::rejection::{Rejection, invalid};
 use crate::reply::Answered;
+use crate::saga::change;
 use crate::saga::events::{binding, call, refusal};
-use crate::saga::{SagaKey, change};
 use crate::state::Txn;
 
 /// Takes ready messages from queues that feed sagas, one from each in turn, and makes the calls that they stand for. It stops
