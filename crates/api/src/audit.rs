@@ -27,6 +27,7 @@ use tonic::{Code, Request};
 use crate::call::{self, Changed};
 use crate::client::{CallerIdentity, ChangeReason};
 use crate::convert::field::timestamp_of_ms;
+use crate::convert::settings::kinds::choice_name;
 use crate::status::Refusal;
 
 /// The caller, as far as this server knows: its identity, if it had to prove one, and the address of the connection. And why it
@@ -228,7 +229,7 @@ impl Deed {
             Command::DeleteTopic(DeleteTopic { topic }) => of_topic("delete topic", topic, String::new()),
             Command::Subscribe(Subscribe { topic, queue, filter, on_full, from, auto_create: _ }) => {
                 let filter = filter.as_ref().map(details::of_filter).unwrap_or_default();
-                let on_full = details::name(OnFull::try_from(*on_full).unwrap_or_default());
+                let on_full = choice_name(OnFull::try_from(*on_full).unwrap_or_default());
                 let from = details::of_position("from", *from);
                 let details = format!("queue={queue:?}{from} on_full={on_full} {filter}");
                 of_topic("subscribe queue", topic, details.trim_end().to_owned())
@@ -261,7 +262,7 @@ impl Deed {
                 let DeadLetterFilter { reasons, code, tags, dead_until_ms, dead_from_ms, ids, group, source } =
                     filter.clone().unwrap_or_default();
                 let reasons = reasons.iter().filter_map(|reason| DeadReason::try_from(*reason).ok());
-                let reasons: Vec<_> = reasons.map(details::name).collect();
+                let reasons: Vec<_> = reasons.map(choice_name).collect();
                 let tags: Vec<_> = tags.iter().map(|(tag, value)| format!("{tag}={value}")).collect();
                 let said = [
                     (rate != &0, format!(" rate={rate}")),

@@ -1,15 +1,10 @@
 //! What the audit log says of settings: only those that a change sets, in the names and units of `ticketrail.v1`, such as
 //! `lease=30s on_expired=dead-letter`.
 
-use std::fmt::Debug;
-
-use ticketrail_core::command::{
-    DependencyNames, DependencySettings, EventFilter, EventPosition, OnExhausted, OnExpired, OnGroupFailure,
-    QueueSettings, Retention, Shed,
-};
+use ticketrail_core::command::{DependencySettings, EventFilter, EventPosition, QueueSettings, Retention};
 
 use crate::convert::field::timestamp_of_ms;
-use crate::convert::settings::rate;
+use crate::convert::settings::{rate, table};
 
 /// Settings that are numbers in thousandths a second end with this.
 const RATE: &str = "_milli";
@@ -40,26 +35,6 @@ impl Value for u32 {
     }
 }
 
-impl Value for String {
-    fn say(&self, name: &str) -> String {
-        format!("{name}={self:?}")
-    }
-}
-
-impl Value for DependencyNames {
-    fn say(&self, name: &str) -> String {
-        list(name, &self.names)
-    }
-}
-
-impl Value for Shed {
-    fn say(&self, name: &str) -> String {
-        let rules =
-            self.rules.iter().map(|rule| format!("above {}%: below {}", rule.above_percent, rule.below_priority));
-        list(name, &rules.collect::<Vec<_>>())
-    }
-}
-
 /// The retention of a topic.
 pub(super) fn of_retention(retention: Retention) -> String {
     if retention == Retention::NONE {
@@ -78,23 +53,6 @@ pub(super) fn of_position(name: &str, position: Option<EventPosition>) -> String
     }
 }
 
-/// The same for a setting with a fixed set of choices, which is stored as a number.
-fn choice<C: TryFrom<i32> + Debug>(name: &str, stored: Option<i32>) -> Option<String> {
-    Some(format!("{name}={}", self::name(C::try_from(stored?).ok()?)))
-}
-
-/// The name of a choice as the command line has it: `DeadLetter` is `dead-letter`.
-pub(super) fn name(choice: impl Debug) -> String {
-    let mut name = String::new();
-    for letter in format!("{choice:?}").chars() {
-        if letter.is_ascii_uppercase() && !name.is_empty() {
-            name.push('-');
-        }
-        name.push(letter.to_ascii_lowercase());
-    }
-    name
-}
-
 /// Writes several values as `name="one, two"`.
 pub(super) fn list(name: &str, values: &[String]) -> String {
     format!("{name}={:?}", values.join(", "))
@@ -102,28 +60,16 @@ pub(super) fn list(name: &str, values: &[String]) -> String {
 
 /// Writes the settings that are set. The pattern names all settings, so that the compiler complains when a new one is missing.
 macro_rules! said {
-    ($settings:ident { $($name:ident)* } $({ $($chosen:ident: $choice:ident)* })? = $value:expr) => {{
-        let $settings { $($name,)* $($($chosen),*)? } = $value;
-        let said = [
-            $($name.as_ref().map(|value| value.say(stringify!($name))),)*
-            $($(choice::<$choice>(stringify!($chosen), *$chosen)),*)?
-        ];
+    ($settings:ident { $($name:ident)* } = $value:expr) => {{
+        let $settings { $($name,)* } = $value;
+        let said = [$($name.as_ref().map(|value| value.say(stringify!($name))),)*];
         said.into_iter().flatten().collect::<Vec<_>>().join(" ")
     }};
 }
 
 /// The settings of a queue.
 pub(super) fn of_queue(settings: Option<&QueueSettings>) -> String {
-    let Some(settings) = settings else { return String::new() };
-    said!(QueueSettings {
-        max_depth max_bytes lease_ms max_attempts failure_window_ms backoff_base_ms backoff_cap_ms dead_letter_queue max_wait_ms
-        expected_rate_milli shed ttl_ms outcome_retention_ms owner runbook_url age_slo_ms dedup_window_ms dependencies max_leased
-        dispatch_rate_milli dispatch_burst max_hold_ms
-    } {
-        on_group_failure: OnGroupFailure
-        on_expired: OnExpired
-        on_exhausted: OnExhausted
-    } = settings)
+    settings.map(table::describe).unwrap_or_default().join(" ")
 }
 
 /// The settings of a dependency.
@@ -146,6 +92,8 @@ pub(super) fn of_filter(filter: &EventFilter) -> String {
 
 #[cfg(test)]
 mod tests {
+    use ticketrail_core::command::{DependencyNames, OnGroupFailure};
+
     use super::*;
 
     #[test]

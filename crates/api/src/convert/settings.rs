@@ -1,13 +1,14 @@
 //! Queues: their settings, pauses and counters.
 
-use ticketrail_core::command::{
-    DependencyNames, OnExhausted, OnExpired, OnGroupFailure, Pause, QueueSettings, Shed, ShedRule,
-};
+pub(crate) mod kinds;
+pub(crate) mod table;
+
+use ticketrail_core::command::{Pause, QueueSettings};
+use ticketrail_core::limits;
 use ticketrail_core::query::{Clock, NamespaceInfo, QueueInfo, Stats};
-use ticketrail_core::{DependencyName, limits};
 use ticketrail_proto::v1;
 
-use super::field::{self, at_most, duration_of_ms, timestamp_of_ms};
+use super::field::{self, duration_of_ms, timestamp_of_ms};
 use crate::status::FieldError;
 
 /// The suffix that makes a queue's name the default name of its dead-letter queue.
@@ -15,83 +16,14 @@ const DEAD_LETTER_SUFFIX: &str = ".dlq";
 
 /// The settings in a create or an update.
 pub(crate) fn settings(wire: v1::QueueSettings) -> Result<QueueSettings, FieldError> {
-    let v1::QueueSettings {
-        max_depth,
-        max_bytes,
-        lease,
-        max_attempts,
-        failure_window,
-        backoff_base,
-        backoff_cap,
-        dead_letter_queue,
-        max_wait,
-        expected_rate,
-        on_group_failure,
-        shed,
-        ttl,
-        outcome_retention,
-        owner,
-        runbook_url,
-        age_slo,
-        dedup_window,
-        on_expired,
-        on_exhausted,
-        dependencies,
-        max_leased,
-        dispatch_rate,
-        dispatch_burst,
-        max_hold,
-    } = wire;
-    let note = |name: &str, text: Option<String>| {
-        text.map(|text| field::text(format_args!("settings.{name}"), text, limits::NOTE_BYTES)).transpose()
-    };
-    let duration = |name: &str, wire: Option<prost_types::Duration>, min_ms, max_ms| {
-        wire.map(|wire| field::duration_ms(&format!("settings.{name}"), &wire, min_ms, max_ms)).transpose()
-    };
-    if let Some(attempts) = max_attempts {
-        at_most("settings.max_attempts", "attempts", attempts, limits::ATTEMPTS_MAX)?;
-    }
-    let backoff_base_ms = duration("backoff_base", backoff_base, 1, limits::BACKOFF_MAX_MS)?;
-    let backoff_cap_ms = duration("backoff_cap", backoff_cap, 1, limits::BACKOFF_MAX_MS)?;
-    if let (Some(base), Some(cap)) = (backoff_base_ms, backoff_cap_ms)
+    let settings = table::from_wire(wire)?;
+    if let (Some(base), Some(cap)) = (settings.backoff_base_ms, settings.backoff_cap_ms)
         && cap < base
     {
         let reason = format!("expected at least backoff_base, {base} ms, but got {cap} ms");
         return Err(FieldError::new("settings.backoff_cap", reason));
     }
-    let dead_letter_queue = match dead_letter_queue {
-        Some(name) if !name.is_empty() => Some(field::queue_name("settings.dead_letter_queue", name)?),
-        derived => derived,
-    };
-    at_most("settings.max_leased", "leases", max_leased.unwrap_or_default(), limits::LEASED_MAX)?;
-    at_most("settings.dispatch_burst", "messages", dispatch_burst.unwrap_or_default(), limits::BURST_MAX)?;
-    Ok(QueueSettings {
-        max_depth,
-        max_bytes,
-        lease_ms: duration("lease", lease, limits::LEASE_MIN_MS, limits::LEASE_MAX_MS)?,
-        max_attempts,
-        failure_window_ms: duration("failure_window", failure_window, 1_000, limits::FAILURE_WINDOW_MAX_MS)?,
-        backoff_base_ms,
-        backoff_cap_ms,
-        dead_letter_queue,
-        max_wait_ms: duration("max_wait", max_wait, 0, limits::MAX_WAIT_MAX_MS)?,
-        expected_rate_milli: expected_rate.map(|rate| rate_milli("settings.expected_rate", rate)).transpose()?,
-        on_group_failure: self::on_group_failure(on_group_failure)?.map(i32::from),
-        shed: shed.map(self::shed).transpose()?,
-        ttl_ms: duration("ttl", ttl, 0, limits::TTL_MAX_MS)?,
-        outcome_retention_ms: duration("outcome_retention", outcome_retention, 0, limits::OUTCOME_RETENTION_MAX_MS)?,
-        owner: note("owner", owner)?,
-        runbook_url: note("runbook_url", runbook_url)?,
-        age_slo_ms: duration("age_slo", age_slo, 0, limits::MAX_WAIT_MAX_MS)?,
-        dedup_window_ms: duration("dedup_window", dedup_window, 1_000, limits::DEDUP_WINDOW_MAX_MS)?,
-        on_expired: self::on_expired(on_expired)?.map(i32::from),
-        on_exhausted: self::on_exhausted(on_exhausted)?.map(i32::from),
-        dependencies: dependencies.map(dependency_names).transpose()?,
-        max_leased,
-        dispatch_rate_milli: dispatch_rate.map(|rate| rate_milli("settings.dispatch_rate", rate)).transpose()?,
-        dispatch_burst,
-        max_hold_ms: duration("max_hold", max_hold, 0, limits::HOLD_MAX_MS)?,
-    })
+    Ok(settings)
 }
 
 /// The settings that become the defaults of a namespace.
@@ -110,18 +42,6 @@ pub(crate) fn defaults(wire: Option<v1::QueueSettings>) -> Result<QueueSettings,
     Ok(defaults)
 }
 
-fn dependency_names(wire: v1::DependencyNames) -> Result<DependencyNames, FieldError> {
-    at_most("settings.dependencies", "names", wire.names.len(), limits::QUEUE_DEPENDENCIES)?;
-    for (number, name) in wire.names.iter().enumerate() {
-        let field = format!("settings.dependencies[{number}]");
-        DependencyName::parse(name.as_str()).map_err(|e| FieldError::new(&field, e.to_string()))?;
-        if wire.names[..number].contains(name) {
-            return Err(FieldError::new(field, format!("expected each name once, but {name:?} is there twice")));
-        }
-    }
-    Ok(DependencyNames { names: wire.names })
-}
-
 /// Converts messages per second to thousandths, rounded to the nearest.
 pub(crate) fn rate_milli(field: &str, rate: f64) -> Result<u64, FieldError> {
     let most = limits::EXPECTED_RATE_MAX_MILLI / 1_000;
@@ -136,83 +56,6 @@ pub(crate) fn rate_milli(field: &str, rate: f64) -> Result<u64, FieldError> {
 /// Converts thousandths of a message per second to messages per second.
 pub(crate) fn rate(milli: u64) -> f64 {
     milli as f64 / 1_000.0
-}
-
-fn shed(wire: v1::Shed) -> Result<Shed, FieldError> {
-    at_most("settings.shed.rules", "rules", wire.rules.len(), limits::SHED_RULES)?;
-    let rule = |(number, v1::ShedRule { above_percent, below_priority }): (usize, v1::ShedRule)| {
-        let at = format!("settings.shed.rules[{number}]");
-        at_most(format_args!("{at}.above_percent"), "percent", above_percent, 99)?;
-        if !(1..=u32::from(limits::PRIORITY_MAX)).contains(&below_priority) {
-            let reason = format!("expected 1 to {}, but got {below_priority}", limits::PRIORITY_MAX);
-            return Err(FieldError::new(format!("{at}.below_priority"), reason));
-        }
-        Ok(ShedRule { above_percent, below_priority })
-    };
-    Ok(Shed { rules: wire.rules.into_iter().enumerate().map(rule).collect::<Result<_, _>>()? })
-}
-
-/// The error for an enum value that this version does not know.
-fn unknown(name: &str, wire: i32, most: i32) -> FieldError {
-    FieldError::new(format!("settings.{name}"), format!("expected a choice from 0 to {most}, but got {wire}"))
-}
-
-fn on_group_failure(wire: i32) -> Result<Option<OnGroupFailure>, FieldError> {
-    use v1::OnGroupFailure as Wire;
-    match Wire::try_from(wire) {
-        Ok(Wire::Unspecified) => Ok(None),
-        Ok(Wire::Continue) => Ok(Some(OnGroupFailure::Continue)),
-        Ok(Wire::Block) => Ok(Some(OnGroupFailure::Block)),
-        Ok(Wire::DeadLetterGroup) => Ok(Some(OnGroupFailure::DeadLetterGroup)),
-        Err(_) => Err(unknown("on_group_failure", wire, Wire::DeadLetterGroup.into())),
-    }
-}
-
-fn on_expired(wire: i32) -> Result<Option<OnExpired>, FieldError> {
-    use v1::OnExpired as Wire;
-    match Wire::try_from(wire) {
-        Ok(Wire::Unspecified) => Ok(None),
-        Ok(Wire::Drop) => Ok(Some(OnExpired::Drop)),
-        Ok(Wire::DeadLetter) => Ok(Some(OnExpired::DeadLetter)),
-        Err(_) => Err(unknown("on_expired", wire, Wire::DeadLetter.into())),
-    }
-}
-
-fn on_exhausted(wire: i32) -> Result<Option<OnExhausted>, FieldError> {
-    use v1::OnExhausted as Wire;
-    match Wire::try_from(wire) {
-        Ok(Wire::Unspecified) => Ok(None),
-        Ok(Wire::DeadLetter) => Ok(Some(OnExhausted::DeadLetter)),
-        Ok(Wire::Drop) => Ok(Some(OnExhausted::Drop)),
-        Err(_) => Err(unknown("on_exhausted", wire, Wire::Drop.into())),
-    }
-}
-
-fn group_failure_to_wire(choice: OnGroupFailure) -> v1::OnGroupFailure {
-    match choice {
-        OnGroupFailure::Continue => v1::OnGroupFailure::Continue,
-        OnGroupFailure::Block => v1::OnGroupFailure::Block,
-        OnGroupFailure::DeadLetterGroup => v1::OnGroupFailure::DeadLetterGroup,
-    }
-}
-
-fn expired_to_wire(choice: OnExpired) -> v1::OnExpired {
-    match choice {
-        OnExpired::Drop => v1::OnExpired::Drop,
-        OnExpired::DeadLetter => v1::OnExpired::DeadLetter,
-    }
-}
-
-fn exhausted_to_wire(choice: OnExhausted) -> v1::OnExhausted {
-    match choice {
-        OnExhausted::DeadLetter => v1::OnExhausted::DeadLetter,
-        OnExhausted::Drop => v1::OnExhausted::Drop,
-    }
-}
-
-/// A stored enum value in protobuf. Unspecified if there is none, or if it is from a newer version.
-fn choice<C: TryFrom<i32>, W: Into<i32>>(stored: Option<i32>, to_wire: impl FnOnce(C) -> W) -> i32 {
-    stored.and_then(|number| C::try_from(number).ok()).map_or(0, |choice| to_wire(choice).into())
 }
 
 /// The settings in an update; at least one must be set.
@@ -263,7 +106,7 @@ pub(crate) fn queue_info(info: QueueInfo, dead_letters: u64, clock: &Clock) -> v
         name: name.name,
         id: id.0,
         created_at: Some(timestamp_of_ms(created_at.0)),
-        settings: Some(settings_to_wire(settings)),
+        settings: Some(table::to_wire(settings)),
         pause: paused.map(pause_to_wire),
         closed,
         stats: Some(stats_to_wire(&stats, clock)),
@@ -277,65 +120,7 @@ pub(crate) fn queue_info(info: QueueInfo, dead_letters: u64, clock: &Clock) -> v
 /// The defaults of a namespace, in protobuf.
 pub(crate) fn namespace_info(info: NamespaceInfo, configured: bool) -> v1::NamespaceInfo {
     let NamespaceInfo { name, defaults, auto_create } = info;
-    v1::NamespaceInfo { name, defaults: Some(settings_to_wire(defaults)), auto_create, configured }
-}
-
-fn settings_to_wire(settings: QueueSettings) -> v1::QueueSettings {
-    let QueueSettings {
-        max_depth,
-        max_bytes,
-        lease_ms,
-        max_attempts,
-        failure_window_ms,
-        backoff_base_ms,
-        backoff_cap_ms,
-        dead_letter_queue,
-        max_wait_ms,
-        expected_rate_milli,
-        on_group_failure,
-        shed,
-        ttl_ms,
-        outcome_retention_ms,
-        owner,
-        runbook_url,
-        age_slo_ms,
-        dedup_window_ms,
-        on_expired,
-        on_exhausted,
-        dependencies,
-        max_leased,
-        dispatch_rate_milli,
-        dispatch_burst,
-        max_hold_ms,
-    } = settings;
-    let rule = |ShedRule { above_percent, below_priority }| v1::ShedRule { above_percent, below_priority };
-    v1::QueueSettings {
-        max_depth,
-        max_bytes,
-        lease: lease_ms.map(duration_of_ms),
-        max_attempts,
-        failure_window: failure_window_ms.map(duration_of_ms),
-        backoff_base: backoff_base_ms.map(duration_of_ms),
-        backoff_cap: backoff_cap_ms.map(duration_of_ms),
-        dead_letter_queue,
-        max_wait: max_wait_ms.map(duration_of_ms),
-        expected_rate: expected_rate_milli.map(rate),
-        on_group_failure: choice(on_group_failure, group_failure_to_wire),
-        shed: shed.map(|shed| v1::Shed { rules: shed.rules.into_iter().map(rule).collect() }),
-        ttl: ttl_ms.map(duration_of_ms),
-        outcome_retention: outcome_retention_ms.map(duration_of_ms),
-        owner,
-        runbook_url,
-        age_slo: age_slo_ms.map(duration_of_ms),
-        dedup_window: dedup_window_ms.map(duration_of_ms),
-        on_expired: choice(on_expired, expired_to_wire),
-        on_exhausted: choice(on_exhausted, exhausted_to_wire),
-        dependencies: dependencies.map(|dependencies| v1::DependencyNames { names: dependencies.names }),
-        max_leased,
-        dispatch_rate: dispatch_rate_milli.map(rate),
-        dispatch_burst,
-        max_hold: max_hold_ms.map(duration_of_ms),
-    }
+    v1::NamespaceInfo { name, defaults: Some(table::to_wire(defaults)), auto_create, configured }
 }
 
 /// A pause in protobuf.
@@ -543,9 +328,9 @@ mod tests {
             dispatch_burst: Some(18),
             max_hold: seconds(19),
         };
-        assert_eq!(settings_to_wire(settings(wire.clone()).unwrap()), wire);
+        assert_eq!(table::to_wire(settings(wire.clone()).unwrap()), wire);
         let none = v1::QueueSettings::default();
-        assert_eq!(settings_to_wire(settings(none.clone()).unwrap()), none);
+        assert_eq!(table::to_wire(settings(none.clone()).unwrap()), none);
     }
 
     #[test]

@@ -1,5 +1,9 @@
 //! A queue's settings: their defaults and limits.
 
+mod table;
+
+use self::table::{choice, note, settings, within};
+use crate::entry::PROTECT_FORMAT;
 use crate::ids::QueueId;
 use crate::keys::{Builder, Key, Tag};
 use crate::limits;
@@ -9,86 +13,113 @@ use crate::queue::pause_and_close::Pause;
 use crate::refs::{DependencyRef, QueueRef};
 use crate::rejection::{Rejection, invalid};
 
-/// A queue's settings. An absent one has its default, or stays as it is in an update.
-#[derive(Clone, PartialEq, Eq, prost::Message)]
-pub struct QueueSettings {
-    /// The most messages; 0: without limit.
-    #[prost(uint64, optional, tag = "1")]
-    pub max_depth: Option<u64>,
-    /// The most bytes; 0: without limit.
-    #[prost(uint64, optional, tag = "2")]
-    pub max_bytes: Option<u64>,
-    /// The lease in milliseconds, 1 s to 12 h.
-    #[prost(uint64, optional, tag = "3")]
-    pub lease_ms: Option<u64>,
-    /// Failures until a message is dead-lettered, 1 to 100; 0: without limit.
-    #[prost(uint32, optional, tag = "4")]
-    pub max_attempts: Option<u32>,
-    /// The window in which failures are counted, in milliseconds, 1 s to 366 days.
-    #[prost(uint64, optional, tag = "5")]
-    pub failure_window_ms: Option<u64>,
-    /// The backoff's base in milliseconds, 1 to 1 day.
-    #[prost(uint64, optional, tag = "6")]
-    pub backoff_base_ms: Option<u64>,
-    /// The backoff's cap in milliseconds, from the base to 1 day.
-    #[prost(uint64, optional, tag = "7")]
-    pub backoff_cap_ms: Option<u64>,
-    /// The dead-letter queue; empty: `<queue>.dlq`.
-    #[prost(string, optional, tag = "8")]
-    pub dead_letter_queue: Option<String>,
-    /// The longest time that a message may have to wait for a worker, in milliseconds, up to 366 days; 0: without
-    /// limit.
-    #[prost(uint64, optional, tag = "9")]
-    pub max_wait_ms: Option<u64>,
-    /// How fast the workers are, in thousandths of a message a second, until that has been measured; 0: unknown.
-    #[prost(uint64, optional, tag = "10")]
-    pub expected_rate_milli: Option<u64>,
-    /// What happens to a group when its head is dead-lettered.
-    #[prost(enumeration = "OnGroupFailure", optional, tag = "11")]
-    pub on_group_failure: Option<i32>,
-    /// Which messages are refused as the queue fills up.
-    #[prost(message, optional, tag = "12")]
-    pub shed: Option<Shed>,
-    /// The time to live of messages that set none, in milliseconds, up to 366 days; 0: none.
-    #[prost(uint64, optional, tag = "13")]
-    pub ttl_ms: Option<u64>,
-    /// How long the outcomes of acks are kept, in milliseconds, up to 7 days; 0: they are not kept.
-    #[prost(uint64, optional, tag = "14")]
-    pub outcome_retention_ms: Option<u64>,
-    /// Who is responsible for the queue.
-    #[prost(string, optional, tag = "15")]
-    pub owner: Option<String>,
-    /// The page that says what to do when the queue alarms.
-    #[prost(string, optional, tag = "16")]
-    pub runbook_url: Option<String>,
-    /// The greatest age of the oldest ready message that is fine, in milliseconds; 0: not set.
-    #[prost(uint64, optional, tag = "17")]
-    pub age_slo_ms: Option<u64>,
-    /// How long dedup ids are remembered, in milliseconds, 1 s to 30 days.
-    #[prost(uint64, optional, tag = "18")]
-    pub dedup_window_ms: Option<u64>,
-    /// What happens to expired messages.
-    #[prost(enumeration = "OnExpired", optional, tag = "19")]
-    pub on_expired: Option<i32>,
-    /// What happens to messages whose attempts are used up.
-    #[prost(enumeration = "OnExhausted", optional, tag = "20")]
-    pub on_exhausted: Option<i32>,
-    /// What its messages need, such as `payment-gateway`: up to 4 dependencies of its namespace.
-    #[prost(message, optional, tag = "53")]
-    pub dependencies: Option<DependencyNames>,
-    /// The most leases at one time, up to 1,000,000; 0: without limit.
-    #[prost(uint64, optional, tag = "54")]
-    pub max_leased: Option<u64>,
-    /// How many messages may be leased, in thousandths of a message a second; 0: without limit.
-    #[prost(uint64, optional, tag = "55")]
-    pub dispatch_rate_milli: Option<u64>,
-    /// How many messages may be leased at once after a quiet time, up to 1,000,000; 0: as many as the rate gives in a second.
-    #[prost(uint64, optional, tag = "56")]
-    pub dispatch_burst: Option<u64>,
-    /// For how long a message may be held while a dependency is unavailable, in milliseconds, up to 366 days. Then it is ended as
-    /// if its attempts were used up. 0: without limit.
-    #[prost(uint64, optional, tag = "57")]
-    pub max_hold_ms: Option<u64>,
+settings! {
+    /// A queue's settings. An absent one has its default, or stays as it is in an update.
+    #[derive(Clone, PartialEq, Eq, prost::Message)]
+    pub struct QueueSettings {
+        /// The most messages; 0: without limit.
+        #[prost(uint64, optional, tag = "1")]
+        #[setting(default = limits::DEPTH_DEFAULT)]
+        pub max_depth: Option<u64>,
+        /// The most bytes; 0: without limit.
+        #[prost(uint64, optional, tag = "2")]
+        #[setting(default = 0)]
+        pub max_bytes: Option<u64>,
+        /// The lease in milliseconds, 1 s to 12 h.
+        #[prost(uint64, optional, tag = "3")]
+        #[setting(default = limits::LEASE_DEFAULT_MS, check = within("lease_ms", limits::LEASE_MIN_MS, limits::LEASE_MAX_MS))]
+        pub lease_ms: Option<u64>,
+        /// Failures until a message is dead-lettered, 1 to 100; 0: without limit.
+        #[prost(uint32, optional, tag = "4")]
+        #[setting(default = limits::ATTEMPTS_DEFAULT, check = within("max_attempts", 0, limits::ATTEMPTS_MAX))]
+        pub max_attempts: Option<u32>,
+        /// The window in which failures are counted, in milliseconds, 1 s to 366 days.
+        #[prost(uint64, optional, tag = "5")]
+        #[setting(default = limits::FAILURE_WINDOW_DEFAULT_MS, check = within("failure_window_ms", 1_000, limits::FAILURE_WINDOW_MAX_MS))]
+        pub failure_window_ms: Option<u64>,
+        /// The backoff's base in milliseconds, 1 to 1 day.
+        #[prost(uint64, optional, tag = "6")]
+        #[setting(default = limits::BACKOFF_BASE_DEFAULT_MS, check = within("backoff_base_ms", 1, limits::BACKOFF_MAX_MS))]
+        pub backoff_base_ms: Option<u64>,
+        /// The backoff's cap in milliseconds, from the base to 1 day.
+        #[prost(uint64, optional, tag = "7")]
+        #[setting(default = limits::BACKOFF_CAP_DEFAULT_MS)]
+        pub backoff_cap_ms: Option<u64>,
+        /// The dead-letter queue; empty: `<queue>.dlq`.
+        #[prost(string, optional, tag = "8")]
+        #[setting(default = String::new())]
+        pub dead_letter_queue: Option<String>,
+        /// The longest time that a message may have to wait for a worker, in milliseconds, up to 366 days; 0: without
+        /// limit.
+        #[prost(uint64, optional, tag = "9")]
+        #[setting(default = 0, check = within("max_wait_ms", 0, limits::MAX_WAIT_MAX_MS))]
+        pub max_wait_ms: Option<u64>,
+        /// How fast the workers are, in thousandths of a message a second, until that has been measured; 0: unknown.
+        #[prost(uint64, optional, tag = "10")]
+        #[setting(default = 0, check = within("expected_rate_milli", 0, limits::EXPECTED_RATE_MAX_MILLI))]
+        pub expected_rate_milli: Option<u64>,
+        /// What happens to a group when its head is dead-lettered.
+        #[prost(enumeration = "OnGroupFailure", optional, tag = "11")]
+        #[setting(default = OnGroupFailure::Continue.into(), check = choice::<OnGroupFailure>("on_group_failure"))]
+        pub on_group_failure: Option<i32>,
+        /// Which messages are refused as the queue fills up.
+        #[prost(message, optional, tag = "12")]
+        #[setting(default = Shed::default(), check = check_shed)]
+        pub shed: Option<Shed>,
+        /// The time to live of messages that set none, in milliseconds, up to 366 days; 0: none.
+        #[prost(uint64, optional, tag = "13")]
+        #[setting(default = 0, check = within("ttl_ms", 0, limits::TTL_MAX_MS))]
+        pub ttl_ms: Option<u64>,
+        /// How long the outcomes of acks are kept, in milliseconds, up to 7 days; 0: they are not kept.
+        #[prost(uint64, optional, tag = "14")]
+        #[setting(default = 0, check = within("outcome_retention_ms", 0, limits::OUTCOME_RETENTION_MAX_MS))]
+        pub outcome_retention_ms: Option<u64>,
+        /// Who is responsible for the queue.
+        #[prost(string, optional, tag = "15")]
+        #[setting(default = String::new(), check = note("owner"))]
+        pub owner: Option<String>,
+        /// The page that says what to do when the queue alarms.
+        #[prost(string, optional, tag = "16")]
+        #[setting(default = String::new(), check = note("runbook_url"))]
+        pub runbook_url: Option<String>,
+        /// The greatest age of the oldest ready message that is fine, in milliseconds; 0: not set.
+        #[prost(uint64, optional, tag = "17")]
+        #[setting(default = 0, check = within("age_slo_ms", 0, limits::MAX_WAIT_MAX_MS))]
+        pub age_slo_ms: Option<u64>,
+        /// How long dedup ids are remembered, in milliseconds, 1 s to 30 days.
+        #[prost(uint64, optional, tag = "18")]
+        #[setting(default = limits::DEDUP_WINDOW_DEFAULT_MS, check = within("dedup_window_ms", 1_000, limits::DEDUP_WINDOW_MAX_MS))]
+        pub dedup_window_ms: Option<u64>,
+        /// What happens to expired messages.
+        #[prost(enumeration = "OnExpired", optional, tag = "19")]
+        #[setting(default = OnExpired::Drop.into(), check = choice::<OnExpired>("on_expired"))]
+        pub on_expired: Option<i32>,
+        /// What happens to messages whose attempts are used up.
+        #[prost(enumeration = "OnExhausted", optional, tag = "20")]
+        #[setting(default = OnExhausted::DeadLetter.into(), check = choice::<OnExhausted>("on_exhausted"))]
+        pub on_exhausted: Option<i32>,
+        /// What its messages need, such as `payment-gateway`: up to 4 dependencies of its namespace.
+        #[prost(message, optional, tag = "53")]
+        #[setting(since = PROTECT_FORMAT, check = check_dependencies)]
+        pub dependencies: Option<DependencyNames>,
+        /// The most leases at one time, up to 1,000,000; 0: without limit.
+        #[prost(uint64, optional, tag = "54")]
+        #[setting(since = PROTECT_FORMAT, check = within("max_leased", 0, limits::LEASED_MAX))]
+        pub max_leased: Option<u64>,
+        /// How many messages may be leased, in thousandths of a message a second; 0: without limit.
+        #[prost(uint64, optional, tag = "55")]
+        #[setting(since = PROTECT_FORMAT, check = within("dispatch_rate", 0, limits::DISPATCH_RATE_MAX_MILLI))]
+        pub dispatch_rate_milli: Option<u64>,
+        /// How many messages may be leased at once after a quiet time, up to 1,000,000; 0: as many as the rate gives in a second.
+        #[prost(uint64, optional, tag = "56")]
+        #[setting(since = PROTECT_FORMAT, check = within("dispatch_burst", 0, limits::BURST_MAX))]
+        pub dispatch_burst: Option<u64>,
+        /// For how long a message may be held while a dependency is unavailable, in milliseconds, up to 366 days. Then it is ended as
+        /// if its attempts were used up. 0: without limit.
+        #[prost(uint64, optional, tag = "57")]
+        #[setting(since = PROTECT_FORMAT, check = within("max_hold_ms", 0, limits::HOLD_MAX_MS))]
+        pub max_hold_ms: Option<u64>,
+    }
 }
 
 /// The names of dependencies.
@@ -180,69 +211,6 @@ pub(crate) fn config_key(queue: QueueId) -> Key {
     Builder::new(Tag::QueueConfig).number(queue.0).0
 }
 
-/// The settings of a queue that sets nothing. Those about dependencies and limits stay absent: the queues of older logs have
-/// none, and their replay must write the same bytes.
-pub(crate) fn defaults() -> QueueSettings {
-    QueueSettings {
-        max_depth: Some(limits::DEPTH_DEFAULT),
-        max_bytes: Some(0),
-        lease_ms: Some(limits::LEASE_DEFAULT_MS),
-        max_attempts: Some(limits::ATTEMPTS_DEFAULT),
-        failure_window_ms: Some(limits::FAILURE_WINDOW_DEFAULT_MS),
-        backoff_base_ms: Some(limits::BACKOFF_BASE_DEFAULT_MS),
-        backoff_cap_ms: Some(limits::BACKOFF_CAP_DEFAULT_MS),
-        dead_letter_queue: Some(String::new()),
-        max_wait_ms: Some(0),
-        expected_rate_milli: Some(0),
-        on_group_failure: Some(OnGroupFailure::Continue.into()),
-        shed: Some(Shed::default()),
-        ttl_ms: Some(0),
-        outcome_retention_ms: Some(0),
-        owner: Some(String::new()),
-        runbook_url: Some(String::new()),
-        age_slo_ms: Some(0),
-        dedup_window_ms: Some(limits::DEDUP_WINDOW_DEFAULT_MS),
-        on_expired: Some(OnExpired::Drop.into()),
-        on_exhausted: Some(OnExhausted::DeadLetter.into()),
-        dependencies: None,
-        max_leased: None,
-        dispatch_rate_milli: None,
-        dispatch_burst: None,
-        max_hold_ms: None,
-    }
-}
-
-/// `base` with the given changes.
-pub(crate) fn merge(base: &QueueSettings, changes: &QueueSettings) -> QueueSettings {
-    QueueSettings {
-        max_depth: changes.max_depth.or(base.max_depth),
-        max_bytes: changes.max_bytes.or(base.max_bytes),
-        lease_ms: changes.lease_ms.or(base.lease_ms),
-        max_attempts: changes.max_attempts.or(base.max_attempts),
-        failure_window_ms: changes.failure_window_ms.or(base.failure_window_ms),
-        backoff_base_ms: changes.backoff_base_ms.or(base.backoff_base_ms),
-        backoff_cap_ms: changes.backoff_cap_ms.or(base.backoff_cap_ms),
-        dead_letter_queue: changes.dead_letter_queue.clone().or_else(|| base.dead_letter_queue.clone()),
-        max_wait_ms: changes.max_wait_ms.or(base.max_wait_ms),
-        expected_rate_milli: changes.expected_rate_milli.or(base.expected_rate_milli),
-        on_group_failure: changes.on_group_failure.or(base.on_group_failure),
-        shed: changes.shed.clone().or_else(|| base.shed.clone()),
-        ttl_ms: changes.ttl_ms.or(base.ttl_ms),
-        outcome_retention_ms: changes.outcome_retention_ms.or(base.outcome_retention_ms),
-        owner: changes.owner.clone().or_else(|| base.owner.clone()),
-        runbook_url: changes.runbook_url.clone().or_else(|| base.runbook_url.clone()),
-        age_slo_ms: changes.age_slo_ms.or(base.age_slo_ms),
-        dedup_window_ms: changes.dedup_window_ms.or(base.dedup_window_ms),
-        on_expired: changes.on_expired.or(base.on_expired),
-        on_exhausted: changes.on_exhausted.or(base.on_exhausted),
-        dependencies: changes.dependencies.clone().or_else(|| base.dependencies.clone()),
-        max_leased: changes.max_leased.or(base.max_leased),
-        dispatch_rate_milli: changes.dispatch_rate_milli.or(base.dispatch_rate_milli),
-        dispatch_burst: changes.dispatch_burst.or(base.dispatch_burst),
-        max_hold_ms: changes.max_hold_ms.or(base.max_hold_ms),
-    }
-}
-
 /// Checks a number that may be absent.
 pub(crate) fn check_range(field: &str, value: Option<u64>, low: u64, high: u64) -> Result<(), Rejection> {
     match value {
@@ -255,38 +223,9 @@ pub(crate) fn check_range(field: &str, value: Option<u64>, low: u64, high: u64) 
 
 /// Checks complete settings for the queue `name`.
 pub(crate) fn check(name: &QueueRef, settings: &QueueSettings) -> Result<(), Rejection> {
-    check_range("lease_ms", settings.lease_ms, limits::LEASE_MIN_MS, limits::LEASE_MAX_MS)?;
-    check_range("max_attempts", settings.max_attempts.map(u64::from), 0, limits::ATTEMPTS_MAX.into())?;
-    check_range("failure_window_ms", settings.failure_window_ms, 1_000, limits::FAILURE_WINDOW_MAX_MS)?;
-    check_range("backoff_base_ms", settings.backoff_base_ms, 1, limits::BACKOFF_MAX_MS)?;
+    settings.check_each()?;
     let base = settings.backoff_base_ms.unwrap_or(1);
     check_range("backoff_cap_ms", settings.backoff_cap_ms, base, limits::BACKOFF_MAX_MS)?;
-    check_range("max_wait_ms", settings.max_wait_ms, 0, limits::MAX_WAIT_MAX_MS)?;
-    check_range("expected_rate_milli", settings.expected_rate_milli, 0, limits::EXPECTED_RATE_MAX_MILLI)?;
-    check_range("ttl_ms", settings.ttl_ms, 0, limits::TTL_MAX_MS)?;
-    check_range("outcome_retention_ms", settings.outcome_retention_ms, 0, limits::OUTCOME_RETENTION_MAX_MS)?;
-    check_range("age_slo_ms", settings.age_slo_ms, 0, limits::MAX_WAIT_MAX_MS)?;
-    check_range("dedup_window_ms", settings.dedup_window_ms, 1_000, limits::DEDUP_WINDOW_MAX_MS)?;
-    let choices = [
-        ("on_group_failure", settings.on_group_failure.is_none_or(OnGroupFailure::is_valid)),
-        ("on_expired", settings.on_expired.is_none_or(OnExpired::is_valid)),
-        ("on_exhausted", settings.on_exhausted.is_none_or(OnExhausted::is_valid)),
-    ];
-    if let Some((field, _)) = choices.into_iter().find(|(_, is_known)| !is_known) {
-        return Err(invalid(field, "expected one that this version knows, but got another number"));
-    }
-    for (field, text) in [("owner", &settings.owner), ("runbook_url", &settings.runbook_url)] {
-        let len = text.as_ref().map_or(0, String::len);
-        if len > limits::NOTE_BYTES {
-            return Err(invalid(field, format!("expected at most {} bytes, but got {len}", limits::NOTE_BYTES)));
-        }
-    }
-    check_shed(settings.shed.as_ref())?;
-    check_range("max_leased", settings.max_leased, 0, limits::LEASED_MAX)?;
-    check_range("dispatch_rate", settings.dispatch_rate_milli, 0, limits::DISPATCH_RATE_MAX_MILLI)?;
-    check_range("dispatch_burst", settings.dispatch_burst, 0, limits::BURST_MAX)?;
-    check_range("max_hold_ms", settings.max_hold_ms, 0, limits::HOLD_MAX_MS)?;
-    check_dependencies(settings.dependency_names())?;
     let named = settings.dead_letter_queue.as_deref().unwrap_or_default();
     if named == name.name {
         return Err(invalid("dead_letter_queue", "expected another queue, but it is the queue itself"));
@@ -322,7 +261,7 @@ pub(crate) fn check_change(name: &QueueRef, settings: &QueueSettings) -> Result<
     }
 }
 
-fn check_dependencies(names: &[String]) -> Result<(), Rejection> {
+fn check_dependencies(DependencyNames { names }: &DependencyNames) -> Result<(), Rejection> {
     if names.len() > limits::QUEUE_DEPENDENCIES {
         let reason = format!("expected at most {} names, but got {}", limits::QUEUE_DEPENDENCIES, names.len());
         return Err(invalid("dependencies", reason));
@@ -349,8 +288,7 @@ impl QueueSettings {
 
     /// Whether it has settings that only versions with dependencies know.
     pub(crate) fn is_about_protection(&self) -> bool {
-        let numbers = [self.max_leased, self.dispatch_rate_milli, self.dispatch_burst, self.max_hold_ms];
-        self.dependencies.is_some() || numbers.iter().any(Option::is_some)
+        self.has_setting_of(PROTECT_FORMAT)
     }
 
     /// The rate of delivery, if it has one.
@@ -359,8 +297,7 @@ impl QueueSettings {
     }
 }
 
-fn check_shed(shed: Option<&Shed>) -> Result<(), Rejection> {
-    let rules = shed.map_or(&[][..], |shed| &shed.rules);
+fn check_shed(Shed { rules }: &Shed) -> Result<(), Rejection> {
     if rules.len() > limits::SHED_RULES {
         let reason = format!("expected at most {} rules, but got {}", limits::SHED_RULES, rules.len());
         return Err(invalid("shed", reason));
