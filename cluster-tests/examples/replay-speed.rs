@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use ticketrail_client::{Client, EventFilter, EventPosition, NewEvent, OnFull, QueueSettings, Retention};
+use ticketrail_client::{Client, EventFilter, EventPosition, NewEvent, OnFull, QueueConfig, Retention};
 use tokio::time::{Interval, MissedTickBehavior, interval};
 
 type Outcome<T> = Result<T, Box<dyn Error + Send + Sync>>;
@@ -36,8 +36,8 @@ async fn main() -> Outcome<()> {
     let client = Client::builder().address(address).connect()?.in_namespace(&namespace);
     let admin = client.admin();
     admin.set_retention(TOPIC, Some(Retention::new(Duration::from_secs(86_400), 1 << 40))).await?;
-    admin.create_queue(PLAIN, QueueSettings::default()).await?;
-    admin.create_queue(REPLAYED, QueueSettings { max_depth: Some(0), ..QueueSettings::default() }).await?;
+    admin.create_queue_with(PLAIN, QueueConfig::default()).await?;
+    admin.create_queue_with(REPLAYED, QueueConfig::default().max_depth(0)).await?;
     let measured = measure(&client, events, &http).await;
     admin.delete_topic(TOPIC).await?;
     admin.delete_queue(REPLAYED).await?;
@@ -72,7 +72,7 @@ async fn measure(client: &Client, events: u64, http: &str) -> Outcome<()> {
     is_over.store(true, Ordering::Relaxed);
     let mut sends = plain.await??;
     let after = resident_mib(http).await?;
-    let depth = admin.queue(REPLAYED).await?.stats;
+    let depth = admin.describe_queue(REPLAYED).await?.stats;
     if (copied, depth.ready + depth.blocked) != (events, events) {
         return Err(format!("expected {events} copies, but {copied} were counted, and the queue has {depth:?}").into());
     }

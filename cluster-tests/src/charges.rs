@@ -17,7 +17,7 @@ use std::time::Duration;
 use anyhow::{Context as _, ensure};
 pub use ticketrail_audit::charges::{BREAKER_OPENED, Seen};
 use ticketrail_audit::charges::{DEAD, DEPENDENCY, JOURNAL, MAX_LEASED, MAX_REFUNDS, NAMESPACE, QUEUES};
-use ticketrail_client::{Client, Delivery, DependencySettings, QueueSettings, Reason};
+use ticketrail_client::{Client, Delivery, DependencySettings, QueueConfig, Reason};
 use ticketrail_poll::pass_async;
 use tokio::runtime::Runtime;
 use tokio::task::JoinHandle;
@@ -110,16 +110,16 @@ async fn define(client: &Client) -> anyhow::Result<()> {
         ..DependencySettings::default()
     };
     client.dependency(DEPENDENCY).put(settings).await?;
-    let bound = |max_leased| QueueSettings {
-        dependencies: Some(vec![DEPENDENCY.to_owned()]),
-        max_leased: Some(max_leased),
-        dead_letter_queue: Some(DEAD.to_owned()),
-        ..QueueSettings::default()
+    let bound = |max_leased| {
+        QueueConfig::default()
+            .dependencies(vec![DEPENDENCY.to_owned()])
+            .max_leased(max_leased)
+            .dead_letter_queue(DEAD.to_owned())
     };
     let [charges, refunds] = QUEUES;
-    let plain = QueueSettings::default;
+    let plain = QueueConfig::default;
     for (queue, settings) in [(charges, bound(0)), (refunds, bound(MAX_REFUNDS)), (DEAD, plain()), (JOURNAL, plain())] {
-        client.admin().create_queue(queue, settings).await.with_context(|| format!("create {queue}"))?;
+        client.admin().create_queue_with(queue, settings).await.with_context(|| format!("create {queue}"))?;
     }
     Ok(())
 }

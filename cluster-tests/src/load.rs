@@ -15,7 +15,7 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, ensure};
-use ticketrail_client::{Client, QueueStats};
+use ticketrail_client::{Client, QueueCounters};
 use tokio::runtime::Runtime;
 use tokio::task::JoinHandle;
 
@@ -239,12 +239,12 @@ pub fn fill(addresses: &[String], queue: &str, messages: u64, bytes: usize) -> a
 }
 
 /// The figures of a queue, as the leader has them.
-pub fn queue_stats(addresses: &[String], queue: &str) -> anyhow::Result<QueueStats> {
+pub fn queue_stats(addresses: &[String], queue: &str) -> anyhow::Result<QueueCounters> {
     stats(&runtime()?, addresses, queue)
 }
 
-fn stats(runtime: &Runtime, addresses: &[String], queue: &str) -> anyhow::Result<QueueStats> {
-    runtime.block_on(async { Ok(client(addresses)?.admin().queue(queue).await?.stats) })
+fn stats(runtime: &Runtime, addresses: &[String], queue: &str) -> anyhow::Result<QueueCounters> {
+    runtime.block_on(async { Ok(client(addresses)?.admin().describe_queue(queue).await?.stats) })
 }
 
 /// Sends and takes one message: a cluster that serves can do this.

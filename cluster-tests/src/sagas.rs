@@ -22,7 +22,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, bail, ensure};
 use ticketrail_client::saga::{MemoryInbox, Phase, Saga};
-use ticketrail_client::{Client, Error, QueueSettings, Reason, Worked};
+use ticketrail_client::{Client, Error, QueueConfig, Reason, Worked};
 use tokio::runtime::Runtime;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
@@ -299,8 +299,8 @@ impl Load {
 
 async fn define(client: &Client, plan: &Plan) -> anyhow::Result<()> {
     // The queues of undos have no retry policy of their own.
-    let settings = QueueSettings { backoff_cap: Some(BACKOFF_CAP), ..QueueSettings::default() };
-    client.admin().set_namespace(client.namespace(), settings, true).await?;
+    let settings = QueueConfig::default().backoff_cap(BACKOFF_CAP);
+    client.admin().set_namespace_with(client.namespace(), settings, true).await?;
     for shape in &SHAPES {
         client.admin().put_saga_definition(shape.definition()).await?;
     }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use anyhow::ensure;
-use ticketrail_client::{Client, QueueSettings};
+use ticketrail_client::{Client, QueueConfig};
 
 use super::produce::body;
 
@@ -15,9 +15,9 @@ const BATCH: u64 = 200;
 
 /// Makes a queue without a bound and puts `messages` of `bytes` on it, many at a time.
 pub(super) async fn fill(clients: Vec<Client>, queue: String, messages: u64, bytes: usize) -> anyhow::Result<()> {
-    let settings = QueueSettings { max_depth: Some(0), ..QueueSettings::default() };
+    let settings = QueueConfig::default().max_depth(0);
     if let Some(client) = clients.first() {
-        client.admin().create_queue(&queue, settings).await?;
+        client.admin().create_queue_with(&queue, settings).await?;
     }
     let next = Arc::new(AtomicU64::new(0));
     let senders = clients.into_iter().cycle().take(SENDERS).map(|client| {

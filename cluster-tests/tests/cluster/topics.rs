@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, ensure};
-use ticketrail_client::{Client, EventFilter, NewEvent, OnFull, QueueSettings, Settlement};
+use ticketrail_client::{Client, EventFilter, NewEvent, OnFull, QueueConfig, Settlement};
 use ticketrail_cluster_tests::cluster::Cluster;
 use ticketrail_cluster_tests::size::size;
 use ticketrail_cluster_tests::{load, replay};
@@ -67,8 +67,8 @@ fn a_slow_subscription_holds_up_nobody() -> anyhow::Result<()> {
     let mut cluster = Cluster::start(&[])?;
     let (runtime, client) = load::connect(&cluster.addresses())?;
     // Nobody works on the third one, and its bound is passed at once.
-    let bounded = QueueSettings { max_depth: Some(10), ..QueueSettings::default() };
-    runtime.block_on(client.admin().create_queue("slow", bounded))?;
+    let bounded = QueueConfig::default().max_depth(10);
+    runtime.block_on(client.admin().create_queue_with("slow", bounded))?;
     runtime.block_on(subscribe(&client, &named(["mail", "audit", "slow"])))?;
     let done = Arc::new(AtomicU64::new(0));
     let publishers: Vec<_> =

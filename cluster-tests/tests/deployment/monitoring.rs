@@ -9,7 +9,7 @@ use std::time::Duration;
 use anyhow::{Context as _, ensure};
 use ticketrail_certificates::{authority, certificate};
 use ticketrail_client::saga::{Definition, Step};
-use ticketrail_client::{Client, DependencySettings, NewMessage, QueueSettings, RetryPolicy};
+use ticketrail_client::{Client, DependencySettings, NewMessage, QueueConfig, RetryPolicy};
 use ticketrail_cluster_tests::cluster::Cluster;
 use ticketrail_cluster_tests::deployment::folder;
 use ticketrail_cluster_tests::monitoring::{alerts, as_rules, dashboards, metrics, panels, queries, rules};
@@ -97,13 +97,9 @@ async fn bring_traffic(address: &str) -> anyhow::Result<()> {
     let policy = RetryPolicy { wait_for_room: false, ..RetryPolicy::default() };
     let client = Client::builder().address(address).retry(policy).connect()?;
     client.dependency("gateway").put(DependencySettings::default()).await?;
-    let settings = QueueSettings {
-        max_depth: Some(3),
-        age_slo: Some(Duration::from_secs(60)),
-        dependencies: Some(vec!["gateway".to_owned()]),
-        ..QueueSettings::default()
-    };
-    client.admin().create_queue("orders", settings).await?;
+    let settings =
+        QueueConfig::default().max_depth(3).age_slo(Duration::from_secs(60)).dependencies(vec!["gateway".to_owned()]);
+    client.admin().create_queue_with("orders", settings).await?;
     let orders = client.queue("orders");
     for dish in ["soup", "bread"] {
         orders.send(NewMessage::new(dish).group("table-7")).await?;

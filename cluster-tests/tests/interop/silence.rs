@@ -6,7 +6,7 @@ use std::process::Command;
 use std::thread;
 use std::time::Duration;
 
-use ticketrail_client::QueueSettings;
+use ticketrail_client::QueueConfig;
 use ticketrail_cluster_tests::size::size;
 
 use crate::scene::{Scene, repository, run};
@@ -25,8 +25,8 @@ async fn clients_go_on_after_a_long_silence() -> anyhow::Result<()> {
     of_rust.arg("silence");
     let mut clients = [("silence-python", of_python), ("silence-rust", of_rust)];
     for (channel, command) in &mut clients {
-        let lease = Some(Duration::from_secs(seconds + 60));
-        admin.create_queue(channel, QueueSettings { lease, ..QueueSettings::default() }).await?;
+        let lease = Duration::from_secs(seconds + 60);
+        admin.create_queue_with(channel, QueueConfig::default().lease(lease)).await?;
         command.arg(seconds.to_string()).arg(channel).arg(scene.grpc()?);
     }
     thread::scope(|scope| {

@@ -1,25 +1,23 @@
 //! For operators: queues, and the status of a node.
 
-use std::future::IntoFuture;
 use std::time::{Duration, SystemTime};
 
 use ticketrail_proto::v1;
 use ticketrail_proto::v1::admin_service_client::AdminServiceClient;
 
 use crate::call::{Attempt, service};
-use crate::queue::Calling;
-use crate::settings::QueueSettings;
+use crate::settings::QueueConfig;
 use crate::validate::Validate;
-use crate::{Client, DeliveryLimit, Error, wire};
+use crate::{Client, Error, QueueDetails, QueueDetailsPage, wire};
 
 /// The operations for operators.
 ///
 /// ```no_run
-/// # use ticketrail_client::{Client, QueueSettings};
+/// # use ticketrail_client::{Client, QueueConfig};
 /// # async fn example(client: Client) -> Result<(), ticketrail_client::Error> {
-/// let settings = QueueSettings { max_depth: Some(2_400), max_attempts: Some(3), ..QueueSettings::default() };
-/// client.admin().create_queue("payments", settings).await?;
-/// for queue in client.admin().queues().await? {
+/// let settings = QueueConfig::default().max_depth(2_400).max_attempts(3);
+/// client.admin().create_queue_with("payments", settings).await?;
+/// for queue in client.admin().describe_queues().await? {
 ///     println!("{}: {} ready", queue.name, queue.stats.ready);
 /// }
 /// # Ok(())
@@ -62,7 +60,7 @@ impl Admin {
     ///
     /// # Errors
     /// [`Reason::QueueExists`](crate::Reason::QueueExists) if the queue exists.
-    pub async fn create_queue(&self, queue: &str, settings: QueueSettings) -> Result<u64, Error> {
+    pub async fn create_queue_with(&self, queue: &str, settings: QueueConfig) -> Result<u64, Error> {
         let settings = settings.into_wire();
         change!(
             self,
@@ -77,7 +75,7 @@ impl Admin {
     ///
     /// # Errors
     /// [`Reason::QueueNotFound`](crate::Reason::QueueNotFound); otherwise as for every change.
-    pub async fn update_queue(&self, queue: &str, settings: QueueSettings) -> Result<(), Error> {
+    pub async fn update_queue_with(&self, queue: &str, settings: QueueConfig) -> Result<(), Error> {
         let settings = settings.into_wire();
         change!(
             self,
@@ -91,7 +89,7 @@ impl Admin {
     /// Deletes a queue and all its messages, and returns how many there were. Leases on them are void.
     ///
     /// # Errors
-    /// As for [`Admin::update_queue`].
+    /// As for [`Admin::update_queue_with`].
     pub async fn delete_queue(&self, queue: &str) -> Result<u64, Error> {
         change!(self, queue, DeleteQueueRequest {}, delete_queue, |answer: v1::DeleteQueueResponse| answer.messages)
     }
@@ -99,7 +97,7 @@ impl Admin {
     /// Deletes all messages that are not leased, and returns how many there were.
     ///
     /// # Errors
-    /// As for [`Admin::update_queue`].
+    /// As for [`Admin::update_queue_with`].
     pub async fn purge_queue(&self, queue: &str) -> Result<u64, Error> {
         change!(self, queue, PurgeQueueRequest {}, purge_queue, |answer: v1::PurgeQueueResponse| answer.messages)
     }
@@ -107,7 +105,7 @@ impl Admin {
     /// Stops delivery. Producers can still enqueue.
     ///
     /// # Errors
-    /// As for [`Admin::update_queue`].
+    /// As for [`Admin::update_queue_with`].
     pub async fn pause_queue(&self, queue: &str, pause: Pause) -> Result<(), Error> {
         let pause = v1::Pause { reason: pause.reason, author: pause.author, until: pause.until.map(Into::into) };
         change!(self, queue, PauseQueueRequest { pause: Some(pause.clone()) }, pause_queue, |_| ())
@@ -116,7 +114,7 @@ impl Admin {
     /// Resumes delivery.
     ///
     /// # Errors
-    /// As for [`Admin::update_queue`].
+    /// As for [`Admin::update_queue_with`].
     pub async fn resume_queue(&self, queue: &str) -> Result<(), Error> {
         change!(self, queue, ResumeQueueRequest {}, resume_queue, |_| ())
     }
@@ -124,7 +122,7 @@ impl Admin {
     /// Refuses enqueues. Delivery goes on.
     ///
     /// # Errors
-    /// As for [`Admin::update_queue`].
+    /// As for [`Admin::update_queue_with`].
     pub async fn close_queue(&self, queue: &str) -> Result<(), Error> {
         change!(self, queue, CloseQueueRequest {}, close_queue, |_| ())
     }
@@ -132,43 +130,57 @@ impl Admin {
     /// Accepts enqueues again.
     ///
     /// # Errors
-    /// As for [`Admin::update_queue`].
+    /// As for [`Admin::update_queue_with`].
     pub async fn reopen_queue(&self, queue: &str) -> Result<(), Error> {
         change!(self, queue, ReopenQueueRequest {}, reopen_queue, |_| ())
     }
 
-    /// Shows one queue.
+    /// Shows one queue, without asking the leader for its workers.
     ///
     /// # Errors
     /// [`Reason::QueueNotFound`](crate::Reason::QueueNotFound); otherwise as for every read.
-    pub async fn queue(&self, queue: &str) -> Result<QueueInfo, Error> {
+    pub async fn describe_queue(&self, queue: &str) -> Result<QueueDetails, Error> {
+        self.get_queue(queue, false).await
+    }
+
+    /// Shows one queue with its workers.
+    ///
+    /// ```no_run
+    /// # async fn example(client: ticketrail_client::Client) -> Result<(), ticketrail_client::Error> {
+    /// let queue = client.admin().queue_details("payments").await?;
+    /// for worker in queue.workers.into_iter().flat_map(|known| known.workers) {
+    ///     println!("{} has {} leases", worker.name, worker.leases);
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// As for [`Admin::describe_queue`].
+    pub async fn queue_details(&self, queue: &str) -> Result<QueueDetails, Error> {
+        self.get_queue(queue, true).await
+    }
+
+    async fn get_queue(&self, queue: &str, with_workers: bool) -> Result<QueueDetails, Error> {
         let make = || v1::GetQueueRequest {
             namespace: self.client.namespace().to_owned(),
             queue: queue.to_owned(),
             stale_ok: false,
-            with_workers: false,
+            with_workers,
         };
         let send = async |channel, request| service!(AdminServiceClient, channel).get_queue(request).await;
         match self.client.reading().read(make, send).await?.queue {
-            Some(info) => Ok(QueueInfo::from_wire(info)),
+            Some(info) => Ok(QueueDetails::from_wire(info)),
             None => Err(Error::Protocol { expected: "a queue", found: "none".to_owned() }),
         }
     }
 
-    /// Lists all queues of the namespace, by name. It reads page by page, at most 100,000 queues.
+    /// Lists all queues of the namespace, by name, without their workers. It reads page by page, at most 100,000 queues.
     ///
     /// # Errors
     /// As for every read.
-    pub async fn queues(&self) -> Result<Vec<QueueInfo>, Error> {
-        self.list_queues().all_pages().await
-    }
-
-    /// Lists the queues of all namespaces, by namespace and name.
-    ///
-    /// # Errors
-    /// As for every read.
-    pub async fn all_queues(&self) -> Result<Vec<QueueInfo>, Error> {
-        self.list_queues().all_namespaces().all_pages().await
+    pub async fn describe_queues(&self) -> Result<Vec<QueueDetails>, Error> {
+        self.list_queues().without_workers().all_details().await
     }
 
     /// Lists queues page by page, for programs that must not hold all of them at once. By default, it shows the first 100 of
@@ -176,14 +188,15 @@ impl Admin {
     ///
     /// ```no_run
     /// # async fn example(client: ticketrail_client::Client) -> Result<(), ticketrail_client::Error> {
-    /// let page = client.admin().list_queues().page_size(20).await?;
+    /// let page = client.admin().list_queues().page_size(20).details().await?;
     /// println!("{} queues; more: {}", page.queues.len(), page.next.is_some());
     /// # Ok(())
     /// # }
     /// ```
     pub fn list_queues(&self) -> ListQueues {
         let namespace = self.client.namespace().to_owned();
-        ListQueues { client: self.client.clone(), request: v1::ListQueuesRequest { namespace, ..Default::default() } }
+        let request = v1::ListQueuesRequest { namespace, with_workers: true, ..Default::default() };
+        ListQueues { client: self.client.clone(), request }
     }
 
     /// Shows the status of the node that answers: role, term, log, disk.
@@ -197,12 +210,12 @@ impl Admin {
     }
 }
 
-/// A request for a page of queues; await it.
+/// A request for a page of queues. [`ListQueues::details`] sends it.
 #[derive(Debug, Clone)]
 #[must_use = "nothing is asked until it is awaited"]
 pub struct ListQueues {
-    pub(crate) client: Client,
-    pub(crate) request: v1::ListQueuesRequest,
+    client: Client,
+    request: v1::ListQueuesRequest,
 }
 
 impl ListQueues {
@@ -219,7 +232,7 @@ impl ListQueues {
         self
     }
 
-    /// Continues after a previous page: its [`QueuePage::next`].
+    /// Continues after a previous page: its [`QueueDetailsPage::next`].
     pub fn after(mut self, token: impl Into<String>) -> Self {
         self.request.page_token = token.into();
         self
@@ -231,14 +244,31 @@ impl ListQueues {
         self
     }
 
-    /// Reads all pages. Returns the queues by namespace and name.
+    /// Does not ask the leader for the workers, so [`QueueDetails::workers`] is `None`.
+    pub fn without_workers(mut self) -> Self {
+        self.request.with_workers = false;
+        self
+    }
+
+    /// Reads one page, and says of each queue whether it has a worker.
     ///
     /// # Errors
     /// As for every read.
-    pub async fn all_pages(self) -> Result<Vec<QueueInfo>, Error> {
+    pub async fn details(self) -> Result<QueueDetailsPage, Error> {
+        let send = async |channel, request| service!(AdminServiceClient, channel).list_queues(request).await;
+        let page = self.client.reading().read(|| self.request.clone(), send).await?;
+        let queues = page.queues.into_iter().map(QueueDetails::from_wire).collect();
+        Ok(QueueDetailsPage { queues, next: wire::maybe_text(page.next_page_token) })
+    }
+
+    /// The same for all pages. Returns the queues by namespace and name.
+    ///
+    /// # Errors
+    /// As for every read.
+    pub async fn all_details(self) -> Result<Vec<QueueDetails>, Error> {
         let (mut queues, mut call) = (Vec::new(), self.page_size(1_000));
         loop {
-            let page = call.clone().await?;
+            let page = call.clone().details().await?;
             queues.extend(page.queues);
             let Some(token) = page.next else { break };
             call = call.after(token);
@@ -246,29 +276,6 @@ impl ListQueues {
         queues.sort_by(|one, other| (&one.namespace, &one.name).cmp(&(&other.namespace, &other.name)));
         Ok(queues)
     }
-}
-
-impl IntoFuture for ListQueues {
-    type Output = Result<QueuePage, Error>;
-    type IntoFuture = Calling<QueuePage>;
-
-    fn into_future(self) -> Self::IntoFuture {
-        Box::pin(async move {
-            let send = async |channel, request| service!(AdminServiceClient, channel).list_queues(request).await;
-            let page = self.client.reading().read(|| self.request.clone(), send).await?;
-            let queues = page.queues.into_iter().map(QueueInfo::from_wire).collect();
-            Ok(QueuePage { queues, next: wire::maybe_text(page.next_page_token) })
-        })
-    }
-}
-
-/// A page of queues.
-#[derive(Debug, Clone, PartialEq)]
-pub struct QueuePage {
-    /// The queues.
-    pub queues: Vec<QueueInfo>,
-    /// Where the next page starts, for [`ListQueues::after`]. `None`: this is the last page.
-    pub next: Option<String>,
 }
 
 /// Why delivery is stopped, by whom, and until when.
@@ -285,163 +292,6 @@ pub struct Pause {
 impl Pause {
     pub(crate) fn from_wire(pause: v1::Pause) -> Self {
         Self { reason: pause.reason, author: pause.author, until: wire::maybe_time(pause.until) }
-    }
-}
-
-/// A queue with its settings and counters.
-#[derive(Debug, Clone, PartialEq)]
-pub struct QueueInfo {
-    /// Its namespace.
-    pub namespace: String,
-    /// Its name.
-    pub name: String,
-    /// Its id. A queue that is deleted and created again has a new id.
-    pub id: u64,
-    /// When it was created.
-    pub created_at: SystemTime,
-    /// All its settings; none is absent.
-    pub settings: QueueSettings,
-    /// The pause. `None`: the queue is not paused.
-    pub pause: Option<Pause>,
-    /// Whether enqueues are refused.
-    pub closed: bool,
-    /// Its counters.
-    pub stats: QueueStats,
-    /// Messages in its dead-letter queue now.
-    pub dead_letters: u64,
-    /// What may hold back its ready messages now. Empty: nothing does.
-    pub limits: Vec<DeliveryLimit>,
-}
-
-impl QueueInfo {
-    pub(crate) fn from_wire(info: v1::QueueInfo) -> Self {
-        Self {
-            namespace: info.namespace,
-            name: info.name,
-            id: info.id,
-            created_at: wire::some_time(info.created_at),
-            settings: QueueSettings::from_wire(info.settings.unwrap_or_default()),
-            pause: info.pause.map(Pause::from_wire),
-            closed: info.closed,
-            stats: QueueStats::from_wire(info.stats.unwrap_or_default()),
-            dead_letters: info.dead_letters,
-            limits: info.limits.into_iter().map(DeliveryLimit::from_wire).collect(),
-        }
-    }
-}
-
-/// The counters of a queue. Counters without "now" count since the queue was created.
-#[derive(Debug, Clone, Default, PartialEq)]
-pub struct QueueStats {
-    /// Messages ready now.
-    pub ready: u64,
-    /// Messages delayed now.
-    pub delayed: u64,
-    /// Messages blocked now: they wait for an earlier message of their group.
-    pub blocked: u64,
-    /// Messages leased now.
-    pub leased: u64,
-    /// The size of all ready, delayed, blocked and leased messages, in bytes.
-    pub bytes: u64,
-    /// Messages enqueued.
-    pub enqueued: u64,
-    /// Messages moved here from another queue.
-    pub moved_in: u64,
-    /// Messages acked.
-    pub acked: u64,
-    /// Messages moved to another queue, such as the dead-letter queue.
-    pub moved_out: u64,
-    /// Messages deleted because they expired.
-    pub expired_dropped: u64,
-    /// Messages cancelled.
-    pub cancelled: u64,
-    /// Messages purged.
-    pub purged: u64,
-    /// Messages deleted because their attempts were used up.
-    pub dropped: u64,
-    /// Deliveries: leases granted, and messages acked as they were received.
-    pub delivered: u64,
-    /// Deliveries of messages that had been leased before.
-    pub redelivered: u64,
-    /// Failures counted.
-    pub failed: u64,
-    /// Leases that expired.
-    pub leases_expired: u64,
-    /// Messages ever taken over a bound: dead letters, and enqueues of commits that ack as many messages.
-    pub over_bound: u64,
-    /// Since when the oldest ready message has been ready. `None`: none is ready.
-    pub oldest_ready_at: Option<SystemTime>,
-    /// How long ago that was. `None`: none is ready.
-    pub oldest_ready_age: Option<Duration>,
-    /// Enqueues that added nothing, because the queue remembered their dedup id.
-    pub duplicates: u64,
-    /// Outcomes of acks that were not kept, because there were too many.
-    pub outcomes_dropped: u64,
-    /// Messages that came back from a dead-letter queue; `moved_in` counts them too.
-    pub redriven: u64,
-    /// Dedup ids remembered now.
-    pub dedup_ids: u64,
-    /// Outcomes of acks kept now.
-    pub outcomes: u64,
-    /// Groups that wait for a dead letter now.
-    pub groups_blocked: u64,
-    /// Leases that ended because a dependency was unavailable. No failure was counted.
-    pub held: u64,
-    /// How many messages a second the workers finish while there is work: the measured rate, or else the expected rate.
-    /// `None`: both are unknown.
-    pub rate: Option<f64>,
-    /// While the head of a group, its first message, is delayed, the group waits for it. Since when the group that has
-    /// waited longest has waited so. `None`: none waits so.
-    pub oldest_delayed_head_at: Option<SystemTime>,
-    /// How long that group has waited. `None`: none waits so.
-    pub oldest_delayed_head_age: Option<Duration>,
-}
-
-impl QueueStats {
-    /// Messages in the queue now: ready, delayed, blocked and leased.
-    pub fn depth(&self) -> u64 {
-        self.ready.saturating_add(self.delayed).saturating_add(self.blocked).saturating_add(self.leased)
-    }
-
-    /// Messages that have left the queue by themselves: acked, dropped, moved away or expired. Its rate is the queue's
-    /// throughput.
-    pub fn finished(&self) -> u64 {
-        [self.acked, self.dropped, self.moved_out, self.expired_dropped].into_iter().fold(0, u64::saturating_add)
-    }
-
-    fn from_wire(stats: v1::QueueStats) -> Self {
-        Self {
-            ready: stats.ready,
-            delayed: stats.delayed,
-            blocked: stats.blocked,
-            leased: stats.leased,
-            bytes: stats.bytes,
-            enqueued: stats.enqueued,
-            moved_in: stats.moved_in,
-            acked: stats.acked,
-            moved_out: stats.moved_out,
-            expired_dropped: stats.expired_dropped,
-            cancelled: stats.cancelled,
-            purged: stats.purged,
-            dropped: stats.dropped,
-            delivered: stats.delivered,
-            redelivered: stats.redelivered,
-            failed: stats.failed,
-            leases_expired: stats.leases_expired,
-            over_bound: stats.over_bound,
-            oldest_ready_at: wire::maybe_time(stats.oldest_ready_at),
-            oldest_ready_age: stats.oldest_ready_age.and_then(wire::duration),
-            duplicates: stats.duplicates,
-            outcomes_dropped: stats.outcomes_dropped,
-            redriven: stats.redriven,
-            dedup_ids: stats.dedup_ids,
-            outcomes: stats.outcomes,
-            groups_blocked: stats.groups_blocked,
-            held: stats.held,
-            rate: stats.rate,
-            oldest_delayed_head_at: wire::maybe_time(stats.oldest_delayed_head_at),
-            oldest_delayed_head_age: stats.oldest_delayed_head_age.and_then(wire::duration),
-        }
     }
 }
 

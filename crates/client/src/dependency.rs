@@ -10,16 +10,16 @@ use crate::{Client, Error, wire};
 
 /// One dependency of one namespace, such as `payment-gateway`. It is cheap to clone.
 ///
-/// Queues name it in [`QueueSettings::dependencies`](crate::QueueSettings::dependencies), and share its limits. Workers say that
+/// Queues name it in [`QueueConfig::dependencies`](crate::QueueConfig::dependencies), and share its limits. Workers say that
 /// it does not answer, with [`TaskError::Unavailable`](crate::TaskError::Unavailable).
 ///
 /// ```no_run
-/// # use ticketrail_client::{DependencySettings, QueueSettings};
+/// # use ticketrail_client::{DependencySettings, QueueConfig};
 /// # async fn example(client: ticketrail_client::Client) -> Result<(), ticketrail_client::Error> {
 /// let limits = DependencySettings { max_leased: Some(50), rate: Some(20.0), ..Default::default() };
 /// client.dependency("payment-gateway").put(limits).await?;
-/// let bound = QueueSettings { dependencies: Some(vec!["payment-gateway".into()]), ..Default::default() };
-/// client.admin().update_queue("payments", bound).await?;
+/// let bound = QueueConfig::default().dependencies(vec!["payment-gateway".into()]);
+/// client.admin().update_queue_with("payments", bound).await?;
 /// # Ok(())
 /// # }
 /// ```

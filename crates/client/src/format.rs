@@ -27,7 +27,7 @@ impl Client {
             return Ok(());
         }
         // A node reports the format that it has applied, so it may be behind. After a linearizable read, it is not.
-        match self.admin().namespace(self.namespace()).await {
+        match self.admin().describe_namespace(self.namespace()).await {
             Ok(_) | Err(Error::Refused(_)) => {}
             Err(error) => return Err(error),
         }

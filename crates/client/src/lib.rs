@@ -58,6 +58,7 @@ mod commit;
 mod consumer;
 mod dead_letter;
 mod dependency;
+mod deprecated;
 mod dial;
 mod error;
 mod find;
@@ -68,7 +69,6 @@ mod json;
 mod lanes;
 mod message;
 mod namespace;
-mod old_names;
 mod outage;
 pub mod outbox;
 mod outcome;
@@ -76,6 +76,7 @@ mod pace;
 mod position;
 mod producer;
 mod queue;
+mod queue_details;
 mod queue_workers;
 mod receive;
 mod renewable;
@@ -104,7 +105,7 @@ mod validate;
 mod wire;
 mod worker;
 
-pub use admin::{Admin, DiskStatus, ListQueues, NodeStatus, Pause, QueueInfo, QueuePage, QueueStats, Role};
+pub use admin::{Admin, DiskStatus, ListQueues, NodeStatus, Pause, Role};
 pub use audit::{AuditCall, AuditPage, AuditRecord};
 pub use backup::{Backup, BackupChunk, BackupFile, BackupInfo};
 pub use cancel::{Cancelled, MessageRef, Rescheduled, When};
@@ -114,6 +115,8 @@ pub use commit::{Commit, Committed, CommittedEach, Part, SettledPart};
 pub use consumer::{Consumer, ConsumerBuilder};
 pub use dead_letter::{Cause, DeadLetters, Redrive, RedriveCall, RedriveCount, RedriveState, Stayed};
 pub use dependency::{Breaker, BreakerState, DeliveryLimit, Dependency, DependencyInfo, DependencySettings, LimitKind};
+#[allow(deprecated, reason = "this is where they are offered")]
+pub use deprecated::{DeadReason, NamespaceInfo, Output, QueueInfo, QueuePage, QueueSettings, QueueStats, Target};
 pub use error::{Effect, Error, Reason, Refusal};
 pub use find::{FindCall, Findings, FinishedMessage, FoundMessage};
 pub use gap::{Gap, GapCause};
@@ -121,13 +124,12 @@ pub use message::{
     DeadLetter, DeadLetterReason, FailureClass, FailureRecord, Found, HeldBy, LeaseRecord, Message, MessageInfo,
     MessageRetry, MessageState, NewMessage, Outcome,
 };
-pub use namespace::NamespaceInfo;
-#[allow(deprecated, reason = "this is where they are offered")]
-pub use old_names::{DeadReason, Output, Target};
+pub use namespace::NamespaceDetails;
 pub use position::{Batch, Position};
 pub use producer::{Confirm, Producer, ProducerBuilder};
 pub use queue::{Peek, PeekPage, Queue};
-pub use queue_workers::{QueueDetails, QueueDetailsPage, QueueWorker, QueueWorkers};
+pub use queue_details::{QueueCounters, QueueDetails, QueueDetailsPage};
+pub use queue_workers::{QueueWorker, QueueWorkers};
 pub use receive::{Delivery, ReceiveCall, Received, Settling, TakeCall, Taken, TakenMessage};
 pub use replay::{KeptEvent, ReadEvents, ReplayCall, ReplayCount};
 pub use report::{MessageDetails, Report};
@@ -138,7 +140,7 @@ pub use schedule::{
     Triggered,
 };
 pub use send::{First, SendCall, Sent};
-pub use settings::{OnExhausted, OnExpired, OnGroupFailure, QueueSettings, ShedRule};
+pub use settings::{OnExhausted, OnExpired, OnGroupFailure, QueueConfig, ShedRule};
 pub use settle::{Settled, Settlement};
 pub use singleton::{AcquireSingleton, Fence, Held, Singleton, SingletonInfo, WatchSingleton};
 /// The gRPC status code in a [`Refusal`].

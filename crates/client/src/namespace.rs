@@ -6,27 +6,28 @@ use ticketrail_proto::v1;
 use ticketrail_proto::v1::admin_service_client::AdminServiceClient;
 
 use crate::call::{Attempt, service};
-use crate::settings::QueueSettings;
+use crate::settings::QueueConfig;
 use crate::{Admin, Error};
 
 /// A namespace: the defaults for queues that are created in it later.
-#[derive(Debug, Clone, PartialEq)]
-pub struct NamespaceInfo {
+#[derive(Debug, Clone, Default, PartialEq)]
+#[non_exhaustive]
+pub struct NamespaceDetails {
     /// Its name.
     pub name: String,
     /// The settings that differ from the built-in defaults. An absent setting has its built-in default.
-    pub defaults: QueueSettings,
+    pub defaults: QueueConfig,
     /// Whether an enqueue creates a queue that does not exist.
     pub auto_create: bool,
     /// Whether the namespace has its own defaults. If not, the built-in defaults apply.
     pub configured: bool,
 }
 
-impl NamespaceInfo {
+impl NamespaceDetails {
     fn from_wire(info: v1::NamespaceInfo) -> Self {
         Self {
             name: info.name,
-            defaults: QueueSettings::from_wire(info.defaults.unwrap_or_default()),
+            defaults: QueueConfig::from_wire(info.defaults.unwrap_or_default()),
             auto_create: info.auto_create,
             configured: info.configured,
         }
@@ -38,20 +39,20 @@ impl Admin {
     /// whether an enqueue creates a queue that does not exist.
     ///
     /// ```no_run
-    /// # use ticketrail_client::{Client, QueueSettings};
+    /// # use ticketrail_client::{Client, QueueConfig};
     /// # async fn example(client: Client) -> Result<(), ticketrail_client::Error> {
-    /// let defaults = QueueSettings { max_depth: Some(10_000), owner: Some("shop".to_owned()), ..Default::default() };
-    /// client.admin().set_namespace("shop", defaults, false).await?;
+    /// let defaults = QueueConfig::default().max_depth(10_000).owner("shop");
+    /// client.admin().set_namespace_with("shop", defaults, false).await?;
     /// # Ok(())
     /// # }
     /// ```
     ///
     /// # Errors
     /// As for every change: see [`Error`].
-    pub async fn set_namespace(
+    pub async fn set_namespace_with(
         &self,
         namespace: &str,
-        defaults: QueueSettings,
+        defaults: QueueConfig,
         auto_create: bool,
     ) -> Result<(), Error> {
         let defaults = defaults.into_wire();
@@ -85,11 +86,11 @@ impl Admin {
     ///
     /// # Errors
     /// As for every read.
-    pub async fn namespace(&self, namespace: &str) -> Result<NamespaceInfo, Error> {
+    pub async fn describe_namespace(&self, namespace: &str) -> Result<NamespaceDetails, Error> {
         let make = || v1::GetNamespaceRequest { namespace: namespace.to_owned(), stale_ok: false };
         let send = async |channel, request| service!(AdminServiceClient, channel).get_namespace(request).await;
         match self.client().reading().read(make, send).await?.namespace {
-            Some(info) => Ok(NamespaceInfo::from_wire(info)),
+            Some(info) => Ok(NamespaceDetails::from_wire(info)),
             None => Err(Error::Protocol { expected: "a namespace", found: "none".to_owned() }),
         }
     }
@@ -98,7 +99,7 @@ impl Admin {
     ///
     /// # Errors
     /// As for every read.
-    pub async fn namespaces(&self) -> Result<Vec<NamespaceInfo>, Error> {
+    pub async fn describe_namespaces(&self) -> Result<Vec<NamespaceDetails>, Error> {
         let mut namespaces = Vec::new();
         let mut page_token = String::new();
         loop {
@@ -106,7 +107,7 @@ impl Admin {
                 || v1::ListNamespacesRequest { page_size: 1_000, page_token: page_token.clone(), stale_ok: false };
             let send = async |channel, request| service!(AdminServiceClient, channel).list_namespaces(request).await;
             let page = self.client().reading().read(make, send).await?;
-            namespaces.extend(page.namespaces.into_iter().map(NamespaceInfo::from_wire));
+            namespaces.extend(page.namespaces.into_iter().map(NamespaceDetails::from_wire));
             if page.next_page_token.is_empty() {
                 return Ok(namespaces);
             }

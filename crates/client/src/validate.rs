@@ -7,16 +7,16 @@ use ticketrail_proto::v1::admin_service_client::AdminServiceClient;
 
 pub use self::plan::Plan;
 use crate::call::service;
-use crate::settings::QueueSettings;
+use crate::settings::QueueConfig;
 use crate::{Client, Error, Refusal};
 
 /// Checks changes on the server without making them. Each method fails as the change itself would fail now.
 ///
 /// ```no_run
-/// # use ticketrail_client::{Client, QueueSettings};
+/// # use ticketrail_client::{Client, QueueConfig};
 /// # async fn example(client: Client) -> Result<(), ticketrail_client::Error> {
-/// let settings = QueueSettings { max_attempts: Some(3), ..QueueSettings::default() };
-/// client.admin().validate().create_queue("payments", settings).await?;
+/// let settings = QueueConfig::default().max_attempts(3);
+/// client.admin().validate().create_queue_with("payments", settings).await?;
 /// # Ok(())
 /// # }
 /// ```
@@ -56,11 +56,11 @@ impl<'a> Validate<'a> {
         Ok(answer.refused.into_iter().map(read).collect())
     }
 
-    /// Whether [`Admin::create_queue`](crate::Admin::create_queue) would succeed.
+    /// Whether [`Admin::create_queue_with`](crate::Admin::create_queue_with) would succeed.
     ///
     /// # Errors
     /// As that call.
-    pub async fn create_queue(&self, queue: &str, settings: QueueSettings) -> Result<(), Error> {
+    pub async fn create_queue_with(&self, queue: &str, settings: QueueConfig) -> Result<(), Error> {
         let request = v1::CreateQueueRequest {
             namespace: self.client.namespace().to_owned(),
             queue: queue.to_owned(),
@@ -72,11 +72,11 @@ impl<'a> Validate<'a> {
         self.client.reading().read(|| request.clone(), send).await.map(drop)
     }
 
-    /// Whether [`Admin::update_queue`](crate::Admin::update_queue) would succeed.
+    /// Whether [`Admin::update_queue_with`](crate::Admin::update_queue_with) would succeed.
     ///
     /// # Errors
     /// As that call.
-    pub async fn update_queue(&self, queue: &str, settings: QueueSettings) -> Result<(), Error> {
+    pub async fn update_queue_with(&self, queue: &str, settings: QueueConfig) -> Result<(), Error> {
         let request = v1::UpdateQueueRequest {
             namespace: self.client.namespace().to_owned(),
             queue: queue.to_owned(),
@@ -88,14 +88,14 @@ impl<'a> Validate<'a> {
         self.client.reading().read(|| request.clone(), send).await.map(drop)
     }
 
-    /// Whether [`Admin::set_namespace`](crate::Admin::set_namespace) would succeed.
+    /// Whether [`Admin::set_namespace_with`](crate::Admin::set_namespace_with) would succeed.
     ///
     /// # Errors
     /// As that call.
-    pub async fn set_namespace(
+    pub async fn set_namespace_with(
         &self,
         namespace: &str,
-        defaults: QueueSettings,
+        defaults: QueueConfig,
         auto_create: bool,
     ) -> Result<(), Error> {
         let request = v1::SetNamespaceRequest {

@@ -102,7 +102,7 @@ pub(crate) async fn failure(client: &Client, definition: String, id: String) -> 
 }
 
 pub(crate) async fn counts(client: &Client, queue: &str) -> anyhow::Result<Value> {
-    let stats = client.admin().queue(queue).await?.stats;
+    let stats = client.admin().describe_queue(queue).await?.stats;
     Ok(json!({ "ready": stats.ready, "delayed": stats.delayed, "blocked": stats.blocked, "leased": stats.leased }))
 }
 

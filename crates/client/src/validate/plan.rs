@@ -6,15 +6,15 @@ use ticketrail_proto::v1;
 use ticketrail_proto::v1::planned_change::Request;
 
 use crate::saga::Definition;
-use crate::{DependencySettings, EventFilter, OnFull, PutSchedule, QueueSettings, Retention, wire};
+use crate::{DependencySettings, EventFilter, OnFull, PutSchedule, QueueConfig, Retention, wire};
 
 /// Changes to the configuration of one namespace, in order, for [`Validate::plan`](crate::Validate::plan). Each method adds what
 /// the call of that name would do.
 ///
 /// ```no_run
-/// # use ticketrail_client::{Client, EventFilter, OnFull, Plan, QueueSettings};
+/// # use ticketrail_client::{Client, EventFilter, OnFull, Plan, QueueConfig};
 /// # async fn example(client: Client) -> Result<(), ticketrail_client::Error> {
-/// let plan = Plan::default().create_queue("mail", QueueSettings::default());
+/// let plan = Plan::default().create_queue_with("mail", QueueConfig::default());
 /// let plan = plan.subscribe("order-events", "mail", EventFilter::default(), OnFull::Grow);
 /// assert!(client.admin().validate().plan(plan).await?.is_empty());
 /// # Ok(())
@@ -34,19 +34,19 @@ impl Plan {
     }
 
     /// Sets the defaults of the namespace.
-    pub fn set_namespace(self, defaults: QueueSettings, auto_create: bool) -> Self {
+    pub fn set_namespace_with(self, defaults: QueueConfig, auto_create: bool) -> Self {
         let (defaults, auto_create) = (Some(defaults.into_wire()), Some(auto_create));
         self.with(Request::SetNamespace(v1::SetNamespaceRequest { defaults, auto_create, ..Default::default() }))
     }
 
     /// Creates a queue.
-    pub fn create_queue(self, queue: impl Into<String>, settings: QueueSettings) -> Self {
+    pub fn create_queue_with(self, queue: impl Into<String>, settings: QueueConfig) -> Self {
         let (queue, settings) = (queue.into(), Some(settings.into_wire()));
         self.with(Request::CreateQueue(v1::CreateQueueRequest { queue, settings, ..Default::default() }))
     }
 
     /// Changes a queue.
-    pub fn update_queue(self, queue: impl Into<String>, settings: QueueSettings) -> Self {
+    pub fn update_queue_with(self, queue: impl Into<String>, settings: QueueConfig) -> Self {
         let (queue, settings) = (queue.into(), Some(settings.into_wire()));
         self.with(Request::UpdateQueue(v1::UpdateQueueRequest { queue, settings, ..Default::default() }))
     }

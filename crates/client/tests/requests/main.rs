@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime};
 
 use ticketrail_client::{
     Cancelled, Effect, EventFilter, Fence, First, Found, MessageState, NewEvent, NewMessage, OnExpired, OnFull,
-    Overlap, Part, Pause, QueueSettings, Reason, Rescheduled, RunOutcome, ScheduleTarget, ScheduledSaga, Settlement,
+    Overlap, Part, Pause, QueueConfig, Reason, Rescheduled, RunOutcome, ScheduleTarget, ScheduledSaga, Settlement,
     When,
 };
 use ticketrail_proto::v1;
@@ -286,20 +286,16 @@ async fn topics_are_created_subscribed_to_shown_and_listed() {
 async fn namespaces_are_set_shown_listed_and_deleted() {
     let (client, server) = shop().await;
     let admin = client.admin();
-    let defaults = QueueSettings {
-        ttl: Some(Duration::from_secs(60)),
-        on_expired: Some(OnExpired::DeadLetter),
-        expected_rate: Some(2.5),
-        ..Default::default()
-    };
-    admin.set_namespace("lab", defaults, false).await.expect("set");
+    let defaults =
+        QueueConfig::default().ttl(Duration::from_secs(60)).on_expired(OnExpired::DeadLetter).expected_rate(2.5);
+    admin.set_namespace_with("lab", defaults, false).await.expect("set");
     let request = server.last(|came| &came.namespaces);
     assert_eq!((request.namespace.as_str(), request.auto_create), ("lab", Some(false)));
     let wire = request.defaults.expect("defaults");
     assert_eq!((wire.ttl, wire.on_expired(), wire.expected_rate), (seconds(60), v1::OnExpired::DeadLetter, Some(2.5)));
-    let info = admin.namespace("lab").await.expect("shown");
+    let info = admin.describe_namespace("lab").await.expect("shown");
     assert_eq!((info.name.as_str(), info.configured, info.auto_create), ("lab", false, true));
-    let names: Vec<_> = admin.namespaces().await.expect("listed").into_iter().map(|info| info.name).collect();
+    let names: Vec<_> = admin.describe_namespaces().await.expect("listed").into_iter().map(|info| info.name).collect();
     assert_eq!(names, ["lab", "shop"]);
     let error = admin.delete_namespace("shop").await.expect_err("not there");
     assert_eq!(error.reason(), Some(&Reason::NamespaceNotFound));

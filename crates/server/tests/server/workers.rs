@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use ticketrail_client::saga::{Definition, Step};
-use ticketrail_client::{Client, Consumer, DependencySettings, Pause, QueueSettings};
+use ticketrail_client::{Client, Consumer, DependencySettings, Pause, QueueConfig};
 use ticketrail_proto::kubemq::ReceiveQueueMessagesRequest;
 use ticketrail_proto::kubemq::kubemq_client::KubemqClient;
 
@@ -59,8 +59,8 @@ async fn a_step_says_what_holds_its_message_back() {
     let client = connect(&server);
     let (admin, sagas) = (client.admin(), client.saga("order"));
     client.dependency("bank").put(DependencySettings::default()).await.expect("stored");
-    let settings = QueueSettings { dependencies: Some(vec!["bank".into()]), max_leased: Some(1), ..Default::default() };
-    admin.create_queue("pay", settings).await.expect("created");
+    let settings = QueueConfig::default().dependencies(vec!["bank".into()]).max_leased(1);
+    admin.create_queue_with("pay", settings).await.expect("created");
     let lines = Step::each("lines", "input.lines").step(Step::queue("charge", "pay"));
     let order = Definition::new("order").deadline(Duration::from_secs(900)).step(lines);
     admin.put_saga_definition(order).await.expect("stored");
