@@ -10,7 +10,7 @@ use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
-use ticketrail_client::{Client, ClusterInfo, ClusterVersions, Error, LimitKind, Pause, QueueDetails, QueueInfo};
+use ticketrail_client::{Client, ClusterInfo, ClusterVersions, Error, LimitKind, Pause, QueueDetails};
 
 use crate::clock;
 
@@ -112,7 +112,8 @@ impl QueueRow {
     /// What lists show of this queue.
     fn new(queue: QueueDetails) -> Self {
         let no_worker = queue.has_no_worker();
-        let QueueInfo { namespace, name, id, settings, pause, closed, stats, dead_letters, limits, .. } = queue.info;
+        let QueueDetails { namespace, name, id, settings, pause, closed, stats, dead_letters, limits, workers, .. } =
+            queue;
         let broken = limits.into_iter().find(|limit| limit.kind == LimitKind::Breaker).map(|limit| limit.dependency);
         let dead_letter_queue = settings.dead_letter_queue.filter(|queue| !queue.is_empty());
         Self {
@@ -133,7 +134,7 @@ impl QueueRow {
             closed,
             broken,
             no_worker,
-            waiting_sagas: queue.workers.map(|known| known.waiting_sagas).unwrap_or_default(),
+            waiting_sagas: workers.map(|known| known.waiting_sagas).unwrap_or_default(),
             rates: None,
             namespace,
             name,

@@ -9,7 +9,7 @@ use clap::builder::{OsStringValueParser, TypedValueParser};
 use clap::parser::ValueSource;
 use clap::{ArgAction, ArgMatches, Args};
 use ticketrail_client::command_line::option;
-use ticketrail_client::{Admin, Client, ClientBuilder, Error, Fence, ListQueues, QueueInfo, RetryPolicy};
+use ticketrail_client::{Admin, Client, ClientBuilder, Error, Fence, ListQueues, QueueDetails, RetryPolicy};
 use ticketrail_input::pem::{self, Content};
 use ticketrail_input::{Mistake, limits, read_file, secret_file_name, text};
 
@@ -250,8 +250,8 @@ pub(crate) struct Scope {
 
 impl Scope {
     /// Lists the queues.
-    pub(crate) async fn queues(self, admin: &Admin) -> Result<Vec<QueueInfo>, Error> {
-        self.list(admin).all_pages().await
+    pub(crate) async fn queues(self, admin: &Admin) -> Result<Vec<QueueDetails>, Error> {
+        self.list(admin).without_workers().all_details().await
     }
 
     /// The request for the queues.

@@ -14,7 +14,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use ticketrail_client::saga::Definition;
 use ticketrail_client::{
-    DependencyInfo, DependencySettings, EventFilter, NamespaceInfo, OnFull, QueueInfo, QueueSettings, Retention,
+    DependencyInfo, DependencySettings, EventFilter, NamespaceDetails, OnFull, QueueConfig, QueueDetails, Retention,
     ScheduleInfo,
 };
 use ticketrail_input::Mistake;
@@ -152,8 +152,8 @@ impl File {
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(crate) struct Wanted {
     /// Its defaults, and whether an enqueue creates a queue. `None`: the file does not say.
-    defaults: Option<(QueueSettings, bool)>,
-    queues: BTreeMap<String, QueueSettings>,
+    defaults: Option<(QueueConfig, bool)>,
+    queues: BTreeMap<String, QueueConfig>,
     dependencies: Dependencies,
     topics: BTreeMap<String, topics::Wanted>,
     workflows: Workflows,
@@ -282,8 +282,8 @@ impl Topology {
 /// The current state of one namespace.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct There {
-    pub(crate) namespace: NamespaceInfo,
-    pub(crate) queues: Vec<QueueInfo>,
+    pub(crate) namespace: NamespaceDetails,
+    pub(crate) queues: Vec<QueueDetails>,
     pub(crate) dependencies: Vec<DependencyInfo>,
     pub(crate) topics: Vec<FoundTopic>,
     /// The newest version of each definition.
@@ -329,11 +329,7 @@ impl Change {
 /// The settings by which the server can check a new queue before the `changes` give its namespace new defaults. Only the
 /// two settings of the backoff are checked against each other, so only their defaults matter. `None`: one of them goes
 /// back to its built-in default, which the server applies only once the namespace has its new defaults.
-pub(crate) fn with_new_defaults(
-    settings: &QueueSettings,
-    namespace: &str,
-    changes: &[Change],
-) -> Option<QueueSettings> {
+pub(crate) fn with_new_defaults(settings: &QueueConfig, namespace: &str, changes: &[Change]) -> Option<QueueConfig> {
     let mut settings = settings.clone();
     for change in changes.iter().filter(|change| change.namespace == namespace) {
         let Action::SetNamespace { defaults, .. } = &change.action else { continue };
@@ -352,9 +348,9 @@ pub(crate) fn with_new_defaults(
 /// The kind of a change.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) enum Action {
-    SetNamespace { defaults: QueueSettings, auto_create: bool },
-    CreateQueue { queue: String, settings: QueueSettings },
-    UpdateQueue { queue: String, settings: QueueSettings },
+    SetNamespace { defaults: QueueConfig, auto_create: bool },
+    CreateQueue { queue: String, settings: QueueConfig },
+    UpdateQueue { queue: String, settings: QueueConfig },
     DeleteQueue { queue: String, messages: u64 },
     PutDependency { dependency: String, settings: DependencySettings, is_new: bool },
     SetTopic { topic: String, dedup_window: Option<Duration>, is_new: bool },
@@ -376,7 +372,7 @@ struct Difference {
 }
 
 /// The settings that differ. Settings that are absent from `wanted` count only with `all`.
-fn differences(found: &QueueSettings, wanted: &QueueSettings, all: bool) -> Vec<Difference> {
+fn differences(found: &QueueConfig, wanted: &QueueConfig, all: bool) -> Vec<Difference> {
     SETTINGS
         .iter()
         .filter(|setting| setting.value(found) != setting.value(wanted) && (all || setting.value(wanted).is_some()))
@@ -384,7 +380,7 @@ fn differences(found: &QueueSettings, wanted: &QueueSettings, all: bool) -> Vec<
         .collect()
 }
 
-fn defaults_change(found: &NamespaceInfo, (defaults, auto_create): &(QueueSettings, bool)) -> Option<Change> {
+fn defaults_change(found: &NamespaceDetails, (defaults, auto_create): &(QueueConfig, bool)) -> Option<Change> {
     let mut differences = differences(&found.defaults, defaults, true);
     if found.auto_create != *auto_create {
         let (from, to) = (Some(found.auto_create.to_string()), Some(auto_create.to_string()));
@@ -397,18 +393,19 @@ fn defaults_change(found: &NamespaceInfo, (defaults, auto_create): &(QueueSettin
     })
 }
 
-fn queue_change(namespace: &str, name: &str, found: Option<&QueueInfo>, wanted: &QueueSettings) -> Option<Change> {
+fn queue_change(namespace: &str, name: &str, found: Option<&QueueDetails>, wanted: &QueueConfig) -> Option<Change> {
     let Some(found) = found else {
         return Some(Change {
             action: Action::CreateQueue { queue: name.to_owned(), settings: wanted.clone() },
             namespace: namespace.to_owned(),
-            differences: differences(&QueueSettings::default(), wanted, false),
+            differences: differences(&QueueConfig::default(), wanted, false),
         });
     };
     // An absent dead-letter queue means the one with the default name.
-    let named = |settings: &QueueSettings| {
-        let queue = settings.dead_letter_queue.is_some().then(|| dead_letter_queue(name, settings));
-        QueueSettings { dead_letter_queue: queue, ..settings.clone() }
+    let named = |settings: &QueueConfig| {
+        let mut named = settings.clone();
+        named.dead_letter_queue = settings.dead_letter_queue.is_some().then(|| dead_letter_queue(name, settings));
+        named
     };
     let mut differences = differences(&named(&found.settings), &named(wanted), false);
     // A limit of 0 is no change to a queue that never had one.

@@ -1,14 +1,11 @@
 //! One queue: what it has, why it delivers nothing, its workers, its messages, its settings.
 
+mod settings;
 mod workers;
-
-use std::time::Duration;
 
 use maud::{Markup, html};
 use serde::Deserialize;
-use ticketrail_client::{
-    DeliveryLimit, LimitKind, MessageInfo, MessageState, PeekPage, QueueInfo, QueueSettings, Reason,
-};
+use ticketrail_client::{DeliveryLimit, LimitKind, MessageInfo, MessageState, PeekPage, QueueDetails, Reason};
 
 use crate::act::Verb;
 use crate::body;
@@ -19,7 +16,7 @@ use crate::page::{Page, Tab};
 use crate::problem::Problem;
 use crate::pulse::Point;
 use crate::text::{ago, clip, count, number, short, size, stamp, when, why};
-use crate::ui::{self, chip, facts, some};
+use crate::ui::{self, chip, facts};
 
 /// How many messages a page shows. Their bodies come along, with at most 3.5 MiB.
 const MESSAGES: u32 = 25;
@@ -43,13 +40,12 @@ pub(crate) struct Asked {
 
 /// Shows the page.
 pub(crate) async fn show(look: Look, asked: Asked) -> Result<Page, Problem> {
-    let queue = look.client.admin().queue_details(&asked.name).await?;
-    let info = &queue.info;
+    let info = &look.client.admin().queue_details(&asked.name).await?;
     let points = look.points([info.id]).pop().unwrap_or_default();
     let live = html! {
-        (workers::missing(&look, &queue))
+        (workers::missing(&look, info))
         (live(&look, info, &points))
-        (workers::section(&look, &queue))
+        (workers::section(&look, info))
     };
     let rest = if look.is_refresh {
         html! {}
@@ -75,13 +71,13 @@ pub(crate) async fn show(look: Look, asked: Asked) -> Result<Page, Problem> {
                 Ok(page) => (messages(&look, info, state, &asked, page)),
                 Err(denied) => p.none { "The messages cannot be shown: " (denied) },
             }
-            (settings(&look, info))
+            (settings::section(&look, info))
         }
     };
     Ok(Page { title: info.name.clone(), tab: Tab::Queues, head: actions(&look, info), live, rest, ..Page::default() })
 }
 
-fn actions(look: &Look, info: &QueueInfo) -> Markup {
+fn actions(look: &Look, info: &QueueDetails) -> Markup {
     let name = [("name", info.name.as_str())];
     html! {
         div.buttons.actions {
@@ -96,7 +92,7 @@ fn actions(look: &Look, info: &QueueInfo) -> Markup {
     }
 }
 
-fn live(look: &Look, info: &QueueInfo, points: &[Point]) -> Markup {
+fn live(look: &Look, info: &QueueDetails, points: &[Point]) -> Markup {
     let stats = &info.stats;
     let goal = info.settings.age_slo.unwrap_or_default();
     let is_late = !goal.is_zero() && stats.oldest_ready_age > Some(goal);
@@ -153,7 +149,7 @@ fn live(look: &Look, info: &QueueInfo, points: &[Point]) -> Markup {
 }
 
 /// Why nothing comes in or goes out.
-fn stopped(look: &Look, info: &QueueInfo) -> Markup {
+fn stopped(look: &Look, info: &QueueDetails) -> Markup {
     html! {
         @if let Some(pause) = &info.pause {
             div.notice.warn {
@@ -219,7 +215,7 @@ fn held(look: &Look, limit: &DeliveryLimit) -> Markup {
     }
 }
 
-fn messages(look: &Look, info: &QueueInfo, state: MessageState, asked: &Asked, page: &PeekPage) -> Markup {
+fn messages(look: &Look, info: &QueueDetails, state: MessageState, asked: &Asked, page: &PeekPage) -> Markup {
     let stats = &info.stats;
     let held = |state| match state {
         MessageState::Ready => stats.ready,
@@ -330,140 +326,4 @@ fn list(look: &Look, state: MessageState, messages: &[MessageInfo]) -> Markup {
         }
     };
     ui::table("Messages", &head, &rows)
-}
-
-fn settings(look: &Look, info: &QueueInfo) -> Markup {
-    let QueueSettings {
-        max_depth,
-        max_bytes,
-        lease,
-        max_attempts,
-        failure_window,
-        backoff_base,
-        backoff_cap,
-        dead_letter_queue,
-        max_wait,
-        expected_rate,
-        on_group_failure,
-        shed,
-        ttl,
-        outcome_retention,
-        owner,
-        runbook_url,
-        age_slo,
-        dedup_window,
-        on_expired,
-        on_exhausted,
-        dependencies,
-        max_leased,
-        dispatch_rate,
-        dispatch_burst,
-        max_hold,
-    } = &info.settings;
-    let time = |time: &Option<Duration>, zero: &'static str| {
-        time.map(|time| {
-            if time.is_zero() {
-                html! {
-                    (zero)
-                }
-            } else {
-                html! {
-                    (short(time))
-                }
-            }
-        })
-    };
-    let limit = |limit: &Option<u64>, zero: &'static str| {
-        limit.map(|limit| {
-            if limit == 0 {
-                html! {
-                    (zero)
-                }
-            } else {
-                html! {
-                    (number(limit))
-                }
-            }
-        })
-    };
-    let a_second = |rate: &Option<f64>| {
-        rate.filter(|rate| *rate > 0.0).map(|rate| {
-            html! {
-                (crate::text::rate(rate))
-                " per second"
-            }
-        })
-    };
-    // Anybody who may change a queue sets this text, so it becomes a link only if it is the address of a page.
-    let runbook = runbook_url.as_deref().filter(|url| !url.is_empty()).map(|url| {
-        html! {
-            @if url.starts_with("https://") || url.starts_with("http://") {
-                a href=(url) rel="noreferrer noopener" { (clip(url, 80)) }
-            } @else { (url) }
-        }
-    });
-    let words = |choice: &str| {
-        html! {
-            (choice.replace('_', " "))
-        }
-    };
-    html! {
-        section.settings {
-            h2 { "Settings" }
-            (facts([
-                ("Owner", owner.as_deref().and_then(some)),
-                ("Runbook", runbook),
-                ("SLO for the oldest message", time(age_slo, "none")),
-                ("Max messages", limit(max_depth, "no limit")),
-                (
-                    "Max bytes",
-                    max_bytes.map(|bytes| if bytes == 0 { html! { "no limit" } } else { html! { (size(bytes)) } })
-                ),
-                ("Longest wait for a worker", time(max_wait, "no limit")),
-                ("Expected rate", a_second(expected_rate)),
-                ("Refused first when it fills up", shed.as_ref().filter(|rules| !rules.is_empty()).map(|rules| html! {
-                    @for rule in rules {
-                        div { "above " (rule.above_percent) " %: priorities below " (rule.below_priority) }
-                    }
-                })),
-                ("Lease", time(lease, "none")),
-                (
-                    "Attempts",
-                    max_attempts.map(|most| html! {
-                        @if most == 0 { "no limit" } @else {
-                            (most) " within " (failure_window.map(short).unwrap_or_default())
-                        }
-                    })
-                ),
-                (
-                    "Backoff",
-                    backoff_base.zip(*backoff_cap).map(
-                        |(base, cap)| html! { "from " (short(base)) " to " (short(cap)) }
-                    )
-                ),
-                ("When attempts are exhausted", on_exhausted.map(|choice| words(choice.as_str()))),
-                (
-                    "Dead-letter queue",
-                    dead_letter_queue.as_deref().filter(|name| !name.is_empty()).map(
-                        |name| html! { a href=(look.queue(name)) { (name) } }
-                    )
-                ),
-                ("When a message of a group fails", on_group_failure.map(|choice| words(choice.as_str()))),
-                ("Time to live", time(ttl, "forever")),
-                ("Expired messages", on_expired.map(|choice| words(choice.as_str()))),
-                ("Dedup ids are remembered", time(dedup_window, "not at all")),
-                ("Outcomes are kept", time(outcome_retention, "not at all")),
-                ("Dependencies", dependencies.as_ref().filter(|names| !names.is_empty()).map(|names| html! {
-                    @for name in names { a href=(look.url("/dependency", [("name", name.as_str())])) { (name) } " " }
-                })),
-                ("Max leases", limit(max_leased, "no limit")),
-                ("Rate limit", a_second(dispatch_rate)),
-                ("Burst", dispatch_burst.filter(|burst| *burst > 0).map(|burst| html! { (count(burst, "message")) })),
-                ("Max hold", time(max_hold, "no limit")),
-                ("Created", Some(html! { (stamp(info.created_at)) })),
-            ]))
-            (crate::rail::same(look, "queue show", &[&info.name]))
-            p.text { code { "rail queue update" } " changes them." }
-        }
-    }
 }

@@ -113,7 +113,7 @@ pub(crate) async fn export(args: ExportArgs, format: Format) -> Result<Exit, Fai
     let client = args.connection.client()?;
     let mut there = vec![there(&client, client.namespace(), false).await?];
     if args.all {
-        for namespace in client.admin().namespaces().await? {
+        for namespace in client.admin().describe_namespaces().await? {
             if namespace.name != client.namespace() {
                 there.push(self::there(&client, &namespace.name, false).await?);
             }
@@ -247,8 +247,8 @@ async fn there(client: &Client, namespace: &str, prune: bool) -> Result<There, E
     let used = if prune { used_by_older_versions(&admin, &definitions).await? } else { BTreeSet::new() };
     let dependencies = client.in_namespace(namespace).dependencies().await?;
     Ok(There {
-        namespace: admin.namespace(namespace).await?,
-        queues: admin.queues().await?,
+        namespace: admin.describe_namespace(namespace).await?,
+        queues: admin.describe_queues().await?,
         dependencies,
         topics,
         sagas: definitions.into_iter().map(|info| info.definition).collect(),
@@ -281,10 +281,10 @@ async fn make(client: &Client, change: &Change) -> Result<(), Error> {
     let admin = client.in_namespace(&change.namespace).admin();
     match &change.action {
         Action::SetNamespace { defaults, auto_create } => {
-            admin.set_namespace(&change.namespace, defaults.clone(), *auto_create).await
+            admin.set_namespace_with(&change.namespace, defaults.clone(), *auto_create).await
         }
-        Action::CreateQueue { queue, settings } => admin.create_queue(queue, settings.clone()).await.map(drop),
-        Action::UpdateQueue { queue, settings } => admin.update_queue(queue, settings.clone()).await,
+        Action::CreateQueue { queue, settings } => admin.create_queue_with(queue, settings.clone()).await.map(drop),
+        Action::UpdateQueue { queue, settings } => admin.update_queue_with(queue, settings.clone()).await,
         Action::DeleteQueue { queue, .. } => admin.delete_queue(queue).await.map(drop),
         Action::PutDependency { dependency, settings, .. } => {
             client.in_namespace(&change.namespace).dependency(dependency).put(settings.clone()).await.map(drop)

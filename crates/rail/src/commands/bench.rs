@@ -17,7 +17,7 @@ use std::time::Duration;
 use clap::{Args, ValueEnum};
 use ticketrail_bench::sdk::{Calls, StreamConsumer, StreamProducer};
 use ticketrail_bench::{Figures, Load};
-use ticketrail_client::{Admin, Client, QueueSettings, Reason};
+use ticketrail_client::{Admin, Client, QueueConfig, Reason};
 
 use self::report::{Report, SagaReport};
 use crate::connect::Connection;
@@ -223,15 +223,10 @@ async fn run_load(args: &BenchArgs, load: Load, producing: &[Client], consuming:
 
 /// Creates the queue for this run. Deletes an old queue of this name only if an earlier run created it.
 async fn make_queue(admin: &Admin, queue: &str) -> Result<(), Failure> {
-    let settings = QueueSettings {
-        max_depth: Some(0),
-        lease: Some(Duration::from_secs(60)),
-        owner: Some(OWNER.to_owned()),
-        ..QueueSettings::default()
-    };
-    match admin.create_queue(queue, settings.clone()).await {
+    let settings = QueueConfig::default().max_depth(0).lease(Duration::from_secs(60)).owner(OWNER.to_owned());
+    match admin.create_queue_with(queue, settings.clone()).await {
         Err(error) if error.reason() == Some(&Reason::QueueExists) => {
-            if admin.queue(queue).await?.settings.owner.as_deref() != Some(OWNER) {
+            if admin.describe_queue(queue).await?.settings.owner.as_deref() != Some(OWNER) {
                 return Err(Failure::new(
                     Exit::Conflict,
                     format!(
@@ -241,7 +236,7 @@ async fn make_queue(admin: &Admin, queue: &str) -> Result<(), Failure> {
                 ));
             }
             admin.delete_queue(queue).await?;
-            admin.create_queue(queue, settings).await?;
+            admin.create_queue_with(queue, settings).await?;
             Ok(())
         }
         made => Ok(made.map(drop)?),

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand, ValueEnum};
 use serde::Serialize;
-use ticketrail_client::{LimitKind, QueueInfo, QueueWorkers};
+use ticketrail_client::{LimitKind, QueueDetails, QueueWorkers};
 
 use crate::connect::Connection;
 use crate::exit::{Exit, Failure};
@@ -223,7 +223,7 @@ fn count(name: &'static str, what: &str, value: u64, warn: Option<u64>, crit: Op
     }
 }
 
-fn age(queue: &QueueInfo, warn: Option<Duration>, crit: Option<Duration>) -> Figure {
+fn age(queue: &QueueDetails, warn: Option<Duration>, crit: Option<Duration>) -> Figure {
     let oldest = queue.stats.oldest_ready_age;
     Figure {
         name: "oldest",
@@ -238,7 +238,7 @@ fn age(queue: &QueueInfo, warn: Option<Duration>, crit: Option<Duration>) -> Fig
 
 /// How long a group has waited for its first message, which waits for its next attempt. The group makes no progress,
 /// although no message is ready.
-fn delayed_head(queue: &QueueInfo, warn: Option<Duration>, crit: Option<Duration>) -> Option<Figure> {
+fn delayed_head(queue: &QueueDetails, warn: Option<Duration>, crit: Option<Duration>) -> Option<Figure> {
     let waited = queue.stats.oldest_delayed_head_age?;
     Some(Figure {
         name: "delayed_head",
@@ -252,7 +252,7 @@ fn delayed_head(queue: &QueueInfo, warn: Option<Duration>, crit: Option<Duration
 }
 
 /// The groups that wait for a dead letter. They make no progress until a person has handled it.
-fn stuck(queue: &QueueInfo, warn: u64, crit: Option<u64>) -> Option<Figure> {
+fn stuck(queue: &QueueDetails, warn: u64, crit: Option<u64>) -> Option<Figure> {
     let groups = queue.stats.groups_blocked;
     let warn = (warn > 0).then_some(warn);
     (groups > 0).then(|| count("stuck", "groups wait for a dead letter to go", groups, warn, crit))
@@ -276,7 +276,7 @@ fn seconds(duration: Duration) -> f64 {
 }
 
 /// The rate of the workers. It counts only while there is work, and only if it has been measured or is expected.
-fn rate(queue: &QueueInfo, warn: Option<f64>, crit: Option<f64>) -> Figure {
+fn rate(queue: &QueueDetails, warn: Option<f64>, crit: Option<f64>) -> Figure {
     let rate = queue.stats.rate;
     let below = |bound: Option<f64>| rate.zip(bound).is_some_and(|(rate, bound)| rate < bound);
     let health = match (queue.stats.ready > 0, below(crit), below(warn)) {
@@ -290,7 +290,7 @@ fn rate(queue: &QueueInfo, warn: Option<f64>, crit: Option<f64>) -> Figure {
 }
 
 /// Checks a queue.
-fn judge_with_workers(queue: &QueueInfo, workers: Option<&QueueWorkers>, thresholds: &Thresholds) -> Report {
+fn judge_with_workers(queue: &QueueDetails, workers: Option<&QueueWorkers>, thresholds: &Thresholds) -> Report {
     let slo = queue.settings.age_slo.filter(|slo| !slo.is_zero());
     let (age_warn, age_crit) = match (thresholds.age_warn, thresholds.age_crit) {
         (None, None) => (slo.map(|slo| slo * 4 / 5), slo),
@@ -355,7 +355,7 @@ async fn check_queue(connection: &Connection, args: &Queue, format: Format) -> R
         Err(error) => Err(error),
     };
     let report = match looked {
-        Ok(found) => judge_with_workers(&found.info, found.workers.as_ref(), thresholds),
+        Ok(found) => judge_with_workers(&found, found.workers.as_ref(), thresholds),
         Err(error) => Report::unknown(queue, Failure::from(error).what),
     };
     print(format, &report, &report.lines())?;
@@ -374,28 +374,23 @@ fn print(format: Format, report: &impl Serialize, lines: &str) -> Result<(), Fai
 
 #[cfg(test)]
 mod tests {
-    use std::time::SystemTime;
-
-    use ticketrail_client::{Pause, QueueSettings, QueueStats};
+    use ticketrail_client::{Pause, QueueConfig};
 
     use super::*;
 
-    fn queue(ready: u64, oldest: Option<u64>) -> QueueInfo {
-        QueueInfo {
-            namespace: "default".to_owned(),
-            name: "orders".to_owned(),
-            id: 1,
-            created_at: SystemTime::UNIX_EPOCH,
-            settings: QueueSettings::default(),
-            pause: None,
-            closed: false,
-            stats: QueueStats { ready, oldest_ready_age: oldest.map(Duration::from_secs), ..QueueStats::default() },
-            dead_letters: 0,
-            limits: vec![],
-        }
+    fn queue(ready: u64, oldest: Option<u64>) -> QueueDetails {
+        let mut queue = QueueDetails::default();
+        (queue.namespace, queue.name, queue.id) = ("default".to_owned(), "orders".to_owned(), 1);
+        (queue.stats.ready, queue.stats.oldest_ready_age) = (ready, oldest.map(Duration::from_secs));
+        queue
     }
 
-    fn judge(queue: &QueueInfo, thresholds: &Thresholds) -> Report {
+    fn changed(mut queue: QueueDetails, change: impl FnOnce(&mut QueueDetails)) -> QueueDetails {
+        change(&mut queue);
+        queue
+    }
+
+    fn judge(queue: &QueueDetails, thresholds: &Thresholds) -> Report {
         judge_with_workers(queue, None, thresholds)
     }
 
@@ -416,15 +411,14 @@ mod tests {
         }
         let dead = Thresholds { dead_crit: Some(1), ..Default::default() };
         assert_eq!(judge(&queue(0, None), &dead).health, Health::Ok);
-        assert_eq!(judge(&QueueInfo { dead_letters: 1, ..queue(0, None) }, &dead).health, Health::Critical);
+        assert_eq!(judge(&changed(queue(0, None), |it| it.dead_letters = 1), &dead).health, Health::Critical);
     }
 
     #[test]
     fn a_rate_alarms_only_while_there_is_work() {
         let thresholds = Thresholds { rate_warn: Some(5.0), rate_crit: Some(1.0), ..Default::default() };
         let with = |ready: u64, rate: Option<f64>| {
-            let info = queue(ready, None);
-            judge(&QueueInfo { stats: QueueStats { rate, ..info.stats }, ..info }, &thresholds).health
+            judge(&changed(queue(ready, None), |it| it.stats.rate = rate), &thresholds).health
         };
         assert_eq!(with(3, Some(5.0)), Health::Ok);
         assert_eq!(with(3, Some(4.9)), Health::Warning);
@@ -435,13 +429,12 @@ mod tests {
 
     #[test]
     fn the_goal_of_the_queue_counts_where_no_age_is_given() {
-        let settings = QueueSettings {
-            age_slo: secs(100),
-            owner: Some("kitchen".to_owned()),
-            runbook_url: Some("https://example.com/orders".to_owned()),
-            ..Default::default()
-        };
-        let at = |age| judge(&QueueInfo { settings: settings.clone(), ..queue(1, Some(age)) }, &Thresholds::default());
+        let settings = QueueConfig::default()
+            .age_slo(Duration::from_secs(100))
+            .owner("kitchen")
+            .runbook_url("https://example.com/orders");
+        let at =
+            |age| judge(&changed(queue(1, Some(age)), |it| it.settings = settings.clone()), &Thresholds::default());
         assert_eq!((at(79).health, at(80).health, at(100).health), (Health::Ok, Health::Warning, Health::Critical));
         assert_eq!(
             at(100).lines(),
@@ -449,17 +442,17 @@ mod tests {
              dead=0;;;0\nowner: kitchen\nrunbook: https://example.com/orders\n"
         );
         let own = Thresholds { age_crit: secs(1_000), ..Default::default() };
-        let info = QueueInfo { settings, ..queue(1, Some(100)) };
+        let info = changed(queue(1, Some(100)), |it| it.settings = settings);
         assert_eq!(judge(&info, &own).health, Health::Ok, "what is given takes its place");
     }
 
     #[test]
     fn a_stuck_group_is_seen_though_nothing_is_ready() {
         let with = |waited: Option<u64>, groups_blocked| {
-            let info = queue(0, None);
-            let stats =
-                QueueStats { oldest_delayed_head_age: waited.map(Duration::from_secs), groups_blocked, ..info.stats };
-            QueueInfo { stats, ..info }
+            let mut info = queue(0, None);
+            (info.stats.oldest_delayed_head_age, info.stats.groups_blocked) =
+                (waited.map(Duration::from_secs), groups_blocked);
+            info
         };
         let ages = Thresholds { age_warn: secs(30), age_crit: secs(120), ..Default::default() };
         assert_eq!(judge(&with(Some(29), 0), &ages).health, Health::Ok);
@@ -483,7 +476,7 @@ mod tests {
     fn a_pause_is_said_and_a_bar_does_not_end_the_text() {
         let pause = Pause { reason: "a | b".to_owned(), author: "alice".to_owned(), until: None };
         let dead = Thresholds { dead_crit: Some(1), ..Default::default() };
-        let report = judge(&QueueInfo { pause: Some(pause), ..queue(0, None) }, &dead);
+        let report = judge(&changed(queue(0, None), |it| it.pause = Some(pause)), &dead);
         assert!(report.lines().contains("paused by alice: a / b |"), "{}", report.lines());
     }
 

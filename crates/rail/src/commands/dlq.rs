@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use clap::{Args, Subcommand};
 use serde::Serialize;
-use ticketrail_client::{Client, Error, MessageInfo, QueueInfo, QueueSettings, Reason};
+use ticketrail_client::{Client, Error, MessageInfo, QueueConfig, QueueDetails, Reason};
 
 use super::msg::{Seen, State, looked_at_some, sort_for_sending};
 use crate::connect::{Connection, Scope};
@@ -97,7 +97,7 @@ impl Row for DlqLine {
 
 /// The dead-letter queues among `queues`: those that another queue names, and those with dead letters whose source was
 /// deleted or has another dead-letter queue now.
-fn dead_letter_queues(queues: &[QueueInfo], scope: Scope) -> Vec<DlqLine> {
+fn dead_letter_queues(queues: &[QueueDetails], scope: Scope) -> Vec<DlqLine> {
     let mut sources = sources(queues);
     queues
         .iter()
@@ -119,7 +119,7 @@ fn dead_letter_queues(queues: &[QueueInfo], scope: Scope) -> Vec<DlqLine> {
 }
 
 /// The dead-letter queues that `queues` name, by namespace and name, each with its sources. They may not exist yet.
-fn sources(queues: &[QueueInfo]) -> BTreeMap<(String, String), Vec<String>> {
+fn sources(queues: &[QueueDetails]) -> BTreeMap<(String, String), Vec<String>> {
     let mut sources: BTreeMap<_, Vec<String>> = BTreeMap::new();
     for queue in queues {
         let name = (queue.namespace.clone(), dead_letter_queue(&queue.name, &queue.settings));
@@ -129,19 +129,19 @@ fn sources(queues: &[QueueInfo]) -> BTreeMap<(String, String), Vec<String>> {
 }
 
 /// Whether dead letters have ever come to this queue. Other messages come from elsewhere only by a redrive.
-fn holds_dead_letters(queue: &QueueInfo) -> bool {
+fn holds_dead_letters(queue: &QueueDetails) -> bool {
     queue.stats.moved_in > queue.stats.redriven
 }
 
 /// Finds the dead-letter queue for `queue` in one namespace: the queue itself, or its dead-letter queue. `None`: there
 /// is no such queue.
-fn meant(queue: &str, queues: &[QueueInfo]) -> Option<String> {
+fn meant(queue: &str, queues: &[QueueDetails]) -> Option<String> {
     let info = queues.iter().find(|info| info.name == queue);
     if sources(queues).keys().any(|(_, name)| name == queue) || info.is_some_and(holds_dead_letters) {
         return Some(queue.to_owned());
     }
     // A queue that was deleted has left its dead letters behind.
-    let default = dead_letter_queue(queue, &QueueSettings::default());
+    let default = dead_letter_queue(queue, &QueueConfig::default());
     let left_behind = queues.iter().any(|info| info.name == default && holds_dead_letters(info)).then_some(default);
     info.map(|info| dead_letter_queue(queue, &info.settings)).or(left_behind)
 }
@@ -209,13 +209,13 @@ struct Found {
     /// Its messages. `None`: it does not exist yet. The first dead letter creates it.
     depth: Option<u64>,
     /// All queues of its namespace.
-    queues: Vec<QueueInfo>,
+    queues: Vec<QueueDetails>,
 }
 
 /// The dead-letter queue for `queue`: the queue itself, or its dead-letter queue.
 async fn find(client: &Client, queue: &str) -> Result<Found, Error> {
     let admin = client.admin();
-    let queues = match admin.queues().await {
+    let queues = match admin.describe_queues().await {
         // A token for some names cannot list all.
         Err(error) if error.reason() == Some(&Reason::PermissionDenied) => with_dead_letters(client, queue).await?,
         queues => queues?,
@@ -223,19 +223,19 @@ async fn find(client: &Client, queue: &str) -> Result<Found, Error> {
     let name = match meant(queue, &queues) {
         Some(name) => name,
         // If the queue does not exist, this call fails and says so.
-        None => dead_letter_queue(queue, &admin.queue(queue).await?.settings),
+        None => dead_letter_queue(queue, &admin.describe_queue(queue).await?.settings),
     };
     let depth = queues.iter().find(|info| info.name == name).map(|info| info.stats.depth());
     Ok(Found { name, depth, queues })
 }
 
 /// A queue and its dead-letter queue, if they exist.
-async fn with_dead_letters(client: &Client, queue: &str) -> Result<Vec<QueueInfo>, Error> {
+async fn with_dead_letters(client: &Client, queue: &str) -> Result<Vec<QueueDetails>, Error> {
     let admin = client.admin();
-    let mut found = vec![admin.queue(queue).await?];
+    let mut found = vec![admin.describe_queue(queue).await?];
     let dead = found.iter().map(|info| dead_letter_queue(queue, &info.settings)).find(|name| name != queue);
     if let Some(dead) = dead {
-        match admin.queue(&dead).await {
+        match admin.describe_queue(&dead).await {
             Err(error) if error.reason() == Some(&Reason::QueueNotFound) => {}
             info => found.push(info?),
         }
@@ -309,27 +309,16 @@ async fn show(
 
 #[cfg(test)]
 mod tests {
-    use std::time::SystemTime;
-
-    use ticketrail_client::QueueStats;
-
     use super::*;
 
     const HERE: Scope = Scope { all_namespaces: false };
 
-    fn queue(name: &str, dead_letters: &str, ready: u64) -> QueueInfo {
-        QueueInfo {
-            namespace: "default".to_owned(),
-            name: name.to_owned(),
-            id: 1,
-            created_at: SystemTime::UNIX_EPOCH,
-            settings: QueueSettings { dead_letter_queue: Some(dead_letters.to_owned()), ..QueueSettings::default() },
-            pause: None,
-            closed: false,
-            stats: QueueStats { ready, ..QueueStats::default() },
-            dead_letters: 0,
-            limits: vec![],
-        }
+    fn queue(name: &str, dead_letters: &str, ready: u64) -> QueueDetails {
+        let mut queue = QueueDetails::default();
+        (queue.namespace, queue.name, queue.id) = ("default".to_owned(), name.to_owned(), 1);
+        queue.settings = QueueConfig::default().dead_letter_queue(dead_letters.to_owned());
+        queue.stats.ready = ready;
+        queue
     }
 
     #[test]
@@ -351,8 +340,9 @@ mod tests {
     #[test]
     fn dead_letters_outlive_their_source_and_are_found_by_either_name() {
         let dead = |name: &str, ready| {
-            let info = queue(name, "", ready);
-            QueueInfo { stats: QueueStats { moved_in: 2, ..info.stats }, ..info }
+            let mut info = queue(name, "", ready);
+            info.stats.moved_in = 2;
+            info
         };
         // The sources of `a.dlq` and `morgue` were deleted. No message of `b` has been dead-lettered yet.
         let queues = [dead("a.dlq", 2), dead("empty.dlq", 0), dead("morgue", 1), queue("b", "", 1)];

@@ -3,7 +3,7 @@
 use clap::{Args, Subcommand};
 use serde::Serialize;
 use serde_json::{Map, Value};
-use ticketrail_client::{Admin, NamespaceInfo, QueueSettings};
+use ticketrail_client::{Admin, NamespaceDetails, QueueConfig};
 
 use crate::confirm::{Sure, confirm};
 use crate::connect::Connection;
@@ -60,11 +60,11 @@ struct NamespaceView {
     /// The settings that differ from the built-in defaults, in the format of a file for `rail apply`.
     defaults: Map<String, Value>,
     #[serde(skip)]
-    said: QueueSettings,
+    said: QueueConfig,
 }
 
 impl NamespaceView {
-    fn new(info: NamespaceInfo) -> Self {
+    fn new(info: NamespaceDetails) -> Self {
         Self {
             name: info.name,
             configured: info.configured,
@@ -79,8 +79,7 @@ impl Card for NamespaceView {
     fn fields(&self) -> Vec<(&'static str, String)> {
         let makes = if self.auto_create { "make queues" } else { "are refused where there is no queue" };
         let mut fields = vec![("namespace", self.name.clone()), ("messages", makes.to_owned())];
-        let said =
-            |setting: &crate::settings::Setting| Some((settings::words(setting.name), setting.text(&self.said)?));
+        let said = |setting: &crate::settings::Setting| Some((setting.label, setting.text(&self.said)?));
         fields.extend(SETTINGS.iter().filter_map(said));
         fields.push(("all else", "as built in".to_owned()));
         fields
@@ -107,23 +106,23 @@ pub(crate) async fn run(args: NamespaceArgs, format: Format) -> Result<Exit, Fai
 async fn carry_out(admin: Admin, verb: Verb, format: Format) -> Result<Exit, Failure> {
     match verb {
         Verb::Set { name, settings, auto_create, reset } => {
-            let mut defaults = QueueSettings::from(*settings);
-            if !reset && auto_create.is_none() && defaults == QueueSettings::default() {
+            let mut defaults = QueueConfig::from(*settings);
+            if !reset && auto_create.is_none() && defaults == QueueConfig::default() {
                 let next = "see --help; `rail namespace delete` removes all defaults";
                 return Err(Failure::usage("expected a default to set, but none is given", next));
             }
             let mut makes = auto_create.unwrap_or(true);
             if !reset {
-                let found = admin.namespace(&name).await?;
+                let found = admin.describe_namespace(&name).await?;
                 settings::fill(&mut defaults, &found.defaults);
                 makes = auto_create.unwrap_or(found.auto_create);
             }
-            admin.set_namespace(&name, defaults, makes).await?;
+            admin.set_namespace_with(&name, defaults, makes).await?;
             show(&admin, &name, format).await
         }
         Verb::Show { name } => show(&admin, &name, format).await,
         Verb::Ls => {
-            let lines: Vec<_> = admin.namespaces().await?.into_iter().map(NamespaceView::new).collect();
+            let lines: Vec<_> = admin.describe_namespaces().await?.into_iter().map(NamespaceView::new).collect();
             output::list(format, &lines)?;
             if lines.is_empty() {
                 output::say("no namespace has defaults of its own: all have the built-in ones");
@@ -140,7 +139,7 @@ async fn carry_out(admin: Admin, verb: Verb, format: Format) -> Result<Exit, Fai
 }
 
 async fn show(admin: &Admin, name: &str, format: Format) -> Result<Exit, Failure> {
-    let view = NamespaceView::new(admin.namespace(name).await?);
+    let view = NamespaceView::new(admin.describe_namespace(name).await?);
     output::card(format, &view)?;
     if !view.configured {
         output::say(format!("namespace {name} is not configured: it has the built-in defaults"));

@@ -4,7 +4,7 @@ use std::time::{Duration, SystemTime};
 
 use clap::{Args, Subcommand};
 use serde::Serialize;
-use ticketrail_client::{Admin, Error, Pause, QueueSettings, Reason};
+use ticketrail_client::{Admin, Error, Pause, QueueConfig, Reason};
 
 use crate::confirm::{Sure, confirm};
 use crate::connect::{Connection, Scope};
@@ -127,7 +127,7 @@ pub(crate) async fn run(args: QueueArgs, format: Format) -> Result<Exit, Failure
 async fn carry_out(admin: Admin, verb: Verb, format: Format) -> Result<Exit, Failure> {
     match verb {
         Verb::Create { queue, settings, if_not_exists } => {
-            match admin.create_queue(&queue, (*settings).into()).await {
+            match admin.create_queue_with(&queue, (*settings).into()).await {
                 Err(Error::Refused(refusal)) if if_not_exists && refusal.reason == Reason::QueueExists => {
                     output::say(format!("queue {queue} already exists"));
                 }
@@ -149,15 +149,15 @@ async fn carry_out(admin: Admin, verb: Verb, format: Format) -> Result<Exit, Fai
         }
         Verb::Show { queue } => show(&admin, &queue, format).await,
         Verb::Update { queue, settings } => {
-            let settings = QueueSettings::from(*settings);
-            if settings == QueueSettings::default() {
+            let settings = QueueConfig::from(*settings);
+            if settings == QueueConfig::default() {
                 return Err(Failure::usage("expected a setting to change, but none is given", "see --help"));
             }
-            admin.update_queue(&queue, settings).await?;
+            admin.update_queue_with(&queue, settings).await?;
             changed(&admin, &queue, format).await
         }
         Verb::Delete { queue, sure, if_exists } => {
-            let info = match admin.queue(&queue).await {
+            let info = match admin.describe_queue(&queue).await {
                 Err(Error::Refused(refusal)) if if_exists && refusal.reason == Reason::QueueNotFound => {
                     output::say(format!("queue {queue} does not exist"));
                     return Ok(Exit::Ok);
@@ -176,7 +176,7 @@ async fn carry_out(admin: Admin, verb: Verb, format: Format) -> Result<Exit, Fai
             Ok(Exit::Ok)
         }
         Verb::Purge { queue, sure } => {
-            let stats = admin.queue(&queue).await?.stats;
+            let stats = admin.describe_queue(&queue).await?.stats;
             let free = stats.depth() - stats.leased;
             warn_of_sagas(&admin, &queue).await?;
             confirm(
@@ -238,6 +238,6 @@ async fn changed(admin: &Admin, queue: &str, format: Format) -> Result<Exit, Fai
 async fn show(admin: &Admin, queue: &str, format: Format) -> Result<Exit, Failure> {
     let queue = admin.queue_details(queue).await?;
     let workers = WorkersView::new(&queue);
-    output::card(format, &QueueCard::new(queue.info, workers))?;
+    output::card(format, &QueueCard::new(queue, workers))?;
     Ok(Exit::Ok)
 }

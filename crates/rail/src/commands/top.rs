@@ -1,12 +1,12 @@
 //! `rail top`: shows queues and their rates, again and again.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::io::{self, IsTerminal as _, Read as _};
 use std::time::{Duration, Instant};
 
 use clap::{Args, ValueEnum};
 use serde::Serialize;
-use ticketrail_client::{Client, Error, QueueInfo, stop_signal};
+use ticketrail_client::{Client, Error, QueueDetails, stop_signal};
 use tokio::sync::oneshot;
 
 use crate::clock::monotonic;
@@ -62,16 +62,13 @@ const NAME_LEAST: usize = 8;
 /// The state of the queues at one moment.
 struct Look {
     at: Instant,
-    queues: Vec<QueueInfo>,
-    /// The ids of those that have no worker.
-    without_worker: BTreeSet<u64>,
+    queues: Vec<QueueDetails>,
 }
 
 impl Look {
     async fn take(client: &Client, scope: Scope) -> Result<Self, Error> {
         let queues = scope.list(&client.admin()).all_details().await?;
-        let without_worker = queues.iter().filter(|queue| queue.has_no_worker()).map(|queue| queue.info.id).collect();
-        Ok(Self { at: monotonic(), queues: queues.into_iter().map(|queue| queue.info).collect(), without_worker })
+        Ok(Self { at: monotonic(), queues })
     }
 }
 
@@ -104,9 +101,10 @@ struct TopLine {
 
 impl TopLine {
     /// The rates of a queue between two updates, `seconds` apart. A new queue has no rates yet.
-    fn new(queue: &QueueInfo, before: Option<&QueueInfo>, seconds: f64, scope: Scope, no_worker: bool) -> Self {
-        let came = |queue: &QueueInfo| queue.stats.enqueued.saturating_add(queue.stats.moved_in);
-        let rate = |count: fn(&QueueInfo) -> u64, now: u64| match before {
+    fn new(queue: &QueueDetails, before: Option<&QueueDetails>, seconds: f64, scope: Scope) -> Self {
+        let no_worker = queue.has_no_worker();
+        let came = |queue: &QueueDetails| queue.stats.enqueued.saturating_add(queue.stats.moved_in);
+        let rate = |count: fn(&QueueDetails) -> u64, now: u64| match before {
             Some(before) if seconds > 0.0 => now.saturating_sub(count(before)) as f64 / seconds,
             Some(_) | None => 0.0,
         };
@@ -164,11 +162,9 @@ impl Row for TopLine {
 
 /// The lines for two updates, sorted, at most `limit`.
 fn lines(before: &Look, now: &Look, &TopArgs { sort, limit, scope, .. }: &TopArgs) -> Vec<TopLine> {
-    let known: BTreeMap<u64, &QueueInfo> = before.queues.iter().map(|queue| (queue.id, queue)).collect();
+    let known: BTreeMap<u64, &QueueDetails> = before.queues.iter().map(|queue| (queue.id, queue)).collect();
     let seconds = now.at.saturating_duration_since(before.at).as_secs_f64();
-    let line = |queue: &QueueInfo| {
-        TopLine::new(queue, known.get(&queue.id).copied(), seconds, scope, now.without_worker.contains(&queue.id))
-    };
+    let line = |queue: &QueueDetails| TopLine::new(queue, known.get(&queue.id).copied(), seconds, scope);
     let mut lines: Vec<TopLine> = now.queues.iter().map(line).collect();
     // The sort is stable, so equal queues stay in alphabetical order.
     match sort {
@@ -306,10 +302,8 @@ impl Drop for Keys {
 
 #[cfg(test)]
 mod tests {
-    use std::time::SystemTime;
-
     use clap::Parser;
-    use ticketrail_client::{QueueSettings, QueueStats};
+    use ticketrail_client::QueueCounters;
 
     use super::*;
 
@@ -319,35 +313,27 @@ mod tests {
         top: TopArgs,
     }
 
-    fn queue(name: &str, id: u64, stats: QueueStats) -> QueueInfo {
-        QueueInfo {
-            namespace: "default".to_owned(),
-            name: name.to_owned(),
-            id,
-            created_at: SystemTime::UNIX_EPOCH,
-            settings: QueueSettings::default(),
-            pause: None,
-            closed: false,
-            stats,
-            dead_letters: 0,
-            limits: vec![],
-        }
+    fn queue(name: &str, id: u64, stats: QueueCounters) -> QueueDetails {
+        let mut queue = QueueDetails::default();
+        (queue.namespace, queue.name, queue.id) = ("default".to_owned(), name.to_owned(), id);
+        queue.stats = stats;
+        queue
     }
 
-    fn stats(enqueued: u64, acked: u64, oldest: Option<u64>) -> QueueStats {
-        let oldest_ready_age = oldest.map(Duration::from_secs);
-        QueueStats { enqueued, acked, ready: enqueued - acked, oldest_ready_age, ..QueueStats::default() }
+    fn stats(enqueued: u64, acked: u64, oldest: Option<u64>) -> QueueCounters {
+        let mut stats = QueueCounters::default();
+        (stats.enqueued, stats.acked, stats.ready) = (enqueued, acked, enqueued - acked);
+        stats.oldest_ready_age = oldest.map(Duration::from_secs);
+        stats
     }
 
     #[test]
     fn rates_are_what_happened_between_two_looks() {
         let before = Look {
-            without_worker: BTreeSet::new(),
             at: monotonic(),
             queues: vec![queue("a", 1, stats(100, 50, None)), queue("b", 2, stats(10, 10, None))],
         };
         let now = Look {
-            without_worker: BTreeSet::new(),
             at: before.at + Duration::from_secs(2),
             queues: vec![
                 queue("a", 1, stats(140, 60, Some(5))),
@@ -381,7 +367,6 @@ mod tests {
         let long = "a-queue-with-a-name-that-is-as-long-as-names-of-queues-are-where-teams-have-many-of-them";
         let stats = stats(123_456, 456, Some(3_700));
         let now = Look {
-            without_worker: BTreeSet::new(),
             at: monotonic(),
             queues: (0..50).map(|n| queue(&format!("{n}-{long}"), n, stats.clone())).collect(),
         };

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, bail};
-use ticketrail_client::{Client, Error, MessageInfo, QueueSettings, Reason};
+use ticketrail_client::{Client, Error, MessageInfo, QueueConfig, Reason};
 use ticketrail_demo::board::Board;
 use ticketrail_demo::child::{self, Process};
 use ticketrail_demo::course::{Course, Stuck};
@@ -167,9 +167,8 @@ impl Run {
         let addresses = self.nodes.addresses();
         let admin = self.client()?.admin();
         for stage in Stage::ALL {
-            let settings =
-                QueueSettings { lease: Some(LEASE), backoff_cap: Some(BACKOFF_CAP), ..QueueSettings::default() };
-            admin.create_queue(stage.queue(), settings).await.context("making the queues")?;
+            let settings = QueueConfig::default().lease(LEASE).backoff_cap(BACKOFF_CAP);
+            admin.create_queue_with(stage.queue(), settings).await.context("making the queues")?;
             for _ in 0..WORKERS {
                 self.start_worker(stage)?;
             }
@@ -305,7 +304,7 @@ impl Run {
         let client = self.client()?;
         let mut books = BTreeMap::new();
         for stage in Stage::ALL {
-            let stats = client.admin().queue(stage.queue()).await?.stats;
+            let stats = client.admin().describe_queue(stage.queue()).await?.stats;
             let dead_letters = dead_letters(&client, stage, self.orders.len() + 1).await?;
             let (depth, enqueued, acked) = (stats.depth(), stats.enqueued, stats.acked);
             books.insert(stage, Books { dead_letters, depth, enqueued, acked });

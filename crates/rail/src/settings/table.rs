@@ -6,9 +6,9 @@ use std::sync::LazyLock;
 use serde::de::{DeserializeSeed, Error as _, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::{Map, Value};
-use ticketrail_client::QueueSettings;
+use ticketrail_client::QueueConfig;
 
-use super::{SETTINGS, Setting, named};
+use super::{Form, SETTINGS, Setting, named};
 use crate::old_names::FILE_KEYS;
 
 /// The values by their names in the file.
@@ -19,7 +19,7 @@ pub(crate) struct Table(Map<String, Value>);
 impl Table {
     /// The settings of a queue in a namespace with these defaults. An empty or absent one is written only if the queue would
     /// otherwise get a default in its place.
-    pub(crate) fn of(settings: &QueueSettings, defaults: &QueueSettings) -> Self {
+    pub(crate) fn of(settings: &QueueConfig, defaults: &QueueConfig) -> Self {
         let (mut table, complete) = (super::write(settings), super::complete(settings));
         for setting in SETTINGS.iter().filter(|setting| setting.value(defaults).is_some()) {
             table.extend(setting.value(&complete).map(|value| (setting.name.to_owned(), value)));
@@ -28,11 +28,11 @@ impl Table {
     }
 
     /// The defaults of a namespace.
-    pub(crate) fn of_defaults(defaults: &QueueSettings) -> Self {
+    pub(crate) fn of_defaults(defaults: &QueueConfig) -> Self {
         Self::of(defaults, defaults)
     }
 
-    pub(crate) fn settings(&self) -> Result<QueueSettings, String> {
+    pub(crate) fn settings(&self) -> Result<QueueConfig, String> {
         super::read(&self.0)
     }
 }
@@ -83,13 +83,13 @@ impl<'de> DeserializeSeed<'de> for &Setting {
 
     fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<Value, D::Error> {
         // A name is read as a text, so that `007` stays as it was written, and a count never passes through a float.
-        let value = match self.name {
-            "dead_letter_queue" | "owner" | "runbook_url" => String::deserialize(deserializer)?.into(),
-            "dependencies" => Vec::<String>::deserialize(deserializer)?.into(),
-            "max_depth" | "max_attempts" | "max_leased" | "dispatch_burst" => u64::deserialize(deserializer)?.into(),
-            _ => Value::deserialize(deserializer)?,
+        let value = match self.form {
+            Form::Text => String::deserialize(deserializer)?.into(),
+            Form::Names => Vec::<String>::deserialize(deserializer)?.into(),
+            Form::Count => u64::deserialize(deserializer)?.into(),
+            Form::Size | Form::Rate | Form::Duration | Form::Rules | Form::Choice => Value::deserialize(deserializer)?,
         };
-        self.try_set(&mut QueueSettings::default(), &value).map_err(D::Error::custom)?;
+        self.try_set(&mut QueueConfig::default(), &value).map_err(D::Error::custom)?;
         Ok(value)
     }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use ticketrail_client::{DependencyInfo, DependencySettings, QueueSettings};
+use ticketrail_client::{DependencyInfo, DependencySettings, QueueConfig};
 
 use super::{Action, Change, Difference};
 use crate::settings::dependency::{DependencyTable, SettingText};
@@ -38,7 +38,7 @@ pub(super) fn change(
 }
 
 /// The settings by which the server can check a queue before the `changes` make the dependencies that it names.
-pub(crate) fn without_new_ones(settings: &QueueSettings, namespace: &str, changes: &[Change]) -> QueueSettings {
+pub(crate) fn without_new_ones(settings: &QueueConfig, namespace: &str, changes: &[Change]) -> QueueConfig {
     let is_new = |name: &String| {
         let makes = |action: &Action| matches!(action, Action::PutDependency { dependency, is_new: true, .. } if dependency == name);
         changes.iter().any(|change| change.namespace == namespace && makes(&change.action))

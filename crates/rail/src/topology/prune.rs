@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ticketrail_client::{QueueInfo, QueueSettings};
+use ticketrail_client::{QueueConfig, QueueDetails};
 
 use super::workflows::Pruned;
 use super::{Action, Change, There, Wanted, topics};
@@ -15,7 +15,7 @@ const ROOMY_NAME_BYTES: usize = 196;
 pub(super) fn deletions(there: &There, wanted: &Wanted) -> Vec<Change> {
     let pruned = wanted.workflows.pruned(there);
     let kept = kept_now(there, wanted, &pruned);
-    let change = |queue: &QueueInfo| Change {
+    let change = |queue: &QueueDetails| Change {
         action: Action::DeleteQueue { queue: queue.name.clone(), messages: queue.stats.depth() },
         namespace: there.namespace.name.clone(),
         differences: Vec::new(),
@@ -38,11 +38,11 @@ fn kept_now(there: &There, wanted: &Wanted, pruned: &Pruned) -> BTreeSet<String>
 
 /// The queues that the files name or that are `used`, their dead-letter queues, the dead-letter queues of those, and so on.
 fn kept(there: &There, wanted: &Wanted, used: &BTreeSet<String>, after_changes: bool) -> BTreeSet<String> {
-    let found: BTreeMap<&String, &QueueSettings> = there.queues.iter().map(|it| (&it.name, &it.settings)).collect();
+    let found: BTreeMap<&String, &QueueConfig> = there.queues.iter().map(|it| (&it.name, &it.settings)).collect();
     let longest = found.keys().map(|name| name.len()).max().unwrap_or(0);
     let subscribed = wanted.topics.values().flat_map(topics::Wanted::queues);
     let mut pending: Vec<String> = wanted.queues.keys().chain(subscribed).chain(used).cloned().collect();
-    let (mut kept, default) = (BTreeSet::new(), QueueSettings::default());
+    let (mut kept, default) = (BTreeSet::new(), QueueConfig::default());
     while let Some(name) = pending.pop() {
         if !kept.insert(name.clone()) {
             continue;
@@ -59,17 +59,18 @@ fn kept(there: &There, wanted: &Wanted, used: &BTreeSet<String>, after_changes: 
 
 /// Whether only a dead letter can create this queue: its name is too long to be given without a dead-letter queue of its own.
 /// An export leaves it to the queue that implies it.
-pub(super) fn is_only_implied(queue: &QueueInfo, all: &[QueueInfo]) -> bool {
-    let implies =
-        |other: &QueueInfo| other.name != queue.name && dead_letter_queue(&other.name, &other.settings) == queue.name;
+pub(super) fn is_only_implied(queue: &QueueDetails, all: &[QueueDetails]) -> bool {
+    let implies = |other: &QueueDetails| {
+        other.name != queue.name && dead_letter_queue(&other.name, &other.settings) == queue.name
+    };
     queue.name.len() > ROOMY_NAME_BYTES && named(&queue.settings).is_none() && all.iter().any(implies)
 }
 
-fn named(settings: &QueueSettings) -> Option<&str> {
+fn named(settings: &QueueConfig) -> Option<&str> {
     settings.dead_letter_queue.as_deref().filter(|name| !name.is_empty())
 }
 
-fn dead_letter_queue(queue: &str, settings: &QueueSettings) -> String {
+fn dead_letter_queue(queue: &str, settings: &QueueConfig) -> String {
     let derived = || queue.chars().take(ROOMY_NAME_BYTES).chain(SUFFIX.chars()).collect();
     named(settings).map_or_else(derived, str::to_owned)
 }

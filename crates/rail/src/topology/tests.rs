@@ -1,8 +1,6 @@
 //! Files against the state of a server.
 
-use std::time::{Duration, SystemTime};
-
-use ticketrail_client::QueueStats;
+use std::time::Duration;
 
 use super::*;
 
@@ -38,28 +36,17 @@ fn topology(text: &str, syntax: Syntax) -> Result<Topology, String> {
     Ok(topology)
 }
 
-fn queue(namespace: &str, name: &str, settings: QueueSettings) -> QueueInfo {
-    QueueInfo {
-        namespace: namespace.to_owned(),
-        name: name.to_owned(),
-        id: 1,
-        created_at: SystemTime::UNIX_EPOCH,
-        settings,
-        pause: None,
-        closed: false,
-        stats: QueueStats { ready: 12, ..QueueStats::default() },
-        dead_letters: 0,
-        limits: vec![],
-    }
+fn queue(namespace: &str, name: &str, settings: QueueConfig) -> QueueDetails {
+    let mut queue = QueueDetails::default();
+    (queue.namespace, queue.name, queue.id) = (namespace.to_owned(), name.to_owned(), 1);
+    queue.settings = settings;
+    queue.stats.ready = 12;
+    queue
 }
 
-pub(super) fn there(name: &str, queues: Vec<QueueInfo>) -> There {
-    let namespace = NamespaceInfo {
-        name: name.to_owned(),
-        defaults: QueueSettings::default(),
-        auto_create: true,
-        configured: false,
-    };
+pub(super) fn there(name: &str, queues: Vec<QueueDetails>) -> There {
+    let mut namespace = NamespaceDetails::default();
+    (namespace.name, namespace.auto_create) = (name.to_owned(), true);
     There {
         namespace,
         queues,
@@ -99,8 +86,7 @@ fn names_stay_as_they_are_written_and_choices_are_spelt_as_flags_are() {
 #[test]
 fn what_is_wanted_and_not_there_is_made_and_the_rest_is_changed() {
     let topology = topology(TOML, Syntax::Toml).expect("TOML");
-    let lease = Some(Duration::from_secs(60));
-    let orders = QueueSettings { max_depth: Some(2_400), lease, max_attempts: Some(5), ..Default::default() };
+    let orders = QueueConfig::default().max_depth(2_400).lease(Duration::from_secs(60)).max_attempts(5);
     let there = [there("default", vec![queue("default", "orders", orders)]), there("shop", vec![])];
     assert_eq!(
         said(&topology.changes(&there, false)),
@@ -115,10 +101,10 @@ fn what_is_wanted_and_not_there_is_made_and_the_rest_is_changed() {
 #[test]
 fn a_new_queue_is_checked_with_the_defaults_that_its_namespace_gets() {
     let seconds = |seconds| Some(Duration::from_secs(seconds));
-    let old = QueueSettings { backoff_base: seconds(2), backoff_cap: seconds(5), ..Default::default() };
+    let old = QueueConfig::default().backoff_base(Duration::from_secs(2)).backoff_cap(Duration::from_secs(5));
     let checked = |text: &str| {
         let mut there = there("shop", vec![]);
-        there.namespace = NamespaceInfo { defaults: old.clone(), configured: true, ..there.namespace };
+        (there.namespace.defaults, there.namespace.configured) = (old.clone(), true);
         let changes = topology(text, Syntax::Toml).expect("TOML").changes(&[there], false);
         let Some(Action::CreateQueue { settings, .. }) = changes.last().map(|change| &change.action) else {
             panic!("expected a new queue, but got {changes:?}");
@@ -141,7 +127,8 @@ fn applied_twice_nothing_is_left_to_do() {
         let there = now.iter_mut().find(|there| there.namespace.name == change.namespace).expect("there");
         match change.action {
             Action::SetNamespace { defaults, auto_create } => {
-                there.namespace = NamespaceInfo { defaults, auto_create, configured: true, ..there.namespace.clone() };
+                let namespace = &mut there.namespace;
+                (namespace.defaults, namespace.auto_create, namespace.configured) = (defaults, auto_create, true);
             }
             Action::CreateQueue { queue: name, settings } => {
                 there.queues.push(queue(&change.namespace, &name, settings));
@@ -169,8 +156,8 @@ fn applied_twice_nothing_is_left_to_do() {
 fn nothing_is_removed_unless_asked_and_dead_letters_of_wanted_queues_never() {
     let topology = topology("[queues.orders]\n[queues.mail]\ndead_letter_queue = \"morgue\"\n", Syntax::Toml);
     let topology = topology.expect("TOML");
-    let plain = |name: &str| queue("default", name, QueueSettings::default());
-    let morgue = QueueSettings { dead_letter_queue: Some("morgue".to_owned()), ..Default::default() };
+    let plain = |name: &str| queue("default", name, QueueConfig::default());
+    let morgue = QueueConfig::default().dead_letter_queue("morgue");
     let queues =
         vec![plain("orders"), plain("orders.dlq"), queue("default", "mail", morgue), plain("morgue"), plain("old")];
     let there = [there("default", queues), there("other", vec![queue("other", "theirs", Default::default())])];
@@ -181,7 +168,7 @@ fn nothing_is_removed_unless_asked_and_dead_letters_of_wanted_queues_never() {
 #[test]
 fn the_dead_letter_queue_that_is_meant_anyway_is_no_difference() {
     let wanted = topology("[queues.orders]\ndead_letter_queue = \"orders.dlq\"\n", Syntax::Toml).expect("TOML");
-    let unnamed = QueueSettings { dead_letter_queue: Some(String::new()), ..Default::default() };
+    let unnamed = QueueConfig::default().dead_letter_queue(String::new());
     let there = [there("default", vec![queue("default", "orders", unnamed)])];
     assert_eq!(wanted.changes(&there, false), []);
 }

@@ -3,7 +3,7 @@
 use serde::Serialize;
 use serde_json::{Map, Value};
 use ticketrail_client::{
-    BreakerState, DeliveryLimit, HeldBy, LimitKind, Pause, QueueDetails, QueueInfo, QueueSettings, QueueStats,
+    BreakerState, DeliveryLimit, HeldBy, LimitKind, Pause, QueueConfig, QueueCounters, QueueDetails,
 };
 
 use super::ms;
@@ -11,7 +11,7 @@ use super::queue_workers::WorkersView;
 use crate::connect::Scope;
 use crate::old_names::{self, Renamed};
 use crate::output::{Card, Row, millis, short, timestamp};
-use crate::settings::{self, SETTINGS};
+use crate::settings::SETTINGS;
 
 /// A queue in a list, with only the most important fields.
 #[derive(Debug, Serialize)]
@@ -43,8 +43,7 @@ pub(crate) struct QueueLine {
 
 impl QueueLine {
     /// A row for a queue in a list of `scope`.
-    pub(crate) fn new(details: &QueueDetails, scope: Scope) -> Self {
-        let queue = &details.info;
+    pub(crate) fn new(queue: &QueueDetails, scope: Scope) -> Self {
         let oldest = queue.stats.oldest_ready_age;
         Self {
             shown: scope.name(&queue.namespace, &queue.name),
@@ -63,7 +62,7 @@ impl QueueLine {
             paused: queue.pause.is_some(),
             closed: queue.closed,
             held: is_held(queue),
-            no_worker: details.has_no_worker(),
+            no_worker: queue.has_no_worker(),
             oldest: oldest.map(short).unwrap_or_default(),
         }
     }
@@ -87,7 +86,7 @@ impl Row for QueueLine {
 }
 
 /// Whether a queue delivers probes at most, because the breaker of a dependency is not closed.
-pub(crate) fn is_held(queue: &QueueInfo) -> bool {
+pub(crate) fn is_held(queue: &QueueDetails) -> bool {
     queue.limits.iter().any(|limit| limit.kind == LimitKind::Breaker)
 }
 
@@ -113,7 +112,7 @@ pub(crate) struct QueueCard {
     #[serde(serialize_with = "old_names::settings")]
     settings: Map<String, Value>,
     #[serde(skip)]
-    said: QueueSettings,
+    said: QueueConfig,
     #[serde(serialize_with = "old_names::stats")]
     stats: StatsView,
     #[serde(flatten)]
@@ -193,7 +192,7 @@ pub(crate) fn limit_text(limit: &DeliveryLimit) -> String {
 }
 
 /// Why a queue delivers nothing now, whatever is ready. `None`: it delivers.
-pub(crate) fn held_back(queue: &QueueInfo) -> Option<String> {
+pub(crate) fn held_back(queue: &QueueDetails) -> Option<String> {
     if let Some(pause) = &queue.pause {
         return Some(format!("paused by {}: {}", pause.author, pause.reason));
     }
@@ -271,12 +270,12 @@ struct StatsView {
 }
 
 impl QueueCard {
-    pub(crate) fn new(queue: QueueInfo, workers: WorkersView) -> Self {
+    pub(crate) fn new(queue: QueueDetails, workers: WorkersView) -> Self {
         let mut said = queue.settings;
         said.dead_letter_queue = Some(dead_letter_queue(&queue.name, &said));
         Self {
             dead_letters: queue.dead_letters,
-            settings: settings_json(&said),
+            settings: SETTINGS.iter().map(|setting| setting.json(&said)).collect(),
             said,
             stats: StatsView::new(&queue.stats),
             namespace: queue.namespace,
@@ -292,40 +291,15 @@ impl QueueCard {
 }
 
 /// The name of a queue's dead-letter queue.
-pub(crate) fn dead_letter_queue(queue: &str, settings: &QueueSettings) -> String {
+pub(crate) fn dead_letter_queue(queue: &str, settings: &QueueConfig) -> String {
     match settings.dead_letter_queue.as_deref() {
         Some(named) if !named.is_empty() => named.to_owned(),
         Some(_) | None => format!("{queue}.dlq"),
     }
 }
 
-/// The settings as JSON. Durations are in milliseconds, as `<name>_ms`.
-fn settings_json(settings: &QueueSettings) -> Map<String, Value> {
-    let durations = [
-        ("max_wait_ms", settings.max_wait),
-        ("lease_ms", settings.lease),
-        ("failure_window_ms", settings.failure_window),
-        ("backoff_base_ms", settings.backoff_base),
-        ("backoff_cap_ms", settings.backoff_cap),
-        ("ttl_ms", settings.ttl),
-        ("dedup_window_ms", settings.dedup_window),
-        ("outcome_retention_ms", settings.outcome_retention),
-        ("max_hold_ms", settings.max_hold),
-        ("age_slo_ms", settings.age_slo),
-    ];
-    let mut json: Map<String, Value> = SETTINGS
-        .iter()
-        .filter(|setting| !durations.iter().any(|(name, _)| name.strip_suffix("_ms") == Some(setting.name)))
-        .map(|setting| (setting.name.to_owned(), setting.value(settings).unwrap_or(Value::Null)))
-        .collect();
-    for (name, duration) in durations {
-        json.insert(name.to_owned(), duration.map(millis).into());
-    }
-    json
-}
-
 impl StatsView {
-    fn new(stats: &QueueStats) -> Self {
+    fn new(stats: &QueueCounters) -> Self {
         Self {
             ready: stats.ready,
             delayed: stats.delayed,
@@ -398,16 +372,8 @@ impl Card for QueueCard {
             ("dedup ids", stats.dedup_ids.to_string()),
             ("outcomes kept", stats.outcomes.to_string()),
         ]);
-        fields.extend(SETTINGS.iter().filter(|setting| setting.name != "dead_letter_queue").map(|setting| {
-            let text = setting.text(&self.said).unwrap_or_else(|| "-".to_owned());
-            // For these settings, 0 means no limit, and the output should say so.
-            let unbounded =
-                ["max_depth", "max_bytes", "max_wait", "max_attempts", "ttl", "outcome_retention", "age_slo"];
-            let of_delivery = ["dependencies", "max_leased", "dispatch_rate", "max_hold"];
-            let none = matches!(text.as_str(), "0" | "0s") && unbounded.contains(&setting.name)
-                || matches!(text.as_str(), "-" | "0" | "0.0" | "0s") && of_delivery.contains(&setting.name);
-            (settings::words(setting.name), if none { "none".to_owned() } else { text })
-        }));
+        let settings = SETTINGS.iter().filter(|setting| setting.name != "dead_letter_queue");
+        fields.extend(settings.map(|setting| (setting.label, setting.card_text(&self.said))));
         fields.extend([
             ("enqueued ever", stats.enqueued.to_string()),
             ("duplicates ever", stats.duplicates.to_string()),
@@ -455,25 +421,11 @@ mod tests {
 
     #[test]
     fn a_card_shows_all_settings_and_what_has_no_bound() {
-        let settings = QueueSettings {
-            max_depth: Some(0),
-            lease: Some(Duration::from_secs(30)),
-            ttl: Some(Duration::ZERO),
-            shed: Some(vec![]),
-            ..QueueSettings::default()
-        };
-        let info = QueueInfo {
-            namespace: "default".to_owned(),
-            name: "orders".to_owned(),
-            id: 1,
-            created_at: SystemTime::UNIX_EPOCH,
-            settings,
-            pause: None,
-            closed: false,
-            stats: QueueStats { blocked: 3, groups_blocked: 2, rate: Some(2.5), ..QueueStats::default() },
-            dead_letters: 1,
-            limits: vec![],
-        };
+        let settings =
+            QueueConfig::default().max_depth(0).lease(Duration::from_secs(30)).ttl(Duration::ZERO).shed(vec![]);
+        let mut info = QueueDetails::default();
+        (info.name, info.settings, info.dead_letters) = ("orders".to_owned(), settings, 1);
+        (info.stats.blocked, info.stats.groups_blocked, info.stats.rate) = (3, 2, Some(2.5));
         let card = QueueCard::new(info, WorkersView::default());
         let fields = card.fields();
         let field = |name: &str| fields.iter().find(|(field, _)| *field == name).map(|(_, text)| text.as_str());

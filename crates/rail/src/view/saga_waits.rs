@@ -30,7 +30,7 @@ impl Around {
         let mut around = Self::of_definition(client, saga).await?;
         let queues: BTreeSet<&String> = all_steps(saga).map(|step| &step.queue).filter(|it| !it.is_empty()).collect();
         for queue in queues {
-            match client.admin().queue(queue).await {
+            match client.admin().describe_queue(queue).await {
                 Ok(info) => around.paused.extend(info.pause.map(|pause| (queue.clone(), pause.reason))),
                 Err(error) if error.reason() == Some(&Reason::QueueNotFound) => {}
                 Err(error) => return Err(error),

@@ -13,7 +13,7 @@ pub(super) fn missing(look: &Look, queue: &QueueDetails) -> Markup {
     html! {
         div.notice.(if known.waiting_sagas.is_empty() { "warn" } else { "bad" }) {
             strong { "No worker is receiving" }
-            ": " (count(queue.info.stats.ready, "message")) " ready. "
+            ": " (count(queue.stats.ready, "message")) " ready. "
             @match known.last_seen_at {
                 Some(at) => { "The last worker was seen " (ago(at, look.now)) "." }
                 None => { "None has asked " (since(known.known_since, look.now)) "." }

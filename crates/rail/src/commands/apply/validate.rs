@@ -54,9 +54,9 @@ async fn together<'a>(client: &Client, changes: &[&'a Change]) -> Result<Option<
         return Ok(None);
     }
     let add = |plan: Plan, change: &&Change| match change.action.clone() {
-        Action::SetNamespace { defaults, auto_create } => plan.set_namespace(defaults, auto_create),
-        Action::CreateQueue { queue, settings } => plan.create_queue(queue, settings),
-        Action::UpdateQueue { queue, settings } => plan.update_queue(queue, settings),
+        Action::SetNamespace { defaults, auto_create } => plan.set_namespace_with(defaults, auto_create),
+        Action::CreateQueue { queue, settings } => plan.create_queue_with(queue, settings),
+        Action::UpdateQueue { queue, settings } => plan.update_queue_with(queue, settings),
         Action::DeleteQueue { queue, .. } => plan.delete_queue(queue),
         Action::PutDependency { dependency, settings, .. } => plan.put_dependency(dependency, settings),
         Action::SetTopic { topic, dedup_window, .. } => plan.create_topic(topic, dedup_window),
@@ -101,14 +101,16 @@ async fn would_succeed(client: &Client, change: &Change, all: &[Change]) -> Resu
     let validate = admin.validate();
     match &change.action {
         Action::SetNamespace { defaults, auto_create } => {
-            validate.set_namespace(&change.namespace, defaults.clone(), *auto_create).await
+            validate.set_namespace_with(&change.namespace, defaults.clone(), *auto_create).await
         }
         Action::CreateQueue { queue, settings } => match with_new_defaults(settings, &change.namespace, all) {
-            Some(settings) => validate.create_queue(queue, without_new_ones(&settings, &change.namespace, all)).await,
+            Some(settings) => {
+                validate.create_queue_with(queue, without_new_ones(&settings, &change.namespace, all)).await
+            }
             None => Ok(()),
         },
         Action::UpdateQueue { queue, settings } => {
-            validate.update_queue(queue, without_new_ones(settings, &change.namespace, all)).await
+            validate.update_queue_with(queue, without_new_ones(settings, &change.namespace, all)).await
         }
         Action::PutSaga { file, .. } => validate.put_saga_definition(file.definition.clone()).await,
         Action::DeleteQueue { .. }

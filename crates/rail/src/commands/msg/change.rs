@@ -122,7 +122,7 @@ pub(super) async fn cancel(client: &Client, args: Cancel, format: Format) -> Res
     let Batch { results, .. } = client.cancel_batch(targets).await?;
     // "Not found" is a success, so that a repeat does no harm. A mistyped queue must not look like that.
     if let Some(queue) = queue.filter(|_| results.iter().all(|result| matches!(result, Ok(Cancelled::NotFound))))
-        && let Err(error) = client.admin().queue(&queue).await
+        && let Err(error) = client.admin().describe_queue(&queue).await
         && error.reason() == Some(&Reason::QueueNotFound)
     {
         return Err(error.into());

@@ -128,7 +128,7 @@ pub(super) async fn peek(client: &Client, args: Peek, format: Format) -> Result<
         output::say(format!("these are the first {}: --limit shows more", cards.len()));
     }
     if args.state.is_none() {
-        let stats = client.admin().queue(queue).await?.stats;
+        let stats = client.admin().describe_queue(queue).await?.stats;
         let others = counts([(stats.delayed, "delayed"), (stats.blocked, "blocked"), (stats.leased, "leased")]);
         if !others.is_empty() {
             output::say(format!("not shown: {others}; --state any shows all"));
@@ -141,7 +141,7 @@ pub(super) async fn peek(client: &Client, args: Peek, format: Format) -> Result<
 async fn peek_everywhere(client: &Client, args: &Peek, limit: usize, format: Format) -> Result<Exit, Failure> {
     let state = args.state.unwrap_or(State::Any);
     let (mut found, mut more) = (Vec::new(), false);
-    for info in client.admin().queues().await?.into_iter().filter(|info| info.stats.depth() > 0) {
+    for info in client.admin().describe_queues().await?.into_iter().filter(|info| info.stats.depth() > 0) {
         let left = limit - found.len();
         match looked_at(client, &info.name, state, |look| args.filter(look), left).await {
             Ok(mut seen) => {
@@ -256,7 +256,7 @@ async fn wait_for_outcome(
 
 /// Shows the messages with this dedup id, from all queues of the namespace that remember it.
 async fn get_everywhere(client: &Client, dedup: &str, format: Format) -> Result<Exit, Failure> {
-    let queues = client.admin().queues().await?;
+    let queues = client.admin().describe_queues().await?;
     let asked = queues.iter().map(|info| client.get_details(client.queue(&info.name).dedup(dedup)));
     let answers: Vec<_> = futures::stream::iter(asked).buffered(AT_ONCE).collect().await;
     let mut found = 0;
