@@ -19,6 +19,10 @@ const TIMER: u8 = b't';
 const OF_QUEUES: std::ops::RangeInclusive<u8> = 1..=5;
 const REDRIVE: u8 = 15;
 const OF_SAGAS: std::ops::RangeInclusive<u8> = 9..=11;
+/// The kinds of the timer of a key, and of the one that moves the heads of lanes. How many of these there are is not a rule of
+/// the queue, so a history does not count them.
+const OF_A_KEY: u8 = 16;
+const LANE_HEADS: u8 = 17;
 /// The first byte of the key of a saga's timer, if the saga is not older than that rule. The rest is as for the others.
 const OF_A_SAGA: u8 = b'Z';
 /// The first byte of the key of a step's time limit; then comes its time on the lease clock.
@@ -55,6 +59,8 @@ impl Apart {
             Command::PurgeQueue(purge) => Ok(self.has(purge.queue.as_ref())),
             Command::PauseQueue(pause) => Ok(self.has(pause.queue.as_ref())),
             Command::CloseQueue(close) => Ok(self.has(close.queue.as_ref())),
+            Command::PutKeyRule(put) => Ok(self.has(put.queue.as_ref())),
+            Command::DeleteKeyRule(delete) => Ok(self.has(delete.queue.as_ref())),
             Command::StartRedrive(start) => Ok(self.has(start.queue.as_ref())),
             Command::CancelRedrive(cancel) => Ok(self.has(cancel.queue.as_ref())),
             Command::PutDependency(put) => {
@@ -191,7 +197,8 @@ impl Apart {
         }
     }
 
-    /// How many timers the ticks of an entry have fired for work that is left out: not those `ahead`. A timer that fires is deleted.
+    /// How many timers the ticks of an entry have fired for keys, and for work that is left out: not those `ahead`. A timer that
+    /// fires is deleted.
     pub(crate) fn fired(
         &self,
         view: &MemView,
@@ -200,14 +207,13 @@ impl Apart {
         ahead: &BTreeSet<&[u8]>,
     ) -> anyhow::Result<u32> {
         let mut fired = 0;
-        if self.is_empty() {
-            return Ok(fired);
-        }
         for write in writes.iter() {
             let Write::Delete { key } = write else { continue };
             let Some((due, rest)) = key.get(1..).and_then(<[u8]>::split_first_chunk::<8>) else { continue };
             let due = u64::from_be_bytes(*due);
             let is_theirs = match (key.first(), rest.split_first()) {
+                (Some(&TIMER), Some((&(OF_A_KEY | LANE_HEADS), _))) => due <= now.cluster.0,
+                _ if self.is_empty() => false,
                 (Some(&LIMIT), _) => due <= now.lease.0,
                 (Some(&OF_A_SAGA), _) => due <= now.cluster.0,
                 (Some(&TIMER), Some((kind, _))) if OF_SAGAS.contains(kind) => due <= now.cluster.0,
@@ -228,7 +234,7 @@ impl Apart {
 /// The time, kind, queue, lane and sequence in the key of a timer. `None`: it is not one of a queue.
 pub(crate) fn timer_of_a_queue(key: &[u8]) -> Option<(u64, u8, u64, u8, u64)> {
     let (due, rest) = key.strip_prefix(&[TIMER])?.split_first_chunk()?;
-    let (kind, rest) = rest.split_first().filter(|(kind, _)| OF_QUEUES.contains(kind))?;
+    let (kind, rest) = rest.split_first().filter(|(kind, _)| OF_QUEUES.contains(kind) || **kind == OF_A_KEY)?;
     let (queue, rest) = rest.split_first_chunk()?;
     let (lane, sequence) = rest.split_first()?;
     let sequence = u64::from_be_bytes(sequence.try_into().ok()?);

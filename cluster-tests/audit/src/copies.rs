@@ -104,11 +104,11 @@ impl Copies {
         };
         let event = part.message.clone().unwrap_or_default();
         let matching = subscriptions.into_iter().filter(|subscription| matches(&subscription.filter, &event));
+        let more = More { g: part.aggregate_id.clone(), k: words::key_header(&event), ..More::default() };
         let copy = |SubscriptionInfo { queue, .. }: SubscriptionInfo| EnqueuePart {
             q: QueueName::new(&queue.namespace, &queue.name),
             m: NewMessage {
-                more: (!part.aggregate_id.is_empty())
-                    .then(|| Box::new(More { g: part.aggregate_id.clone(), ..More::default() })),
+                more: (more != More::default()).then(|| Box::new(more.clone())),
                 ..NewMessage::plain(
                     body::copy(body::value(&event.body), &queue.name),
                     format::fingerprint(&event.body),
@@ -124,7 +124,7 @@ impl Copies {
         let name = QueueRef { namespace: part.q.namespace().to_owned(), name: part.q.name().to_owned() };
         let Answer::Queue(Some(queue)) = answer(view, &Query::Queue(name))? else { return Ok(None) };
         let newest = self.newest.entry(queue.id.0).or_default();
-        // One that waits for an earlier message of its group is in the other space.
+        // One that waits for an earlier message of its group is in the other space, and so is one with a key.
         for space in [Space::Fresh, Space::Deferred] {
             let origin = Place { queue: QueueId(queue.id.0), space, priority: PRIORITY, sequence: *newest + 1 };
             let id = MessageId { group: GroupId::FIRST, origin };

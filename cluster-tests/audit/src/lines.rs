@@ -31,7 +31,7 @@ pub struct Lines {
     removed: BTreeSet<u64>,
     copies: Copies,
     apart: Apart,
-    /// The timers of that work which the current entry has fired, as long as no tick was found that did it.
+    /// The timers of that work and of keys which the current entry has fired, as long as no tick was found that did it.
     timers_apart: u32,
 }
 

@@ -8,8 +8,9 @@ use ticketrail_core::reply::{
 };
 use ticketrail_core::{Command, MessageId, Rejection, Space};
 use ticketrail_history::format::{
-    self, Applied, EnqueuePart, ExpiredLease, More, NewMessage, NewTime, OnGroup, Output, Planned, QueueName, Refusal,
-    Remains, Rid, Settings, Settle, TakenOut, Target, Token, body, fingerprint,
+    self, Applied, BY_GROUP, BY_HEADER, EnqueuePart, ExpiredLease, KEY_HEADER, KeyRule, More, NewMessage, NewTime,
+    OnGroup, Output, Planned, QueueName, Refusal, Remains, Rid, RuleChange, Settings, Settle, TakenOut, Target, Token,
+    body, fingerprint,
 };
 
 /// Converts a command.
@@ -70,10 +71,19 @@ pub fn command(command: &Command) -> anyhow::Result<format::Command> {
         Command::OpenSession(open) => format::Command::Open { renew: open.renew, s: open.session, share: open.share },
         Command::CloseSession(close) => format::Command::End { s: close.session },
         Command::CreateQueue(create) => {
-            format::Command::Create { q: queue(create.queue.as_ref()), set: settings(create.settings.as_ref()) }
+            format::Command::Create { q: queue(create.queue.as_ref()), set: settings(create.settings.as_ref())? }
         }
         Command::UpdateQueue(update) => {
-            format::Command::Update { q: queue(update.queue.as_ref()), set: settings(update.settings.as_ref()) }
+            format::Command::Update { q: queue(update.queue.as_ref()), set: settings(update.settings.as_ref())? }
+        }
+        Command::PutKeyRule(put) => {
+            let command::KeyRule { weight, max_leased, rate_milli: rate, burst, max_depth, paused } = put.rule;
+            let rule = KeyRule { weight, max_leased, rate, burst, max_depth, paused };
+            let change = RuleChange { k: put.key.clone(), rule, replace: put.replace };
+            format::Command::PutKeyRule { q: queue(put.queue.as_ref()), put: change }
+        }
+        Command::DeleteKeyRule(delete) => {
+            format::Command::DeleteKeyRule { q: queue(delete.queue.as_ref()), k: delete.key.clone() }
         }
         Command::DeleteQueue(delete) => format::Command::Delete { q: queue(delete.queue.as_ref()) },
         Command::PurgeQueue(purge) => format::Command::Purge { q: queue(purge.queue.as_ref()) },
@@ -90,7 +100,7 @@ pub fn command(command: &Command) -> anyhow::Result<format::Command> {
         }
         Command::SetNamespace(set) => format::Command::SetNamespace {
             ns: set.namespace.clone(),
-            set: set.defaults.as_ref().map(|defaults| settings(Some(defaults))),
+            set: set.defaults.as_ref().map(|defaults| settings(Some(defaults))).transpose()?,
             auto: set.auto_create,
         },
         Command::DeleteNamespace(delete) => format::Command::DeleteNamespace { ns: delete.namespace.clone() },
@@ -146,9 +156,15 @@ fn new_time(time: &command::Reschedule) -> NewTime {
     NewTime { of, d: time.delay_ms, at: time.deliver_at_ms }
 }
 
-fn settings(settings: Option<&command::QueueSettings>) -> Settings {
+fn settings(settings: Option<&command::QueueSettings>) -> anyhow::Result<Settings> {
     let settings = settings.cloned().unwrap_or_default();
-    Settings {
+    if !["", BY_HEADER, BY_GROUP].contains(&settings.key_by()) {
+        bail!(
+            "expected key_by to be {BY_HEADER} or {BY_GROUP}, which a history records, but got {:?}",
+            settings.key_by()
+        );
+    }
+    Ok(Settings {
         max_depth: settings.max_depth,
         max_bytes: settings.max_bytes,
         lease: settings.lease_ms,
@@ -179,7 +195,17 @@ fn settings(settings: Option<&command::QueueSettings>) -> Settings {
             Ok(OnExhausted::Drop) => Remains::Nothing,
             Ok(OnExhausted::DeadLetter) | Err(_) => Remains::DeadLetter,
         }),
-    }
+        key_by: settings.key_by,
+        key_max_leased: settings.key_max_leased,
+        key_rate: settings.key_rate_milli,
+        key_burst: settings.key_burst,
+        key_max_depth: settings.key_max_depth,
+    })
+}
+
+/// The header that a history records for keys; empty: there is none.
+pub(crate) fn key_header(content: &command::Content) -> String {
+    content.headers.get(KEY_HEADER).cloned().unwrap_or_default()
 }
 
 /// They have a model of their own.
@@ -216,6 +242,7 @@ fn more(part: &command::Enqueue) -> Option<Box<More>> {
         base: retry.backoff_base_ms,
         cap: retry.backoff_cap_ms,
         dlq: part.dead_letter_queue.clone(),
+        k: part.message.as_ref().map(key_header).unwrap_or_default(),
     };
     (more != More::default()).then(|| Box::new(more))
 }
@@ -280,7 +307,9 @@ pub fn answered(answered: &Answered) -> anyhow::Result<Applied> {
         Answered::SessionOpened(opened) => Applied::Session { s: opened.session },
         Answered::SessionClosed(_) => Applied::Ended,
         Answered::QueueChanged(changed) => Applied::Changed { q: changed.queue },
-        Answered::QueueDeleted(removed) | Answered::QueuePurged(removed) => Applied::Removed { n: removed.count },
+        Answered::QueueDeleted(removed) | Answered::QueuePurged(removed) | Answered::KeyRuleDeleted(removed) => {
+            Applied::Removed { n: removed.count }
+        }
         Answered::NamespaceChanged(_) => Applied::Namespace,
         Answered::SagaStored(_) | Answered::SagaDeleted(_) | Answered::SagasReviewed(_) | Answered::EventsTaken(_) => {
             Applied::Apart { kept: true, q: 0 }
@@ -394,9 +423,12 @@ pub fn refusal(rejection: &Rejection) -> Refusal {
         Rejection::QueueNotFound(_) => Refusal::new("QUEUE_NOT_FOUND"),
         Rejection::QueueExists(_) => Refusal::new("QUEUE_EXISTS"),
         Rejection::QueueClosed(_) => Refusal::new("QUEUE_CLOSED"),
-        Rejection::Full(full) => {
-            Refusal { bound: Some(full.bound.clone()), again: Some(full.retry_after_ms), ..Refusal::new("QUEUE_FULL") }
-        }
+        Rejection::Full(full) => Refusal {
+            bound: Some(full.bound.clone()),
+            key: full.key.as_deref().map(Into::into),
+            again: Some(full.retry_after_ms),
+            ..Refusal::new("QUEUE_FULL")
+        },
         Rejection::LeaseLost(LeaseLost { receive_count }) => Refusal::counted("LEASE_LOST", *receive_count),
         Rejection::TooLate(LeaseLost { receive_count }) => Refusal::counted("TOO_LATE", *receive_count),
         Rejection::MessageNotFound(_) => Refusal::new("MESSAGE_NOT_FOUND"),

@@ -14,6 +14,8 @@ mod events;
 mod fencing;
 mod gone;
 mod group_order;
+mod key_limits;
+mod keys_by_clock;
 mod liveness;
 mod lost;
 mod one_lease;
@@ -32,6 +34,8 @@ mod shape;
 mod too_late;
 mod unique;
 mod vacuity;
+
+use std::collections::BTreeMap;
 
 use crate::case::Case;
 use crate::fates::{Fates, Turn};
@@ -99,6 +103,8 @@ pub struct Findings {
     pub invalid: Vec<String>,
     /// What else is worth knowing.
     pub notes: Vec<String>,
+    /// How often it met the cases that it is for, by name.
+    pub met: BTreeMap<&'static str, u64>,
 }
 
 impl Findings {
@@ -143,6 +149,7 @@ pub fn all() -> Vec<Box<dyn Check>> {
         Box::new(gone::Gone),
         Box::new(too_late::TooLate),
         Box::new(priorities::Priorities::default()),
+        Box::new(key_limits::KeyLimits::default()),
         Box::new(commits::Commits),
         Box::new(events::Events),
         Box::new(conservation::Conservation),

@@ -87,6 +87,8 @@ pub struct Fate {
     pub seq: u64,
     /// The number of its group; `None`: it has none.
     pub group: Option<u32>,
+    /// The number of its key; `None`: it did not come by an enqueue or a topic to a queue with `key_by`.
+    pub key: Option<u32>,
     /// When it expires; 0: never.
     pub expires: u64,
     /// Whether it was ready as it came, so that it joined its line then.
@@ -126,7 +128,10 @@ pub struct Fates {
     tokens: FastMap<Token, MessageId>,
     places: FastMap<(u64, u64), MessageId>,
     dedup: HashMap<(u64, Box<str>), MessageId>,
+    /// The numbers of groups and of keys.
     groups: HashMap<Box<str>, u32>,
+    /// The `key_by` of each queue that has ever had one.
+    key_by: FastMap<u64, String>,
     /// Messages by queue and group, for what may have followed a dead letter; only of queues where that is so.
     followers: FastMap<(u64, u32), Vec<MessageId>>,
     /// The index of the current entry.
@@ -189,10 +194,12 @@ impl Fates {
             }
             (Command::Create { q, set }, Applied::Changed { q: id }) => {
                 let all = merged(self.namespaces.get(q.namespace()).cloned().unwrap_or_default(), set);
+                self.note_key_by(*id, all.key_by.as_deref());
                 self.names.insert(q.clone(), *id);
                 self.queues.insert(*id, Known { set: all });
             }
             (Command::Update { set, .. }, Applied::Changed { q: id }) => {
+                self.note_key_by(*id, set.key_by.as_deref());
                 let known = self.queues.entry(*id).or_default();
                 known.set = merged(std::mem::take(&mut known.set), set);
             }
@@ -212,6 +219,17 @@ impl Fates {
     /// What is known of a message.
     pub fn of(&self, id: MessageId) -> Option<Fate> {
         self.messages.get(&id).copied()
+    }
+
+    /// Whether a queue has ever had `key_by`.
+    pub fn has_had_keys(&self, queue: u64) -> bool {
+        self.key_by.contains_key(&queue)
+    }
+
+    fn note_key_by(&mut self, queue: u64, key_by: Option<&str>) {
+        if let Some(key_by) = key_by.filter(|key_by| !key_by.is_empty() || self.has_had_keys(queue)) {
+            self.key_by.insert(queue, key_by.to_owned());
+        }
     }
 
     /// The name of a group.
@@ -259,8 +277,16 @@ impl Fates {
                 fate.expires = 0;
             }
             if let Event::Died { to, .. } = event {
-                *fate =
-                    Fate { queue: to.0, seq: to.1, expires: 0, prompt: false, dead: true, state: Doing::Here, ..*fate };
+                *fate = Fate {
+                    queue: to.0,
+                    seq: to.1,
+                    key: None,
+                    expires: 0,
+                    prompt: false,
+                    dead: true,
+                    state: Doing::Here,
+                    ..*fate
+                };
             }
         }
         turns.push(Turn { id, was, event });
@@ -371,8 +397,12 @@ impl Fates {
         if self.names.get(&part.q) != Some(&queue) {
             self.names.insert(part.q.clone(), queue);
             let set = self.namespaces.get(part.q.namespace()).cloned().unwrap_or_default();
+            if !self.has_had_keys(queue) {
+                self.note_key_by(queue, set.key_by.as_deref());
+            }
             self.queues.insert(queue, Known { set });
         }
+        let key = self.key_by.get(&queue).and_then(|key_by| m.key(key_by)).map(|key| self.number(key));
         let group = if m.group().is_empty() { None } else { Some(self.number(m.group())) };
         let set = self.queues.get(&queue).map(|known| &known.set);
         let (ttl, x) = m.more.as_ref().map_or((0, 0), |more| (more.ttl, more.x));
@@ -389,7 +419,7 @@ impl Fates {
             self.followers.entry((queue, group)).or_default().push(*id);
         }
         let prompt = *at <= now;
-        let fate = Fate { queue, seq: *seq, group, expires, prompt, dead: false, state: Doing::Here };
+        let fate = Fate { queue, seq: *seq, group, key, expires, prompt, dead: false, state: Doing::Here };
         let dedup = (!dd.is_empty()).then(|| (Box::from(dd), now + window));
         if !dd.is_empty() {
             self.dedup.insert((queue, dd.into()), *id);
@@ -443,6 +473,7 @@ fn merged(before: Settings, after: &Settings) -> Settings {
         dedup: after.dedup.or(before.dedup),
         on_group: after.on_group.or(before.on_group),
         on_expired: after.on_expired.or(before.on_expired),
+        key_by: after.key_by.clone().or(before.key_by),
         ..Settings::default()
     }
 }

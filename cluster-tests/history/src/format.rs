@@ -12,6 +12,7 @@
 mod audit;
 mod call;
 mod event;
+mod keys;
 mod meta;
 mod names;
 mod nemesis;
@@ -21,6 +22,7 @@ mod settings;
 pub use audit::{Applied, AuditLine, ChainLine, Command, ExpiredLease, Grant, Planned, TakenOut};
 pub use call::{Call, EnqueuePart, Kind, More, NewMessage, NewTime, Output, Settle, Target, Verdict};
 pub use event::{Event, Op, What};
+pub use keys::{BY_GROUP, BY_HEADER, KEY_HEADER, KeyLimit, KeyRule, KeyStats, RuleChange};
 pub use meta::{Expect, Meta};
 pub use names::{Hash, MessageId, NameError, Position, QueueName, Rid, Token, body, fingerprint};
 pub use nemesis::{NemesisLine, Phase};

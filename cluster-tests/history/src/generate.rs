@@ -530,6 +530,8 @@ fn command(call: &Call) -> Command {
         Call::Reopen { q } => Command::Reopen { q },
         Call::Purge { q } => Command::Purge { q },
         Call::Delete { q } => Command::Delete { q },
+        Call::PutKeyRule { q, put } => Command::PutKeyRule { q, put },
+        Call::DeleteKeyRule { q, k } => Command::DeleteKeyRule { q, k },
         Call::SetNamespace { ns, set, auto } => Command::SetNamespace { ns, set, auto },
         Call::DeleteNamespace { ns } => Command::DeleteNamespace { ns },
     }

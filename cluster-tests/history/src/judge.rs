@@ -56,6 +56,11 @@ impl Report {
         }
     }
 
+    /// How often the checks met the cases that they are for.
+    pub fn met(&self) -> impl Iterator<Item = (&'static str, u64)> + '_ {
+        self.checks.iter().flat_map(|(_, findings)| &findings.met).map(|(what, count)| (*what, *count))
+    }
+
     /// The names of the checks that found a violation.
     pub fn failed(&self) -> Vec<&'static str> {
         self.checks.iter().filter(|(_, findings)| findings.found > 0).map(|(name, _)| *name).collect()
@@ -81,6 +86,9 @@ impl fmt::Display for Report {
             }
             for text in &findings.notes {
                 writeln!(f, "        ({text})")?;
+            }
+            for (what, count) in &findings.met {
+                writeln!(f, "        ({what}: {count})")?;
             }
         }
         let failed = self.checks.iter().filter(|(_, f)| f.found > 0 || !f.invalid.is_empty()).count();

@@ -14,6 +14,8 @@ mod ends;
 mod enqueue;
 mod failure;
 mod groups;
+mod key_commands;
+mod keys;
 mod make;
 mod purge;
 mod queue;
@@ -30,6 +32,7 @@ use crate::format::{
     Applied, AuditLine, Command, Done, Info, MessageId, MessageState, Position, QueueName, Refusal, Settings, Stats,
     Token,
 };
+use crate::key_settings::KeySettings;
 use crate::rules::clock::Clock;
 use crate::rules::sessions::{Admission, Numbered, Sessions};
 
@@ -156,6 +159,9 @@ pub struct Model {
     lifted: BTreeMap<(u64, u8, u64), (u64, Group, MessageId)>,
     /// Whether a tick left work behind while there were such lines: it may have been them.
     doubtful: bool,
+    /// Whether a queue's rate for keys has changed after a purge met a key without its full credit. What that key has saved
+    /// depends on which tick has swept its messages, and the log does not tell.
+    credit_in_doubt: bool,
     /// Queues that this request has looked at.
     touched: Vec<u64>,
     /// Queues made by a commit that is all or nothing, while it is carried out; `None`: none is.
@@ -215,11 +221,19 @@ impl Model {
         Ok(())
     }
 
-    /// A mismatch proves nothing once it is unknown in which tick a line went on.
+    /// Whether the log has told enough so far, so that a mismatch is a fault.
+    pub fn is_sure(&self) -> bool {
+        !self.doubtful && self.lifted.is_empty() && !self.credit_in_doubt
+    }
+
+    /// A mismatch proves nothing once it is unknown in which tick a line went on, or what a key has saved.
     fn doubted(&self, stop: Stop) -> Stop {
         match stop {
             Stop::Wrong(Mismatch { rule, text }) if self.doubtful || !self.lifted.is_empty() => Stop::Unsure(format!(
                 "a line waited for a dead letter that was purged, and in which tick it went on the log does not tell; {text} [rule: {rule}]"
+            )),
+            Stop::Wrong(Mismatch { rule, text }) if self.credit_in_doubt => Stop::Unsure(format!(
+                "the rate of keys has changed after a purge, and the log does not tell their credit; {text} [rule: {rule}]"
             )),
             stop @ (Stop::Wrong(_) | Stop::Unsure(_)) => stop,
         }
@@ -326,25 +340,18 @@ impl Model {
                     return refused("QUEUE_EXISTS");
                 }
                 let settings = self.defaults_of(q).with(set);
-                if !settings.lawful(q) {
-                    return refused("INVALID");
-                }
+                let of_keys = self.inherited_keys(q).updated(set, settings.max_wait);
+                let Some(of_keys) = of_keys.filter(|_| settings.lawful(q)) else { return refused("INVALID") };
                 if self.queues.len() >= QUEUES {
                     return refused("TOO_MANY_QUEUES");
                 }
                 let told = if let Some(Applied::Changed { q }) = told { Some(*q) } else { None };
-                let id = self.make_queue(q, settings, told)?;
+                let id = self.make_queue(q, settings, of_keys, told)?;
                 Ok(Applied::Changed { q: id })
             }
-            Command::Update { q, set } => {
-                let Some(id) = self.names.get(q).copied() else { return refused("QUEUE_NOT_FOUND") };
-                let settings = self.queue_mut(id)?.settings.clone().with(set);
-                if !settings.lawful(q) {
-                    return refused("INVALID");
-                }
-                self.queue_mut(id)?.settings = settings;
-                Ok(Applied::Changed { q: id })
-            }
+            Command::Update { q, set } => self.update(q, set),
+            Command::PutKeyRule { q, put } => self.put_key_rule(q, put),
+            Command::DeleteKeyRule { q, k } => self.delete_key_rule(q, k),
             Command::Pause { q, until } => {
                 let Some(id) = self.names.get(q).copied() else { return refused("QUEUE_NOT_FOUND") };
                 if *until != 0 && *until <= self.clock.cluster {
@@ -376,7 +383,9 @@ impl Model {
                 let known = known.unwrap_or_else(|| Namespace { defaults: Settings::default(), auto: true });
                 let set = set.as_ref().unwrap_or(&known.defaults);
                 let names_none = set.dlq.as_ref().is_none_or(String::is_empty);
-                if !names_none || !Resolved::default().with(set).in_range() {
+                let (settings, mut of_keys) = (Resolved::default().with(set), KeySettings::default());
+                of_keys.update(set);
+                if !(names_none && settings.in_range() && key_commands::in_range(&of_keys, settings.max_wait)) {
                     return refused("INVALID");
                 }
                 if !self.namespaces.contains_key(ns) && self.namespaces.len() >= NAMESPACES {
@@ -426,7 +435,13 @@ impl Model {
     }
 
     /// A new queue under a name that is free; `told` is the id that it got.
-    fn make_queue(&mut self, name: &QueueName, settings: Resolved, told: Option<u64>) -> Step<u64> {
+    fn make_queue(
+        &mut self,
+        name: &QueueName,
+        settings: Resolved,
+        of_keys: KeySettings,
+        told: Option<u64>,
+    ) -> Step<u64> {
         // No outcome names a dead-letter queue that a message's expiry creates.
         let listed = self.created.iter().find(|(created, id)| created == name && *id > self.last_queue);
         let id = told.or(listed.map(|(_, id)| *id)).unwrap_or(self.last_queue + 1);
@@ -437,6 +452,7 @@ impl Model {
         self.last_queue = id;
         self.names.insert(name.clone(), id);
         let mut queue = Queue::new(name.clone(), settings);
+        queue.keys.settings = of_keys;
         queue.accrue(self.clock.cluster);
         self.queues.insert(id, queue);
         if let Some(made) = &mut self.trial {
@@ -453,6 +469,7 @@ impl Model {
             self.touched.push(id);
             queue.accrue(self.clock.cluster);
         }
+        queue.keys.now = self.clock;
         if self.trial.is_some() && !queue.notes() {
             queue.begin();
         }
@@ -555,6 +572,9 @@ impl Model {
     pub fn overdue(&self, slack_ms: u64) -> Vec<String> {
         let mut found = Vec::new();
         for queue in self.queues.values() {
+            if queue.keys.timers().any(|(due, _)| due + slack_ms < self.clock.cluster) {
+                found.push(format!("a key of queue {}: its timer has been due", queue.name));
+            }
             for (sequence, message) in queue.messages.iter() {
                 let late = match message.state {
                     State::Leased { end, .. } if end + slack_ms < self.clock.lease => "its lease has been over",
@@ -575,9 +595,10 @@ impl Model {
         found
     }
 
-    /// Messages that are ready now in queues that are not paused.
+    /// Messages that are ready now in queues that are not paused, except for those of paused keys.
     pub fn ready(&self) -> u64 {
-        self.queues.values().filter(|queue| queue.paused.is_none()).map(|queue| queue.head.stats.ready).sum()
+        let open = self.queues.values().filter(|queue| queue.paused.is_none());
+        open.map(|queue| queue.head.stats.ready - queue.keys.paused_messages()).sum()
     }
 
     /// The live lease of a token: queue, sequence, index of the grant.

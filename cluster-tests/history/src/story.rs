@@ -12,7 +12,7 @@ pub use self::rows::{
 use crate::fast::FastMap;
 use crate::format::{
     Answer, Call, CancelOutcome, Delivery, EnqueueOutcome, Event, Kind, NewTime, Position, QueueName, Refusal, Reply,
-    Rid, Settings, Settle, SettleOutcome, Taken, Target, TimeOutcome, Token, What,
+    Rid, RuleChange, Settings, Settle, SettleOutcome, Taken, Target, TimeOutcome, Token, What,
 };
 
 /// A history.
@@ -38,6 +38,8 @@ pub struct Story {
     pub times: Vec<Timed>,
     /// Settings given to queues, by the operation's place.
     pub settings: Vec<(u32, Settings)>,
+    /// Changes of the rules of keys, by the operation's place. A deletion is a change that leaves nothing.
+    pub rules: Vec<(u32, RuleChange)>,
     /// Defaults given to namespaces.
     pub namespaces: Vec<(String, Settings)>,
     /// The operations that ended with an answer, in that order.
@@ -295,6 +297,14 @@ impl Story {
                 row.queue = self.queues.number(&q);
                 self.settings.push((at, set));
             }
+            Call::PutKeyRule { q, put } => {
+                row.queue = self.queues.number(&q);
+                self.rules.push((at, put));
+            }
+            Call::DeleteKeyRule { q, k } => {
+                row.queue = self.queues.number(&q);
+                self.rules.push((at, RuleChange::deletion(k)));
+            }
             Call::Pause { q, until } => {
                 row.queue = self.queues.number(&q);
                 row.argument = until;
@@ -394,10 +404,11 @@ impl Story {
                 | Kind::Reopen
                 | Kind::SetNamespace
                 | Kind::DeleteNamespace
+                | Kind::PutKeyRule
                 | Kind::Topic,
                 Answer::Changed { q: number },
             )
-            | (Kind::Purge | Kind::Delete, Answer::Removed { n: number }) => {
+            | (Kind::Purge | Kind::Delete | Kind::DeleteKeyRule, Answer::Removed { n: number }) => {
                 self.row(at).number = number;
                 true
             }

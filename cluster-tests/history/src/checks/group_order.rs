@@ -238,7 +238,7 @@ fn one_at_a_time(case: &Case, out: &mut Findings) {
 }
 
 /// Until when a delivery was leased for certain: its lease may have ended with its queue too.
-fn leased_until(case: &Case, number: u32, removed: &[&OpRow]) -> u64 {
+pub(super) fn leased_until(case: &Case, number: u32, removed: &[&OpRow]) -> u64 {
     let story = &case.story;
     let got = &story.got[number as usize];
     let from = |begin: u64, lease: u64| begin.saturating_add(lease).saturating_sub(case.slack(lease));

@@ -6,8 +6,8 @@ use super::{After, Applying, Check, Findings};
 use crate::case::Case;
 use crate::fast::FastSet;
 use crate::format::{
-    Applied, AuditLine, CancelOutcome, Command, EnqueueOutcome, EnqueuePart, Kind, NewTime, QueueName, SettleOutcome,
-    Target, TimeOutcome,
+    Applied, AuditLine, CancelOutcome, Command, EnqueueOutcome, EnqueuePart, Kind, NewTime, QueueName, RuleChange,
+    SettleOutcome, Target, TimeOutcome,
 };
 use crate::model::has_effect;
 use crate::story::{
@@ -155,6 +155,9 @@ fn asked(story: &Story, op: &OpRow, command: &Command) -> bool {
         let same = |(a, b): (&Sent, &EnqueuePart)| a.m == b.m && story.queue_name(a.queue) == Some(&b.q);
         asked.len() == e.len() && asked.iter().zip(e).all(same)
     };
+    let rule = |put: &RuleChange| {
+        story.rules.iter().any(|(number, asked)| story.ops[*number as usize].op == op.op && asked == put)
+    };
     match (op.kind, command) {
         (Kind::Settle | Kind::Cancel | Kind::Reschedule, Command::Commit { s, c, t, e, atomic: false, .. }) => {
             settles(s) && cancels(c) && times(t) && enqueues(e)
@@ -176,6 +179,8 @@ fn asked(story: &Story, op: &OpRow, command: &Command) -> bool {
         | (Kind::DeleteNamespace, Command::DeleteNamespace { .. }) => true,
         (Kind::Open, Command::Open { renew, .. }) => *renew == op.argument,
         (Kind::Create, Command::Create { q, .. }) | (Kind::Update, Command::Update { q, .. }) => queue(q),
+        (Kind::PutKeyRule, Command::PutKeyRule { q, put }) => queue(q) && rule(put),
+        (Kind::DeleteKeyRule, Command::DeleteKeyRule { q, k }) => queue(q) && rule(&RuleChange::deletion(k.clone())),
         (Kind::Pause, Command::Pause { q, until }) => queue(q) && *until == op.argument,
         (Kind::Resume, Command::Resume { q })
         | (Kind::Close, Command::Close { q })
@@ -206,6 +211,8 @@ fn asked(story: &Story, op: &OpRow, command: &Command) -> bool {
             | Command::DeleteNamespace { .. }
             | Command::Publish { .. }
             | Command::Topic
+            | Command::PutKeyRule { .. }
+            | Command::DeleteKeyRule { .. }
             | Command::PutSchedule { .. }
             | Command::Schedule { .. }
             | Command::Fire { .. }
@@ -288,7 +295,7 @@ fn same_sent(story: &Story, told: &Sent, log: &EnqueueOutcome) -> bool {
             (id, seq, at, dup) == (*i, *s, *a, *d)
         }
         (SentTold::No(number), EnqueueOutcome::No(refusal)) => {
-            story.refusal(number).is_some_and(|told| told.why == refusal.why)
+            story.refusal(number).is_some_and(|told| (&told.why, &told.key) == (&refusal.why, &refusal.key))
         }
         (SentTold::Copied, EnqueueOutcome::In { dup: None, .. }) => true,
         (SentTold::Nothing | SentTold::In { .. } | SentTold::Copied | SentTold::No(_), _) => false,

@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::call::{EnqueuePart, NewTime, Settle, Target};
+use super::keys::RuleChange;
 use super::names::{Hash, MessageId, Position, QueueName, Rid, Token};
 use super::reply::{CancelOutcome, EnqueueOutcome, Refusal, SettleOutcome, TimeOutcome};
 use super::settings::Settings;
@@ -106,7 +107,7 @@ pub enum Command {
     Tick,
     /// Fires timers ahead of their turn.
     FireAhead {
-        /// Those that were due, in their order: `[time, kind from 1 to 5, queue id, lane, sequence]`.
+        /// Those that were due, in their order: `[time, kind, queue id, lane, sequence]`. The kind is 1 to 5, or 16 for a key.
         t: Vec<(u64, u8, u64, u8, u64)>,
     },
     /// Gives the cluster its secret.
@@ -172,6 +173,20 @@ pub enum Command {
     Delete {
         /// The queue.
         q: QueueName,
+    },
+    /// Changes the rule of a key.
+    PutKeyRule {
+        /// The queue.
+        q: QueueName,
+        /// The key, and what changes.
+        put: RuleChange,
+    },
+    /// Deletes the rule of a key.
+    DeleteKeyRule {
+        /// The queue.
+        q: QueueName,
+        /// The key.
+        k: String,
     },
     /// Stores a namespace's defaults.
     SetNamespace {
@@ -294,7 +309,7 @@ pub enum Applied {
     },
     /// Timers fired.
     Ticked {
-        /// How many.
+        /// How many. A tick does not count those of keys.
         n: u32,
         /// Whether work is left for another tick.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -317,7 +332,7 @@ pub enum Applied {
         /// Its id.
         q: u64,
     },
-    /// Messages removed.
+    /// Messages removed, or the rule of a key.
     Removed {
         /// How many.
         n: u64,

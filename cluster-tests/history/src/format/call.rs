@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::keys::{BY_GROUP, BY_HEADER, RuleChange};
 use super::names::{Hash, MessageId, QueueName, Token};
 use super::settings::Settings;
 
@@ -136,6 +137,20 @@ pub enum Call {
         /// The queue.
         q: QueueName,
     },
+    /// To change the rule of a key.
+    PutKeyRule {
+        /// The queue.
+        q: QueueName,
+        /// The key, and what changes.
+        put: RuleChange,
+    },
+    /// To delete the rule of a key.
+    DeleteKeyRule {
+        /// The queue.
+        q: QueueName,
+        /// The key.
+        k: String,
+    },
     /// To look at a message by a dedup id.
     Find {
         /// The queue.
@@ -188,6 +203,8 @@ pub enum Kind {
     DeleteNamespace,
     Publish,
     Topic,
+    PutKeyRule,
+    DeleteKeyRule,
 }
 
 impl Kind {
@@ -216,6 +233,8 @@ impl Kind {
             Kind::DeleteNamespace => "delete_namespace",
             Kind::Publish => "publish",
             Kind::Topic => "topic",
+            Kind::PutKeyRule => "put_key_rule",
+            Kind::DeleteKeyRule => "delete_key_rule",
         }
     }
 
@@ -251,6 +270,8 @@ impl Call {
             Call::DeleteNamespace { .. } => Kind::DeleteNamespace,
             Call::Publish { .. } => Kind::Publish,
             Call::Topic => Kind::Topic,
+            Call::PutKeyRule { .. } => Kind::PutKeyRule,
+            Call::DeleteKeyRule { .. } => Kind::DeleteKeyRule,
         }
     }
 }
@@ -292,6 +313,15 @@ impl NewMessage {
         self.more.as_ref().map_or("", |more| &more.dd)
     }
 
+    /// Its key in a queue with this `key_by`. `None`: `key_by` is empty, or names what a history does not record.
+    pub fn key(&self, key_by: &str) -> Option<&str> {
+        match key_by {
+            BY_HEADER => Some(self.more.as_ref().map_or("", |more| &more.k)),
+            BY_GROUP => Some(self.group()),
+            _ => None,
+        }
+    }
+
     /// Its priority.
     pub fn priority(&self) -> u8 {
         self.more.as_ref().and_then(|more| more.p).unwrap_or(4)
@@ -329,6 +359,9 @@ pub struct More {
     /// Its dead-letter queue, in its queue's namespace; empty: its queue's.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub dlq: String,
+    /// Its header [`KEY_HEADER`](super::KEY_HEADER); empty: it has none.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub k: String,
 }
 
 /// A message by its id, or by a queue and a dedup id.

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::call::Kind;
+use super::keys::KeyLimit;
 
 /// What a run was.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -43,6 +44,9 @@ pub struct Expect {
     pub faults: BTreeMap<String, u64>,
     /// How soon after the last fault an enqueue must succeed, in milliseconds; absent: not looked at.
     pub heal_ms: Option<u64>,
+    /// How often keys must have reached each kind of limit in the log, at least.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub key_limits: BTreeMap<KeyLimit, u64>,
 }
 
 impl Default for Meta {
@@ -62,6 +66,6 @@ impl Default for Meta {
 
 impl Default for Expect {
     fn default() -> Self {
-        Self { ok: BTreeMap::new(), success: 0.0, faults: BTreeMap::new(), heal_ms: None }
+        Self { ok: BTreeMap::new(), success: 0.0, faults: BTreeMap::new(), heal_ms: None, key_limits: BTreeMap::new() }
     }
 }

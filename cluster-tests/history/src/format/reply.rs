@@ -5,6 +5,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use super::call::is_zero;
+use super::keys::KeyStats;
 use super::names::{Hash, MessageId, Position, QueueName, Token};
 
 /// A reply: where it stands, and the answer.
@@ -87,15 +88,15 @@ pub enum Answer {
     Got(Option<Info>),
     /// To `get` and `find`: the message was acked, and this came of it.
     Done(Done),
-    /// To `create`, `update`, `pause`, `resume`, `close` and `reopen`.
+    /// To `create`, `update`, `pause`, `resume`, `close`, `reopen` and `put_key_rule`.
     Changed {
         /// The queue's id; 0 where the reply did not say.
         #[serde(default, skip_serializing_if = "is_zero")]
         q: u64,
     },
-    /// To `purge` and `delete`.
+    /// To `purge`, `delete` and `delete_key_rule`.
     Removed {
-        /// How many messages.
+        /// How many messages, or rules.
         n: u64,
     },
 }
@@ -116,6 +117,9 @@ pub struct Refusal {
     /// `QUEUE_FULL`: which bound, such as `max_depth`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bound: Option<String>,
+    /// `QUEUE_FULL` by `key_max_depth`: the key.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub key: Option<Box<str>>,
     /// `QUEUE_FULL`: when to try again, in milliseconds; absent where it was not told.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub again: Option<u64>,
@@ -127,7 +131,7 @@ pub struct Refusal {
 impl Refusal {
     /// A refusal for `why`, with nothing beside it.
     pub fn new(why: impl Into<String>) -> Self {
-        Self { why: why.into(), rc: None, part: None, bound: None, again: None, text: String::new() }
+        Self { why: why.into(), rc: None, part: None, bound: None, key: None, again: None, text: String::new() }
     }
 
     /// A refusal of a lease or a message that has this receive count; `None`: it is gone.
@@ -368,6 +372,9 @@ pub struct Stats {
     pub retained: u64,
     #[serde(skip_serializing_if = "is_zero")]
     pub groups_blocked: u64,
+    /// Absent: the queue has no keys.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub keys: Option<KeyStats>,
 }
 
 /// What a look at a message shows.

@@ -57,6 +57,21 @@ pub struct Settings {
     /// What becomes of messages whose attempts are used up.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub on_exhausted: Option<Remains>,
+    /// Where a message has its key: [`BY_HEADER`](super::BY_HEADER) or [`BY_GROUP`](super::BY_GROUP); empty: nowhere.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub key_by: Option<String>,
+    /// Leases of one key at one time; 0: without limit.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub key_max_leased: Option<u64>,
+    /// The rate of one key, in thousandths of a message a second; 0: without limit.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub key_rate: Option<u64>,
+    /// The burst of one key; 0: one second's worth of its rate.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub key_burst: Option<u64>,
+    /// Messages of one key at most; 0: without limit.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub key_max_depth: Option<u64>,
 }
 
 /// What a dead-lettered head does to its group.

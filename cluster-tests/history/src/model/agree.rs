@@ -9,6 +9,7 @@ pub(crate) fn refusal(expected: &Refusal, got: &Refusal) -> Step {
     let equal = expected.why == got.why
         && expected.rc == got.rc
         && expected.part == got.part
+        && expected.key == got.key
         && both(&expected.bound, &got.bound)
         && expected.again.zip(got.again).is_none_or(|(a, b)| a == b);
     if equal { Ok(()) } else { wrong("a refusal says why", format!("expected {expected:?}, but it is {got:?}")) }

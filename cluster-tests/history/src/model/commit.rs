@@ -1,6 +1,7 @@
 //! Commits: settlements, cancels, reschedules, enqueues; each by itself, or all or nothing.
 
 use super::ends::End;
+use super::enqueue::Beyond;
 use super::queue::State;
 use super::{Model, Pick, Step, agree, cancel};
 use crate::format::{
@@ -160,8 +161,9 @@ impl Model {
         }
         let acked = outcomes.s.iter().filter(|outcome| matches!(outcome, SettleOutcome::Acked)).count();
         let bounded = bounds::refuse_enqueues(first.is_some(), acked, parts.e.len());
+        let beyond = if bounded { Beyond::Refuse } else { Beyond::Count };
         for (number, part) in parts.e.iter().enumerate() {
-            let outcome = self.enqueue(part, parts.auto, bounded, told.1.get(number))?;
+            let outcome = self.enqueue(part, parts.auto, beyond, told.1.get(number))?;
             if let Some(first) = first.as_deref_mut() {
                 let refusal = if let EnqueueOutcome::No(refusal) = &outcome { Some(refusal.clone()) } else { None };
                 let own = Some(part.q.namespace().to_owned());

@@ -1,9 +1,13 @@
 //! How messages come to a queue and how they leave it.
 
+use super::keys::KeyName;
 use super::queue::{Extra, Group, Message, Outcome, State, rank};
 use super::timers::Timer;
 use super::{Model, Step, wrong};
-use crate::format::{DeadLetter, First, Hash, MessageId, OnGroup, Output, Remains, SettleOutcome, fingerprint};
+use crate::format::{
+    BY_GROUP, BY_HEADER, DeadLetter, First, Hash, MessageId, OnGroup, Output, Remains, SettleOutcome, fingerprint,
+};
+use crate::key_settings::KeySettings;
 
 /// Outcomes that a queue keeps.
 const RETAINED: usize = 1_000_000;
@@ -23,13 +27,25 @@ pub(super) enum End {
 }
 
 impl Model {
+    /// The key of a message that enters a queue; `None`: the queue has no keys.
+    fn key_in(&self, at: u64, message: &Message) -> Option<KeyName> {
+        let keys = self.queues.get(&at).map(|queue| &queue.keys).filter(|keys| keys.are_on())?;
+        let value = match keys.settings.key_by.as_str() {
+            BY_HEADER => message.more.as_ref().map(|more| more.tenant.as_str()),
+            BY_GROUP => message.group().map(|group| &*self.group_names[group as usize]),
+            _ => None,
+        };
+        Some(value.unwrap_or_default().into())
+    }
+
     /// A message comes to a queue, to be ready at `due`, under the next sequence. Returns that, and its id.
     pub(super) fn arrive(&mut self, at: u64, mut message: Message, due: u64, born: bool) -> Step<(u64, MessageId)> {
         let now = self.clock.cluster;
+        let key = self.key_in(at, &message);
         let queue = self.queue_mut(at)?;
         let sequence = queue.head.last_sequence + 1;
         let free = message.line_group().is_none_or(|group| !queue.lines.contains_key(&group));
-        message.held = due > now || !free;
+        (message.held, message.key) = (due > now || !free || key.is_some(), key.clone());
         if born {
             message.id = MessageId { queue: at, held: message.held, sequence, ..message.id };
         }
@@ -47,10 +63,13 @@ impl Model {
         match state {
             State::Delayed { .. } => queue.head.stats.delayed += 1,
             State::Blocked => queue.head.stats.blocked += 1,
-            State::Ready { .. } | State::Leased { .. } => {
-                queue.head.stats.ready += 1;
-                queue.fresh.insert((rank(id.priority), sequence), ());
-            }
+            State::Ready { .. } | State::Leased { .. } => queue.head.stats.ready += 1,
+        }
+        match (key, matches!(state, State::Ready { .. })) {
+            (Some(key), true) => queue.keys.add_fresh(&key, id.priority, sequence),
+            (Some(key), false) => queue.keys.add_waiting(&key),
+            (None, true) => _ = queue.fresh.insert((rank(id.priority), sequence), ()),
+            (None, false) => {}
         }
         if due > now {
             self.timers.set(Timer::message(due, at, lane, sequence));
@@ -76,6 +95,9 @@ impl Model {
                 format!("expected message {sequence} of queue {at}, but there is none"),
             );
         };
+        if let Some(key) = &message.key {
+            queue.keys.end_message(key);
+        }
         let leased = matches!(message.state, State::Leased { .. });
         queue.head.changed = true;
         queue.head.stats.bytes -= message.size;
@@ -196,14 +218,15 @@ impl Model {
             None => {
                 // Dead-letter queues have the built-in defaults, whatever their namespace says.
                 let told = if let Some(SettleOutcome::Dead { q, .. }) = told { Some(*q) } else { None };
-                self.make_queue(&target, super::settings::Resolved::default(), told)?
+                self.make_queue(&target, super::settings::Resolved::default(), KeySettings::default(), told)?
             }
         };
         let dead = DeadLetter { q: source, why: why.into(), rc: message.receive_count, f: message.failures };
         let group = message.group();
         let dedup = message.more.as_ref().and_then(|more| more.dedup.clone());
-        let more = (group.is_some() || blocks.is_some() || dedup.is_some())
-            .then(|| Box::new(Extra { group, blocks, dedup, ..Extra::default() }));
+        let tenant = message.more.as_ref().map(|more| more.tenant.clone()).unwrap_or_default();
+        let more = (group.is_some() || blocks.is_some() || dedup.is_some() || !tenant.is_empty())
+            .then(|| Box::new(Extra { group, blocks, dedup, tenant, ..Extra::default() }));
         let buried = Message {
             receive_count: 0,
             failures: 0,

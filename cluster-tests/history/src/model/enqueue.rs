@@ -3,7 +3,7 @@
 use super::queue::{Dedup, Extra, Message, Queue, State};
 use super::timers::Timer;
 use super::{Model, Step};
-use crate::format::{Applied, EnqueueOutcome, EnqueuePart, First, MessageId, More, Refusal};
+use crate::format::{Applied, EnqueueOutcome, EnqueuePart, First, MessageId, More, NewMessage, Refusal};
 use crate::rules::bounds::Newcomer;
 use crate::rules::limits;
 use crate::rules::rate::Pace;
@@ -16,7 +16,28 @@ fn is_lawful(more: &More, queue: &str) -> bool {
         && more.dlq != queue
 }
 
+/// What the bounds of a queue do with a message that is beyond them.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Beyond {
+    Refuse,
+    /// They count it: its commit acks as many messages as it adds.
+    Count,
+    /// It is the copy of an event. Those of the queue count it, and that of its key does not apply.
+    CountCopy,
+}
+
 impl Queue {
+    /// The refusal of one more message by the `max_depth` of its key.
+    fn key_refusal(&self, message: &NewMessage) -> Option<Refusal> {
+        let key = message.key(&self.keys.settings.key_by).unwrap_or_default();
+        (self.keys.are_on() && self.keys.is_full(key)).then(|| Refusal {
+            bound: Some("key_max_depth".into()),
+            key: Some(key.into()),
+            again: Some(1_000),
+            ..Refusal::new("QUEUE_FULL")
+        })
+    }
+
     /// The bound that refuses one more message, with when to try again.
     fn refusal(&self, newcomer: &Newcomer, now: u64) -> Option<Refusal> {
         let expected = Pace::expected(self.settings.expected_rate);
@@ -27,12 +48,12 @@ impl Queue {
 }
 
 impl Model {
-    /// Carries out an enqueue; `bounded`: a bound may refuse it.
+    /// Carries out an enqueue.
     pub(super) fn enqueue(
         &mut self,
         part: &EnqueuePart,
         auto: bool,
-        bounded: bool,
+        beyond: Beyond,
         told: Option<&EnqueueOutcome>,
     ) -> Step<EnqueueOutcome> {
         let refused = |why: &str| Ok(EnqueueOutcome::No(Refusal::new(why)));
@@ -51,7 +72,7 @@ impl Model {
             None if auto && self.namespaces.get(part.q.namespace()).is_none_or(|namespace| namespace.auto) => {
                 let settings = self.defaults_of(&part.q);
                 let told = if let Some(EnqueueOutcome::In { id, .. }) = told { Some(id.queue) } else { None };
-                self.make_queue(&part.q, settings, told)?
+                self.make_queue(&part.q, settings, self.inherited_keys(&part.q).settings, told)?
             }
             None => return refused("QUEUE_NOT_FOUND"),
         };
@@ -66,6 +87,8 @@ impl Model {
             return refused("QUEUE_CLOSED");
         }
         let passed = queue.refusal(&Newcomer { bytes: m.n, priority, delayed: due > now }, now);
+        let passed = passed.or_else(|| queue.key_refusal(m).filter(|_| beyond != Beyond::CountCopy));
+        let bounded = beyond == Beyond::Refuse;
         queue.head.stats.over_bound += u64::from(passed.is_some() && !bounded);
         if let Some(refusal) = passed.filter(|_| bounded) {
             if known.is_none() && self.trial.is_none() {
@@ -88,6 +111,7 @@ impl Model {
             base: more.base,
             cap: more.cap,
             dead_letters: more.dlq.clone(),
+            tenant: more.k.clone(),
             ..Extra::default()
         };
         let told_group = if let Some(EnqueueOutcome::In { id, .. }) = told { id.group } else { 1 };
@@ -97,6 +121,7 @@ impl Model {
             h: m.h,
             size: m.n,
             held: false,
+            key: None,
             state: State::Blocked,
             receive_count: 0,
             failures: 0,
@@ -118,7 +143,7 @@ impl Model {
     /// Carries out a publish: each copy comes to its queue, and no bound refuses it.
     pub(super) fn publish(&mut self, copies: &[EnqueuePart], told: Option<&Applied>) -> Step<Applied> {
         let told: &[EnqueueOutcome] = if let Some(Applied::Published { e }) = told { e } else { &[] };
-        let copy = |(number, part)| self.enqueue(part, false, false, told.get(number));
+        let copy = |(number, part)| self.enqueue(part, false, Beyond::CountCopy, told.get(number));
         Ok(Applied::Published { e: copies.iter().enumerate().map(copy).collect::<Step<_>>()? })
     }
 

@@ -80,6 +80,7 @@ impl Model {
     /// Whether a tick would find something to do.
     pub fn is_due(&self) -> bool {
         self.sessions.due(self.clock.lease) + self.timers.due(self.clock.cluster) > 0
+            || !self.key_timers().is_empty()
             || !self.following.is_empty()
             || !self.lifted.is_empty()
     }

@@ -17,6 +17,7 @@ impl Model {
         queue.head.purged_below = queue.head.last_sequence + 1;
         queue.returned.for_good().clear();
         queue.fresh.for_good().clear();
+        queue.keys.purge();
         let mut gone = Vec::new();
         queue.messages.for_good().retain(|sequence, message| {
             let stays = matches!(message.state, State::Leased { .. });

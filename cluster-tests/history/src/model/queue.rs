@@ -1,5 +1,6 @@
 //! A queue: its messages, the lanes of its priorities, the lines of its groups, its figures.
 
+use super::keys::{FRESH_TURN, KeyName, Keys};
 use super::settings::Resolved;
 use super::undo::{FastUndo, HashUndo, SortedUndo, Undo};
 use crate::format::{DeadLetter, First, Hash, MessageId, QueueName, Stats, Token};
@@ -16,8 +17,10 @@ pub(crate) struct Message {
     pub(crate) v: u64,
     pub(crate) h: Hash,
     pub(crate) size: u64,
-    /// Whether its place here is that of one that waited when it came.
+    /// Whether its place here is that of one that waited when it came, or that came with a key.
     pub(crate) held: bool,
+    /// Its key in this queue.
+    pub(crate) key: Option<KeyName>,
     pub(crate) state: State,
     pub(crate) receive_count: u32,
     pub(crate) failures: u32,
@@ -45,6 +48,8 @@ pub(crate) struct Extra {
     pub(crate) cap: Option<u64>,
     /// Its dead-letter queue; empty: its queue's.
     pub(crate) dead_letters: String,
+    /// Its header for keys; empty: it has none.
+    pub(crate) tenant: String,
     /// The line that waits until this dead letter is gone: queue and group.
     pub(crate) blocks: Option<(u64, Group)>,
 }
@@ -84,7 +89,7 @@ pub(crate) enum State {
     Delayed {
         due: u64,
     },
-    /// In the returned lane under a number, or in the fresh lane.
+    /// In the returned lane under a number, or in the fresh lane. A message with a key is in a lane of its key instead.
     Ready {
         returned: Option<u64>,
     },
@@ -201,8 +206,9 @@ pub(crate) struct Queue {
     pub(crate) dedup_of: FastUndo<u64, Box<str>>,
     /// Outcomes by the sequence under which they were acked.
     pub(crate) outcomes: SortedUndo<u64, Outcome>,
+    pub(crate) keys: Keys,
     /// How it was when a commit began that is all or nothing.
-    before: Option<Box<Head>>,
+    before: Option<Box<(Head, Keys)>>,
 }
 
 /// 9 - priority, as lanes are sorted.
@@ -226,6 +232,7 @@ impl Queue {
             dedup: Undo::default(),
             dedup_of: Undo::default(),
             outcomes: Undo::default(),
+            keys: Keys::default(),
             before: None,
         }
     }
@@ -236,7 +243,7 @@ impl Queue {
     }
 
     pub(crate) fn begin(&mut self) {
-        self.before = Some(Box::new(self.head));
+        self.before = Some(Box::new((self.head, self.keys.clone())));
         self.messages.begin();
         self.returned.begin();
         self.fresh.begin();
@@ -260,8 +267,8 @@ impl Queue {
     }
 
     pub(crate) fn back(&mut self) {
-        if let Some(head) = self.before.take() {
-            self.head = *head;
+        if let Some(before) = self.before.take() {
+            (self.head, self.keys) = *before;
         }
         self.messages.back();
         self.returned.back();
@@ -315,17 +322,24 @@ impl Queue {
             dedup_ids: self.dedup.len() as u64,
             retained: self.outcomes.len() as u64,
             groups_blocked: s.groups_blocked,
+            keys: self.keys.stats(),
         }
     }
 
-    /// Makes a message ready that is counted in no state, behind all others that came back.
+    /// Makes a message ready that is counted in no state, behind all others that came back. In a queue with keys, one that
+    /// has none joins the empty key.
     pub(crate) fn give_back(&mut self, sequence: u64) {
         let number = self.head.last_return + 1;
         if let Some(message) = self.messages.get_mut(&sequence) {
             message.state = State::Ready { returned: Some(number) };
             self.head.last_return = number;
             self.head.stats.ready += 1;
-            self.returned.insert((rank(message.id.priority), number), sequence);
+            if self.keys.are_on() {
+                let joins = message.key.is_none();
+                self.keys.add_returned(message.key.get_or_insert_default(), message.id.priority, sequence, joins);
+            } else {
+                self.returned.insert((rank(message.id.priority), number), sequence);
+            }
         }
     }
 
@@ -333,6 +347,14 @@ impl Queue {
     pub(crate) fn leave(&mut self, sequence: u64) {
         let Some(message) = self.messages.get(&sequence) else { return };
         let rank = rank(message.id.priority);
+        match (&message.key, message.state) {
+            (Some(key), State::Ready { .. }) => {
+                self.head.stats.ready -= 1;
+                return self.keys.remove_ready(key, message.id.priority, sequence);
+            }
+            (Some(key), State::Leased { .. }) => self.keys.end_lease(key),
+            (Some(_), State::Delayed { .. } | State::Blocked) | (None, _) => {}
+        }
         match message.state {
             State::Delayed { .. } => self.head.stats.delayed -= 1,
             State::Blocked => self.head.stats.blocked -= 1,
@@ -351,10 +373,41 @@ impl Queue {
         }
     }
 
-    /// The message whose turn it is: its sequence, its priority, and whether both lanes of that hold something.
-    pub(crate) fn turn(&self) -> Option<(u64, u8, bool)> {
-        /// While both lanes hold something, each so many deliveries one comes from the fresh lane.
-        const FRESH_TURN: u64 = 4;
+    /// The message whose turn it is, and its key, which a lower limit may hold by now.
+    pub(crate) fn turn(&self) -> Option<(u64, Option<KeyName>)> {
+        let older = self.first_without_key();
+        let Some((priority, key, sequence)) = self.keys.first() else { return Some((older?.0, None)) };
+        match older {
+            Some((older, own, _))
+                if own > priority || (own == priority && self.keys.older_is_next[usize::from(own)]) =>
+            {
+                Some((older, None))
+            }
+            Some(_) | None => Some((sequence, Some(key))),
+        }
+    }
+
+    /// Takes the message whose turn it is out of its lane, for a lease.
+    pub(crate) fn deliver(&mut self, sequence: u64) {
+        let Some(message) = self.messages.get(&sequence) else { return };
+        let (priority, older) = (message.id.priority, self.first_without_key());
+        let at = usize::from(priority);
+        match message.key.clone() {
+            Some(key) => {
+                self.keys.older_is_next[at] = older.is_some_and(|(_, own, _)| own == priority);
+                self.head.stats.ready -= 1;
+                self.keys.deliver(&key, priority, sequence);
+            }
+            None => {
+                self.keys.older_is_next[at] = false;
+                self.head.turns[at] += u64::from(older.is_some_and(|(_, _, both)| both));
+                self.leave(sequence);
+            }
+        }
+    }
+
+    /// The first ready message without a key: its sequence, its priority, and whether both lanes of that hold something.
+    fn first_without_key(&self) -> Option<(u64, u8, bool)> {
         let returned = self.returned.first_key_value().map(|((rank, _), sequence)| (*rank, *sequence));
         let fresh = self.fresh.first_key_value().map(|((rank, sequence), ())| (*rank, *sequence));
         let (rank, sequence, both) = match (returned, fresh) {

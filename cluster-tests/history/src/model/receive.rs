@@ -16,6 +16,10 @@ const BYTES: u64 = 3_584 << 10;
 const AROUND: u64 = 2 << 10;
 /// Expired messages that one receive ends.
 const SCAN: usize = 200;
+/// Keys that one receive finds held at their turn.
+const HELD_KEYS: usize = 200;
+/// So many parts, leases and timers may fill an entry, so that a receive from a queue with keys ends early.
+const FILLS: usize = 250;
 
 /// What a receive asks for, beside its queues.
 #[derive(Debug, Clone, Copy)]
@@ -33,6 +37,8 @@ struct Scan {
     count: u32,
     bytes: u64,
     met: usize,
+    /// Keys that were held at their turn.
+    passed: usize,
 }
 
 impl Scan {
@@ -75,14 +81,15 @@ impl Model {
         let len = grants.map(<[Grant]>::len).or_else(|| taken.map(<[TakenOut]>::len));
         self.taken.clear();
         let bytes = if asked.bytes == 0 { BYTES } else { asked.bytes };
-        let mut scan = Scan { asked: Options { bytes, ..asked }, count: 0, bytes: 0, met: 0 };
+        let mut scan = Scan { asked: Options { bytes, ..asked }, count: 0, bytes: 0, met: 0, passed: 0 };
         let (mut g, mut d) = (Vec::new(), Vec::new());
         'queues: for id in ids {
             while scan.count < asked.max {
                 let Some((sequence, size)) = self.next(id, &mut scan)? else { break };
                 let number = scan.count as usize;
                 // Whether it goes on once it has ended so many, or holds nearly all that it may, is its own affair.
-                let ends = scan.met >= SCAN || scan.passes(size + AROUND * (u64::from(scan.count) + 1));
+                let is_full = number > 0 && number + self.done_in_entry >= FILLS && self.queue_mut(id)?.keys.are_on();
+                let ends = is_full || scan.met >= SCAN || scan.passes(size + AROUND * (u64::from(scan.count) + 1));
                 if (ends && len.is_none_or(|len| number >= len)) || scan.passes(size) {
                     break 'queues;
                 }
@@ -115,7 +122,7 @@ impl Model {
                 scan.count += 1;
                 scan.bytes += size;
             }
-            if scan.met >= SCAN {
+            if scan.met >= SCAN || scan.passed >= HELD_KEYS {
                 break;
             }
         }
@@ -131,12 +138,20 @@ impl Model {
         Ok(if asked.auto { Applied::Taken { d } } else { Applied::Granted { g } })
     }
 
-    /// The next message of a queue that can be given: its sequence and size. Ends expired ones on the way.
+    /// The next message of a queue that can be given: its sequence and size. Ends expired ones on the way, and takes held
+    /// keys out of line.
     fn next(&mut self, id: u64, scan: &mut Scan) -> Step<Option<(u64, u64)>> {
         let now = self.clock.cluster;
         loop {
             let queue = self.queue_mut(id)?;
-            let Some((sequence, _, _)) = queue.turn().filter(|_| queue.paused.is_none()) else { return Ok(None) };
+            let turn = queue.turn().filter(|_| queue.paused.is_none() && scan.passed < HELD_KEYS);
+            let Some((sequence, key)) = turn else { return Ok(None) };
+            if let Some(key) = key.filter(|key| queue.keys.is_held(key)) {
+                queue.keys.review(&key);
+                queue.head.changed = true;
+                scan.passed += 1;
+                continue;
+            }
             let Some(message) = queue.messages.get(&sequence) else {
                 return wrong("a lane names a message", format!("expected message {sequence}, but there is none"));
             };
@@ -156,32 +171,25 @@ impl Model {
         let (index, lease_now) = (self.at.index, self.clock.lease);
         let queue = self.queue_mut(id)?;
         let lease = if scan.asked.lease == 0 { queue.settings.lease } else { scan.asked.lease };
-        if let Some((_, priority, true)) = queue.turn()
-            && let Some(turn) = queue.head.turns.get_mut(usize::from(priority))
-        {
-            *turn += 1;
-        }
+        queue.deliver(sequence);
         queue.head.changed = true;
         queue.head.stats.received += 1;
-        if !scan.asked.auto {
-            queue.leave(sequence);
-        }
         let Some(message) = queue.messages.get_mut(&sequence) else {
             return wrong("a lane names a message", format!("expected message {sequence}, but there is none"));
         };
         message.receive_count += 1;
         let (rc, f, message_id, size) = (message.receive_count, message.failures, message.id, message.size);
         queue.head.stats.redelivered += u64::from(rc > 1);
+        let end = lease_now + lease;
+        message.state = State::Leased { token, granted: index, granted_lease: lease_now, end };
+        queue.head.stats.leased += 1;
+        queue.head.stats.leased_bytes += size;
         if scan.asked.auto {
             let shown = self.shown(message_id);
             self.taken.extend(shown);
             self.take_out(id, sequence, End::Acked(None))?;
             return Ok(Given::Taken(TakenOut { q: id, seq: sequence, id: message_id, rc, f }));
         }
-        let end = lease_now + lease;
-        message.state = State::Leased { token, granted: index, granted_lease: lease_now, end };
-        queue.head.stats.leased += 1;
-        queue.head.stats.leased_bytes += size;
         let tok = token.map(|token| (message_id, token));
         Ok(Given::Leased(Grant { q: id, seq: sequence, tok, rc, f, end }))
     }

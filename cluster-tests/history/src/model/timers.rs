@@ -1,5 +1,5 @@
 //! What becomes of itself with time: messages that are due or expire, pauses that end, dedup ids and outcomes that are
-//! kept no longer, sessions that idle.
+//! kept no longer, sessions that idle, keys that have credit again.
 
 use super::undo::SortedUndo;
 use super::{Model, State, Step, Stop, unexpected, wrong};
@@ -11,6 +11,8 @@ const TICK: usize = 1_000;
 const FILLS: usize = 400;
 /// A timer that is due within this time is never removed early, in milliseconds.
 const LAZY: u64 = 600_000;
+/// The kind of a key's timer, among those that are fired ahead.
+const KEY_KIND: u8 = 16;
 
 /// What a timer is for. Those of one millisecond fire in this order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -20,6 +22,8 @@ enum What {
     Expiry,
     Dedup,
     Done,
+    /// Each key has its own. A tick does not count them.
+    Key,
 }
 
 /// A timer on cluster time. Those of the same time fire in order of kind, queue, lane and sequence.
@@ -139,9 +143,17 @@ impl Model {
             }
             Some(other) => return unexpected("a tick", other),
         };
-        for (timer, _) in due.iter().take(fires) {
-            self.timers.set.remove(timer);
-            self.fire(*timer)?;
+        let mut fired = self.key_timers();
+        if more == Some(true) && !fired.is_empty() && due.len() + fired.len() + self.done_in_entry > FILLS {
+            return Err(Stop::Unsure(
+                "a tick fired some of many timers, and the log does not tell which of keys".into(),
+            ));
+        }
+        fired.extend(due.iter().take(fires).map(|(timer, _)| *timer));
+        fired.sort_unstable();
+        for timer in fired {
+            self.timers.set.remove(&timer);
+            self.fire(timer)?;
         }
         self.work_off(more)?;
         if let Some(told) = told {
@@ -151,10 +163,26 @@ impl Model {
         Ok(Applied::Ticked { n, more: due.len() > fires || !self.following.is_empty() })
     }
 
+    /// The timers of keys that are due, in order.
+    pub(super) fn key_timers(&self) -> Vec<Timer> {
+        let all = self.queues.iter().flat_map(|(id, queue)| {
+            queue.keys.timers().map(|(due, sequence)| Timer { due, what: What::Key, queue: *id, lane: 0, sequence })
+        });
+        let mut due: Vec<Timer> = all.filter(|timer| timer.due <= self.clock.cluster).collect();
+        due.sort_unstable();
+        due
+    }
+
     /// Fires timers ahead of their turn. One that has fired already is passed over.
     pub(super) fn fire_ahead(&mut self, timers: &[(u64, u8, u64, u8, u64)]) -> Step<Applied> {
         const KINDS: [What; 5] = [What::Message, What::Resume, What::Expiry, What::Dedup, What::Done];
         for &(due, kind, queue, lane, sequence) in timers {
+            if kind == KEY_KIND && due <= self.clock.cluster {
+                // The log does not name the key. The timers of a queue's keys for one millisecond follow each other.
+                let mut same_time = self.key_timers().into_iter().filter(|it| (it.due, it.queue) == (due, queue));
+                same_time.try_for_each(|timer| self.fire(timer))?;
+                continue;
+            }
             let what = usize::from(kind).checked_sub(1).and_then(|at| KINDS.get(at));
             let Some(&what) = what.filter(|_| due <= self.clock.cluster) else {
                 let text = format!("expected a timer that is due, but one of kind {kind} for {due} has fired");
@@ -210,6 +238,10 @@ impl Model {
         let queue = self.queue_mut(at)?;
         let message = queue.messages.get(&sequence);
         match what {
+            What::Key => {
+                queue.keys.fire((due, sequence));
+                queue.head.changed = true;
+            }
             What::Resume => {
                 if queue.paused == Some(due) {
                     queue.paused = None;

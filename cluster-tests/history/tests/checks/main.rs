@@ -4,4 +4,5 @@ mod each;
 mod events;
 mod groups;
 mod hand;
+mod keys;
 mod whole;

@@ -1,6 +1,8 @@
 //! The product against the reference model, which shares no code with it: random traffic through `core`, as an audit
 //! tells it, is what the model says. And chains over it agree or differ as they should.
 
+mod keys;
+
 use std::collections::VecDeque;
 
 use bytes::Bytes;
@@ -18,7 +20,7 @@ use ticketrail_core::{
     Answer, Answered, Command, Entry, LogPosition, MemView, Query, Request, RequestId, TimerKind, Timestamp, answer,
     apply, due_timers,
 };
-use ticketrail_history::format::body;
+use ticketrail_history::format::{AuditLine, body};
 use ticketrail_history::generate::Random;
 use ticketrail_history::model::{Model, Stop};
 
@@ -40,6 +42,10 @@ struct Traffic {
     whole: bool,
     /// The last epoch of the one singleton.
     epoch: u64,
+    /// Whether queues get keys.
+    keyed: bool,
+    /// What the audit has told so far, if they do.
+    audit: Vec<AuditLine>,
 }
 
 fn queue(number: u64) -> QueueRef {
@@ -69,6 +75,8 @@ impl Traffic {
             born,
             whole,
             epoch: 0,
+            keyed: false,
+            audit: Vec::new(),
         }
     }
 
@@ -316,6 +324,7 @@ impl Traffic {
             return self.repeats.swap_remove(at);
         }
         let command = self.command();
+        let command = if self.keyed { self.with_keys(command) } else { command };
         let by_session = !matches!(
             command,
             Command::Tick(_) | Command::FireTimers(_) | Command::Expire(_) | Command::InitCluster(_)
@@ -404,6 +413,10 @@ impl Traffic {
             if *line != again {
                 return Err(format!("expected {line:?} to read back, but got {again:?}"));
             }
+        }
+        if self.keyed {
+            self.compare_keys(model)?;
+            self.audit.extend_from_slice(&lines);
         }
         Ok(Some(lines.len() as u64))
     }
