@@ -33,6 +33,7 @@ impl Ended {
             rc: info.metadata.get("receive_count").and_then(|count| count.parse().ok()),
             part: part(&info.metadata),
             bound: info.metadata.get("bound").cloned(),
+            key: info.metadata.get("key").map(|key| key.as_str().into()),
             again: None,
             text: status.message().to_owned(),
         };

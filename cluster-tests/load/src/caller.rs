@@ -1,5 +1,7 @@
 //! One client. It makes one call at a time, retries it, and records it.
 
+mod admin;
+
 use std::future::Future;
 use std::ops::Range;
 use std::sync::Arc;
@@ -10,7 +12,7 @@ use bytes::Bytes;
 use ticketrail_history::Recorder;
 use ticketrail_history::format::{
     Answer, Call, CancelOutcome, Delivery, EnqueueOutcome, EnqueuePart, Kind, NewMessage, NewTime, Op, Output,
-    QueueName, Refusal, Reply, Rid, Settings, Settle, SettleOutcome, Stats, Target, TimeOutcome, Token, Verdict, body,
+    QueueName, Refusal, Reply, Rid, Settle, SettleOutcome, Stats, Target, TimeOutcome, Token, Verdict, body,
     fingerprint,
 };
 use ticketrail_proto::reason;
@@ -22,7 +24,7 @@ use tonic::{Request, Response, Status};
 use crate::attempt::Ended;
 use crate::meter::Meter;
 use crate::methods::{
-    cancel, commit, create, enqueue, extend, get_queue, open_session, publish, receive, reschedule, settle, subscribe,
+    cancel, commit, enqueue, extend, get_queue, open_session, publish, receive, reschedule, settle, subscribe,
 };
 use crate::plan::Plan;
 use crate::publisher::{NewEvent, REGION, Subscription};
@@ -168,25 +170,6 @@ impl Caller {
         (NewMessage { d, ..NewMessage::plain(v, fingerprint(&body), body.len() as u64) }, body.into())
     }
 
-    /// Creates a queue. It is no error if the queue exists.
-    pub async fn create(&mut self, queue: &str, settings: Settings) -> Result<(), Ended> {
-        let q = QueueName::new("", queue);
-        let make = |id, _| v1::CreateQueueRequest {
-            request_id: Some(id),
-            queue: queue.to_owned(),
-            settings: Some(wire::settings(&settings)),
-            ..Default::default()
-        };
-        let read = |response: v1::CreateQueueResponse| {
-            Ok((wire::told(response.position, None, Answer::Changed { q: response.queue_id }), ()))
-        };
-        let call = Call::Create { q, set: settings.clone() };
-        match self.change(call, Duration::ZERO, make, create, read).await {
-            Err(Ended::Refused(refusal)) if refusal.why == reason::QUEUE_EXISTS => Ok(()),
-            other => other,
-        }
-    }
-
     /// Enqueues messages, each with its own result. Returns the results.
     pub async fn enqueue(
         &mut self,
@@ -212,6 +195,9 @@ impl Caller {
         self.shared.tally.see("messages", accepted);
         let duplicates = outcomes.iter().filter(|outcome| matches!(outcome, EnqueueOutcome::In { dup: Some(_), .. }));
         self.shared.tally.see("duplicates", duplicates.count());
+        let by_key =
+            |outcome: &&EnqueueOutcome| matches!(outcome, EnqueueOutcome::No(refusal) if refusal.key.is_some());
+        self.shared.tally.see("keys_full", outcomes.iter().filter(by_key).count());
         Ok(outcomes)
     }
 

@@ -6,6 +6,7 @@
 //! - [`Plan`] describes the load, and [`Load`] creates its clients: `producer`, `publisher` of events, `worker`, and
 //!   `looker`, which checks the queues; `shape` gives messages groups, priorities and other options; `at_work` counts the clients that may
 //!   still enqueue something;
+//! - [`KeyPlan`] gives the messages keys, and adds a client that changes their rules and limits;
 //! - [`EventLedger`] runs and judges a load of its own: cursors, and sagas that events drive;
 //! - [`Meter`] measures the longest time without a write; `methods` calls the API, and `wire` converts
 //!   between it and the format of a history.
@@ -14,6 +15,7 @@ mod at_work;
 mod attempt;
 mod caller;
 mod events;
+mod keys;
 mod load;
 mod looker;
 mod meter;
@@ -29,6 +31,7 @@ mod worker;
 pub use attempt::Ended;
 pub use caller::{Caller, Dial, Part, Parts, Patience};
 pub use events::{EventLedger, EventPlan};
+pub use keys::KeyPlan;
 pub use load::{Client, Load, Phase};
 pub use meter::Meter;
 pub use plan::{Mix, Plan};

@@ -11,6 +11,7 @@ use tokio::sync::watch;
 
 use crate::at_work::{AtWork, Shift};
 use crate::caller::{Caller, Dial, Shared};
+use crate::keys::{self, KeyPlan};
 use crate::meter::Meter;
 use crate::plan::Plan;
 use crate::tally::Tally;
@@ -48,6 +49,8 @@ enum Role {
     Publisher(Shift, f64),
     /// A worker for the queue of a subscription and its dead letters.
     Subscriber(Shift, String),
+    /// Changes the rules and limits of keys.
+    Operator(Shift, KeyPlan),
 }
 
 /// A load: controls its clients, and measures what they do.
@@ -73,7 +76,8 @@ impl Load {
             .chain((0..plan.producers).map(|_| Role::Producer(at_work.begin())))
             .chain((0..plan.workers).map(|_| Role::Worker(at_work.begin())))
             .chain(plan.events.map(|events| Role::Publisher(at_work.begin(), events)))
-            .chain(plan.subscriptions().into_iter().map(|own| Role::Subscriber(at_work.begin(), own.queue)));
+            .chain(plan.subscriptions().into_iter().map(|own| Role::Subscriber(at_work.begin(), own.queue)))
+            .chain(plan.keys.clone().map(|keys| Role::Operator(at_work.begin(), keys)));
         for (number, role) in (0u32..).zip(roles) {
             let (shared, plan, phases, seed) = (shared.clone(), plan.clone(), phases.clone(), rng.u64(..));
             let (ready, at_work) = (ready.clone(), at_work.clone());
@@ -99,6 +103,11 @@ impl Load {
                     Role::Publisher(shift, events) => {
                         if begins(ready).await {
                             publisher::run(caller, plan, events, phases, shift).await;
+                        }
+                    }
+                    Role::Operator(shift, keys) => {
+                        if begins(ready).await {
+                            keys::run(caller, plan, keys, phases, shift).await;
                         }
                     }
                     Role::Subscriber(shift, queue) => {
@@ -168,7 +177,8 @@ async fn make_queues(caller: &mut Caller, plan: &Plan, phase: &watch::Receiver<P
     let next = Settings { on_group: Some(OnGroup::Follow), on_expired: Some(Remains::DeadLetter), ..settings.clone() };
     let copies = plan.subscriptions().into_iter().map(|subscription| (subscription.queue, settings.clone()));
     let copies: Vec<_> = copies.collect();
-    let queues = [(plan.queue.clone(), first), (plan.next(), next), (plan.once(), settings)];
+    let once = plan.keys.iter().fold(settings, |settings, keys| keys.settings(settings));
+    let queues = [(plan.queue.clone(), first), (plan.next(), next), (plan.once(), once)];
     for (queue, settings) in queues.into_iter().chain(copies) {
         while *phase.borrow() != Phase::Stop && caller.create(&queue, settings.clone()).await.is_err() {
             pass_async(plan.look).await;

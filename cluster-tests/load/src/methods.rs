@@ -60,6 +60,24 @@ pub(crate) async fn create(to: Channel, request: Request<v1::CreateQueueRequest>
     AdminServiceClient::new(to).create_queue(request).await
 }
 
+pub(crate) async fn update(to: Channel, request: Request<v1::UpdateQueueRequest>) -> Answered<v1::UpdateQueueResponse> {
+    AdminServiceClient::new(to).update_queue(request).await
+}
+
+pub(crate) async fn put_key_rule(
+    to: Channel,
+    request: Request<v1::PutKeyRuleRequest>,
+) -> Answered<v1::PutKeyRuleResponse> {
+    AdminServiceClient::new(to).put_key_rule(request).await
+}
+
+pub(crate) async fn delete_key_rule(
+    to: Channel,
+    request: Request<v1::DeleteKeyRuleRequest>,
+) -> Answered<v1::DeleteKeyRuleResponse> {
+    AdminServiceClient::new(to).delete_key_rule(request).await
+}
+
 pub(crate) async fn get_queue(to: Channel, request: Request<v1::GetQueueRequest>) -> Answered<v1::GetQueueResponse> {
     AdminServiceClient::new(to).get_queue(request).await
 }

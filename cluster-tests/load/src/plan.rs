@@ -4,6 +4,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use crate::caller::Patience;
+use crate::keys::KeyPlan;
 use crate::publisher::Subscription;
 
 /// The description of a load. The default is load L1 of the project's reliability research, scaled to two processors: a
@@ -50,6 +51,8 @@ pub struct Plan {
     /// The events that the publisher, a client of its own, publishes in a second. Three more workers receive them, each from the queue of its
     /// subscription. `None`: there is no topic.
     pub events: Option<f64>,
+    /// The keys of the messages. `None`: they have none.
+    pub keys: Option<KeyPlan>,
     /// How often each operation happens.
     pub mix: Mix,
     /// The timeouts for calls.
@@ -154,6 +157,7 @@ impl Default for Plan {
             dedup_window: Duration::from_secs(5),
             ttl: Duration::from_millis(300)..Duration::from_secs(4),
             events: None,
+            keys: None,
             mix: Mix::default(),
             patience: Patience::default(),
         }

@@ -1,10 +1,11 @@
-//! Gives messages optional properties: groups, priorities, dedup ids, times to live, retry policies.
+//! Gives messages optional properties: groups, priorities, dedup ids, times to live, retry policies, keys.
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use ticketrail_history::format::{EnqueueOutcome, More, NewMessage, NewTime, QueueName, Target};
+use ticketrail_history::format::{EnqueueOutcome, KEY_HEADER, More, NewMessage, NewTime, QueueName, Target};
 
+use crate::keys;
 use crate::plan::Plan;
 use crate::producer::between;
 
@@ -35,6 +36,13 @@ pub(crate) fn dress(plan: &Plan, queue: &str, message: &mut NewMessage, rng: &mu
     if policy {
         more.tries = Some(rng.u32(1..=3));
         more.base = Some(50);
+    }
+    if plan.keys.is_some() {
+        more.k = keys::choose(rng);
+    }
+    if !more.k.is_empty() {
+        // The header counts as a part of the message.
+        message.n += (KEY_HEADER.len() + more.k.len()) as u64;
     }
     if more != More::default() {
         message.more = Some(Box::new(more));

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ticketrail_history::format::{
-    self, Answer, CancelOutcome, DeadLetter, Delivery, EnqueueOutcome, First, MessageId, More, NewTime, OnGroup,
-    QueueName, Refusal, Remains, Reply, Settings, SettleOutcome, Stats, Taken, Target, TimeOutcome, Token, Verdict,
-    fingerprint,
+    self, Answer, CancelOutcome, DeadLetter, Delivery, EnqueueOutcome, First, KEY_HEADER, KeyRule, KeyStats, MessageId,
+    More, NewTime, OnGroup, QueueName, Refusal, Remains, Reply, Settings, SettleOutcome, Stats, Taken, Target,
+    TimeOutcome, Token, Verdict, fingerprint,
 };
 use ticketrail_proto::v1;
 
@@ -56,7 +56,7 @@ pub(crate) fn told(position: Option<v1::Position>, origin: Option<v1::Origin>, a
 pub(crate) fn new_message(body: Bytes, message: &format::NewMessage) -> v1::NewMessage {
     let time = |ms: u64| duration(Duration::from_millis(ms));
     let available = (message.d > 0).then(|| v1::new_message::Available::Delay(time(message.d)));
-    let More { g, p, dd, ttl, x, tries, base, cap, dlq } = message.more.as_deref().cloned().unwrap_or_default();
+    let More { g, p, dd, ttl, x, tries, base, cap, dlq, k } = message.more.as_deref().cloned().unwrap_or_default();
     let retry = (tries.is_some() || base.is_some() || cap.is_some()).then(|| v1::RetryPolicy {
         max_attempts: tries,
         backoff_base: base.map(time),
@@ -72,6 +72,7 @@ pub(crate) fn new_message(body: Bytes, message: &format::NewMessage) -> v1::NewM
         expires_at: (x > 0).then(|| at(x)),
         retry,
         dead_letter_queue: dlq,
+        headers: (!k.is_empty()).then(|| (KEY_HEADER.to_owned(), k)).into_iter().collect(),
         ..Default::default()
     }
 }
@@ -152,6 +153,7 @@ fn item(error: v1::ItemError) -> Refusal {
         why: error.reason,
         part: None,
         bound: error.metadata.get("bound").cloned(),
+        key: error.metadata.get("key").map(|key| key.as_str().into()),
         again: None,
         text: error.message,
     }
@@ -296,6 +298,13 @@ pub(crate) fn stats(queue: v1::QueueInfo) -> Result<Stats, Refusal> {
         dedup_ids: s.dedup_ids,
         retained: s.outcomes,
         groups_blocked: s.groups_blocked,
+        keys: s.keys.map(|v1::KeyStats { keys, held_keys, held_messages, rules, paused_keys }| KeyStats {
+            keys,
+            held_keys,
+            held_messages,
+            rules,
+            paused_keys,
+        }),
     })
 }
 
@@ -321,6 +330,16 @@ fn reject() -> v1::Reject {
     v1::Reject { code: "impossible".to_owned(), text: String::new(), ..Default::default() }
 }
 
+/// Converts a rate from thousandths of a message a second.
+fn per_second(milli: u64) -> f64 {
+    milli as f64 / 1_000.0
+}
+
+pub(crate) fn key_rule(rule: KeyRule) -> v1::KeyRule {
+    let KeyRule { weight, max_leased, rate, burst, max_depth, paused } = rule;
+    v1::KeyRule { weight, max_leased, rate: rate.map(per_second), burst, max_depth, paused }
+}
+
 pub(crate) fn settings(settings: &Settings) -> v1::QueueSettings {
     let time = |ms: Option<u64>| ms.map(|ms| duration(Duration::from_millis(ms)));
     v1::QueueSettings {
@@ -333,7 +352,7 @@ pub(crate) fn settings(settings: &Settings) -> v1::QueueSettings {
         backoff_cap: time(settings.cap),
         dead_letter_queue: settings.dlq.clone(),
         max_wait: time(settings.max_wait),
-        expected_rate: settings.expected_rate.map(|milli| milli as f64 / 1_000.0),
+        expected_rate: settings.expected_rate.map(per_second),
         on_group_failure: settings
             .on_group
             .map_or(v1::OnGroupFailure::Unspecified, |policy| match policy {
@@ -365,6 +384,11 @@ pub(crate) fn settings(settings: &Settings) -> v1::QueueSettings {
                 Remains::DeadLetter => v1::OnExhausted::DeadLetter,
             })
             .into(),
+        key_by: settings.key_by.clone(),
+        key_max_leased: settings.key_max_leased,
+        key_rate: settings.key_rate.map(per_second),
+        key_burst: settings.key_burst,
+        key_max_depth: settings.key_max_depth,
         ..Default::default()
     }
 }

@@ -24,6 +24,8 @@ pub struct Args {
     pub plain: bool,
     /// Whether to run only seeds with sagas.
     pub sagas: bool,
+    /// Whether to run only seeds with keys.
+    pub keys: bool,
     /// Whether to leave out the seeds that once found a bug.
     pub no_regressions: bool,
     /// Whether a program reads the result.
@@ -43,6 +45,7 @@ impl Args {
                 "--plain" => args.plain = true,
                 "--quiet" => args.quiet = true,
                 "--sagas" => args.sagas = true,
+                "--keys" => args.keys = true,
                 "--no-regressions" => args.no_regressions = true,
                 "--seeds" => args.seeds = Some(number(&word, &value()?)?),
                 "--seed" => args.seed = Some(number(&word, &value()?)?),

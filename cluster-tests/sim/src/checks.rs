@@ -47,13 +47,14 @@ fn states(world: &World<'_>, state: fn(&Contents) -> &MemState) -> Vec<String> {
     breaches
 }
 
-/// Compares the answers that clients got with the committed entries. Returns a text for each rule that does not hold.
+/// Compares the answers that clients got with the committed entries. Returns a text for each rule that does not hold,
+/// and how often the checks met the cases that they are for.
 ///
 /// `dir` has the records of the clients; the entries that the nodes applied are written there too. `healed` is when the
 /// last fault ended. `None`: the run did not get that far, and its end is not checked.
-pub fn history(world: &World<'_>, dir: &Path, healed: Option<Duration>) -> Result<Vec<String>, String> {
+pub fn history(world: &World<'_>, dir: &Path, healed: Option<Duration>) -> Result<(Vec<String>, Counts), String> {
     let log = whole_log(world);
-    let Some(last) = log.state(GroupId::FIRST).last.map(|id| id.index) else { return Ok(Vec::new()) };
+    let Some(last) = log.state(GroupId::FIRST).last.map(|id| id.index) else { return Ok(Default::default()) };
     let state = world.places[0].disk.contents().state;
     let mut breaches = Vec::new();
     if let Err(why) = replay::check(&log, &*state) {
@@ -77,7 +78,7 @@ pub fn history(world: &World<'_>, dir: &Path, healed: Option<Duration>) -> Resul
         breaches.extend(findings.violations.iter().map(|text| format!("{name}: {text}")));
         breaches.extend(findings.invalid.iter().map(|text| format!("{name}: the run does not count: {text}")));
     }
-    Ok(breaches)
+    Ok((breaches, report.met().collect()))
 }
 
 /// Judges the charges by the whole log, and by `view`, the state that it has led to.

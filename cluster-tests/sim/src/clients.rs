@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use parking_lot::Mutex;
 use ticketrail_history::Recorder;
-use ticketrail_load::{Client, Dial, Load, Mix, Patience, Plan};
+use ticketrail_load::{Client, Dial, KeyPlan, Load, Mix, Patience, Plan};
 
 use crate::options::Options;
 use crate::place::CLIENT_PORT;
@@ -89,6 +89,14 @@ fn plan(options: &Options) -> Plan {
         // With few attempts, messages are dead-lettered within seconds.
         max_attempts: 2,
         events: options.events.map(f64::from),
+        // The key with most of the messages gets a bit more than half of them, which is more than its rate allows.
+        keys: options.keys.then(|| KeyPlan {
+            max_leased: 2,
+            rate: u64::from(options.rate).div_ceil(2),
+            burst: 3,
+            max_depth: 16,
+            change: Duration::from_millis(400),
+        }),
         mix: Mix { retries: 12, races: if options.races { 50 } else { 0 }, ..Mix::default() },
         patience: Patience {
             attempt: Duration::from_millis(1_500),

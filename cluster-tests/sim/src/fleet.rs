@@ -50,6 +50,10 @@ const EFFECTS: &[&str] = &[
     "sagas: steps of items undone",
     "sagas: steps undone in doubt",
     "sagas: steps declined",
+    "checked: last slots taken",
+    "checked: last credits taken",
+    "checked: paused keys passed over",
+    "checked: messages of full keys refused",
 ];
 
 /// A seed to run.
@@ -81,7 +85,10 @@ pub fn run(args: &Args) -> Result<ExitCode, String> {
 fn run_in(args: &Args, program: &Path, dir: &Path) -> Result<ExitCode, String> {
     let (first, seeds) = (args.seed.unwrap_or(1), args.seeds.unwrap_or(200));
     let regressions = if args.no_regressions { Vec::new() } else { regressions(REGRESSIONS)? };
-    let chosen = |seed: &u64| !args.sagas || Options::of(*seed).sagas.is_some();
+    let chosen = |seed: &u64| {
+        let options = Options::of(*seed);
+        (!args.sagas || options.sagas.is_some()) && (!args.keys || options.keys)
+    };
     let seeds_to_run: Vec<u64> = (first..).filter(chosen).take(usize::try_from(seeds).unwrap_or(usize::MAX)).collect();
     let tasks = tasks(&regressions, &seeds_to_run);
     let jobs = args.jobs.unwrap_or_else(|| thread::available_parallelism().map_or(1, usize::from));

@@ -54,6 +54,8 @@ pub struct Options {
     pub second_group: bool,
     /// Whether many acks race with the end of their lease.
     pub races: bool,
+    /// Whether messages have keys, whose limits and rules keep changing.
+    pub keys: bool,
     /// The lease for receives, in milliseconds.
     pub lease_ms: u64,
     /// How long there are faults, in milliseconds.
@@ -122,6 +124,8 @@ impl Options {
             second_group: seed % 10 == 4,
             // One seed in sixteen. None of `seeds/regressions.txt` is among them.
             races: seed % 16 == 12,
+            // Two seeds in seventeen. None of `seeds/` is among them.
+            keys: matches!(seed % 17, 0 | 6),
             lease_ms: rng.between(1_000, 2_000),
             safety_ms: rng.between(5_000, 10_000),
             calm_ms: rng.between(200, 1_500),
@@ -172,6 +176,9 @@ impl fmt::Display for Options {
         if self.races {
             writeln!(f, "  acks that race with the end of their lease")?;
         }
+        if self.keys {
+            writeln!(f, "  keys with limits and rules that change")?;
+        }
         if self.second_group {
             writeln!(f, "  a second Raft group")?;
         }
@@ -198,5 +205,13 @@ mod tests {
         let lines = include_str!("../seeds/regressions.txt").lines();
         let seeds: Vec<u64> = lines.filter_map(|line| line.split(' ').next()?.parse().ok()).collect();
         assert!(!seeds.is_empty() && seeds.iter().all(|seed| !Options::of(*seed).cursors), "{seeds:?}");
+    }
+
+    #[test]
+    fn no_recorded_seed_gets_keys() {
+        let regressions = include_str!("../seeds/regressions.txt").lines().map(|line| line.split(' ').next());
+        let planted = include_str!("../seeds/planted.txt").lines().map(|line| line.split(' ').nth(1));
+        let seeds: Vec<u64> = regressions.chain(planted).filter_map(|word| word?.parse().ok()).collect();
+        assert!(seeds.len() > 40 && seeds.iter().all(|seed| !Options::of(*seed).keys), "{seeds:?}");
     }
 }

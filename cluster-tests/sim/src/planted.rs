@@ -57,15 +57,17 @@ fn plant(bug: Bug) -> Result<(), String> {
     Err(format!("expected a build with the feature `planted` for {}; use `cargo xtask planted`", bug.name()))
 }
 
-/// The bugs that are hunted here. Those of the steps of sagas, dead letters, singletons and dependencies are left to the tests of `core`.
+/// The bugs that are hunted here. Those of the steps of sagas, dead letters, singletons, dependencies and keys are left to the
+/// tests of `core`.
 fn bugs() -> Vec<Bug> {
-    let elsewhere = [Bug::OF_SAGAS, Bug::OF_SCRIPTS, Bug::OF_DEPENDENCIES].concat();
+    let elsewhere = [Bug::OF_SAGAS, Bug::OF_SCRIPTS, Bug::OF_DEPENDENCIES, Bug::OF_KEYS].concat();
     Bug::ALL.iter().copied().filter(|bug| !elsewhere.contains(bug)).collect()
 }
 
+/// Any bug can be named, also one that is left to other tests.
 fn named(name: &str) -> Result<Bug, String> {
-    bugs().into_iter().find(|bug| bug.name() == name).ok_or_else(|| {
-        let names: Vec<_> = bugs().iter().map(|bug| bug.name()).collect();
+    Bug::ALL.iter().copied().find(|bug| bug.name() == name).ok_or_else(|| {
+        let names: Vec<_> = Bug::ALL.iter().map(|bug| bug.name()).collect();
         format!("expected one of {}, but got {name:?}", names.join(", "))
     })
 }

@@ -87,7 +87,9 @@ pub fn run(options: &Options, trace: &Trace, dir: &Path) -> Result<Verdict, Stri
             Err(error) => breaches.push(format!("expected to judge the {load}, but {error:#}")),
         }
     }
-    breaches.extend(checks::history(&world, dir, healed).unwrap_or_else(|why| vec![why]));
+    let (wrong, met) = checks::history(&world, dir, healed).unwrap_or_else(|why| (vec![why], Vec::new()));
+    breaches.extend(wrong);
+    counts.extend(met.into_iter().map(|(what, count)| (format!("checked: {what}"), count)));
     for breach in &breaches {
         trace.tell("breach", format_args!("{breach}"));
     }

@@ -157,6 +157,8 @@ fn name_of(command: &Command) -> &'static str {
         Command::PurgeQueue(_) => "purge queue",
         Command::PauseQueue(_) => "pause queue",
         Command::CloseQueue(_) => "close queue",
+        Command::PutKeyRule(_) => "put key rule",
+        Command::DeleteKeyRule(_) => "delete key rule",
         Command::SetNamespace(_) => "set namespace",
         Command::DeleteNamespace(_) => "delete namespace",
         Command::CreateTopic(_) => "create topic",

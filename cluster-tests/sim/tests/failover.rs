@@ -35,6 +35,7 @@ fn with_cluster(seed: u64, voters: usize, test: impl FnOnce(&mut World<'_>)) {
         skews_ms: [0; 3],
         rate: 100,
         events: None,
+        keys: false,
         ..Options::of(seed)
     };
     let mut world = World::new(options, trace, recorder.clone());

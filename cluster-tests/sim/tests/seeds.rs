@@ -2,6 +2,9 @@
 
 use std::process::Command;
 
+use ticketrail_history::format::KeyLimit;
+use ticketrail_sim::options::Options;
+
 /// What the simulation says with `args`. It must succeed.
 fn sim(args: &[&str]) -> String {
     let output = Command::new(env!("CARGO_BIN_EXE_sim")).args(args).output().expect("the simulation");
@@ -17,6 +20,7 @@ fn thirty_seeds_break_nothing() {
     let told = sim(&["--seeds", "30"]);
     assert!(told.ends_with(" passed, 0 failed"), "{told}");
     assert!(told.contains("control: without the seed's random numbers"), "{told}");
+    assert!(KeyLimit::ALL.iter().all(|limit| told.contains(limit.name())), "keys reach each of their limits: {told}");
 }
 
 /// The short form of the crash matrix: every node reaches its point, and every saga ends as it must.
@@ -32,6 +36,20 @@ fn planted_bugs_are_caught() {
     let bugs = ["repeat-runs-again", "snapshot-without-sessions", "answer-before-sync"];
     let told = sim(&[vec!["planted"], bugs.iter().flat_map(|bug| ["--bug", bug]).collect()].concat());
     assert!(told.ends_with("3 passed, 0 failed"), "{told}");
+}
+
+/// With a bug that forgets a key's credit, some seed exceeds a rate, and passes without the bug. The first one has done so before.
+#[test]
+fn the_checker_sees_a_key_exceed_its_rate() {
+    let exceeds = |seed: &String| {
+        let mut planted = Command::new(env!("CARGO_BIN_EXE_sim"));
+        planted.args(["--seed", seed]).env("TICKETRAIL_TEST_PLANT", "key-forgotten-early");
+        let told = String::from_utf8_lossy(&planted.output().expect("the simulation").stdout).into_owned();
+        told.lines().any(|line| line.contains("no key exceeds its limits") && line.contains("beyond its burst"))
+    };
+    let with_keys = (51..).filter(|seed| Options::of(*seed).keys).map(|seed| seed.to_string());
+    let seed = with_keys.take(40).find(exceeds).expect("a seed that exceeds a rate");
+    sim(&["--seed", &seed]);
 }
 
 /// The time is simulated, so the figures do not depend on the machine.
