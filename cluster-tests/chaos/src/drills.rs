@@ -12,6 +12,7 @@ mod full_disk;
 mod gray_node;
 mod herds;
 mod isolated_leader;
+mod keys;
 mod kill_all;
 mod kill_leader;
 mod lost_majority;
@@ -104,6 +105,7 @@ pub static ALL: &[Drill] = &[
     saga_steps::DRILL,
     many_sagas::DRILL,
     events::DRILL,
+    keys::DRILL,
 ];
 
 /// The drills that need the programs of a release. They run only if they are named.

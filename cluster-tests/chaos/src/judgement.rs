@@ -98,10 +98,11 @@ impl Evidence<'_> {
         fs::write(self.home.join("report.txt"), report.to_string())?;
         match report.verdict() {
             Verdict::Green => Ok(format!(
-                "{} checks of {} operations against {} applied requests",
+                "{} checks of {} operations against {} applied requests{}",
                 report.checks.len(),
                 report.ops,
-                report.audited
+                report.audited,
+                report.met().map(|(what, count)| format!(", {what} {count}")).collect::<String>()
             )),
             Verdict::Violated => bail!("expected no violation in the history, but:\n{report}"),
             Verdict::Invalid => bail!(Vacuous(format!("expected the run to show more:\n{report}"))),

@@ -8,7 +8,7 @@ use anyhow::{Context as _, bail, ensure};
 use ticketrail_cluster_tests::cluster::{Cluster, Leader};
 use ticketrail_cluster_tests::sagas::{self, Plan, Sum as Sagas};
 use ticketrail_history::Recorder;
-use ticketrail_history::format::{Expect, Kind};
+use ticketrail_history::format::{Expect, KeyLimit, Kind};
 
 use crate::dice::Dice;
 use crate::drills::Drill;
@@ -28,6 +28,9 @@ const LEAST: [(Kind, u64); 5] =
 
 /// The least number of sagas that must end with all steps done, and that must be undone.
 const LEAST_SAGAS: u64 = 10;
+
+/// How often keys must reach each kind of limit, if the load has keys.
+const LEAST_AT_LIMIT: u64 = 10;
 
 /// The least share of operations that must succeed if they start while there is no fault.
 const SUCCESS: f64 = 0.9;
@@ -67,6 +70,8 @@ pub struct Scene {
     load: Option<Load>,
     /// The sagas that are the load of this drill, in place of messages.
     plan: Option<Plan>,
+    /// Whether the messages of the load have keys.
+    has_keys: bool,
     sum: Option<Sum>,
     sagas: Option<Sagas>,
     counts: Vec<(Kind, u64)>,
@@ -97,6 +102,7 @@ impl Scene {
             recorder,
             load: None,
             plan: None,
+            has_keys: false,
             sum: None,
             sagas: None,
             counts: Vec::new(),
@@ -171,6 +177,7 @@ impl Scene {
     /// If it does not start.
     pub fn load_with(&mut self, load: Mixed) -> anyhow::Result<Leader> {
         let addresses = self.world.cluster.addresses();
+        self.has_keys = load.recorded.keys.is_some();
         let load = match &self.plan {
             Some(plan) => Load::sagas(&addresses, &self.ledger(), plan)?,
             None => {
@@ -353,6 +360,11 @@ impl Scene {
                 ok: LEAST.into(),
                 success: SUCCESS,
                 heal_ms: Some(if self.options.strict { 10_000 } else { 60_000 }),
+                key_limits: KeyLimit::ALL
+                    .into_iter()
+                    .filter(|_| self.has_keys)
+                    .map(|it| (it, LEAST_AT_LIMIT))
+                    .collect(),
                 ..Expect::default()
             }),
             charges: self.sum.as_ref().map(|sum| &sum.charges),

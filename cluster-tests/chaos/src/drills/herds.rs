@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, bail, ensure};
 use hdrhistogram::Histogram;
-use ticketrail_client::{Client, Delivery, NewMessage, QueueSettings};
+use ticketrail_client::{Client, Delivery, NewMessage, QueueConfig};
 use ticketrail_poll::{DEADLINE, poll_async};
 
 use crate::scene::Scene;
@@ -104,8 +104,8 @@ impl Probe {
 }
 
 async fn fill(client: &Client, queue: &str, messages: u32, message: impl Fn(u32) -> NewMessage) -> anyhow::Result<()> {
-    let settings = QueueSettings { max_depth: Some(0), ..QueueSettings::default() };
-    client.admin().create_queue(queue, settings).await?;
+    let settings = QueueConfig::default().max_depth(0);
+    client.admin().create_queue_with(queue, settings).await?;
     for first in (0..messages).step_by(BATCH as usize) {
         let last = messages.min(first + BATCH);
         let sent = client.queue(queue).send_batch((first..last).map(&message)).await?;
@@ -155,7 +155,7 @@ async fn leases(scene: &mut Scene, client: &Client, round: u32) -> anyhow::Resul
     }
     scene.nemesis.begin("leases run out", "all", &format!("{messages} leases that end together"));
     let expired = poll_async(DEADLINE + lease, async || {
-        let stats = client.admin().queue(&queue).await?.stats;
+        let stats = client.admin().describe_queue(&queue).await?.stats;
         Ok((stats.leases_expired >= u64::from(messages)).then_some(stats.leases_expired))
     })
     .await
@@ -187,7 +187,7 @@ async fn delays(scene: &mut Scene, client: &Client, round: u32) -> anyhow::Resul
     let filling = Instant::now();
     fill(client, &queue, messages, |number| NewMessage::new(format!("{number}")).available_at(due)).await?;
     let filled = filling.elapsed();
-    let waiting = client.admin().queue(&queue).await?.stats.delayed;
+    let waiting = client.admin().describe_queue(&queue).await?.stats.delayed;
     scene.nemesis.begin("due at one instant", "all", &format!("{messages} messages for one instant, {waiting} wait"));
     scene.nemesis.effect("due at one instant", "all", "delayed of the queue's stats", waiting);
     let taken = take_all(client, &queue, messages, filling + ahead).await?;

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, ensure};
 use ticketrail_client::{
-    Client, DeadLetterReason, FailureClass, MessageInfo, NewMessage, QueueSettings, Task, TaskError, Worked,
+    Client, DeadLetterReason, FailureClass, MessageInfo, NewMessage, QueueConfig, Task, TaskError, Worked,
 };
 use ticketrail_poll::{DEADLINE, poll};
 use tokio::sync::oneshot;
@@ -66,7 +66,7 @@ fn run(scene: &mut Scene) -> anyhow::Result<()> {
         scene.world.cluster.node_mut(leader.at)?.server.kill_9()?;
         let next = scene.world.until_leader_after(leader)?;
         scene.nemesis.effect("leaders killed", &name, &format!("term {} after {}", next.term, leader.term), 1);
-        let depth = || Ok::<_, anyhow::Error>(runtime.block_on(client.admin().queue(&queue))?.stats.depth());
+        let depth = || Ok::<_, anyhow::Error>(runtime.block_on(client.admin().describe_queue(&queue))?.stats.depth());
         poll(DEADLINE, || Ok((depth()? == 0).then_some(()))).context("wait until no order is left")?;
         drop(stop);
         let worked = runtime.block_on(work)??;
@@ -90,13 +90,11 @@ fn run(scene: &mut Scene) -> anyhow::Result<()> {
 }
 
 async fn take_orders(client: &Client, queue: &str) -> anyhow::Result<()> {
-    let settings = QueueSettings {
-        max_attempts: Some(ATTEMPTS),
-        backoff_base: Some(Duration::from_millis(100)),
-        backoff_cap: Some(Duration::from_millis(500)),
-        ..QueueSettings::default()
-    };
-    client.admin().create_queue(queue, settings).await?;
+    let settings = QueueConfig::default()
+        .max_attempts(ATTEMPTS)
+        .backoff_base(Duration::from_millis(100))
+        .backoff_cap(Duration::from_millis(500));
+    client.admin().create_queue_with(queue, settings).await?;
     for order in 0..ORDERS {
         let orders = (0..CUSTOMERS).map(|customer| {
             let body = if order == UNREADABLE { "one table, please".into() } else { format!("[{customer},{order}]") };
