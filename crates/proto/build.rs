@@ -7,6 +7,7 @@ use prost::Message as _;
 
 const API: &[&str] = &[
     "ticketrail/v1/common.proto",
+    "ticketrail/v1/key.proto",
     "ticketrail/v1/message.proto",
     "ticketrail/v1/queue.proto",
     "ticketrail/v1/queue_service.proto",

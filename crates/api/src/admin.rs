@@ -5,7 +5,8 @@ use std::collections::btree_map::Entry;
 use std::time::Duration;
 
 use ticketrail_core::command::{
-    CloseQueue, CreateQueue, DeleteNamespace, DeleteQueue, PauseQueue, PurgeQueue, QueueRef, QueueSettings, UpdateQueue,
+    CloseQueue, CreateQueue, DeleteKeyRule, DeleteNamespace, DeleteQueue, PauseQueue, PurgeQueue, QueueRef,
+    QueueSettings, UpdateQueue,
 };
 use ticketrail_core::query::{NamespaceInfo, QueueInfo};
 use ticketrail_core::reply::Removed;
@@ -18,7 +19,7 @@ use tonic::{Request, Response, Status};
 
 use crate::audit::{self, Asker};
 use crate::call::{self, Changed};
-use crate::convert::{audit_log, change, field, find, node, settings};
+use crate::convert::{audit_log, change, field, find, key, node, settings};
 use crate::status::{FieldError, Refusal};
 use crate::{About, Settings, validate, workers};
 
@@ -293,6 +294,44 @@ impl AdminService for AdminApi {
             next_page_token: field::page_token(list, &next.unwrap_or_default()),
             origin: Some(call::origin(origin)),
         }))
+    }
+
+    async fn put_key_rule(
+        &self,
+        request: Request<v1::PutKeyRuleRequest>,
+    ) -> Result<Response<v1::PutKeyRuleResponse>, Status> {
+        let asker = Asker::of(&request);
+        let mut request = request.into_inner();
+        let request_id = request.request_id.take();
+        let Changed { position, .. } = audit::propose(&self.handle, key::put_rule(request)?, request_id, asker).await?;
+        Ok(Response::new(v1::PutKeyRuleResponse { position: Some(position) }))
+    }
+
+    async fn delete_key_rule(
+        &self,
+        request: Request<v1::DeleteKeyRuleRequest>,
+    ) -> Result<Response<v1::DeleteKeyRuleResponse>, Status> {
+        let asker = Asker::of(&request);
+        let v1::DeleteKeyRuleRequest { request_id, namespace, queue, key } = request.into_inner();
+        let (target, key) = (target(asker, request_id, namespace, queue)?, key::key(key)?);
+        let command = |queue| Command::DeleteKeyRule(DeleteKeyRule { queue: Some(queue), key });
+        let Changed { position, answered } = self.change(target, command).await?;
+        let Answered::KeyRuleDeleted(Removed { count }) = answered else {
+            return Err(Refusal::mismatch("a rule deleted").into());
+        };
+        Ok(Response::new(v1::DeleteKeyRuleResponse { position: Some(position), deleted: count > 0 }))
+    }
+
+    async fn list_keys(&self, request: Request<v1::ListKeysRequest>) -> Result<Response<v1::ListKeysResponse>, Status> {
+        let timeout = call::timeout(request.metadata());
+        let request = request.into_inner();
+        let (which, list) = key::selection(&request)?;
+        let queue = field::queue(request.namespace, request.queue)?;
+        let query = Query::Keys { queue: queue.clone(), which, limit: call::page_size(request.page_size)? };
+        let (answer, origin) = call::ask(&self.handle, query, call::freshness(request.stale_ok), timeout).await?;
+        let Answer::Keys(page) = answer else { return Err(Refusal::mismatch("a page of keys").into()) };
+        let page = page.ok_or_else(|| Refusal::queue_not_found(&queue.namespace, &queue.name))?;
+        Ok(Response::new(key::page(page, list, call::origin(origin))))
     }
 
     async fn set_namespace(

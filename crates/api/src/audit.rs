@@ -11,10 +11,10 @@ use std::time::Duration;
 
 use ticketrail_core::command::{
     AuditNote, ByHand, CancelRedrive, CancelReplay, CancelSaga, CloseQueue, CompleteStep, CreateQueue, CreateTopic,
-    DeadLetterFilter, DeleteDependency, DeleteNamespace, DeleteQueue, DeleteSaga, DeleteSchedule, DeleteTopic,
-    DependencyRef, NotedChange, OnFull, Pause, PauseQueue, PauseSchedule, PurgeQueue, PutDependency, PutSaga,
-    PutSchedule, QueueRef, QueueSettings, RecordChange, ReleaseSingleton, RetryStep, SagaChange, SagaVerb, ScheduleRef,
-    SetBreaker, SetNamespace, SingletonRef, StartRedrive, StartReplay, StepResult, Subscribe, TopicRef,
+    DeadLetterFilter, DeleteDependency, DeleteKeyRule, DeleteNamespace, DeleteQueue, DeleteSaga, DeleteSchedule,
+    DeleteTopic, DependencyRef, NotedChange, OnFull, Pause, PauseQueue, PauseSchedule, PurgeQueue, PutDependency,
+    PutSaga, PutSchedule, QueueRef, QueueSettings, RecordChange, ReleaseSingleton, RetryStep, SagaChange, SagaVerb,
+    ScheduleRef, SetBreaker, SetNamespace, SingletonRef, StartRedrive, StartReplay, StepResult, Subscribe, TopicRef,
     TriggerSchedule, Unsubscribe, UpdateQueue,
 };
 use ticketrail_core::query::DeadReason;
@@ -206,6 +206,17 @@ impl Deed {
             Command::PauseQueue(PauseQueue { queue, pause: None }) => of_queue("resume queue", queue, String::new()),
             Command::CloseQueue(CloseQueue { queue, closed: true }) => of_queue("close queue", queue, String::new()),
             Command::CloseQueue(CloseQueue { queue, closed: false }) => of_queue("reopen queue", queue, String::new()),
+            Command::PutKeyRule(put) if put.changes_limits() => {
+                of_queue("put key rule", &put.queue, details::of_key_rule(put))
+            }
+            Command::PutKeyRule(put) => of_queue(
+                if put.rule.paused() { "pause key" } else { "resume key" },
+                &put.queue,
+                details::of_key(&put.key),
+            ),
+            Command::DeleteKeyRule(DeleteKeyRule { queue, key }) => {
+                of_queue("delete key rule", queue, details::of_key(key))
+            }
             Command::SetNamespace(SetNamespace { namespace, defaults, auto_create }) => {
                 let auto_create = auto_create.map(|on| format!("auto_create={on} ")).unwrap_or_default();
                 let details = format!("{auto_create}{}", details::of_queue(defaults.as_ref()));

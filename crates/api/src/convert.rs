@@ -8,7 +8,8 @@
 //! - [`topic`]: topics, subscriptions and events; [`retention`]: what topics keep, and replays;
 //! - [`saga`]: sagas and their definitions;
 //! - [`dead_letter`]: causes and redrives of dead letters;
-//! - [`settings`]: queues; [`schedule`]: schedules; [`singleton`]: singletons and fences; [`dependency`]: dependencies;
+//! - [`settings`]: queues; [`key`]: their keys;
+//! - [`schedule`]: schedules; [`singleton`]: singletons and fences; [`dependency`]: dependencies;
 //! - [`find`]: what a search finds; [`audit_log`]: the audit log; [`node`]: the status of a node.
 
 pub(crate) mod audit_log;
@@ -19,6 +20,7 @@ pub(crate) mod dead_letter;
 pub(crate) mod dependency;
 pub(crate) mod field;
 pub(crate) mod find;
+pub(crate) mod key;
 pub(crate) mod message;
 pub(crate) mod node;
 pub(crate) mod receive;

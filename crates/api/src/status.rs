@@ -522,7 +522,8 @@ mod tests {
     #[test]
     fn only_what_passes_by_waiting_is_worth_a_retry() {
         for (held, code, retry) in [(1, Code::ResourceExhausted, true), (0, Code::FailedPrecondition, false)] {
-            let full = Full { queue: queue(), bound: "max_bytes".into(), limit: 10, held, retry_after_ms: 250 };
+            let full =
+                Full { queue: queue(), bound: "max_bytes".into(), limit: 10, held, retry_after_ms: 250, key: None };
             let (got, reason, _, after) = read(Refusal::from(&Rejection::Full(full)));
             assert_eq!((got, reason.as_str(), after.is_some()), (code, "QUEUE_FULL", retry));
         }

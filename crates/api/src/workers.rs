@@ -54,7 +54,7 @@ impl Look {
     fn is_neglected(&self, queue: &QueueInfo) -> bool {
         let waited = queue.stats.oldest_ready_at.map_or(0, |at| self.clock.cluster.0.saturating_sub(at.0));
         let is_for_workers = queue.paused.is_none() && queue.feeds_saga.is_empty();
-        is_for_workers && queue.stats.leased == 0 && waited >= limits::NO_WORKER_AFTER_MS
+        is_for_workers && queue.stats.offered() > 0 && queue.stats.leased == 0 && waited >= limits::NO_WORKER_AFTER_MS
     }
 
     /// The names of those of `queues` that have no worker. The leader is asked only if one may have none.

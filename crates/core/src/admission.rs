@@ -19,6 +19,7 @@ use crate::refs::QueueRef;
 use crate::rejection::{Full, Part, Rejection, invalid};
 use crate::saga::change::{SagaChange, SagaVerb};
 
+pub use crate::queue::key::source::check as check_key_by;
 pub use crate::queue::receive::check as check_receive;
 
 /// What requests ask of one queue.
@@ -201,6 +202,8 @@ impl Cost {
                 | Command::PurgeQueue(_)
                 | Command::PauseQueue(_)
                 | Command::CloseQueue(_)
+                | Command::PutKeyRule(_)
+                | Command::DeleteKeyRule(_)
                 | Command::SetNamespace(_)
                 | Command::DeleteNamespace(_)
                 | Command::CreateTopic(_)

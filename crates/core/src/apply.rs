@@ -10,7 +10,7 @@ use crate::first_release::leftovers;
 use crate::first_release::rules::{self as first_release, Rules};
 use crate::keys::{self, Tag};
 use crate::queue::{
-    commit, create, delete, group_move, lease_expiry, pause_and_close, purge, receive, redrive, update,
+    commit, create, delete, group_move, key, lease_expiry, pause_and_close, purge, receive, redrive, update,
 };
 use crate::rejection::Rejection;
 use crate::reply::{Answered, Reply};
@@ -125,6 +125,8 @@ pub(crate) fn run(txn: &mut Txn<'_>, command: &Command) -> Result<Answered, Erro
         Command::PurgeQueue(command) => purge::run(txn, command),
         Command::PauseQueue(command) => pause_and_close::pause(txn, command),
         Command::CloseQueue(command) => pause_and_close::close(txn, command),
+        Command::PutKeyRule(command) => key::rule::put(txn, command),
+        Command::DeleteKeyRule(command) => key::rule::delete(txn, command),
         Command::StartRedrive(command) => redrive::start(txn, command),
         Command::CancelRedrive(command) => redrive::cancel(txn, command),
         Command::SetNamespace(command) => namespace::set(txn, command),

@@ -10,8 +10,8 @@ pub use crate::dependency::open_and_close::SetBreaker;
 pub use crate::dependency::put::PutDependency;
 pub use crate::dependency::settings::DependencySettings;
 use crate::entry::{
-    AUDIT_FORMAT, GIVE_UP_FORMAT, GROUPS_FORMAT, ORDERS_FORMAT, OUTAGE_FORMAT, PROTECT_FORMAT, QUEUE_FORMAT,
-    RETURN_FORMAT, SAGA_FORMAT, TIMERS_FORMAT,
+    AUDIT_FORMAT, GIVE_UP_FORMAT, GROUPS_FORMAT, KEYS_FORMAT, ORDERS_FORMAT, OUTAGE_FORMAT, PROTECT_FORMAT,
+    QUEUE_FORMAT, RETURN_FORMAT, SAGA_FORMAT, TIMERS_FORMAT,
 };
 pub use crate::entry::{ENTRY_FORMATS, Entry, EntryError, Request, RequestId};
 pub use crate::failure::Failure;
@@ -21,6 +21,7 @@ pub use crate::queue::commit::Commit;
 pub use crate::queue::create::CreateQueue;
 pub use crate::queue::delete::DeleteQueue;
 pub use crate::queue::enqueue::Enqueue;
+pub use crate::queue::key::rule::{DeleteKeyRule, KeyRule, PutKeyRule};
 pub use crate::queue::lease_expiry::{Expire, ExpiredLease};
 pub use crate::queue::message::{Content, EventHeader};
 pub use crate::queue::pause_and_close::{CloseQueue, Pause, PauseQueue};
@@ -131,6 +132,12 @@ pub enum Command {
     /// Deletes a namespace's own defaults.
     #[prost(message, tag = "37")]
     DeleteNamespace(DeleteNamespace),
+    /// Changes the rule of a key.
+    #[prost(message, tag = "38")]
+    PutKeyRule(PutKeyRule),
+    /// Deletes the rule of a key.
+    #[prost(message, tag = "39")]
+    DeleteKeyRule(DeleteKeyRule),
     /// Creates a topic.
     #[prost(message, tag = "40")]
     CreateTopic(CreateTopic),
@@ -214,6 +221,8 @@ impl Command {
     pub fn format(&self) -> u32 {
         match self {
             Command::SkipTime(_) => SkipTime::FORMAT,
+            Command::PutKeyRule(_) | Command::DeleteKeyRule(_) => KEYS_FORMAT,
+            Command::PutSaga(PutSaga { definition: Some(definition), .. }) if definition.has_keys() => KEYS_FORMAT,
             Command::Commit(commit) if commit.has_reports() => Commit::REPORT_FORMAT,
             Command::Commit(commit) if commit.gives_up_step() => GIVE_UP_FORMAT,
             Command::Commit(commit) if commit.needs_orders_format() => ORDERS_FORMAT,
@@ -230,12 +239,10 @@ impl Command {
             Command::Commit(_) | Command::Receive(_) if !self.fences().is_empty() => PROTECT_FORMAT,
             Command::AcquireSingleton(_) | Command::RenewSingleton(_) | Command::ReleaseSingleton(_) => PROTECT_FORMAT,
             Command::Commit(commit) if commit.says_unavailable() => PROTECT_FORMAT,
-            Command::CreateQueue(CreateQueue { settings: Some(settings), .. })
-            | Command::UpdateQueue(UpdateQueue { settings: Some(settings), .. })
-            | Command::SetNamespace(SetNamespace { defaults: Some(settings), .. })
-                if settings.is_about_protection() =>
-            {
-                PROTECT_FORMAT
+            Command::CreateQueue(CreateQueue { settings, .. })
+            | Command::UpdateQueue(UpdateQueue { settings, .. })
+            | Command::SetNamespace(SetNamespace { defaults: settings, .. }) => {
+                settings.as_ref().map_or(QUEUE_FORMAT, QueueSettings::format)
             }
             Command::PutDependency(_) | Command::DeleteDependency(_) | Command::SetBreaker(_) => PROTECT_FORMAT,
             Command::Commit(commit) if !(commit.publish.is_empty() && commit.saga.is_empty()) => SAGA_FORMAT,
@@ -268,13 +275,10 @@ impl Command {
             | Command::InitCluster(_)
             | Command::OpenSession(_)
             | Command::CloseSession(_)
-            | Command::CreateQueue(_)
-            | Command::UpdateQueue(_)
             | Command::DeleteQueue(_)
             | Command::PurgeQueue(_)
             | Command::PauseQueue(_)
             | Command::CloseQueue(_)
-            | Command::SetNamespace(_)
             | Command::DeleteNamespace(_) => QUEUE_FORMAT,
         }
     }

@@ -51,6 +51,8 @@ pub(crate) const REPORT_FORMAT: u32 = 11;
 pub(crate) const BACKLOG_FORMAT: u32 = 11;
 /// The format of entries that skip time.
 pub(crate) const SKIP_FORMAT: u32 = 11;
+/// The format of queues with keys, and of steps that name one.
+pub(crate) const KEYS_FORMAT: u32 = 11;
 /// The format of version 0.3.0.
 const NEWEST_FORMAT: u32 = 11;
 
@@ -137,7 +139,7 @@ pub struct Request {
     /// The command; `None`: a command of a newer version.
     #[prost(
         oneof = "Command",
-        tags = "10, 11, 12, 13, 14, 15, 20, 21, 22, 23, 24, 30, 31, 32, 33, 34, 35, 36, 37, 40, 41, 42, 43, 44, 45, 46, 50, 51, 52, 53, 54, 60, 61, 62, 63, 70, 71, 75, 76, 77, 80, 81, 82, 90"
+        tags = "10, 11, 12, 13, 14, 15, 20, 21, 22, 23, 24, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 40, 41, 42, 43, 44, 45, 46, 50, 51, 52, 53, 54, 60, 61, 62, 63, 70, 71, 75, 76, 77, 80, 81, 82, 90"
     )]
     pub command: Option<Command>,
 }

@@ -10,6 +10,7 @@ mod counters;
 mod dedup;
 mod dependencies;
 mod groups;
+mod keys;
 mod lanes;
 mod leases;
 mod rows;
@@ -63,6 +64,7 @@ fn check(image: Image) -> Result<(), String> {
     counters::check(&image)?;
     lanes::check(&image)?;
     leases::check(&image)?;
+    keys::check(&image)?;
     timers::check(&image)?;
     rows::check(&image)?;
     bodies::check(&image)?;
@@ -142,6 +144,7 @@ struct Image {
     event_ids: BTreeMap<(u64, String), EventIdRecord>,
     /// How many copies refer to the content of each event.
     content_users: BTreeMap<u64, u64>,
+    keys: keys::Keys,
     logs: topic_logs::Logs,
     sagas: sagas::Sagas,
     bindings: bindings::Bindings,
@@ -296,6 +299,7 @@ impl Image {
                 b'A' | b'V' | b'G' | b'J' | b'E' | b'L' | b'R' | b'K' | b'Y' | b'F' | b'H' => {
                     image.sagas.read(key, value)?
                 }
+                b'0' | b'7'..=b'9' => image.keys.read(key, value)?,
                 b'1'..=b'4' => image.logs.read(key, value)?,
                 b'N' => {
                     let (queue, code) =
@@ -330,7 +334,19 @@ impl Image {
                 _ => return Err(format!("the key {key:?} belongs to no space")),
             }
         }
+        image.add_first_states();
         Ok(image)
+    }
+
+    /// Adds the states that new messages with a key have in their own records.
+    fn add_first_states(&mut self) {
+        for (at, (_, message)) in &self.messages {
+            let Some(first) = &message.first_state else { continue };
+            self.priorities.insert(*at, u8::try_from(first.space_priority & 0x0f).unwrap_or_default());
+            if !self.leases.contains_key(at) {
+                self.states.entry(*at).or_insert(**first);
+            }
+        }
     }
 
     /// Whether a message waits for the sweep: its queue was deleted, or it was purged.

@@ -65,7 +65,7 @@ pub(crate) enum Tag {
     /// Queue, 9 - priority, sequence: the [`MessageRecord`](crate::queue::message::MessageRecord) of a message that was ready
     /// at its enqueue. The key is also its place in the fresh lane.
     FreshMessage = b'm',
-    /// Queue, sequence: the `MessageRecord` of a message that was delayed or blocked at its enqueue.
+    /// Queue, sequence: the `MessageRecord` of a message that was delayed or blocked at its enqueue, or has a key.
     DeferredMessage = b'h',
     /// Queue, 9 - priority, return number: [`ReturnRecord`](crate::queue::lanes::ReturnRecord), a place in the returned
     /// lane.
@@ -86,6 +86,14 @@ pub(crate) enum Tag {
     Timer = b't',
     /// Due time, session: a timer on the lease clock.
     SessionTimer = b'y',
+    /// Queue, key: [`KeyRecord`](crate::queue::key::record::KeyRecord).
+    KeyRecord = b'7',
+    /// Queue, key's length (2 bytes), key, 9 - priority, lane, number: [`KeyEntryRecord`](crate::queue::key::lanes::KeyEntryRecord).
+    KeyEntry = b'8',
+    /// Queue, 9 - priority, number: the key that has this [turn](crate::queue::key::turns).
+    KeyTurn = b'9',
+    /// Queue, key: [`KeyRule`](crate::command::KeyRule).
+    KeyRule = b'0',
     /// Session: [`SessionRecord`](crate::session::SessionRecord).
     Session = b'e',
     /// Session, log index: [`OutcomesRecord`](crate::session::outcomes::OutcomesRecord).

@@ -246,6 +246,14 @@ pub const BURST_MAX: u64 = 1_000_000;
 /// For so long the leader lets the credit of a fast rate grow before it proposes the next receive: otherwise each message
 /// would be a receive of its own.
 pub const CREDIT_GATHER_MS: u64 = 10;
+/// The longest key, and the longest `key_by`. A longer value is replaced by its hash.
+pub const KEY_BYTES: usize = 256;
+/// Rules for single keys in one queue. `rail export` reads them all.
+pub const KEY_RULES: u64 = 10_000;
+/// The highest weight of a key: another key waits for that many deliveries.
+pub const KEY_WEIGHT_MAX: u32 = 1_000;
+/// Keys that a list by depth compares. No index has that order, because each message would have to change it.
+pub const KEYS_COMPARED: usize = 100_000;
 /// The longest wait of a held message. An outage of hours must not delay it by more once the dependency is back.
 pub const HOLD_BACKOFF_CAP_MS: u64 = 60_000;
 /// The longest `max_hold`.
@@ -284,6 +292,10 @@ pub const AUDIT_DETAILS_BYTES: usize = 1 << 10;
 
 /// Keys that one scan in `apply` visits: an entry must take milliseconds, never seconds.
 pub const SCAN_KEYS: usize = 1_000;
+/// Numbers that one scan covers where most entries may be deleted ones: in a line of keys, and in their queue's returned lanes.
+pub const SCAN_NUMBERS: u64 = 1_000;
+/// Turns that one receive passes over, because their keys are held or have left the line.
+pub const RECEIVE_TURNS: usize = 200;
 /// Expired messages that one receive ends. With each, up to [`HISTORY`] records of failures are deleted or moved.
 pub const RECEIVE_EXPIRED: usize = 200;
 /// Messages that one Tick moves to a dead-letter queue behind the head of their group.

@@ -74,6 +74,11 @@ bugs! {
     // In `core`, in dependencies: see `OF_DEPENDENCIES`.
     SlotsLeak "slots-leak" "a deleted queue keeps its slots of a dependency",
     OldLeaseCloses "old-lease-closes" "the ack of a lease from before the outage closes a breaker",
+    // In `core`, in keys: see `OF_KEYS`.
+    KeySlotKept "key-slot-kept" "an expired lease keeps its slot of its key",
+    KeyForgottenEarly "key-forgotten-early" "a key without messages is forgotten before its credit is full",
+    SecondTurn "second-turn" "a key that moves to the end of the line also keeps its old turn",
+    OfferedSurvivesPurge "offered-survives-purge" "a purged queue still counts what its keys offered",
     // In `core`, in topics with a retention: see `OF_RETENTION`.
     LiveTooEarly "live-too-early" "a subscription goes live without the events that were published while it caught up",
     MissedUncounted "missed-uncounted" "a cursor passes over removed events without counting them",
@@ -124,6 +129,9 @@ impl Bug {
         &[Bug::LiveTooEarly, Bug::MissedUncounted, Bug::RoomUnheard, Bug::WaitRepeatsCopy, Bug::GapHidden];
     /// The bugs of the events of sagas. The tests in `tests/saga_events` catch these.
     pub const OF_EVENTS: &'static [Bug] = &[Bug::EarlySignalLost, Bug::HistoryStartsSaga];
+    /// The bugs of keys. The tests in `tests/keys` catch these.
+    pub const OF_KEYS: &'static [Bug] =
+        &[Bug::KeySlotKept, Bug::KeyForgottenEarly, Bug::SecondTurn, Bug::OfferedSurvivesPurge];
     /// The bugs of dependencies. Their histories catch these, in `tests/partners`.
     pub const OF_DEPENDENCIES: &'static [Bug] = &[Bug::SlotsLeak, Bug::OldLeaseCloses];
 }

@@ -26,6 +26,8 @@ use crate::command::Command;
 use crate::ids::{MessageId, QueueId};
 pub use crate::queue::cause::{CauseInfo, EXPIRED, LEASE_EXPIRED, NO_CODE, OTHER};
 use crate::queue::dedup::First;
+pub use crate::queue::key::info::{KeyHold, KeyHoldReason, KeyInfo, KeyPage, KeySelection, KeyStats};
+pub use crate::queue::key::rule::KeyLimits;
 pub use crate::queue::limit::{DeliveryLimit, LimitKind, QueueLimits};
 use crate::queue::pause_and_close::Pause;
 use crate::queue::receive::Received;
@@ -95,6 +97,15 @@ pub enum Query {
         limit: usize,
         /// Only messages that pass this filter.
         filter: Filter,
+    },
+    /// Keys of a queue.
+    Keys {
+        /// The queue.
+        queue: QueueRef,
+        /// Which ones.
+        which: KeySelection,
+        /// The most keys, 1 to [`crate::limits::PAGE`].
+        limit: usize,
     },
     /// Why the messages of a dead-letter queue are there.
     Causes(QueueRef),
@@ -368,6 +379,8 @@ pub enum Answer {
     Queue(Option<QueueInfo>),
     /// To `Peek`; `None`: there is no such queue.
     Messages(Option<Page>),
+    /// To `Keys`; `None`: there is no such queue.
+    Keys(Option<KeyPage>),
     /// To `Causes`; `None`: there is no such queue.
     Causes(Option<Vec<CauseInfo>>),
     /// To `Redrives`.
@@ -597,9 +610,23 @@ pub struct Stats {
     pub oldest_delayed_head_at: Option<Timestamp>,
     /// Since when the oldest ready message has been ready.
     pub oldest_ready_at: Option<Timestamp>,
+    /// Its keys, if it has keys.
+    pub keys: Option<KeyStats>,
+}
+
+impl QueueInfo {
+    /// Whether something may hold back messages that are ready: a limit, a dependency or their keys.
+    pub fn is_limited(&self) -> bool {
+        self.settings.is_limited() || self.stats.keys.is_some()
+    }
 }
 
 impl Stats {
+    /// The ready messages that no key holds back.
+    pub fn offered(&self) -> u64 {
+        self.ready.saturating_sub(self.keys.map_or(0, |keys| keys.held_messages))
+    }
+
     /// Messages on the queue now.
     pub fn depth(&self) -> u64 {
         self.ready.saturating_add(self.delayed).saturating_add(self.blocked).saturating_add(self.leased)

@@ -18,6 +18,7 @@ pub(crate) mod group;
 pub(crate) mod group_move;
 pub(crate) mod hold;
 pub(crate) mod index;
+pub(crate) mod key;
 pub(crate) mod lanes;
 pub(crate) mod lease;
 pub(crate) mod lease_expiry;

@@ -334,7 +334,7 @@ pub struct Full {
     /// The queue.
     #[prost(message, required, tag = "1")]
     pub queue: QueueRef,
-    /// `max_depth`, `max_bytes`, `shed`, `max_wait` or `dedup_ids`.
+    /// `max_depth`, `max_bytes`, `shed`, `max_wait`, `dedup_ids` or `key_max_depth`.
     #[prost(string, tag = "2")]
     pub bound: String,
     /// Its value.
@@ -346,6 +346,9 @@ pub struct Full {
     /// When to try again, in milliseconds from now.
     #[prost(uint64, tag = "5")]
     pub retry_after_ms: u64,
+    /// For `key_max_depth`: the key.
+    #[prost(string, optional, tag = "6")]
+    pub key: Option<String>,
 }
 
 /// A limit that a topic has reached.

@@ -60,7 +60,7 @@ pub struct Reply {
     /// The answer.
     #[prost(
         oneof = "Answered",
-        tags = "10, 11, 12, 13, 20, 21, 22, 23, 30, 32, 33, 36, 40, 41, 42, 43, 44, 50, 51, 52, 53, 54, 60, 61, 62, 63, 70, 71, 75, 76, 77, 80, 82, 90"
+        tags = "10, 11, 12, 13, 20, 21, 22, 23, 30, 32, 33, 36, 39, 40, 41, 42, 43, 44, 50, 51, 52, 53, 54, 60, 61, 62, 63, 70, 71, 75, 76, 77, 80, 82, 90"
     )]
     pub answered: Option<Answered>,
 }
@@ -92,7 +92,7 @@ pub enum Answered {
     /// To `UseFormat`.
     #[prost(message, tag = "23")]
     FormatUsed(Empty),
-    /// To `CreateQueue`, `UpdateQueue`, `PauseQueue` and `CloseQueue`.
+    /// To `CreateQueue`, `UpdateQueue`, `PauseQueue`, `CloseQueue` and `PutKeyRule`.
     #[prost(message, tag = "30")]
     QueueChanged(QueueChanged),
     /// To `DeleteQueue`.
@@ -104,6 +104,9 @@ pub enum Answered {
     /// To `SetNamespace` and `DeleteNamespace`.
     #[prost(message, tag = "36")]
     NamespaceChanged(Empty),
+    /// To `DeleteKeyRule`: how many rules were deleted.
+    #[prost(message, tag = "39")]
+    KeyRuleDeleted(Removed),
     /// To `CreateTopic`.
     #[prost(message, tag = "40")]
     TopicCreated(TopicCreated),

@@ -81,6 +81,27 @@ scripts! {
     groups_wait_for_a_reserved_position
     held_messages_count_nothing
     history_keeps_sixteen
+    keys_are_listed
+    keys_are_paused
+    keys_are_turned_off
+    keys_are_turned_on
+    keys_come_after_priorities
+    keys_come_from_messages
+    keys_hash_long_values
+    keys_keep_groups_in_order
+    keys_keep_the_usual_order
+    keys_keep_their_credit
+    keys_let_moves_pass_their_depth
+    keys_limit_depth
+    keys_limit_leases
+    keys_limit_rates
+    keys_of_a_namespace
+    keys_outlive_a_purge
+    keys_pass_expired_messages
+    keys_refused
+    keys_share_a_breaker
+    keys_share_deliveries_not_time
+    keys_take_turns
     leases_expire
     lost_leases
     malformed_keys

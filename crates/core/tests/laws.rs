@@ -6,7 +6,9 @@ use std::collections::BTreeMap;
 
 use crate::harness::{Machine, Replies, conserved, equal};
 use crate::situations::enqueues;
-use crate::story::{Act, Memory, Scene, commit, held_story, keyed_story, plain_act, scene, story, turn_clock};
+use crate::story::{
+    Act, Memory, Scene, commit, held_story, keyed_story, plain_act, scene, story, story_with_keys, turn_clock,
+};
 use proptest::prelude::*;
 use proptest::strategy::ValueTree;
 use proptest::test_runner::{Config, FileFailurePersistence, RngSeed};
@@ -155,29 +157,48 @@ proptest! {
     }
 }
 
+proptest! {
+    #![proptest_config(cases(60))]
+
+    /// Turns, limits and listings of keys are explained, and no key stays held once its limits are lifted.
+    #[test]
+    fn the_model_explains_keys(whole in story_with_keys(60)) {
+        let (mut machine, _) = told(&whole).map_err(TestCaseError::fail)?;
+        machine.compare_pages(2).map_err(TestCaseError::fail)?;
+        crate::finds::compare_finds(&machine, 3).map_err(TestCaseError::fail)?;
+        prop_assert!(machine.replay().map_err(TestCaseError::fail)? == machine.view, "replay(log) is not the state");
+        finish(&mut machine).map_err(TestCaseError::fail)?;
+    }
+}
+
 /// Laws over stories that meet nothing would say nothing: at the latest after three thousand, each of these is met.
 #[test]
 fn stories_meet_all_that_may_happen() -> Result<(), String> {
+    let kinds = [keyed_story(60).boxed(), held_story(60).boxed(), story(60).boxed(), story(60).boxed()];
+    stories_meet(&kinds, &crate::coverage::ALL)
+}
+
+#[test]
+fn stories_meet_all_that_may_happen_to_keys() -> Result<(), String> {
+    stories_meet(&[story_with_keys(60).boxed()], &crate::coverage::keys::ALL)
+}
+
+fn stories_meet(kinds: &[BoxedStrategy<Vec<Scene>>], all: &[&str]) -> Result<(), String> {
     let mut runner = proptest::test_runner::TestRunner::deterministic();
     let mut seen = BTreeMap::new();
     let is_unmet = |seen: &BTreeMap<_, u64>, name: &str| seen.get(name).is_none_or(|times| *times == 0);
-    for number in 0..3_000 {
-        let kind = match number % 4 {
-            0 => keyed_story(60).boxed(),
-            1 => held_story(60).boxed(),
-            _ => story(60).boxed(),
-        };
+    for kind in kinds.iter().cycle().take(3_000) {
         let whole = kind.new_tree(&mut runner).map_err(|reason| reason.to_string())?.current();
         let (mut machine, mut memory) = (Machine::new()?, Memory::default());
         for scene in &whole {
             let (replies, _) = play(&mut machine, &mut memory, scene)?;
             crate::coverage::count(&machine, &replies, &mut seen);
         }
-        if !crate::coverage::ALL.iter().any(|name| is_unmet(&seen, name)) {
+        if !all.iter().any(|name| is_unmet(&seen, name)) {
             return Ok(());
         }
     }
-    let unmet: Vec<_> = crate::coverage::ALL.iter().filter(|name| is_unmet(&seen, name)).collect();
+    let unmet: Vec<_> = all.iter().filter(|name| is_unmet(&seen, name)).collect();
     Err(format!("no story met {unmet:?}, only {seen:?}"))
 }
 
@@ -278,6 +299,7 @@ fn finish(machine: &mut Machine) -> Result<(), String> {
             })),
         ])?;
     }
+    lift_key_limits(machine)?;
     // No delay is longer than an hour and a bit, no lease longer than 12 h: one new term, then leases by their clock.
     machine.term += 1;
     machine.stamp = machine.model.clock.cluster + 2 * 3_600_000;
@@ -349,6 +371,20 @@ fn finish(machine: &mut Machine) -> Result<(), String> {
         }
     }
     Ok(())
+}
+
+/// Deletes every rule, and sets the limits of keys to 0.
+fn lift_key_limits(machine: &mut Machine) -> Result<(), String> {
+    use ticketrail_core::command::{DeleteKeyRule, QueueSettings, UpdateQueue};
+    let mut commands = Vec::new();
+    for known in machine.model.queues.iter().filter(|queue| queue.has_keys()) {
+        let queue = Some(known.name.clone());
+        let settings = QueueSettings { key_max_leased: Some(0), key_rate_milli: Some(0), ..QueueSettings::default() };
+        commands.push(Command::UpdateQueue(UpdateQueue { queue: queue.clone(), settings: Some(settings) }));
+        let delete = |key: &String| Command::DeleteKeyRule(DeleteKeyRule { queue: queue.clone(), key: key.clone() });
+        commands.extend(known.keys.rules.keys().map(delete));
+    }
+    commands.into_iter().try_for_each(|command| machine.propose(vec![Request::anonymous(command)]).map(drop))
 }
 
 /// The keys that even an empty entry writes: clocks and digest.

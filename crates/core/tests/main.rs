@@ -8,6 +8,7 @@ mod bounded;
 mod fair;
 mod first_release;
 mod golden;
+mod keys;
 mod laws;
 mod long_lists;
 mod partners;

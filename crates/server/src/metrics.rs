@@ -24,6 +24,7 @@ mod connections;
 mod dependencies;
 mod durations;
 mod files;
+mod keys;
 mod log_sync;
 mod machine;
 mod members;

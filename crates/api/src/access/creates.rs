@@ -77,6 +77,8 @@ pub(super) fn of_command(command: &Command) -> Vec<Creates> {
         | Command::PurgeQueue(_)
         | Command::PauseQueue(_)
         | Command::CloseQueue(_)
+        | Command::PutKeyRule(_)
+        | Command::DeleteKeyRule(_)
         | Command::StartRedrive(_)
         | Command::CancelRedrive(_)
         | Command::SetNamespace(_)

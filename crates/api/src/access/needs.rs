@@ -6,11 +6,11 @@
 use std::fmt;
 
 use ticketrail_core::command::{
-    CancelRedrive, CancelReplay, CloseQueue, Commit, CreateQueue, CreateTopic, DeleteDependency, DeleteNamespace,
-    DeleteQueue, DeleteSaga, DeleteSchedule, DeleteTopic, DependencyRef, Fence, PauseQueue, PauseSchedule, PurgeQueue,
-    PutDependency, PutSaga, PutSchedule, QueueRef, QueueSettings, ReleaseSingleton, SagaDefinition, SagaKey, SagaName,
-    SagaVerb, ScheduleRef, ScheduleTarget, SetBreaker, SetNamespace, SingletonRef, StartRedrive, StartReplay,
-    Subscribe, TopicRef, TriggerSchedule, Unsubscribe, UpdateQueue,
+    CancelRedrive, CancelReplay, CloseQueue, Commit, CreateQueue, CreateTopic, DeleteDependency, DeleteKeyRule,
+    DeleteNamespace, DeleteQueue, DeleteSaga, DeleteSchedule, DeleteTopic, DependencyRef, Fence, PauseQueue,
+    PauseSchedule, PurgeQueue, PutDependency, PutSaga, PutSchedule, QueueRef, QueueSettings, ReleaseSingleton,
+    SagaDefinition, SagaKey, SagaName, SagaVerb, ScheduleRef, ScheduleTarget, SetBreaker, SetNamespace, SingletonRef,
+    StartRedrive, StartReplay, Subscribe, TopicRef, TriggerSchedule, Unsubscribe, UpdateQueue,
 };
 use ticketrail_core::{Command, Query};
 use ticketrail_node::call::Denied;
@@ -97,7 +97,17 @@ pub(super) fn of_command(command: &Command) -> Result<Vec<Need<'_>>, Denied> {
             }));
             needs
         }
-        Command::DeleteQueue(DeleteQueue { queue }) => on(Configure, queue.as_ref()),
+        Command::DeleteQueue(DeleteQueue { queue }) | Command::DeleteKeyRule(DeleteKeyRule { queue, .. }) => {
+            on(Configure, queue.as_ref())
+        }
+        Command::PutKeyRule(put) => {
+            let verbs = [(put.changes_limits(), Configure), (put.rule.paused.is_some(), Operate)];
+            verbs
+                .into_iter()
+                .filter(|(is_needed, _)| *is_needed)
+                .flat_map(|(_, verb)| on(verb, put.queue.as_ref()))
+                .collect()
+        }
         Command::PurgeQueue(PurgeQueue { queue })
         | Command::PauseQueue(PauseQueue { queue, .. })
         | Command::CloseQueue(CloseQueue { queue, .. })
@@ -247,7 +257,7 @@ pub(super) fn of_query(query: &Query) -> Result<Vec<Need<'_>>, Denied> {
         Query::AllQueues { .. } | Query::Namespaces { .. } => one(Need::everywhere(View)),
         Query::AuditRecords { filter, .. } if filter.namespace.is_empty() => one(Need::everywhere(View)),
         Query::AuditRecords { filter, .. } => one(Need::in_namespace(View, &filter.namespace)),
-        Query::Queue(queue) | Query::Causes(queue) => one(queue.needs(View)),
+        Query::Queue(queue) | Query::Causes(queue) | Query::Keys { queue, .. } => one(queue.needs(View)),
         Query::CountRedrive { task, .. } => {
             // A count would confirm a guess at the contents of a message.
             let by_content =

@@ -1,7 +1,9 @@
 //! What the audit log says of settings: only those that a change sets, in the names and units of `ticketrail.v1`, such as
 //! `lease=30s on_expired=dead-letter`.
 
-use ticketrail_core::command::{DependencySettings, EventFilter, EventPosition, QueueSettings, Retention};
+use ticketrail_core::command::{
+    DependencySettings, EventFilter, EventPosition, KeyRule, PutKeyRule, QueueSettings, Retention,
+};
 
 use crate::convert::field::timestamp_of_ms;
 use crate::convert::settings::{rate, table};
@@ -10,6 +12,9 @@ use crate::convert::settings::{rate, table};
 const RATE: &str = "_milli";
 /// Settings that are milliseconds end with this.
 const DURATION: &str = "_ms";
+
+/// The most characters of a key that are shown.
+const KEY_CHARS: usize = ticketrail_core::limits::KEY_BYTES;
 
 /// The value of a setting.
 trait Value {
@@ -30,6 +35,12 @@ impl Value for u64 {
 }
 
 impl Value for u32 {
+    fn say(&self, name: &str) -> String {
+        format!("{name}={self}")
+    }
+}
+
+impl Value for bool {
     fn say(&self, name: &str) -> String {
         format!("{name}={self}")
     }
@@ -70,6 +81,18 @@ macro_rules! said {
 /// The settings of a queue.
 pub(super) fn of_queue(settings: Option<&QueueSettings>) -> String {
     settings.map(table::describe).unwrap_or_default().join(" ")
+}
+
+/// A key. A long value is cut, so that the rest of the details has room.
+pub(super) fn of_key(key: &str) -> String {
+    format!("key={:?}", key.chars().take(KEY_CHARS).collect::<String>())
+}
+
+/// A change of a key's rule.
+pub(super) fn of_key_rule(put: &PutKeyRule) -> String {
+    let rule = said!(KeyRule { weight max_leased rate_milli burst max_depth paused } = &put.rule);
+    let replace = if put.replace { " replace=true" } else { "" };
+    format!("{}{replace} {rule}", of_key(&put.key)).trim_end().to_owned()
 }
 
 /// The settings of a dependency.

@@ -8,7 +8,7 @@ use ticketrail_core::command::{
 use ticketrail_proto::v1;
 use ticketrail_proto::v1::planned_change::Request;
 
-use super::{dependency, field, retention, saga, settings, topic};
+use super::{dependency, field, key, retention, saga, settings, topic};
 use crate::status::{FieldError, Refusal};
 
 type Converted = Result<Command, FieldError>;
@@ -36,6 +36,7 @@ pub(crate) fn planned(change: v1::PlannedChange, namespace: String, auto_create:
             Request::DeleteQueue(it) => {
                 Ok(Command::DeleteQueue(DeleteQueue { queue: Some(field::queue(namespace, it.queue)?) }))
             }
+            Request::PutKeyRule(it) => key::put_rule(v1::PutKeyRuleRequest { namespace, ..it }),
             Request::PutDependency(it) => put_dependency(v1::PutDependencyRequest { namespace, ..it }),
             Request::CreateTopic(it) => create_topic(v1::CreateTopicRequest { namespace, ..it }),
             Request::Subscribe(it) => subscribe(v1::SubscribeRequest { namespace, ..it }, auto_create),

@@ -122,6 +122,7 @@ pub(crate) fn limit(limit: DeliveryLimit) -> v1::DeliveryLimit {
         LimitKind::Leases => v1::LimitKind::Leases,
         LimitKind::Rate => v1::LimitKind::Rate,
         LimitKind::Breaker => v1::LimitKind::Breaker,
+        LimitKind::Keys => v1::LimitKind::Keys,
     };
     let time = |at: ticketrail_core::Timestamp| timestamp_of_ms(at.0);
     v1::DeliveryLimit {

@@ -45,7 +45,7 @@ fn time(at: Timestamp) -> prost_types::Timestamp {
 }
 
 fn message(message: FoundMessage) -> v1::FoundMessage {
-    let FoundMessage { id, queue, state, since, due, worker, failures, group, dedup_id, dead_letter, held_by } =
+    let FoundMessage { id, queue, state, since, due, worker, failures, group, dedup_id, dead_letter, key, held_by } =
         message;
     v1::FoundMessage {
         message_id: id.to_string(),
@@ -59,6 +59,7 @@ fn message(message: FoundMessage) -> v1::FoundMessage {
         group,
         dedup_id,
         dead_letter: dead_letter.map(dead_letter_to_wire),
+        key,
         held_by: held_by.map(held_by_to_wire),
     }
 }
@@ -129,6 +130,7 @@ mod tests {
             group: "9001".into(),
             dedup_id: "d".into(),
             dead_letter: Some(dead),
+            key: None,
             held_by: Some(HeldBy::Group(Some(id))),
         };
         let state = First::Acked(Default::default());

@@ -362,6 +362,7 @@ pub(crate) fn message_info(info: MessageInfo, clock: &Clock) -> v1::MessageInfo 
         dead_letter_queue,
         saga,
         redrives,
+        key,
         held_by,
         report,
     } = info;
@@ -385,6 +386,7 @@ pub(crate) fn message_info(info: MessageInfo, clock: &Clock) -> v1::MessageInfo 
         saga: saga.map(|message| saga::delivery(SagaDelivery { message, outputs: Vec::new() })),
         redrives,
         holds,
+        key,
         held_by: held_by.map(held_by_to_wire),
         not_before: not_before.map(|at| timestamp_of_ms(at.0)),
         progress: report.progress,
@@ -398,6 +400,7 @@ pub(crate) fn held_by_to_wire(held_by: HeldBy) -> v1::HeldBy {
     let reason = match held_by {
         HeldBy::Pause(pause) => Reason::Pause(settings::pause_to_wire(pause)),
         HeldBy::Limit(limit) => Reason::Limit(dependency::limit(limit)),
+        HeldBy::Key(hold) => Reason::Key(super::key::hold(hold)),
         HeldBy::Group(first) => {
             let message_id = first.map(|id| id.to_string()).unwrap_or_default();
             Reason::Group(v1::EarlierMessage { message_id })

@@ -95,7 +95,8 @@ pub(crate) fn dead_letter_queue(queue: &QueueInfo) -> String {
 /// A queue in protobuf, with `dead_letters` messages in its dead-letter queue. Ages are computed from `clock`.
 pub(crate) fn queue_info(info: QueueInfo, dead_letters: u64, clock: &Clock) -> v1::QueueInfo {
     let QueueInfo { id, name, created_at, mut settings, paused, closed, limits, feeds_saga, stats } = info;
-    // The queues of older versions have none of these, which is their default.
+    // Released versions show these even if they were never set. Later settings stay absent until then: a client that sends the
+    // settings back would otherwise need their format.
     settings.dependencies.get_or_insert_default();
     settings.max_hold_ms.get_or_insert_default();
     for number in [&mut settings.max_leased, &mut settings.dispatch_rate_milli, &mut settings.dispatch_burst] {
@@ -159,6 +160,7 @@ fn stats_to_wire(stats: &Stats, clock: &Clock) -> v1::QueueStats {
         rate_milli,
         oldest_delayed_head_at,
         oldest_ready_at,
+        keys,
     } = *stats;
     v1::QueueStats {
         ready,
@@ -188,6 +190,7 @@ fn stats_to_wire(stats: &Stats, clock: &Clock) -> v1::QueueStats {
         outcomes: retained,
         groups_blocked,
         held,
+        keys: keys.map(super::key::stats),
         rate: rate_milli.map(rate),
         oldest_delayed_head_at: oldest_delayed_head_at.map(|at| timestamp_of_ms(at.0)),
         oldest_delayed_head_age: oldest_delayed_head_at.map(|at| duration_of_ms(clock.cluster.since(at))),
@@ -242,6 +245,10 @@ mod tests {
             (v1::QueueSettings { dispatch_rate: Some(-1.0), ..none() }, "settings.dispatch_rate"),
             (v1::QueueSettings { dispatch_burst: Some(1_000_001), ..none() }, "settings.dispatch_burst"),
             (v1::QueueSettings { max_hold: seconds(366 * 86_400 + 1), ..none() }, "settings.max_hold"),
+            (v1::QueueSettings { key_by: Some("seller".into()), ..none() }, "settings.key_by"),
+            (v1::QueueSettings { key_max_leased: Some(1_000_001), ..none() }, "settings.key_max_leased"),
+            (v1::QueueSettings { key_rate: Some(0.000_4), ..none() }, "settings.key_rate"),
+            (v1::QueueSettings { key_burst: Some(1_000_001), ..none() }, "settings.key_burst"),
             (v1::QueueSettings { dependencies: names(&["a"; 5]), ..none() }, "settings.dependencies"),
             (v1::QueueSettings { dependencies: names(&["a", "a b"]), ..none() }, "settings.dependencies[1]"),
             (v1::QueueSettings { dependencies: names(&["a", "a"]), ..none() }, "settings.dependencies[1]"),
@@ -327,6 +334,11 @@ mod tests {
             dispatch_rate: Some(1.5),
             dispatch_burst: Some(18),
             max_hold: seconds(19),
+            key_by: Some("header:seller".into()),
+            key_max_leased: Some(20),
+            key_rate: Some(0.001),
+            key_burst: Some(21),
+            key_max_depth: Some(22),
         };
         assert_eq!(table::to_wire(settings(wire.clone()).unwrap()), wire);
         let none = v1::QueueSettings::default();

@@ -69,11 +69,12 @@ impl Trigger {
         Ok(Self { queue: field::queue(namespace, queue)?, messages_per_worker, leased, delayed })
     }
 
-    /// The messages to work on. Those that wait for another message of their group do not count: a further worker would not get them.
+    /// The messages to work on. Those that wait for another message of their group, or that their key holds back, do not count: a
+    /// further worker would not get them.
     pub(super) fn count(&self, stats: &Stats) -> u32 {
         let leased = if self.leased { stats.leased } else { 0 };
         let delayed = if self.delayed { stats.delayed } else { 0 };
-        u32::try_from(stats.ready.saturating_add(leased).saturating_add(delayed)).unwrap_or(u32::MAX)
+        u32::try_from(stats.offered().saturating_add(leased).saturating_add(delayed)).unwrap_or(u32::MAX)
     }
 }
 

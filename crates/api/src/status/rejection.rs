@@ -240,12 +240,21 @@ impl From<&Rejection> for Refusal {
 }
 
 fn full_refusal(full: &Full) -> Refusal {
-    let Full { queue, bound, limit, held, retry_after_ms } = full;
+    let Full { queue, bound, limit, held, retry_after_ms, key } = full;
     let name = &queue.name;
     let refusal = |code, text: String| {
         let refusal = Refusal::new(code, reason::QUEUE_FULL, text).of_queue(queue);
         refusal.with("bound", bound).with("limit", limit).with("held", held)
     };
+    if let Some(key) = key {
+        let text = format!(
+            "expected room for the key {key:?} in queue {name:?}, but it is full: {bound} is {limit} and it holds {held}; retry after \
+             {retry_after_ms} ms, or raise {bound} or the max_depth of the key's rule"
+        );
+        return refusal(Code::ResourceExhausted, text)
+            .with("key", key)
+            .retry_after(Duration::from_millis(*retry_after_ms));
+    }
     if *held == 0 {
         let text = format!(
             "expected what fits into queue {name:?}, but it is empty and this would exceed {bound}, which is {limit}: waiting does \
@@ -399,7 +408,8 @@ mod tests {
     #[test]
     fn each_rejection_has_its_row() {
         let named = pairs(&[("namespace", "default"), ("queue", "orders")]);
-        let full = Full { queue: queue(), bound: "max_depth".into(), limit: 10, held: 9, retry_after_ms: 1_500 };
+        let full =
+            Full { queue: queue(), bound: "max_depth".into(), limit: 10, held: 9, retry_after_ms: 1_500, key: None };
         let full_data = pairs(&[
             ("bound", "max_depth"),
             ("held", "9"),
@@ -606,7 +616,7 @@ mod tests {
             ("shed", "higher priority"),
             ("dedup_ids", "shorten its dedup_window"),
         ] {
-            let full = Full { queue: queue(), bound: bound.into(), limit: 10, held: 9, retry_after_ms: 250 };
+            let full = Full { queue: queue(), bound: bound.into(), limit: 10, held: 9, retry_after_ms: 250, key: None };
             let refusal = Refusal::from(&Rejection::Full(full));
             assert!(refusal.message.contains(mends), "{}", refusal.message);
             assert_eq!(refusal.metadata["bound"], bound);
@@ -635,7 +645,8 @@ mod tests {
         assert!(refusal.message.starts_with("enqueue[2]: expected queue"), "{}", refusal.message);
         assert_eq!(read(refusal), (Code::FailedPrecondition, "QUEUE_CLOSED".to_owned(), data, None));
 
-        let full = Full { queue: queue(), bound: "max_depth".into(), limit: 1, held: 1, retry_after_ms: 250 };
+        let full =
+            Full { queue: queue(), bound: "max_depth".into(), limit: 1, held: 1, retry_after_ms: 250, key: None };
         let (code, reason, _, retry) =
             read(Refusal::from(&Rejection::of_part(Part::Enqueue(0), Rejection::Full(full))));
         assert_eq!((code, reason.as_str()), (Code::ResourceExhausted, "QUEUE_FULL"));
@@ -651,7 +662,8 @@ mod tests {
 
     #[test]
     fn an_item_says_the_same_as_a_status() {
-        let full = Full { queue: queue(), bound: "max_bytes".into(), limit: 10, held: 9, retry_after_ms: 250 };
+        let full =
+            Full { queue: queue(), bound: "max_bytes".into(), limit: 10, held: 9, retry_after_ms: 250, key: None };
         let record = RejectionRecord { rejection: Some(Rejection::Full(full)) };
         let item = item(&record);
         assert_eq!((item.code, item.reason.as_str()), (8, "QUEUE_FULL"));

@@ -1,7 +1,8 @@
-//! Why the message of a step is not delivered: its queue has no worker, or holds it back.
+//! Why the message of a step is not delivered: its queue has no worker, or the queue or its key holds it back.
 
 use std::collections::BTreeMap;
 
+use ticketrail_core::command::QueueRef;
 use ticketrail_core::query::{BreakerState, DeliveryLimit, LimitKind, QueueInfo};
 use ticketrail_core::{GroupId, Query};
 use ticketrail_node::Handle;
@@ -28,6 +29,10 @@ pub(crate) async fn explain(handle: &Handle, sagas: &mut [v1::Saga], items: &mut
     if waiting.is_empty() {
         return;
     }
+    for step in &mut waiting {
+        let queue = QueueRef { namespace: namespace.clone(), name: step.queue.clone() };
+        step.held_by = step.key_hold.as_mut().map(|hold| held_by_key(handle, queue, hold)).unwrap_or_default();
+    }
     let Some(look) = Look::new(handle, GroupId::of_namespace(&namespace)).await else { return };
     let mut queues = BTreeMap::new();
     for step in &waiting {
@@ -39,8 +44,26 @@ pub(crate) async fn explain(handle: &Handle, sagas: &mut [v1::Saga], items: &mut
     for step in waiting {
         let Some(Some(queue)) = queues.get(&step.queue) else { continue };
         let is_ready = step.next_attempt_at.is_none();
-        step.no_worker = is_ready && without_worker.contains(&step.queue);
-        step.held_by = held_by(handle, queue, is_ready).unwrap_or_default();
+        step.no_worker = is_ready && step.key_hold.is_none() && without_worker.contains(&step.queue);
+        // As for a message, only the pause of the queue says more than the key.
+        if step.key_hold.is_none() || queue.paused.is_some() {
+            step.held_by = held_by(handle, queue, is_ready).unwrap_or_default();
+        }
+    }
+}
+
+/// Says what holds a key. Its name is removed unless the caller may view the queue.
+fn held_by_key(caller: &Handle, queue: QueueRef, hold: &mut v1::KeyHold) -> String {
+    let key = if caller.may_read(&Query::Queue(queue)) {
+        format!("its key {:?}", hold.key)
+    } else {
+        hold.key.clear();
+        "its key".to_owned()
+    };
+    match hold.reason() {
+        v1::KeyHoldReason::Paused => format!("{key} is paused"),
+        v1::KeyHoldReason::MaxLeased => format!("{key} has as many leases as it may have"),
+        v1::KeyHoldReason::Rate | v1::KeyHoldReason::Unspecified => format!("{key} has reached its rate limit"),
     }
 }
 
@@ -58,7 +81,8 @@ fn held_by(caller: &Handle, queue: &QueueInfo, is_ready: bool) -> Option<String>
             "the queue is paused".to_owned()
         });
     }
-    let reached = queue.limits.iter().filter(|limit| limit.free == 0 && (is_ready || limit.kind == LimitKind::Breaker));
+    let reached = queue.limits.iter().filter(|limit| limit.free == 0 && limit.kind != LimitKind::Keys);
+    let reached = reached.filter(|limit| is_ready || limit.kind == LimitKind::Breaker);
     // A breaker says more than a limit that it makes superfluous.
     let DeliveryLimit { kind, dependency, breaker, .. } =
         reached.min_by_key(|limit| limit.kind != LimitKind::Breaker)?;
@@ -74,5 +98,6 @@ fn held_by(caller: &Handle, queue: &QueueInfo, is_ready: bool) -> Option<String>
         LimitKind::Breaker => format!("the circuit breaker of {whose} is open"),
         LimitKind::Leases => format!("{whose} has as many leases as max_leased allows"),
         LimitKind::Rate => format!("{whose} has reached its rate limit"),
+        LimitKind::Keys => return None,
     })
 }

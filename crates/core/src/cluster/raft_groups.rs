@@ -70,6 +70,8 @@ impl Command {
             Command::PurgeQueue(command) => group_of!(command.queue),
             Command::PauseQueue(command) => group_of!(command.queue),
             Command::CloseQueue(command) => group_of!(command.queue),
+            Command::PutKeyRule(command) => group_of!(command.queue),
+            Command::DeleteKeyRule(command) => group_of!(command.queue),
             Command::StartRedrive(command) => group_of!(command.queue),
             Command::CancelRedrive(command) => group_of!(command.queue),
             Command::CreateTopic(command) => group_of!(command.topic),
@@ -153,6 +155,7 @@ impl Query {
             Query::Queue(queue)
             | Query::Causes(queue)
             | Query::Peek { queue, .. }
+            | Query::Keys { queue, .. }
             | Query::GetByDedupId { queue, .. }
             | Query::OutcomeByDedupId { queue, .. }
             | Query::FirstMessage { queue, .. }

@@ -1,4 +1,4 @@
-//! A path into a JSON text, and what is read at its end: a list of items, or a time.
+//! A path into a JSON text, and what is read at its end: a list of items, a time or a key.
 
 use std::fmt;
 use std::ops::Range;
@@ -7,6 +7,7 @@ use std::rc::Rc;
 use super::{Facts, Root, SyntaxError, Undecided, parse, printed_time, rfc3339};
 use crate::entry::GIVE_UP_FORMAT;
 use crate::json::{Content, Document, Value};
+use crate::limits;
 
 /// A path into `input`, `item` or `steps.NAME.output`. It is displayed as it was written.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -101,6 +102,21 @@ impl Path {
             TimeSyntax::AsPrinted => printed_time::milliseconds(text),
         };
         time.map_err(|found| self.error(expected, found))
+    }
+
+    /// The string or the integer at this path, as a text.
+    pub fn key(&self, facts: &mut impl Facts) -> Result<String, Undecided> {
+        const EXPECTED: &str = "a string or an integer";
+        let source = self.source(facts)?;
+        match self.content(&source, EXPECTED)? {
+            Content::String(text) => Ok(String::from_utf8_lossy(text).into_owned()),
+            Content::Number(number) => number
+                .integer(limits::KEY_BYTES)
+                .ok_or_else(|| self.error(EXPECTED, "it has a fraction or too many digits")),
+            other @ (Content::Null | Content::Boolean(_) | Content::List(_) | Content::Object(_)) => {
+                Err(self.mistyped(EXPECTED, other))
+            }
+        }
     }
 
     pub(super) fn source(&self, facts: &mut impl Facts) -> Result<Source, Undecided> {

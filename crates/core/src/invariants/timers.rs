@@ -26,10 +26,12 @@ pub(super) fn check(image: &Image) -> Result<(), String> {
             Timer::DedupWindow { due, place } => windows.insert((place.queue.0, place.sequence, due)),
             Timer::RetainedOutcome { due, place } => outcomes.insert((place.queue.0, place.sequence, due)),
             Timer::EventId { due, topic, number } => event_ids.insert((topic, number, due)),
-            // See the invariants of sagas and of causes.
+            // See the invariants of sagas, of causes and of keys.
             Timer::SagaDeadline { .. }
             | Timer::SagaWait { .. }
             | Timer::SagaRetention { .. }
+            | Timer::KeyDue { .. }
+            | Timer::LaneHeads { .. }
             | Timer::Redrive { .. } => continue,
         };
     }

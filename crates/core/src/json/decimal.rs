@@ -14,6 +14,14 @@ pub struct Decimal<'a> {
 }
 
 impl Decimal<'_> {
+    /// Its decimal digits, with a sign if it is negative. `None`: it has a fraction, or more than `most` digits.
+    pub fn integer(&self, most: usize) -> Option<String> {
+        let width =
+            usize::try_from(self.magnitude).ok().filter(|width| (self.digits.len()..=most).contains(width))?.max(1);
+        let sign = if self.negative { "-" } else { "" };
+        Some(format!("{sign}{:0<width$}", String::from_utf8_lossy(self.digits)))
+    }
+
     /// What orders numbers of one sign by their distance from zero.
     fn size(&self) -> (bool, i32, &[u8]) {
         (!self.digits.is_empty(), self.magnitude, self.digits)

@@ -22,7 +22,7 @@ use crate::queue::receive::Received;
 use crate::queue::report::{self, Report};
 use crate::queue::retained_outcomes::RetainedOutcomeRecord;
 use crate::queue::retry::FailureRecord;
-use crate::queue::{cause, dedup, lanes, lease, limit, message, rate, redrive};
+use crate::queue::{cause, dedup, key, lanes, lease, limit, message, rate, redrive};
 use crate::records::decode;
 use crate::refs::QueueRef;
 use crate::rejection::Rejection;
@@ -52,6 +52,9 @@ pub fn query(view: &dyn View, query: &Query) -> Result<Answer, Fault> {
             Some(id) => Some(peek(txn, id, *state, after, *limit, filter)?),
             None => None,
         }),
+        Query::Keys { queue, which, limit } => {
+            Answer::Keys(txn.queue_id(queue)?.map(|queue| key::info::list(txn, queue, which, *limit)).transpose()?)
+        }
         Query::Causes(queue) => Answer::Causes(txn.queue_id(queue)?.map(|queue| cause::list(txn, queue)).transpose()?),
         Query::Redrives { namespace, queue, after, limit } => {
             Answer::Redrives(redrive::info::list(txn, namespace, queue.as_deref(), after, *limit)?)
@@ -206,6 +209,7 @@ fn queue(txn: &mut Txn<'_>, id: QueueId) -> Result<Option<QueueInfo>, Fault> {
     let delivering = txn.delivering(id)?;
     let rate_milli = rate::known_milli(&queue.config, &queue.record, txn.header.cluster_ms, delivering);
     let limits = limit::all(txn, id)?;
+    let keys = queue.is_keyed().then(|| queue.record.key_stats());
     let Queue { config, record, .. } = queue;
     Ok(Some(QueueInfo {
         id,
@@ -216,7 +220,7 @@ fn queue(txn: &mut Txn<'_>, id: QueueId) -> Result<Option<QueueInfo>, Fault> {
         closed: config.closed,
         limits,
         feeds_saga: saga::events::binding::definition_of(txn, &config.name)?.unwrap_or_default(),
-        stats: Stats { oldest_ready_at, oldest_delayed_head_at, rate_milli, ..stats(&record) },
+        stats: Stats { oldest_ready_at, oldest_delayed_head_at, rate_milli, keys, ..stats(&record) },
     }))
 }
 
@@ -250,6 +254,7 @@ fn stats(record: &QueueRecord) -> Stats {
         rate_milli: None,
         oldest_delayed_head_at: None,
         oldest_ready_at: None,
+        keys: None,
     }
 }
 
@@ -409,7 +414,7 @@ pub(crate) fn outcome(txn: &mut Txn<'_>, id: MessageId) -> Result<Option<Retaine
 
 fn info(txn: &mut Txn<'_>, found: StoredMessage) -> Result<MessageInfo, Fault> {
     let (position, due) = (found.position(), found.due().map(Timestamp));
-    let not_before = found.not_before().map(Timestamp);
+    let (not_before, key) = (found.not_before().map(Timestamp), found.key().map(str::to_owned));
     let StoredMessage { place, message, state, lease, status } = found;
     let queue = txn.existing_queue(place.queue)?.config.name.clone();
     let receive_count = lease.as_ref().map(|l| l.receive_count).or(state.map(|s| s.receive_count)).unwrap_or(0);
@@ -429,6 +434,7 @@ fn info(txn: &mut Txn<'_>, found: StoredMessage) -> Result<MessageInfo, Fault> {
         dead_letter: message.dead_letter.as_ref().map(dead_letter_info).transpose()?,
         history: history(txn, place)?,
         group: message.group,
+        key,
         line: position,
         dedup_id: message.dedup_id,
         expires_at: Some(message.expires_at_ms).filter(|at| *at != 0).map(Timestamp),
@@ -531,7 +537,10 @@ fn deliver(txn: &mut Txn<'_>, Received { handles, records, .. }: &Received) -> R
     for (number, handle) in handles.iter().enumerate() {
         let Some(lease) = lease::live(txn, handle)? else { continue };
         let place = message::place(&handle.place, &keys::queue(QueueId(handle.place.queue)))?;
-        let Some(config) = txn.queue(place.queue)?.map(|q| q.config.clone()) else { continue };
+        let Some((config, is_keyed)) = txn.queue(place.queue)?.map(|q| (q.config.clone(), q.is_keyed())) else {
+            continue;
+        };
+        let limited = is_keyed || config.settings.is_limited();
         // The record at a place never changes.
         let message: MessageRecord = match records.get(number) {
             Some(record) => decode("a leased message", &keys::message(place), record.clone())?,
@@ -549,8 +558,8 @@ fn deliver(txn: &mut Txn<'_>, Received { handles, records, .. }: &Received) -> R
             dead_letter: message.dead_letter.as_ref().map(dead_letter_info).transpose()?,
             group: message.group,
             priority: place.priority,
-            limited: config.settings.is_limited(),
-            own_limits_only: config.settings.is_limited() && config.settings.dependency_names().is_empty(),
+            limited,
+            own_limits_only: limited && config.settings.dependency_names().is_empty(),
             saga: message.saga.map(|of| saga::message::delivery(txn, &of)).transpose()?.flatten(),
             progress: report::read(txn, place, lease.has_report)?.progress,
             first_enqueued_at: Some(message.first_enqueued_at_ms).filter(|at| *at != 0).map(Timestamp),

@@ -58,6 +58,8 @@ pub struct FoundMessage {
     pub dedup_id: String,
     /// Why it is a dead letter, if it is one.
     pub dead_letter: Option<DeadLetter>,
+    /// Its key, if it has one.
+    pub key: Option<String>,
     /// Why no worker gets it.
     pub held_by: Option<HeldBy>,
 }
@@ -362,6 +364,7 @@ impl Search<'_, '_> {
             group: message.group.clone(),
             dedup_id: message.dedup_id.clone(),
             dead_letter: message.dead_letter.as_ref().map(dead_letter_info).transpose()?,
+            key: found.key().map(str::to_owned),
             held_by,
         });
         self.room = self.room.saturating_sub(1);

@@ -52,6 +52,8 @@ pub struct MessageInfo {
     pub history: Vec<FailureInfo>,
     /// Its group; empty: none.
     pub group: String,
+    /// Its key, if it has one.
+    pub key: Option<String>,
     /// Its position in its group; 0: it has not joined its group yet, or has none.
     pub line: u64,
     /// Its dedup id; empty: none.
@@ -176,7 +178,7 @@ pub struct Delivery {
     pub group: String,
     /// Its priority, 0 to 9.
     pub priority: u8,
-    /// Whether its queue has limits that count leases. Then its worker should hold no message that it does not work on.
+    /// Whether its queue has keys, or limits that count leases. Then its worker should hold no message that it does not work on.
     pub limited: bool,
     /// Whether its queue has limits, but names no dependency.
     pub own_limits_only: bool,

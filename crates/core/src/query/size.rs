@@ -68,7 +68,8 @@ pub(crate) fn info(info: &MessageInfo) -> u64 {
     let failures =
         info.history.iter().flat_map(|failure| [FAILURE, failure.worker.len(), failure.code.len(), failure.text.len()]);
     let worker = info.lease.as_ref().map_or(0, |lease| lease.worker.len());
-    let texts = [INFO, worker, info.dedup_id.len(), info.dead_letter_queue.len()];
+    let texts =
+        [INFO, worker, info.dedup_id.len(), info.dead_letter_queue.len(), info.key.as_ref().map_or(0, String::len)];
     let code = info.dead_letter.as_ref().map(|dead| dead.code.len());
     let message = in_answer(info.content.encoded_len(), &info.queue, &info.group, code);
     count(failures.chain(texts).fold(message, usize::saturating_add))

@@ -161,14 +161,15 @@ fn retry_after(config: &ConfigRecord, record: &QueueRecord, excess: Option<u64>)
     }
 }
 
-fn full(config: &ConfigRecord, bound: &str, limit: u64, held: u64, more: u64) -> Option<Full> {
+/// The refusal of `more` messages or bytes beside those that are `held`, if they exceed the limit; 0: there is none.
+pub(crate) fn full(config: &ConfigRecord, bound: &str, limit: u64, held: u64, more: u64) -> Option<Full> {
     let most = limit.saturating_add(u64::from(is_planted(Bug::OneOverBound)));
     (limit > 0 && more > 0 && held.saturating_add(more) > most).then(|| refusal(config, bound, limit, held))
 }
 
 fn refusal(config: &ConfigRecord, bound: &str, limit: u64, held: u64) -> Full {
     let queue = config.name.clone();
-    Full { queue, bound: bound.into(), limit, held, retry_after_ms: limits::RETRY_AFTER_MS }
+    Full { queue, bound: bound.into(), limit, held, retry_after_ms: limits::RETRY_AFTER_MS, key: None }
 }
 
 #[cfg(test)]

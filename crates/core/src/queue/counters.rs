@@ -3,6 +3,7 @@
 use crate::ids::QueueId;
 use crate::keys::{Builder, Key, Tag};
 use crate::queue::credit::CreditRecord;
+use crate::queue::key::counters::KeyCounters;
 use crate::queue::lanes::LaneRecord;
 use crate::queue::rate::RateRecord;
 use crate::topic::waiting::WaitingCursor;
@@ -132,6 +133,9 @@ pub(crate) struct QueueRecord {
     /// The cursors that wait for it: at most one for each of its topics.
     #[prost(message, repeated, tag = "60")]
     pub waiting_cursors: Vec<WaitingCursor>,
+    /// The sums over its keys; absent: it has never had one.
+    #[prost(message, optional, boxed, tag = "61")]
+    pub keys: Option<Box<KeyCounters>>,
 }
 
 pub(crate) fn queue_key(queue: QueueId) -> Key {

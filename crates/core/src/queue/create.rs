@@ -1,17 +1,18 @@
 //! `CreateQueue`, and the queues that a first enqueue, a subscription or a dead letter creates.
 
 use crate::dependency::bind;
-use crate::fault::Error;
+use crate::fault::{Error, Fault};
 use crate::first_release::rules::{self as first_release, Rules};
 use crate::ids::{GroupId, QueueId};
 use crate::queue::bounds::{self, IncomingMessage};
 use crate::queue::counters::QueueRecord;
 use crate::queue::rate::Delivering;
 use crate::queue::settings::{ConfigRecord, QueueSettings};
-use crate::queue::{QueueChanged, check_name, settings};
+use crate::queue::{QueueChanged, check_name, key, settings};
 use crate::refs::QueueRef;
 use crate::rejection::{LimitReached, Rejection};
 use crate::reply::Answered;
+use crate::saga::events::binding;
 use crate::state::Txn;
 use crate::{limits, namespace};
 
@@ -33,9 +34,10 @@ pub(crate) fn run(txn: &mut Txn<'_>, command: &CreateQueue) -> Result<Answered, 
         return Err(Rejection::QueueExists(name.clone()).into());
     }
     let changes = command.settings.clone().unwrap_or_default();
-    let (defaults, _) = namespace::defaults(txn, &name.namespace)?;
+    let (defaults, _) = defaults(txn, name)?;
     let settings = settings::merge(&defaults, &changes);
     let id = create(txn, name, settings.clone())?;
+    key::settings::check_change(txn, name, &defaults, &settings, false)?;
     bind::rebind(txn, id, &QueueSettings::default(), &settings)?;
     Ok(Answered::QueueChanged(QueueChanged { queue: id.0 }))
 }
@@ -43,7 +45,7 @@ pub(crate) fn run(txn: &mut Txn<'_>, command: &CreateQueue) -> Result<Answered, 
 /// Creates a queue for its first enqueue, unless the namespace forbids that or the new queue has no room for the
 /// messages.
 pub(crate) fn by_enqueue(txn: &mut Txn<'_>, name: &QueueRef, incoming: IncomingMessage) -> Result<QueueId, Error> {
-    let (settings, true) = namespace::defaults(txn, &name.namespace)? else {
+    let (settings, true) = defaults(txn, name)? else {
         return Err(Rejection::QueueNotFound(name.clone()).into());
     };
     let config = ConfigRecord { name: name.clone(), settings, ..ConfigRecord::default() };
@@ -54,8 +56,17 @@ pub(crate) fn by_enqueue(txn: &mut Txn<'_>, name: &QueueRef, incoming: IncomingM
 
 /// Creates a queue for its first subscription.
 pub(crate) fn by_subscription(txn: &mut Txn<'_>, name: &QueueRef) -> Result<QueueId, Error> {
-    let (defaults, _) = namespace::defaults(txn, &name.namespace)?;
+    let (defaults, _) = defaults(txn, name)?;
     Ok(create(txn, name, defaults)?)
+}
+
+/// What a new queue inherits from its namespace, and whether an enqueue may create it. One that feeds a saga inherits no `key_by`.
+fn defaults(txn: &Txn<'_>, name: &QueueRef) -> Result<(QueueSettings, bool), Fault> {
+    let (mut settings, auto_create) = namespace::defaults(txn, &name.namespace)?;
+    if settings.key_by.is_some() && binding::is_bound(txn, name)? {
+        settings.key_by = None;
+    }
+    Ok((settings, auto_create))
 }
 
 fn create(txn: &mut Txn<'_>, name: &QueueRef, settings: QueueSettings) -> Result<QueueId, Rejection> {

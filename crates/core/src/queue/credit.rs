@@ -50,6 +50,11 @@ impl DispatchRate {
         let wanted = gathered.clamp(1, self.burst).saturating_mul(MESSAGE);
         wanted.saturating_sub(credit.saved).div_ceil(self.milli)
     }
+
+    /// When the whole burst is saved again, in milliseconds from the time of `credit`.
+    pub(crate) fn full_in_ms(&self, credit: CreditRecord) -> u64 {
+        self.burst.saturating_mul(MESSAGE).saturating_sub(credit.saved).div_ceil(self.milli)
+    }
 }
 
 impl CreditRecord {

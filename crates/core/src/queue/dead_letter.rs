@@ -12,7 +12,7 @@ use crate::queue::message::{MessageRecord, StateRecord, StoredMessage};
 use crate::queue::report::{self, ReportRecord};
 use crate::queue::settle::{DeadLettered, SettleOutcome};
 use crate::queue::transition::{Cause, apply_transition};
-use crate::queue::{bounds, cause, create, enqueue, finish, index, redrive};
+use crate::queue::{bounds, cause, create, enqueue, finish, index, key, redrive};
 use crate::records::decode;
 use crate::refs::QueueRef;
 use crate::state::Txn;
@@ -198,6 +198,7 @@ pub(crate) fn put_moved(
     past: Past,
 ) -> Result<Place, Fault> {
     let origin = message.origin;
+    let message = MessageRecord { key: key::source::of_stored(txn, queue, &message)?, ..message };
     let state = StateRecord { history: past.history, has_report: past.report.is_some(), ..StateRecord::default() };
     let place = enqueue::put_ready(txn, queue, priority, message, Some(state))?;
     if let Some(origin) = origin {

@@ -22,7 +22,7 @@ pub struct DeleteQueue {
 pub(crate) fn run(txn: &mut Txn<'_>, command: &DeleteQueue) -> Result<Answered, Error> {
     let id = find(txn, command.queue.as_ref())?;
     let queue = txn.queue_mut(id)?;
-    let (config, count) = (queue.config.clone(), queue.record.depth());
+    let (config, count, had_keys) = (queue.config.clone(), queue.record.depth(), queue.record.keys.is_some());
     if let Some(due) = config.pause.as_ref().map(|p| p.until_ms).filter(|until| *until != 0) {
         index::drop_timer(txn, Timer::Resume { due, queue: id });
     }
@@ -34,6 +34,6 @@ pub(crate) fn run(txn: &mut Txn<'_>, command: &DeleteQueue) -> Result<Answered, 
     txn.set_name(&config.name, None);
     txn.remove_queue(id);
     txn.header.queues = txn.header.queues.saturating_sub(1);
-    sweep::start(txn, id, SweepRecord { deleted: true, below: u64::MAX, ..SweepRecord::default() })?;
+    sweep::start(txn, id, SweepRecord { deleted: true, below: u64::MAX, had_keys, ..SweepRecord::default() })?;
     Ok(Answered::QueueDeleted(Removed { count }))
 }

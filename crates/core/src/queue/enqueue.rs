@@ -14,7 +14,7 @@ use crate::queue::dedup::{DedupRecord, First};
 use crate::queue::message::{Content, MessageRecord, StateRecord, StoredMessage};
 use crate::queue::retry::RetryPolicy;
 use crate::queue::transition::{Cause, apply_transition};
-use crate::queue::{bounds, check_name, create, dedup, find, group, index, message, reschedule, settings};
+use crate::queue::{bounds, check_name, create, dedup, find, group, index, key, message, reschedule, settings};
 use crate::refs::QueueRef;
 use crate::rejection::{Rejection, RejectionRecord, invalid};
 use crate::state::Txn;
@@ -142,7 +142,12 @@ pub(crate) fn run(
     let expires_at_ms =
         expiry(part, available_at_ms).or_else(|| after(available_at_ms, queue.config.settings.ttl_ms()));
     let expires_at_ms = expires_at_ms.unwrap_or_default();
-    if is_over_bound {
+    let key = key::source::in_queue(txn, id, |_, source| Ok(source.key(content, &part.group)))?;
+    let is_over_key_bound = match key::exceeded_depth(txn, id, &key)? {
+        Some(full) if !replaces_acked => return Err(Rejection::Full(full).into()),
+        full => full.is_some(),
+    };
+    if is_over_bound || is_over_key_bound {
         let record = &mut txn.queue_mut(id)?.record;
         record.over_bound = record.over_bound.saturating_add(1);
     }
@@ -157,6 +162,7 @@ pub(crate) fn run(
         retry: part.retry,
         dead_letter_queue: part.dead_letter_queue.clone(),
         content,
+        key,
         ..MessageRecord::default()
     };
     let place = if available_at_ms > now && part.reserve_position {
@@ -202,13 +208,17 @@ fn put_delayed(
     message: &MessageRecord,
     due: u64,
 ) -> Result<Place, Fault> {
-    let record = &mut txn.queue_mut(queue)?.record;
-    apply_transition(record, queue, None, Cause::EnqueuedLater, message.size)?;
+    let found = txn.queue_mut(queue)?;
+    let keyed = found.is_keyed();
+    apply_transition(&mut found.record, queue, None, Cause::EnqueuedLater, message.size)?;
     let place = index::next_place(txn, queue, Space::Deferred, priority)?;
     index::put_message(txn, place, message)?;
     let grouped = !message.group.is_empty();
-    index::put_state(txn, place, &StateRecord { due_ms: Some(due), grouped, ..StateRecord::default() });
+    index::put_state(txn, place, &StateRecord { due_ms: Some(due), grouped, keyed, ..StateRecord::default() });
     index::set_timer(txn, Timer::MessageDue { due, place });
+    if keyed {
+        key::add_waiting(txn, queue, &message.key)?;
+    }
     Ok(place)
 }
 
@@ -228,7 +238,7 @@ fn put_reserved(
 }
 
 /// Puts a message on a queue. It is ready, or blocked if its group has a head. A message from another queue brings its `moved`
-/// state. If it has a position already, it is the head of its group.
+/// state. If it has a position already, it is the head of its group. The caller has set its [key](key::source::in_queue).
 pub(crate) fn put_ready(
     txn: &mut Txn<'_>,
     queue: QueueId,
@@ -245,21 +255,31 @@ pub(crate) fn put_ready(
         }
         None => true,
     };
-    let (space, cause) = match (is_head, moved) {
-        (true, None) => (Space::Fresh, Cause::Enqueued),
-        (true, Some(_)) => (Space::Fresh, Cause::MovedIn),
-        (false, None) => (Space::Deferred, Cause::EnqueuedBehind),
-        (false, Some(_)) => (Space::Deferred, Cause::MovedBehind),
+    let cause = match (is_head, moved) {
+        (true, None) => Cause::Enqueued,
+        (true, Some(_)) => Cause::MovedIn,
+        (false, None) => Cause::EnqueuedBehind,
+        (false, Some(_)) => Cause::MovedBehind,
     };
-    apply_transition(&mut txn.queue_mut(queue)?.record, queue, None, cause, message.size)?;
+    let found = txn.queue_mut(queue)?;
+    let is_keyed = found.is_keyed();
+    apply_transition(&mut found.record, queue, None, cause, message.size)?;
+    let space = if is_head && !is_keyed { Space::Fresh } else { Space::Deferred };
     let place = index::next_place(txn, queue, space, priority)?;
+    let (position, stores_state) = (message.position, !is_head || moved.is_some());
+    let mut state = StateRecord { position, grouped: group.is_some(), blocked: !is_head, ..moved.unwrap_or_default() };
+    if is_keyed && is_head {
+        index::push_keyed(txn, place, &message.key, &mut state)?;
+    } else if is_keyed {
+        state.keyed = true;
+        key::add_waiting(txn, queue, &message.key)?;
+    }
+    message.first_state = (is_keyed && !stores_state).then(|| Box::new(state));
     index::put_message(txn, place, &message)?;
-    let position = message.position;
     if let Some(group) = &group {
         group::join(txn, place, group, position, is_head);
     }
-    if !is_head || moved.is_some() {
-        let state = StateRecord { position, grouped: group.is_some(), blocked: !is_head, ..moved.unwrap_or_default() };
+    if stores_state {
         index::put_state(txn, place, &state);
     }
     Ok(place)

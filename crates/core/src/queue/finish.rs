@@ -6,6 +6,7 @@ use crate::ids::Place;
 use crate::keys;
 use crate::queue::dedup::Ended;
 use crate::queue::group::Departure;
+use crate::queue::key::{self, AfterLease};
 use crate::queue::message::{self, MessageRecord, StateRecord, StoredMessage};
 use crate::queue::transition::{Cause, apply_transition};
 use crate::queue::{cause, dedup, group, index};
@@ -32,10 +33,12 @@ pub(crate) fn remove(txn: &mut Txn<'_>, found: &StoredMessage) -> Result<(), Fau
     index::leave(txn, found)?;
     index::delete_message(txn, place, has_state, found.has_report(), found.history(), found.message.origin);
     match &found.lease {
-        Some(lease) => index::delete_lease(txn, place, lease),
-        None => txn.effects.push(Effect::Left { queue: place.queue, sequence: place.sequence }),
+        Some(lease) => index::delete_lease(txn, place, lease, AfterLease::Leaves),
+        None => {
+            txn.effects.push(Effect::Left { queue: place.queue, sequence: place.sequence });
+            found.key().map_or(Ok(()), |name| key::remove_waiting(txn, place.queue, name))
+        }
     }
-    Ok(())
 }
 
 /// What follows when a message has ended in its queue. Returns whether its group waits until the message is gone from

@@ -119,7 +119,14 @@ pub(crate) fn stops_timer(txn: &mut Txn<'_>, kind: TimerKind, key: &[u8], value:
         // These take nothing away. An id that was remembered for longer than its window would refuse new work.
         (
             _,
-            Some(Timer::MessageDue { .. } | Timer::Resume { .. } | Timer::DedupWindow { .. } | Timer::EventId { .. })
+            Some(
+                Timer::MessageDue { .. }
+                | Timer::Resume { .. }
+                | Timer::DedupWindow { .. }
+                | Timer::EventId { .. }
+                | Timer::KeyDue { .. }
+                | Timer::LaneHeads { .. },
+            )
             | None,
         ) => {
             return Ok(false);

@@ -1,10 +1,12 @@
-//! The only place that writes or deletes a key of a lane, a group's queue, a timer or a place.
+//! The only place that writes or deletes a key of a lane, a group's queue, a timer or a place. The lanes of
+//! [keys](crate::queue::key) are changed from here, too.
 
 use crate::effect::Effect;
 use crate::fault::Fault;
 use crate::ids::{Place, PlaceRecord, QueueId, Space};
 use crate::query::MessageState;
 use crate::queue::group::DelayedHeadRecord;
+use crate::queue::key::{self, AfterLease};
 use crate::queue::lanes::{LaneKind, ReturnRecord};
 use crate::queue::lease::LeaseRecord;
 use crate::queue::message::{MessageRecord, StateRecord, StoredMessage};
@@ -39,20 +41,58 @@ pub(crate) fn put_state(txn: &mut Txn<'_>, place: Place, state: &StateRecord) {
     txn.put(keys::state(place.queue, place.sequence), &state);
 }
 
-/// Adds a message at the end of the returned lane, and notes that in `state`.
+/// Makes a stored message ready: adds it at the end of the returned lane, and stores that in its state. In a queue with keys, one that
+/// has none joins the empty key.
 pub(crate) fn push_returned(txn: &mut Txn<'_>, place: Place, state: &mut StateRecord) -> Result<(), Fault> {
+    let is_keyed = txn.existing_queue(place.queue)?.is_keyed();
+    add_returned(txn, place, state, is_keyed)?;
+    if is_keyed {
+        let message: MessageRecord = txn.existing("a message that becomes ready", &keys::message(place))?;
+        key::add_ready(txn, place, &message.key, LaneKind::Returned, state)?;
+    } else {
+        txn.wake(place.queue);
+    }
+    put_state(txn, place, state);
+    Ok(())
+}
+
+/// Makes a new message with a key ready. Notes that in `state`, which the caller stores.
+pub(crate) fn push_keyed(txn: &mut Txn<'_>, place: Place, name: &str, state: &mut StateRecord) -> Result<(), Fault> {
+    state.space_priority = place.space_priority().into();
+    add_returned(txn, place, state, true)?;
+    key::add_ready(txn, place, name, LaneKind::Fresh, state)
+}
+
+fn add_returned(txn: &mut Txn<'_>, place: Place, state: &mut StateRecord, is_keyed: bool) -> Result<(), Fault> {
     let since_ms = txn.header.cluster_ms;
     let record = &mut txn.queue_mut(place.queue)?.record;
     record.last_return = record.last_return.saturating_add(1);
     let number = record.last_return;
-    record.change_lane(place.priority, |lane| lane.returned = lane.returned.saturating_add(1));
+    record.change_lane(place.priority, |lane| {
+        if is_keyed && lane.returned == 0 {
+            lane.returned_head = number;
+        }
+        lane.returned = lane.returned.saturating_add(1);
+    });
     state.due_ms = None;
     state.return_number = Some(number);
     let space_priority = place.space_priority().into();
     let entry = ReturnRecord { space_priority, sequence: place.sequence, since_ms };
     txn.put(keys::returned(place.queue, place.priority, number), &entry);
-    put_state(txn, place, state);
-    txn.wake(place.queue);
+    Ok(())
+}
+
+/// Takes a message with a key out of the returned lane, wherever it is there.
+pub(crate) fn leave_returned(txn: &mut Txn<'_>, place: Place, number: u64) -> Result<(), Fault> {
+    txn.overlay.delete(keys::returned(place.queue, place.priority, number));
+    let record = &mut txn.queue_mut(place.queue)?.record;
+    let end = record.last_return.saturating_add(1);
+    record.change_lane(place.priority, |lane| {
+        lane.take_out(LaneKind::Returned, number);
+        if lane.returned == 0 {
+            lane.returned_head = end;
+        }
+    });
     Ok(())
 }
 
@@ -74,14 +114,7 @@ pub(crate) fn leave(txn: &mut Txn<'_>, found: &StoredMessage) -> Result<(), Faul
     let place = found.place;
     let state = found.state.unwrap_or_default();
     match found.status {
-        MessageState::Ready => {
-            if let Some(number) = state.return_number {
-                txn.overlay.delete(keys::returned(place.queue, place.priority, number));
-            }
-            let record = &mut txn.queue_mut(place.queue)?.record;
-            let (kind, number) = LaneKind::of(place, state.return_number);
-            record.change_lane(place.priority, |lane| lane.take_out(kind, number));
-        }
+        MessageState::Ready => leave_lanes(txn, found, &state)?,
         MessageState::Delayed => {
             if let Some(due) = state.due_ms {
                 drop_timer(txn, Timer::MessageDue { due, place });
@@ -92,6 +125,22 @@ pub(crate) fn leave(txn: &mut Txn<'_>, found: &StoredMessage) -> Result<(), Faul
         MessageState::Leased => {}
     }
     Ok(())
+}
+
+fn leave_lanes(txn: &mut Txn<'_>, found: &StoredMessage, state: &StateRecord) -> Result<(), Fault> {
+    let place = found.place;
+    if let Some((name, number)) = found.key().zip(state.return_number) {
+        leave_returned(txn, place, number)?;
+        key::remove_ready(txn, place, name, state)?;
+        return key::heads::advance(txn, place.queue);
+    }
+    if let Some(number) = state.return_number {
+        txn.overlay.delete(keys::returned(place.queue, place.priority, number));
+    }
+    let queue = txn.queue_mut(place.queue)?;
+    let (kind, number) = LaneKind::of(place, state.return_number);
+    queue.record.change_lane(place.priority, |lane| lane.take_out(kind, number));
+    if queue.is_keyed() { key::heads::advance(txn, place.queue) } else { Ok(()) }
 }
 
 /// Queues a message behind the head of its group.
@@ -157,8 +206,26 @@ pub(crate) fn put_lease(txn: &mut Txn<'_>, place: Place, lease: &LeaseRecord) {
     txn.put(keys::lease(place.queue, place.sequence), lease);
 }
 
-/// Deletes a lease.
-pub(crate) fn delete_lease(txn: &mut Txn<'_>, place: Place, lease: &LeaseRecord) {
+/// Ends a lease, which frees its slot of its key.
+pub(crate) fn delete_lease(
+    txn: &mut Txn<'_>,
+    place: Place,
+    lease: &LeaseRecord,
+    after: AfterLease,
+) -> Result<(), Fault> {
+    remove_lease(txn, place, lease);
+    lease.key.as_ref().map_or(Ok(()), |name| key::end_lease(txn, place.queue, name, after))
+}
+
+/// Stores a lease that goes on with another deadline. It keeps its slot.
+pub(crate) fn replace_lease(txn: &mut Txn<'_>, place: Place, before: &LeaseRecord, lease: &LeaseRecord) {
+    remove_lease(txn, place, before);
+    put_lease(txn, place, lease);
+    let LeaseRecord { deadline_ms, granted_index, .. } = *lease;
+    txn.effects.push(Effect::Leased { queue: place.queue, sequence: place.sequence, deadline_ms, granted_index });
+}
+
+fn remove_lease(txn: &mut Txn<'_>, place: Place, lease: &LeaseRecord) {
     let Place { queue, sequence, .. } = place;
     txn.overlay.delete(keys::lease(queue, sequence));
     txn.effects.push(Effect::LeaseEnded { queue, sequence, deadline_ms: lease.deadline_ms });

@@ -80,6 +80,12 @@ pub(crate) enum LaneKind {
 }
 
 impl LaneKind {
+    /// The lane of the next delivery, by the messages in each lane and the deliveries made while neither was empty.
+    pub(crate) fn next(returned: u64, fresh: u64, contested: u64) -> Self {
+        let is_fresh_turn = contested % FRESH_TURN == FRESH_TURN - 1;
+        if returned == 0 || (fresh > 0 && is_fresh_turn) { LaneKind::Fresh } else { LaneKind::Returned }
+    }
+
     /// The lane of a ready message, and its number there.
     pub(crate) fn of(place: Place, return_number: Option<u64>) -> (Self, u64) {
         return_number.map_or((LaneKind::Fresh, place.sequence), |number| (LaneKind::Returned, number))
@@ -97,6 +103,11 @@ impl LaneRecord {
     /// Messages in both lanes.
     pub(crate) fn ready(&self) -> u64 {
         self.fresh.saturating_add(self.returned)
+    }
+
+    /// The lane that the next delivery comes from.
+    pub(crate) fn next_kind(&self) -> LaneKind {
+        LaneKind::next(self.returned, self.fresh, self.turn)
     }
 
     /// How many messages one scan of a lane reads, if `wanted` are wanted. Among deleted keys it reads only one: if it
@@ -177,22 +188,23 @@ impl QueueRecord {
         } else {
             self.lanes.iter().find(ready)
         }?;
-        let fresh_turn = lane.turn % FRESH_TURN == FRESH_TURN - 1;
-        let kind = match (lane.returned > 0, lane.fresh > 0) {
-            (true, true) if fresh_turn => LaneKind::Fresh,
-            (true, true | false) => LaneKind::Returned,
-            (false, true | false) => LaneKind::Fresh,
-        };
-        Some((u8::try_from(lane.priority).unwrap_or(limits::PRIORITY_MAX), kind))
+        Some((u8::try_from(lane.priority).unwrap_or(limits::PRIORITY_MAX), lane.next_kind()))
     }
 
-    /// Counts a delivery of this priority, before its message is taken out of the lane.
+    /// Counts a delivery of a message without a key, before it is taken out of the lane.
     pub(crate) fn count_turn(&mut self, priority: u8) {
+        let keyed = self.turns(priority).ready;
+        self.count_older(priority);
         self.change_lane(priority, |lane| {
-            if lane.fresh > 0 && lane.returned > 0 {
+            if lane.fresh > 0 && lane.returned > keyed {
                 lane.turn = lane.turn.wrapping_add(1);
             }
         });
+    }
+
+    /// Whether a lane has messages with keys.
+    pub(crate) fn has_keys_in(&self, (priority, kind): Lane) -> bool {
+        kind == LaneKind::Returned && self.turns(priority).ready > 0
     }
 
     /// Moves the head of a lane forward, to its first message.
@@ -232,9 +244,13 @@ pub(crate) struct First {
     pub since_ms: u64,
 }
 
-/// The first message of a lane; `None`: the lane is empty.
+/// The first message of a lane. `None`: the lane is empty, or it has messages with keys and its [head](crate::queue::key::heads) has
+/// not come near the first yet.
 pub(crate) fn first(txn: &Txn<'_>, queue: QueueId, record: &QueueRecord, lane: Lane) -> Result<Option<First>, Fault> {
-    let (from, to) = range(queue, record, lane);
+    let (from, mut to) = range(queue, record, lane);
+    if record.has_keys_in(lane) {
+        to = keys::returned(queue, lane.0, record.lane(lane.0).returned_head.saturating_add(limits::SCAN_NUMBERS));
+    }
     let Some((key, value)) = txn.overlay.scan(&from, &to, 1)?.into_iter().next() else { return Ok(None) };
     let number = keys::last_number(&key)?;
     let (place, since_ms) = match lane.1 {

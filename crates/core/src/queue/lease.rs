@@ -67,6 +67,9 @@ pub(crate) struct LeaseRecord {
     /// As in the message's state.
     #[prost(bool, tag = "16")]
     pub has_report: bool,
+    /// The key that counts it; absent: none does.
+    #[prost(string, optional, tag = "17")]
+    pub key: Option<String>,
 }
 
 pub(crate) fn lease_key(queue: QueueId, sequence: u64) -> Key {

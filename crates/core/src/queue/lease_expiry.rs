@@ -6,6 +6,7 @@ use crate::failure::Failure;
 use crate::fault::Error;
 use crate::ids::QueueId;
 use crate::limits;
+use crate::planted::{Bug, is_planted};
 use crate::queue::lease::{self, LeasedMessage};
 use crate::queue::retry::{self, FailedAttempt};
 use crate::queue::{hold, settle};
@@ -64,7 +65,10 @@ pub(crate) fn run(txn: &mut Txn<'_>, command: &Expire) -> Result<Answered, Error
             txn.effects.push(Effect::Leased { queue, sequence, deadline_ms, granted_index });
             continue;
         }
-        let leased = LeasedMessage { place: lease.place(queue, sequence)?, lease };
+        let mut leased = LeasedMessage { place: lease.place(queue, sequence)?, lease };
+        if is_planted(Bug::KeySlotKept) {
+            leased.lease.key = None;
+        }
         let breakers = breaker_signals::lease_ended(txn, &leased, LeaseEnd::Expired)?;
         if settle::is_unwanted(txn, &leased)? {
             settle::end_unwanted(txn, &leased, &FailedAttempt::lease_expired(), false)?;

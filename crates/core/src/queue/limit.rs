@@ -39,6 +39,8 @@ pub enum LimitKind {
     Rate,
     /// Probes: a breaker is not closed.
     Breaker,
+    /// The ready messages that their keys offer, and those without a key.
+    Keys,
 }
 
 /// What a receive would find in a queue.
@@ -53,13 +55,14 @@ pub struct QueueLimits {
 /// All limits of a queue, and how much each allows now. Empty: the queue delivers all that is ready.
 pub(crate) fn all(txn: &mut Txn<'_>, id: QueueId) -> Result<Vec<DeliveryLimit>, Fault> {
     let queue = txn.existing_queue(id)?;
+    let offered = queue.is_keyed().then(|| queue.record.ready.saturating_sub(queue.record.key_stats().held_messages));
+    let mut limits = Vec::from_iter(offered.map(|free| DeliveryLimit::new(LimitKind::Keys, free)));
     let config = queue.config.clone();
     if !config.settings.is_limited() {
-        return Ok(Vec::new());
+        return Ok(limits);
     }
     let (leased, credit) = (queue.record.leased, queue.record.credit);
     let header = txn.header.clone();
-    let mut limits = Vec::new();
     limits.extend(of_leases(config.settings.max_leased(), leased));
     limits.extend(config.settings.rate().map(|rate| of_rate(rate, credit, &header)));
     for name in config.dependencies() {
@@ -106,9 +109,10 @@ impl DeliveryLimit {
     }
 }
 
-/// How many messages all of these limits allow.
+/// How many messages all of these limits allow. Keys may allow more than they offered at their last review, so each is asked in its turn.
 pub(crate) fn free(limits: &[DeliveryLimit]) -> usize {
-    let free = limits.iter().map(|limit| limit.free).min().unwrap_or(u64::MAX);
+    let free =
+        limits.iter().filter(|limit| limit.kind != LimitKind::Keys).map(|limit| limit.free).min().unwrap_or(u64::MAX);
     usize::try_from(free).unwrap_or(usize::MAX)
 }
 

@@ -141,6 +141,12 @@ pub(crate) struct MessageRecord {
     /// When it came to its first queue, on cluster time; 0: it has never moved, or did so in an older format.
     #[prost(uint64, tag = "20")]
     pub first_enqueued_at_ms: u64,
+    /// Its key in this queue, if its state is `keyed`.
+    #[prost(string, tag = "21")]
+    pub key: String,
+    /// The state of a new, ready message with a key, until it has a [`StateRecord`] of its own. Most never get one.
+    #[prost(message, optional, boxed, tag = "22")]
+    pub first_state: Option<Box<StateRecord>>,
 }
 
 /// What changes of a message. A message that was never returned, delayed, blocked or moved has none.
@@ -192,6 +198,15 @@ pub(crate) struct StateRecord {
     /// Whether it has a [`ReportRecord`](crate::queue::report::ReportRecord).
     #[prost(bool, tag = "16")]
     pub has_report: bool,
+    /// Whether a key counts it.
+    #[prost(bool, tag = "17")]
+    pub keyed: bool,
+    /// Ready, with a key: the number of its entry in a [lane of that key](crate::queue::key::lanes).
+    #[prost(uint64, tag = "18")]
+    pub key_entry: u64,
+    /// Whether that lane is the fresh one.
+    #[prost(bool, tag = "19")]
+    pub fresh_in_key: bool,
 }
 
 /// The key of the message at a place.
@@ -207,7 +222,7 @@ pub(crate) fn fresh_key(queue: QueueId, priority: u8, sequence: u64) -> Key {
     Builder::new(Tag::FreshMessage).number(queue.0).byte(rank(priority)).number(sequence).0
 }
 
-/// The key of a message that was delayed or blocked at its enqueue.
+/// The key of a message that was delayed or blocked at its enqueue, or has a key.
 pub(crate) fn deferred_key(queue: QueueId, sequence: u64) -> Key {
     Builder::new(Tag::DeferredMessage).number(queue.0).number(sequence).0
 }
@@ -257,6 +272,11 @@ impl StoredMessage {
         self.state.map(|state| state.not_before_ms).filter(|at| *at != 0 && self.status == MessageState::Blocked)
     }
 
+    /// Its key; `None`: it has none.
+    pub(crate) fn key(&self) -> Option<&str> {
+        self.state.is_some_and(|state| state.keyed).then_some(&self.message.key)
+    }
+
     /// Whether a worker has reported a progress or a stack trace.
     pub(crate) fn has_report(&self) -> bool {
         self.state.is_some_and(|state| state.has_report)
@@ -283,6 +303,14 @@ impl MessageRecord {
     /// remembers its group for the day when it goes back to its queue.
     pub(crate) fn ordered_group(&self) -> Option<&str> {
         (!self.group.is_empty() && self.dead_letter.is_none()).then_some(self.group.as_str())
+    }
+
+    /// Its state: the stored one, or else the one that it began with.
+    pub(crate) fn state(&self, stored: Option<StateRecord>, is_leased: bool) -> Option<StateRecord> {
+        let first = self.first_state.as_deref();
+        stored.or_else(|| {
+            first.map(|first| StateRecord { return_number: first.return_number.filter(|_| !is_leased), ..*first })
+        })
     }
 
     /// The retry policy of its own that is in force. A dead letter has none: it keeps its policy for its way back.
@@ -329,7 +357,8 @@ pub(crate) fn find_at(txn: &mut Txn<'_>, place: Place) -> Result<Option<StoredMe
     if lease.is_none() && place.sequence < purged_below {
         return Ok(None);
     }
-    let state: Option<StateRecord> = txn.record("a message's state", &keys::state(place.queue, place.sequence))?;
+    let state =
+        message.state(txn.record("a message's state", &keys::state(place.queue, place.sequence))?, lease.is_some());
     // The key of a deferred message does not hold its priority; its state does.
     if state.is_some_and(|state| state.space_priority != u32::from(place.space_priority())) {
         return Ok(None);

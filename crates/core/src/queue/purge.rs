@@ -25,6 +25,7 @@ pub(crate) fn run(txn: &mut Txn<'_>, command: &PurgeQueue) -> Result<Answered, E
     record.bytes = record.leased_bytes;
     let from = std::mem::replace(&mut record.purged_below, record.last_sequence.saturating_add(1));
     record.empty_lanes();
+    record.keys.iter_mut().for_each(|counters| counters.purge());
     record.positions_from = record.last_position.saturating_add(1);
     record.delayed_heads_from = record.last_delayed_head.saturating_add(1);
     let purged = SweepRecord {

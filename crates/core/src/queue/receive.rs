@@ -1,7 +1,8 @@
 //! `Receive`: leases messages, or acks them at once.
 //!
 //! The order is: priority, then the returned lane, then the fresh lane. While neither lane is empty, every fourth
-//! delivery comes from the fresh lane, so that messages which come back again and again cannot starve new ones.
+//! delivery comes from the fresh lane, so that messages which come back again and again cannot starve new ones. In a queue
+//! with keys, these take [turns](crate::queue::key::turns).
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -16,6 +17,8 @@ use crate::ids::{Place, PlaceRecord, QueueId};
 use crate::planted::{Bug, is_planted};
 use crate::query::{MessageState, answer, size};
 use crate::queue::dead_letter::DeadLetterRecord;
+use crate::queue::key::heads;
+use crate::queue::key::turns::{self, Next};
 use crate::queue::lanes::{self, Lane, LaneKind, ReturnRecord};
 use crate::queue::lease::{self, LeaseRecord, LeasedMessage};
 use crate::queue::message::{MessageRecord, StateRecord};
@@ -156,6 +159,9 @@ pub(crate) fn run(txn: &mut Txn<'_>, command: &Receive) -> Result<Answered, Erro
         let has_room = deliver(txn, id, command, &mut delivered, limit::free(&limits))?;
         let taken = delivered.count.saturating_sub(before);
         limit::spend(txn, id, taken, delivered.received.handles.get(before..).unwrap_or_default())?;
+        if txn.existing_queue(id)?.is_keyed() {
+            heads::advance(txn, id)?;
+        }
         if !has_room {
             break;
         }
@@ -186,6 +192,8 @@ struct Delivered {
     bytes: u64,
     max_bytes: u64,
     expired: usize,
+    /// Turns of keys that it has passed over.
+    passed: usize,
 }
 
 impl Delivered {
@@ -196,7 +204,7 @@ impl Delivered {
         };
         let max_bytes = if command.max_bytes == 0 { default_bytes } else { command.max_bytes };
         let max = usize::try_from(command.max).unwrap_or(limits::BATCH).min(limits::BATCH);
-        Self { received: Received::default(), count: 0, max, bytes, max_bytes, expired: 0 }
+        Self { received: Received::default(), count: 0, max, bytes, max_bytes, expired: 0, passed: 0 }
     }
 
     /// Whether a message that takes `bytes` of the answer fits. The first message always does.
@@ -266,7 +274,7 @@ impl ReadAhead {
         if read.is_empty() {
             let record = &txn.existing_queue(self.queue)?.record;
             let (from, to) = lanes::range(self.queue, record, lane);
-            let limit = record.lane(lane.0).reads(lane.1, wanted);
+            let limit = record.lane_without_keys(lane.0).reads(lane.1, wanted);
             for (key, value) in txn.overlay.scan(&from, &to, limit)? {
                 read.push_back(LaneEntry::read(self.queue, lane, &key, value)?);
             }
@@ -291,12 +299,28 @@ fn deliver(
         0 => txn.existing_queue(id)?.config.lease_ms(),
         lease_ms => lease_ms,
     };
+    let is_keyed = txn.existing_queue(id)?.is_keyed();
     let mut ahead = ReadAhead { queue: id, lanes: BTreeMap::new() };
     let most = delivered.count.saturating_add(free).min(delivered.max);
     while delivered.count < most {
-        let Some(lane) = txn.existing_queue(id)?.record.next_lane() else { return Ok(true) };
-        let wanted = most.saturating_sub(delivered.count);
-        let LaneEntry { place, return_number, message } = ahead.next(txn, lane, wanted)?;
+        let next = match is_keyed {
+            // A message with a key writes more than the leader has reckoned with.
+            true if delivered.count > 0 && txn.is_nearly_full() => Next::Later,
+            true => turns::next(txn, id, &mut delivered.passed)?,
+            false => txn.existing_queue(id)?.record.next_lane().map_or(Next::Nothing, Next::Lane),
+        };
+        let (LaneEntry { place, return_number, message }, turn) = match next {
+            Next::Lane(lane) => (ahead.next(txn, lane, most.saturating_sub(delivered.count))?, None),
+            Next::Key(turn) => {
+                (LaneEntry { place: turn.place, return_number: Some(turn.return_number), message: None }, Some(turn))
+            }
+            Next::Nothing => return Ok(true),
+            Next::Later => {
+                txn.wake(id);
+                return Ok(false);
+            }
+        };
+        let is_returned = turn.as_ref().map_or(return_number.is_some(), |turn| turn.kind == LaneKind::Returned);
         let key = keys::message(place);
         let value = match message {
             Some(value) => value,
@@ -328,16 +352,18 @@ fn deliver(
             Rules::FirstRelease => message.size,
             Rules::Current => size::delivery(&message, &txn.existing_queue(id)?.config.name),
         };
-        let bytes =
-            bytes.saturating_add(progress_bytes(txn, place, return_number.is_some() || message.origin.is_some())?);
+        let bytes = bytes.saturating_add(progress_bytes(txn, place, is_returned || message.origin.is_some())?);
         if !delivered.fits(bytes) {
             return Ok(false);
         }
         delivered.bytes = delivered.bytes.saturating_add(bytes);
         delivered.count = delivered.count.saturating_add(1);
-        txn.queue_mut(id)?.record.count_turn(place.priority);
-        index::take_first(txn, place, return_number)?;
-        let (handle, lease) = grant(txn, place, &message, return_number.is_some(), lease_ms, &command.worker)?;
+        let counted_by = turn.map(|turn| turn.take(txn)).transpose()?;
+        if counted_by.is_none() {
+            txn.queue_mut(id)?.record.count_turn(place.priority);
+            index::take_first(txn, place, return_number)?;
+        }
+        let (handle, lease) = grant(txn, place, &message, is_returned, lease_ms, &command.worker, counted_by)?;
         if let Some(of) = message.saga.filter(|of| of.pivot) {
             message_events::pivot_leased(txn, place, &of)?;
         }
@@ -394,6 +420,7 @@ fn grant(
     returned: bool,
     lease_ms: u64,
     worker: &str,
+    key: Option<String>,
 ) -> Result<(Handle, LeaseRecord), Fault> {
     let mut state: Option<StateRecord> = None;
     if returned || message.origin.is_some() {
@@ -430,6 +457,7 @@ fn grant(
         worker: worker.to_owned(),
         needs_record: message::needs_record(txn, message),
         withdrawn: false,
+        key,
         enqueued_at_ms: if txn.header.knows_orders() { message.enqueued_at_ms } else { 0 },
     };
     index::put_lease(txn, place, &lease);

@@ -9,6 +9,7 @@ use crate::keys::{self, Builder, Key, Tag};
 use crate::limits;
 use crate::planted::{Bug, is_planted};
 use crate::query::{DeadReason, FailureClass, MessageState};
+use crate::queue::key::AfterLease;
 use crate::queue::lease::LeasedMessage;
 use crate::queue::message::{MessageRecord, StateRecord};
 use crate::queue::settings::{ConfigRecord, OnExhausted};
@@ -282,7 +283,7 @@ pub(crate) fn delay(
     let due = txn.header.cluster_ms.saturating_add(delay_ms);
     let record = &mut txn.queue_mut(place.queue)?.record;
     apply_transition(record, place.queue, Some(MessageState::Leased), Cause::BackedOff, lease.size)?;
-    index::delete_lease(txn, *place, lease);
+    index::delete_lease(txn, *place, lease, AfterLease::Stays)?;
     index::delay(txn, *place, state, due)?;
     Ok(SettleOutcome::Delayed(DelayedUntil { due_ms: due }))
 }

@@ -3,12 +3,13 @@
 mod table;
 
 use self::table::{choice, note, settings, within};
-use crate::entry::PROTECT_FORMAT;
+use crate::entry::{KEYS_FORMAT, PROTECT_FORMAT, QUEUE_FORMAT};
 use crate::ids::QueueId;
 use crate::keys::{Builder, Key, Tag};
 use crate::limits;
 use crate::names::{DependencyName, QueueName};
 use crate::queue::credit::DispatchRate;
+use crate::queue::key;
 use crate::queue::pause_and_close::Pause;
 use crate::refs::{DependencyRef, QueueRef};
 use crate::rejection::{Rejection, invalid};
@@ -119,6 +120,26 @@ settings! {
         #[prost(uint64, optional, tag = "57")]
         #[setting(since = PROTECT_FORMAT, check = within("max_hold_ms", 0, limits::HOLD_MAX_MS))]
         pub max_hold_ms: Option<u64>,
+        /// Where a message's key is: `header:NAME`, `tag:NAME` or `group`; empty: messages have none.
+        #[prost(string, optional, tag = "58")]
+        #[setting(since = KEYS_FORMAT, check = |key_by: &String| key::source::check(key_by))]
+        pub key_by: Option<String>,
+        /// As `max_leased`, for each key.
+        #[prost(uint64, optional, tag = "59")]
+        #[setting(since = KEYS_FORMAT, check = within("key_max_leased", 0, limits::LEASED_MAX))]
+        pub key_max_leased: Option<u64>,
+        /// As `dispatch_rate_milli`, for each key.
+        #[prost(uint64, optional, tag = "60")]
+        #[setting(since = KEYS_FORMAT, check = within("key_rate", 0, limits::DISPATCH_RATE_MAX_MILLI))]
+        pub key_rate_milli: Option<u64>,
+        /// As `dispatch_burst`, for each key.
+        #[prost(uint64, optional, tag = "61")]
+        #[setting(since = KEYS_FORMAT, check = within("key_burst", 0, limits::BURST_MAX))]
+        pub key_burst: Option<u64>,
+        /// As `max_depth`, for each key.
+        #[prost(uint64, optional, tag = "62")]
+        #[setting(since = KEYS_FORMAT)]
+        pub key_max_depth: Option<u64>,
     }
 }
 
@@ -224,6 +245,7 @@ pub(crate) fn check_range(field: &str, value: Option<u64>, low: u64, high: u64) 
 /// Checks complete settings for the queue `name`.
 pub(crate) fn check(name: &QueueRef, settings: &QueueSettings) -> Result<(), Rejection> {
     settings.check_each()?;
+    key::settings::check(settings)?;
     let base = settings.backoff_base_ms.unwrap_or(1);
     check_range("backoff_cap_ms", settings.backoff_cap_ms, base, limits::BACKOFF_MAX_MS)?;
     let named = settings.dead_letter_queue.as_deref().unwrap_or_default();
@@ -281,8 +303,8 @@ impl QueueSettings {
         self.dependencies.as_ref().map_or(&[], |dependencies| &dependencies.names)
     }
 
-    /// Whether something may hold back messages that are ready: a limit, or a dependency.
-    pub fn is_limited(&self) -> bool {
+    /// Whether the queue as a whole has a limit or a dependency.
+    pub(crate) fn is_limited(&self) -> bool {
         self.max_leased() > 0 || self.dispatch_rate_milli() > 0 || !self.dependency_names().is_empty()
     }
 

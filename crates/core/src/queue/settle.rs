@@ -11,6 +11,7 @@ use crate::ids::PlaceRecord;
 use crate::planted::{Bug, is_planted};
 use crate::query::{DeadReason, FailureClass, MessageState};
 use crate::queue::group::Departure;
+use crate::queue::key::AfterLease;
 use crate::queue::lease::{self, LeaseRecord, LeasedMessage};
 use crate::queue::message::{MessageRecord, StateRecord, StoredMessage};
 use crate::queue::report::{self, Report};
@@ -313,7 +314,7 @@ pub(crate) fn finish(txn: &mut Txn<'_>, leased: &LeasedMessage, cause: Cause) ->
     let message = if lease.moved || lease.needs_record { Some(self::message(txn, leased)?) } else { None };
     let origin = message.as_ref().and_then(|message| message.origin);
     index::delete_message(txn, *place, lease.has_state, lease.has_report, lease.history, origin);
-    index::delete_lease(txn, *place, lease);
+    index::delete_lease(txn, *place, lease, AfterLease::Leaves)?;
     if cause == Cause::Acked && lease.enqueued_at_ms != 0 {
         txn.effects.push(Effect::Acked(place.queue, txn.header.cluster_ms.saturating_sub(lease.enqueued_at_ms)));
     }
@@ -339,7 +340,8 @@ pub(crate) fn message(txn: &Txn<'_>, leased: &LeasedMessage) -> Result<MessageRe
 pub(crate) fn state(txn: &Txn<'_>, leased: &LeasedMessage) -> Result<StateRecord, Fault> {
     let stored: Option<StateRecord> =
         txn.record("a message's state", &keys::state(leased.place.queue, leased.place.sequence))?;
-    let mut state = StateRecord { receive_count: leased.lease.receive_count, ..stored.unwrap_or_default() };
+    let (receive_count, keyed) = (leased.lease.receive_count, leased.lease.key.is_some());
+    let mut state = StateRecord { receive_count, keyed, ..stored.unwrap_or_default() };
     // A message that joined its group at the enqueue has its position in its own record.
     if leased.lease.needs_record && !state.grouped {
         let message = message(txn, leased)?;
@@ -377,7 +379,7 @@ pub(crate) fn make_ready(
     let LeasedMessage { place, lease } = leased;
     let record = &mut txn.queue_mut(place.queue)?.record;
     apply_transition(record, place.queue, Some(MessageState::Leased), Cause::Returned, lease.size)?;
-    index::delete_lease(txn, *place, lease);
+    index::delete_lease(txn, *place, lease, AfterLease::Stays)?;
     index::push_returned(txn, *place, &mut state)?;
     Ok(SettleOutcome::Readied(Empty {}))
 }
@@ -419,9 +421,6 @@ fn extend(txn: &mut Txn<'_>, leased: LeasedMessage, lease_ms: u64) -> Result<Set
     let deadline_ms = now.saturating_add(lease_ms).min(last);
     let extended = Extended { deadline_ms, remaining_ms: deadline_ms.saturating_sub(now) };
     let deadline_ms = if is_planted(Bug::ExtensionForgotten) { lease.deadline_ms } else { deadline_ms };
-    let granted_index = lease.granted_index;
-    index::delete_lease(txn, place, &lease);
-    index::put_lease(txn, place, &LeaseRecord { deadline_ms, ..lease });
-    txn.effects.push(Effect::Leased { queue: place.queue, sequence: place.sequence, deadline_ms, granted_index });
+    index::replace_lease(txn, place, &lease, &LeaseRecord { deadline_ms, ..lease.clone() });
     Ok(SettleOutcome::Extended(extended))
 }

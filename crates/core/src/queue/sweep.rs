@@ -7,8 +7,9 @@ use crate::fault::{Fault, broken};
 use crate::ids::{Place, QueueId};
 use crate::keys::{self, Builder, Key, Tag};
 use crate::limits;
+use crate::queue::key::turns::turn_key;
 use crate::queue::message::{MessageRecord, StateRecord};
-use crate::queue::{finish, index, lanes, lease, message};
+use crate::queue::{finish, index, key, lanes, lease, message};
 use crate::records::decode;
 use crate::state::Txn;
 use crate::time::timer::Timer;
@@ -37,6 +38,9 @@ pub(crate) struct SweepRecord {
     /// The space that is next: 0 to 9 are the fresh lanes from priority 9 down, 10 is the deferred messages.
     #[prost(uint32, tag = "7")]
     pub space: u32,
+    /// Whether the deleted queue ever had a key.
+    #[prost(bool, tag = "8")]
+    pub had_keys: bool,
 }
 
 pub(crate) fn sweep_key(queue: QueueId) -> Key {
@@ -63,7 +67,7 @@ pub(crate) fn run(txn: &mut Txn<'_>) -> Result<bool, Fault> {
         txn.put(keys::sweep(queue), &sweep);
         return Ok(true);
     }
-    clear_ranges(txn, queue, &sweep);
+    clear_ranges(txn, queue, &sweep)?;
     txn.overlay.delete(keys::sweep(queue));
     Ok(!txn.overlay.scan(&from, &to, 1)?.is_empty())
 }
@@ -120,7 +124,8 @@ fn delete(
     value: Bytes,
 ) -> Result<(), Fault> {
     let message: MessageRecord = decode("a message", key, value)?;
-    let state: Option<StateRecord> = txn.record("a message's state", &keys::state(queue, sequence))?;
+    let stored: Option<StateRecord> = txn.record("a message's state", &keys::state(queue, sequence))?;
+    let state = message.state(stored, false);
     let place = match priority {
         Some(priority) => lanes::fresh_place(queue, priority, sequence),
         None => state
@@ -130,8 +135,13 @@ fn delete(
     if let Some(due) = state.and_then(|s| s.due_ms) {
         index::drop_timer(txn, Timer::MessageDue { due, place });
     }
+    if let Some(state) = state.filter(|state| state.keyed)
+        && txn.queue(queue)?.is_some()
+    {
+        key::sweep(txn, place, &message.key, &state)?;
+    }
     let StateRecord { has_report, history, .. } = state.unwrap_or_default();
-    index::delete_message(txn, place, state.is_some(), has_report, history, message.origin);
+    index::delete_message(txn, place, stored.is_some(), has_report, history, message.origin);
     message::delete_content(txn, message.body, message.shared)?;
     if message::needs_record(txn, &message) {
         finish::follow_up_swept(txn, place, &message, state)?;
@@ -151,21 +161,30 @@ const OF_A_QUEUE: [Tag; 8] = [
     Tag::DedupId,
 ];
 
+/// Those that it has only if it had keys.
+const OF_KEYS: [Tag; 4] = [Tag::KeyRecord, Tag::KeyEntry, Tag::KeyTurn, Tag::KeyRule];
+
 /// Deletes the keys that belong to no single message any more, in whole ranges. No live key is in these ranges, and
 /// none will be added.
-fn clear_ranges(txn: &mut Txn<'_>, queue: QueueId, sweep: &SweepRecord) {
+fn clear_ranges(txn: &mut Txn<'_>, queue: QueueId, sweep: &SweepRecord) -> Result<(), Fault> {
     if sweep.deleted {
         let newer = if txn.header.knows_protection() { [Tag::Cause, Tag::Redrive].as_slice() } else { &[] };
         let reports = txn.header.keeps_reports().then_some(&Tag::Report);
-        for tag in OF_A_QUEUE.iter().chain(newer).chain(reports) {
+        let of_keys = if sweep.had_keys { OF_KEYS.as_slice() } else { &[] };
+        for tag in OF_A_QUEUE.iter().chain(newer).chain(reports).chain(of_keys) {
             let (from, to) = keys::of_queue(*tag, queue);
             txn.overlay.delete_range(from, to);
         }
-        return;
+        return Ok(());
     }
     for priority in 0..=limits::PRIORITY_MAX {
         let key = |number| keys::returned(queue, priority, number);
         txn.overlay.delete_range(key(0), key(sweep.returns_below));
+        let passed = txn.existing_queue(queue)?.record.turns(priority).passed;
+        if passed > 0 {
+            txn.overlay.delete_range(turn_key(queue, priority, 0), turn_key(queue, priority, passed.saturating_add(1)));
+        }
     }
     txn.overlay.delete_range(keys::delayed_head(queue, 0), keys::delayed_head(queue, sweep.delayed_heads_below));
+    Ok(())
 }

@@ -1,9 +1,10 @@
 //! `UpdateQueue`: changes settings.
 
 use crate::dependency::bind;
+use crate::entry::KEYS_FORMAT;
 use crate::fault::Error;
 use crate::queue::settings::{ConfigRecord, QueueSettings};
-use crate::queue::{QueueChanged, find, settings};
+use crate::queue::{QueueChanged, find, key, settings};
 use crate::refs::QueueRef;
 use crate::reply::Answered;
 use crate::state::Txn;
@@ -26,14 +27,20 @@ pub(crate) fn run(txn: &mut Txn<'_>, command: &UpdateQueue) -> Result<Answered, 
     let changes = command.settings.clone().unwrap_or_default();
     let settings = settings::merge(&config.settings, &changes);
     settings::check_change(&config.name, &settings)?;
+    let keeps_keys = txn.existing_queue(id)?.record.keeps_keys();
+    key::settings::check_change(txn, &config.name, &config.settings, &settings, keeps_keys)?;
     bind::rebind(txn, id, &config.settings, &settings)?;
     let queue = txn.queue_mut(id)?;
     // What the old rate has saved until now is not reckoned again with the new one.
     let credit = config.settings.rate().map(|rate| rate.at(queue.record.credit, lease_ms));
     queue.record.credit = credit.filter(|_| changes.is_about_protection()).or(queue.record.credit);
-    if changes.is_about_protection() {
+    let is_about_keys = changes.has_setting_of(KEYS_FORMAT);
+    if changes.is_about_protection() || is_about_keys {
         txn.wake(id);
     }
     txn.set_config(id, ConfigRecord { settings, ..(*config).clone() })?;
+    if is_about_keys {
+        key::heads::advance(txn, id)?;
+    }
     Ok(Answered::QueueChanged(QueueChanged { queue: id.0 }))
 }

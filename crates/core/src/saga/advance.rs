@@ -58,10 +58,13 @@ impl Instance {
     fn carry_out(&mut self, txn: &mut Txn<'_>, at: At) -> Result<(), Fault> {
         match self.step(at.step)?.kind() {
             StepKind::Immediate => self.done(txn, at, Why::default()),
-            StepKind::Queue | StepKind::Signal | StepKind::Pause => {
-                self.note(txn, SagaEventKind::StepStarted, Some(at), Why::default());
-                self.open(txn, at, false)
-            }
+            StepKind::Queue | StepKind::Signal | StepKind::Pause => match self.own_key(txn, at)? {
+                Ok(_) => {
+                    self.note(txn, SagaEventKind::StepStarted, Some(at), Why::default());
+                    self.open(txn, at, false)
+                }
+                Err(undecided) => self.undecided(txn, at, undecided),
+            },
             StepKind::PauseUntil => match self.time(txn, at.step)? {
                 Ok(until_ms) => self.pause_until(txn, at, until_ms),
                 Err(undecided) => self.undecided(txn, at, undecided),
@@ -119,12 +122,14 @@ impl Instance {
         }
     }
 
-    /// Sends the message of a step or an undo, if it has one, and sets its clock.
+    /// Sends the message of a step or an undo, if it has one, and sets its clock. A step that an operator retries although its `key`
+    /// cannot be read gets the key of its headers.
     fn open(&mut self, txn: &mut Txn<'_>, at: At, undo: bool) -> Result<(), Fault> {
+        let own_key = self.own_key(txn, at)?.unwrap_or_default();
         let definition = self.step(at.step)?;
         let sends = !self.record.key.shadow && (undo || definition.kind() == StepKind::Queue);
         let wait_ms = if undo { 0 } else { definition.wait_ms };
-        let message = if sends { Some(message::send(txn, self, at, undo)?.into()) } else { None };
+        let message = if sends { Some(message::send(txn, self, at, undo, own_key.as_deref())?.into()) } else { None };
         let mut open = OpenStep { message, ..OpenStep::new(txn, at, undo) };
         if wait_ms > 0 {
             open.wait_until_ms = open.since_ms.saturating_add(wait_ms);

@@ -169,6 +169,11 @@ fn kind(step: &SagaStep, field: &impl Fn(&str) -> String) -> Checked {
         let reason = "expected a pivot that must succeed, but it is optional; remove one of both";
         return Err(invalid(&field("optional"), reason));
     }
+    if !step.key.is_empty() && !has_queue {
+        let reason =
+            "expected a key only beside a queue, but this step sends no message; put the key on a step with a queue";
+        return Err(invalid(&field("key"), reason));
+    }
     match &step.retry {
         Some(_) if !has_queue => {
             let reason = "expected a retry policy only beside a queue, but this step has none; remove the policy";

@@ -48,6 +48,11 @@ impl SagaDefinition {
         self.events.is_some() || self.steps.iter().any(is_new)
     }
 
+    /// Whether a step has a `key`.
+    pub(crate) fn has_keys(&self) -> bool {
+        self.steps.iter().any(|step| !step.key.is_empty())
+    }
+
     /// The field of a step as its author has written it: `steps[0].when`, or `steps[0].steps[1].when` for an inner step.
     pub(crate) fn field(&self, step: u32, name: &str) -> String {
         let steps = self.steps.get(..=usize::try_from(step).unwrap_or(usize::MAX)).unwrap_or(&self.steps);
@@ -118,6 +123,9 @@ pub struct SagaStep {
     /// The type of the event that fails it; empty: none.
     #[prost(string, tag = "18")]
     pub fail_on: String,
+    /// The path of the key of its messages, in queues with `key_by`; empty: the headers of the start give the key.
+    #[prost(string, tag = "19")]
+    pub key: String,
 }
 
 /// What a step does when it is reached.

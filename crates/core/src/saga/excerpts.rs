@@ -1,4 +1,4 @@
-//! What the conditions of a list's inner steps read outside their item. The input and earlier outputs cannot change once the list
+//! What the conditions and keys of a list's inner steps read outside their item. The input and earlier outputs cannot change once the list
 //! has begun, so each path into a large text is followed then, and no item scans that text again.
 
 use std::collections::BTreeMap;
@@ -95,7 +95,8 @@ impl Instance {
         let (graph, expressions) = (self.graph.clone(), self.expressions.clone());
         let inner = graph.chain(each).into_iter().flat_map(|chain| chain.all.iter());
         let mut record = ExcerptsRecord::default();
-        for path in inner.filter_map(|step| expressions.when(step)).flat_map(|when| when.paths()) {
+        let of_condition = |step| expressions.when(step).into_iter().flat_map(|when| when.paths());
+        for path in inner.flat_map(|step| of_condition(step).chain(expressions.path(step))) {
             let bytes = match (path.root(), self.source(path)) {
                 (Root::Input, _) => self.record.input_bytes,
                 // The output of an inner step is not among the saga's own.

@@ -11,7 +11,7 @@ use crate::saga::graph::Graph;
 pub(crate) struct StepExpressions {
     /// Its `when`.
     pub when: Option<Condition>,
-    /// Its `each`, or its `wait_until`.
+    /// Its `each`, its `wait_until` or its `key`.
     pub path: Option<Path>,
 }
 
@@ -46,7 +46,7 @@ impl Expressions {
         self.0.get(usize::try_from(step).ok()?)?.when.as_ref()
     }
 
-    /// The path of a step's list, or of its time.
+    /// The path of a step's list, of its time or of its key.
     pub(crate) fn path(&self, step: u32) -> Option<&Path> {
         self.0.get(usize::try_from(step).ok()?)?.path.as_ref()
     }
@@ -71,6 +71,7 @@ pub(crate) fn path_of(step: &SagaStep) -> Option<(&'static str, &str)> {
     match step.kind() {
         StepKind::Each => Some(("each", &step.each)),
         StepKind::PauseUntil => Some(("wait_until", &step.wait_until)),
+        StepKind::Queue if !step.key.is_empty() => Some(("key", &step.key)),
         StepKind::Queue | StepKind::Signal | StepKind::Pause | StepKind::Immediate => None,
     }
 }

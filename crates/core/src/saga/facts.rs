@@ -1,4 +1,4 @@
-//! What the conditions, lists and times of a running saga read: its input, its items, and what its steps have come to.
+//! What the conditions, lists, times and keys of a running saga read: its input, its items, and what its steps have come to.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -83,6 +83,15 @@ impl Instance {
         let (path, now_ms) = (self.path(step)?, txn.header.cluster_ms);
         let syntax = TimeSyntax::of_format(txn.header.entry_format());
         self.read(txn, step.into(), |facts| within_reach(&path, path.time_ms(syntax, facts)?, now_ms))
+    }
+
+    /// The value at the `key` of a step; `None`: it has no `key`.
+    pub(crate) fn own_key(&mut self, txn: &mut Txn<'_>, at: At) -> Result<Result<Option<String>, Undecided>, Fault> {
+        if self.step(at.step)?.key.is_empty() {
+            return Ok(Ok(None));
+        }
+        let path = self.path(at.step)?;
+        self.read(txn, at, |facts| path.key(facts).map(Some))
     }
 
     /// The step in whose output a path begins.

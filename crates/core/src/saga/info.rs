@@ -6,6 +6,7 @@ use bytes::Bytes;
 
 use crate::ids::MessageId;
 use crate::query::FailureInfo;
+use crate::queue::key::info::KeyHold;
 use crate::refs::SagaKey;
 use crate::saga::definition::SagaDefinition;
 use crate::time::Timestamp;
@@ -229,6 +230,8 @@ pub struct SagaStepAttempts {
     pub lease: Option<SagaStepLease>,
     /// The last progress of its workers, if payloads were asked for.
     pub progress: Bytes,
+    /// What holds the key of the message, if that is ready.
+    pub key_hold: Option<KeyHold>,
 }
 
 /// A worker has the message of a step.

@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
-use crate::effect::Effect;
 use crate::fault::{Fault, broken};
 use crate::ids::{Place, PlaceRecord, QueueId};
 use crate::query::{FailureInfo, MessageState, SagaDelivery, SagaMessage, SagaOutput, answer};
+use crate::queue::key::source::{self, Source};
 use crate::queue::lease::LeaseRecord;
 use crate::queue::message::{Content, MessageRecord, StateRecord, StoredMessage};
 use crate::queue::retry::RetryPolicy;
@@ -53,8 +53,14 @@ impl StepOfMessage {
     }
 }
 
-/// Sends the message of a step, or of its undo.
-pub(crate) fn send(txn: &mut Txn<'_>, saga: &Instance, at: At, undo: bool) -> Result<Place, Fault> {
+/// Sends the message of a step, or of its undo. `own_key`: the value at the step's `key`, if it has one.
+pub(crate) fn send(
+    txn: &mut Txn<'_>,
+    saga: &Instance,
+    at: At,
+    undo: bool,
+    own_key: Option<&str>,
+) -> Result<Place, Fault> {
     let At { step, item } = at;
     let definition = saga.step(step)?;
     let name = if undo { &definition.undo } else { &definition.queue };
@@ -73,12 +79,23 @@ pub(crate) fn send(txn: &mut Txn<'_>, saga: &Instance, at: At, undo: bool) -> Re
         saga: Some(StepOfMessage { saga: saga.number, step, undo, pivot: pivot && !undo, item }),
         ..MessageRecord::default()
     };
-    put(txn, &name, saga.record.message_priority(undo), message)
+    put(txn, &name, saga.record.message_priority(undo), message, |txn, source| match own_key {
+        Some(value) => Ok(source::key_of(value)),
+        None => {
+            Ok(source.key(&Content { headers: headers(txn, saga.number, &saga.record)?, ..Content::default() }, ""))
+        }
+    })
 }
 
 /// Puts a message on a queue. Nothing stops it: neither bounds, nor a pause, nor that the queue is missing. A message over a
-/// bound is counted.
-pub(crate) fn put(txn: &mut Txn<'_>, queue: &QueueRef, priority: u8, message: MessageRecord) -> Result<Place, Fault> {
+/// bound is counted. `key` is asked only if the queue has `key_by`.
+pub(crate) fn put(
+    txn: &mut Txn<'_>,
+    queue: &QueueRef,
+    priority: u8,
+    message: MessageRecord,
+    key: impl FnOnce(&Txn<'_>, Source<'_>) -> Result<String, Fault>,
+) -> Result<Place, Fault> {
     let id = match txn.queue_id(queue)? {
         Some(id) => id,
         None => create::by_move(txn, queue),
@@ -87,7 +104,8 @@ pub(crate) fn put(txn: &mut Txn<'_>, queue: &QueueRef, priority: u8, message: Me
     if bounds::exceeded_capacity(&queue.config, &queue.record, message.size).is_some() {
         queue.record.over_bound = queue.record.over_bound.saturating_add(1);
     }
-    let message = MessageRecord { enqueued_at_ms: txn.header.cluster_ms, ..message };
+    let message =
+        MessageRecord { enqueued_at_ms: txn.header.cluster_ms, key: source::in_queue(txn, id, key)?, ..message };
     enqueue::put_ready(txn, id, priority, message, None)
 }
 
@@ -246,10 +264,6 @@ fn shorten(txn: &mut Txn<'_>, place: Place, lease: LeaseRecord) {
     if lease.withdrawn {
         return;
     }
-    let Place { queue, sequence, .. } = place;
     let deadline_ms = lease.deadline_ms.min(txn.header.lease_ms.saturating_add(limits::SAGA_LAST_LEASE_MS));
-    let granted_index = lease.granted_index;
-    index::delete_lease(txn, place, &lease);
-    index::put_lease(txn, place, &LeaseRecord { deadline_ms, withdrawn: true, ..lease });
-    txn.effects.push(Effect::Leased { queue, sequence, deadline_ms, granted_index });
+    index::replace_lease(txn, place, &lease, &LeaseRecord { deadline_ms, withdrawn: true, ..lease.clone() });
 }

@@ -1,5 +1,7 @@
 //! What the input alone says of a saga's way. A start is refused for an error that is certain to come.
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
 
 use crate::condition::{Facts, Flag, Root, TimeSyntax, Undecided};
@@ -33,6 +35,8 @@ pub(crate) struct Preview<'a> {
     item: Option<Scanned>,
     /// The bytes that were scanned.
     pub scanned: usize,
+    /// The steps that will run with a `key` of their own, and its values, where the input alone says so.
+    pub keys: BTreeSet<(u32, String)>,
 }
 
 impl Facts for Preview<'_> {
@@ -58,7 +62,7 @@ impl Facts for Preview<'_> {
 impl<'a> Preview<'a> {
     /// A saga of this plan with this input.
     pub(crate) fn of(plan: &'a Plan, text: Bytes, now: Timestamp, times: TimeSyntax) -> Self {
-        Self { plan, now, times, text, input: None, item: None, scanned: 0 }
+        Self { plan, now, times, text, input: None, item: None, scanned: 0, keys: BTreeSet::new() }
     }
 
     /// All steps, in the order of the text.
@@ -105,9 +109,11 @@ impl<'a> Preview<'a> {
         let steps = numbers.iter().filter_map(|number| plan.definition.step(*number));
         let mut steps: Vec<SagaStepPreview> =
             steps.map(|step| SagaStepPreview { name: step.name.clone(), runs, items: items.map(|_| 0) }).collect();
-        let has_conditions = numbers.iter().any(|number| plan.expressions.when(*number).is_some());
+        let reads_item =
+            |number: &u32| plan.expressions.when(*number).is_some() || plan.expressions.path(*number).is_some();
+        let reads_items = numbers.iter().any(reads_item);
         for (index, item) in items.unwrap_or_default().iter().enumerate() {
-            if has_conditions {
+            if reads_items {
                 self.scanned = self.scanned.saturating_add(item.len());
                 self.item = Some(scan(item.clone()));
             }
@@ -128,10 +134,20 @@ impl<'a> Preview<'a> {
         let plan = self.plan;
         let decided = plan.expressions.when(step).map_or(Ok(true), |when| when.decide(self));
         Ok(match self.known(step, index, "when", decided)? {
-            Some(true) => SagaStepRuns::Yes,
+            Some(true) => self.note_key(step, index).map(|()| SagaStepRuns::Yes)?,
             Some(false) => SagaStepRuns::No,
             None => SagaStepRuns::Depends,
         })
+    }
+
+    fn note_key(&mut self, step: u32, index: Option<usize>) -> Result<(), Rejection> {
+        let plan = self.plan;
+        let has_key = plan.definition.step(step).is_some_and(|step| !step.key.is_empty());
+        let Some(path) = plan.expressions.path(step).filter(|_| has_key) else { return Ok(()) };
+        let value = path.key(self);
+        let value = self.known(step, index, "key", value)?;
+        self.keys.extend(value.map(|value| (step, value)));
+        Ok(())
     }
 
     /// A result; `None`: it depends on steps.

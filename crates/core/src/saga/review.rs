@@ -52,7 +52,12 @@ pub(crate) fn ask(
     let queue = QueueRef { namespace: key.namespace.clone(), name: review.queue.clone() };
     let message =
         MessageRecord { size: content.size(), content: content.encode_to_vec().into(), ..MessageRecord::default() };
-    Ok(Some(message::put(txn, &queue, saga.record.message_priority(true), message)?.into()))
+    Ok(Some(
+        message::put(txn, &queue, saga.record.message_priority(true), message, |_, source| {
+            Ok(source.key(&content, ""))
+        })?
+        .into(),
+    ))
 }
 
 /// Takes such a message away, wherever it is now. One that a person has received stays: the person acks it.

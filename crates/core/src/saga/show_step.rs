@@ -2,6 +2,7 @@
 
 use crate::fault::Fault;
 use crate::ids::{PlaceRecord, QueueId};
+use crate::query::held_by::key_hold;
 use crate::query::size::Page;
 use crate::query::{
     SagaEventKind, SagaItem, SagaItemPage, SagaItems, SagaPhase, SagaStepAttempts, SagaStepInfo, SagaStepLease,
@@ -165,6 +166,7 @@ fn attempts(txn: &mut Txn<'_>, place: &PlaceRecord, with_payloads: bool) -> Resu
         last_failure: if found.history() > 0 { answer::history(txn, place)?.pop() } else { None },
         progress: report::read(txn, place, with_payloads && found.has_report())?.progress,
         due: found.due().map(Timestamp),
+        key_hold: key_hold(txn, &found)?,
         lease: found.lease.map(|lease| SagaStepLease {
             worker: lease.worker,
             granted_at: Timestamp(lease.granted_at_ms),

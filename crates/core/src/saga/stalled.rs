@@ -130,8 +130,8 @@ mod tests {
     use crate::command::{
         Commit, InitCluster, PutSaga, RetryStep, ReviewSagas, SagaChange, SagaDefinition, SagaStep, SagaVerb, StartSaga,
     };
+    use crate::refs::SagaKey;
     use crate::reply::Answered;
-    use crate::saga::SagaKey;
     use crate::saga::instance::SagaRecord;
     use crate::saga::review_stalled::SagasReviewed;
     use crate::{

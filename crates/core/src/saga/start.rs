@@ -1,6 +1,6 @@
 //! The start of a saga.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use prost::Message as _;
@@ -9,8 +9,8 @@ use crate::condition::TimeSyntax;
 use crate::fault::{Error, Fault, broken};
 use crate::query::{SagaEventKind, SagaPhase};
 use crate::queue::bounds::{self, IncomingMessage};
-use crate::queue::enqueue;
 use crate::queue::message::Content;
+use crate::queue::{enqueue, key};
 use crate::refs::{QueueRef, SagaKey};
 use crate::rejection::{Rejection, invalid};
 use crate::saga::change::find;
@@ -30,7 +30,7 @@ use crate::{keys, limits};
 /// If there is a saga with this key, nothing happens: the answer describes it if the input (body and content type) is the
 /// same, or if it was cancelled before it could start; else the rejection is `SagaExists`. Refused with `Full` if one more
 /// message would pass a bound of the queue of any of its steps; queues of undos do not count. Refused as
-/// invalid if a condition, a list or a time that reads only the input is in error.
+/// invalid if a condition, a list, a time or a key that reads only the input is in error.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct StartSaga {
     /// The body of each of its messages, at most 1 MiB.
@@ -96,9 +96,9 @@ pub(crate) fn run(
     // Only now: a start that is sent again after its deadline must hear that the saga has started.
     check_deadline(txn.header.cluster_ms, part.deadline_at_ms)?;
     let plan = newest(txn, &known, key)?;
-    let texts = check_input(txn, &plan, part)?;
+    let (texts, own_keys) = check_input(txn, &plan, part)?;
     if !key.shadow && !replaces_acked {
-        check_bounds(txn, &key.namespace, &plan.definition, part)?;
+        check_bounds(txn, &key.namespace, &plan.definition, part, &own_keys)?;
     }
     let mut saga = create(txn, key, known, plan)?;
     saga.texts = texts;
@@ -149,16 +149,19 @@ pub(crate) fn check_part(part: &StartSaga) -> Result<(), Rejection> {
     Ok(())
 }
 
-/// Refuses an input on which a step is certain to fail. Returns what was scanned for that.
-fn check_input(txn: &mut Txn<'_>, plan: &Plan, part: &StartSaga) -> Result<Texts, Rejection> {
+/// Steps, and the values at their `key`.
+type OwnKeys = BTreeSet<(u32, String)>;
+
+/// Refuses an input on which a step is certain to fail. Returns what was scanned for that, and the keys that it shows.
+fn check_input(txn: &mut Txn<'_>, plan: &Plan, part: &StartSaga) -> Result<(Texts, OwnKeys), Rejection> {
     if plan.expressions.is_empty() {
-        return Ok(Texts::default());
+        return Ok(Default::default());
     }
     let mut preview =
         Preview::of(plan, part.input.clone(), txn.header.now(), TimeSyntax::of_format(txn.header.entry_format()));
     let steps = preview.steps();
     txn.count_scanned(preview.scanned);
-    steps.map(|_| preview.input.map(Texts::with_input).unwrap_or_default())
+    steps.map(|_| (preview.input.map(Texts::with_input).unwrap_or_default(), preview.keys))
 }
 
 fn check_deadline(now: u64, deadline: u64) -> Result<(), Rejection> {
@@ -199,21 +202,32 @@ pub(crate) fn newest(txn: &Txn<'_>, known: &DefinitionRecord, key: &SagaKey) -> 
     Ok(plan)
 }
 
-/// Refuses a start while one more message would pass a bound of a queue that carries out one of its steps.
+/// Refuses a start while one more message would pass a bound of a queue that carries out one of its steps, or of its key there.
 fn check_bounds(
     txn: &mut Txn<'_>,
     namespace: &str,
     definition: &SagaDefinition,
     part: &StartSaga,
+    own_keys: &OwnKeys,
 ) -> Result<(), Error> {
     let now = txn.header.cluster_ms;
     let incoming = IncomingMessage::of_saga(u64::try_from(part.input.len()).unwrap_or(u64::MAX));
-    for step in definition.steps.iter().filter(|step| step.kind() == StepKind::Queue) {
+    for (number, step) in (0u32..).zip(&definition.steps).filter(|(_, step)| step.kind() == StepKind::Queue) {
         let name = QueueRef { namespace: namespace.to_owned(), name: step.queue.clone() };
         let Some(id) = txn.queue_id(&name)? else { continue };
         let delivering = txn.delivering(id)?;
         let queue = txn.existing_queue(id)?;
         bounds::admit(now, delivering, &queue.config, &queue.record, incoming).map_err(Rejection::Full)?;
+        if !queue.is_keyed() {
+            continue;
+        }
+        let own = own_keys.iter().filter(|(of, _)| *of == number).map(|(_, value)| Some(value));
+        for value in own.chain(step.key.is_empty().then_some(None)) {
+            let name = key::source::in_queue(txn, id, |_, source| {
+                Ok(value.map_or_else(|| source.key(&part.headers_alone(), ""), |value| key::source::key_of(value)))
+            })?;
+            key::exceeded_depth(txn, id, &name)?.map_or(Ok(()), |full| Err(Rejection::Full(full)))?;
+        }
     }
     Ok(())
 }

@@ -199,6 +199,7 @@ pub(crate) fn has_effect(answered: &Answered) -> bool {
         | Answered::QueueChanged(_)
         | Answered::QueueDeleted(_)
         | Answered::QueuePurged(_)
+        | Answered::KeyRuleDeleted(_)
         | Answered::NamespaceChanged(_)
         | Answered::RedriveStarted(_)
         | Answered::RedriveCancelled(_)

@@ -46,6 +46,11 @@ pub(crate) struct Queue {
 }
 
 impl Queue {
+    /// Whether it has keys. Then each message that becomes ready has one.
+    pub(crate) fn is_keyed(&self) -> bool {
+        !self.config.settings.key_by().is_empty() || self.record.keeps_keys()
+    }
+
     /// Reads a queue; `None`: it was deleted.
     fn read(overlay: &Overlay<'_>, id: QueueId) -> Result<Option<Self>, Fault> {
         let Some(record) = overlay.record::<QueueRecord>("a queue", &keys::queue(id))? else { return Ok(None) };

@@ -72,7 +72,10 @@ fn owner(view: &dyn View, kind: TimerKind, key: &[u8]) -> Result<TimerOwner, Fau
                 | Timer::MessageTtl { place, .. }
                 | Timer::DedupWindow { place, .. }
                 | Timer::RetainedOutcome { place, .. } => return Ok(TimerOwner::Queue(place.queue.0)),
-                Timer::Resume { queue, .. } | Timer::Redrive { queue, .. } => return Ok(TimerOwner::Queue(queue.0)),
+                Timer::Resume { queue, .. }
+                | Timer::Redrive { queue, .. }
+                | Timer::KeyDue { queue, .. }
+                | Timer::LaneHeads { queue, .. } => return Ok(TimerOwner::Queue(queue.0)),
                 Timer::EventId { topic, .. } => return Ok(TimerOwner::Topic(topic)),
                 Timer::SagaDeadline { saga, .. } | Timer::SagaWait { saga, .. } | Timer::SagaRetention { saga, .. } => {
                     saga

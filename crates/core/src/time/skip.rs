@@ -66,11 +66,9 @@ fn all(txn: &Txn<'_>, tag: Tag, what: &str) -> Result<Vec<(bytes::Bytes, bytes::
 
 fn shift_lease(txn: &mut Txn<'_>, key: &[u8], lease: LeaseRecord, step_ms: u64) -> Result<(), Fault> {
     let (queue, sequence) = keys::last_two_numbers(key)?;
-    let (queue, granted_index) = (QueueId(queue), lease.granted_index);
-    let (place, deadline_ms) = (lease.place(queue, sequence)?, lease.deadline_ms.saturating_add(step_ms));
-    index::delete_lease(txn, place, &lease);
+    let place = lease.place(QueueId(queue), sequence)?;
+    let deadline_ms = lease.deadline_ms.saturating_add(step_ms);
     let granted_lease_ms = lease.granted_lease_ms.saturating_add(step_ms);
-    index::put_lease(txn, place, &LeaseRecord { deadline_ms, granted_lease_ms, ..lease });
-    txn.effects.push(Effect::Leased { queue, sequence, deadline_ms, granted_index });
+    index::replace_lease(txn, place, &lease, &LeaseRecord { deadline_ms, granted_lease_ms, ..lease.clone() });
     Ok(())
 }

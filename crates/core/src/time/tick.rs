@@ -7,7 +7,9 @@ use crate::fault::{Error, Fault, broken};
 use crate::keys::{self, Key, Tag};
 use crate::limits::TickShare;
 use crate::planted::{Bug, is_planted};
-use crate::queue::{dedup, freeze, group_move, message_ttl, pause_and_close, redrive, retained_outcomes, retry, sweep};
+use crate::queue::{
+    dedup, freeze, group_move, key, message_ttl, pause_and_close, redrive, retained_outcomes, retry, sweep,
+};
 use crate::reply::Answered;
 use crate::session::request_token;
 use crate::state::Txn;
@@ -143,6 +145,8 @@ fn fire_timer(txn: &mut Txn<'_>, key: &[u8], value: &[u8]) -> Result<(), Fault> 
         Timer::RetainedOutcome { place, .. } => retained_outcomes::fire(txn, place, value),
         Timer::EventId { topic, number, .. } => event_id::fire(txn, topic, number, text(key, value)?),
         Timer::Redrive { due, queue } => redrive::run::fire(txn, queue, due),
+        Timer::KeyDue { queue, number, .. } => key::record::fire(txn, queue, number, text(key, value)?),
+        Timer::LaneHeads { queue, .. } => key::heads::fire(txn, queue),
         Timer::SagaDeadline { due, saga } => saga::clock::fire_deadline(txn, saga, due),
         Timer::SagaWait { due, saga, step } => saga::clock::fire_wait(txn, saga, step, due),
         Timer::SagaRetention { due, saga } => saga::clock::fire_retention(txn, saga, due),

@@ -26,6 +26,10 @@ pub(crate) enum Timer {
     SagaRetention { due: u64, saga: u64 },
     /// The redrive of a queue goes on.
     Redrive { due: u64, queue: QueueId },
+    /// A key has credit again. The number tells the timers of a queue's keys apart; the timer's value is the key.
+    KeyDue { due: u64, queue: QueueId, number: u64 },
+    /// The heads of a queue's returned lanes go on over deleted entries.
+    LaneHeads { due: u64, queue: QueueId },
 }
 
 const MESSAGE_DUE: u8 = 1;
@@ -38,6 +42,8 @@ const SAGA_DEADLINE: u8 = 9;
 const SAGA_WAIT: u8 = 10;
 const SAGA_RETENTION: u8 = 11;
 const REDRIVE: u8 = 15;
+const KEY_DUE: u8 = 16;
+const LANE_HEADS: u8 = 17;
 
 impl Timer {
     /// When it fires, on cluster time.
@@ -52,6 +58,8 @@ impl Timer {
             | Timer::SagaDeadline { due, .. }
             | Timer::SagaWait { due, .. }
             | Timer::SagaRetention { due, .. }
+            | Timer::KeyDue { due, .. }
+            | Timer::LaneHeads { due, .. }
             | Timer::Redrive { due, .. } => *due,
         }
     }
@@ -68,6 +76,8 @@ impl Timer {
             | Timer::DedupWindow { .. }
             | Timer::RetainedOutcome { .. }
             | Timer::EventId { .. }
+            | Timer::KeyDue { .. }
+            | Timer::LaneHeads { .. }
             | Timer::Redrive { .. } => None,
         }
     }
@@ -78,17 +88,19 @@ impl Timer {
             let key = Builder::new(tag).number(self.due()).byte(kind);
             key.number(saga).byte(0).number(step).0
         };
-        let of_queue = |kind, queue: QueueId| {
+        let of_queue = |kind, queue: QueueId, number| {
             let key = Builder::new(tag).number(self.due()).byte(kind);
-            key.number(queue.0).byte(0).number(0).0
+            key.number(queue.0).byte(0).number(number).0
         };
         let (kind, place) = match *self {
             Timer::SagaDeadline { saga, .. } => return of_saga(SAGA_DEADLINE, saga, 0),
             Timer::SagaWait { saga, step, .. } => return of_saga(SAGA_WAIT, saga, step.into()),
             Timer::SagaRetention { saga, .. } => return of_saga(SAGA_RETENTION, saga, 0),
             Timer::MessageDue { place, .. } => (MESSAGE_DUE, place),
-            Timer::Resume { queue, .. } => return of_queue(RESUME, queue),
-            Timer::Redrive { queue, .. } => return of_queue(REDRIVE, queue),
+            Timer::Resume { queue, .. } => return of_queue(RESUME, queue, 0),
+            Timer::Redrive { queue, .. } => return of_queue(REDRIVE, queue, 0),
+            Timer::KeyDue { queue, number, .. } => return of_queue(KEY_DUE, queue, number),
+            Timer::LaneHeads { queue, .. } => return of_queue(LANE_HEADS, queue, 0),
             Timer::MessageTtl { place, .. } => (MESSAGE_TTL, place),
             Timer::DedupWindow { place, .. } => (DEDUP_WINDOW, place),
             Timer::RetainedOutcome { place, .. } => (RETAINED_OUTCOME, place),
@@ -121,6 +133,8 @@ impl Timer {
             MESSAGE_DUE => Some(Timer::MessageDue { due, place }),
             RESUME => Some(Timer::Resume { due, queue }),
             REDRIVE => Some(Timer::Redrive { due, queue }),
+            KEY_DUE => Some(Timer::KeyDue { due, queue, number: sequence }),
+            LANE_HEADS => Some(Timer::LaneHeads { due, queue }),
             MESSAGE_TTL => Some(Timer::MessageTtl { due, place }),
             DEDUP_WINDOW => Some(Timer::DedupWindow { due, place }),
             RETAINED_OUTCOME => Some(Timer::RetainedOutcome { due, place }),

@@ -6,8 +6,8 @@ use crate::limits;
 use crate::planted::{Bug, is_planted};
 use crate::queue::bounds::{self, IncomingMessage};
 use crate::queue::enqueue::{check_content, most, put_ready};
-use crate::queue::index;
 use crate::queue::message::{Content, EventHeader, MessageRecord};
+use crate::queue::{index, key};
 use crate::refs::TopicRef;
 use crate::rejection::{Rejection, RejectionRecord, TopicFull, invalid};
 use crate::state::Txn;
@@ -163,6 +163,7 @@ pub(super) fn copy(
         shared: Some(shared),
         ..MessageRecord::default()
     };
+    let message = MessageRecord { key: key::source::of_stored(txn, queue, &message)?, ..message };
     let place = put_ready(txn, queue, limits::PRIORITY_DEFAULT, message, None)?;
     if expires_at_ms != 0 {
         index::set_timer(txn, Timer::MessageTtl { due: expires_at_ms, place });

@@ -8,6 +8,7 @@ use crate::limits;
 use crate::planted::{Bug, is_planted};
 use crate::queue::bounds;
 use crate::queue::finish;
+use crate::queue::key::heads;
 use crate::queue::lanes::{self, Lane, LaneKind};
 use crate::queue::message::{self, StoredMessage};
 use crate::queue::transition::Cause;
@@ -42,7 +43,7 @@ fn is_full(txn: &mut Txn<'_>, queue: QueueId, size: u64) -> Result<bool, Fault> 
 }
 
 /// The message that has been ready longest; of several, one with the lowest priority. It is the first of its lane. `None`: there
-/// is none, or it belongs to a saga, which waits for it: then the queue goes over its bound.
+/// is none, it is behind too many deleted entries, or it belongs to a saga, which waits for it: then the queue goes over its bound.
 fn oldest_ready(txn: &mut Txn<'_>, queue: QueueId) -> Result<Option<StoredMessage>, Fault> {
     let record = txn.existing_queue(queue)?.record.clone();
     let mut oldest: Option<(u64, Place)> = None;
@@ -55,7 +56,11 @@ fn oldest_ready(txn: &mut Txn<'_>, queue: QueueId) -> Result<Option<StoredMessag
                 continue;
             }
             let lane: Lane = (priority, kind);
-            let first = lanes::first(txn, queue, &record, lane)?.ok_or_else(|| lanes::ended_early(queue, lane))?;
+            let first = match lanes::first(txn, queue, &record, lane)? {
+                Some(first) => first,
+                None if record.has_keys_in(lane) => return heads::advance(txn, queue).map(|()| None),
+                None => return Err(lanes::ended_early(queue, lane)),
+            };
             // No later scan walks over the deleted keys before it.
             txn.queue_mut(queue)?.record.move_head(lane, first.number);
             let rank = |(since_ms, place): (u64, Place)| (since_ms, place.priority, place.sequence);

@@ -1,5 +1,7 @@
 //! What stories meet, by name: laws over stories that meet nothing would say nothing.
 
+pub(crate) mod keys;
+
 use std::collections::BTreeMap;
 
 use ticketrail_core::Rejection;
@@ -126,6 +128,7 @@ pub(crate) fn count(machine: &Machine, replies: &Replies, seen: &mut BTreeMap<&'
     for (index, queue) in machine.model.queues.iter().enumerate() {
         let limits = machine.model.limits(index);
         add("no credit", u64::from(limits.iter().any(|limit| limit.kind == LimitKind::Rate && limit.free == 0)));
+        keys::met(machine, queue).into_iter().for_each(|name| add(name, 1));
         let stats = queue.stats();
         for (name, times) in [
             // Without a dead letter only a commit goes over a bound.
@@ -213,6 +216,7 @@ fn name_of(rejection: &Rejection) -> Option<&'static str> {
         ("leases of holders over", matches!(rejection, Rejection::SingletonLost(lost) if lost.epoch == lost.current)),
         ("old epochs", matches!(rejection, Rejection::SingletonLost(lost) if lost.epoch < lost.current)),
         ("shed", of_bound("shed")),
+        ("full keys", of_bound("key_max_depth")),
         ("would wait too long", of_bound("max_wait")),
     ];
     names.into_iter().find(|(_, is)| *is).map(|(name, _)| name)

@@ -82,6 +82,7 @@ fn expected(model: &Model, namespace: &str, text: &str) -> Vec<FoundMessage> {
                 group: info.group,
                 dedup_id: info.dedup_id,
                 dead_letter: info.dead_letter,
+                key: info.key,
                 held_by: info.held_by,
             });
         }

@@ -1,6 +1,8 @@
 //! A machine under test: a state in memory, its log, and the model beside it. Every entry goes through `propose`, which
 //! applies it, has the model explain each reply, and then compares all there is to see.
 
+mod keys;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
@@ -159,7 +161,7 @@ impl Machine {
             let gone = left.saturating_sub(info.stats.groups_blocked) as usize;
             released.extend(groups.into_iter().take(gone).map(|group| (number, group)));
         }
-        self.model.work_off(&released, !effects.contains(&Effect::TickAgain));
+        self.model.work_off(&released, &self.unswept(), !effects.contains(&Effect::TickAgain));
         Ok(())
     }
 
@@ -225,7 +227,9 @@ impl Machine {
         for (handle, delivery) in handles.iter().zip(&deliveries) {
             let queue = self.model.queues.iter_mut().find(|queue| queue.id == Some(handle.place.queue));
             let queue = queue.ok_or("a delivery of no queue")?;
-            let (name, limited) = (queue.name.clone(), queue.settings.is_limited());
+            let (name, settings) = (queue.name.clone(), &queue.settings);
+            let has_limits = settings.max_leased() > 0 || settings.dispatch_rate_milli() > 0;
+            let limited = has_limits || queue.has_keys() || !settings.dependency_names().is_empty();
             let own_limits_only = limited && queue.settings.dependency_names().is_empty();
             let message = queue.message_mut(handle.place.sequence).ok_or("a delivery of no message")?;
             let deadline = message.lease().map_or(0, |lease| lease.deadline);
@@ -266,6 +270,19 @@ impl Machine {
             let known = before.queues.iter().find(|known| known.id == queue.id);
             let was_paused = known.is_some_and(|known| known.paused.is_some());
             let told = |due: u64| effects.iter().any(|effect| matches!(effect, Effect::Due(at) if *at <= due));
+            let is_woken = effects.iter().any(|effect| matches!(effect, Effect::Wake(woken) if woken.0 == id));
+            for (name, key) in &queue.keys.known {
+                let was = known.and_then(|known| known.keys.known.get(name));
+                if key.offered > was.filter(|_| !was_paused).map_or(0, |was| was.offered)
+                    && queue.paused.is_none()
+                    && !is_woken
+                {
+                    return Err(format!("the key {name:?} offers more, but no receiver is woken: {effects:?}"));
+                }
+                if key.timer != was.and_then(|was| was.timer) && key.timer.is_some_and(|(due, _)| !told(due)) {
+                    return Err(format!("the key {name:?} has a new timer, but none is told: {effects:?}"));
+                }
+            }
             for message in &queue.messages {
                 let was = known.and_then(|known| known.message(message.sequence)).map(|message| &message.state);
                 if let (None, Some(expires_at)) = (was, message.expires_at)
@@ -278,9 +295,11 @@ impl Machine {
                 }
                 match &message.state {
                     State::Ready(_) if queue.paused.is_some() => {}
+                    // What counts is whether its key offers more.
+                    State::Ready(_) if message.key.is_some() => {}
                     State::Blocked { .. } => {}
                     State::Ready(_) => {
-                        if !effects.iter().any(|effect| matches!(effect, Effect::Wake(woken) if woken.0 == id)) {
+                        if !is_woken {
                             return Err(format!("{} became ready, but no receiver is woken: {effects:?}", message.id));
                         }
                     }
@@ -345,6 +364,7 @@ impl Machine {
                 let expected = Answer::Message(model.get(message.id));
                 equal("message", &expected, &self.ask(&Query::Get(message.id))?)?;
             }
+            self.compare_keys(queue)?;
             self.compare_remembered(queue)?;
             self.compare_dead_letters(queue)?;
         }
@@ -502,6 +522,7 @@ impl Machine {
     /// Peeks and listings show exactly what the model holds.
     pub(crate) fn compare_pages(&self, limit: usize) -> Result<(), String> {
         for queue in &self.model.queues {
+            self.compare_key_pages(queue, limit)?;
             let any = Filter::default();
             self.compare_peek(queue, &any, limit)?;
             // One filter after the other, each by what some message of this queue has; and two together.

@@ -13,7 +13,7 @@ use ticketrail_history::rules::limits::{self, DELAY};
 
 use super::groups::End;
 use super::queue::{Message, Queue, Remembered, defaults, merged};
-use super::{Answer, Model, invalid};
+use super::{Answer, Model, invalid, key_rules};
 
 impl Model {
     pub(crate) fn queue(&self, name: &QueueRef) -> Option<usize> {
@@ -26,7 +26,7 @@ impl Model {
         self.queue(name).ok_or_else(|| Rejection::QueueNotFound(name.clone()))
     }
 
-    fn changed(&self, index: usize) -> Answered {
+    pub(super) fn changed(&self, index: usize) -> Answered {
         Answered::QueueChanged(QueueChanged { queue: self.queues[index].id.unwrap_or_default() })
     }
 
@@ -39,7 +39,8 @@ impl Model {
         let name = create.queue.clone().unwrap_or_default();
         let given = create.settings.clone().unwrap_or_default();
         let settings = merged(&self.defaults_of(&name.namespace), &given);
-        if let Err(rejection) = check(&name, &settings) {
+        let inherited = self.defaults_of(&name.namespace);
+        if let Err(rejection) = check(&name, &settings).and(key_rules::check_change(&inherited, &settings, false)) {
             return Ok(Err(rejection));
         }
         let index = self.make_queue(name, settings.clone());
@@ -69,6 +70,7 @@ impl Model {
             let of_name = matches!(&rejection, Rejection::Invalid(wrong) if wrong.field == "queue");
             if of_name { invalid("dead_letter_queue") } else { rejection }
         })?;
+        key_rules::check_change(&self.queues[index].settings, &settings, self.queues[index].keeps_keys())?;
         self.rebind(index, &settings)?;
         let changes = update.settings.clone().unwrap_or_default();
         if [changes.max_leased, changes.dispatch_rate_milli, changes.dispatch_burst, changes.max_hold_ms]
@@ -108,6 +110,7 @@ impl Model {
         queue.messages = left;
         self.lifted.extend(taken.iter().filter_map(Message::awaited_by));
         queue.causes.clear();
+        queue.purge_keys(&taken);
         let count = before - queue.depth();
         queue.counters.purged += count;
         for message in &mut queue.messages {
@@ -217,7 +220,7 @@ fn limits_are_kept(settings: &QueueSettings) -> Result<(), Rejection> {
     within("lease_ms", settings.lease_ms, limits::LEASES)?;
     limits::check_retry(settings.max_attempts, None, None).map_err(invalid)?;
     within("failure_window_ms", settings.failure_window_ms, limits::FAILURE_WINDOWS)?;
-    limits::check_retry(None, settings.backoff_base_ms, settings.backoff_cap_ms).map_err(invalid)?;
+    limits::check_retry(None, settings.backoff_base_ms, None).map_err(invalid)?;
     within("max_wait_ms", settings.max_wait_ms, 0..=DELAY)?;
     within("expected_rate_milli", settings.expected_rate_milli, 0..=1_000_000_000)?;
     within("ttl_ms", settings.ttl_ms, 0..=DELAY)?;
@@ -255,7 +258,8 @@ fn limits_are_kept(settings: &QueueSettings) -> Result<(), Rejection> {
             return Err(invalid(field));
         }
     }
-    Ok(())
+    key_rules::check(settings)?;
+    limits::check_retry(None, settings.backoff_base_ms, settings.backoff_cap_ms).map_err(invalid)
 }
 
 pub(super) fn name_is_legal(queue: &QueueRef) -> Result<(), Rejection> {

@@ -20,7 +20,7 @@ impl Queue {
     pub(crate) fn bound_passed(&self, newcomer: &Newcomer, now: u64) -> Option<Full> {
         let full = self.with_bounds(|bounds, held| bounds.refusal(held, newcomer, self.rate(now)))?;
         let (bound, limit, held, retry_after_ms) = (full.bound.into(), full.limit, full.held, full.again);
-        Some(Full { queue: self.name.clone(), bound, limit, held, retry_after_ms })
+        Some(Full { queue: self.name.clone(), bound, limit, held, retry_after_ms, key: None })
     }
 
     /// Whether a dead letter of `size` bytes goes over a bound. It comes all the same.

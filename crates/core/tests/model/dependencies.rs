@@ -16,7 +16,7 @@ use super::settle::{Then, waits};
 use super::{Answer, Model, invalid};
 
 /// A whole message of a credit.
-const MESSAGE: u64 = 1_000_000;
+pub(super) const MESSAGE: u64 = 1_000_000;
 const MINUTE: u64 = 60_000;
 
 /// What a rate has saved, in millionths of a message, and when on the lease clock. `None`: a whole burst.
@@ -70,13 +70,13 @@ fn named(name: &Option<DependencyRef>) -> Result<&DependencyRef, Rejection> {
 }
 
 /// A rate and its burst; 0: none.
-fn rate(milli: Option<u64>, burst: Option<u64>) -> Option<(u64, u64)> {
+pub(super) fn rate(milli: Option<u64>, burst: Option<u64>) -> Option<(u64, u64)> {
     let milli = milli.filter(|milli| *milli > 0)?;
     Some((milli, burst.filter(|burst| *burst > 0).unwrap_or(milli.div_ceil(1_000))))
 }
 
 /// What is saved at `now`.
-fn saved((milli, burst): (u64, u64), credit: Credit, now: u64) -> u64 {
+pub(super) fn saved((milli, burst): (u64, u64), credit: Credit, now: u64) -> u64 {
     credit.map_or(burst * MESSAGE, |(saved, at)| (saved + (now - at) * milli).min(burst * MESSAGE))
 }
 
@@ -163,7 +163,7 @@ impl Dependency {
 }
 
 /// Whole messages, and when the next receive is worth while: after ten milliseconds of a fast rate.
-fn of_rate((milli, burst): (u64, u64), credit: Credit, now: u64, lease_now: u64) -> (u64, Timestamp) {
+pub(super) fn of_rate((milli, burst): (u64, u64), credit: Credit, now: u64, lease_now: u64) -> (u64, Timestamp) {
     let saved = saved((milli, burst), credit, lease_now);
     let wanted = (milli * 10 / MESSAGE).clamp(1, burst) * MESSAGE;
     (saved / MESSAGE, Timestamp(now + wanted.saturating_sub(saved).div_ceil(milli)))
@@ -220,6 +220,9 @@ impl Model {
             since: None,
             more_at,
         };
+        if queue.has_keys() {
+            limits.push(own(LimitKind::Keys, queue.offered(), None));
+        }
         if queue.settings.max_leased() > 0 {
             let leased = queue.messages.iter().filter(|message| message.lease().is_some()).count() as u64;
             limits.push(own(LimitKind::Leases, queue.settings.max_leased().saturating_sub(leased), None));

@@ -86,14 +86,14 @@ impl Model {
         let mut message = Message::new(id(Space::Fresh), Space::Fresh, sequence, content, now);
         let is_delayed = available_at > now;
         let newcomer = Newcomer { bytes: message.size(), priority: priority as u8, delayed: is_delayed };
-        match queue.bound_passed(&newcomer, now) {
+        message.group = enqueue.group.clone();
+        match queue.bound_passed(&newcomer, now).or_else(|| queue.key_bound_passed(&message)) {
             Some(full) if bounded => return Err(Rejection::Full(full)),
             Some(_) => queue.counters.over_bound += 1,
             None => {}
         }
         let queue_ttl = queue.settings.ttl_ms.unwrap_or(0);
         message.expires_at = limits::expires_at(available_at, enqueue.ttl_ms, enqueue.expires_at_ms, queue_ttl);
-        message.group = enqueue.group.clone();
         message.dedup_id = enqueue.dedup_id.clone();
         message.born = (queue.number, sequence);
         message.retry = enqueue.retry;
@@ -136,13 +136,16 @@ impl Model {
         if !is_delayed && !self.join(index, sequence) {
             self.put(index, sequence, State::Blocked { until: 0 });
         }
+        self.give_key(index, sequence);
         let Some(message) = self.queues[index].message_mut(sequence) else { return Space::Fresh };
-        // Only what is ready at once is born in the fresh lane.
-        if !matches!(message.state, State::Ready(_)) {
+        // Only what is ready at once, and has no key, is born in the fresh lane.
+        if !message.is_ready() || message.key.is_some() {
             message.space = Space::Deferred;
             message.id.origin.space = Space::Deferred;
         }
-        message.space
+        let space = message.space;
+        self.review(index, sequence);
+        space
     }
 
     /// What a remembered message is doing, wherever it is, or how it ended.

@@ -37,6 +37,9 @@ impl Model {
         let now = self.clock.cluster;
         let queue = &mut self.queues[index];
         let gone = queue.remove(sequence)?;
+        if let Some(name) = &gone.key {
+            queue.review(name, &self.clock);
+        }
         self.end_run(gone.id, how);
         let (home, first) = gone.born;
         if let Some(home) = self.queues.iter_mut().find(|queue| queue.number == home) {
@@ -105,7 +108,11 @@ impl Model {
         if !matches!(message.state, State::Delayed(_)) {
             message.parked_at = now;
         }
+        let was_active = message.is_ready() || message.lease().is_some();
         message.state = State::Delayed(due);
+        if was_active {
+            self.review(index, sequence);
+        }
     }
 
     /// The message's time has come: it is ready in the returned lane, or blocked behind its group, whose line it joins
@@ -113,10 +120,13 @@ impl Model {
     pub(super) fn ready(&mut self, index: usize, sequence: u64) {
         if self.join(index, sequence) {
             self.returns += 1;
-            let ready = Ready { returned: Some(self.returns), since: self.clock.cluster };
+            let ready = Ready { returned: Some(self.returns), is_new: false, since: self.clock.cluster };
+            let empty_key = self.queues[index].has_keys().then(String::new);
             if let Some(message) = self.queues[index].message_mut(sequence) {
                 message.state = State::Ready(ready);
+                message.key = message.key.take().or(empty_key);
             }
+            self.review(index, sequence);
         } else if let Some(message) = self.queues[index].message_mut(sequence) {
             message.state = State::Blocked { until: 0 };
         }
@@ -201,6 +211,8 @@ impl Model {
         queue.counters.moved_in += 1;
         queue.counters.over_bound += u64::from(queue.is_over_bound(message.size()));
         queue.messages.push(message);
+        self.give_key(target, sequence);
+        self.review(target, sequence);
         Some((target, sequence))
     }
 

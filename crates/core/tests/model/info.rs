@@ -31,7 +31,7 @@ impl Queue {
     /// Figures, as the queue's record would tell them: those that tell of now and of the last touch may differ, see
     /// [`Model::expected_info`].
     pub(crate) fn stats(&self) -> Stats {
-        let mut stats = Stats { bytes: self.bytes(), ..self.counters };
+        let mut stats = Stats { bytes: self.bytes(), keys: self.key_stats(), ..self.counters };
         let earlier = |oldest: Option<Timestamp>, since: u64| {
             Some(oldest.map_or(Timestamp(since), |at| at.min(Timestamp(since))))
         };
@@ -75,7 +75,7 @@ impl Queue {
             self.set,
             self.next_sequence,
             self.next_line,
-            self.contested,
+            (self.contested, self.keys.reviews),
             self.causes.len(),
             self.redrives.last().map(|redrive| (redrive.info.number, redrive.info.state)),
         )
@@ -164,6 +164,7 @@ impl Message {
             dead_letter: self.dead_letter.clone(),
             history: self.history.clone(),
             group: self.group.clone(),
+            key: self.key.clone(),
             line: self.line,
             dedup_id: self.dedup_id.clone(),
             expires_at: self.expires_at.map(Timestamp),
@@ -194,12 +195,11 @@ impl Model {
                 self.queues[index].paused.clone().map(HeldBy::Pause)
             }
             State::Ready(_) => {
+                let hold = message.key.as_ref().and_then(|key| self.queues[index].key_hold(key, self.clock.lease));
                 let limits = self.limits(index);
                 let reached = |kind| limits.iter().find(|limit| limit.kind == kind && limit.free == 0).cloned();
-                [LimitKind::Breaker, LimitKind::Leases, LimitKind::Rate]
-                    .into_iter()
-                    .find_map(reached)
-                    .map(HeldBy::Limit)
+                let limit = [LimitKind::Breaker, LimitKind::Leases, LimitKind::Rate].into_iter().find_map(reached);
+                hold.map(HeldBy::Key).or(limit.map(HeldBy::Limit))
             }
             State::Blocked { .. } if self.has_no_head(index, &message.group) => Some(HeldBy::Group(None)),
             State::Blocked { .. } => {

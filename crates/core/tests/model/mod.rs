@@ -14,6 +14,8 @@ pub(crate) mod dependencies;
 mod enqueue;
 mod groups;
 pub(crate) mod info;
+mod key_rules;
+pub(crate) mod keys;
 pub(crate) mod queue;
 mod receive;
 mod redrive;
@@ -78,7 +80,7 @@ pub(crate) struct Model {
     /// Whether a dead letter keeps its retry policy, its dead-letter queue and its expiry for its way back.
     keeps_policies: bool,
     /// Whether a dead letter keeps when it was first enqueued.
-    keeps_reports: bool,
+    pub(crate) keeps_reports: bool,
     /// After this cluster time, what is finished while a queue is idle does not count for its rate. `None`: it counts.
     busy_rates_after: Option<u64>,
 }
@@ -220,6 +222,11 @@ impl Model {
                 self.hear_queue(&close.queue, heard)?;
                 self.close(close)
             }
+            Command::PutKeyRule(put) => {
+                self.hear_queue(&put.queue, heard)?;
+                self.put_key_rule(put)
+            }
+            Command::DeleteKeyRule(delete) => self.delete_key_rule(delete),
             Command::SetNamespace(set) => self.set_namespace(set),
             Command::DeleteNamespace(delete) => self.delete_namespace(delete),
             Command::CreateTopic(create) => self.create_topic(create),
@@ -304,6 +311,7 @@ pub(crate) fn took_effect(answered: &Answered) -> bool {
         | Answered::QueueChanged(_)
         | Answered::QueueDeleted(_)
         | Answered::QueuePurged(_)
+        | Answered::KeyRuleDeleted(_)
         | Answered::NamespaceChanged(_)
         | Answered::RedriveStarted(_)
         | Answered::RedriveCancelled(_)

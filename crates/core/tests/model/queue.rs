@@ -8,6 +8,7 @@ use ticketrail_history::rules::rate::Rate;
 
 use super::dependencies::Credit;
 use super::groups::End;
+use super::keys::Keys;
 use super::redrive::Redrive;
 
 /// The priority of a message that names none.
@@ -29,6 +30,8 @@ pub(crate) enum Due {
 pub(crate) struct Ready {
     /// Its turn in the returned lane; `None`: the fresh lane.
     pub(crate) returned: Option<u64>,
+    /// Whether it has been ready since it entered its queue.
+    pub(crate) is_new: bool,
     /// Since when, on cluster time.
     pub(crate) since: u64,
 }
@@ -69,6 +72,7 @@ pub(crate) struct Message {
     pub(crate) priority: u8,
     pub(crate) content: Content,
     pub(crate) group: String,
+    pub(crate) key: Option<String>,
     /// Its number in the line of its group; 0: it has not joined.
     pub(crate) line: u64,
     /// Since when it parks its group, where it is a delayed head.
@@ -157,6 +161,7 @@ pub(crate) struct Queue {
     pub(crate) drained: Rate,
     /// What the rate of delivery has saved.
     pub(crate) credit: Credit,
+    pub(crate) keys: Keys,
     /// What was counted; the gauges among them stay zero here.
     pub(crate) counters: Stats,
     /// In order of their sequences.
@@ -219,6 +224,11 @@ pub(crate) fn merged(was: &QueueSettings, change: &QueueSettings) -> QueueSettin
         dispatch_rate_milli: change.dispatch_rate_milli.or(was.dispatch_rate_milli),
         dispatch_burst: change.dispatch_burst.or(was.dispatch_burst),
         max_hold_ms: change.max_hold_ms.or(was.max_hold_ms),
+        key_by: change.key_by.or(was.key_by),
+        key_max_leased: change.key_max_leased.or(was.key_max_leased),
+        key_rate_milli: change.key_rate_milli.or(was.key_rate_milli),
+        key_burst: change.key_burst.or(was.key_burst),
+        key_max_depth: change.key_max_depth.or(was.key_max_depth),
     }
 }
 
@@ -249,6 +259,7 @@ impl Queue {
             drained: drain,
             drain,
             credit: None,
+            keys: Keys::default(),
             counters: Stats::default(),
             messages: Vec::new(),
         }
@@ -302,36 +313,6 @@ impl Queue {
         let name = if named.is_empty() { format!("{}.dlq", self.name.name) } else { named };
         QueueRef { namespace: self.name.namespace.clone(), name }
     }
-
-    /// The message that comes next, and whether both lanes of its priority held something: of the highest priority that
-    /// has something ready, the returned lane in order of return before the fresh lane by sequence, but every fourth
-    /// delivery made while both hold something comes from the fresh lane.
-    pub(crate) fn next_delivery(&self) -> Option<(u64, bool)> {
-        for priority in (0..10).rev() {
-            let mut returned: Option<(u64, u64)> = None;
-            let mut fresh: Option<u64> = None;
-            for message in self.messages.iter().filter(|message| message.priority == priority) {
-                if let State::Ready(ready) = message.state {
-                    match ready.returned {
-                        Some(order) if returned.is_none_or(|(first, _)| order < first) => {
-                            returned = Some((order, message.sequence));
-                        }
-                        None if fresh.is_none() => fresh = Some(message.sequence),
-                        Some(_) | None => {}
-                    }
-                }
-            }
-            let turn = self.contested[usize::from(priority)] + 1;
-            match (returned, fresh) {
-                (Some(_), Some(fresh)) if turn.is_multiple_of(4) => return Some((fresh, true)),
-                (Some((_, returned)), Some(_)) => return Some((returned, true)),
-                (Some((_, returned)), None) => return Some((returned, false)),
-                (None, Some(fresh)) => return Some((fresh, false)),
-                (None, None) => {}
-            }
-        }
-        None
-    }
 }
 
 impl Message {
@@ -343,6 +324,7 @@ impl Message {
             priority: id.origin.priority,
             content,
             group: String::new(),
+            key: None,
             line: 0,
             parked_at: 0,
             dedup_id: String::new(),
@@ -354,7 +336,7 @@ impl Message {
             dead_letter_queue: String::new(),
             blocks: None,
             enqueued_at: now,
-            state: State::Ready(Ready { returned: None, since: now }),
+            state: State::Ready(Ready { returned: None, is_new: true, since: now }),
             receive_count: 0,
             failures: 0,
             holds: 0,

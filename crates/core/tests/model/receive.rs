@@ -4,17 +4,21 @@ use bytes::Bytes;
 use prost::Message as _;
 use ticketrail_core::Timestamp;
 use ticketrail_core::command::{QueueRef, Receive};
-use ticketrail_core::query::RetainedOutcome;
+use ticketrail_core::query::{LimitKind, RetainedOutcome};
 use ticketrail_core::reply::{Answered, DeadLetterRecord, Handle, Received, Rejection, Taken};
 use ticketrail_history::rules::limits::LEASES;
 
 use super::admin::name_is_legal;
 use super::groups::End;
+use super::keys::Next;
 use super::queue::{Lease, Message, State};
 use super::{ANY_FIELD, Answer, Model, invalid};
 
 /// Expired messages that one receive ends.
 const LOOKS: u32 = 200;
+
+/// Keys that one receive finds held at their turn.
+const TURNS: u32 = 200;
 
 /// What an answer holds beside its messages.
 const ENVELOPE: u64 = 128;
@@ -29,7 +33,8 @@ fn delivered_size(message: &Message, queue: &QueueRef) -> u64 {
     }
     let names = queue.namespace.len() + queue.name.len() + message.group.len();
     let dead = message.dead_letter.as_ref().map_or(0, |dead| 448 + dead.code.len());
-    (told.encoded_len() + names + 160 + dead) as u64 + if large { message.size() } else { 0 }
+    let first_enqueued = message.first_enqueued_at.map_or(0, |_| 16);
+    (told.encoded_len() + names + 160 + dead + first_enqueued) as u64 + if large { message.size() } else { 0 }
 }
 
 impl Model {
@@ -85,17 +90,32 @@ impl Model {
         }
         let max_bytes = if receive.max_bytes == 0 { 3_584 << 10 } else { receive.max_bytes };
         let mut received = Received::default();
-        let (mut count, mut bytes, mut looks) = (0, ENVELOPE, 0);
+        let (mut count, mut bytes, mut looks, mut turns) = (0, ENVELOPE, 0, 0);
         // Those that are there when the receive begins.
         let indexes: Vec<usize> = receive.queues.iter().filter_map(|name| self.queue(name)).collect();
         'queues: for index in indexes {
             if self.queues[index].paused.is_some() {
                 continue;
             }
-            let free = self.limits(index).iter().map(|limit| limit.free).min().unwrap_or(u64::MAX);
+            // Each key is asked at its turn, and may have more room by then than it has offered.
+            let limits = self.limits(index).into_iter().filter(|limit| limit.kind != LimitKind::Keys);
+            let free = limits.map(|limit| limit.free).min().unwrap_or(u64::MAX);
             let mut taken = Vec::new();
             while count < receive.max && (taken.len() as u64) < free {
-                let Some((sequence, contested)) = self.queues[index].next_delivery() else { break };
+                let (sequence, contested) = match self.queues[index].next(self.clock.lease) {
+                    None => break,
+                    Some(Next::Message(sequence, contested)) => (sequence, contested),
+                    Some(Next::Held(name)) => {
+                        turns += 1;
+                        self.queues[index].keys.found_held += 1;
+                        self.queues[index].review(&name, &self.clock);
+                        if turns < TURNS {
+                            continue;
+                        }
+                        self.spend(index, &taken);
+                        break 'queues;
+                    }
+                };
                 let Some(message) = self.queues[index].message(sequence) else { break };
                 if message.has_expired(self.clock.cluster) {
                     if looks == LOOKS {
@@ -114,9 +134,8 @@ impl Model {
                 bytes += size;
                 count += 1;
                 taken.push(sequence);
-                let priority = usize::from(message.priority);
-                self.queues[index].contested[priority] += u64::from(contested);
                 let handle = self.grant(index, sequence, receive);
+                self.queues[index].count_delivery(sequence, contested, &self.clock);
                 if receive.auto_ack {
                     received.taken.extend(self.taken(index, sequence, handle));
                     self.ack(index, sequence, Bytes::new());

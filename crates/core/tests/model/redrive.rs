@@ -287,14 +287,21 @@ impl Model {
     fn put_last(&mut self, index: usize, sequence: u64) {
         let queue = &mut self.queues[index];
         let Some(mut message) = queue.remove(sequence) else { return };
+        if let Some(name) = message.key.take() {
+            queue.review(&name, &self.clock);
+        }
+        message.space = ticketrail_core::Space::Fresh;
         (message.receive_count, message.failures, message.holds, message.expiries) = (0, 0, 0, 0);
         (message.held_since, message.window_opened) = (0, None);
         message.sequence = queue.next_sequence;
-        message.state = State::Ready(Ready { returned: None, since: message.enqueued_at });
+        message.state = State::Ready(Ready { returned: None, is_new: true, since: message.enqueued_at });
         queue.next_sequence += 1;
         queue.counters.moved_out += 1;
         queue.counters.moved_in += 1;
+        let sequence = message.sequence;
         queue.messages.push(message);
+        self.give_key(index, sequence);
+        self.review(index, sequence);
     }
 
     /// A message has failed for good, and its group follows it. A running redrive that had brought it back leaves the group.
@@ -349,7 +356,7 @@ impl Model {
         message.redrives = old.redrives + 1;
         message.first_enqueued_at = old.first_enqueued_at;
         message.redriven_from = Some(from);
-        message.state = State::Ready(Ready { returned: None, since: now });
+        message.state = State::Ready(Ready { returned: None, is_new: true, since: now });
         queue.messages.push(message);
         if !self.join(to, sequence)
             && let Some(message) = self.queues[to].message_mut(sequence)
@@ -357,6 +364,8 @@ impl Model {
             message.state = State::Blocked { until: 0 };
             message.space = ticketrail_core::Space::Deferred;
         }
+        self.give_key(to, sequence);
+        self.review(to, sequence);
     }
 
     /// The dedup id of a message that is unfinished again is held at least until it has finished.

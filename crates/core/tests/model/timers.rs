@@ -21,6 +21,8 @@ enum Timer {
     Dedup(Option<u64>, String),
     Outcome(Option<u64>, String),
     Redrive(Option<u64>),
+    /// Of a key: queue, as the how manieth it was set, and the key.
+    Key(Option<u64>, u64, String),
 }
 
 impl Model {
@@ -78,6 +80,11 @@ impl Model {
             if let Some(redrive) = queue.running_redrive() {
                 add(redrive.due, Timer::Redrive(queue.id));
             }
+            for (name, key) in &queue.keys.known {
+                if let Some((at, number)) = key.timer {
+                    add(at, Timer::Key(queue.id, number, name.clone()));
+                }
+            }
         }
         // Of one millisecond: by kind, then by key.
         due.sort();
@@ -102,6 +109,14 @@ impl Model {
             Timer::Dedup(_, dedup_id) => {
                 self.queues[index].dedup.retain(|known| known.dedup_id != *dedup_id || known.ended.is_none());
             }
+            Timer::Key(_, number, name) => {
+                let queue = &mut self.queues[index];
+                // A review of this very tick may have set another.
+                let key = queue.keys.known.get_mut(name);
+                if key.and_then(|key| key.timer.take_if(|(_, set)| set == number)).is_some() {
+                    queue.review(name, &self.clock);
+                }
+            }
             Timer::Redrive(_) => self.go_on(number),
             Timer::Outcome(_, id) => self.queues[index].outcomes.retain(|outcome| outcome.id.to_string() != *id),
         }
@@ -109,8 +124,12 @@ impl Model {
 
     /// What a tick does after its timers: it sweeps what was purged and deleted, in steps that are its own affair. Lines
     /// whose dead letter it has reached, as heard, go on; and when all is swept, no dedup id of a purge is left.
-    pub(crate) fn work_off(&mut self, released: &[(u64, String)], is_swept: bool) {
+    /// `unswept`: the ids of the queues whose sweep has not ended.
+    pub(crate) fn work_off(&mut self, released: &[(u64, String)], unswept: &[u64], is_swept: bool) {
         let before: Vec<_> = self.queues.iter().map(Queue::record).collect();
+        for queue in self.queues.iter_mut().filter(|queue| queue.id.is_none_or(|id| !unswept.contains(&id))) {
+            queue.sweep_keys(&self.clock);
+        }
         self.lifted.retain(|freed| !released.contains(freed));
         for (number, group) in released {
             self.unblock(*number, group);
@@ -195,6 +214,7 @@ impl Model {
             if let Some(redrive) = queue.running_redrive() {
                 add(redrive.due);
             }
+            queue.keys.known.values().filter_map(|key| key.timer).for_each(|(due, _)| add(due));
         }
         earliest
     }

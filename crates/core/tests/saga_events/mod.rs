@@ -3,7 +3,7 @@
 mod histories;
 mod law;
 mod rules;
-mod shop;
+pub(crate) mod shop;
 mod versions;
 
 /// For each planted bug of events there is a test that fails with it, and passes without.

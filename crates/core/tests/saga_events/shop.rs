@@ -13,23 +13,23 @@ use ticketrail_core::{
     Answer, Effect, Entry, LogPosition, MemView, Query, Rejection, Request, Timestamp, answer, apply, limits,
 };
 
-pub(super) const EVENTS: &str = "events";
-pub(super) const DEAD: &str = "events.dlq";
+pub(crate) const EVENTS: &str = "events";
+pub(crate) const DEAD: &str = "events.dlq";
 
-pub(super) fn queue(name: &str) -> QueueRef {
+pub(crate) fn queue(name: &str) -> QueueRef {
     QueueRef { namespace: "shop".into(), name: name.into() }
 }
 
-pub(super) fn key(id: &str) -> SagaKey {
+pub(crate) fn key(id: &str) -> SagaKey {
     SagaKey { namespace: "shop".into(), definition: "order".into(), id: id.into(), shadow: false }
 }
 
-pub(super) fn step(name: &str) -> SagaStep {
+pub(crate) fn step(name: &str) -> SagaStep {
     SagaStep { name: name.into(), ..SagaStep::default() }
 }
 
 /// A payment, an approval, the point of no return, and a signal after it.
-pub(super) fn order() -> SagaDefinition {
+pub(crate) fn order() -> SagaDefinition {
     let signal = |name, done_on: &str, fail_on: &str| SagaStep {
         signal: true,
         done_on: done_on.into(),
@@ -50,31 +50,31 @@ pub(super) fn order() -> SagaDefinition {
     }
 }
 
-pub(super) fn event(id: &str, event_type: &str, body: &'static str) -> Enqueue {
+pub(crate) fn event(id: &str, event_type: &str, body: &'static str) -> Enqueue {
     let content =
         Content { r#type: event_type.into(), body: Bytes::from_static(body.as_bytes()), ..Content::default() };
     Enqueue { message: Some(content), group: id.into(), ..Enqueue::default() }
 }
 
-pub(super) fn taken(acked: u32, held: u32, rejected: u32) -> EventsTaken {
+pub(crate) fn taken(acked: u32, held: u32, rejected: u32) -> EventsTaken {
     EventsTaken { acked, held, rejected }
 }
 
-pub(super) struct Shop {
-    pub(super) view: MemView,
-    pub(super) at: LogPosition,
+pub(crate) struct Shop {
+    pub(crate) view: MemView,
+    pub(crate) at: LogPosition,
     now: u64,
     /// The hints of the last entry.
-    pub(super) effects: Vec<Effect>,
+    pub(crate) effects: Vec<Effect>,
 }
 
 impl Shop {
     /// A state without a definition.
-    pub(super) fn empty() -> Self {
+    pub(crate) fn empty() -> Self {
         Self::in_format(UseFormat::newest())
     }
 
-    pub(super) fn in_format(format: UseFormat) -> Self {
+    pub(crate) fn in_format(format: UseFormat) -> Self {
         #[cfg(feature = "planted")]
         crate::planting::plant_named();
         let at = LogPosition { term: 1, index: 0 };
@@ -85,14 +85,14 @@ impl Shop {
     }
 
     /// A state with the definition, whose queue has these settings.
-    pub(super) fn new(settings: QueueSettings) -> Self {
+    pub(crate) fn new(settings: QueueSettings) -> Self {
         let mut shop = Self::empty();
         shop.creates(EVENTS, settings);
         shop.puts(order()).expect("a definition");
         shop
     }
 
-    pub(super) fn tries(&mut self, command: Command) -> Result<Answered, Rejection> {
+    pub(crate) fn tries(&mut self, command: Command) -> Result<Answered, Rejection> {
         self.at.index += 1;
         let entry = Entry::new(Timestamp(self.now), vec![Request::anonymous(command)]);
         let mut outcome = apply(&self.view, self.at, &entry).expect("no fault");
@@ -102,56 +102,56 @@ impl Shop {
         outcome.replies.remove(0).map(|reply| reply.answered.expect("an answer"))
     }
 
-    pub(super) fn does(&mut self, command: Command) -> Answered {
+    pub(crate) fn does(&mut self, command: Command) -> Answered {
         self.tries(command).expect("no refusal")
     }
 
-    pub(super) fn creates(&mut self, name: &str, settings: QueueSettings) {
+    pub(crate) fn creates(&mut self, name: &str, settings: QueueSettings) {
         self.does(Command::CreateQueue(CreateQueue { queue: Some(queue(name)), settings: Some(settings) }));
     }
 
-    pub(super) fn puts(&mut self, definition: SagaDefinition) -> Result<Answered, Rejection> {
+    pub(crate) fn puts(&mut self, definition: SagaDefinition) -> Result<Answered, Rejection> {
         self.tries(Command::PutSaga(PutSaga { namespace: "shop".into(), definition: Some(definition) }))
     }
 
-    pub(super) fn sends(&mut self, enqueue: Vec<Enqueue>) {
+    pub(crate) fn sends(&mut self, enqueue: Vec<Enqueue>) {
         self.sends_to(EVENTS, enqueue);
     }
 
-    pub(super) fn sends_to(&mut self, name: &str, enqueue: Vec<Enqueue>) {
+    pub(crate) fn sends_to(&mut self, name: &str, enqueue: Vec<Enqueue>) {
         let queues = vec![queue(name)];
         self.does(Command::Commit(Commit { queues, enqueue, atomic: true, auto_create: true, ..Commit::default() }));
     }
 
     /// What the leader proposes.
-    pub(super) fn takes(&mut self) -> EventsTaken {
+    pub(crate) fn takes(&mut self) -> EventsTaken {
         self.takes_from(&[EVENTS])
     }
 
-    pub(super) fn takes_from(&mut self, names: &[&str]) -> EventsTaken {
+    pub(crate) fn takes_from(&mut self, names: &[&str]) -> EventsTaken {
         let command = Command::TakeEvents(TakeEvents { queues: names.iter().copied().map(queue).collect() });
         let Answered::EventsTaken(taken) = self.does(command) else { panic!("expected what was taken") };
         taken
     }
 
     /// Whether the last entry has told the leader to take events.
-    pub(super) fn has_told_leader(&self) -> bool {
+    pub(crate) fn has_told_leader(&self) -> bool {
         self.effects.contains(&Effect::EventsReady(Box::new(queue(EVENTS))))
     }
 
-    pub(super) fn pauses(&mut self, is_paused: bool) {
+    pub(crate) fn pauses(&mut self, is_paused: bool) {
         self.does(Command::PauseQueue(PauseQueue {
             queue: Some(queue(EVENTS)),
             pause: is_paused.then(Pause::default),
         }));
     }
 
-    pub(super) fn redrives(&mut self) {
+    pub(crate) fn redrives(&mut self) {
         self.does(Command::StartRedrive(StartRedrive { queue: Some(queue(DEAD)), ..StartRedrive::default() }));
         self.waits(10);
     }
 
-    pub(super) fn waits(&mut self, ms: u64) {
+    pub(crate) fn waits(&mut self, ms: u64) {
         let end = self.now + ms;
         while self.now < end {
             self.now = end.min(self.now + limits::CLOCK_STEP_MS);
@@ -160,7 +160,7 @@ impl Shop {
     }
 
     /// Receives and acks all that is ready in a queue.
-    pub(super) fn works(&mut self, name: &str) -> Vec<Delivery> {
+    pub(crate) fn works(&mut self, name: &str) -> Vec<Delivery> {
         let receive = Receive { queues: vec![queue(name)], max: 1_000, ..Receive::default() };
         let received = match self.tries(Command::Receive(receive)) {
             Ok(Answered::Received(received)) => received,
@@ -181,27 +181,27 @@ impl Shop {
         found
     }
 
-    pub(super) fn ask(&self, query: &Query) -> Answer {
+    pub(crate) fn ask(&self, query: &Query) -> Answer {
         answer(&self.view, query).expect("an answer")
     }
 
-    pub(super) fn info(&self, name: &str) -> QueueInfo {
+    pub(crate) fn info(&self, name: &str) -> QueueInfo {
         let Answer::Queue(Some(info)) = self.ask(&Query::Queue(queue(name))) else { panic!("expected {name}") };
         info
     }
 
-    pub(super) fn saga(&self, id: &str) -> Option<SagaInfo> {
+    pub(crate) fn saga(&self, id: &str) -> Option<SagaInfo> {
         let Answer::Saga(saga) = self.ask(&Query::Saga { saga: key(id), with_payloads: true }) else {
             panic!("expected one")
         };
         saga.map(|saga| *saga)
     }
 
-    pub(super) fn phase(&self, id: &str) -> Option<SagaPhase> {
+    pub(crate) fn phase(&self, id: &str) -> Option<SagaPhase> {
         self.saga(id).map(|saga| saga.phase)
     }
 
-    pub(super) fn peeks(&self, name: &str, state: MessageState) -> Vec<MessageInfo> {
+    pub(crate) fn peeks(&self, name: &str, state: MessageState) -> Vec<MessageInfo> {
         let (after, filter) = (Bytes::new(), Filter::default());
         let peek = Query::Peek { queue: queue(name), state, after, limit: limits::PAGE, filter };
         let Answer::Messages(page) = self.ask(&peek) else { panic!("expected a page") };
@@ -209,7 +209,7 @@ impl Shop {
     }
 
     /// The dead letters, each as `id type code`.
-    pub(super) fn dead(&self) -> Vec<String> {
+    pub(crate) fn dead(&self) -> Vec<String> {
         let said = |dead: MessageInfo| {
             format!("{} {} {}", dead.group, dead.content.r#type, dead.dead_letter.expect("a dead letter").code)
         };

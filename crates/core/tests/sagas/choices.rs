@@ -19,6 +19,8 @@ pub(crate) struct Choice {
     source: Option<u8>,
     /// A queue step becomes optional, and gives up after one attempt.
     in_doubt: bool,
+    /// Which `key` a queue step has, and the inner steps; 0: none.
+    pub(crate) key: u8,
 }
 
 #[derive(Debug, Clone)]
@@ -81,7 +83,7 @@ fn inner_step() -> impl Strategy<Value = InnerStep> {
 pub(crate) fn choice() -> impl Strategy<Value = Choice> {
     let inner = prop_oneof![3 => Just(Vec::new()), 2 => prop::collection::vec(inner_step(), 1..4)];
     (condition(), inner, prop::option::weighted(0.3, any::<u8>()), prop::bool::weighted(0.35))
-        .prop_map(|(when, inner, source, in_doubt)| Choice { when, inner, source, in_doubt })
+        .prop_map(|(when, inner, source, in_doubt)| Choice { when, inner, source, in_doubt, key: 0 })
 }
 
 impl Condition {
@@ -143,6 +145,16 @@ pub(crate) fn choose(definition: &mut SagaDefinition, choices: &[Choice]) {
         if step.wait_ms > 0 {
             (step.wait_ms, step.wait_until) = (0, format!("{source}.at"));
         }
+        // A note may be null, and so may a score.
+        let key = match choice.key {
+            0 => String::new(),
+            _ if source != "input" => format!("{source}.score"),
+            1 => "input.note".into(),
+            _ => "input.total".into(),
+        };
+        if !step.queue.is_empty() {
+            step.key = key.clone();
+        }
         if step.each.is_empty() {
             definition.steps.push(step);
             continue;
@@ -157,6 +169,7 @@ pub(crate) fn choose(definition: &mut SagaDefinition, choices: &[Choice]) {
                 queue: QUEUES[inner.queue].into(),
                 undo: inner.undo.filter(|_| can_be_undone).map_or("", |undo| UNDO_QUEUES[undo]).into(),
                 when: inner.when.as_ref().map(|when| when.text(&readable, true)).unwrap_or_default(),
+                key: if choice.key > 3 { "item.n".into() } else { key.clone() },
                 optional: inner.optional,
                 window_ms: inner.window_s * 1_000,
                 retry: inner.attempts.map(attempts),

@@ -67,6 +67,16 @@ proptest! {
     }
 }
 
+proptest! {
+    #![proptest_config(cases(30))]
+
+    /// The same with keys.
+    #[test]
+    fn the_model_explains_every_history_with_keys(story in story::story_with_keys(40)) {
+        is_explained(&story)?;
+    }
+}
+
 fn is_explained(story: &story::Story) -> Result<(), TestCaseError> {
     let mut world = story.play().map_err(TestCaseError::fail)?;
     story::finish(&mut world).map_err(TestCaseError::fail)?;

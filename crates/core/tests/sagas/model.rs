@@ -340,6 +340,10 @@ impl Saga {
                 Err(_) => self.cannot_be_read(name, now),
             };
         }
+        // The retry of a step whose key cannot be read has the key of its headers.
+        if self.check_key(name).is_err() && !self.reached.contains(name) {
+            return self.cannot_be_read(name, now);
+        }
         let awaits = if !step.queue.is_empty() && !self.key.shadow {
             Awaits::Worker(Message { queue: step.queue.clone(), ..Message::default() })
         } else if step.signal || !step.queue.is_empty() {

@@ -196,6 +196,15 @@ pub(crate) fn story_with_choices(length: usize) -> impl Strategy<Value = Story> 
     )
 }
 
+/// The same with steps that have a `key`, in queues with keys.
+pub(crate) fn story_with_keys(length: usize) -> impl Strategy<Value = Story> {
+    (story_with_choices(length), prop::collection::vec(0u8..6, 7)).prop_map(|(mut story, keys)| {
+        let choices = story.plan.choices.iter_mut().chain(&mut story.next_plan.choices);
+        choices.zip(keys.into_iter().cycle()).for_each(|(choice, key)| choice.key = key);
+        story
+    })
+}
+
 /// Three sagas, and the shadow of the first.
 pub(crate) fn saga_key(saga: u8) -> SagaKey {
     match saga {
@@ -216,8 +225,10 @@ impl Story {
     /// Plays it. All comparisons are made after each entry.
     pub(crate) fn play(&self) -> Result<World, String> {
         let mut world = self.format.map_or_else(World::new, World::in_format)?;
+        let has_keys = self.plan.choices.iter().any(|choice| choice.key > 0);
         for name in QUEUES {
             let settings = QueueSettings {
+                key_by: has_keys.then(|| "header:seller".into()),
                 max_attempts: Some(self.attempts),
                 max_depth: Some(self.max_depth),
                 ..QueueSettings::default()

@@ -121,6 +121,8 @@ pub(crate) fn command(command: &Command) -> String {
         | Command::UpdateQueue(_)
         | Command::PauseQueue(_)
         | Command::CloseQueue(_)
+        | Command::PutKeyRule(_)
+        | Command::DeleteKeyRule(_)
         | Command::SetNamespace(_)
         | Command::DeleteNamespace(_)
         | Command::CreateTopic(_)

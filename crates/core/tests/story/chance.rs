@@ -115,7 +115,7 @@ fn retry() -> impl Strategy<Value = RetryPolicy> {
     ]
 }
 
-fn message() -> impl Strategy<Value = NewMessage> {
+pub(super) fn message() -> impl Strategy<Value = NewMessage> {
     let size = prop_oneof![8 => 0usize..60, 1 => Just(4_097usize), 1 => 4_000usize..9_000];
     let when = (
         prop_oneof![14 => Just(0u64), 5 => 1u64..20_000, 1 => Just(3_600_000u64)],
@@ -141,6 +141,7 @@ fn message() -> impl Strategy<Value = NewMessage> {
                 delay_ms,
                 deliver_in_ms,
                 tagged,
+                seller: 0,
                 group,
                 priority,
                 dedup,
@@ -174,7 +175,7 @@ fn message() -> impl Strategy<Value = NewMessage> {
     )
 }
 
-fn verdict() -> impl Strategy<Value = Verdict> {
+pub(super) fn verdict() -> impl Strategy<Value = Verdict> {
     let failure = (0u8..3, 0usize..20).prop_map(|(code, text)| Failure {
         code: ["", "timeout", "declined"][code as usize].into(),
         text: "x".repeat(text),
@@ -224,7 +225,7 @@ fn new_time() -> impl Strategy<Value = NewTime> {
 }
 
 /// Mostly `orders` and its dead letters.
-fn pick() -> impl Strategy<Value = u8> {
+pub(super) fn pick() -> impl Strategy<Value = u8> {
     prop_oneof![6 => Just(0u8), 3 => Just(1u8), 2 => 2u8..6]
 }
 
@@ -290,7 +291,7 @@ fn narrow_commit() -> impl Strategy<Value = Act> {
     )
 }
 
-fn receive() -> impl Strategy<Value = Act> {
+pub(super) fn receive() -> impl Strategy<Value = Act> {
     let max = prop_oneof![30 => 1u32..6, 1 => Just(0u32), 2 => Just(1_000u32), 1 => Just(1_001u32)];
     let max_bytes = prop_oneof![4 => Just(0u64), 1 => 1u64..1_500];
     let lease = prop_oneof![12 => Just(0u64), 10 => 1_000u64..20_000, 1 => Just(999u64)];
@@ -363,7 +364,7 @@ fn act() -> impl Strategy<Value = Act> {
     ]
 }
 
-fn clock_move() -> impl Strategy<Value = ClockMove> {
+pub(super) fn clock_move() -> impl Strategy<Value = ClockMove> {
     prop_oneof![
         6 => (0u64..2_000).prop_map(ClockMove::By),
         2 => (0u64..15_000).prop_map(ClockMove::By),
@@ -482,6 +483,7 @@ fn key(act: &mut Act) {
         | Act::Redrive(_)
         | Act::Singleton(_)
         | Act::Dependency(_)
+        | Act::Key(_)
         | Act::OpenSession(_)
         | Act::OpenAgain(_)
         | Act::RenewSession(_)

@@ -13,16 +13,19 @@ use ticketrail_core::{MessageId, Request, RequestId};
 
 mod chance;
 mod dependencies;
+mod keys;
 mod redrives;
 mod schedules;
 mod singletons;
 mod topics;
 
 pub(crate) use chance::{commit, held_story, keyed_story, plain_act, scene, story};
+pub(crate) use keys::story_with_keys;
 pub(crate) use schedules::ScheduleAct;
 pub(crate) use singletons::{NewFence, SingletonAct};
 
 use dependencies::DependencyAct;
+use keys::KeyAct;
 use redrives::RedriveAct;
 use topics::{NewEvent, TopicAct};
 
@@ -49,6 +52,8 @@ pub(crate) enum ClockMove {
     ToDeadline(i64),
     /// A new leader, so much later.
     NewTerm(u64),
+    /// So much later, without an entry in between.
+    Outage(u64),
 }
 
 /// One request, whose parts are found in the machine's state when its turn comes.
@@ -92,6 +97,7 @@ pub(crate) enum Act {
     /// A commit or a receive of a singleton's holder.
     Fenced(Vec<NewFence>, Box<Act>),
     Dependency(DependencyAct),
+    Key(KeyAct),
     /// On a share, or without one.
     OpenSession(Option<u32>),
     /// Under the id of one that was opened before.
@@ -136,6 +142,7 @@ impl Act {
             | Act::Redrive(_)
             | Act::Singleton(_)
             | Act::Dependency(_)
+            | Act::Key(_)
             | Act::OpenSession(_)
             | Act::OpenAgain(_)
             | Act::RenewSession(_)
@@ -164,6 +171,7 @@ impl Act {
             | Act::Schedule(_)
             | Act::Singleton(_)
             | Act::Dependency(_)
+            | Act::Key(_)
             | Act::OpenSession(_)
             | Act::OpenAgain(_)
             | Act::RenewSession(_)
@@ -193,6 +201,8 @@ pub(crate) struct NewMessage {
     /// From now; negative: the past.
     pub(crate) deliver_in_ms: Option<i64>,
     pub(crate) tagged: bool,
+    /// 0: none.
+    pub(crate) seller: u8,
     /// 0: none.
     pub(crate) group: u8,
     pub(crate) priority: Option<u32>,
@@ -377,6 +387,7 @@ impl Memory {
             Act::Singleton(act) => act.command(machine),
             Act::Fenced(fences, act) => singletons::fenced(machine, self.command(machine, act), fences),
             Act::Dependency(act) => act.command(),
+            Act::Key(act) => act.command(),
             Act::OpenSession(share) => {
                 self.drawn += 1;
                 Command::OpenSession(OpenSession { renew: 0, session: 1_000 + self.drawn, share: *share })
@@ -411,7 +422,7 @@ impl Memory {
         let named = |kind: &str, number: u8| if number == 0 { String::new() } else { format!("{kind}{number}") };
         Enqueue {
             queue: u32::from(message.queue) % QUEUES.len() as u32,
-            message: Some(Content { body: body.into(), tags, ..Content::default() }),
+            message: Some(keys::sold_by(message.seller, Content { body: body.into(), tags, ..Content::default() })),
             delay_ms: message.delay_ms,
             deliver_at_ms: beside(message.deliver_in_ms),
             group: named("g", message.group),
@@ -524,6 +535,13 @@ pub(crate) fn turn_clock(machine: &mut Machine, clock: &ClockMove) {
         ClockMove::ToDeadline(ms) => {
             let deadline = machine.model.leases().iter().map(|lease| lease.deadline.0).min().unwrap_or(lease);
             machine.stamp = beside(cluster + deadline.saturating_sub(lease), *ms);
+        }
+        ClockMove::Outage(ms) => {
+            machine.stamp = cluster;
+            // Only a state of the newest format hears of outages.
+            if machine.model.keeps_reports {
+                machine.outage(*ms);
+            }
         }
         ClockMove::NewTerm(ms) => {
             machine.term += 1;

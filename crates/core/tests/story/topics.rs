@@ -31,6 +31,8 @@ pub(crate) struct NewEvent {
     placed: bool,
     region: u8,
     size: usize,
+    /// 0: none.
+    seller: u8,
 }
 
 pub(crate) fn topic(pick: u8) -> TopicRef {
@@ -82,6 +84,10 @@ impl TopicAct {
 }
 
 impl NewEvent {
+    pub(super) fn sold_by(self, seller: u8) -> Self {
+        Self { seller, ..self }
+    }
+
     pub(crate) fn publish(&self) -> Publish {
         let named = |kind: &str, number: u8| if number == 0 { String::new() } else { format!("{kind}{number}") };
         let mut tags = BTreeMap::new();
@@ -89,12 +95,13 @@ impl NewEvent {
             tags.insert("region".to_owned(), ["us", "eu1", "eu2", "asia"][self.region as usize % 4].to_owned());
         }
         let r#type = if self.placed { "OrderPlaced" } else { "OrderPaid" }.to_owned();
+        let content = Content { body: vec![b'e'; self.size].into(), r#type, tags, ..Content::default() };
         Publish {
             topic: Some(topic(self.topic)),
             event_id: named("e", self.id),
             aggregate_id: named("g", self.aggregate),
             version: self.id.into(),
-            message: Some(Content { body: vec![b'e'; self.size].into(), r#type, tags, ..Content::default() }),
+            message: Some(super::keys::sold_by(self.seller, content)),
         }
     }
 }
@@ -120,6 +127,14 @@ pub(crate) fn topic_act() -> impl Strategy<Value = TopicAct> {
 pub(crate) fn event() -> impl Strategy<Value = NewEvent> {
     let size = prop_oneof![8 => 0usize..60, 1 => 4_000usize..9_000];
     (pick(), prop_oneof![2 => Just(0u8), 3 => 1u8..6], 0u8..4, any::<bool>(), 0u8..5, size).prop_map(
-        |(topic, id, aggregate, placed, region, size)| NewEvent { topic, id, aggregate, placed, region, size },
+        |(topic, id, aggregate, placed, region, size)| NewEvent {
+            topic,
+            id,
+            aggregate,
+            placed,
+            region,
+            size,
+            seller: 0,
+        },
     )
 }

@@ -1,6 +1,6 @@
 //! A view that remembers what was deleted, as an LSM tree does until it compacts: a scan walks its dead keys.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
@@ -8,13 +8,16 @@ use ticketrail_core::{MemView, Outcome, View, ViewError, Write};
 
 #[derive(Debug, Default)]
 pub(crate) struct Tombstones {
-    alive: MemView,
+    pub(crate) alive: MemView,
     /// How often each dead key was walked.
     dead: RefCell<BTreeMap<Bytes, u32>>,
+    /// Keys that were read or walked, dead or alive.
+    pub(crate) reads: Cell<usize>,
 }
 
 impl View for Tombstones {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, ViewError> {
+        self.reads.set(self.reads.get() + 1);
         self.alive.get(key)
     }
 
@@ -22,11 +25,14 @@ impl View for Tombstones {
         let found = self.alive.scan(from, to, limit)?;
         let full = found.len() == limit;
         let end = found.last().filter(|_| full).map_or_else(|| Bytes::copy_from_slice(to), |(key, _)| key.clone());
-        for (key, walks) in self.dead.borrow_mut().iter_mut() {
-            if key[..] >= *from && *key < end {
-                *walks += 1;
-            }
+        // A scan that finds nothing costs a look as well.
+        let mut reads = found.len().max(1);
+        let mut dead = self.dead.borrow_mut();
+        for (_, walks) in dead.range_mut(Bytes::copy_from_slice(from)..).take_while(|(key, _)| **key < end) {
+            *walks += 1;
+            reads += 1;
         }
+        self.reads.set(self.reads.get() + reads);
         Ok(found)
     }
 }

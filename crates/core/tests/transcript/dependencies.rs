@@ -96,6 +96,7 @@ pub(super) fn say_limit(limit: &DeliveryLimit) -> String {
         LimitKind::Leases => "leases",
         LimitKind::Rate => "rate",
         LimitKind::Breaker => "breaker",
+        LimitKind::Keys => "keys",
     };
     let of = if dependency.is_empty() { "the queue" } else { dependency };
     let mut said = format!("{kind} of {of}: {free} free");

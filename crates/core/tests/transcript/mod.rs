@@ -6,6 +6,7 @@
 
 mod audit;
 mod dependencies;
+mod keys;
 mod redrives;
 mod request;
 mod say;
@@ -136,6 +137,9 @@ impl ScriptRunner {
             "singletons" => self.singletons(),
             "audit" => self.audit(args),
             "dependency" => self.dependency(need(args, "a dependency")?),
+            "keys" => self.keys(args),
+            "send" => self.send(args),
+            "turns" => self.turns(args),
             "limits" => self.limits(&queue(need(args, "a queue")?)),
             "queue" => self.queue_settings(&queue(need(args, "a queue")?)),
             "next_due" => {

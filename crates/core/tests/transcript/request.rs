@@ -13,7 +13,9 @@ use ticketrail_core::reply::PlaceRecord;
 use ticketrail_core::{Request, RequestId};
 
 use super::settings::settings;
-use super::{ScriptRunner, TOKEN_HIGH, audit, dependencies, moment, queue, repeated, singletons, token_number, topics};
+use super::{
+    ScriptRunner, TOKEN_HIGH, audit, dependencies, keys, moment, queue, repeated, singletons, token_number, topics,
+};
 use crate::words::{MORNING, millis, need};
 
 impl ScriptRunner {
@@ -57,6 +59,9 @@ impl ScriptRunner {
             return Ok(command);
         }
         if let Some(command) = dependencies::command(name, args)? {
+            return Ok(command);
+        }
+        if let Some(command) = keys::command(name, args)? {
             return Ok(command);
         }
         Ok(match name {
@@ -154,6 +159,7 @@ impl ScriptRunner {
         if let Some(tag) = args.take_key("shop") {
             content.tags.insert("shop".into(), repeated(tag));
         }
+        content.headers.extend(keys::seller(args));
         let header: usize = args.take_key("header").unwrap_or("0").parse()?;
         if header > 0 {
             content.headers.insert("trace".into(), "x".repeat(header));
@@ -234,6 +240,8 @@ impl ScriptRunner {
         let auto_create = args.take_key("auto_create") != Some("no");
         let size: usize = args.take_key("size").unwrap_or("0").parse()?;
         let blank = blank(args)?;
+        let headers = keys::seller(args).into_iter().collect();
+        let content = Content { headers, ..Content::default() };
         let mut commit = Commit { atomic, auto_create, ..Commit::default() };
         while let Some(word) = args.next_pos() {
             let verdict = match word {
@@ -246,7 +254,7 @@ impl ScriptRunner {
                     }
                     let mut body = need(args, "a body")?.as_bytes().to_vec();
                     body.resize(body.len().max(size), b'.');
-                    let message = Some(Content { body: body.into(), ..Content::default() });
+                    let message = Some(Content { body: body.into(), ..content.clone() });
                     commit.enqueue.push(Enqueue { queue, message, ..blank.clone() });
                     continue;
                 }

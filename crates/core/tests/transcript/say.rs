@@ -48,6 +48,7 @@ impl ScriptRunner {
                 | Answered::QueueChanged(_)
                 | Answered::QueueDeleted(_)
                 | Answered::QueuePurged(_)
+                | Answered::KeyRuleDeleted(_)
                 | Answered::NamespaceChanged(_)
                 | Answered::TopicCreated(_)
                 | Answered::TopicDeleted(_)
@@ -166,6 +167,9 @@ impl ScriptRunner {
             Some(Answered::QueuePurged(removed)) => {
                 let _ = writeln!(said, "purged {} messages", removed.count);
             }
+            Some(Answered::KeyRuleDeleted(removed)) => {
+                said.push_str(if removed.count > 0 { "rule deleted\n" } else { "there was no rule\n" });
+            }
             Some(Answered::NamespaceChanged(_)) => said.push_str("namespace changed\n"),
             Some(Answered::TopicCreated(created)) => {
                 said.push_str(if created.is_new { "topic created\n" } else { "topic was there already\n" });
@@ -266,7 +270,8 @@ impl ScriptRunner {
             Rejection::QueueExists(queue) => format!("queue {} exists", named(queue)),
             Rejection::QueueClosed(queue) => format!("queue {} is closed", named(queue)),
             Rejection::Full(full) => format!(
-                "queue {} is full: {} is {}, it holds {}; again in {}",
+                "{}queue {} is full: {} is {}, it holds {}; again in {}",
+                full.key.as_ref().map_or(String::new(), |key| format!("key {key:?} of ")),
                 named(&full.queue),
                 full.bound,
                 full.limit,
@@ -387,6 +392,9 @@ impl ScriptRunner {
             };
             let _ = write!(said, ", group {}{line}", info.group);
         }
+        if let Some(key) = &info.key {
+            let _ = write!(said, ", key {:?}", shortened(key));
+        }
         if let Some(due) = info.due {
             let _ = write!(said, ", due at {}", at(due.0));
         }
@@ -456,6 +464,9 @@ impl ScriptRunner {
             }
             Some(HeldBy::Limit(limit)) => {
                 let _ = writeln!(said, "held by {}", say_limit(limit));
+            }
+            Some(HeldBy::Key(hold)) => {
+                let _ = writeln!(said, "its key is {}", super::keys::say_hold(hold));
             }
             Some(HeldBy::Group(Some(first))) => {
                 let _ = writeln!(said, "held by {} of its group", self.name(*first));
@@ -530,7 +541,7 @@ pub(super) fn body(bytes: &[u8]) -> String {
 }
 
 /// Long texts by their beginning and length.
-fn shortened(text: &str) -> String {
+pub(super) fn shortened(text: &str) -> String {
     if text.len() <= 160 { text.to_owned() } else { cut(text) }
 }
 

@@ -67,6 +67,9 @@ impl ScriptRunner {
         ];
         let counted: Vec<String> =
             counters.iter().filter(|(_, count)| *count > 0).map(|(name, count)| format!("{name} {count}")).collect();
+        if let Some(keys) = stats.keys {
+            let _ = writeln!(said, "{}", super::keys::say_stats(&keys));
+        }
         let _ = writeln!(said, "ever: {}", if counted.is_empty() { "nothing".into() } else { counted.join(" ") });
         Ok(said)
     }
@@ -140,6 +143,11 @@ impl ScriptRunner {
             ),
             (settings.on_expired != usual.on_expired, format!("on_expired {on_expired:?}")),
             (settings.on_exhausted != usual.on_exhausted, format!("on_exhausted {on_exhausted:?}")),
+            (settings.key_by.is_some(), format!("key_by {:?}", settings.key_by())),
+            (settings.key_max_leased.is_some(), format!("key_max_leased {}", settings.key_max_leased())),
+            (settings.key_rate_milli.is_some(), format!("key_rate {}", settings.key_rate_milli())),
+            (settings.key_burst.is_some(), format!("key_burst {}", settings.key_burst())),
+            (settings.key_max_depth.is_some(), format!("key_max_depth {}", settings.key_max_depth())),
         ] {
             if differs {
                 let _ = writeln!(said, "{words}");

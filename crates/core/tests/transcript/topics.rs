@@ -79,6 +79,7 @@ fn blank(args: &mut ArgumentConsumer<'_>) -> Result<Publish, Box<dyn Error>> {
     if let Some(region) = args.take_key("region") {
         content.tags.insert("region".into(), region.into());
     }
+    content.headers.extend(super::keys::seller(args));
     content.body = vec![b'.'; args.take_key("size").unwrap_or("0").parse()?].into();
     Ok(Publish {
         topic: None,

@@ -124,7 +124,7 @@ impl SagaEvents {
         let info = self.state.queue(queue)?;
         let info = info.filter(|info| !info.feeds_saga.is_empty() && info.paused.is_none() && info.stats.ready > 0);
         let Some(info) = info else { return Ok(Backlog::Empty) };
-        if !info.settings.is_limited() {
+        if !info.is_limited() {
             return Ok(Backlog::Ready);
         }
         let now = self.state.limits(queue, term.leader.term, term.clock.stamp())?;

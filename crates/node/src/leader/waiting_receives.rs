@@ -150,7 +150,7 @@ impl WaitingReceives {
         };
         let ready = match &info {
             Some(info) if info.paused.is_some() => return,
-            Some(info) if info.settings.is_limited() => return self.serve_limited(queue),
+            Some(info) if info.is_limited() => return self.serve_limited(queue),
             Some(info) => info.stats.ready,
             None => 0,
         };

@@ -359,6 +359,7 @@ fn mismatch(expected: &'static str, answer: &Answer) -> Fault {
         Answer::Queue(_) => "a queue",
         Answer::Messages(_) => "messages",
         Answer::Message(_) => "a message",
+        Answer::Keys(_) => "keys",
         Answer::Causes(_) => "causes of dead letters",
         Answer::Redrives(_) => "redrives",
         Answer::RedriveCount(_) => "the count of a redrive",

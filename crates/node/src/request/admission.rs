@@ -185,7 +185,7 @@ impl Shared {
         let mut room = Room::of(info.as_ref(), &self.in_flight.demand(queue));
         let admits = room.admits(demand);
         room.take(demand);
-        let delivers = info.is_none_or(|info| info.paused.is_none() && !info.settings.is_limited());
+        let delivers = info.is_none_or(|info| info.paused.is_none() && !info.is_limited());
         let known = Known { at: now, room, delivers };
         let mut queues = self.admission.queues.lock();
         if queues.len() >= REMEMBERED {

@@ -67,6 +67,7 @@ fn is_small(query: &Query) -> bool {
         | Query::SagaItems { .. }
         | Query::SagaStatuses { .. }
         | Query::Causes(_)
+        | Query::Keys { .. }
         | Query::Events { .. }
         | Query::CountReplay(_)
         | Query::Redrives { .. }

@@ -19,7 +19,7 @@ use tokio::sync::Mutex;
 use super::page::{Family, Labels};
 use super::sagas::Sagas;
 use super::schedules::Runs;
-use super::{dependencies, sagas, schedules, topics};
+use super::{dependencies, keys, sagas, schedules, topics};
 
 /// The most queues with their own series.
 const SERIES: usize = 500;
@@ -137,7 +137,7 @@ impl QueueMetrics {
     }
 }
 
-fn labels(queue: &QueueInfo) -> Labels {
+pub(super) fn labels(queue: &QueueInfo) -> Labels {
     name(&queue.name)
 }
 
@@ -227,7 +227,7 @@ const COUNTERS: [Counter; 12] = [
 /// A limit: its name, its help text, and its value for one queue. `None`: no limit.
 type Bound = (&'static str, &'static str, fn(&QueueSettings) -> Option<f64>);
 
-const BOUNDS: [Bound; 4] = [
+const BOUNDS: [Bound; 7] = [
     (
         "ticketrail_queue_max_depth",
         "The queue's max_depth; absent if it has no bound. Reported by the leader only.",
@@ -247,6 +247,21 @@ const BOUNDS: [Bound; 4] = [
         "ticketrail_queue_age_slo_seconds",
         "The queue's age_slo: how old its oldest ready message may be. Reported by the leader only.",
         |settings| bound(settings.age_slo_ms).map(|ms| ms / 1_000.0),
+    ),
+    (
+        "ticketrail_queue_key_max_leased",
+        "The queue's key_max_leased; absent if it has no such limit. Reported by the leader only.",
+        |settings| bound(settings.key_max_leased),
+    ),
+    (
+        "ticketrail_queue_key_rate",
+        "The queue's key_rate, in messages per second; absent if it has no such limit. Reported by the leader only.",
+        |settings| bound(settings.key_rate_milli).map(|milli| milli / 1_000.0),
+    ),
+    (
+        "ticketrail_queue_key_max_depth",
+        "The queue's key_max_depth; absent if it has no such bound. Reported by the leader only.",
+        |settings| bound(settings.key_max_depth),
     ),
 ];
 
@@ -324,6 +339,7 @@ fn families(figures: &QueueMetrics) -> Vec<Family> {
     let counters =
         COUNTERS.into_iter().map(|(name, help, value)| Family::counters(name, help, figures.counters(value)));
     families.extend(counters);
+    families.extend(keys::families(&figures.own));
     families.extend(dependencies::families(&figures.dependencies));
     families.extend(sagas::families(&figures.sagas));
     families.push(schedules::family(&figures.schedules));
@@ -338,7 +354,12 @@ pub(super) fn of_one_queue() -> Vec<Family> {
     use ticketrail_core::query::{BreakerInfo, BreakerState};
 
     let (namespace, name, then) = (String::new(), String::new(), Timestamp(0));
-    let stats = Stats { oldest_ready_at: Some(then), oldest_delayed_head_at: Some(then), ..Stats::default() };
+    let stats = Stats {
+        oldest_ready_at: Some(then),
+        oldest_delayed_head_at: Some(then),
+        keys: Some(Default::default()),
+        ..Stats::default()
+    };
     let queue = QueueInfo {
         id: QueueId(1),
         name: QueueRef { namespace: namespace.clone(), name: name.clone() },

@@ -21,6 +21,7 @@ mod harness;
 mod http;
 mod http_clients;
 mod json;
+mod keys;
 mod kubemq;
 mod lifecycle;
 mod namespaces;

@@ -180,6 +180,7 @@ const (
 	LimitKind_LIMIT_KIND_LEASES      LimitKind = 1
 	LimitKind_LIMIT_KIND_RATE        LimitKind = 2
 	LimitKind_LIMIT_KIND_BREAKER     LimitKind = 3
+	LimitKind_LIMIT_KIND_KEYS        LimitKind = 4
 )
 
 // Enum value maps for LimitKind.
@@ -189,12 +190,14 @@ var (
 		1: "LIMIT_KIND_LEASES",
 		2: "LIMIT_KIND_RATE",
 		3: "LIMIT_KIND_BREAKER",
+		4: "LIMIT_KIND_KEYS",
 	}
 	LimitKind_value = map[string]int32{
 		"LIMIT_KIND_UNSPECIFIED": 0,
 		"LIMIT_KIND_LEASES":      1,
 		"LIMIT_KIND_RATE":        2,
 		"LIMIT_KIND_BREAKER":     3,
+		"LIMIT_KIND_KEYS":        4,
 	}
 )
 
@@ -564,6 +567,58 @@ func (FailureClass) EnumDescriptor() ([]byte, []int) {
 	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{9}
 }
 
+type KeyHoldReason int32
+
+const (
+	KeyHoldReason_KEY_HOLD_REASON_UNSPECIFIED KeyHoldReason = 0
+	KeyHoldReason_KEY_HOLD_REASON_PAUSED      KeyHoldReason = 1
+	KeyHoldReason_KEY_HOLD_REASON_MAX_LEASED  KeyHoldReason = 2
+	KeyHoldReason_KEY_HOLD_REASON_RATE        KeyHoldReason = 3
+)
+
+// Enum value maps for KeyHoldReason.
+var (
+	KeyHoldReason_name = map[int32]string{
+		0: "KEY_HOLD_REASON_UNSPECIFIED",
+		1: "KEY_HOLD_REASON_PAUSED",
+		2: "KEY_HOLD_REASON_MAX_LEASED",
+		3: "KEY_HOLD_REASON_RATE",
+	}
+	KeyHoldReason_value = map[string]int32{
+		"KEY_HOLD_REASON_UNSPECIFIED": 0,
+		"KEY_HOLD_REASON_PAUSED":      1,
+		"KEY_HOLD_REASON_MAX_LEASED":  2,
+		"KEY_HOLD_REASON_RATE":        3,
+	}
+)
+
+func (x KeyHoldReason) Enum() *KeyHoldReason {
+	p := new(KeyHoldReason)
+	*p = x
+	return p
+}
+
+func (x KeyHoldReason) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (KeyHoldReason) Descriptor() protoreflect.EnumDescriptor {
+	return file_ticketrail_gosdk_wire_proto_enumTypes[10].Descriptor()
+}
+
+func (KeyHoldReason) Type() protoreflect.EnumType {
+	return &file_ticketrail_gosdk_wire_proto_enumTypes[10]
+}
+
+func (x KeyHoldReason) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use KeyHoldReason.Descriptor instead.
+func (KeyHoldReason) EnumDescriptor() ([]byte, []int) {
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{10}
+}
+
 type SagaStepState int32
 
 const (
@@ -624,11 +679,11 @@ func (x SagaStepState) String() string {
 }
 
 func (SagaStepState) Descriptor() protoreflect.EnumDescriptor {
-	return file_ticketrail_gosdk_wire_proto_enumTypes[10].Descriptor()
+	return file_ticketrail_gosdk_wire_proto_enumTypes[11].Descriptor()
 }
 
 func (SagaStepState) Type() protoreflect.EnumType {
-	return &file_ticketrail_gosdk_wire_proto_enumTypes[10]
+	return &file_ticketrail_gosdk_wire_proto_enumTypes[11]
 }
 
 func (x SagaStepState) Number() protoreflect.EnumNumber {
@@ -637,7 +692,7 @@ func (x SagaStepState) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use SagaStepState.Descriptor instead.
 func (SagaStepState) EnumDescriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{10}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{11}
 }
 
 type Overlap int32
@@ -676,11 +731,11 @@ func (x Overlap) String() string {
 }
 
 func (Overlap) Descriptor() protoreflect.EnumDescriptor {
-	return file_ticketrail_gosdk_wire_proto_enumTypes[11].Descriptor()
+	return file_ticketrail_gosdk_wire_proto_enumTypes[12].Descriptor()
 }
 
 func (Overlap) Type() protoreflect.EnumType {
-	return &file_ticketrail_gosdk_wire_proto_enumTypes[11]
+	return &file_ticketrail_gosdk_wire_proto_enumTypes[12]
 }
 
 func (x Overlap) Number() protoreflect.EnumNumber {
@@ -689,7 +744,7 @@ func (x Overlap) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Overlap.Descriptor instead.
 func (Overlap) EnumDescriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{11}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{12}
 }
 
 type RunOutcome int32
@@ -776,11 +831,11 @@ func (x RunOutcome) String() string {
 }
 
 func (RunOutcome) Descriptor() protoreflect.EnumDescriptor {
-	return file_ticketrail_gosdk_wire_proto_enumTypes[12].Descriptor()
+	return file_ticketrail_gosdk_wire_proto_enumTypes[13].Descriptor()
 }
 
 func (RunOutcome) Type() protoreflect.EnumType {
-	return &file_ticketrail_gosdk_wire_proto_enumTypes[12]
+	return &file_ticketrail_gosdk_wire_proto_enumTypes[13]
 }
 
 func (x RunOutcome) Number() protoreflect.EnumNumber {
@@ -789,7 +844,7 @@ func (x RunOutcome) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use RunOutcome.Descriptor instead.
 func (RunOutcome) EnumDescriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{12}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{13}
 }
 
 type GetQueueRequest struct {
@@ -1071,6 +1126,11 @@ type QueueSettings struct {
 	DispatchRate     *float64               `protobuf:"fixed64,55,opt,name=dispatch_rate,json=dispatchRate,proto3,oneof" json:"dispatch_rate,omitempty"`
 	DispatchBurst    *uint64                `protobuf:"varint,56,opt,name=dispatch_burst,json=dispatchBurst,proto3,oneof" json:"dispatch_burst,omitempty"`
 	MaxHold          *durationpb.Duration   `protobuf:"bytes,57,opt,name=max_hold,json=maxHold,proto3" json:"max_hold,omitempty"`
+	KeyBy            *string                `protobuf:"bytes,58,opt,name=key_by,json=keyBy,proto3,oneof" json:"key_by,omitempty"`
+	KeyMaxLeased     *uint64                `protobuf:"varint,59,opt,name=key_max_leased,json=keyMaxLeased,proto3,oneof" json:"key_max_leased,omitempty"`
+	KeyRate          *float64               `protobuf:"fixed64,60,opt,name=key_rate,json=keyRate,proto3,oneof" json:"key_rate,omitempty"`
+	KeyBurst         *uint64                `protobuf:"varint,61,opt,name=key_burst,json=keyBurst,proto3,oneof" json:"key_burst,omitempty"`
+	KeyMaxDepth      *uint64                `protobuf:"varint,62,opt,name=key_max_depth,json=keyMaxDepth,proto3,oneof" json:"key_max_depth,omitempty"`
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -1278,6 +1338,41 @@ func (x *QueueSettings) GetMaxHold() *durationpb.Duration {
 		return x.MaxHold
 	}
 	return nil
+}
+
+func (x *QueueSettings) GetKeyBy() string {
+	if x != nil && x.KeyBy != nil {
+		return *x.KeyBy
+	}
+	return ""
+}
+
+func (x *QueueSettings) GetKeyMaxLeased() uint64 {
+	if x != nil && x.KeyMaxLeased != nil {
+		return *x.KeyMaxLeased
+	}
+	return 0
+}
+
+func (x *QueueSettings) GetKeyRate() float64 {
+	if x != nil && x.KeyRate != nil {
+		return *x.KeyRate
+	}
+	return 0
+}
+
+func (x *QueueSettings) GetKeyBurst() uint64 {
+	if x != nil && x.KeyBurst != nil {
+		return *x.KeyBurst
+	}
+	return 0
+}
+
+func (x *QueueSettings) GetKeyMaxDepth() uint64 {
+	if x != nil && x.KeyMaxDepth != nil {
+		return *x.KeyMaxDepth
+	}
+	return 0
 }
 
 type Shed struct {
@@ -1512,6 +1607,7 @@ type QueueStats struct {
 	OldestDelayedHeadAge *durationpb.Duration   `protobuf:"bytes,28,opt,name=oldest_delayed_head_age,json=oldestDelayedHeadAge,proto3" json:"oldest_delayed_head_age,omitempty"`
 	Redriven             uint64                 `protobuf:"varint,29,opt,name=redriven,proto3" json:"redriven,omitempty"`
 	Held                 uint64                 `protobuf:"varint,53,opt,name=held,proto3" json:"held,omitempty"`
+	Keys                 *KeyStats              `protobuf:"bytes,54,opt,name=keys,proto3" json:"keys,omitempty"`
 	unknownFields        protoimpl.UnknownFields
 	sizeCache            protoimpl.SizeCache
 }
@@ -1756,6 +1852,89 @@ func (x *QueueStats) GetHeld() uint64 {
 	return 0
 }
 
+func (x *QueueStats) GetKeys() *KeyStats {
+	if x != nil {
+		return x.Keys
+	}
+	return nil
+}
+
+type KeyStats struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Keys          uint64                 `protobuf:"varint,1,opt,name=keys,proto3" json:"keys,omitempty"`
+	HeldKeys      uint64                 `protobuf:"varint,2,opt,name=held_keys,json=heldKeys,proto3" json:"held_keys,omitempty"`
+	HeldMessages  uint64                 `protobuf:"varint,3,opt,name=held_messages,json=heldMessages,proto3" json:"held_messages,omitempty"`
+	Rules         uint64                 `protobuf:"varint,4,opt,name=rules,proto3" json:"rules,omitempty"`
+	PausedKeys    uint64                 `protobuf:"varint,5,opt,name=paused_keys,json=pausedKeys,proto3" json:"paused_keys,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *KeyStats) Reset() {
+	*x = KeyStats{}
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *KeyStats) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*KeyStats) ProtoMessage() {}
+
+func (x *KeyStats) ProtoReflect() protoreflect.Message {
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use KeyStats.ProtoReflect.Descriptor instead.
+func (*KeyStats) Descriptor() ([]byte, []int) {
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *KeyStats) GetKeys() uint64 {
+	if x != nil {
+		return x.Keys
+	}
+	return 0
+}
+
+func (x *KeyStats) GetHeldKeys() uint64 {
+	if x != nil {
+		return x.HeldKeys
+	}
+	return 0
+}
+
+func (x *KeyStats) GetHeldMessages() uint64 {
+	if x != nil {
+		return x.HeldMessages
+	}
+	return 0
+}
+
+func (x *KeyStats) GetRules() uint64 {
+	if x != nil {
+		return x.Rules
+	}
+	return 0
+}
+
+func (x *KeyStats) GetPausedKeys() uint64 {
+	if x != nil {
+		return x.PausedKeys
+	}
+	return 0
+}
+
 type DeliveryLimit struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Kind          LimitKind              `protobuf:"varint,1,opt,name=kind,proto3,enum=ticketrail.gosdk.wire.LimitKind" json:"kind,omitempty"`
@@ -1770,7 +1949,7 @@ type DeliveryLimit struct {
 
 func (x *DeliveryLimit) Reset() {
 	*x = DeliveryLimit{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[9]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1782,7 +1961,7 @@ func (x *DeliveryLimit) String() string {
 func (*DeliveryLimit) ProtoMessage() {}
 
 func (x *DeliveryLimit) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[9]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1795,7 +1974,7 @@ func (x *DeliveryLimit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeliveryLimit.ProtoReflect.Descriptor instead.
 func (*DeliveryLimit) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{9}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *DeliveryLimit) GetKind() LimitKind {
@@ -1853,7 +2032,7 @@ type QueueWorkers struct {
 
 func (x *QueueWorkers) Reset() {
 	*x = QueueWorkers{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[10]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1865,7 +2044,7 @@ func (x *QueueWorkers) String() string {
 func (*QueueWorkers) ProtoMessage() {}
 
 func (x *QueueWorkers) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[10]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1878,7 +2057,7 @@ func (x *QueueWorkers) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueueWorkers.ProtoReflect.Descriptor instead.
 func (*QueueWorkers) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{10}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *QueueWorkers) GetNoWorker() bool {
@@ -1928,7 +2107,7 @@ type QueueWorker struct {
 
 func (x *QueueWorker) Reset() {
 	*x = QueueWorker{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[11]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1940,7 +2119,7 @@ func (x *QueueWorker) String() string {
 func (*QueueWorker) ProtoMessage() {}
 
 func (x *QueueWorker) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[11]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1953,7 +2132,7 @@ func (x *QueueWorker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueueWorker.ProtoReflect.Descriptor instead.
 func (*QueueWorker) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{11}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *QueueWorker) GetName() string {
@@ -1994,7 +2173,7 @@ type Origin struct {
 
 func (x *Origin) Reset() {
 	*x = Origin{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[12]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2006,7 +2185,7 @@ func (x *Origin) String() string {
 func (*Origin) ProtoMessage() {}
 
 func (x *Origin) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[12]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2019,7 +2198,7 @@ func (x *Origin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Origin.ProtoReflect.Descriptor instead.
 func (*Origin) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{12}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Origin) GetNodeId() uint64 {
@@ -2044,7 +2223,7 @@ type GetClusterRequest struct {
 
 func (x *GetClusterRequest) Reset() {
 	*x = GetClusterRequest{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[13]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2056,7 +2235,7 @@ func (x *GetClusterRequest) String() string {
 func (*GetClusterRequest) ProtoMessage() {}
 
 func (x *GetClusterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[13]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2069,7 +2248,7 @@ func (x *GetClusterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetClusterRequest.ProtoReflect.Descriptor instead.
 func (*GetClusterRequest) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{13}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{14}
 }
 
 type GetClusterResponse struct {
@@ -2090,7 +2269,7 @@ type GetClusterResponse struct {
 
 func (x *GetClusterResponse) Reset() {
 	*x = GetClusterResponse{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[14]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2102,7 +2281,7 @@ func (x *GetClusterResponse) String() string {
 func (*GetClusterResponse) ProtoMessage() {}
 
 func (x *GetClusterResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[14]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2115,7 +2294,7 @@ func (x *GetClusterResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetClusterResponse.ProtoReflect.Descriptor instead.
 func (*GetClusterResponse) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{14}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *GetClusterResponse) GetClusterId() string {
@@ -2207,7 +2386,7 @@ type ClusterMember struct {
 
 func (x *ClusterMember) Reset() {
 	*x = ClusterMember{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[15]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2219,7 +2398,7 @@ func (x *ClusterMember) String() string {
 func (*ClusterMember) ProtoMessage() {}
 
 func (x *ClusterMember) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[15]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2232,7 +2411,7 @@ func (x *ClusterMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterMember.ProtoReflect.Descriptor instead.
 func (*ClusterMember) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{15}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *ClusterMember) GetNodeId() uint64 {
@@ -2323,7 +2502,7 @@ type ClusterRecovery struct {
 
 func (x *ClusterRecovery) Reset() {
 	*x = ClusterRecovery{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[16]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2335,7 +2514,7 @@ func (x *ClusterRecovery) String() string {
 func (*ClusterRecovery) ProtoMessage() {}
 
 func (x *ClusterRecovery) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[16]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2348,7 +2527,7 @@ func (x *ClusterRecovery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterRecovery.ProtoReflect.Descriptor instead.
 func (*ClusterRecovery) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{16}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *ClusterRecovery) GetFromClusterId() string {
@@ -2382,7 +2561,7 @@ type RaftGroup struct {
 
 func (x *RaftGroup) Reset() {
 	*x = RaftGroup{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[17]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2394,7 +2573,7 @@ func (x *RaftGroup) String() string {
 func (*RaftGroup) ProtoMessage() {}
 
 func (x *RaftGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[17]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2407,7 +2586,7 @@ func (x *RaftGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaftGroup.ProtoReflect.Descriptor instead.
 func (*RaftGroup) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{17}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *RaftGroup) GetNumber() uint32 {
@@ -2442,7 +2621,7 @@ type CommitRequest struct {
 
 func (x *CommitRequest) Reset() {
 	*x = CommitRequest{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[18]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2454,7 +2633,7 @@ func (x *CommitRequest) String() string {
 func (*CommitRequest) ProtoMessage() {}
 
 func (x *CommitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[18]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2467,7 +2646,7 @@ func (x *CommitRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommitRequest.ProtoReflect.Descriptor instead.
 func (*CommitRequest) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{18}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *CommitRequest) GetRequestId() *RequestId {
@@ -2553,7 +2732,7 @@ type RequestId struct {
 
 func (x *RequestId) Reset() {
 	*x = RequestId{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[19]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2565,7 +2744,7 @@ func (x *RequestId) String() string {
 func (*RequestId) ProtoMessage() {}
 
 func (x *RequestId) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[19]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2578,7 +2757,7 @@ func (x *RequestId) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestId.ProtoReflect.Descriptor instead.
 func (*RequestId) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{19}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *RequestId) GetSessionId() uint64 {
@@ -2634,7 +2813,7 @@ type Settlement struct {
 
 func (x *Settlement) Reset() {
 	*x = Settlement{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[20]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2646,7 +2825,7 @@ func (x *Settlement) String() string {
 func (*Settlement) ProtoMessage() {}
 
 func (x *Settlement) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[20]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2659,7 +2838,7 @@ func (x *Settlement) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Settlement.ProtoReflect.Descriptor instead.
 func (*Settlement) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{20}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Settlement) GetLeaseToken() []byte {
@@ -2779,7 +2958,7 @@ type Ack struct {
 
 func (x *Ack) Reset() {
 	*x = Ack{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[21]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2791,7 +2970,7 @@ func (x *Ack) String() string {
 func (*Ack) ProtoMessage() {}
 
 func (x *Ack) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[21]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2804,7 +2983,7 @@ func (x *Ack) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ack.ProtoReflect.Descriptor instead.
 func (*Ack) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{21}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Ack) GetOutput() []byte {
@@ -2827,7 +3006,7 @@ type Retry struct {
 
 func (x *Retry) Reset() {
 	*x = Retry{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[22]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2839,7 +3018,7 @@ func (x *Retry) String() string {
 func (*Retry) ProtoMessage() {}
 
 func (x *Retry) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[22]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2852,7 +3031,7 @@ func (x *Retry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Retry.ProtoReflect.Descriptor instead.
 func (*Retry) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{22}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Retry) GetCode() string {
@@ -2903,7 +3082,7 @@ type Reject struct {
 
 func (x *Reject) Reset() {
 	*x = Reject{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[23]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2915,7 +3094,7 @@ func (x *Reject) String() string {
 func (*Reject) ProtoMessage() {}
 
 func (x *Reject) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[23]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2928,7 +3107,7 @@ func (x *Reject) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reject.ProtoReflect.Descriptor instead.
 func (*Reject) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{23}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Reject) GetCode() string {
@@ -2975,7 +3154,7 @@ type Release struct {
 
 func (x *Release) Reset() {
 	*x = Release{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[24]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2987,7 +3166,7 @@ func (x *Release) String() string {
 func (*Release) ProtoMessage() {}
 
 func (x *Release) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[24]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3000,7 +3179,7 @@ func (x *Release) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Release.ProtoReflect.Descriptor instead.
 func (*Release) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{24}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Release) GetProgress() []byte {
@@ -3023,7 +3202,7 @@ type Unavailable struct {
 
 func (x *Unavailable) Reset() {
 	*x = Unavailable{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[25]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3035,7 +3214,7 @@ func (x *Unavailable) String() string {
 func (*Unavailable) ProtoMessage() {}
 
 func (x *Unavailable) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[25]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3048,7 +3227,7 @@ func (x *Unavailable) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Unavailable.ProtoReflect.Descriptor instead.
 func (*Unavailable) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{25}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Unavailable) GetDependency() string {
@@ -3095,7 +3274,7 @@ type Extend struct {
 
 func (x *Extend) Reset() {
 	*x = Extend{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[26]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3107,7 +3286,7 @@ func (x *Extend) String() string {
 func (*Extend) ProtoMessage() {}
 
 func (x *Extend) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[26]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3120,7 +3299,7 @@ func (x *Extend) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Extend.ProtoReflect.Descriptor instead.
 func (*Extend) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{26}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Extend) GetLease() *durationpb.Duration {
@@ -3140,7 +3319,7 @@ type Enqueue struct {
 
 func (x *Enqueue) Reset() {
 	*x = Enqueue{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[27]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3152,7 +3331,7 @@ func (x *Enqueue) String() string {
 func (*Enqueue) ProtoMessage() {}
 
 func (x *Enqueue) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[27]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3165,7 +3344,7 @@ func (x *Enqueue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Enqueue.ProtoReflect.Descriptor instead.
 func (*Enqueue) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{27}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Enqueue) GetQueue() string {
@@ -3210,7 +3389,7 @@ type NewMessage struct {
 
 func (x *NewMessage) Reset() {
 	*x = NewMessage{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[28]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3222,7 +3401,7 @@ func (x *NewMessage) String() string {
 func (*NewMessage) ProtoMessage() {}
 
 func (x *NewMessage) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[28]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3235,7 +3414,7 @@ func (x *NewMessage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NewMessage.ProtoReflect.Descriptor instead.
 func (*NewMessage) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{28}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *NewMessage) GetBody() []byte {
@@ -3395,7 +3574,7 @@ type RetryPolicy struct {
 
 func (x *RetryPolicy) Reset() {
 	*x = RetryPolicy{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[29]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3407,7 +3586,7 @@ func (x *RetryPolicy) String() string {
 func (*RetryPolicy) ProtoMessage() {}
 
 func (x *RetryPolicy) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[29]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3420,7 +3599,7 @@ func (x *RetryPolicy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetryPolicy.ProtoReflect.Descriptor instead.
 func (*RetryPolicy) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{29}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *RetryPolicy) GetMaxAttempts() uint32 {
@@ -3454,7 +3633,7 @@ type Publish struct {
 
 func (x *Publish) Reset() {
 	*x = Publish{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[30]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3466,7 +3645,7 @@ func (x *Publish) String() string {
 func (*Publish) ProtoMessage() {}
 
 func (x *Publish) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[30]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3479,7 +3658,7 @@ func (x *Publish) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Publish.ProtoReflect.Descriptor instead.
 func (*Publish) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{30}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Publish) GetTopic() string {
@@ -3514,7 +3693,7 @@ type NewEvent struct {
 
 func (x *NewEvent) Reset() {
 	*x = NewEvent{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[31]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3526,7 +3705,7 @@ func (x *NewEvent) String() string {
 func (*NewEvent) ProtoMessage() {}
 
 func (x *NewEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[31]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3539,7 +3718,7 @@ func (x *NewEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NewEvent.ProtoReflect.Descriptor instead.
 func (*NewEvent) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{31}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *NewEvent) GetBody() []byte {
@@ -3625,7 +3804,7 @@ type MessageRef struct {
 
 func (x *MessageRef) Reset() {
 	*x = MessageRef{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[32]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3637,7 +3816,7 @@ func (x *MessageRef) String() string {
 func (*MessageRef) ProtoMessage() {}
 
 func (x *MessageRef) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[32]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3650,7 +3829,7 @@ func (x *MessageRef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MessageRef.ProtoReflect.Descriptor instead.
 func (*MessageRef) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{32}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *MessageRef) GetWhich() isMessageRef_Which {
@@ -3704,7 +3883,7 @@ type DedupRef struct {
 
 func (x *DedupRef) Reset() {
 	*x = DedupRef{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[33]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3716,7 +3895,7 @@ func (x *DedupRef) String() string {
 func (*DedupRef) ProtoMessage() {}
 
 func (x *DedupRef) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[33]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3729,7 +3908,7 @@ func (x *DedupRef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DedupRef.ProtoReflect.Descriptor instead.
 func (*DedupRef) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{33}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *DedupRef) GetQueue() string {
@@ -3760,7 +3939,7 @@ type Reschedule struct {
 
 func (x *Reschedule) Reset() {
 	*x = Reschedule{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[34]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3772,7 +3951,7 @@ func (x *Reschedule) String() string {
 func (*Reschedule) ProtoMessage() {}
 
 func (x *Reschedule) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[34]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3785,7 +3964,7 @@ func (x *Reschedule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reschedule.ProtoReflect.Descriptor instead.
 func (*Reschedule) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{34}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *Reschedule) GetMessage() *MessageRef {
@@ -3851,7 +4030,7 @@ type SagaPart struct {
 
 func (x *SagaPart) Reset() {
 	*x = SagaPart{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[35]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3863,7 +4042,7 @@ func (x *SagaPart) String() string {
 func (*SagaPart) ProtoMessage() {}
 
 func (x *SagaPart) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[35]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3876,7 +4055,7 @@ func (x *SagaPart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SagaPart.ProtoReflect.Descriptor instead.
 func (*SagaPart) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{35}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *SagaPart) GetChange() isSagaPart_Change {
@@ -3968,7 +4147,7 @@ type StartSagaRequest struct {
 
 func (x *StartSagaRequest) Reset() {
 	*x = StartSagaRequest{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[36]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3980,7 +4159,7 @@ func (x *StartSagaRequest) String() string {
 func (*StartSagaRequest) ProtoMessage() {}
 
 func (x *StartSagaRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[36]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3993,7 +4172,7 @@ func (x *StartSagaRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartSagaRequest.ProtoReflect.Descriptor instead.
 func (*StartSagaRequest) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{36}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *StartSagaRequest) GetRequestId() *RequestId {
@@ -4077,7 +4256,7 @@ type SagaKey struct {
 
 func (x *SagaKey) Reset() {
 	*x = SagaKey{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[37]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4089,7 +4268,7 @@ func (x *SagaKey) String() string {
 func (*SagaKey) ProtoMessage() {}
 
 func (x *SagaKey) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[37]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4102,7 +4281,7 @@ func (x *SagaKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SagaKey.ProtoReflect.Descriptor instead.
 func (*SagaKey) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{37}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *SagaKey) GetNamespace() string {
@@ -4138,7 +4317,7 @@ type Fence struct {
 
 func (x *Fence) Reset() {
 	*x = Fence{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[38]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4150,7 +4329,7 @@ func (x *Fence) String() string {
 func (*Fence) ProtoMessage() {}
 
 func (x *Fence) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[38]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4163,7 +4342,7 @@ func (x *Fence) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Fence.ProtoReflect.Descriptor instead.
 func (*Fence) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{38}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *Fence) GetNamespace() string {
@@ -4215,7 +4394,7 @@ type CompleteStepRequest struct {
 
 func (x *CompleteStepRequest) Reset() {
 	*x = CompleteStepRequest{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[39]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4227,7 +4406,7 @@ func (x *CompleteStepRequest) String() string {
 func (*CompleteStepRequest) ProtoMessage() {}
 
 func (x *CompleteStepRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[39]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4240,7 +4419,7 @@ func (x *CompleteStepRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CompleteStepRequest.ProtoReflect.Descriptor instead.
 func (*CompleteStepRequest) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{39}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *CompleteStepRequest) GetRequestId() *RequestId {
@@ -4350,7 +4529,7 @@ type StepFailure struct {
 
 func (x *StepFailure) Reset() {
 	*x = StepFailure{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[40]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4362,7 +4541,7 @@ func (x *StepFailure) String() string {
 func (*StepFailure) ProtoMessage() {}
 
 func (x *StepFailure) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[40]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4375,7 +4554,7 @@ func (x *StepFailure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StepFailure.ProtoReflect.Descriptor instead.
 func (*StepFailure) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{40}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *StepFailure) GetCode() string {
@@ -4406,7 +4585,7 @@ type RetryStepRequest struct {
 
 func (x *RetryStepRequest) Reset() {
 	*x = RetryStepRequest{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[41]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4418,7 +4597,7 @@ func (x *RetryStepRequest) String() string {
 func (*RetryStepRequest) ProtoMessage() {}
 
 func (x *RetryStepRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[41]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4431,7 +4610,7 @@ func (x *RetryStepRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetryStepRequest.ProtoReflect.Descriptor instead.
 func (*RetryStepRequest) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{41}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *RetryStepRequest) GetRequestId() *RequestId {
@@ -4489,7 +4668,7 @@ type CancelSagaRequest struct {
 
 func (x *CancelSagaRequest) Reset() {
 	*x = CancelSagaRequest{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[42]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4501,7 +4680,7 @@ func (x *CancelSagaRequest) String() string {
 func (*CancelSagaRequest) ProtoMessage() {}
 
 func (x *CancelSagaRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[42]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4514,7 +4693,7 @@ func (x *CancelSagaRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelSagaRequest.ProtoReflect.Descriptor instead.
 func (*CancelSagaRequest) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{42}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *CancelSagaRequest) GetRequestId() *RequestId {
@@ -4567,7 +4746,7 @@ type CommitResponse struct {
 
 func (x *CommitResponse) Reset() {
 	*x = CommitResponse{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[43]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4579,7 +4758,7 @@ func (x *CommitResponse) String() string {
 func (*CommitResponse) ProtoMessage() {}
 
 func (x *CommitResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[43]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4592,7 +4771,7 @@ func (x *CommitResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommitResponse.ProtoReflect.Descriptor instead.
 func (*CommitResponse) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{43}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *CommitResponse) GetPosition() *Position {
@@ -4658,7 +4837,7 @@ type Position struct {
 
 func (x *Position) Reset() {
 	*x = Position{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[44]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4670,7 +4849,7 @@ func (x *Position) String() string {
 func (*Position) ProtoMessage() {}
 
 func (x *Position) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[44]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4683,7 +4862,7 @@ func (x *Position) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Position.ProtoReflect.Descriptor instead.
 func (*Position) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{44}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *Position) GetIndex() uint64 {
@@ -4748,7 +4927,7 @@ type SettleResult struct {
 
 func (x *SettleResult) Reset() {
 	*x = SettleResult{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[45]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4760,7 +4939,7 @@ func (x *SettleResult) String() string {
 func (*SettleResult) ProtoMessage() {}
 
 func (x *SettleResult) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[45]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4773,7 +4952,7 @@ func (x *SettleResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettleResult.ProtoReflect.Descriptor instead.
 func (*SettleResult) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{45}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *SettleResult) GetOutcome() isSettleResult_Outcome {
@@ -4930,7 +5109,7 @@ type Acked struct {
 
 func (x *Acked) Reset() {
 	*x = Acked{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[46]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4942,7 +5121,7 @@ func (x *Acked) String() string {
 func (*Acked) ProtoMessage() {}
 
 func (x *Acked) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[46]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4955,7 +5134,7 @@ func (x *Acked) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Acked.ProtoReflect.Descriptor instead.
 func (*Acked) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{46}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{47}
 }
 
 type DeadLettered struct {
@@ -4968,7 +5147,7 @@ type DeadLettered struct {
 
 func (x *DeadLettered) Reset() {
 	*x = DeadLettered{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[47]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4980,7 +5159,7 @@ func (x *DeadLettered) String() string {
 func (*DeadLettered) ProtoMessage() {}
 
 func (x *DeadLettered) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[47]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4993,7 +5172,7 @@ func (x *DeadLettered) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeadLettered.ProtoReflect.Descriptor instead.
 func (*DeadLettered) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{47}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *DeadLettered) GetSequence() uint64 {
@@ -5019,7 +5198,7 @@ type Delayed struct {
 
 func (x *Delayed) Reset() {
 	*x = Delayed{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[48]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5031,7 +5210,7 @@ func (x *Delayed) String() string {
 func (*Delayed) ProtoMessage() {}
 
 func (x *Delayed) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[48]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5044,7 +5223,7 @@ func (x *Delayed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Delayed.ProtoReflect.Descriptor instead.
 func (*Delayed) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{48}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *Delayed) GetAvailableAt() *timestamppb.Timestamp {
@@ -5062,7 +5241,7 @@ type Ready struct {
 
 func (x *Ready) Reset() {
 	*x = Ready{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[49]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5074,7 +5253,7 @@ func (x *Ready) String() string {
 func (*Ready) ProtoMessage() {}
 
 func (x *Ready) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[49]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5087,7 +5266,7 @@ func (x *Ready) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ready.ProtoReflect.Descriptor instead.
 func (*Ready) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{49}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{50}
 }
 
 type ItemError struct {
@@ -5103,7 +5282,7 @@ type ItemError struct {
 
 func (x *ItemError) Reset() {
 	*x = ItemError{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[50]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5115,7 +5294,7 @@ func (x *ItemError) String() string {
 func (*ItemError) ProtoMessage() {}
 
 func (x *ItemError) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[50]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5128,7 +5307,7 @@ func (x *ItemError) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ItemError.ProtoReflect.Descriptor instead.
 func (*ItemError) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{50}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *ItemError) GetCode() int32 {
@@ -5174,7 +5353,7 @@ type Purged struct {
 
 func (x *Purged) Reset() {
 	*x = Purged{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[51]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5186,7 +5365,7 @@ func (x *Purged) String() string {
 func (*Purged) ProtoMessage() {}
 
 func (x *Purged) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[51]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5199,7 +5378,7 @@ func (x *Purged) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Purged.ProtoReflect.Descriptor instead.
 func (*Purged) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{51}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{52}
 }
 
 type Expired struct {
@@ -5210,7 +5389,7 @@ type Expired struct {
 
 func (x *Expired) Reset() {
 	*x = Expired{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[52]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5222,7 +5401,7 @@ func (x *Expired) String() string {
 func (*Expired) ProtoMessage() {}
 
 func (x *Expired) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[52]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5235,7 +5414,7 @@ func (x *Expired) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Expired.ProtoReflect.Descriptor instead.
 func (*Expired) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{52}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{53}
 }
 
 type Dropped struct {
@@ -5246,7 +5425,7 @@ type Dropped struct {
 
 func (x *Dropped) Reset() {
 	*x = Dropped{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[53]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5258,7 +5437,7 @@ func (x *Dropped) String() string {
 func (*Dropped) ProtoMessage() {}
 
 func (x *Dropped) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[53]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5271,7 +5450,7 @@ func (x *Dropped) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Dropped.ProtoReflect.Descriptor instead.
 func (*Dropped) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{53}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{54}
 }
 
 type Extended struct {
@@ -5283,7 +5462,7 @@ type Extended struct {
 
 func (x *Extended) Reset() {
 	*x = Extended{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[54]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5295,7 +5474,7 @@ func (x *Extended) String() string {
 func (*Extended) ProtoMessage() {}
 
 func (x *Extended) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[54]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5308,7 +5487,7 @@ func (x *Extended) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Extended.ProtoReflect.Descriptor instead.
 func (*Extended) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{54}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *Extended) GetLeaseRemaining() *durationpb.Duration {
@@ -5331,7 +5510,7 @@ type EnqueueResult struct {
 
 func (x *EnqueueResult) Reset() {
 	*x = EnqueueResult{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[55]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5343,7 +5522,7 @@ func (x *EnqueueResult) String() string {
 func (*EnqueueResult) ProtoMessage() {}
 
 func (x *EnqueueResult) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[55]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5356,7 +5535,7 @@ func (x *EnqueueResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EnqueueResult.ProtoReflect.Descriptor instead.
 func (*EnqueueResult) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{55}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *EnqueueResult) GetOutcome() isEnqueueResult_Outcome {
@@ -5413,7 +5592,7 @@ type Enqueued struct {
 
 func (x *Enqueued) Reset() {
 	*x = Enqueued{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[56]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5425,7 +5604,7 @@ func (x *Enqueued) String() string {
 func (*Enqueued) ProtoMessage() {}
 
 func (x *Enqueued) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[56]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5438,7 +5617,7 @@ func (x *Enqueued) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Enqueued.ProtoReflect.Descriptor instead.
 func (*Enqueued) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{56}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *Enqueued) GetMessageId() string {
@@ -5487,7 +5666,7 @@ type FirstMessage struct {
 
 func (x *FirstMessage) Reset() {
 	*x = FirstMessage{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[57]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5499,7 +5678,7 @@ func (x *FirstMessage) String() string {
 func (*FirstMessage) ProtoMessage() {}
 
 func (x *FirstMessage) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[57]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5512,7 +5691,7 @@ func (x *FirstMessage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FirstMessage.ProtoReflect.Descriptor instead.
 func (*FirstMessage) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{57}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *FirstMessage) GetState() FirstState {
@@ -5549,7 +5728,7 @@ type PublishResult struct {
 
 func (x *PublishResult) Reset() {
 	*x = PublishResult{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[58]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5561,7 +5740,7 @@ func (x *PublishResult) String() string {
 func (*PublishResult) ProtoMessage() {}
 
 func (x *PublishResult) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[58]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5574,7 +5753,7 @@ func (x *PublishResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PublishResult.ProtoReflect.Descriptor instead.
 func (*PublishResult) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{58}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *PublishResult) GetOutcome() isPublishResult_Outcome {
@@ -5628,7 +5807,7 @@ type Published struct {
 
 func (x *Published) Reset() {
 	*x = Published{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[59]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5640,7 +5819,7 @@ func (x *Published) String() string {
 func (*Published) ProtoMessage() {}
 
 func (x *Published) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[59]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5653,7 +5832,7 @@ func (x *Published) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Published.ProtoReflect.Descriptor instead.
 func (*Published) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{59}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *Published) GetCopies() uint32 {
@@ -5684,7 +5863,7 @@ type CancelResult struct {
 
 func (x *CancelResult) Reset() {
 	*x = CancelResult{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[60]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5696,7 +5875,7 @@ func (x *CancelResult) String() string {
 func (*CancelResult) ProtoMessage() {}
 
 func (x *CancelResult) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[60]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5709,7 +5888,7 @@ func (x *CancelResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelResult.ProtoReflect.Descriptor instead.
 func (*CancelResult) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{60}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *CancelResult) GetOutcome() isCancelResult_Outcome {
@@ -5777,7 +5956,7 @@ type Cancelled struct {
 
 func (x *Cancelled) Reset() {
 	*x = Cancelled{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[61]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5789,7 +5968,7 @@ func (x *Cancelled) String() string {
 func (*Cancelled) ProtoMessage() {}
 
 func (x *Cancelled) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[61]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5802,7 +5981,7 @@ func (x *Cancelled) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cancelled.ProtoReflect.Descriptor instead.
 func (*Cancelled) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{61}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *Cancelled) GetMessageId() string {
@@ -5820,7 +5999,7 @@ type NotFound struct {
 
 func (x *NotFound) Reset() {
 	*x = NotFound{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[62]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5832,7 +6011,7 @@ func (x *NotFound) String() string {
 func (*NotFound) ProtoMessage() {}
 
 func (x *NotFound) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[62]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5845,7 +6024,7 @@ func (x *NotFound) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NotFound.ProtoReflect.Descriptor instead.
 func (*NotFound) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{62}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{63}
 }
 
 type RescheduleResult struct {
@@ -5861,7 +6040,7 @@ type RescheduleResult struct {
 
 func (x *RescheduleResult) Reset() {
 	*x = RescheduleResult{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[63]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5873,7 +6052,7 @@ func (x *RescheduleResult) String() string {
 func (*RescheduleResult) ProtoMessage() {}
 
 func (x *RescheduleResult) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[63]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5886,7 +6065,7 @@ func (x *RescheduleResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RescheduleResult.ProtoReflect.Descriptor instead.
 func (*RescheduleResult) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{63}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *RescheduleResult) GetOutcome() isRescheduleResult_Outcome {
@@ -5940,7 +6119,7 @@ type Rescheduled struct {
 
 func (x *Rescheduled) Reset() {
 	*x = Rescheduled{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[64]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5952,7 +6131,7 @@ func (x *Rescheduled) String() string {
 func (*Rescheduled) ProtoMessage() {}
 
 func (x *Rescheduled) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[64]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5965,7 +6144,7 @@ func (x *Rescheduled) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rescheduled.ProtoReflect.Descriptor instead.
 func (*Rescheduled) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{64}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *Rescheduled) GetMessageId() string {
@@ -5998,7 +6177,7 @@ type SagaPartResult struct {
 
 func (x *SagaPartResult) Reset() {
 	*x = SagaPartResult{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[65]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6010,7 +6189,7 @@ func (x *SagaPartResult) String() string {
 func (*SagaPartResult) ProtoMessage() {}
 
 func (x *SagaPartResult) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[65]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6023,7 +6202,7 @@ func (x *SagaPartResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SagaPartResult.ProtoReflect.Descriptor instead.
 func (*SagaPartResult) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{65}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *SagaPartResult) GetOutcome() isSagaPartResult_Outcome {
@@ -6124,7 +6303,7 @@ type StartSagaResponse struct {
 
 func (x *StartSagaResponse) Reset() {
 	*x = StartSagaResponse{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[66]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6136,7 +6315,7 @@ func (x *StartSagaResponse) String() string {
 func (*StartSagaResponse) ProtoMessage() {}
 
 func (x *StartSagaResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[66]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6149,7 +6328,7 @@ func (x *StartSagaResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartSagaResponse.ProtoReflect.Descriptor instead.
 func (*StartSagaResponse) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{66}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *StartSagaResponse) GetPosition() *Position {
@@ -6190,7 +6369,7 @@ type CompleteStepResponse struct {
 
 func (x *CompleteStepResponse) Reset() {
 	*x = CompleteStepResponse{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[67]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6202,7 +6381,7 @@ func (x *CompleteStepResponse) String() string {
 func (*CompleteStepResponse) ProtoMessage() {}
 
 func (x *CompleteStepResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[67]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6215,7 +6394,7 @@ func (x *CompleteStepResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CompleteStepResponse.ProtoReflect.Descriptor instead.
 func (*CompleteStepResponse) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{67}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *CompleteStepResponse) GetPosition() *Position {
@@ -6241,7 +6420,7 @@ type RetryStepResponse struct {
 
 func (x *RetryStepResponse) Reset() {
 	*x = RetryStepResponse{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[68]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6253,7 +6432,7 @@ func (x *RetryStepResponse) String() string {
 func (*RetryStepResponse) ProtoMessage() {}
 
 func (x *RetryStepResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[68]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6266,7 +6445,7 @@ func (x *RetryStepResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetryStepResponse.ProtoReflect.Descriptor instead.
 func (*RetryStepResponse) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{68}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *RetryStepResponse) GetPosition() *Position {
@@ -6288,7 +6467,7 @@ type CancelSagaResponse struct {
 
 func (x *CancelSagaResponse) Reset() {
 	*x = CancelSagaResponse{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[69]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6300,7 +6479,7 @@ func (x *CancelSagaResponse) String() string {
 func (*CancelSagaResponse) ProtoMessage() {}
 
 func (x *CancelSagaResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[69]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6313,7 +6492,7 @@ func (x *CancelSagaResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelSagaResponse.ProtoReflect.Descriptor instead.
 func (*CancelSagaResponse) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{69}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *CancelSagaResponse) GetPosition() *Position {
@@ -6358,7 +6537,7 @@ type EnqueueRequest struct {
 
 func (x *EnqueueRequest) Reset() {
 	*x = EnqueueRequest{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[70]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6370,7 +6549,7 @@ func (x *EnqueueRequest) String() string {
 func (*EnqueueRequest) ProtoMessage() {}
 
 func (x *EnqueueRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[70]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6383,7 +6562,7 @@ func (x *EnqueueRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EnqueueRequest.ProtoReflect.Descriptor instead.
 func (*EnqueueRequest) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{70}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *EnqueueRequest) GetRequestId() *RequestId {
@@ -6438,7 +6617,7 @@ type EnqueueResponse struct {
 
 func (x *EnqueueResponse) Reset() {
 	*x = EnqueueResponse{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[71]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6450,7 +6629,7 @@ func (x *EnqueueResponse) String() string {
 func (*EnqueueResponse) ProtoMessage() {}
 
 func (x *EnqueueResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[71]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6463,7 +6642,7 @@ func (x *EnqueueResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EnqueueResponse.ProtoReflect.Descriptor instead.
 func (*EnqueueResponse) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{71}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *EnqueueResponse) GetPosition() *Position {
@@ -6499,7 +6678,7 @@ type ReceiveRequest struct {
 
 func (x *ReceiveRequest) Reset() {
 	*x = ReceiveRequest{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[72]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6511,7 +6690,7 @@ func (x *ReceiveRequest) String() string {
 func (*ReceiveRequest) ProtoMessage() {}
 
 func (x *ReceiveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[72]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6524,7 +6703,7 @@ func (x *ReceiveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReceiveRequest.ProtoReflect.Descriptor instead.
 func (*ReceiveRequest) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{72}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *ReceiveRequest) GetRequestId() *RequestId {
@@ -6616,7 +6795,7 @@ type ReceiveResponse struct {
 
 func (x *ReceiveResponse) Reset() {
 	*x = ReceiveResponse{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[73]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6628,7 +6807,7 @@ func (x *ReceiveResponse) String() string {
 func (*ReceiveResponse) ProtoMessage() {}
 
 func (x *ReceiveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[73]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6641,7 +6820,7 @@ func (x *ReceiveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReceiveResponse.ProtoReflect.Descriptor instead.
 func (*ReceiveResponse) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{73}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *ReceiveResponse) GetDeliveries() []*Delivery {
@@ -6690,7 +6869,7 @@ type Delivery struct {
 
 func (x *Delivery) Reset() {
 	*x = Delivery{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[74]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6702,7 +6881,7 @@ func (x *Delivery) String() string {
 func (*Delivery) ProtoMessage() {}
 
 func (x *Delivery) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[74]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6715,7 +6894,7 @@ func (x *Delivery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Delivery.ProtoReflect.Descriptor instead.
 func (*Delivery) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{74}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *Delivery) GetMessage() *Message {
@@ -6811,7 +6990,7 @@ type Message struct {
 
 func (x *Message) Reset() {
 	*x = Message{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[75]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6823,7 +7002,7 @@ func (x *Message) String() string {
 func (*Message) ProtoMessage() {}
 
 func (x *Message) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[75]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6836,7 +7015,7 @@ func (x *Message) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Message.ProtoReflect.Descriptor instead.
 func (*Message) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{75}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *Message) GetId() string {
@@ -6959,7 +7138,7 @@ type DeadLetter struct {
 
 func (x *DeadLetter) Reset() {
 	*x = DeadLetter{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[76]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6971,7 +7150,7 @@ func (x *DeadLetter) String() string {
 func (*DeadLetter) ProtoMessage() {}
 
 func (x *DeadLetter) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[76]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6984,7 +7163,7 @@ func (x *DeadLetter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeadLetter.ProtoReflect.Descriptor instead.
 func (*DeadLetter) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{76}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *DeadLetter) GetSourceNamespace() string {
@@ -7049,7 +7228,7 @@ type EventHeader struct {
 
 func (x *EventHeader) Reset() {
 	*x = EventHeader{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[77]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7061,7 +7240,7 @@ func (x *EventHeader) String() string {
 func (*EventHeader) ProtoMessage() {}
 
 func (x *EventHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[77]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7074,7 +7253,7 @@ func (x *EventHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventHeader.ProtoReflect.Descriptor instead.
 func (*EventHeader) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{77}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *EventHeader) GetTopic() string {
@@ -7125,7 +7304,7 @@ type SagaDelivery struct {
 
 func (x *SagaDelivery) Reset() {
 	*x = SagaDelivery{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[78]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7137,7 +7316,7 @@ func (x *SagaDelivery) String() string {
 func (*SagaDelivery) ProtoMessage() {}
 
 func (x *SagaDelivery) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[78]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7150,7 +7329,7 @@ func (x *SagaDelivery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SagaDelivery.ProtoReflect.Descriptor instead.
 func (*SagaDelivery) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{78}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *SagaDelivery) GetSaga() *SagaKey {
@@ -7199,7 +7378,7 @@ type SettleRequest struct {
 
 func (x *SettleRequest) Reset() {
 	*x = SettleRequest{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[79]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7211,7 +7390,7 @@ func (x *SettleRequest) String() string {
 func (*SettleRequest) ProtoMessage() {}
 
 func (x *SettleRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[79]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7224,7 +7403,7 @@ func (x *SettleRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettleRequest.ProtoReflect.Descriptor instead.
 func (*SettleRequest) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{79}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *SettleRequest) GetRequestId() *RequestId {
@@ -7258,7 +7437,7 @@ type SettleResponse struct {
 
 func (x *SettleResponse) Reset() {
 	*x = SettleResponse{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[80]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7270,7 +7449,7 @@ func (x *SettleResponse) String() string {
 func (*SettleResponse) ProtoMessage() {}
 
 func (x *SettleResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[80]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7283,7 +7462,7 @@ func (x *SettleResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettleResponse.ProtoReflect.Descriptor instead.
 func (*SettleResponse) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{80}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *SettleResponse) GetPosition() *Position {
@@ -7311,7 +7490,7 @@ type ExtendRequest struct {
 
 func (x *ExtendRequest) Reset() {
 	*x = ExtendRequest{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[81]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7323,7 +7502,7 @@ func (x *ExtendRequest) String() string {
 func (*ExtendRequest) ProtoMessage() {}
 
 func (x *ExtendRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[81]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7336,7 +7515,7 @@ func (x *ExtendRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExtendRequest.ProtoReflect.Descriptor instead.
 func (*ExtendRequest) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{81}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *ExtendRequest) GetRequestId() *RequestId {
@@ -7371,7 +7550,7 @@ type Extension struct {
 
 func (x *Extension) Reset() {
 	*x = Extension{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[82]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7383,7 +7562,7 @@ func (x *Extension) String() string {
 func (*Extension) ProtoMessage() {}
 
 func (x *Extension) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[82]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7396,7 +7575,7 @@ func (x *Extension) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Extension.ProtoReflect.Descriptor instead.
 func (*Extension) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{82}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *Extension) GetLeaseToken() []byte {
@@ -7430,7 +7609,7 @@ type ExtendResponse struct {
 
 func (x *ExtendResponse) Reset() {
 	*x = ExtendResponse{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[83]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7442,7 +7621,7 @@ func (x *ExtendResponse) String() string {
 func (*ExtendResponse) ProtoMessage() {}
 
 func (x *ExtendResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[83]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7455,7 +7634,7 @@ func (x *ExtendResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExtendResponse.ProtoReflect.Descriptor instead.
 func (*ExtendResponse) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{83}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *ExtendResponse) GetPosition() *Position {
@@ -7485,7 +7664,7 @@ type ExtendResult struct {
 
 func (x *ExtendResult) Reset() {
 	*x = ExtendResult{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[84]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7497,7 +7676,7 @@ func (x *ExtendResult) String() string {
 func (*ExtendResult) ProtoMessage() {}
 
 func (x *ExtendResult) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[84]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7510,7 +7689,7 @@ func (x *ExtendResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExtendResult.ProtoReflect.Descriptor instead.
 func (*ExtendResult) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{84}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *ExtendResult) GetOutcome() isExtendResult_Outcome {
@@ -7568,7 +7747,7 @@ type GetRequest struct {
 
 func (x *GetRequest) Reset() {
 	*x = GetRequest{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[85]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7580,7 +7759,7 @@ func (x *GetRequest) String() string {
 func (*GetRequest) ProtoMessage() {}
 
 func (x *GetRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[85]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7593,7 +7772,7 @@ func (x *GetRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRequest.ProtoReflect.Descriptor instead.
 func (*GetRequest) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{85}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *GetRequest) GetMessageId() string {
@@ -7649,7 +7828,7 @@ type GetResponse struct {
 
 func (x *GetResponse) Reset() {
 	*x = GetResponse{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[86]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7661,7 +7840,7 @@ func (x *GetResponse) String() string {
 func (*GetResponse) ProtoMessage() {}
 
 func (x *GetResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[86]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7674,7 +7853,7 @@ func (x *GetResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetResponse.ProtoReflect.Descriptor instead.
 func (*GetResponse) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{86}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *GetResponse) GetMessage() *MessageInfo {
@@ -7721,13 +7900,14 @@ type MessageInfo struct {
 	NotBefore       *timestamppb.Timestamp `protobuf:"bytes,19,opt,name=not_before,json=notBefore,proto3" json:"not_before,omitempty"`
 	Progress        []byte                 `protobuf:"bytes,20,opt,name=progress,proto3" json:"progress,omitempty"`
 	StackTrace      string                 `protobuf:"bytes,21,opt,name=stack_trace,json=stackTrace,proto3" json:"stack_trace,omitempty"`
+	Key             *string                `protobuf:"bytes,22,opt,name=key,proto3,oneof" json:"key,omitempty"`
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
 
 func (x *MessageInfo) Reset() {
 	*x = MessageInfo{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[87]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7739,7 +7919,7 @@ func (x *MessageInfo) String() string {
 func (*MessageInfo) ProtoMessage() {}
 
 func (x *MessageInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[87]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7752,7 +7932,7 @@ func (x *MessageInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MessageInfo.ProtoReflect.Descriptor instead.
 func (*MessageInfo) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{87}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *MessageInfo) GetMessage() *Message {
@@ -7902,6 +8082,13 @@ func (x *MessageInfo) GetStackTrace() string {
 	return ""
 }
 
+func (x *MessageInfo) GetKey() string {
+	if x != nil && x.Key != nil {
+		return *x.Key
+	}
+	return ""
+}
+
 type Lease struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Worker        string                 `protobuf:"bytes,1,opt,name=worker,proto3" json:"worker,omitempty"`
@@ -7913,7 +8100,7 @@ type Lease struct {
 
 func (x *Lease) Reset() {
 	*x = Lease{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[88]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7925,7 +8112,7 @@ func (x *Lease) String() string {
 func (*Lease) ProtoMessage() {}
 
 func (x *Lease) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[88]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7938,7 +8125,7 @@ func (x *Lease) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lease.ProtoReflect.Descriptor instead.
 func (*Lease) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{88}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *Lease) GetWorker() string {
@@ -7976,7 +8163,7 @@ type Failure struct {
 
 func (x *Failure) Reset() {
 	*x = Failure{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[89]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7988,7 +8175,7 @@ func (x *Failure) String() string {
 func (*Failure) ProtoMessage() {}
 
 func (x *Failure) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[89]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8001,7 +8188,7 @@ func (x *Failure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Failure.ProtoReflect.Descriptor instead.
 func (*Failure) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{89}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *Failure) GetWorker() string {
@@ -8053,6 +8240,7 @@ type HeldBy struct {
 	//	*HeldBy_Pause
 	//	*HeldBy_Limit
 	//	*HeldBy_Group
+	//	*HeldBy_Key
 	Reason        isHeldBy_Reason `protobuf_oneof:"reason"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -8060,7 +8248,7 @@ type HeldBy struct {
 
 func (x *HeldBy) Reset() {
 	*x = HeldBy{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[90]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8072,7 +8260,7 @@ func (x *HeldBy) String() string {
 func (*HeldBy) ProtoMessage() {}
 
 func (x *HeldBy) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[90]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8085,7 +8273,7 @@ func (x *HeldBy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeldBy.ProtoReflect.Descriptor instead.
 func (*HeldBy) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{90}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *HeldBy) GetReason() isHeldBy_Reason {
@@ -8122,6 +8310,15 @@ func (x *HeldBy) GetGroup() *EarlierMessage {
 	return nil
 }
 
+func (x *HeldBy) GetKey() *KeyHold {
+	if x != nil {
+		if x, ok := x.Reason.(*HeldBy_Key); ok {
+			return x.Key
+		}
+	}
+	return nil
+}
+
 type isHeldBy_Reason interface {
 	isHeldBy_Reason()
 }
@@ -8138,11 +8335,17 @@ type HeldBy_Group struct {
 	Group *EarlierMessage `protobuf:"bytes,3,opt,name=group,proto3,oneof"`
 }
 
+type HeldBy_Key struct {
+	Key *KeyHold `protobuf:"bytes,4,opt,name=key,proto3,oneof"`
+}
+
 func (*HeldBy_Pause) isHeldBy_Reason() {}
 
 func (*HeldBy_Limit) isHeldBy_Reason() {}
 
 func (*HeldBy_Group) isHeldBy_Reason() {}
+
+func (*HeldBy_Key) isHeldBy_Reason() {}
 
 type EarlierMessage struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -8153,7 +8356,7 @@ type EarlierMessage struct {
 
 func (x *EarlierMessage) Reset() {
 	*x = EarlierMessage{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[91]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8165,7 +8368,7 @@ func (x *EarlierMessage) String() string {
 func (*EarlierMessage) ProtoMessage() {}
 
 func (x *EarlierMessage) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[91]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8178,7 +8381,7 @@ func (x *EarlierMessage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EarlierMessage.ProtoReflect.Descriptor instead.
 func (*EarlierMessage) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{91}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *EarlierMessage) GetMessageId() string {
@@ -8186,6 +8389,66 @@ func (x *EarlierMessage) GetMessageId() string {
 		return x.MessageId
 	}
 	return ""
+}
+
+type KeyHold struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Key           string                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
+	Reason        KeyHoldReason          `protobuf:"varint,2,opt,name=reason,proto3,enum=ticketrail.gosdk.wire.KeyHoldReason" json:"reason,omitempty"`
+	MoreAt        *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=more_at,json=moreAt,proto3" json:"more_at,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *KeyHold) Reset() {
+	*x = KeyHold{}
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[93]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *KeyHold) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*KeyHold) ProtoMessage() {}
+
+func (x *KeyHold) ProtoReflect() protoreflect.Message {
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[93]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use KeyHold.ProtoReflect.Descriptor instead.
+func (*KeyHold) Descriptor() ([]byte, []int) {
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{93}
+}
+
+func (x *KeyHold) GetKey() string {
+	if x != nil {
+		return x.Key
+	}
+	return ""
+}
+
+func (x *KeyHold) GetReason() KeyHoldReason {
+	if x != nil {
+		return x.Reason
+	}
+	return KeyHoldReason_KEY_HOLD_REASON_UNSPECIFIED
+}
+
+func (x *KeyHold) GetMoreAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.MoreAt
+	}
+	return nil
 }
 
 type Outcome struct {
@@ -8204,7 +8467,7 @@ type Outcome struct {
 
 func (x *Outcome) Reset() {
 	*x = Outcome{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[92]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8216,7 +8479,7 @@ func (x *Outcome) String() string {
 func (*Outcome) ProtoMessage() {}
 
 func (x *Outcome) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[92]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8229,7 +8492,7 @@ func (x *Outcome) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Outcome.ProtoReflect.Descriptor instead.
 func (*Outcome) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{92}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *Outcome) GetMessageId() string {
@@ -8300,7 +8563,7 @@ type CancelRequest struct {
 
 func (x *CancelRequest) Reset() {
 	*x = CancelRequest{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[93]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8312,7 +8575,7 @@ func (x *CancelRequest) String() string {
 func (*CancelRequest) ProtoMessage() {}
 
 func (x *CancelRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[93]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8325,7 +8588,7 @@ func (x *CancelRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelRequest.ProtoReflect.Descriptor instead.
 func (*CancelRequest) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{93}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *CancelRequest) GetRequestId() *RequestId {
@@ -8366,7 +8629,7 @@ type CancelResponse struct {
 
 func (x *CancelResponse) Reset() {
 	*x = CancelResponse{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[94]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8378,7 +8641,7 @@ func (x *CancelResponse) String() string {
 func (*CancelResponse) ProtoMessage() {}
 
 func (x *CancelResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[94]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8391,7 +8654,7 @@ func (x *CancelResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelResponse.ProtoReflect.Descriptor instead.
 func (*CancelResponse) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{94}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *CancelResponse) GetPosition() *Position {
@@ -8420,7 +8683,7 @@ type RescheduleRequest struct {
 
 func (x *RescheduleRequest) Reset() {
 	*x = RescheduleRequest{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[95]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8432,7 +8695,7 @@ func (x *RescheduleRequest) String() string {
 func (*RescheduleRequest) ProtoMessage() {}
 
 func (x *RescheduleRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[95]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8445,7 +8708,7 @@ func (x *RescheduleRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RescheduleRequest.ProtoReflect.Descriptor instead.
 func (*RescheduleRequest) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{95}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *RescheduleRequest) GetRequestId() *RequestId {
@@ -8486,7 +8749,7 @@ type RescheduleResponse struct {
 
 func (x *RescheduleResponse) Reset() {
 	*x = RescheduleResponse{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[96]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8498,7 +8761,7 @@ func (x *RescheduleResponse) String() string {
 func (*RescheduleResponse) ProtoMessage() {}
 
 func (x *RescheduleResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[96]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8511,7 +8774,7 @@ func (x *RescheduleResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RescheduleResponse.ProtoReflect.Descriptor instead.
 func (*RescheduleResponse) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{96}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *RescheduleResponse) GetPosition() *Position {
@@ -8544,7 +8807,7 @@ type GetSagaRequest struct {
 
 func (x *GetSagaRequest) Reset() {
 	*x = GetSagaRequest{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[97]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8556,7 +8819,7 @@ func (x *GetSagaRequest) String() string {
 func (*GetSagaRequest) ProtoMessage() {}
 
 func (x *GetSagaRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[97]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8569,7 +8832,7 @@ func (x *GetSagaRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSagaRequest.ProtoReflect.Descriptor instead.
 func (*GetSagaRequest) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{97}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *GetSagaRequest) GetSaga() *SagaKey {
@@ -8640,7 +8903,7 @@ type GetSagaResponse struct {
 
 func (x *GetSagaResponse) Reset() {
 	*x = GetSagaResponse{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[98]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8652,7 +8915,7 @@ func (x *GetSagaResponse) String() string {
 func (*GetSagaResponse) ProtoMessage() {}
 
 func (x *GetSagaResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[98]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8665,7 +8928,7 @@ func (x *GetSagaResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSagaResponse.ProtoReflect.Descriptor instead.
 func (*GetSagaResponse) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{98}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *GetSagaResponse) GetSaga() *Saga {
@@ -8726,7 +8989,7 @@ type Saga struct {
 
 func (x *Saga) Reset() {
 	*x = Saga{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[99]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8738,7 +9001,7 @@ func (x *Saga) String() string {
 func (*Saga) ProtoMessage() {}
 
 func (x *Saga) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[99]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8751,7 +9014,7 @@ func (x *Saga) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Saga.ProtoReflect.Descriptor instead.
 func (*Saga) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{99}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *Saga) GetKey() *SagaKey {
@@ -8930,13 +9193,14 @@ type SagaStepStatus struct {
 	NoWorker        bool                   `protobuf:"varint,18,opt,name=no_worker,json=noWorker,proto3" json:"no_worker,omitempty"`
 	HeldBy          string                 `protobuf:"bytes,19,opt,name=held_by,json=heldBy,proto3" json:"held_by,omitempty"`
 	Progress        []byte                 `protobuf:"bytes,20,opt,name=progress,proto3" json:"progress,omitempty"`
+	KeyHold         *KeyHold               `protobuf:"bytes,21,opt,name=key_hold,json=keyHold,proto3" json:"key_hold,omitempty"`
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
 
 func (x *SagaStepStatus) Reset() {
 	*x = SagaStepStatus{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[100]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8948,7 +9212,7 @@ func (x *SagaStepStatus) String() string {
 func (*SagaStepStatus) ProtoMessage() {}
 
 func (x *SagaStepStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[100]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8961,7 +9225,7 @@ func (x *SagaStepStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SagaStepStatus.ProtoReflect.Descriptor instead.
 func (*SagaStepStatus) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{100}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *SagaStepStatus) GetName() string {
@@ -9104,6 +9368,13 @@ func (x *SagaStepStatus) GetProgress() []byte {
 	return nil
 }
 
+func (x *SagaStepStatus) GetKeyHold() *KeyHold {
+	if x != nil {
+		return x.KeyHold
+	}
+	return nil
+}
+
 type SagaPastAttempts struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Undo          bool                   `protobuf:"varint,1,opt,name=undo,proto3" json:"undo,omitempty"`
@@ -9116,7 +9387,7 @@ type SagaPastAttempts struct {
 
 func (x *SagaPastAttempts) Reset() {
 	*x = SagaPastAttempts{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[101]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9128,7 +9399,7 @@ func (x *SagaPastAttempts) String() string {
 func (*SagaPastAttempts) ProtoMessage() {}
 
 func (x *SagaPastAttempts) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[101]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9141,7 +9412,7 @@ func (x *SagaPastAttempts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SagaPastAttempts.ProtoReflect.Descriptor instead.
 func (*SagaPastAttempts) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{101}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *SagaPastAttempts) GetUndo() bool {
@@ -9185,7 +9456,7 @@ type SagaItems struct {
 
 func (x *SagaItems) Reset() {
 	*x = SagaItems{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[102]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9197,7 +9468,7 @@ func (x *SagaItems) String() string {
 func (*SagaItems) ProtoMessage() {}
 
 func (x *SagaItems) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[102]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9210,7 +9481,7 @@ func (x *SagaItems) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SagaItems.ProtoReflect.Descriptor instead.
 func (*SagaItems) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{102}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *SagaItems) GetCount() uint32 {
@@ -9261,7 +9532,7 @@ type SagaEvent struct {
 
 func (x *SagaEvent) Reset() {
 	*x = SagaEvent{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[103]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9273,7 +9544,7 @@ func (x *SagaEvent) String() string {
 func (*SagaEvent) ProtoMessage() {}
 
 func (x *SagaEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[103]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9286,7 +9557,7 @@ func (x *SagaEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SagaEvent.ProtoReflect.Descriptor instead.
 func (*SagaEvent) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{103}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *SagaEvent) GetAt() *timestamppb.Timestamp {
@@ -9335,7 +9606,7 @@ type SagaFailure struct {
 
 func (x *SagaFailure) Reset() {
 	*x = SagaFailure{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[104]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9347,7 +9618,7 @@ func (x *SagaFailure) String() string {
 func (*SagaFailure) ProtoMessage() {}
 
 func (x *SagaFailure) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[104]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9360,7 +9631,7 @@ func (x *SagaFailure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SagaFailure.ProtoReflect.Descriptor instead.
 func (*SagaFailure) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{104}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *SagaFailure) GetStep() string {
@@ -9394,7 +9665,7 @@ type SagaItem struct {
 
 func (x *SagaItem) Reset() {
 	*x = SagaItem{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[105]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9406,7 +9677,7 @@ func (x *SagaItem) String() string {
 func (*SagaItem) ProtoMessage() {}
 
 func (x *SagaItem) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[105]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9419,7 +9690,7 @@ func (x *SagaItem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SagaItem.ProtoReflect.Descriptor instead.
 func (*SagaItem) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{105}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *SagaItem) GetIndex() uint32 {
@@ -9448,7 +9719,7 @@ type PutScheduleRequest struct {
 
 func (x *PutScheduleRequest) Reset() {
 	*x = PutScheduleRequest{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[106]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9460,7 +9731,7 @@ func (x *PutScheduleRequest) String() string {
 func (*PutScheduleRequest) ProtoMessage() {}
 
 func (x *PutScheduleRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[106]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9473,7 +9744,7 @@ func (x *PutScheduleRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutScheduleRequest.ProtoReflect.Descriptor instead.
 func (*PutScheduleRequest) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{106}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *PutScheduleRequest) GetRequestId() *RequestId {
@@ -9524,7 +9795,7 @@ type ScheduleSettings struct {
 
 func (x *ScheduleSettings) Reset() {
 	*x = ScheduleSettings{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[107]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9536,7 +9807,7 @@ func (x *ScheduleSettings) String() string {
 func (*ScheduleSettings) ProtoMessage() {}
 
 func (x *ScheduleSettings) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[107]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9549,7 +9820,7 @@ func (x *ScheduleSettings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScheduleSettings.ProtoReflect.Descriptor instead.
 func (*ScheduleSettings) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{107}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *ScheduleSettings) GetExpression() string {
@@ -9662,7 +9933,7 @@ type ScheduledSaga struct {
 
 func (x *ScheduledSaga) Reset() {
 	*x = ScheduledSaga{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[108]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9674,7 +9945,7 @@ func (x *ScheduledSaga) String() string {
 func (*ScheduledSaga) ProtoMessage() {}
 
 func (x *ScheduledSaga) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[108]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9687,7 +9958,7 @@ func (x *ScheduledSaga) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScheduledSaga.ProtoReflect.Descriptor instead.
 func (*ScheduledSaga) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{108}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *ScheduledSaga) GetDefinition() string {
@@ -9729,7 +10000,7 @@ type PutScheduleResponse struct {
 
 func (x *PutScheduleResponse) Reset() {
 	*x = PutScheduleResponse{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[109]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9741,7 +10012,7 @@ func (x *PutScheduleResponse) String() string {
 func (*PutScheduleResponse) ProtoMessage() {}
 
 func (x *PutScheduleResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[109]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9754,7 +10025,7 @@ func (x *PutScheduleResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutScheduleResponse.ProtoReflect.Descriptor instead.
 func (*PutScheduleResponse) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{109}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *PutScheduleResponse) GetPosition() *Position {
@@ -9790,7 +10061,7 @@ type GetScheduleRequest struct {
 
 func (x *GetScheduleRequest) Reset() {
 	*x = GetScheduleRequest{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[110]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9802,7 +10073,7 @@ func (x *GetScheduleRequest) String() string {
 func (*GetScheduleRequest) ProtoMessage() {}
 
 func (x *GetScheduleRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[110]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9815,7 +10086,7 @@ func (x *GetScheduleRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetScheduleRequest.ProtoReflect.Descriptor instead.
 func (*GetScheduleRequest) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{110}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *GetScheduleRequest) GetNamespace() string {
@@ -9856,7 +10127,7 @@ type GetScheduleResponse struct {
 
 func (x *GetScheduleResponse) Reset() {
 	*x = GetScheduleResponse{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[111]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9868,7 +10139,7 @@ func (x *GetScheduleResponse) String() string {
 func (*GetScheduleResponse) ProtoMessage() {}
 
 func (x *GetScheduleResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[111]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9881,7 +10152,7 @@ func (x *GetScheduleResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetScheduleResponse.ProtoReflect.Descriptor instead.
 func (*GetScheduleResponse) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{111}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *GetScheduleResponse) GetSchedule() *ScheduleInfo {
@@ -9916,7 +10187,7 @@ type ScheduleInfo struct {
 
 func (x *ScheduleInfo) Reset() {
 	*x = ScheduleInfo{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[112]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9928,7 +10199,7 @@ func (x *ScheduleInfo) String() string {
 func (*ScheduleInfo) ProtoMessage() {}
 
 func (x *ScheduleInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[112]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9941,7 +10212,7 @@ func (x *ScheduleInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScheduleInfo.ProtoReflect.Descriptor instead.
 func (*ScheduleInfo) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{112}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *ScheduleInfo) GetNamespace() string {
@@ -10030,7 +10301,7 @@ type ScheduleRun struct {
 
 func (x *ScheduleRun) Reset() {
 	*x = ScheduleRun{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[113]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10042,7 +10313,7 @@ func (x *ScheduleRun) String() string {
 func (*ScheduleRun) ProtoMessage() {}
 
 func (x *ScheduleRun) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[113]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10055,7 +10326,7 @@ func (x *ScheduleRun) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScheduleRun.ProtoReflect.Descriptor instead.
 func (*ScheduleRun) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{113}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *ScheduleRun) GetPlannedAt() *timestamppb.Timestamp {
@@ -10126,7 +10397,7 @@ type ListSchedulesRequest struct {
 
 func (x *ListSchedulesRequest) Reset() {
 	*x = ListSchedulesRequest{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[114]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10138,7 +10409,7 @@ func (x *ListSchedulesRequest) String() string {
 func (*ListSchedulesRequest) ProtoMessage() {}
 
 func (x *ListSchedulesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[114]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10151,7 +10422,7 @@ func (x *ListSchedulesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSchedulesRequest.ProtoReflect.Descriptor instead.
 func (*ListSchedulesRequest) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{114}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *ListSchedulesRequest) GetNamespace() string {
@@ -10193,7 +10464,7 @@ type ListSchedulesResponse struct {
 
 func (x *ListSchedulesResponse) Reset() {
 	*x = ListSchedulesResponse{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[115]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10205,7 +10476,7 @@ func (x *ListSchedulesResponse) String() string {
 func (*ListSchedulesResponse) ProtoMessage() {}
 
 func (x *ListSchedulesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[115]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10218,7 +10489,7 @@ func (x *ListSchedulesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSchedulesResponse.ProtoReflect.Descriptor instead.
 func (*ListSchedulesResponse) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{115}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *ListSchedulesResponse) GetSchedules() []*ScheduleInfo {
@@ -10254,7 +10525,7 @@ type PauseScheduleRequest struct {
 
 func (x *PauseScheduleRequest) Reset() {
 	*x = PauseScheduleRequest{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[116]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10266,7 +10537,7 @@ func (x *PauseScheduleRequest) String() string {
 func (*PauseScheduleRequest) ProtoMessage() {}
 
 func (x *PauseScheduleRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[116]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10279,7 +10550,7 @@ func (x *PauseScheduleRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PauseScheduleRequest.ProtoReflect.Descriptor instead.
 func (*PauseScheduleRequest) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{116}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{118}
 }
 
 func (x *PauseScheduleRequest) GetRequestId() *RequestId {
@@ -10319,7 +10590,7 @@ type PauseScheduleResponse struct {
 
 func (x *PauseScheduleResponse) Reset() {
 	*x = PauseScheduleResponse{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[117]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10331,7 +10602,7 @@ func (x *PauseScheduleResponse) String() string {
 func (*PauseScheduleResponse) ProtoMessage() {}
 
 func (x *PauseScheduleResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[117]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10344,7 +10615,7 @@ func (x *PauseScheduleResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PauseScheduleResponse.ProtoReflect.Descriptor instead.
 func (*PauseScheduleResponse) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{117}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{119}
 }
 
 func (x *PauseScheduleResponse) GetPosition() *Position {
@@ -10365,7 +10636,7 @@ type ResumeScheduleRequest struct {
 
 func (x *ResumeScheduleRequest) Reset() {
 	*x = ResumeScheduleRequest{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[118]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10377,7 +10648,7 @@ func (x *ResumeScheduleRequest) String() string {
 func (*ResumeScheduleRequest) ProtoMessage() {}
 
 func (x *ResumeScheduleRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[118]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10390,7 +10661,7 @@ func (x *ResumeScheduleRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResumeScheduleRequest.ProtoReflect.Descriptor instead.
 func (*ResumeScheduleRequest) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{118}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{120}
 }
 
 func (x *ResumeScheduleRequest) GetRequestId() *RequestId {
@@ -10423,7 +10694,7 @@ type ResumeScheduleResponse struct {
 
 func (x *ResumeScheduleResponse) Reset() {
 	*x = ResumeScheduleResponse{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[119]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10435,7 +10706,7 @@ func (x *ResumeScheduleResponse) String() string {
 func (*ResumeScheduleResponse) ProtoMessage() {}
 
 func (x *ResumeScheduleResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[119]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10448,7 +10719,7 @@ func (x *ResumeScheduleResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResumeScheduleResponse.ProtoReflect.Descriptor instead.
 func (*ResumeScheduleResponse) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{119}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{121}
 }
 
 func (x *ResumeScheduleResponse) GetPosition() *Position {
@@ -10469,7 +10740,7 @@ type TriggerScheduleRequest struct {
 
 func (x *TriggerScheduleRequest) Reset() {
 	*x = TriggerScheduleRequest{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[120]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10481,7 +10752,7 @@ func (x *TriggerScheduleRequest) String() string {
 func (*TriggerScheduleRequest) ProtoMessage() {}
 
 func (x *TriggerScheduleRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[120]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10494,7 +10765,7 @@ func (x *TriggerScheduleRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TriggerScheduleRequest.ProtoReflect.Descriptor instead.
 func (*TriggerScheduleRequest) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{120}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{122}
 }
 
 func (x *TriggerScheduleRequest) GetRequestId() *RequestId {
@@ -10531,7 +10802,7 @@ type TriggerScheduleResponse struct {
 
 func (x *TriggerScheduleResponse) Reset() {
 	*x = TriggerScheduleResponse{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[121]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[123]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10543,7 +10814,7 @@ func (x *TriggerScheduleResponse) String() string {
 func (*TriggerScheduleResponse) ProtoMessage() {}
 
 func (x *TriggerScheduleResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[121]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[123]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10556,7 +10827,7 @@ func (x *TriggerScheduleResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TriggerScheduleResponse.ProtoReflect.Descriptor instead.
 func (*TriggerScheduleResponse) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{121}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{123}
 }
 
 func (x *TriggerScheduleResponse) GetPosition() *Position {
@@ -10605,7 +10876,7 @@ type DeleteScheduleRequest struct {
 
 func (x *DeleteScheduleRequest) Reset() {
 	*x = DeleteScheduleRequest{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[122]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[124]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10617,7 +10888,7 @@ func (x *DeleteScheduleRequest) String() string {
 func (*DeleteScheduleRequest) ProtoMessage() {}
 
 func (x *DeleteScheduleRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[122]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[124]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10630,7 +10901,7 @@ func (x *DeleteScheduleRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteScheduleRequest.ProtoReflect.Descriptor instead.
 func (*DeleteScheduleRequest) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{122}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{124}
 }
 
 func (x *DeleteScheduleRequest) GetRequestId() *RequestId {
@@ -10663,7 +10934,7 @@ type DeleteScheduleResponse struct {
 
 func (x *DeleteScheduleResponse) Reset() {
 	*x = DeleteScheduleResponse{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[123]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[125]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10675,7 +10946,7 @@ func (x *DeleteScheduleResponse) String() string {
 func (*DeleteScheduleResponse) ProtoMessage() {}
 
 func (x *DeleteScheduleResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[123]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[125]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10688,7 +10959,7 @@ func (x *DeleteScheduleResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteScheduleResponse.ProtoReflect.Descriptor instead.
 func (*DeleteScheduleResponse) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{123}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{125}
 }
 
 func (x *DeleteScheduleResponse) GetPosition() *Position {
@@ -10712,7 +10983,7 @@ type PublishRequest struct {
 
 func (x *PublishRequest) Reset() {
 	*x = PublishRequest{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[124]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[126]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10724,7 +10995,7 @@ func (x *PublishRequest) String() string {
 func (*PublishRequest) ProtoMessage() {}
 
 func (x *PublishRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[124]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[126]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10737,7 +11008,7 @@ func (x *PublishRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PublishRequest.ProtoReflect.Descriptor instead.
 func (*PublishRequest) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{124}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{126}
 }
 
 func (x *PublishRequest) GetRequestId() *RequestId {
@@ -10792,7 +11063,7 @@ type PublishResponse struct {
 
 func (x *PublishResponse) Reset() {
 	*x = PublishResponse{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[125]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[127]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10804,7 +11075,7 @@ func (x *PublishResponse) String() string {
 func (*PublishResponse) ProtoMessage() {}
 
 func (x *PublishResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[125]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[127]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10817,7 +11088,7 @@ func (x *PublishResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PublishResponse.ProtoReflect.Descriptor instead.
 func (*PublishResponse) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{125}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{127}
 }
 
 func (x *PublishResponse) GetPosition() *Position {
@@ -10861,7 +11132,7 @@ const file_ticketrail_gosdk_wire_proto_rawDesc = "" +
 	"\x06limits\x185 \x03(\v2$.ticketrail.gosdk.wire.DeliveryLimitR\x06limits\x12\x1d\n" +
 	"\n" +
 	"feeds_saga\x18< \x01(\tR\tfeedsSaga\x12=\n" +
-	"\aworkers\x18= \x01(\v2#.ticketrail.gosdk.wire.QueueWorkersR\aworkers\"\xd0\v\n" +
+	"\aworkers\x18= \x01(\v2#.ticketrail.gosdk.wire.QueueWorkersR\aworkers\"\xcd\r\n" +
 	"\rQueueSettings\x12 \n" +
 	"\tmax_depth\x18\x01 \x01(\x04H\x00R\bmaxDepth\x88\x01\x01\x12 \n" +
 	"\tmax_bytes\x18\x02 \x01(\x04H\x01R\bmaxBytes\x88\x01\x01\x12/\n" +
@@ -10892,7 +11163,13 @@ const file_ticketrail_gosdk_wire_proto_rawDesc = "" +
 	"max_leased\x186 \x01(\x04H\aR\tmaxLeased\x88\x01\x01\x12(\n" +
 	"\rdispatch_rate\x187 \x01(\x01H\bR\fdispatchRate\x88\x01\x01\x12*\n" +
 	"\x0edispatch_burst\x188 \x01(\x04H\tR\rdispatchBurst\x88\x01\x01\x124\n" +
-	"\bmax_hold\x189 \x01(\v2\x19.google.protobuf.DurationR\amaxHoldB\f\n" +
+	"\bmax_hold\x189 \x01(\v2\x19.google.protobuf.DurationR\amaxHold\x12\x1a\n" +
+	"\x06key_by\x18: \x01(\tH\n" +
+	"R\x05keyBy\x88\x01\x01\x12)\n" +
+	"\x0ekey_max_leased\x18; \x01(\x04H\vR\fkeyMaxLeased\x88\x01\x01\x12\x1e\n" +
+	"\bkey_rate\x18< \x01(\x01H\fR\akeyRate\x88\x01\x01\x12 \n" +
+	"\tkey_burst\x18= \x01(\x04H\rR\bkeyBurst\x88\x01\x01\x12'\n" +
+	"\rkey_max_depth\x18> \x01(\x04H\x0eR\vkeyMaxDepth\x88\x01\x01B\f\n" +
 	"\n" +
 	"_max_depthB\f\n" +
 	"\n" +
@@ -10904,7 +11181,13 @@ const file_ticketrail_gosdk_wire_proto_rawDesc = "" +
 	"\f_runbook_urlB\r\n" +
 	"\v_max_leasedB\x10\n" +
 	"\x0e_dispatch_rateB\x11\n" +
-	"\x0f_dispatch_burstJ\x04\b\x15\x10)\"=\n" +
+	"\x0f_dispatch_burstB\t\n" +
+	"\a_key_byB\x11\n" +
+	"\x0f_key_max_leasedB\v\n" +
+	"\t_key_rateB\f\n" +
+	"\n" +
+	"_key_burstB\x10\n" +
+	"\x0e_key_max_depthJ\x04\b\x15\x10)\"=\n" +
 	"\x04Shed\x125\n" +
 	"\x05rules\x18\x01 \x03(\v2\x1f.ticketrail.gosdk.wire.ShedRuleR\x05rules\"V\n" +
 	"\bShedRule\x12#\n" +
@@ -10915,7 +11198,7 @@ const file_ticketrail_gosdk_wire_proto_rawDesc = "" +
 	"\x05Pause\x12\x16\n" +
 	"\x06reason\x18\x01 \x01(\tR\x06reason\x12\x16\n" +
 	"\x06author\x18\x02 \x01(\tR\x06author\x120\n" +
-	"\x05until\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x05until\"\xae\b\n" +
+	"\x05until\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x05until\"\xe3\b\n" +
 	"\n" +
 	"QueueStats\x12\x14\n" +
 	"\x05ready\x18\x01 \x01(\x04R\x05ready\x12\x18\n" +
@@ -10951,8 +11234,16 @@ const file_ticketrail_gosdk_wire_proto_rawDesc = "" +
 	"\x16oldest_delayed_head_at\x18\x1b \x01(\v2\x1a.google.protobuf.TimestampR\x13oldestDelayedHeadAt\x12P\n" +
 	"\x17oldest_delayed_head_age\x18\x1c \x01(\v2\x19.google.protobuf.DurationR\x14oldestDelayedHeadAge\x12\x1a\n" +
 	"\bredriven\x18\x1d \x01(\x04R\bredriven\x12\x12\n" +
-	"\x04held\x185 \x01(\x04R\x04heldB\a\n" +
-	"\x05_rate\"\xaa\x02\n" +
+	"\x04held\x185 \x01(\x04R\x04held\x123\n" +
+	"\x04keys\x186 \x01(\v2\x1f.ticketrail.gosdk.wire.KeyStatsR\x04keysB\a\n" +
+	"\x05_rate\"\x97\x01\n" +
+	"\bKeyStats\x12\x12\n" +
+	"\x04keys\x18\x01 \x01(\x04R\x04keys\x12\x1b\n" +
+	"\theld_keys\x18\x02 \x01(\x04R\bheldKeys\x12#\n" +
+	"\rheld_messages\x18\x03 \x01(\x04R\fheldMessages\x12\x14\n" +
+	"\x05rules\x18\x04 \x01(\x04R\x05rules\x12\x1f\n" +
+	"\vpaused_keys\x18\x05 \x01(\x04R\n" +
+	"pausedKeys\"\xaa\x02\n" +
 	"\rDeliveryLimit\x124\n" +
 	"\x04kind\x18\x01 \x01(\x0e2 .ticketrail.gosdk.wire.LimitKindR\x04kind\x12\x1e\n" +
 	"\n" +
@@ -11465,7 +11756,7 @@ const file_ticketrail_gosdk_wire_proto_rawDesc = "" +
 	"\vGetResponse\x12<\n" +
 	"\amessage\x18\x01 \x01(\v2\".ticketrail.gosdk.wire.MessageInfoR\amessage\x125\n" +
 	"\x06origin\x18\x02 \x01(\v2\x1d.ticketrail.gosdk.wire.OriginR\x06origin\x128\n" +
-	"\aoutcome\x18\x03 \x01(\v2\x1e.ticketrail.gosdk.wire.OutcomeR\aoutcome\"\xa9\a\n" +
+	"\aoutcome\x18\x03 \x01(\v2\x1e.ticketrail.gosdk.wire.OutcomeR\aoutcome\"\xc8\a\n" +
 	"\vMessageInfo\x128\n" +
 	"\amessage\x18\x01 \x01(\v2\x1e.ticketrail.gosdk.wire.MessageR\amessage\x129\n" +
 	"\x05state\x18\x02 \x01(\x0e2#.ticketrail.gosdk.wire.MessageStateR\x05state\x12\x1a\n" +
@@ -11492,7 +11783,9 @@ const file_ticketrail_gosdk_wire_proto_rawDesc = "" +
 	"not_before\x18\x13 \x01(\v2\x1a.google.protobuf.TimestampR\tnotBefore\x12\x1a\n" +
 	"\bprogress\x18\x14 \x01(\fR\bprogress\x12\x1f\n" +
 	"\vstack_trace\x18\x15 \x01(\tR\n" +
-	"stackTrace\"\x93\x01\n" +
+	"stackTrace\x12\x15\n" +
+	"\x03key\x18\x16 \x01(\tH\x00R\x03key\x88\x01\x01B\x06\n" +
+	"\x04_key\"\x93\x01\n" +
 	"\x05Lease\x12\x16\n" +
 	"\x06worker\x18\x01 \x01(\tR\x06worker\x129\n" +
 	"\n" +
@@ -11505,15 +11798,20 @@ const file_ticketrail_gosdk_wire_proto_rawDesc = "" +
 	"\tfailed_at\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\bfailedAt\x129\n" +
 	"\x05class\x18\x04 \x01(\x0e2#.ticketrail.gosdk.wire.FailureClassR\x05class\x12\x12\n" +
 	"\x04code\x18\x05 \x01(\tR\x04code\x12\x12\n" +
-	"\x04text\x18\x06 \x01(\tR\x04text\"\xc5\x01\n" +
+	"\x04text\x18\x06 \x01(\tR\x04text\"\xf9\x01\n" +
 	"\x06HeldBy\x124\n" +
 	"\x05pause\x18\x01 \x01(\v2\x1c.ticketrail.gosdk.wire.PauseH\x00R\x05pause\x12<\n" +
 	"\x05limit\x18\x02 \x01(\v2$.ticketrail.gosdk.wire.DeliveryLimitH\x00R\x05limit\x12=\n" +
-	"\x05group\x18\x03 \x01(\v2%.ticketrail.gosdk.wire.EarlierMessageH\x00R\x05groupB\b\n" +
+	"\x05group\x18\x03 \x01(\v2%.ticketrail.gosdk.wire.EarlierMessageH\x00R\x05group\x122\n" +
+	"\x03key\x18\x04 \x01(\v2\x1e.ticketrail.gosdk.wire.KeyHoldH\x00R\x03keyB\b\n" +
 	"\x06reason\"/\n" +
 	"\x0eEarlierMessage\x12\x1d\n" +
 	"\n" +
-	"message_id\x18\x01 \x01(\tR\tmessageId\"\xa9\x02\n" +
+	"message_id\x18\x01 \x01(\tR\tmessageId\"\x8e\x01\n" +
+	"\aKeyHold\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12<\n" +
+	"\x06reason\x18\x02 \x01(\x0e2$.ticketrail.gosdk.wire.KeyHoldReasonR\x06reason\x123\n" +
+	"\amore_at\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x06moreAt\"\xa9\x02\n" +
 	"\aOutcome\x12\x1d\n" +
 	"\n" +
 	"message_id\x18\x01 \x01(\tR\tmessageId\x12\x1c\n" +
@@ -11594,7 +11892,7 @@ const file_ticketrail_gosdk_wire_proto_rawDesc = "" +
 	"\fHeadersEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\v\n" +
-	"\t_priority\"\xdf\x06\n" +
+	"\t_priority\"\x9a\a\n" +
 	"\x0eSagaStepStatus\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12:\n" +
 	"\x05state\x18\x02 \x01(\x0e2$.ticketrail.gosdk.wire.SagaStepStateR\x05state\x120\n" +
@@ -11618,7 +11916,8 @@ const file_ticketrail_gosdk_wire_proto_rawDesc = "" +
 	"\x05items\x18\x11 \x01(\v2 .ticketrail.gosdk.wire.SagaItemsR\x05items\x12\x1b\n" +
 	"\tno_worker\x18\x12 \x01(\bR\bnoWorker\x12\x17\n" +
 	"\aheld_by\x18\x13 \x01(\tR\x06heldBy\x12\x1a\n" +
-	"\bprogress\x18\x14 \x01(\fR\bprogress\"\xa6\x01\n" +
+	"\bprogress\x18\x14 \x01(\fR\bprogress\x129\n" +
+	"\bkey_hold\x18\x15 \x01(\v2\x1e.ticketrail.gosdk.wire.KeyHoldR\akeyHold\"\xa6\x01\n" +
 	"\x10SagaPastAttempts\x12\x12\n" +
 	"\x04undo\x18\x01 \x01(\bR\x04undo\x12\x1a\n" +
 	"\bfailures\x18\x02 \x01(\x04R\bfailures\x12A\n" +
@@ -11777,12 +12076,13 @@ const file_ticketrail_gosdk_wire_proto_rawDesc = "" +
 	"\vOnExhausted\x12\x1c\n" +
 	"\x18ON_EXHAUSTED_UNSPECIFIED\x10\x00\x12\x1c\n" +
 	"\x18ON_EXHAUSTED_DEAD_LETTER\x10\x01\x12\x15\n" +
-	"\x11ON_EXHAUSTED_DROP\x10\x02*k\n" +
+	"\x11ON_EXHAUSTED_DROP\x10\x02*\x80\x01\n" +
 	"\tLimitKind\x12\x1a\n" +
 	"\x16LIMIT_KIND_UNSPECIFIED\x10\x00\x12\x15\n" +
 	"\x11LIMIT_KIND_LEASES\x10\x01\x12\x13\n" +
 	"\x0fLIMIT_KIND_RATE\x10\x02\x12\x16\n" +
-	"\x12LIMIT_KIND_BREAKER\x10\x03*|\n" +
+	"\x12LIMIT_KIND_BREAKER\x10\x03\x12\x13\n" +
+	"\x0fLIMIT_KIND_KEYS\x10\x04*|\n" +
 	"\fBreakerState\x12\x1d\n" +
 	"\x19BREAKER_STATE_UNSPECIFIED\x10\x00\x12\x18\n" +
 	"\x14BREAKER_STATE_CLOSED\x10\x01\x12\x16\n" +
@@ -11822,7 +12122,12 @@ const file_ticketrail_gosdk_wire_proto_rawDesc = "" +
 	"\x19FAILURE_CLASS_UNSPECIFIED\x10\x00\x12\x1b\n" +
 	"\x17FAILURE_CLASS_TRANSIENT\x10\x01\x12\x1b\n" +
 	"\x17FAILURE_CLASS_PERMANENT\x10\x02\x12\x1f\n" +
-	"\x1bFAILURE_CLASS_LEASE_EXPIRED\x10\x03*\xe8\x02\n" +
+	"\x1bFAILURE_CLASS_LEASE_EXPIRED\x10\x03*\x86\x01\n" +
+	"\rKeyHoldReason\x12\x1f\n" +
+	"\x1bKEY_HOLD_REASON_UNSPECIFIED\x10\x00\x12\x1a\n" +
+	"\x16KEY_HOLD_REASON_PAUSED\x10\x01\x12\x1e\n" +
+	"\x1aKEY_HOLD_REASON_MAX_LEASED\x10\x02\x12\x18\n" +
+	"\x14KEY_HOLD_REASON_RATE\x10\x03*\xe8\x02\n" +
 	"\rSagaStepState\x12\x1f\n" +
 	"\x1bSAGA_STEP_STATE_UNSPECIFIED\x10\x00\x12\x1b\n" +
 	"\x17SAGA_STEP_STATE_PENDING\x10\x01\x12\x18\n" +
@@ -11878,8 +12183,8 @@ func file_ticketrail_gosdk_wire_proto_rawDescGZIP() []byte {
 	return file_ticketrail_gosdk_wire_proto_rawDescData
 }
 
-var file_ticketrail_gosdk_wire_proto_enumTypes = make([]protoimpl.EnumInfo, 13)
-var file_ticketrail_gosdk_wire_proto_msgTypes = make([]protoimpl.MessageInfo, 136)
+var file_ticketrail_gosdk_wire_proto_enumTypes = make([]protoimpl.EnumInfo, 14)
+var file_ticketrail_gosdk_wire_proto_msgTypes = make([]protoimpl.MessageInfo, 138)
 var file_ticketrail_gosdk_wire_proto_goTypes = []any{
 	(OnGroupFailure)(0),             // 0: ticketrail.gosdk.wire.OnGroupFailure
 	(OnExpired)(0),                  // 1: ticketrail.gosdk.wire.OnExpired
@@ -11891,434 +12196,442 @@ var file_ticketrail_gosdk_wire_proto_goTypes = []any{
 	(SagaPhase)(0),                  // 7: ticketrail.gosdk.wire.SagaPhase
 	(MessageState)(0),               // 8: ticketrail.gosdk.wire.MessageState
 	(FailureClass)(0),               // 9: ticketrail.gosdk.wire.FailureClass
-	(SagaStepState)(0),              // 10: ticketrail.gosdk.wire.SagaStepState
-	(Overlap)(0),                    // 11: ticketrail.gosdk.wire.Overlap
-	(RunOutcome)(0),                 // 12: ticketrail.gosdk.wire.RunOutcome
-	(*GetQueueRequest)(nil),         // 13: ticketrail.gosdk.wire.GetQueueRequest
-	(*GetQueueResponse)(nil),        // 14: ticketrail.gosdk.wire.GetQueueResponse
-	(*QueueInfo)(nil),               // 15: ticketrail.gosdk.wire.QueueInfo
-	(*QueueSettings)(nil),           // 16: ticketrail.gosdk.wire.QueueSettings
-	(*Shed)(nil),                    // 17: ticketrail.gosdk.wire.Shed
-	(*ShedRule)(nil),                // 18: ticketrail.gosdk.wire.ShedRule
-	(*DependencyNames)(nil),         // 19: ticketrail.gosdk.wire.DependencyNames
-	(*Pause)(nil),                   // 20: ticketrail.gosdk.wire.Pause
-	(*QueueStats)(nil),              // 21: ticketrail.gosdk.wire.QueueStats
-	(*DeliveryLimit)(nil),           // 22: ticketrail.gosdk.wire.DeliveryLimit
-	(*QueueWorkers)(nil),            // 23: ticketrail.gosdk.wire.QueueWorkers
-	(*QueueWorker)(nil),             // 24: ticketrail.gosdk.wire.QueueWorker
-	(*Origin)(nil),                  // 25: ticketrail.gosdk.wire.Origin
-	(*GetClusterRequest)(nil),       // 26: ticketrail.gosdk.wire.GetClusterRequest
-	(*GetClusterResponse)(nil),      // 27: ticketrail.gosdk.wire.GetClusterResponse
-	(*ClusterMember)(nil),           // 28: ticketrail.gosdk.wire.ClusterMember
-	(*ClusterRecovery)(nil),         // 29: ticketrail.gosdk.wire.ClusterRecovery
-	(*RaftGroup)(nil),               // 30: ticketrail.gosdk.wire.RaftGroup
-	(*CommitRequest)(nil),           // 31: ticketrail.gosdk.wire.CommitRequest
-	(*RequestId)(nil),               // 32: ticketrail.gosdk.wire.RequestId
-	(*Settlement)(nil),              // 33: ticketrail.gosdk.wire.Settlement
-	(*Ack)(nil),                     // 34: ticketrail.gosdk.wire.Ack
-	(*Retry)(nil),                   // 35: ticketrail.gosdk.wire.Retry
-	(*Reject)(nil),                  // 36: ticketrail.gosdk.wire.Reject
-	(*Release)(nil),                 // 37: ticketrail.gosdk.wire.Release
-	(*Unavailable)(nil),             // 38: ticketrail.gosdk.wire.Unavailable
-	(*Extend)(nil),                  // 39: ticketrail.gosdk.wire.Extend
-	(*Enqueue)(nil),                 // 40: ticketrail.gosdk.wire.Enqueue
-	(*NewMessage)(nil),              // 41: ticketrail.gosdk.wire.NewMessage
-	(*RetryPolicy)(nil),             // 42: ticketrail.gosdk.wire.RetryPolicy
-	(*Publish)(nil),                 // 43: ticketrail.gosdk.wire.Publish
-	(*NewEvent)(nil),                // 44: ticketrail.gosdk.wire.NewEvent
-	(*MessageRef)(nil),              // 45: ticketrail.gosdk.wire.MessageRef
-	(*DedupRef)(nil),                // 46: ticketrail.gosdk.wire.DedupRef
-	(*Reschedule)(nil),              // 47: ticketrail.gosdk.wire.Reschedule
-	(*SagaPart)(nil),                // 48: ticketrail.gosdk.wire.SagaPart
-	(*StartSagaRequest)(nil),        // 49: ticketrail.gosdk.wire.StartSagaRequest
-	(*SagaKey)(nil),                 // 50: ticketrail.gosdk.wire.SagaKey
-	(*Fence)(nil),                   // 51: ticketrail.gosdk.wire.Fence
-	(*CompleteStepRequest)(nil),     // 52: ticketrail.gosdk.wire.CompleteStepRequest
-	(*StepFailure)(nil),             // 53: ticketrail.gosdk.wire.StepFailure
-	(*RetryStepRequest)(nil),        // 54: ticketrail.gosdk.wire.RetryStepRequest
-	(*CancelSagaRequest)(nil),       // 55: ticketrail.gosdk.wire.CancelSagaRequest
-	(*CommitResponse)(nil),          // 56: ticketrail.gosdk.wire.CommitResponse
-	(*Position)(nil),                // 57: ticketrail.gosdk.wire.Position
-	(*SettleResult)(nil),            // 58: ticketrail.gosdk.wire.SettleResult
-	(*Acked)(nil),                   // 59: ticketrail.gosdk.wire.Acked
-	(*DeadLettered)(nil),            // 60: ticketrail.gosdk.wire.DeadLettered
-	(*Delayed)(nil),                 // 61: ticketrail.gosdk.wire.Delayed
-	(*Ready)(nil),                   // 62: ticketrail.gosdk.wire.Ready
-	(*ItemError)(nil),               // 63: ticketrail.gosdk.wire.ItemError
-	(*Purged)(nil),                  // 64: ticketrail.gosdk.wire.Purged
-	(*Expired)(nil),                 // 65: ticketrail.gosdk.wire.Expired
-	(*Dropped)(nil),                 // 66: ticketrail.gosdk.wire.Dropped
-	(*Extended)(nil),                // 67: ticketrail.gosdk.wire.Extended
-	(*EnqueueResult)(nil),           // 68: ticketrail.gosdk.wire.EnqueueResult
-	(*Enqueued)(nil),                // 69: ticketrail.gosdk.wire.Enqueued
-	(*FirstMessage)(nil),            // 70: ticketrail.gosdk.wire.FirstMessage
-	(*PublishResult)(nil),           // 71: ticketrail.gosdk.wire.PublishResult
-	(*Published)(nil),               // 72: ticketrail.gosdk.wire.Published
-	(*CancelResult)(nil),            // 73: ticketrail.gosdk.wire.CancelResult
-	(*Cancelled)(nil),               // 74: ticketrail.gosdk.wire.Cancelled
-	(*NotFound)(nil),                // 75: ticketrail.gosdk.wire.NotFound
-	(*RescheduleResult)(nil),        // 76: ticketrail.gosdk.wire.RescheduleResult
-	(*Rescheduled)(nil),             // 77: ticketrail.gosdk.wire.Rescheduled
-	(*SagaPartResult)(nil),          // 78: ticketrail.gosdk.wire.SagaPartResult
-	(*StartSagaResponse)(nil),       // 79: ticketrail.gosdk.wire.StartSagaResponse
-	(*CompleteStepResponse)(nil),    // 80: ticketrail.gosdk.wire.CompleteStepResponse
-	(*RetryStepResponse)(nil),       // 81: ticketrail.gosdk.wire.RetryStepResponse
-	(*CancelSagaResponse)(nil),      // 82: ticketrail.gosdk.wire.CancelSagaResponse
-	(*EnqueueRequest)(nil),          // 83: ticketrail.gosdk.wire.EnqueueRequest
-	(*EnqueueResponse)(nil),         // 84: ticketrail.gosdk.wire.EnqueueResponse
-	(*ReceiveRequest)(nil),          // 85: ticketrail.gosdk.wire.ReceiveRequest
-	(*ReceiveResponse)(nil),         // 86: ticketrail.gosdk.wire.ReceiveResponse
-	(*Delivery)(nil),                // 87: ticketrail.gosdk.wire.Delivery
-	(*Message)(nil),                 // 88: ticketrail.gosdk.wire.Message
-	(*DeadLetter)(nil),              // 89: ticketrail.gosdk.wire.DeadLetter
-	(*EventHeader)(nil),             // 90: ticketrail.gosdk.wire.EventHeader
-	(*SagaDelivery)(nil),            // 91: ticketrail.gosdk.wire.SagaDelivery
-	(*SettleRequest)(nil),           // 92: ticketrail.gosdk.wire.SettleRequest
-	(*SettleResponse)(nil),          // 93: ticketrail.gosdk.wire.SettleResponse
-	(*ExtendRequest)(nil),           // 94: ticketrail.gosdk.wire.ExtendRequest
-	(*Extension)(nil),               // 95: ticketrail.gosdk.wire.Extension
-	(*ExtendResponse)(nil),          // 96: ticketrail.gosdk.wire.ExtendResponse
-	(*ExtendResult)(nil),            // 97: ticketrail.gosdk.wire.ExtendResult
-	(*GetRequest)(nil),              // 98: ticketrail.gosdk.wire.GetRequest
-	(*GetResponse)(nil),             // 99: ticketrail.gosdk.wire.GetResponse
-	(*MessageInfo)(nil),             // 100: ticketrail.gosdk.wire.MessageInfo
-	(*Lease)(nil),                   // 101: ticketrail.gosdk.wire.Lease
-	(*Failure)(nil),                 // 102: ticketrail.gosdk.wire.Failure
-	(*HeldBy)(nil),                  // 103: ticketrail.gosdk.wire.HeldBy
-	(*EarlierMessage)(nil),          // 104: ticketrail.gosdk.wire.EarlierMessage
-	(*Outcome)(nil),                 // 105: ticketrail.gosdk.wire.Outcome
-	(*CancelRequest)(nil),           // 106: ticketrail.gosdk.wire.CancelRequest
-	(*CancelResponse)(nil),          // 107: ticketrail.gosdk.wire.CancelResponse
-	(*RescheduleRequest)(nil),       // 108: ticketrail.gosdk.wire.RescheduleRequest
-	(*RescheduleResponse)(nil),      // 109: ticketrail.gosdk.wire.RescheduleResponse
-	(*GetSagaRequest)(nil),          // 110: ticketrail.gosdk.wire.GetSagaRequest
-	(*GetSagaResponse)(nil),         // 111: ticketrail.gosdk.wire.GetSagaResponse
-	(*Saga)(nil),                    // 112: ticketrail.gosdk.wire.Saga
-	(*SagaStepStatus)(nil),          // 113: ticketrail.gosdk.wire.SagaStepStatus
-	(*SagaPastAttempts)(nil),        // 114: ticketrail.gosdk.wire.SagaPastAttempts
-	(*SagaItems)(nil),               // 115: ticketrail.gosdk.wire.SagaItems
-	(*SagaEvent)(nil),               // 116: ticketrail.gosdk.wire.SagaEvent
-	(*SagaFailure)(nil),             // 117: ticketrail.gosdk.wire.SagaFailure
-	(*SagaItem)(nil),                // 118: ticketrail.gosdk.wire.SagaItem
-	(*PutScheduleRequest)(nil),      // 119: ticketrail.gosdk.wire.PutScheduleRequest
-	(*ScheduleSettings)(nil),        // 120: ticketrail.gosdk.wire.ScheduleSettings
-	(*ScheduledSaga)(nil),           // 121: ticketrail.gosdk.wire.ScheduledSaga
-	(*PutScheduleResponse)(nil),     // 122: ticketrail.gosdk.wire.PutScheduleResponse
-	(*GetScheduleRequest)(nil),      // 123: ticketrail.gosdk.wire.GetScheduleRequest
-	(*GetScheduleResponse)(nil),     // 124: ticketrail.gosdk.wire.GetScheduleResponse
-	(*ScheduleInfo)(nil),            // 125: ticketrail.gosdk.wire.ScheduleInfo
-	(*ScheduleRun)(nil),             // 126: ticketrail.gosdk.wire.ScheduleRun
-	(*ListSchedulesRequest)(nil),    // 127: ticketrail.gosdk.wire.ListSchedulesRequest
-	(*ListSchedulesResponse)(nil),   // 128: ticketrail.gosdk.wire.ListSchedulesResponse
-	(*PauseScheduleRequest)(nil),    // 129: ticketrail.gosdk.wire.PauseScheduleRequest
-	(*PauseScheduleResponse)(nil),   // 130: ticketrail.gosdk.wire.PauseScheduleResponse
-	(*ResumeScheduleRequest)(nil),   // 131: ticketrail.gosdk.wire.ResumeScheduleRequest
-	(*ResumeScheduleResponse)(nil),  // 132: ticketrail.gosdk.wire.ResumeScheduleResponse
-	(*TriggerScheduleRequest)(nil),  // 133: ticketrail.gosdk.wire.TriggerScheduleRequest
-	(*TriggerScheduleResponse)(nil), // 134: ticketrail.gosdk.wire.TriggerScheduleResponse
-	(*DeleteScheduleRequest)(nil),   // 135: ticketrail.gosdk.wire.DeleteScheduleRequest
-	(*DeleteScheduleResponse)(nil),  // 136: ticketrail.gosdk.wire.DeleteScheduleResponse
-	(*PublishRequest)(nil),          // 137: ticketrail.gosdk.wire.PublishRequest
-	(*PublishResponse)(nil),         // 138: ticketrail.gosdk.wire.PublishResponse
-	nil,                             // 139: ticketrail.gosdk.wire.NewMessage.TagsEntry
-	nil,                             // 140: ticketrail.gosdk.wire.NewMessage.HeadersEntry
-	nil,                             // 141: ticketrail.gosdk.wire.NewEvent.TagsEntry
-	nil,                             // 142: ticketrail.gosdk.wire.NewEvent.HeadersEntry
-	nil,                             // 143: ticketrail.gosdk.wire.StartSagaRequest.HeadersEntry
-	nil,                             // 144: ticketrail.gosdk.wire.ItemError.MetadataEntry
-	nil,                             // 145: ticketrail.gosdk.wire.Message.TagsEntry
-	nil,                             // 146: ticketrail.gosdk.wire.Message.HeadersEntry
-	nil,                             // 147: ticketrail.gosdk.wire.SagaDelivery.OutputsEntry
-	nil,                             // 148: ticketrail.gosdk.wire.Saga.HeadersEntry
-	(*timestamppb.Timestamp)(nil),   // 149: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),     // 150: google.protobuf.Duration
+	(KeyHoldReason)(0),              // 10: ticketrail.gosdk.wire.KeyHoldReason
+	(SagaStepState)(0),              // 11: ticketrail.gosdk.wire.SagaStepState
+	(Overlap)(0),                    // 12: ticketrail.gosdk.wire.Overlap
+	(RunOutcome)(0),                 // 13: ticketrail.gosdk.wire.RunOutcome
+	(*GetQueueRequest)(nil),         // 14: ticketrail.gosdk.wire.GetQueueRequest
+	(*GetQueueResponse)(nil),        // 15: ticketrail.gosdk.wire.GetQueueResponse
+	(*QueueInfo)(nil),               // 16: ticketrail.gosdk.wire.QueueInfo
+	(*QueueSettings)(nil),           // 17: ticketrail.gosdk.wire.QueueSettings
+	(*Shed)(nil),                    // 18: ticketrail.gosdk.wire.Shed
+	(*ShedRule)(nil),                // 19: ticketrail.gosdk.wire.ShedRule
+	(*DependencyNames)(nil),         // 20: ticketrail.gosdk.wire.DependencyNames
+	(*Pause)(nil),                   // 21: ticketrail.gosdk.wire.Pause
+	(*QueueStats)(nil),              // 22: ticketrail.gosdk.wire.QueueStats
+	(*KeyStats)(nil),                // 23: ticketrail.gosdk.wire.KeyStats
+	(*DeliveryLimit)(nil),           // 24: ticketrail.gosdk.wire.DeliveryLimit
+	(*QueueWorkers)(nil),            // 25: ticketrail.gosdk.wire.QueueWorkers
+	(*QueueWorker)(nil),             // 26: ticketrail.gosdk.wire.QueueWorker
+	(*Origin)(nil),                  // 27: ticketrail.gosdk.wire.Origin
+	(*GetClusterRequest)(nil),       // 28: ticketrail.gosdk.wire.GetClusterRequest
+	(*GetClusterResponse)(nil),      // 29: ticketrail.gosdk.wire.GetClusterResponse
+	(*ClusterMember)(nil),           // 30: ticketrail.gosdk.wire.ClusterMember
+	(*ClusterRecovery)(nil),         // 31: ticketrail.gosdk.wire.ClusterRecovery
+	(*RaftGroup)(nil),               // 32: ticketrail.gosdk.wire.RaftGroup
+	(*CommitRequest)(nil),           // 33: ticketrail.gosdk.wire.CommitRequest
+	(*RequestId)(nil),               // 34: ticketrail.gosdk.wire.RequestId
+	(*Settlement)(nil),              // 35: ticketrail.gosdk.wire.Settlement
+	(*Ack)(nil),                     // 36: ticketrail.gosdk.wire.Ack
+	(*Retry)(nil),                   // 37: ticketrail.gosdk.wire.Retry
+	(*Reject)(nil),                  // 38: ticketrail.gosdk.wire.Reject
+	(*Release)(nil),                 // 39: ticketrail.gosdk.wire.Release
+	(*Unavailable)(nil),             // 40: ticketrail.gosdk.wire.Unavailable
+	(*Extend)(nil),                  // 41: ticketrail.gosdk.wire.Extend
+	(*Enqueue)(nil),                 // 42: ticketrail.gosdk.wire.Enqueue
+	(*NewMessage)(nil),              // 43: ticketrail.gosdk.wire.NewMessage
+	(*RetryPolicy)(nil),             // 44: ticketrail.gosdk.wire.RetryPolicy
+	(*Publish)(nil),                 // 45: ticketrail.gosdk.wire.Publish
+	(*NewEvent)(nil),                // 46: ticketrail.gosdk.wire.NewEvent
+	(*MessageRef)(nil),              // 47: ticketrail.gosdk.wire.MessageRef
+	(*DedupRef)(nil),                // 48: ticketrail.gosdk.wire.DedupRef
+	(*Reschedule)(nil),              // 49: ticketrail.gosdk.wire.Reschedule
+	(*SagaPart)(nil),                // 50: ticketrail.gosdk.wire.SagaPart
+	(*StartSagaRequest)(nil),        // 51: ticketrail.gosdk.wire.StartSagaRequest
+	(*SagaKey)(nil),                 // 52: ticketrail.gosdk.wire.SagaKey
+	(*Fence)(nil),                   // 53: ticketrail.gosdk.wire.Fence
+	(*CompleteStepRequest)(nil),     // 54: ticketrail.gosdk.wire.CompleteStepRequest
+	(*StepFailure)(nil),             // 55: ticketrail.gosdk.wire.StepFailure
+	(*RetryStepRequest)(nil),        // 56: ticketrail.gosdk.wire.RetryStepRequest
+	(*CancelSagaRequest)(nil),       // 57: ticketrail.gosdk.wire.CancelSagaRequest
+	(*CommitResponse)(nil),          // 58: ticketrail.gosdk.wire.CommitResponse
+	(*Position)(nil),                // 59: ticketrail.gosdk.wire.Position
+	(*SettleResult)(nil),            // 60: ticketrail.gosdk.wire.SettleResult
+	(*Acked)(nil),                   // 61: ticketrail.gosdk.wire.Acked
+	(*DeadLettered)(nil),            // 62: ticketrail.gosdk.wire.DeadLettered
+	(*Delayed)(nil),                 // 63: ticketrail.gosdk.wire.Delayed
+	(*Ready)(nil),                   // 64: ticketrail.gosdk.wire.Ready
+	(*ItemError)(nil),               // 65: ticketrail.gosdk.wire.ItemError
+	(*Purged)(nil),                  // 66: ticketrail.gosdk.wire.Purged
+	(*Expired)(nil),                 // 67: ticketrail.gosdk.wire.Expired
+	(*Dropped)(nil),                 // 68: ticketrail.gosdk.wire.Dropped
+	(*Extended)(nil),                // 69: ticketrail.gosdk.wire.Extended
+	(*EnqueueResult)(nil),           // 70: ticketrail.gosdk.wire.EnqueueResult
+	(*Enqueued)(nil),                // 71: ticketrail.gosdk.wire.Enqueued
+	(*FirstMessage)(nil),            // 72: ticketrail.gosdk.wire.FirstMessage
+	(*PublishResult)(nil),           // 73: ticketrail.gosdk.wire.PublishResult
+	(*Published)(nil),               // 74: ticketrail.gosdk.wire.Published
+	(*CancelResult)(nil),            // 75: ticketrail.gosdk.wire.CancelResult
+	(*Cancelled)(nil),               // 76: ticketrail.gosdk.wire.Cancelled
+	(*NotFound)(nil),                // 77: ticketrail.gosdk.wire.NotFound
+	(*RescheduleResult)(nil),        // 78: ticketrail.gosdk.wire.RescheduleResult
+	(*Rescheduled)(nil),             // 79: ticketrail.gosdk.wire.Rescheduled
+	(*SagaPartResult)(nil),          // 80: ticketrail.gosdk.wire.SagaPartResult
+	(*StartSagaResponse)(nil),       // 81: ticketrail.gosdk.wire.StartSagaResponse
+	(*CompleteStepResponse)(nil),    // 82: ticketrail.gosdk.wire.CompleteStepResponse
+	(*RetryStepResponse)(nil),       // 83: ticketrail.gosdk.wire.RetryStepResponse
+	(*CancelSagaResponse)(nil),      // 84: ticketrail.gosdk.wire.CancelSagaResponse
+	(*EnqueueRequest)(nil),          // 85: ticketrail.gosdk.wire.EnqueueRequest
+	(*EnqueueResponse)(nil),         // 86: ticketrail.gosdk.wire.EnqueueResponse
+	(*ReceiveRequest)(nil),          // 87: ticketrail.gosdk.wire.ReceiveRequest
+	(*ReceiveResponse)(nil),         // 88: ticketrail.gosdk.wire.ReceiveResponse
+	(*Delivery)(nil),                // 89: ticketrail.gosdk.wire.Delivery
+	(*Message)(nil),                 // 90: ticketrail.gosdk.wire.Message
+	(*DeadLetter)(nil),              // 91: ticketrail.gosdk.wire.DeadLetter
+	(*EventHeader)(nil),             // 92: ticketrail.gosdk.wire.EventHeader
+	(*SagaDelivery)(nil),            // 93: ticketrail.gosdk.wire.SagaDelivery
+	(*SettleRequest)(nil),           // 94: ticketrail.gosdk.wire.SettleRequest
+	(*SettleResponse)(nil),          // 95: ticketrail.gosdk.wire.SettleResponse
+	(*ExtendRequest)(nil),           // 96: ticketrail.gosdk.wire.ExtendRequest
+	(*Extension)(nil),               // 97: ticketrail.gosdk.wire.Extension
+	(*ExtendResponse)(nil),          // 98: ticketrail.gosdk.wire.ExtendResponse
+	(*ExtendResult)(nil),            // 99: ticketrail.gosdk.wire.ExtendResult
+	(*GetRequest)(nil),              // 100: ticketrail.gosdk.wire.GetRequest
+	(*GetResponse)(nil),             // 101: ticketrail.gosdk.wire.GetResponse
+	(*MessageInfo)(nil),             // 102: ticketrail.gosdk.wire.MessageInfo
+	(*Lease)(nil),                   // 103: ticketrail.gosdk.wire.Lease
+	(*Failure)(nil),                 // 104: ticketrail.gosdk.wire.Failure
+	(*HeldBy)(nil),                  // 105: ticketrail.gosdk.wire.HeldBy
+	(*EarlierMessage)(nil),          // 106: ticketrail.gosdk.wire.EarlierMessage
+	(*KeyHold)(nil),                 // 107: ticketrail.gosdk.wire.KeyHold
+	(*Outcome)(nil),                 // 108: ticketrail.gosdk.wire.Outcome
+	(*CancelRequest)(nil),           // 109: ticketrail.gosdk.wire.CancelRequest
+	(*CancelResponse)(nil),          // 110: ticketrail.gosdk.wire.CancelResponse
+	(*RescheduleRequest)(nil),       // 111: ticketrail.gosdk.wire.RescheduleRequest
+	(*RescheduleResponse)(nil),      // 112: ticketrail.gosdk.wire.RescheduleResponse
+	(*GetSagaRequest)(nil),          // 113: ticketrail.gosdk.wire.GetSagaRequest
+	(*GetSagaResponse)(nil),         // 114: ticketrail.gosdk.wire.GetSagaResponse
+	(*Saga)(nil),                    // 115: ticketrail.gosdk.wire.Saga
+	(*SagaStepStatus)(nil),          // 116: ticketrail.gosdk.wire.SagaStepStatus
+	(*SagaPastAttempts)(nil),        // 117: ticketrail.gosdk.wire.SagaPastAttempts
+	(*SagaItems)(nil),               // 118: ticketrail.gosdk.wire.SagaItems
+	(*SagaEvent)(nil),               // 119: ticketrail.gosdk.wire.SagaEvent
+	(*SagaFailure)(nil),             // 120: ticketrail.gosdk.wire.SagaFailure
+	(*SagaItem)(nil),                // 121: ticketrail.gosdk.wire.SagaItem
+	(*PutScheduleRequest)(nil),      // 122: ticketrail.gosdk.wire.PutScheduleRequest
+	(*ScheduleSettings)(nil),        // 123: ticketrail.gosdk.wire.ScheduleSettings
+	(*ScheduledSaga)(nil),           // 124: ticketrail.gosdk.wire.ScheduledSaga
+	(*PutScheduleResponse)(nil),     // 125: ticketrail.gosdk.wire.PutScheduleResponse
+	(*GetScheduleRequest)(nil),      // 126: ticketrail.gosdk.wire.GetScheduleRequest
+	(*GetScheduleResponse)(nil),     // 127: ticketrail.gosdk.wire.GetScheduleResponse
+	(*ScheduleInfo)(nil),            // 128: ticketrail.gosdk.wire.ScheduleInfo
+	(*ScheduleRun)(nil),             // 129: ticketrail.gosdk.wire.ScheduleRun
+	(*ListSchedulesRequest)(nil),    // 130: ticketrail.gosdk.wire.ListSchedulesRequest
+	(*ListSchedulesResponse)(nil),   // 131: ticketrail.gosdk.wire.ListSchedulesResponse
+	(*PauseScheduleRequest)(nil),    // 132: ticketrail.gosdk.wire.PauseScheduleRequest
+	(*PauseScheduleResponse)(nil),   // 133: ticketrail.gosdk.wire.PauseScheduleResponse
+	(*ResumeScheduleRequest)(nil),   // 134: ticketrail.gosdk.wire.ResumeScheduleRequest
+	(*ResumeScheduleResponse)(nil),  // 135: ticketrail.gosdk.wire.ResumeScheduleResponse
+	(*TriggerScheduleRequest)(nil),  // 136: ticketrail.gosdk.wire.TriggerScheduleRequest
+	(*TriggerScheduleResponse)(nil), // 137: ticketrail.gosdk.wire.TriggerScheduleResponse
+	(*DeleteScheduleRequest)(nil),   // 138: ticketrail.gosdk.wire.DeleteScheduleRequest
+	(*DeleteScheduleResponse)(nil),  // 139: ticketrail.gosdk.wire.DeleteScheduleResponse
+	(*PublishRequest)(nil),          // 140: ticketrail.gosdk.wire.PublishRequest
+	(*PublishResponse)(nil),         // 141: ticketrail.gosdk.wire.PublishResponse
+	nil,                             // 142: ticketrail.gosdk.wire.NewMessage.TagsEntry
+	nil,                             // 143: ticketrail.gosdk.wire.NewMessage.HeadersEntry
+	nil,                             // 144: ticketrail.gosdk.wire.NewEvent.TagsEntry
+	nil,                             // 145: ticketrail.gosdk.wire.NewEvent.HeadersEntry
+	nil,                             // 146: ticketrail.gosdk.wire.StartSagaRequest.HeadersEntry
+	nil,                             // 147: ticketrail.gosdk.wire.ItemError.MetadataEntry
+	nil,                             // 148: ticketrail.gosdk.wire.Message.TagsEntry
+	nil,                             // 149: ticketrail.gosdk.wire.Message.HeadersEntry
+	nil,                             // 150: ticketrail.gosdk.wire.SagaDelivery.OutputsEntry
+	nil,                             // 151: ticketrail.gosdk.wire.Saga.HeadersEntry
+	(*timestamppb.Timestamp)(nil),   // 152: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),     // 153: google.protobuf.Duration
 }
 var file_ticketrail_gosdk_wire_proto_depIdxs = []int32{
-	15,  // 0: ticketrail.gosdk.wire.GetQueueResponse.queue:type_name -> ticketrail.gosdk.wire.QueueInfo
-	25,  // 1: ticketrail.gosdk.wire.GetQueueResponse.origin:type_name -> ticketrail.gosdk.wire.Origin
-	149, // 2: ticketrail.gosdk.wire.QueueInfo.created_at:type_name -> google.protobuf.Timestamp
-	16,  // 3: ticketrail.gosdk.wire.QueueInfo.settings:type_name -> ticketrail.gosdk.wire.QueueSettings
-	20,  // 4: ticketrail.gosdk.wire.QueueInfo.pause:type_name -> ticketrail.gosdk.wire.Pause
-	21,  // 5: ticketrail.gosdk.wire.QueueInfo.stats:type_name -> ticketrail.gosdk.wire.QueueStats
-	22,  // 6: ticketrail.gosdk.wire.QueueInfo.limits:type_name -> ticketrail.gosdk.wire.DeliveryLimit
-	23,  // 7: ticketrail.gosdk.wire.QueueInfo.workers:type_name -> ticketrail.gosdk.wire.QueueWorkers
-	150, // 8: ticketrail.gosdk.wire.QueueSettings.lease:type_name -> google.protobuf.Duration
-	150, // 9: ticketrail.gosdk.wire.QueueSettings.failure_window:type_name -> google.protobuf.Duration
-	150, // 10: ticketrail.gosdk.wire.QueueSettings.backoff_base:type_name -> google.protobuf.Duration
-	150, // 11: ticketrail.gosdk.wire.QueueSettings.backoff_cap:type_name -> google.protobuf.Duration
-	150, // 12: ticketrail.gosdk.wire.QueueSettings.max_wait:type_name -> google.protobuf.Duration
+	16,  // 0: ticketrail.gosdk.wire.GetQueueResponse.queue:type_name -> ticketrail.gosdk.wire.QueueInfo
+	27,  // 1: ticketrail.gosdk.wire.GetQueueResponse.origin:type_name -> ticketrail.gosdk.wire.Origin
+	152, // 2: ticketrail.gosdk.wire.QueueInfo.created_at:type_name -> google.protobuf.Timestamp
+	17,  // 3: ticketrail.gosdk.wire.QueueInfo.settings:type_name -> ticketrail.gosdk.wire.QueueSettings
+	21,  // 4: ticketrail.gosdk.wire.QueueInfo.pause:type_name -> ticketrail.gosdk.wire.Pause
+	22,  // 5: ticketrail.gosdk.wire.QueueInfo.stats:type_name -> ticketrail.gosdk.wire.QueueStats
+	24,  // 6: ticketrail.gosdk.wire.QueueInfo.limits:type_name -> ticketrail.gosdk.wire.DeliveryLimit
+	25,  // 7: ticketrail.gosdk.wire.QueueInfo.workers:type_name -> ticketrail.gosdk.wire.QueueWorkers
+	153, // 8: ticketrail.gosdk.wire.QueueSettings.lease:type_name -> google.protobuf.Duration
+	153, // 9: ticketrail.gosdk.wire.QueueSettings.failure_window:type_name -> google.protobuf.Duration
+	153, // 10: ticketrail.gosdk.wire.QueueSettings.backoff_base:type_name -> google.protobuf.Duration
+	153, // 11: ticketrail.gosdk.wire.QueueSettings.backoff_cap:type_name -> google.protobuf.Duration
+	153, // 12: ticketrail.gosdk.wire.QueueSettings.max_wait:type_name -> google.protobuf.Duration
 	0,   // 13: ticketrail.gosdk.wire.QueueSettings.on_group_failure:type_name -> ticketrail.gosdk.wire.OnGroupFailure
-	17,  // 14: ticketrail.gosdk.wire.QueueSettings.shed:type_name -> ticketrail.gosdk.wire.Shed
-	150, // 15: ticketrail.gosdk.wire.QueueSettings.ttl:type_name -> google.protobuf.Duration
-	150, // 16: ticketrail.gosdk.wire.QueueSettings.outcome_retention:type_name -> google.protobuf.Duration
-	150, // 17: ticketrail.gosdk.wire.QueueSettings.age_slo:type_name -> google.protobuf.Duration
-	150, // 18: ticketrail.gosdk.wire.QueueSettings.dedup_window:type_name -> google.protobuf.Duration
+	18,  // 14: ticketrail.gosdk.wire.QueueSettings.shed:type_name -> ticketrail.gosdk.wire.Shed
+	153, // 15: ticketrail.gosdk.wire.QueueSettings.ttl:type_name -> google.protobuf.Duration
+	153, // 16: ticketrail.gosdk.wire.QueueSettings.outcome_retention:type_name -> google.protobuf.Duration
+	153, // 17: ticketrail.gosdk.wire.QueueSettings.age_slo:type_name -> google.protobuf.Duration
+	153, // 18: ticketrail.gosdk.wire.QueueSettings.dedup_window:type_name -> google.protobuf.Duration
 	1,   // 19: ticketrail.gosdk.wire.QueueSettings.on_expired:type_name -> ticketrail.gosdk.wire.OnExpired
 	2,   // 20: ticketrail.gosdk.wire.QueueSettings.on_exhausted:type_name -> ticketrail.gosdk.wire.OnExhausted
-	19,  // 21: ticketrail.gosdk.wire.QueueSettings.dependencies:type_name -> ticketrail.gosdk.wire.DependencyNames
-	150, // 22: ticketrail.gosdk.wire.QueueSettings.max_hold:type_name -> google.protobuf.Duration
-	18,  // 23: ticketrail.gosdk.wire.Shed.rules:type_name -> ticketrail.gosdk.wire.ShedRule
-	149, // 24: ticketrail.gosdk.wire.Pause.until:type_name -> google.protobuf.Timestamp
-	149, // 25: ticketrail.gosdk.wire.QueueStats.oldest_ready_at:type_name -> google.protobuf.Timestamp
-	150, // 26: ticketrail.gosdk.wire.QueueStats.oldest_ready_age:type_name -> google.protobuf.Duration
-	149, // 27: ticketrail.gosdk.wire.QueueStats.oldest_delayed_head_at:type_name -> google.protobuf.Timestamp
-	150, // 28: ticketrail.gosdk.wire.QueueStats.oldest_delayed_head_age:type_name -> google.protobuf.Duration
-	3,   // 29: ticketrail.gosdk.wire.DeliveryLimit.kind:type_name -> ticketrail.gosdk.wire.LimitKind
-	149, // 30: ticketrail.gosdk.wire.DeliveryLimit.since:type_name -> google.protobuf.Timestamp
-	149, // 31: ticketrail.gosdk.wire.DeliveryLimit.more_at:type_name -> google.protobuf.Timestamp
-	4,   // 32: ticketrail.gosdk.wire.DeliveryLimit.breaker_state:type_name -> ticketrail.gosdk.wire.BreakerState
-	149, // 33: ticketrail.gosdk.wire.QueueWorkers.last_seen_at:type_name -> google.protobuf.Timestamp
-	149, // 34: ticketrail.gosdk.wire.QueueWorkers.known_since:type_name -> google.protobuf.Timestamp
-	24,  // 35: ticketrail.gosdk.wire.QueueWorkers.workers:type_name -> ticketrail.gosdk.wire.QueueWorker
-	149, // 36: ticketrail.gosdk.wire.QueueWorker.last_seen_at:type_name -> google.protobuf.Timestamp
-	28,  // 37: ticketrail.gosdk.wire.GetClusterResponse.members:type_name -> ticketrail.gosdk.wire.ClusterMember
-	29,  // 38: ticketrail.gosdk.wire.GetClusterResponse.recovery:type_name -> ticketrail.gosdk.wire.ClusterRecovery
-	30,  // 39: ticketrail.gosdk.wire.GetClusterResponse.raft_groups:type_name -> ticketrail.gosdk.wire.RaftGroup
-	149, // 40: ticketrail.gosdk.wire.ClusterRecovery.recovered_at:type_name -> google.protobuf.Timestamp
-	32,  // 41: ticketrail.gosdk.wire.CommitRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
-	33,  // 42: ticketrail.gosdk.wire.CommitRequest.settle:type_name -> ticketrail.gosdk.wire.Settlement
-	40,  // 43: ticketrail.gosdk.wire.CommitRequest.enqueue:type_name -> ticketrail.gosdk.wire.Enqueue
-	43,  // 44: ticketrail.gosdk.wire.CommitRequest.publish:type_name -> ticketrail.gosdk.wire.Publish
-	45,  // 45: ticketrail.gosdk.wire.CommitRequest.cancel:type_name -> ticketrail.gosdk.wire.MessageRef
-	47,  // 46: ticketrail.gosdk.wire.CommitRequest.reschedule:type_name -> ticketrail.gosdk.wire.Reschedule
-	48,  // 47: ticketrail.gosdk.wire.CommitRequest.saga:type_name -> ticketrail.gosdk.wire.SagaPart
-	51,  // 48: ticketrail.gosdk.wire.CommitRequest.fences:type_name -> ticketrail.gosdk.wire.Fence
-	34,  // 49: ticketrail.gosdk.wire.Settlement.ack:type_name -> ticketrail.gosdk.wire.Ack
-	35,  // 50: ticketrail.gosdk.wire.Settlement.retry:type_name -> ticketrail.gosdk.wire.Retry
-	36,  // 51: ticketrail.gosdk.wire.Settlement.reject:type_name -> ticketrail.gosdk.wire.Reject
-	37,  // 52: ticketrail.gosdk.wire.Settlement.release:type_name -> ticketrail.gosdk.wire.Release
-	38,  // 53: ticketrail.gosdk.wire.Settlement.unavailable:type_name -> ticketrail.gosdk.wire.Unavailable
-	39,  // 54: ticketrail.gosdk.wire.Settlement.extend:type_name -> ticketrail.gosdk.wire.Extend
-	150, // 55: ticketrail.gosdk.wire.Retry.delay:type_name -> google.protobuf.Duration
-	150, // 56: ticketrail.gosdk.wire.Unavailable.delay:type_name -> google.protobuf.Duration
-	150, // 57: ticketrail.gosdk.wire.Extend.lease:type_name -> google.protobuf.Duration
-	41,  // 58: ticketrail.gosdk.wire.Enqueue.message:type_name -> ticketrail.gosdk.wire.NewMessage
-	139, // 59: ticketrail.gosdk.wire.NewMessage.tags:type_name -> ticketrail.gosdk.wire.NewMessage.TagsEntry
-	140, // 60: ticketrail.gosdk.wire.NewMessage.headers:type_name -> ticketrail.gosdk.wire.NewMessage.HeadersEntry
-	150, // 61: ticketrail.gosdk.wire.NewMessage.delay:type_name -> google.protobuf.Duration
-	149, // 62: ticketrail.gosdk.wire.NewMessage.available_at:type_name -> google.protobuf.Timestamp
-	150, // 63: ticketrail.gosdk.wire.NewMessage.ttl:type_name -> google.protobuf.Duration
-	149, // 64: ticketrail.gosdk.wire.NewMessage.expires_at:type_name -> google.protobuf.Timestamp
-	42,  // 65: ticketrail.gosdk.wire.NewMessage.retry:type_name -> ticketrail.gosdk.wire.RetryPolicy
-	150, // 66: ticketrail.gosdk.wire.RetryPolicy.backoff_base:type_name -> google.protobuf.Duration
-	150, // 67: ticketrail.gosdk.wire.RetryPolicy.backoff_cap:type_name -> google.protobuf.Duration
-	44,  // 68: ticketrail.gosdk.wire.Publish.event:type_name -> ticketrail.gosdk.wire.NewEvent
-	141, // 69: ticketrail.gosdk.wire.NewEvent.tags:type_name -> ticketrail.gosdk.wire.NewEvent.TagsEntry
-	142, // 70: ticketrail.gosdk.wire.NewEvent.headers:type_name -> ticketrail.gosdk.wire.NewEvent.HeadersEntry
-	46,  // 71: ticketrail.gosdk.wire.MessageRef.dedup:type_name -> ticketrail.gosdk.wire.DedupRef
-	45,  // 72: ticketrail.gosdk.wire.Reschedule.message:type_name -> ticketrail.gosdk.wire.MessageRef
-	150, // 73: ticketrail.gosdk.wire.Reschedule.delay:type_name -> google.protobuf.Duration
-	149, // 74: ticketrail.gosdk.wire.Reschedule.available_at:type_name -> google.protobuf.Timestamp
-	49,  // 75: ticketrail.gosdk.wire.SagaPart.start:type_name -> ticketrail.gosdk.wire.StartSagaRequest
-	52,  // 76: ticketrail.gosdk.wire.SagaPart.complete:type_name -> ticketrail.gosdk.wire.CompleteStepRequest
-	54,  // 77: ticketrail.gosdk.wire.SagaPart.retry:type_name -> ticketrail.gosdk.wire.RetryStepRequest
-	55,  // 78: ticketrail.gosdk.wire.SagaPart.cancel:type_name -> ticketrail.gosdk.wire.CancelSagaRequest
-	32,  // 79: ticketrail.gosdk.wire.StartSagaRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
-	50,  // 80: ticketrail.gosdk.wire.StartSagaRequest.saga:type_name -> ticketrail.gosdk.wire.SagaKey
-	149, // 81: ticketrail.gosdk.wire.StartSagaRequest.deadline:type_name -> google.protobuf.Timestamp
-	143, // 82: ticketrail.gosdk.wire.StartSagaRequest.headers:type_name -> ticketrail.gosdk.wire.StartSagaRequest.HeadersEntry
-	51,  // 83: ticketrail.gosdk.wire.StartSagaRequest.fences:type_name -> ticketrail.gosdk.wire.Fence
-	32,  // 84: ticketrail.gosdk.wire.CompleteStepRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
-	50,  // 85: ticketrail.gosdk.wire.CompleteStepRequest.saga:type_name -> ticketrail.gosdk.wire.SagaKey
-	53,  // 86: ticketrail.gosdk.wire.CompleteStepRequest.failure:type_name -> ticketrail.gosdk.wire.StepFailure
-	51,  // 87: ticketrail.gosdk.wire.CompleteStepRequest.fences:type_name -> ticketrail.gosdk.wire.Fence
-	32,  // 88: ticketrail.gosdk.wire.RetryStepRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
-	50,  // 89: ticketrail.gosdk.wire.RetryStepRequest.saga:type_name -> ticketrail.gosdk.wire.SagaKey
-	51,  // 90: ticketrail.gosdk.wire.RetryStepRequest.fences:type_name -> ticketrail.gosdk.wire.Fence
-	32,  // 91: ticketrail.gosdk.wire.CancelSagaRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
-	50,  // 92: ticketrail.gosdk.wire.CancelSagaRequest.saga:type_name -> ticketrail.gosdk.wire.SagaKey
-	51,  // 93: ticketrail.gosdk.wire.CancelSagaRequest.fences:type_name -> ticketrail.gosdk.wire.Fence
-	57,  // 94: ticketrail.gosdk.wire.CommitResponse.position:type_name -> ticketrail.gosdk.wire.Position
-	58,  // 95: ticketrail.gosdk.wire.CommitResponse.settled:type_name -> ticketrail.gosdk.wire.SettleResult
-	68,  // 96: ticketrail.gosdk.wire.CommitResponse.enqueued:type_name -> ticketrail.gosdk.wire.EnqueueResult
-	71,  // 97: ticketrail.gosdk.wire.CommitResponse.published:type_name -> ticketrail.gosdk.wire.PublishResult
-	73,  // 98: ticketrail.gosdk.wire.CommitResponse.cancelled:type_name -> ticketrail.gosdk.wire.CancelResult
-	76,  // 99: ticketrail.gosdk.wire.CommitResponse.rescheduled:type_name -> ticketrail.gosdk.wire.RescheduleResult
-	78,  // 100: ticketrail.gosdk.wire.CommitResponse.saga:type_name -> ticketrail.gosdk.wire.SagaPartResult
-	149, // 101: ticketrail.gosdk.wire.Position.cluster_time:type_name -> google.protobuf.Timestamp
-	59,  // 102: ticketrail.gosdk.wire.SettleResult.acked:type_name -> ticketrail.gosdk.wire.Acked
-	60,  // 103: ticketrail.gosdk.wire.SettleResult.dead_lettered:type_name -> ticketrail.gosdk.wire.DeadLettered
-	61,  // 104: ticketrail.gosdk.wire.SettleResult.delayed:type_name -> ticketrail.gosdk.wire.Delayed
-	62,  // 105: ticketrail.gosdk.wire.SettleResult.ready:type_name -> ticketrail.gosdk.wire.Ready
-	63,  // 106: ticketrail.gosdk.wire.SettleResult.error:type_name -> ticketrail.gosdk.wire.ItemError
-	64,  // 107: ticketrail.gosdk.wire.SettleResult.purged:type_name -> ticketrail.gosdk.wire.Purged
-	65,  // 108: ticketrail.gosdk.wire.SettleResult.expired:type_name -> ticketrail.gosdk.wire.Expired
-	66,  // 109: ticketrail.gosdk.wire.SettleResult.dropped:type_name -> ticketrail.gosdk.wire.Dropped
-	67,  // 110: ticketrail.gosdk.wire.SettleResult.extended:type_name -> ticketrail.gosdk.wire.Extended
-	149, // 111: ticketrail.gosdk.wire.Delayed.available_at:type_name -> google.protobuf.Timestamp
-	144, // 112: ticketrail.gosdk.wire.ItemError.metadata:type_name -> ticketrail.gosdk.wire.ItemError.MetadataEntry
-	150, // 113: ticketrail.gosdk.wire.ItemError.retry_after:type_name -> google.protobuf.Duration
-	150, // 114: ticketrail.gosdk.wire.Extended.lease_remaining:type_name -> google.protobuf.Duration
-	69,  // 115: ticketrail.gosdk.wire.EnqueueResult.enqueued:type_name -> ticketrail.gosdk.wire.Enqueued
-	63,  // 116: ticketrail.gosdk.wire.EnqueueResult.error:type_name -> ticketrail.gosdk.wire.ItemError
-	149, // 117: ticketrail.gosdk.wire.Enqueued.available_at:type_name -> google.protobuf.Timestamp
-	70,  // 118: ticketrail.gosdk.wire.Enqueued.first:type_name -> ticketrail.gosdk.wire.FirstMessage
-	5,   // 119: ticketrail.gosdk.wire.FirstMessage.state:type_name -> ticketrail.gosdk.wire.FirstState
-	6,   // 120: ticketrail.gosdk.wire.FirstMessage.dead_letter_reason:type_name -> ticketrail.gosdk.wire.DeadLetterReason
-	72,  // 121: ticketrail.gosdk.wire.PublishResult.published:type_name -> ticketrail.gosdk.wire.Published
-	63,  // 122: ticketrail.gosdk.wire.PublishResult.error:type_name -> ticketrail.gosdk.wire.ItemError
-	74,  // 123: ticketrail.gosdk.wire.CancelResult.cancelled:type_name -> ticketrail.gosdk.wire.Cancelled
-	75,  // 124: ticketrail.gosdk.wire.CancelResult.not_found:type_name -> ticketrail.gosdk.wire.NotFound
-	63,  // 125: ticketrail.gosdk.wire.CancelResult.error:type_name -> ticketrail.gosdk.wire.ItemError
-	77,  // 126: ticketrail.gosdk.wire.RescheduleResult.rescheduled:type_name -> ticketrail.gosdk.wire.Rescheduled
-	63,  // 127: ticketrail.gosdk.wire.RescheduleResult.error:type_name -> ticketrail.gosdk.wire.ItemError
-	149, // 128: ticketrail.gosdk.wire.Rescheduled.available_at:type_name -> google.protobuf.Timestamp
-	79,  // 129: ticketrail.gosdk.wire.SagaPartResult.started:type_name -> ticketrail.gosdk.wire.StartSagaResponse
-	80,  // 130: ticketrail.gosdk.wire.SagaPartResult.completed:type_name -> ticketrail.gosdk.wire.CompleteStepResponse
-	81,  // 131: ticketrail.gosdk.wire.SagaPartResult.retried:type_name -> ticketrail.gosdk.wire.RetryStepResponse
-	82,  // 132: ticketrail.gosdk.wire.SagaPartResult.cancelled:type_name -> ticketrail.gosdk.wire.CancelSagaResponse
-	63,  // 133: ticketrail.gosdk.wire.SagaPartResult.error:type_name -> ticketrail.gosdk.wire.ItemError
-	57,  // 134: ticketrail.gosdk.wire.StartSagaResponse.position:type_name -> ticketrail.gosdk.wire.Position
-	7,   // 135: ticketrail.gosdk.wire.StartSagaResponse.phase:type_name -> ticketrail.gosdk.wire.SagaPhase
-	57,  // 136: ticketrail.gosdk.wire.CompleteStepResponse.position:type_name -> ticketrail.gosdk.wire.Position
-	57,  // 137: ticketrail.gosdk.wire.RetryStepResponse.position:type_name -> ticketrail.gosdk.wire.Position
-	57,  // 138: ticketrail.gosdk.wire.CancelSagaResponse.position:type_name -> ticketrail.gosdk.wire.Position
-	7,   // 139: ticketrail.gosdk.wire.CancelSagaResponse.phase:type_name -> ticketrail.gosdk.wire.SagaPhase
-	32,  // 140: ticketrail.gosdk.wire.EnqueueRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
-	41,  // 141: ticketrail.gosdk.wire.EnqueueRequest.messages:type_name -> ticketrail.gosdk.wire.NewMessage
-	51,  // 142: ticketrail.gosdk.wire.EnqueueRequest.fences:type_name -> ticketrail.gosdk.wire.Fence
-	57,  // 143: ticketrail.gosdk.wire.EnqueueResponse.position:type_name -> ticketrail.gosdk.wire.Position
-	68,  // 144: ticketrail.gosdk.wire.EnqueueResponse.results:type_name -> ticketrail.gosdk.wire.EnqueueResult
-	32,  // 145: ticketrail.gosdk.wire.ReceiveRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
-	150, // 146: ticketrail.gosdk.wire.ReceiveRequest.wait:type_name -> google.protobuf.Duration
-	150, // 147: ticketrail.gosdk.wire.ReceiveRequest.lease:type_name -> google.protobuf.Duration
-	51,  // 148: ticketrail.gosdk.wire.ReceiveRequest.fences:type_name -> ticketrail.gosdk.wire.Fence
-	87,  // 149: ticketrail.gosdk.wire.ReceiveResponse.deliveries:type_name -> ticketrail.gosdk.wire.Delivery
-	57,  // 150: ticketrail.gosdk.wire.ReceiveResponse.position:type_name -> ticketrail.gosdk.wire.Position
-	25,  // 151: ticketrail.gosdk.wire.ReceiveResponse.origin:type_name -> ticketrail.gosdk.wire.Origin
-	150, // 152: ticketrail.gosdk.wire.ReceiveResponse.waited:type_name -> google.protobuf.Duration
-	88,  // 153: ticketrail.gosdk.wire.Delivery.message:type_name -> ticketrail.gosdk.wire.Message
-	150, // 154: ticketrail.gosdk.wire.Delivery.lease_remaining:type_name -> google.protobuf.Duration
-	91,  // 155: ticketrail.gosdk.wire.Delivery.saga:type_name -> ticketrail.gosdk.wire.SagaDelivery
-	149, // 156: ticketrail.gosdk.wire.Delivery.first_enqueued_at:type_name -> google.protobuf.Timestamp
-	149, // 157: ticketrail.gosdk.wire.Message.enqueued_at:type_name -> google.protobuf.Timestamp
-	145, // 158: ticketrail.gosdk.wire.Message.tags:type_name -> ticketrail.gosdk.wire.Message.TagsEntry
-	146, // 159: ticketrail.gosdk.wire.Message.headers:type_name -> ticketrail.gosdk.wire.Message.HeadersEntry
-	89,  // 160: ticketrail.gosdk.wire.Message.dead_letter:type_name -> ticketrail.gosdk.wire.DeadLetter
-	90,  // 161: ticketrail.gosdk.wire.Message.event:type_name -> ticketrail.gosdk.wire.EventHeader
-	6,   // 162: ticketrail.gosdk.wire.DeadLetter.reason:type_name -> ticketrail.gosdk.wire.DeadLetterReason
-	149, // 163: ticketrail.gosdk.wire.DeadLetter.dead_lettered_at:type_name -> google.protobuf.Timestamp
-	50,  // 164: ticketrail.gosdk.wire.SagaDelivery.saga:type_name -> ticketrail.gosdk.wire.SagaKey
-	147, // 165: ticketrail.gosdk.wire.SagaDelivery.outputs:type_name -> ticketrail.gosdk.wire.SagaDelivery.OutputsEntry
-	32,  // 166: ticketrail.gosdk.wire.SettleRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
-	33,  // 167: ticketrail.gosdk.wire.SettleRequest.settlements:type_name -> ticketrail.gosdk.wire.Settlement
-	51,  // 168: ticketrail.gosdk.wire.SettleRequest.fences:type_name -> ticketrail.gosdk.wire.Fence
-	57,  // 169: ticketrail.gosdk.wire.SettleResponse.position:type_name -> ticketrail.gosdk.wire.Position
-	58,  // 170: ticketrail.gosdk.wire.SettleResponse.results:type_name -> ticketrail.gosdk.wire.SettleResult
-	32,  // 171: ticketrail.gosdk.wire.ExtendRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
-	95,  // 172: ticketrail.gosdk.wire.ExtendRequest.extensions:type_name -> ticketrail.gosdk.wire.Extension
-	51,  // 173: ticketrail.gosdk.wire.ExtendRequest.fences:type_name -> ticketrail.gosdk.wire.Fence
-	150, // 174: ticketrail.gosdk.wire.Extension.lease:type_name -> google.protobuf.Duration
-	57,  // 175: ticketrail.gosdk.wire.ExtendResponse.position:type_name -> ticketrail.gosdk.wire.Position
-	97,  // 176: ticketrail.gosdk.wire.ExtendResponse.results:type_name -> ticketrail.gosdk.wire.ExtendResult
-	67,  // 177: ticketrail.gosdk.wire.ExtendResult.extended:type_name -> ticketrail.gosdk.wire.Extended
-	63,  // 178: ticketrail.gosdk.wire.ExtendResult.error:type_name -> ticketrail.gosdk.wire.ItemError
-	150, // 179: ticketrail.gosdk.wire.GetRequest.wait:type_name -> google.protobuf.Duration
-	100, // 180: ticketrail.gosdk.wire.GetResponse.message:type_name -> ticketrail.gosdk.wire.MessageInfo
-	25,  // 181: ticketrail.gosdk.wire.GetResponse.origin:type_name -> ticketrail.gosdk.wire.Origin
-	105, // 182: ticketrail.gosdk.wire.GetResponse.outcome:type_name -> ticketrail.gosdk.wire.Outcome
-	88,  // 183: ticketrail.gosdk.wire.MessageInfo.message:type_name -> ticketrail.gosdk.wire.Message
-	8,   // 184: ticketrail.gosdk.wire.MessageInfo.state:type_name -> ticketrail.gosdk.wire.MessageState
-	149, // 185: ticketrail.gosdk.wire.MessageInfo.available_at:type_name -> google.protobuf.Timestamp
-	101, // 186: ticketrail.gosdk.wire.MessageInfo.lease:type_name -> ticketrail.gosdk.wire.Lease
-	102, // 187: ticketrail.gosdk.wire.MessageInfo.history:type_name -> ticketrail.gosdk.wire.Failure
-	149, // 188: ticketrail.gosdk.wire.MessageInfo.expires_at:type_name -> google.protobuf.Timestamp
-	42,  // 189: ticketrail.gosdk.wire.MessageInfo.retry:type_name -> ticketrail.gosdk.wire.RetryPolicy
-	91,  // 190: ticketrail.gosdk.wire.MessageInfo.saga:type_name -> ticketrail.gosdk.wire.SagaDelivery
-	103, // 191: ticketrail.gosdk.wire.MessageInfo.held_by:type_name -> ticketrail.gosdk.wire.HeldBy
-	149, // 192: ticketrail.gosdk.wire.MessageInfo.not_before:type_name -> google.protobuf.Timestamp
-	149, // 193: ticketrail.gosdk.wire.Lease.granted_at:type_name -> google.protobuf.Timestamp
-	150, // 194: ticketrail.gosdk.wire.Lease.remaining:type_name -> google.protobuf.Duration
-	149, // 195: ticketrail.gosdk.wire.Failure.started_at:type_name -> google.protobuf.Timestamp
-	149, // 196: ticketrail.gosdk.wire.Failure.failed_at:type_name -> google.protobuf.Timestamp
-	9,   // 197: ticketrail.gosdk.wire.Failure.class:type_name -> ticketrail.gosdk.wire.FailureClass
-	20,  // 198: ticketrail.gosdk.wire.HeldBy.pause:type_name -> ticketrail.gosdk.wire.Pause
-	22,  // 199: ticketrail.gosdk.wire.HeldBy.limit:type_name -> ticketrail.gosdk.wire.DeliveryLimit
-	104, // 200: ticketrail.gosdk.wire.HeldBy.group:type_name -> ticketrail.gosdk.wire.EarlierMessage
-	149, // 201: ticketrail.gosdk.wire.Outcome.finished_at:type_name -> google.protobuf.Timestamp
-	149, // 202: ticketrail.gosdk.wire.Outcome.kept_until:type_name -> google.protobuf.Timestamp
-	32,  // 203: ticketrail.gosdk.wire.CancelRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
-	45,  // 204: ticketrail.gosdk.wire.CancelRequest.messages:type_name -> ticketrail.gosdk.wire.MessageRef
-	51,  // 205: ticketrail.gosdk.wire.CancelRequest.fences:type_name -> ticketrail.gosdk.wire.Fence
-	57,  // 206: ticketrail.gosdk.wire.CancelResponse.position:type_name -> ticketrail.gosdk.wire.Position
-	73,  // 207: ticketrail.gosdk.wire.CancelResponse.results:type_name -> ticketrail.gosdk.wire.CancelResult
-	32,  // 208: ticketrail.gosdk.wire.RescheduleRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
-	47,  // 209: ticketrail.gosdk.wire.RescheduleRequest.reschedules:type_name -> ticketrail.gosdk.wire.Reschedule
-	51,  // 210: ticketrail.gosdk.wire.RescheduleRequest.fences:type_name -> ticketrail.gosdk.wire.Fence
-	57,  // 211: ticketrail.gosdk.wire.RescheduleResponse.position:type_name -> ticketrail.gosdk.wire.Position
-	76,  // 212: ticketrail.gosdk.wire.RescheduleResponse.results:type_name -> ticketrail.gosdk.wire.RescheduleResult
-	50,  // 213: ticketrail.gosdk.wire.GetSagaRequest.saga:type_name -> ticketrail.gosdk.wire.SagaKey
-	150, // 214: ticketrail.gosdk.wire.GetSagaRequest.wait:type_name -> google.protobuf.Duration
-	112, // 215: ticketrail.gosdk.wire.GetSagaResponse.saga:type_name -> ticketrail.gosdk.wire.Saga
-	25,  // 216: ticketrail.gosdk.wire.GetSagaResponse.origin:type_name -> ticketrail.gosdk.wire.Origin
-	118, // 217: ticketrail.gosdk.wire.GetSagaResponse.items:type_name -> ticketrail.gosdk.wire.SagaItem
-	50,  // 218: ticketrail.gosdk.wire.Saga.key:type_name -> ticketrail.gosdk.wire.SagaKey
-	7,   // 219: ticketrail.gosdk.wire.Saga.phase:type_name -> ticketrail.gosdk.wire.SagaPhase
-	149, // 220: ticketrail.gosdk.wire.Saga.started_at:type_name -> google.protobuf.Timestamp
-	149, // 221: ticketrail.gosdk.wire.Saga.phase_since:type_name -> google.protobuf.Timestamp
-	149, // 222: ticketrail.gosdk.wire.Saga.deadline:type_name -> google.protobuf.Timestamp
-	113, // 223: ticketrail.gosdk.wire.Saga.steps:type_name -> ticketrail.gosdk.wire.SagaStepStatus
-	116, // 224: ticketrail.gosdk.wire.Saga.events:type_name -> ticketrail.gosdk.wire.SagaEvent
-	148, // 225: ticketrail.gosdk.wire.Saga.headers:type_name -> ticketrail.gosdk.wire.Saga.HeadersEntry
-	113, // 226: ticketrail.gosdk.wire.Saga.current:type_name -> ticketrail.gosdk.wire.SagaStepStatus
-	117, // 227: ticketrail.gosdk.wire.Saga.failure:type_name -> ticketrail.gosdk.wire.SagaFailure
-	10,  // 228: ticketrail.gosdk.wire.SagaStepStatus.state:type_name -> ticketrail.gosdk.wire.SagaStepState
-	149, // 229: ticketrail.gosdk.wire.SagaStepStatus.since:type_name -> google.protobuf.Timestamp
-	150, // 230: ticketrail.gosdk.wire.SagaStepStatus.window_remaining:type_name -> google.protobuf.Duration
-	149, // 231: ticketrail.gosdk.wire.SagaStepStatus.wait_until:type_name -> google.protobuf.Timestamp
-	102, // 232: ticketrail.gosdk.wire.SagaStepStatus.last_failure:type_name -> ticketrail.gosdk.wire.Failure
-	149, // 233: ticketrail.gosdk.wire.SagaStepStatus.next_attempt_at:type_name -> google.protobuf.Timestamp
-	101, // 234: ticketrail.gosdk.wire.SagaStepStatus.lease:type_name -> ticketrail.gosdk.wire.Lease
-	114, // 235: ticketrail.gosdk.wire.SagaStepStatus.past:type_name -> ticketrail.gosdk.wire.SagaPastAttempts
-	115, // 236: ticketrail.gosdk.wire.SagaStepStatus.items:type_name -> ticketrail.gosdk.wire.SagaItems
-	102, // 237: ticketrail.gosdk.wire.SagaPastAttempts.last_failure:type_name -> ticketrail.gosdk.wire.Failure
-	113, // 238: ticketrail.gosdk.wire.SagaItems.open:type_name -> ticketrail.gosdk.wire.SagaStepStatus
-	149, // 239: ticketrail.gosdk.wire.SagaEvent.at:type_name -> google.protobuf.Timestamp
-	113, // 240: ticketrail.gosdk.wire.SagaItem.steps:type_name -> ticketrail.gosdk.wire.SagaStepStatus
-	32,  // 241: ticketrail.gosdk.wire.PutScheduleRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
-	120, // 242: ticketrail.gosdk.wire.PutScheduleRequest.settings:type_name -> ticketrail.gosdk.wire.ScheduleSettings
-	11,  // 243: ticketrail.gosdk.wire.ScheduleSettings.overlap:type_name -> ticketrail.gosdk.wire.Overlap
-	149, // 244: ticketrail.gosdk.wire.ScheduleSettings.start:type_name -> google.protobuf.Timestamp
-	149, // 245: ticketrail.gosdk.wire.ScheduleSettings.end:type_name -> google.protobuf.Timestamp
-	40,  // 246: ticketrail.gosdk.wire.ScheduleSettings.enqueue:type_name -> ticketrail.gosdk.wire.Enqueue
-	43,  // 247: ticketrail.gosdk.wire.ScheduleSettings.publish:type_name -> ticketrail.gosdk.wire.Publish
-	121, // 248: ticketrail.gosdk.wire.ScheduleSettings.saga:type_name -> ticketrail.gosdk.wire.ScheduledSaga
-	57,  // 249: ticketrail.gosdk.wire.PutScheduleResponse.position:type_name -> ticketrail.gosdk.wire.Position
-	149, // 250: ticketrail.gosdk.wire.PutScheduleResponse.next_runs:type_name -> google.protobuf.Timestamp
-	125, // 251: ticketrail.gosdk.wire.GetScheduleResponse.schedule:type_name -> ticketrail.gosdk.wire.ScheduleInfo
-	25,  // 252: ticketrail.gosdk.wire.GetScheduleResponse.origin:type_name -> ticketrail.gosdk.wire.Origin
-	120, // 253: ticketrail.gosdk.wire.ScheduleInfo.settings:type_name -> ticketrail.gosdk.wire.ScheduleSettings
-	149, // 254: ticketrail.gosdk.wire.ScheduleInfo.created_at:type_name -> google.protobuf.Timestamp
-	20,  // 255: ticketrail.gosdk.wire.ScheduleInfo.pause:type_name -> ticketrail.gosdk.wire.Pause
-	149, // 256: ticketrail.gosdk.wire.ScheduleInfo.next_runs:type_name -> google.protobuf.Timestamp
-	126, // 257: ticketrail.gosdk.wire.ScheduleInfo.runs:type_name -> ticketrail.gosdk.wire.ScheduleRun
-	149, // 258: ticketrail.gosdk.wire.ScheduleRun.planned_at:type_name -> google.protobuf.Timestamp
-	12,  // 259: ticketrail.gosdk.wire.ScheduleRun.outcome:type_name -> ticketrail.gosdk.wire.RunOutcome
-	149, // 260: ticketrail.gosdk.wire.ScheduleRun.at:type_name -> google.protobuf.Timestamp
-	50,  // 261: ticketrail.gosdk.wire.ScheduleRun.saga:type_name -> ticketrail.gosdk.wire.SagaKey
-	125, // 262: ticketrail.gosdk.wire.ListSchedulesResponse.schedules:type_name -> ticketrail.gosdk.wire.ScheduleInfo
-	25,  // 263: ticketrail.gosdk.wire.ListSchedulesResponse.origin:type_name -> ticketrail.gosdk.wire.Origin
-	32,  // 264: ticketrail.gosdk.wire.PauseScheduleRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
-	20,  // 265: ticketrail.gosdk.wire.PauseScheduleRequest.pause:type_name -> ticketrail.gosdk.wire.Pause
-	57,  // 266: ticketrail.gosdk.wire.PauseScheduleResponse.position:type_name -> ticketrail.gosdk.wire.Position
-	32,  // 267: ticketrail.gosdk.wire.ResumeScheduleRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
-	57,  // 268: ticketrail.gosdk.wire.ResumeScheduleResponse.position:type_name -> ticketrail.gosdk.wire.Position
-	32,  // 269: ticketrail.gosdk.wire.TriggerScheduleRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
-	57,  // 270: ticketrail.gosdk.wire.TriggerScheduleResponse.position:type_name -> ticketrail.gosdk.wire.Position
-	149, // 271: ticketrail.gosdk.wire.TriggerScheduleResponse.planned_at:type_name -> google.protobuf.Timestamp
-	50,  // 272: ticketrail.gosdk.wire.TriggerScheduleResponse.saga:type_name -> ticketrail.gosdk.wire.SagaKey
-	32,  // 273: ticketrail.gosdk.wire.DeleteScheduleRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
-	57,  // 274: ticketrail.gosdk.wire.DeleteScheduleResponse.position:type_name -> ticketrail.gosdk.wire.Position
-	32,  // 275: ticketrail.gosdk.wire.PublishRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
-	44,  // 276: ticketrail.gosdk.wire.PublishRequest.events:type_name -> ticketrail.gosdk.wire.NewEvent
-	51,  // 277: ticketrail.gosdk.wire.PublishRequest.fences:type_name -> ticketrail.gosdk.wire.Fence
-	57,  // 278: ticketrail.gosdk.wire.PublishResponse.position:type_name -> ticketrail.gosdk.wire.Position
-	71,  // 279: ticketrail.gosdk.wire.PublishResponse.results:type_name -> ticketrail.gosdk.wire.PublishResult
-	280, // [280:280] is the sub-list for method output_type
-	280, // [280:280] is the sub-list for method input_type
-	280, // [280:280] is the sub-list for extension type_name
-	280, // [280:280] is the sub-list for extension extendee
-	0,   // [0:280] is the sub-list for field type_name
+	20,  // 21: ticketrail.gosdk.wire.QueueSettings.dependencies:type_name -> ticketrail.gosdk.wire.DependencyNames
+	153, // 22: ticketrail.gosdk.wire.QueueSettings.max_hold:type_name -> google.protobuf.Duration
+	19,  // 23: ticketrail.gosdk.wire.Shed.rules:type_name -> ticketrail.gosdk.wire.ShedRule
+	152, // 24: ticketrail.gosdk.wire.Pause.until:type_name -> google.protobuf.Timestamp
+	152, // 25: ticketrail.gosdk.wire.QueueStats.oldest_ready_at:type_name -> google.protobuf.Timestamp
+	153, // 26: ticketrail.gosdk.wire.QueueStats.oldest_ready_age:type_name -> google.protobuf.Duration
+	152, // 27: ticketrail.gosdk.wire.QueueStats.oldest_delayed_head_at:type_name -> google.protobuf.Timestamp
+	153, // 28: ticketrail.gosdk.wire.QueueStats.oldest_delayed_head_age:type_name -> google.protobuf.Duration
+	23,  // 29: ticketrail.gosdk.wire.QueueStats.keys:type_name -> ticketrail.gosdk.wire.KeyStats
+	3,   // 30: ticketrail.gosdk.wire.DeliveryLimit.kind:type_name -> ticketrail.gosdk.wire.LimitKind
+	152, // 31: ticketrail.gosdk.wire.DeliveryLimit.since:type_name -> google.protobuf.Timestamp
+	152, // 32: ticketrail.gosdk.wire.DeliveryLimit.more_at:type_name -> google.protobuf.Timestamp
+	4,   // 33: ticketrail.gosdk.wire.DeliveryLimit.breaker_state:type_name -> ticketrail.gosdk.wire.BreakerState
+	152, // 34: ticketrail.gosdk.wire.QueueWorkers.last_seen_at:type_name -> google.protobuf.Timestamp
+	152, // 35: ticketrail.gosdk.wire.QueueWorkers.known_since:type_name -> google.protobuf.Timestamp
+	26,  // 36: ticketrail.gosdk.wire.QueueWorkers.workers:type_name -> ticketrail.gosdk.wire.QueueWorker
+	152, // 37: ticketrail.gosdk.wire.QueueWorker.last_seen_at:type_name -> google.protobuf.Timestamp
+	30,  // 38: ticketrail.gosdk.wire.GetClusterResponse.members:type_name -> ticketrail.gosdk.wire.ClusterMember
+	31,  // 39: ticketrail.gosdk.wire.GetClusterResponse.recovery:type_name -> ticketrail.gosdk.wire.ClusterRecovery
+	32,  // 40: ticketrail.gosdk.wire.GetClusterResponse.raft_groups:type_name -> ticketrail.gosdk.wire.RaftGroup
+	152, // 41: ticketrail.gosdk.wire.ClusterRecovery.recovered_at:type_name -> google.protobuf.Timestamp
+	34,  // 42: ticketrail.gosdk.wire.CommitRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
+	35,  // 43: ticketrail.gosdk.wire.CommitRequest.settle:type_name -> ticketrail.gosdk.wire.Settlement
+	42,  // 44: ticketrail.gosdk.wire.CommitRequest.enqueue:type_name -> ticketrail.gosdk.wire.Enqueue
+	45,  // 45: ticketrail.gosdk.wire.CommitRequest.publish:type_name -> ticketrail.gosdk.wire.Publish
+	47,  // 46: ticketrail.gosdk.wire.CommitRequest.cancel:type_name -> ticketrail.gosdk.wire.MessageRef
+	49,  // 47: ticketrail.gosdk.wire.CommitRequest.reschedule:type_name -> ticketrail.gosdk.wire.Reschedule
+	50,  // 48: ticketrail.gosdk.wire.CommitRequest.saga:type_name -> ticketrail.gosdk.wire.SagaPart
+	53,  // 49: ticketrail.gosdk.wire.CommitRequest.fences:type_name -> ticketrail.gosdk.wire.Fence
+	36,  // 50: ticketrail.gosdk.wire.Settlement.ack:type_name -> ticketrail.gosdk.wire.Ack
+	37,  // 51: ticketrail.gosdk.wire.Settlement.retry:type_name -> ticketrail.gosdk.wire.Retry
+	38,  // 52: ticketrail.gosdk.wire.Settlement.reject:type_name -> ticketrail.gosdk.wire.Reject
+	39,  // 53: ticketrail.gosdk.wire.Settlement.release:type_name -> ticketrail.gosdk.wire.Release
+	40,  // 54: ticketrail.gosdk.wire.Settlement.unavailable:type_name -> ticketrail.gosdk.wire.Unavailable
+	41,  // 55: ticketrail.gosdk.wire.Settlement.extend:type_name -> ticketrail.gosdk.wire.Extend
+	153, // 56: ticketrail.gosdk.wire.Retry.delay:type_name -> google.protobuf.Duration
+	153, // 57: ticketrail.gosdk.wire.Unavailable.delay:type_name -> google.protobuf.Duration
+	153, // 58: ticketrail.gosdk.wire.Extend.lease:type_name -> google.protobuf.Duration
+	43,  // 59: ticketrail.gosdk.wire.Enqueue.message:type_name -> ticketrail.gosdk.wire.NewMessage
+	142, // 60: ticketrail.gosdk.wire.NewMessage.tags:type_name -> ticketrail.gosdk.wire.NewMessage.TagsEntry
+	143, // 61: ticketrail.gosdk.wire.NewMessage.headers:type_name -> ticketrail.gosdk.wire.NewMessage.HeadersEntry
+	153, // 62: ticketrail.gosdk.wire.NewMessage.delay:type_name -> google.protobuf.Duration
+	152, // 63: ticketrail.gosdk.wire.NewMessage.available_at:type_name -> google.protobuf.Timestamp
+	153, // 64: ticketrail.gosdk.wire.NewMessage.ttl:type_name -> google.protobuf.Duration
+	152, // 65: ticketrail.gosdk.wire.NewMessage.expires_at:type_name -> google.protobuf.Timestamp
+	44,  // 66: ticketrail.gosdk.wire.NewMessage.retry:type_name -> ticketrail.gosdk.wire.RetryPolicy
+	153, // 67: ticketrail.gosdk.wire.RetryPolicy.backoff_base:type_name -> google.protobuf.Duration
+	153, // 68: ticketrail.gosdk.wire.RetryPolicy.backoff_cap:type_name -> google.protobuf.Duration
+	46,  // 69: ticketrail.gosdk.wire.Publish.event:type_name -> ticketrail.gosdk.wire.NewEvent
+	144, // 70: ticketrail.gosdk.wire.NewEvent.tags:type_name -> ticketrail.gosdk.wire.NewEvent.TagsEntry
+	145, // 71: ticketrail.gosdk.wire.NewEvent.headers:type_name -> ticketrail.gosdk.wire.NewEvent.HeadersEntry
+	48,  // 72: ticketrail.gosdk.wire.MessageRef.dedup:type_name -> ticketrail.gosdk.wire.DedupRef
+	47,  // 73: ticketrail.gosdk.wire.Reschedule.message:type_name -> ticketrail.gosdk.wire.MessageRef
+	153, // 74: ticketrail.gosdk.wire.Reschedule.delay:type_name -> google.protobuf.Duration
+	152, // 75: ticketrail.gosdk.wire.Reschedule.available_at:type_name -> google.protobuf.Timestamp
+	51,  // 76: ticketrail.gosdk.wire.SagaPart.start:type_name -> ticketrail.gosdk.wire.StartSagaRequest
+	54,  // 77: ticketrail.gosdk.wire.SagaPart.complete:type_name -> ticketrail.gosdk.wire.CompleteStepRequest
+	56,  // 78: ticketrail.gosdk.wire.SagaPart.retry:type_name -> ticketrail.gosdk.wire.RetryStepRequest
+	57,  // 79: ticketrail.gosdk.wire.SagaPart.cancel:type_name -> ticketrail.gosdk.wire.CancelSagaRequest
+	34,  // 80: ticketrail.gosdk.wire.StartSagaRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
+	52,  // 81: ticketrail.gosdk.wire.StartSagaRequest.saga:type_name -> ticketrail.gosdk.wire.SagaKey
+	152, // 82: ticketrail.gosdk.wire.StartSagaRequest.deadline:type_name -> google.protobuf.Timestamp
+	146, // 83: ticketrail.gosdk.wire.StartSagaRequest.headers:type_name -> ticketrail.gosdk.wire.StartSagaRequest.HeadersEntry
+	53,  // 84: ticketrail.gosdk.wire.StartSagaRequest.fences:type_name -> ticketrail.gosdk.wire.Fence
+	34,  // 85: ticketrail.gosdk.wire.CompleteStepRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
+	52,  // 86: ticketrail.gosdk.wire.CompleteStepRequest.saga:type_name -> ticketrail.gosdk.wire.SagaKey
+	55,  // 87: ticketrail.gosdk.wire.CompleteStepRequest.failure:type_name -> ticketrail.gosdk.wire.StepFailure
+	53,  // 88: ticketrail.gosdk.wire.CompleteStepRequest.fences:type_name -> ticketrail.gosdk.wire.Fence
+	34,  // 89: ticketrail.gosdk.wire.RetryStepRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
+	52,  // 90: ticketrail.gosdk.wire.RetryStepRequest.saga:type_name -> ticketrail.gosdk.wire.SagaKey
+	53,  // 91: ticketrail.gosdk.wire.RetryStepRequest.fences:type_name -> ticketrail.gosdk.wire.Fence
+	34,  // 92: ticketrail.gosdk.wire.CancelSagaRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
+	52,  // 93: ticketrail.gosdk.wire.CancelSagaRequest.saga:type_name -> ticketrail.gosdk.wire.SagaKey
+	53,  // 94: ticketrail.gosdk.wire.CancelSagaRequest.fences:type_name -> ticketrail.gosdk.wire.Fence
+	59,  // 95: ticketrail.gosdk.wire.CommitResponse.position:type_name -> ticketrail.gosdk.wire.Position
+	60,  // 96: ticketrail.gosdk.wire.CommitResponse.settled:type_name -> ticketrail.gosdk.wire.SettleResult
+	70,  // 97: ticketrail.gosdk.wire.CommitResponse.enqueued:type_name -> ticketrail.gosdk.wire.EnqueueResult
+	73,  // 98: ticketrail.gosdk.wire.CommitResponse.published:type_name -> ticketrail.gosdk.wire.PublishResult
+	75,  // 99: ticketrail.gosdk.wire.CommitResponse.cancelled:type_name -> ticketrail.gosdk.wire.CancelResult
+	78,  // 100: ticketrail.gosdk.wire.CommitResponse.rescheduled:type_name -> ticketrail.gosdk.wire.RescheduleResult
+	80,  // 101: ticketrail.gosdk.wire.CommitResponse.saga:type_name -> ticketrail.gosdk.wire.SagaPartResult
+	152, // 102: ticketrail.gosdk.wire.Position.cluster_time:type_name -> google.protobuf.Timestamp
+	61,  // 103: ticketrail.gosdk.wire.SettleResult.acked:type_name -> ticketrail.gosdk.wire.Acked
+	62,  // 104: ticketrail.gosdk.wire.SettleResult.dead_lettered:type_name -> ticketrail.gosdk.wire.DeadLettered
+	63,  // 105: ticketrail.gosdk.wire.SettleResult.delayed:type_name -> ticketrail.gosdk.wire.Delayed
+	64,  // 106: ticketrail.gosdk.wire.SettleResult.ready:type_name -> ticketrail.gosdk.wire.Ready
+	65,  // 107: ticketrail.gosdk.wire.SettleResult.error:type_name -> ticketrail.gosdk.wire.ItemError
+	66,  // 108: ticketrail.gosdk.wire.SettleResult.purged:type_name -> ticketrail.gosdk.wire.Purged
+	67,  // 109: ticketrail.gosdk.wire.SettleResult.expired:type_name -> ticketrail.gosdk.wire.Expired
+	68,  // 110: ticketrail.gosdk.wire.SettleResult.dropped:type_name -> ticketrail.gosdk.wire.Dropped
+	69,  // 111: ticketrail.gosdk.wire.SettleResult.extended:type_name -> ticketrail.gosdk.wire.Extended
+	152, // 112: ticketrail.gosdk.wire.Delayed.available_at:type_name -> google.protobuf.Timestamp
+	147, // 113: ticketrail.gosdk.wire.ItemError.metadata:type_name -> ticketrail.gosdk.wire.ItemError.MetadataEntry
+	153, // 114: ticketrail.gosdk.wire.ItemError.retry_after:type_name -> google.protobuf.Duration
+	153, // 115: ticketrail.gosdk.wire.Extended.lease_remaining:type_name -> google.protobuf.Duration
+	71,  // 116: ticketrail.gosdk.wire.EnqueueResult.enqueued:type_name -> ticketrail.gosdk.wire.Enqueued
+	65,  // 117: ticketrail.gosdk.wire.EnqueueResult.error:type_name -> ticketrail.gosdk.wire.ItemError
+	152, // 118: ticketrail.gosdk.wire.Enqueued.available_at:type_name -> google.protobuf.Timestamp
+	72,  // 119: ticketrail.gosdk.wire.Enqueued.first:type_name -> ticketrail.gosdk.wire.FirstMessage
+	5,   // 120: ticketrail.gosdk.wire.FirstMessage.state:type_name -> ticketrail.gosdk.wire.FirstState
+	6,   // 121: ticketrail.gosdk.wire.FirstMessage.dead_letter_reason:type_name -> ticketrail.gosdk.wire.DeadLetterReason
+	74,  // 122: ticketrail.gosdk.wire.PublishResult.published:type_name -> ticketrail.gosdk.wire.Published
+	65,  // 123: ticketrail.gosdk.wire.PublishResult.error:type_name -> ticketrail.gosdk.wire.ItemError
+	76,  // 124: ticketrail.gosdk.wire.CancelResult.cancelled:type_name -> ticketrail.gosdk.wire.Cancelled
+	77,  // 125: ticketrail.gosdk.wire.CancelResult.not_found:type_name -> ticketrail.gosdk.wire.NotFound
+	65,  // 126: ticketrail.gosdk.wire.CancelResult.error:type_name -> ticketrail.gosdk.wire.ItemError
+	79,  // 127: ticketrail.gosdk.wire.RescheduleResult.rescheduled:type_name -> ticketrail.gosdk.wire.Rescheduled
+	65,  // 128: ticketrail.gosdk.wire.RescheduleResult.error:type_name -> ticketrail.gosdk.wire.ItemError
+	152, // 129: ticketrail.gosdk.wire.Rescheduled.available_at:type_name -> google.protobuf.Timestamp
+	81,  // 130: ticketrail.gosdk.wire.SagaPartResult.started:type_name -> ticketrail.gosdk.wire.StartSagaResponse
+	82,  // 131: ticketrail.gosdk.wire.SagaPartResult.completed:type_name -> ticketrail.gosdk.wire.CompleteStepResponse
+	83,  // 132: ticketrail.gosdk.wire.SagaPartResult.retried:type_name -> ticketrail.gosdk.wire.RetryStepResponse
+	84,  // 133: ticketrail.gosdk.wire.SagaPartResult.cancelled:type_name -> ticketrail.gosdk.wire.CancelSagaResponse
+	65,  // 134: ticketrail.gosdk.wire.SagaPartResult.error:type_name -> ticketrail.gosdk.wire.ItemError
+	59,  // 135: ticketrail.gosdk.wire.StartSagaResponse.position:type_name -> ticketrail.gosdk.wire.Position
+	7,   // 136: ticketrail.gosdk.wire.StartSagaResponse.phase:type_name -> ticketrail.gosdk.wire.SagaPhase
+	59,  // 137: ticketrail.gosdk.wire.CompleteStepResponse.position:type_name -> ticketrail.gosdk.wire.Position
+	59,  // 138: ticketrail.gosdk.wire.RetryStepResponse.position:type_name -> ticketrail.gosdk.wire.Position
+	59,  // 139: ticketrail.gosdk.wire.CancelSagaResponse.position:type_name -> ticketrail.gosdk.wire.Position
+	7,   // 140: ticketrail.gosdk.wire.CancelSagaResponse.phase:type_name -> ticketrail.gosdk.wire.SagaPhase
+	34,  // 141: ticketrail.gosdk.wire.EnqueueRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
+	43,  // 142: ticketrail.gosdk.wire.EnqueueRequest.messages:type_name -> ticketrail.gosdk.wire.NewMessage
+	53,  // 143: ticketrail.gosdk.wire.EnqueueRequest.fences:type_name -> ticketrail.gosdk.wire.Fence
+	59,  // 144: ticketrail.gosdk.wire.EnqueueResponse.position:type_name -> ticketrail.gosdk.wire.Position
+	70,  // 145: ticketrail.gosdk.wire.EnqueueResponse.results:type_name -> ticketrail.gosdk.wire.EnqueueResult
+	34,  // 146: ticketrail.gosdk.wire.ReceiveRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
+	153, // 147: ticketrail.gosdk.wire.ReceiveRequest.wait:type_name -> google.protobuf.Duration
+	153, // 148: ticketrail.gosdk.wire.ReceiveRequest.lease:type_name -> google.protobuf.Duration
+	53,  // 149: ticketrail.gosdk.wire.ReceiveRequest.fences:type_name -> ticketrail.gosdk.wire.Fence
+	89,  // 150: ticketrail.gosdk.wire.ReceiveResponse.deliveries:type_name -> ticketrail.gosdk.wire.Delivery
+	59,  // 151: ticketrail.gosdk.wire.ReceiveResponse.position:type_name -> ticketrail.gosdk.wire.Position
+	27,  // 152: ticketrail.gosdk.wire.ReceiveResponse.origin:type_name -> ticketrail.gosdk.wire.Origin
+	153, // 153: ticketrail.gosdk.wire.ReceiveResponse.waited:type_name -> google.protobuf.Duration
+	90,  // 154: ticketrail.gosdk.wire.Delivery.message:type_name -> ticketrail.gosdk.wire.Message
+	153, // 155: ticketrail.gosdk.wire.Delivery.lease_remaining:type_name -> google.protobuf.Duration
+	93,  // 156: ticketrail.gosdk.wire.Delivery.saga:type_name -> ticketrail.gosdk.wire.SagaDelivery
+	152, // 157: ticketrail.gosdk.wire.Delivery.first_enqueued_at:type_name -> google.protobuf.Timestamp
+	152, // 158: ticketrail.gosdk.wire.Message.enqueued_at:type_name -> google.protobuf.Timestamp
+	148, // 159: ticketrail.gosdk.wire.Message.tags:type_name -> ticketrail.gosdk.wire.Message.TagsEntry
+	149, // 160: ticketrail.gosdk.wire.Message.headers:type_name -> ticketrail.gosdk.wire.Message.HeadersEntry
+	91,  // 161: ticketrail.gosdk.wire.Message.dead_letter:type_name -> ticketrail.gosdk.wire.DeadLetter
+	92,  // 162: ticketrail.gosdk.wire.Message.event:type_name -> ticketrail.gosdk.wire.EventHeader
+	6,   // 163: ticketrail.gosdk.wire.DeadLetter.reason:type_name -> ticketrail.gosdk.wire.DeadLetterReason
+	152, // 164: ticketrail.gosdk.wire.DeadLetter.dead_lettered_at:type_name -> google.protobuf.Timestamp
+	52,  // 165: ticketrail.gosdk.wire.SagaDelivery.saga:type_name -> ticketrail.gosdk.wire.SagaKey
+	150, // 166: ticketrail.gosdk.wire.SagaDelivery.outputs:type_name -> ticketrail.gosdk.wire.SagaDelivery.OutputsEntry
+	34,  // 167: ticketrail.gosdk.wire.SettleRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
+	35,  // 168: ticketrail.gosdk.wire.SettleRequest.settlements:type_name -> ticketrail.gosdk.wire.Settlement
+	53,  // 169: ticketrail.gosdk.wire.SettleRequest.fences:type_name -> ticketrail.gosdk.wire.Fence
+	59,  // 170: ticketrail.gosdk.wire.SettleResponse.position:type_name -> ticketrail.gosdk.wire.Position
+	60,  // 171: ticketrail.gosdk.wire.SettleResponse.results:type_name -> ticketrail.gosdk.wire.SettleResult
+	34,  // 172: ticketrail.gosdk.wire.ExtendRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
+	97,  // 173: ticketrail.gosdk.wire.ExtendRequest.extensions:type_name -> ticketrail.gosdk.wire.Extension
+	53,  // 174: ticketrail.gosdk.wire.ExtendRequest.fences:type_name -> ticketrail.gosdk.wire.Fence
+	153, // 175: ticketrail.gosdk.wire.Extension.lease:type_name -> google.protobuf.Duration
+	59,  // 176: ticketrail.gosdk.wire.ExtendResponse.position:type_name -> ticketrail.gosdk.wire.Position
+	99,  // 177: ticketrail.gosdk.wire.ExtendResponse.results:type_name -> ticketrail.gosdk.wire.ExtendResult
+	69,  // 178: ticketrail.gosdk.wire.ExtendResult.extended:type_name -> ticketrail.gosdk.wire.Extended
+	65,  // 179: ticketrail.gosdk.wire.ExtendResult.error:type_name -> ticketrail.gosdk.wire.ItemError
+	153, // 180: ticketrail.gosdk.wire.GetRequest.wait:type_name -> google.protobuf.Duration
+	102, // 181: ticketrail.gosdk.wire.GetResponse.message:type_name -> ticketrail.gosdk.wire.MessageInfo
+	27,  // 182: ticketrail.gosdk.wire.GetResponse.origin:type_name -> ticketrail.gosdk.wire.Origin
+	108, // 183: ticketrail.gosdk.wire.GetResponse.outcome:type_name -> ticketrail.gosdk.wire.Outcome
+	90,  // 184: ticketrail.gosdk.wire.MessageInfo.message:type_name -> ticketrail.gosdk.wire.Message
+	8,   // 185: ticketrail.gosdk.wire.MessageInfo.state:type_name -> ticketrail.gosdk.wire.MessageState
+	152, // 186: ticketrail.gosdk.wire.MessageInfo.available_at:type_name -> google.protobuf.Timestamp
+	103, // 187: ticketrail.gosdk.wire.MessageInfo.lease:type_name -> ticketrail.gosdk.wire.Lease
+	104, // 188: ticketrail.gosdk.wire.MessageInfo.history:type_name -> ticketrail.gosdk.wire.Failure
+	152, // 189: ticketrail.gosdk.wire.MessageInfo.expires_at:type_name -> google.protobuf.Timestamp
+	44,  // 190: ticketrail.gosdk.wire.MessageInfo.retry:type_name -> ticketrail.gosdk.wire.RetryPolicy
+	93,  // 191: ticketrail.gosdk.wire.MessageInfo.saga:type_name -> ticketrail.gosdk.wire.SagaDelivery
+	105, // 192: ticketrail.gosdk.wire.MessageInfo.held_by:type_name -> ticketrail.gosdk.wire.HeldBy
+	152, // 193: ticketrail.gosdk.wire.MessageInfo.not_before:type_name -> google.protobuf.Timestamp
+	152, // 194: ticketrail.gosdk.wire.Lease.granted_at:type_name -> google.protobuf.Timestamp
+	153, // 195: ticketrail.gosdk.wire.Lease.remaining:type_name -> google.protobuf.Duration
+	152, // 196: ticketrail.gosdk.wire.Failure.started_at:type_name -> google.protobuf.Timestamp
+	152, // 197: ticketrail.gosdk.wire.Failure.failed_at:type_name -> google.protobuf.Timestamp
+	9,   // 198: ticketrail.gosdk.wire.Failure.class:type_name -> ticketrail.gosdk.wire.FailureClass
+	21,  // 199: ticketrail.gosdk.wire.HeldBy.pause:type_name -> ticketrail.gosdk.wire.Pause
+	24,  // 200: ticketrail.gosdk.wire.HeldBy.limit:type_name -> ticketrail.gosdk.wire.DeliveryLimit
+	106, // 201: ticketrail.gosdk.wire.HeldBy.group:type_name -> ticketrail.gosdk.wire.EarlierMessage
+	107, // 202: ticketrail.gosdk.wire.HeldBy.key:type_name -> ticketrail.gosdk.wire.KeyHold
+	10,  // 203: ticketrail.gosdk.wire.KeyHold.reason:type_name -> ticketrail.gosdk.wire.KeyHoldReason
+	152, // 204: ticketrail.gosdk.wire.KeyHold.more_at:type_name -> google.protobuf.Timestamp
+	152, // 205: ticketrail.gosdk.wire.Outcome.finished_at:type_name -> google.protobuf.Timestamp
+	152, // 206: ticketrail.gosdk.wire.Outcome.kept_until:type_name -> google.protobuf.Timestamp
+	34,  // 207: ticketrail.gosdk.wire.CancelRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
+	47,  // 208: ticketrail.gosdk.wire.CancelRequest.messages:type_name -> ticketrail.gosdk.wire.MessageRef
+	53,  // 209: ticketrail.gosdk.wire.CancelRequest.fences:type_name -> ticketrail.gosdk.wire.Fence
+	59,  // 210: ticketrail.gosdk.wire.CancelResponse.position:type_name -> ticketrail.gosdk.wire.Position
+	75,  // 211: ticketrail.gosdk.wire.CancelResponse.results:type_name -> ticketrail.gosdk.wire.CancelResult
+	34,  // 212: ticketrail.gosdk.wire.RescheduleRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
+	49,  // 213: ticketrail.gosdk.wire.RescheduleRequest.reschedules:type_name -> ticketrail.gosdk.wire.Reschedule
+	53,  // 214: ticketrail.gosdk.wire.RescheduleRequest.fences:type_name -> ticketrail.gosdk.wire.Fence
+	59,  // 215: ticketrail.gosdk.wire.RescheduleResponse.position:type_name -> ticketrail.gosdk.wire.Position
+	78,  // 216: ticketrail.gosdk.wire.RescheduleResponse.results:type_name -> ticketrail.gosdk.wire.RescheduleResult
+	52,  // 217: ticketrail.gosdk.wire.GetSagaRequest.saga:type_name -> ticketrail.gosdk.wire.SagaKey
+	153, // 218: ticketrail.gosdk.wire.GetSagaRequest.wait:type_name -> google.protobuf.Duration
+	115, // 219: ticketrail.gosdk.wire.GetSagaResponse.saga:type_name -> ticketrail.gosdk.wire.Saga
+	27,  // 220: ticketrail.gosdk.wire.GetSagaResponse.origin:type_name -> ticketrail.gosdk.wire.Origin
+	121, // 221: ticketrail.gosdk.wire.GetSagaResponse.items:type_name -> ticketrail.gosdk.wire.SagaItem
+	52,  // 222: ticketrail.gosdk.wire.Saga.key:type_name -> ticketrail.gosdk.wire.SagaKey
+	7,   // 223: ticketrail.gosdk.wire.Saga.phase:type_name -> ticketrail.gosdk.wire.SagaPhase
+	152, // 224: ticketrail.gosdk.wire.Saga.started_at:type_name -> google.protobuf.Timestamp
+	152, // 225: ticketrail.gosdk.wire.Saga.phase_since:type_name -> google.protobuf.Timestamp
+	152, // 226: ticketrail.gosdk.wire.Saga.deadline:type_name -> google.protobuf.Timestamp
+	116, // 227: ticketrail.gosdk.wire.Saga.steps:type_name -> ticketrail.gosdk.wire.SagaStepStatus
+	119, // 228: ticketrail.gosdk.wire.Saga.events:type_name -> ticketrail.gosdk.wire.SagaEvent
+	151, // 229: ticketrail.gosdk.wire.Saga.headers:type_name -> ticketrail.gosdk.wire.Saga.HeadersEntry
+	116, // 230: ticketrail.gosdk.wire.Saga.current:type_name -> ticketrail.gosdk.wire.SagaStepStatus
+	120, // 231: ticketrail.gosdk.wire.Saga.failure:type_name -> ticketrail.gosdk.wire.SagaFailure
+	11,  // 232: ticketrail.gosdk.wire.SagaStepStatus.state:type_name -> ticketrail.gosdk.wire.SagaStepState
+	152, // 233: ticketrail.gosdk.wire.SagaStepStatus.since:type_name -> google.protobuf.Timestamp
+	153, // 234: ticketrail.gosdk.wire.SagaStepStatus.window_remaining:type_name -> google.protobuf.Duration
+	152, // 235: ticketrail.gosdk.wire.SagaStepStatus.wait_until:type_name -> google.protobuf.Timestamp
+	104, // 236: ticketrail.gosdk.wire.SagaStepStatus.last_failure:type_name -> ticketrail.gosdk.wire.Failure
+	152, // 237: ticketrail.gosdk.wire.SagaStepStatus.next_attempt_at:type_name -> google.protobuf.Timestamp
+	103, // 238: ticketrail.gosdk.wire.SagaStepStatus.lease:type_name -> ticketrail.gosdk.wire.Lease
+	117, // 239: ticketrail.gosdk.wire.SagaStepStatus.past:type_name -> ticketrail.gosdk.wire.SagaPastAttempts
+	118, // 240: ticketrail.gosdk.wire.SagaStepStatus.items:type_name -> ticketrail.gosdk.wire.SagaItems
+	107, // 241: ticketrail.gosdk.wire.SagaStepStatus.key_hold:type_name -> ticketrail.gosdk.wire.KeyHold
+	104, // 242: ticketrail.gosdk.wire.SagaPastAttempts.last_failure:type_name -> ticketrail.gosdk.wire.Failure
+	116, // 243: ticketrail.gosdk.wire.SagaItems.open:type_name -> ticketrail.gosdk.wire.SagaStepStatus
+	152, // 244: ticketrail.gosdk.wire.SagaEvent.at:type_name -> google.protobuf.Timestamp
+	116, // 245: ticketrail.gosdk.wire.SagaItem.steps:type_name -> ticketrail.gosdk.wire.SagaStepStatus
+	34,  // 246: ticketrail.gosdk.wire.PutScheduleRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
+	123, // 247: ticketrail.gosdk.wire.PutScheduleRequest.settings:type_name -> ticketrail.gosdk.wire.ScheduleSettings
+	12,  // 248: ticketrail.gosdk.wire.ScheduleSettings.overlap:type_name -> ticketrail.gosdk.wire.Overlap
+	152, // 249: ticketrail.gosdk.wire.ScheduleSettings.start:type_name -> google.protobuf.Timestamp
+	152, // 250: ticketrail.gosdk.wire.ScheduleSettings.end:type_name -> google.protobuf.Timestamp
+	42,  // 251: ticketrail.gosdk.wire.ScheduleSettings.enqueue:type_name -> ticketrail.gosdk.wire.Enqueue
+	45,  // 252: ticketrail.gosdk.wire.ScheduleSettings.publish:type_name -> ticketrail.gosdk.wire.Publish
+	124, // 253: ticketrail.gosdk.wire.ScheduleSettings.saga:type_name -> ticketrail.gosdk.wire.ScheduledSaga
+	59,  // 254: ticketrail.gosdk.wire.PutScheduleResponse.position:type_name -> ticketrail.gosdk.wire.Position
+	152, // 255: ticketrail.gosdk.wire.PutScheduleResponse.next_runs:type_name -> google.protobuf.Timestamp
+	128, // 256: ticketrail.gosdk.wire.GetScheduleResponse.schedule:type_name -> ticketrail.gosdk.wire.ScheduleInfo
+	27,  // 257: ticketrail.gosdk.wire.GetScheduleResponse.origin:type_name -> ticketrail.gosdk.wire.Origin
+	123, // 258: ticketrail.gosdk.wire.ScheduleInfo.settings:type_name -> ticketrail.gosdk.wire.ScheduleSettings
+	152, // 259: ticketrail.gosdk.wire.ScheduleInfo.created_at:type_name -> google.protobuf.Timestamp
+	21,  // 260: ticketrail.gosdk.wire.ScheduleInfo.pause:type_name -> ticketrail.gosdk.wire.Pause
+	152, // 261: ticketrail.gosdk.wire.ScheduleInfo.next_runs:type_name -> google.protobuf.Timestamp
+	129, // 262: ticketrail.gosdk.wire.ScheduleInfo.runs:type_name -> ticketrail.gosdk.wire.ScheduleRun
+	152, // 263: ticketrail.gosdk.wire.ScheduleRun.planned_at:type_name -> google.protobuf.Timestamp
+	13,  // 264: ticketrail.gosdk.wire.ScheduleRun.outcome:type_name -> ticketrail.gosdk.wire.RunOutcome
+	152, // 265: ticketrail.gosdk.wire.ScheduleRun.at:type_name -> google.protobuf.Timestamp
+	52,  // 266: ticketrail.gosdk.wire.ScheduleRun.saga:type_name -> ticketrail.gosdk.wire.SagaKey
+	128, // 267: ticketrail.gosdk.wire.ListSchedulesResponse.schedules:type_name -> ticketrail.gosdk.wire.ScheduleInfo
+	27,  // 268: ticketrail.gosdk.wire.ListSchedulesResponse.origin:type_name -> ticketrail.gosdk.wire.Origin
+	34,  // 269: ticketrail.gosdk.wire.PauseScheduleRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
+	21,  // 270: ticketrail.gosdk.wire.PauseScheduleRequest.pause:type_name -> ticketrail.gosdk.wire.Pause
+	59,  // 271: ticketrail.gosdk.wire.PauseScheduleResponse.position:type_name -> ticketrail.gosdk.wire.Position
+	34,  // 272: ticketrail.gosdk.wire.ResumeScheduleRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
+	59,  // 273: ticketrail.gosdk.wire.ResumeScheduleResponse.position:type_name -> ticketrail.gosdk.wire.Position
+	34,  // 274: ticketrail.gosdk.wire.TriggerScheduleRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
+	59,  // 275: ticketrail.gosdk.wire.TriggerScheduleResponse.position:type_name -> ticketrail.gosdk.wire.Position
+	152, // 276: ticketrail.gosdk.wire.TriggerScheduleResponse.planned_at:type_name -> google.protobuf.Timestamp
+	52,  // 277: ticketrail.gosdk.wire.TriggerScheduleResponse.saga:type_name -> ticketrail.gosdk.wire.SagaKey
+	34,  // 278: ticketrail.gosdk.wire.DeleteScheduleRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
+	59,  // 279: ticketrail.gosdk.wire.DeleteScheduleResponse.position:type_name -> ticketrail.gosdk.wire.Position
+	34,  // 280: ticketrail.gosdk.wire.PublishRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
+	46,  // 281: ticketrail.gosdk.wire.PublishRequest.events:type_name -> ticketrail.gosdk.wire.NewEvent
+	53,  // 282: ticketrail.gosdk.wire.PublishRequest.fences:type_name -> ticketrail.gosdk.wire.Fence
+	59,  // 283: ticketrail.gosdk.wire.PublishResponse.position:type_name -> ticketrail.gosdk.wire.Position
+	73,  // 284: ticketrail.gosdk.wire.PublishResponse.results:type_name -> ticketrail.gosdk.wire.PublishResult
+	285, // [285:285] is the sub-list for method output_type
+	285, // [285:285] is the sub-list for method input_type
+	285, // [285:285] is the sub-list for extension type_name
+	285, // [285:285] is the sub-list for extension extendee
+	0,   // [0:285] is the sub-list for field type_name
 }
 
 func init() { file_ticketrail_gosdk_wire_proto_init() }
@@ -12328,9 +12641,9 @@ func file_ticketrail_gosdk_wire_proto_init() {
 	}
 	file_ticketrail_gosdk_wire_proto_msgTypes[3].OneofWrappers = []any{}
 	file_ticketrail_gosdk_wire_proto_msgTypes[8].OneofWrappers = []any{}
-	file_ticketrail_gosdk_wire_proto_msgTypes[15].OneofWrappers = []any{}
-	file_ticketrail_gosdk_wire_proto_msgTypes[18].OneofWrappers = []any{}
-	file_ticketrail_gosdk_wire_proto_msgTypes[20].OneofWrappers = []any{
+	file_ticketrail_gosdk_wire_proto_msgTypes[16].OneofWrappers = []any{}
+	file_ticketrail_gosdk_wire_proto_msgTypes[19].OneofWrappers = []any{}
+	file_ticketrail_gosdk_wire_proto_msgTypes[21].OneofWrappers = []any{
 		(*Settlement_Ack)(nil),
 		(*Settlement_Retry)(nil),
 		(*Settlement_Reject)(nil),
@@ -12338,32 +12651,32 @@ func file_ticketrail_gosdk_wire_proto_init() {
 		(*Settlement_Unavailable)(nil),
 		(*Settlement_Extend)(nil),
 	}
-	file_ticketrail_gosdk_wire_proto_msgTypes[28].OneofWrappers = []any{
+	file_ticketrail_gosdk_wire_proto_msgTypes[29].OneofWrappers = []any{
 		(*NewMessage_Delay)(nil),
 		(*NewMessage_AvailableAt)(nil),
 	}
-	file_ticketrail_gosdk_wire_proto_msgTypes[29].OneofWrappers = []any{}
-	file_ticketrail_gosdk_wire_proto_msgTypes[32].OneofWrappers = []any{
+	file_ticketrail_gosdk_wire_proto_msgTypes[30].OneofWrappers = []any{}
+	file_ticketrail_gosdk_wire_proto_msgTypes[33].OneofWrappers = []any{
 		(*MessageRef_MessageId)(nil),
 		(*MessageRef_Dedup)(nil),
 	}
-	file_ticketrail_gosdk_wire_proto_msgTypes[34].OneofWrappers = []any{
+	file_ticketrail_gosdk_wire_proto_msgTypes[35].OneofWrappers = []any{
 		(*Reschedule_Delay)(nil),
 		(*Reschedule_AvailableAt)(nil),
 	}
-	file_ticketrail_gosdk_wire_proto_msgTypes[35].OneofWrappers = []any{
+	file_ticketrail_gosdk_wire_proto_msgTypes[36].OneofWrappers = []any{
 		(*SagaPart_Start)(nil),
 		(*SagaPart_Complete)(nil),
 		(*SagaPart_Retry)(nil),
 		(*SagaPart_Cancel)(nil),
 	}
-	file_ticketrail_gosdk_wire_proto_msgTypes[36].OneofWrappers = []any{}
-	file_ticketrail_gosdk_wire_proto_msgTypes[38].OneofWrappers = []any{}
-	file_ticketrail_gosdk_wire_proto_msgTypes[39].OneofWrappers = []any{
+	file_ticketrail_gosdk_wire_proto_msgTypes[37].OneofWrappers = []any{}
+	file_ticketrail_gosdk_wire_proto_msgTypes[39].OneofWrappers = []any{}
+	file_ticketrail_gosdk_wire_proto_msgTypes[40].OneofWrappers = []any{
 		(*CompleteStepRequest_Output)(nil),
 		(*CompleteStepRequest_Failure)(nil),
 	}
-	file_ticketrail_gosdk_wire_proto_msgTypes[45].OneofWrappers = []any{
+	file_ticketrail_gosdk_wire_proto_msgTypes[46].OneofWrappers = []any{
 		(*SettleResult_Acked)(nil),
 		(*SettleResult_DeadLettered)(nil),
 		(*SettleResult_Delayed)(nil),
@@ -12374,43 +12687,45 @@ func file_ticketrail_gosdk_wire_proto_init() {
 		(*SettleResult_Dropped)(nil),
 		(*SettleResult_Extended)(nil),
 	}
-	file_ticketrail_gosdk_wire_proto_msgTypes[55].OneofWrappers = []any{
+	file_ticketrail_gosdk_wire_proto_msgTypes[56].OneofWrappers = []any{
 		(*EnqueueResult_Enqueued)(nil),
 		(*EnqueueResult_Error)(nil),
 	}
-	file_ticketrail_gosdk_wire_proto_msgTypes[58].OneofWrappers = []any{
+	file_ticketrail_gosdk_wire_proto_msgTypes[59].OneofWrappers = []any{
 		(*PublishResult_Published)(nil),
 		(*PublishResult_Error)(nil),
 	}
-	file_ticketrail_gosdk_wire_proto_msgTypes[60].OneofWrappers = []any{
+	file_ticketrail_gosdk_wire_proto_msgTypes[61].OneofWrappers = []any{
 		(*CancelResult_Cancelled)(nil),
 		(*CancelResult_NotFound)(nil),
 		(*CancelResult_Error)(nil),
 	}
-	file_ticketrail_gosdk_wire_proto_msgTypes[63].OneofWrappers = []any{
+	file_ticketrail_gosdk_wire_proto_msgTypes[64].OneofWrappers = []any{
 		(*RescheduleResult_Rescheduled)(nil),
 		(*RescheduleResult_Error)(nil),
 	}
-	file_ticketrail_gosdk_wire_proto_msgTypes[65].OneofWrappers = []any{
+	file_ticketrail_gosdk_wire_proto_msgTypes[66].OneofWrappers = []any{
 		(*SagaPartResult_Started)(nil),
 		(*SagaPartResult_Completed)(nil),
 		(*SagaPartResult_Retried)(nil),
 		(*SagaPartResult_Cancelled)(nil),
 		(*SagaPartResult_Error)(nil),
 	}
-	file_ticketrail_gosdk_wire_proto_msgTypes[84].OneofWrappers = []any{
+	file_ticketrail_gosdk_wire_proto_msgTypes[85].OneofWrappers = []any{
 		(*ExtendResult_Extended)(nil),
 		(*ExtendResult_Error)(nil),
 	}
-	file_ticketrail_gosdk_wire_proto_msgTypes[90].OneofWrappers = []any{
+	file_ticketrail_gosdk_wire_proto_msgTypes[88].OneofWrappers = []any{}
+	file_ticketrail_gosdk_wire_proto_msgTypes[91].OneofWrappers = []any{
 		(*HeldBy_Pause)(nil),
 		(*HeldBy_Limit)(nil),
 		(*HeldBy_Group)(nil),
+		(*HeldBy_Key)(nil),
 	}
-	file_ticketrail_gosdk_wire_proto_msgTypes[97].OneofWrappers = []any{}
-	file_ticketrail_gosdk_wire_proto_msgTypes[98].OneofWrappers = []any{}
 	file_ticketrail_gosdk_wire_proto_msgTypes[99].OneofWrappers = []any{}
-	file_ticketrail_gosdk_wire_proto_msgTypes[107].OneofWrappers = []any{
+	file_ticketrail_gosdk_wire_proto_msgTypes[100].OneofWrappers = []any{}
+	file_ticketrail_gosdk_wire_proto_msgTypes[101].OneofWrappers = []any{}
+	file_ticketrail_gosdk_wire_proto_msgTypes[109].OneofWrappers = []any{
 		(*ScheduleSettings_Enqueue)(nil),
 		(*ScheduleSettings_Publish)(nil),
 		(*ScheduleSettings_Saga)(nil),
@@ -12420,8 +12735,8 @@ func file_ticketrail_gosdk_wire_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_ticketrail_gosdk_wire_proto_rawDesc), len(file_ticketrail_gosdk_wire_proto_rawDesc)),
-			NumEnums:      13,
-			NumMessages:   136,
+			NumEnums:      14,
+			NumMessages:   138,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

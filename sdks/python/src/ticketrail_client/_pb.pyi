@@ -77,6 +77,28 @@ class ItemError(_Message):
         retry_after: Duration | None = ...,
     ) -> None: ...
 
+class KeyHold(_Message):
+    key: str
+    reason: int
+    more_at: Timestamp
+    def __init__(self, *, key: str | None = ..., reason: int | None = ..., more_at: Timestamp | None = ...) -> None: ...
+
+class KeyStats(_Message):
+    keys: int
+    held_keys: int
+    held_messages: int
+    rules: int
+    paused_keys: int
+    def __init__(
+        self,
+        *,
+        keys: int | None = ...,
+        held_keys: int | None = ...,
+        held_messages: int | None = ...,
+        rules: int | None = ...,
+        paused_keys: int | None = ...,
+    ) -> None: ...
+
 class QueueSettings(_Message):
     max_depth: int
     max_bytes: int
@@ -103,6 +125,11 @@ class QueueSettings(_Message):
     dispatch_rate: float
     dispatch_burst: int
     max_hold: Duration
+    key_by: str
+    key_max_leased: int
+    key_rate: float
+    key_burst: int
+    key_max_depth: int
     def __init__(
         self,
         *,
@@ -131,6 +158,11 @@ class QueueSettings(_Message):
         dispatch_rate: float | None = ...,
         dispatch_burst: int | None = ...,
         max_hold: Duration | None = ...,
+        key_by: str | None = ...,
+        key_max_leased: int | None = ...,
+        key_rate: float | None = ...,
+        key_burst: int | None = ...,
+        key_max_depth: int | None = ...,
     ) -> None: ...
 
 class DependencyNames(_Message):
@@ -261,6 +293,7 @@ class QueueStats(_Message):
     oldest_delayed_head_age: Duration
     redriven: int
     held: int
+    keys: KeyStats
     def __init__(
         self,
         *,
@@ -294,6 +327,7 @@ class QueueStats(_Message):
         oldest_delayed_head_age: Duration | None = ...,
         redriven: int | None = ...,
         held: int | None = ...,
+        keys: KeyStats | None = ...,
     ) -> None: ...
 
 class NewMessage(_Message):
@@ -486,6 +520,7 @@ class MessageInfo(_Message):
     not_before: Timestamp
     progress: bytes
     stack_trace: str
+    key: str
     def __init__(
         self,
         *,
@@ -510,14 +545,21 @@ class MessageInfo(_Message):
         not_before: Timestamp | None = ...,
         progress: bytes | None = ...,
         stack_trace: str | None = ...,
+        key: str | None = ...,
     ) -> None: ...
 
 class HeldBy(_Message):
     pause: Pause
     limit: DeliveryLimit
     group: EarlierMessage
+    key: KeyHold
     def __init__(
-        self, *, pause: Pause | None = ..., limit: DeliveryLimit | None = ..., group: EarlierMessage | None = ...
+        self,
+        *,
+        pause: Pause | None = ...,
+        limit: DeliveryLimit | None = ...,
+        group: EarlierMessage | None = ...,
+        key: KeyHold | None = ...,
     ) -> None: ...
 
 class EarlierMessage(_Message):
@@ -1196,6 +1238,7 @@ class SagaStepStatus(_Message):
     no_worker: bool
     held_by: str
     progress: bytes
+    key_hold: KeyHold
     def __init__(
         self,
         *,
@@ -1219,6 +1262,7 @@ class SagaStepStatus(_Message):
         no_worker: bool | None = ...,
         held_by: str | None = ...,
         progress: bytes | None = ...,
+        key_hold: KeyHold | None = ...,
     ) -> None: ...
 
 class SagaPastAttempts(_Message):

@@ -94,6 +94,7 @@ fn step(at: &str, parent: String, wire: v1::SagaStep) -> Result<SagaStep, FieldE
         wait_until,
         done_on,
         fail_on,
+        key,
     } = wire;
     if !steps.is_empty() {
         let reason =
@@ -123,6 +124,7 @@ fn step(at: &str, parent: String, wire: v1::SagaStep) -> Result<SagaStep, FieldE
         wait_until,
         done_on,
         fail_on,
+        key,
     })
 }
 
@@ -211,6 +213,7 @@ fn step_to_wire(step: SagaStep) -> v1::SagaStep {
         wait_until,
         done_on,
         fail_on,
+        key,
     } = step;
     let time = |ms: u64| (ms > 0).then(|| duration_of_ms(ms));
     v1::SagaStep {
@@ -232,6 +235,7 @@ fn step_to_wire(step: SagaStep) -> v1::SagaStep {
         wait_until,
         done_on,
         fail_on,
+        key,
     }
 }
 

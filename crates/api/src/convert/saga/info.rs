@@ -129,7 +129,7 @@ fn step(step: SagaStepInfo) -> v1::SagaStepStatus {
         past,
         items,
     } = step;
-    let SagaStepAttempts { failures, last_failure, due, lease, progress } = attempts;
+    let SagaStepAttempts { failures, last_failure, due, lease, progress, key_hold } = attempts;
     v1::SagaStepStatus {
         name,
         state: state_to_wire(state).into(),
@@ -153,6 +153,7 @@ fn step(step: SagaStepInfo) -> v1::SagaStepStatus {
         past: past.into_iter().map(self::past).collect(),
         items: items.map(self::items),
         progress,
+        key_hold: key_hold.map(crate::convert::key::hold),
         // The state does not know these two. The service adds them.
         no_worker: false,
         held_by: String::new(),

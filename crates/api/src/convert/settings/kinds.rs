@@ -2,8 +2,9 @@
 
 use std::fmt::{Debug, Display};
 
+use ticketrail_core::admission::check_key_by;
 use ticketrail_core::command::{DependencyNames, Shed, ShedRule};
-use ticketrail_core::{DependencyName, limits};
+use ticketrail_core::{DependencyName, Rejection, limits};
 use ticketrail_proto::v1;
 
 use super::{rate, rate_milli};
@@ -84,6 +85,55 @@ impl Kind for Rate {
 
     fn describe(&self, stored: &u64) -> String {
         rate(*stored).to_string()
+    }
+}
+
+/// Messages per second, where 0 is no limit. So a rate that would be rounded to 0 is refused.
+pub(crate) struct RateLimit;
+
+impl Kind for RateLimit {
+    type Wire = Option<f64>;
+    type Stored = u64;
+
+    fn read(&self, field: &str, wire: Option<f64>) -> Read<u64> {
+        match (wire, Rate.read(field, wire)?) {
+            (Some(rate), Some(0)) if rate > 0.0 => Err(FieldError::new(
+                field,
+                format!("expected at least 0.001 per second, or 0 for no limit, but got {rate}"),
+            )),
+            (_, milli) => Ok(milli),
+        }
+    }
+
+    fn write(&self, stored: Option<u64>) -> Option<f64> {
+        Rate.write(stored)
+    }
+
+    fn describe(&self, stored: &u64) -> String {
+        Rate.describe(stored)
+    }
+}
+
+/// Where a message has its key.
+pub(super) struct KeyBy;
+
+impl Kind for KeyBy {
+    type Wire = Option<String>;
+    type Stored = String;
+
+    fn read(&self, field: &str, wire: Option<String>) -> Read<String> {
+        match check_key_by(wire.as_deref().unwrap_or_default()) {
+            Err(Rejection::Invalid(wrong)) => Err(FieldError::new(field, wrong.reason)),
+            Ok(()) | Err(_) => Ok(wire),
+        }
+    }
+
+    fn write(&self, stored: Option<String>) -> Option<String> {
+        stored
+    }
+
+    fn describe(&self, stored: &String) -> String {
+        format!("{stored:?}")
     }
 }
 

@@ -4,7 +4,7 @@ use ticketrail_core::command::{OnExhausted, OnExpired, OnGroupFailure, QueueSett
 use ticketrail_core::limits;
 use ticketrail_proto::v1;
 
-use super::kinds::{Choice, Count, Dependencies, Duration, Kind, Note, QueueName, Rate, ShedRules};
+use super::kinds::{Choice, Count, Dependencies, Duration, KeyBy, Kind, Note, QueueName, Rate, RateLimit, ShedRules};
 use crate::status::FieldError;
 
 /// Both structs are built with all their fields, so a missing row does not compile.
@@ -64,4 +64,9 @@ settings! {
         (v1::OnExhausted::DeadLetter, OnExhausted::DeadLetter),
         (v1::OnExhausted::Drop, OnExhausted::Drop),
     ]),
+    key_by => key_by: KeyBy,
+    key_max_leased => key_max_leased: Count(limits::LEASED_MAX, "leases"),
+    key_rate => key_rate_milli: RateLimit,
+    key_burst => key_burst: Count(limits::BURST_MAX, "messages"),
+    key_max_depth => key_max_depth: Count(u64::MAX, "messages"),
 }

@@ -201,11 +201,12 @@ pub(crate) fn read(txn: &mut Txn<'_>, queue: QueueId, from: u64, last: u64) -> R
         }
         for (key, value) in found {
             let sequence = keys::last_number(&key)?;
+            let message = decode("a message", &key, value)?;
             let place = match priority {
                 Some(priority) => fresh_place(queue, priority, sequence),
-                None => deferred_place(txn, queue, sequence)?,
+                None => deferred_place(txn, queue, sequence, &message)?,
             };
-            messages.push((place, decode("a message", &key, value)?));
+            messages.push((place, message));
         }
     }
     messages.retain(|(place, _): &(Place, MessageRecord)| place.sequence <= known_until);
@@ -214,9 +215,12 @@ pub(crate) fn read(txn: &mut Txn<'_>, queue: QueueId, from: u64, last: u64) -> R
 }
 
 /// The place of a deferred message. Its state has the priority, which its key has not.
-fn deferred_place(txn: &Txn<'_>, queue: QueueId, sequence: u64) -> Result<Place, Fault> {
+fn deferred_place(txn: &Txn<'_>, queue: QueueId, sequence: u64, message: &MessageRecord) -> Result<Place, Fault> {
     let key = keys::state(queue, sequence);
-    let state: StateRecord = txn.existing("the state of a deferred message", &key)?;
+    let state: StateRecord = match &message.first_state {
+        Some(first) => **first,
+        None => txn.existing("the state of a deferred message", &key)?,
+    };
     message::place(&PlaceRecord { queue: queue.0, space_priority: state.space_priority, sequence }, &key)
 }
 

@@ -44,6 +44,11 @@ macro_rules! settings {
                 [$($((self.$name.is_some(), $since),)?)*].contains(&(true, format))
             }
 
+            /// The entry format that a command with these settings needs.
+            pub(crate) fn format(&self) -> u32 {
+                [$($(self.$name.as_ref().map(|_| $since),)?)*].into_iter().flatten().fold(QUEUE_FORMAT, u32::max)
+            }
+
             /// Checks each setting on its own.
             fn check_each(&self) -> Result<(), Rejection> {
                 $($(self.$name.as_ref().map_or(Ok(()), $check)?;)?)*

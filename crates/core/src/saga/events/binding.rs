@@ -70,6 +70,14 @@ pub(crate) fn bind(txn: &mut Txn<'_>, queue: QueueRef, definition: &str) -> Resu
     txn.header.event_queues = txn.header.event_queues.saturating_add(1);
     // What waits in it is taken from now on.
     if let Some(id) = txn.queue_id(&queue)? {
+        if txn.existing_queue(id)?.is_keyed() {
+            let reason = format!(
+                "expected a queue without keys, since a saga takes its events in order, but {:?} has keys; remove its key_by and the \
+                 rules of its keys, and empty it, or name another queue",
+                queue.name
+            );
+            return Err(invalid("events.queue", reason).into());
+        }
         txn.wake(id);
     }
     txn.put(binding_key(&queue), &BindingRecord { queue, definition: definition.to_owned() });

@@ -43,6 +43,11 @@ impl Saga {
         self.reader(name).time(&self.step(name).wait_until, now)
     }
 
+    /// Reads the `key` of a step, if it has one.
+    pub(super) fn check_key(&self, name: &str) -> Read<()> {
+        self.reader(name).key(&self.step(name).key)
+    }
+
     /// "A new start is refused for an error in a list or condition that depends on the input alone."
     pub(crate) fn has_bad_input(&self, now: Now) -> bool {
         let reader = Reader { saga: self, item: None, has_started: false };
@@ -51,13 +56,15 @@ impl Saga {
             if !reader.condition(&step.when)? {
                 return Ok(());
             }
+            reader.key(&step.key)?;
             if !step.wait_until.is_empty() {
                 reader.time(&step.wait_until, now)?;
             }
             let list = if step.each.is_empty() { Vec::new() } else { reader.list(&step.each)? };
             for item in list.iter().enumerate() {
                 let reader = Reader { item: Some(item), ..reader };
-                if self.inner(name).any(|inner| reader.condition(&inner.when) == Err(Unanswered::Error)) {
+                let read = |when, key| if reader.condition(when)? { reader.key(key) } else { Ok(()) };
+                if self.inner(name).any(|inner| read(&inner.when, &inner.key) == Err(Unanswered::Error)) {
                     return Err(Unanswered::Error);
                 }
             }
@@ -145,6 +152,12 @@ impl Reader<'_> {
             Some(Value::List(items)) if items.len() <= 1_000 => Ok(items),
             Some(_) | None => Err(Unanswered::Error),
         }
+    }
+
+    /// "A path to a string or an integer. Anything else fails the step."
+    fn key(self, path: &str) -> Read<()> {
+        let is_fine = path.is_empty() || matches!(self.find(path)?, Some(Value::Text(_) | Value::Number(_)));
+        if is_fine { Ok(()) } else { Err(Unanswered::Error) }
     }
 
     /// "An RFC 3339 time, at most 366 days ahead. Anything else is an error."

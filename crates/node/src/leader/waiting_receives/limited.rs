@@ -1,4 +1,4 @@
-//! Waiting receives of queues that have limits: `max_leased`, a rate, or dependencies with their breakers.
+//! Waiting receives of queues that have limits: `max_leased`, a rate, keys, or dependencies with their breakers.
 //!
 //! A limit that allows nothing more has a line of queues. When it has room again, they take turns, one receive after the
 //! other, and a queue that comes later stands behind them. Nothing is proposed for a limit without room, so an empty receive

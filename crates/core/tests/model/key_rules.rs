@@ -1,0 +1,184 @@
+//! The rules and settings of keys, and what is shown of keys.
+
+use std::collections::BTreeSet;
+
+use ticketrail_core::Timestamp;
+use ticketrail_core::command::{DeleteKeyRule, KeyRule, PutKeyRule, QueueSettings};
+use ticketrail_core::query::{KeyHold, KeyHoldReason, KeyInfo, KeyStats};
+use ticketrail_core::reply::{Answered, Full, Rejection, Removed};
+
+use super::keys::key_of;
+use super::queue::{Message, Queue, State};
+use super::{Answer, Model, invalid};
+
+impl Model {
+    pub(super) fn put_key_rule(&mut self, put: &PutKeyRule) -> Answer {
+        let new = put.rule;
+        for (field, value, range) in [
+            ("weight", new.weight.map(u64::from), 1..=1_000),
+            ("max_leased", new.max_leased, 0..=1_000_000),
+            ("rate", new.rate_milli, 0..=1_000_000_000),
+            ("burst", new.burst, 0..=1_000_000),
+        ] {
+            if value.is_some_and(|value| !range.contains(&value)) {
+                return Err(invalid(field));
+            }
+        }
+        let (index, name) = (self.wanted(&put.queue)?, key_of(&put.key));
+        if !self.queues[index].has_keys() {
+            return Err(invalid("queue"));
+        }
+        let old = self.queues[index].keys.rules.get(&name).copied().unwrap_or_default();
+        let kept = if put.replace { KeyRule::default() } else { old };
+        let rule = KeyRule {
+            weight: new.weight.or(kept.weight),
+            max_leased: new.max_leased.or(kept.max_leased),
+            rate_milli: new.rate_milli.or(kept.rate_milli),
+            burst: new.burst.or(kept.burst),
+            max_depth: new.max_depth.or(kept.max_depth),
+            paused: (new.paused.or(old.paused) == Some(true)).then_some(true),
+        };
+        self.set_key_rule(index, &name, rule);
+        Ok(self.changed(index))
+    }
+
+    pub(super) fn delete_key_rule(&mut self, delete: &DeleteKeyRule) -> Answer {
+        let (index, name) = (self.wanted(&delete.queue)?, key_of(&delete.key));
+        let count = self.queues[index].keys.rules.contains_key(&name).into();
+        self.set_key_rule(index, &name, KeyRule::default());
+        Ok(Answered::KeyRuleDeleted(Removed { count }))
+    }
+
+    fn set_key_rule(&mut self, index: usize, name: &str, rule: KeyRule) {
+        let queue = &mut self.queues[index];
+        if queue.keys.rules.get(name).copied().unwrap_or_default() == rule {
+            return;
+        }
+        queue.accrue(name, self.clock.lease, 0);
+        queue.keys.rules.insert(name.into(), rule);
+        queue.keys.rules.retain(|_, rule| *rule != KeyRule::default());
+        queue.review(name, &self.clock);
+    }
+}
+
+fn key_limits(settings: &QueueSettings) -> [(&'static str, u64, u64); 4] {
+    [
+        ("key_max_leased", settings.key_max_leased(), 1_000_000),
+        ("key_rate", settings.key_rate_milli(), 1_000_000_000),
+        ("key_burst", settings.key_burst(), 1_000_000),
+        ("key_max_depth", settings.key_max_depth(), u64::MAX),
+    ]
+}
+
+/// What holds for the settings of a queue and for the defaults of a namespace.
+pub(super) fn check(settings: &QueueSettings) -> Result<(), Rejection> {
+    let key_by = settings.key_by();
+    let name = key_by.strip_prefix("header:").or(key_by.strip_prefix("tag:"));
+    let is_name = |name: &str| !name.is_empty() && name.trim() == name && !name.contains(char::is_control);
+    if key_by.len() > 256 || !(key_by.is_empty() || key_by == "group" || name.is_some_and(is_name)) {
+        return Err(invalid("key_by"));
+    }
+    if let Some((field, ..)) = key_limits(settings).into_iter().find(|(_, value, most)| value > most) {
+        return Err(invalid(field));
+    }
+    if !key_by.is_empty() && settings.max_wait_ms() > 0 {
+        return Err(invalid("key_by"));
+    }
+    Ok(())
+}
+
+/// What depends on whether a queue has keys. `keeps_keys`: it has them even without `key_by`.
+pub(super) fn check_change(before: &QueueSettings, after: &QueueSettings, keeps_keys: bool) -> Result<(), Rejection> {
+    let has_keys = keeps_keys || !after.key_by().is_empty();
+    if has_keys && after.max_wait_ms() > 0 {
+        return Err(invalid("max_wait"));
+    }
+    match key_limits(after).into_iter().zip(key_limits(before)).find(|(new, old)| new.1 != 0 && new != old) {
+        Some(((field, ..), _)) if !has_keys => Err(invalid(field)),
+        Some(_) | None => Ok(()),
+    }
+}
+
+impl Queue {
+    /// The refusal of one more message, if its key is full.
+    pub(super) fn key_bound_passed(&self, message: &Message) -> Option<Full> {
+        let name = self.key_for(message)?;
+        let (limit, held) = (self.key_limits(&name).max_depth, self.of_key(&name).count() as u64);
+        let (queue, bound) = (self.name.clone(), "key_max_depth".into());
+        (limit > 0 && held >= limit).then_some(Full {
+            queue,
+            bound,
+            limit,
+            held,
+            retry_after_ms: 1_000,
+            key: Some(name),
+        })
+    }
+
+    /// The keys with messages or a rule, by name.
+    pub(crate) fn key_names(&self) -> BTreeSet<String> {
+        let of_messages = self.messages.iter().filter_map(|message| message.key.clone());
+        of_messages.chain(self.keys.rules.keys().cloned()).collect()
+    }
+
+    fn ready_of(&self, name: &str) -> u64 {
+        self.of_key(name).filter(|message| message.is_ready()).count() as u64
+    }
+
+    fn offered_by(&self, name: &str) -> u64 {
+        self.keys.known.get(name).map_or(0, |key| key.offered)
+    }
+
+    /// The sum of all offers, and the older messages.
+    pub(super) fn offered(&self) -> u64 {
+        let older = self.messages.iter().filter(|message| message.is_ready() && message.key.is_none()).count();
+        older as u64 + self.keys.known.values().map(|key| key.offered).sum::<u64>()
+    }
+
+    pub(super) fn key_stats(&self) -> Option<KeyStats> {
+        let mut stats = self.has_keys().then(KeyStats::default)?;
+        for name in self.key_names() {
+            let (ready, offered, rule) = (self.ready_of(&name), self.offered_by(&name), self.keys.rules.get(&name));
+            stats.keys += u64::from(self.of_key(&name).next().is_some());
+            stats.held_keys += u64::from(ready > 0 && offered == 0);
+            stats.held_messages += ready - offered;
+            stats.rules += u64::from(rule.is_some());
+            stats.paused_keys += u64::from(rule.is_some_and(KeyRule::paused));
+        }
+        Some(stats)
+    }
+
+    /// What holds a key that is paused or has ready messages. One that has room by now, but has not been reviewed since, is
+    /// still held by what it waits for: its timer, or else the end of a lease.
+    pub(super) fn key_hold(&self, name: &str, lease_now: u64) -> Option<KeyHold> {
+        let timer = self.keys.known.get(name).and_then(|key| key.timer).map(|(due, _)| Timestamp(due));
+        let waits_for = if timer.is_some() { KeyHoldReason::Rate } else { KeyHoldReason::MaxLeased };
+        let reason = self.room(name, lease_now).err().or((self.offered_by(name) == 0).then_some(waits_for))?;
+        let more_at = timer.filter(|_| reason == KeyHoldReason::Rate);
+        (reason == KeyHoldReason::Paused || self.ready_of(name) > 0).then(|| KeyHold {
+            key: name.into(),
+            reason,
+            more_at,
+        })
+    }
+
+    pub(crate) fn key_info(&self, name: &str, lease_now: u64) -> KeyInfo {
+        // Only the first of each lane counts, as for a queue.
+        let ready = self.of_key(name).filter_map(|message| match message.state {
+            State::Ready(ready) => Some((ready, message.priority)),
+            State::Delayed(_) | State::Blocked { .. } | State::Leased(_) => None,
+        });
+        let mut lanes = BTreeSet::new();
+        let firsts = ready.filter(|(ready, priority)| !ready.is_new || lanes.insert(*priority));
+        KeyInfo {
+            key: name.into(),
+            depth: self.of_key(name).count() as u64,
+            ready: self.ready_of(name),
+            leased: self.of_key(name).filter(|message| message.lease().is_some()).count() as u64,
+            oldest_ready_at: firsts.map(|(ready, _)| Timestamp(ready.since)).min(),
+            hold: self.key_hold(name, lease_now),
+            rule: self.keys.rules.get(name).copied(),
+            limits: self.key_limits(name),
+        }
+    }
+}
