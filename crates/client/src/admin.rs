@@ -61,6 +61,7 @@ impl Admin {
     /// # Errors
     /// [`Reason::QueueExists`](crate::Reason::QueueExists) if the queue exists.
     pub async fn create_queue_with(&self, queue: &str, settings: QueueConfig) -> Result<u64, Error> {
+        settings.check_format(&self.client).await?;
         let settings = settings.into_wire();
         change!(
             self,
@@ -76,6 +77,7 @@ impl Admin {
     /// # Errors
     /// [`Reason::QueueNotFound`](crate::Reason::QueueNotFound); otherwise as for every change.
     pub async fn update_queue_with(&self, queue: &str, settings: QueueConfig) -> Result<(), Error> {
+        settings.check_format(&self.client).await?;
         let settings = settings.into_wire();
         change!(
             self,

@@ -51,6 +51,13 @@ pub fn option(name: &str, value: &str) -> String {
     format!("--{name}{between}{}", quoted(value))
 }
 
+/// A key for people. It is in quotes unless it is a plain word, so that no two keys look alike and the empty one can be seen.
+pub fn key_text(key: &str) -> String {
+    let is_plain =
+        key.starts_with(char::is_alphanumeric) && key.chars().all(|c| c.is_alphanumeric() || "._-/:@+".contains(c));
+    if is_plain { key.to_owned() } else { format!("{key:?}") }
+}
+
 /// A word for a shell.
 fn quoted(word: &str) -> String {
     let is_plain = !word.is_empty() && word.chars().all(|c| c.is_ascii_alphanumeric() || "._-/:@+,".contains(c));
@@ -60,6 +67,13 @@ fn quoted(word: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_key_that_is_no_plain_word_is_quoted() {
+        let keys = ["acme.com", "Küche", "", "-", "a b", "a\tb", "\u{1b}[2J", "\"\""];
+        let expected = ["acme.com", "Küche", r#""""#, r#""-""#, r#""a b""#, r#""a\tb""#, r#""\u{1b}[2J""#, r#""\"\"""#];
+        assert_eq!(keys.map(key_text), expected);
+    }
 
     #[test]
     fn an_argument_that_begins_with_a_dash_is_no_option() {

@@ -10,7 +10,7 @@ use crate::{Client, Error, wire};
 
 /// One dependency of one namespace, such as `payment-gateway`. It is cheap to clone.
 ///
-/// Queues name it in [`QueueConfig::dependencies`](crate::QueueConfig::dependencies), and share its limits. Workers say that
+/// Queues name it in [`QueueConfig::dependencies`](field@crate::QueueConfig::dependencies), and share its limits. Workers say that
 /// it does not answer, with [`TaskError::Unavailable`](crate::TaskError::Unavailable).
 ///
 /// ```no_run
@@ -343,7 +343,7 @@ impl DeliveryLimit {
             Ok(v1::LimitKind::Leases) => LimitKind::Leases,
             Ok(v1::LimitKind::Rate) => LimitKind::Rate,
             Ok(v1::LimitKind::Breaker) => LimitKind::Breaker,
-            Ok(v1::LimitKind::Unspecified) | Err(_) => LimitKind::Other,
+            Ok(v1::LimitKind::Keys | v1::LimitKind::Unspecified) | Err(_) => LimitKind::Other,
         };
         Self {
             kind,

@@ -111,9 +111,9 @@ pub struct Refusal {
     pub reason: Reason,
     /// A text for people: what was expected, what came, and how to fix it.
     pub text: String,
-    /// Details of the reason. [`Reason::QueueFull`]: `queue`, `bound`, `limit` and `held`, the current value.
-    /// [`Reason::LeaseLost`] and [`Reason::TooLate`]: `receive_count`, unless the message is gone. For a part of a
-    /// commit also `part` and `index`.
+    /// Details of the reason. [`Reason::QueueFull`]: `queue`, `bound`, `limit` and `held`, the current value, and
+    /// `key` if a key is full. [`Reason::LeaseLost`] and [`Reason::TooLate`]: `receive_count`, unless the message is gone.
+    /// For a part of a commit also `part` and `index`.
     pub metadata: BTreeMap<String, String>,
     /// When to try again. `None`: waiting does not help.
     pub retry_after: Option<Duration>,
@@ -131,6 +131,11 @@ impl Refusal {
     /// The message's receive count now, for a lost lease or a call that was too late. `None` if the message is gone.
     pub fn receive_count(&self) -> Option<u32> {
         self.metadata.get("receive_count")?.parse().ok()
+    }
+
+    /// The key that has no room, if the bound of a [`Reason::QueueFull`] is `key_max_depth`.
+    pub fn key(&self) -> Option<&str> {
+        self.metadata.get("key").map(String::as_str)
     }
 
     /// The part that caused the refusal of a whole [`Commit`](crate::Commit), or of a list sent all or nothing. `None`

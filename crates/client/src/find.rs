@@ -9,7 +9,7 @@ use ticketrail_proto::v1::admin_service_client::AdminServiceClient;
 use crate::call::service;
 use crate::queue::Calling;
 use crate::saga::SagaInfo;
-use crate::{Admin, Client, DeadLetter, Error, First, HeldBy, MessageState, wire};
+use crate::{Admin, Client, DeadLetter, Error, First, HeldBy, KeyHold, Listed, MessageState, wire};
 
 impl Admin {
     /// Finds all that the namespace knows under a text, such as an order number: sagas by id and search key; messages
@@ -57,6 +57,26 @@ impl FindCall {
         self.request.page_token = token.into();
         self
     }
+
+    /// Reads the page, with the key of each message and what holds it.
+    ///
+    /// # Errors
+    /// As for every read.
+    pub async fn details(self) -> Result<FindDetailsPage, Error> {
+        let send = async |channel, request| service!(AdminServiceClient, channel).find(request).await;
+        let page = self.client.reading().read(|| self.request.clone(), send).await?;
+        let listed = |mut message: v1::FoundMessage| Listed {
+            key: message.key.take(),
+            key_hold: KeyHold::within(message.held_by.as_ref()),
+            info: FoundMessage::from_wire(message),
+        };
+        Ok(FindDetailsPage {
+            sagas: page.sagas.into_iter().map(SagaInfo::from_wire).collect(),
+            messages: page.messages.into_iter().map(listed).collect(),
+            finished: page.finished.into_iter().map(FinishedMessage::from_wire).collect(),
+            next: wire::maybe_text(page.next_page_token),
+        })
+    }
 }
 
 impl IntoFuture for FindCall {
@@ -65,14 +85,8 @@ impl IntoFuture for FindCall {
 
     fn into_future(self) -> Self::IntoFuture {
         Box::pin(async move {
-            let send = async |channel, request| service!(AdminServiceClient, channel).find(request).await;
-            let page = self.client.reading().read(|| self.request.clone(), send).await?;
-            Ok(Findings {
-                sagas: page.sagas.into_iter().map(SagaInfo::from_wire).collect(),
-                messages: page.messages.into_iter().map(FoundMessage::from_wire).collect(),
-                finished: page.finished.into_iter().map(FinishedMessage::from_wire).collect(),
-                next: wire::maybe_text(page.next_page_token),
-            })
+            let FindDetailsPage { sagas, messages, finished, next } = self.details().await?;
+            Ok(Findings { sagas, messages: messages.into_iter().map(|message| message.info).collect(), finished, next })
         })
     }
 }
@@ -84,6 +98,20 @@ pub struct Findings {
     pub sagas: Vec<SagaInfo>,
     /// Messages with this id, dedup id or group.
     pub messages: Vec<FoundMessage>,
+    /// Finished messages with this id or dedup id.
+    pub finished: Vec<FinishedMessage>,
+    /// The token of the next page, for [`FindCall::after`]. `None`: this is the last page.
+    pub next: Option<String>,
+}
+
+/// A page of what a search finds, with the keys of the messages.
+#[derive(Debug, Clone, PartialEq)]
+#[non_exhaustive]
+pub struct FindDetailsPage {
+    /// Sagas with this id or search key, without steps, events and payloads.
+    pub sagas: Vec<SagaInfo>,
+    /// Messages with this id, dedup id or group.
+    pub messages: Vec<Listed<FoundMessage>>,
     /// Finished messages with this id or dedup id.
     pub finished: Vec<FinishedMessage>,
     /// The token of the next page, for [`FindCall::after`]. `None`: this is the last page.

@@ -15,6 +15,8 @@ use crate::{Client, Error, Reason, Refusal};
 pub(crate) const ORDERS_FORMAT: u32 = 10;
 /// The format in which a step is given up explicitly.
 pub(crate) const GIVE_UP_FORMAT: u32 = 11;
+/// The format of queues with keys.
+pub(crate) const KEYS_FORMAT: u32 = 11;
 
 impl Client {
     /// Refuses with [`Reason::Upgrading`] unless the cluster uses at least the format `needs`. `feature` names what needs it, such

@@ -18,6 +18,7 @@
 //! - [`saga`]: business transactions of several steps, which are undone if one fails;
 //! - [`Admin`]: creates, changes, pauses and purges queues; subscribes them to topics; sets the defaults of namespaces;
 //!   shows the status of a node;
+//! - [`QueueConfig`], [`KeyRule`]: the settings of a queue, and those of one of its keys;
 //! - [`Error`]: why a call failed, and whether it may have had an effect;
 //! - [`RetryPolicy`]: which failures are retried, and for how long;
 //! - `trace`, with the feature `opentelemetry`: one trace from the code that sends a message to the handler that works on it.
@@ -66,6 +67,7 @@ mod format;
 mod gap;
 pub mod hook;
 mod json;
+mod key;
 mod lanes;
 mod message;
 mod namespace;
@@ -118,8 +120,9 @@ pub use dependency::{Breaker, BreakerState, DeliveryLimit, Dependency, Dependenc
 #[allow(deprecated, reason = "this is where they are offered")]
 pub use deprecated::{DeadReason, NamespaceInfo, Output, QueueInfo, QueuePage, QueueSettings, QueueStats, Target};
 pub use error::{Effect, Error, Reason, Refusal};
-pub use find::{FindCall, Findings, FinishedMessage, FoundMessage};
+pub use find::{FindCall, FindDetailsPage, Findings, FinishedMessage, FoundMessage};
 pub use gap::{Gap, GapCause};
+pub use key::{KeyHold, KeyHoldReason, KeyInfo, KeyPage, KeyRule, KeyStats, ListKeys, Listed};
 pub use message::{
     DeadLetter, DeadLetterReason, FailureClass, FailureRecord, Found, HeldBy, LeaseRecord, Message, MessageInfo,
     MessageRetry, MessageState, NewMessage, Outcome,
@@ -127,7 +130,7 @@ pub use message::{
 pub use namespace::NamespaceDetails;
 pub use position::{Batch, Position};
 pub use producer::{Confirm, Producer, ProducerBuilder};
-pub use queue::{Peek, PeekPage, Queue};
+pub use queue::{Peek, PeekDetailsPage, PeekPage, Queue};
 pub use queue_details::{QueueCounters, QueueDetails, QueueDetailsPage};
 pub use queue_workers::{QueueWorker, QueueWorkers};
 pub use receive::{Delivery, ReceiveCall, Received, Settling, TakeCall, Taken, TakenMessage};

@@ -444,7 +444,8 @@ pub enum HeldBy {
     Earlier(String),
     /// A message of its group was dead-lettered. The group waits until that is gone, or is about to follow it.
     DeadLetter,
-    /// A reason that this version does not know.
+    /// Its key holds it, as [`MessageDetails::key_hold`](crate::MessageDetails::key_hold) says; or a reason that this version does
+    /// not know.
     Other,
 }
 
@@ -456,7 +457,7 @@ impl HeldBy {
             Some(Reason::Limit(limit)) => HeldBy::Limit(DeliveryLimit::from_wire(limit)),
             Some(Reason::Group(first)) if first.message_id.is_empty() => HeldBy::DeadLetter,
             Some(Reason::Group(first)) => HeldBy::Earlier(first.message_id),
-            None => HeldBy::Other,
+            Some(Reason::Key(_)) | None => HeldBy::Other,
         }
     }
 }

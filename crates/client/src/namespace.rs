@@ -55,6 +55,7 @@ impl Admin {
         defaults: QueueConfig,
         auto_create: bool,
     ) -> Result<(), Error> {
+        defaults.check_format(self.client()).await?;
         let defaults = defaults.into_wire();
         let make = |attempt: Attempt| v1::SetNamespaceRequest {
             request_id: Some(attempt.id),

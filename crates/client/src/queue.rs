@@ -13,7 +13,7 @@ use crate::message::{MessageInfo, MessageState, NewMessage};
 use crate::receive::ReceiveCall;
 use crate::report::MessageDetails;
 use crate::send::{self, SendCall, Sent};
-use crate::{Batch, Client, Consumer, Error, Producer, Worker};
+use crate::{Batch, Client, Consumer, Error, Listed, Producer, Worker};
 
 /// The future that a call becomes when it is awaited.
 pub(crate) type Calling<T> = Pin<Box<dyn Future<Output = Result<T, Error>> + Send>>;
@@ -249,6 +249,24 @@ impl Peek {
         self.filter().min_failures = failures;
         self
     }
+
+    /// Reads the page, with the key of each message.
+    ///
+    /// # Errors
+    /// As for every read.
+    pub async fn details(self) -> Result<PeekDetailsPage, Error> {
+        let make = || self.request.clone();
+        let send = async |channel, request| service!(QueueServiceClient, channel).peek(request).await;
+        let page = self.client.reading().read(make, send).await?;
+        // A peek does not say what holds a message.
+        let listed = |mut info: v1::MessageInfo| Listed {
+            key: info.key.take(),
+            key_hold: None,
+            info: MessageInfo::from_wire(info),
+        };
+        let messages = page.messages.into_iter().map(listed).collect();
+        Ok(PeekDetailsPage { messages, next: crate::wire::maybe_text(page.next_page_token) })
+    }
 }
 
 impl IntoFuture for Peek {
@@ -257,11 +275,8 @@ impl IntoFuture for Peek {
 
     fn into_future(self) -> Self::IntoFuture {
         Box::pin(async move {
-            let make = || self.request.clone();
-            let send = async |channel, request| service!(QueueServiceClient, channel).peek(request).await;
-            let page = self.client.reading().read(make, send).await?;
-            let messages = page.messages.into_iter().map(MessageInfo::from_wire).collect();
-            Ok(PeekPage { messages, next: (!page.next_page_token.is_empty()).then_some(page.next_page_token) })
+            let page = self.details().await?;
+            Ok(PeekPage { messages: page.messages.into_iter().map(|message| message.info).collect(), next: page.next })
         })
     }
 }
@@ -271,6 +286,16 @@ impl IntoFuture for Peek {
 pub struct PeekPage {
     /// The messages.
     pub messages: Vec<MessageInfo>,
+    /// Where the next page starts. `None`: this is the last page.
+    pub next: Option<String>,
+}
+
+/// A page of messages with their keys.
+#[derive(Debug, Clone, PartialEq)]
+#[non_exhaustive]
+pub struct PeekDetailsPage {
+    /// The messages.
+    pub messages: Vec<Listed<MessageInfo>>,
     /// Where the next page starts. `None`: this is the last page.
     pub next: Option<String>,
 }

@@ -4,7 +4,7 @@ use std::time::{Duration, SystemTime};
 
 use ticketrail_proto::v1;
 
-use crate::{DeliveryLimit, Pause, QueueConfig, QueueWorkers, wire};
+use crate::{DeliveryLimit, KeyStats, Pause, QueueConfig, QueueWorkers, wire};
 
 /// A queue with its settings and counters, and who works on it.
 #[derive(Debug, Clone, PartialEq)]
@@ -28,7 +28,7 @@ pub struct QueueDetails {
     pub stats: QueueCounters,
     /// Messages in its dead-letter queue now.
     pub dead_letters: u64,
-    /// What may hold back its ready messages now. Empty: nothing does.
+    /// What may hold back its ready messages now, apart from its keys: see [`QueueCounters::offered`].
     pub limits: Vec<DeliveryLimit>,
     /// The definition whose sagas its messages start, signal and cancel. Its only worker is then the cluster.
     pub feeds_saga: Option<String>,
@@ -60,7 +60,12 @@ impl QueueDetails {
             closed: queue.closed,
             stats: QueueCounters::from_wire(queue.stats.unwrap_or_default()),
             dead_letters: queue.dead_letters,
-            limits: queue.limits.into_iter().map(DeliveryLimit::from_wire).collect(),
+            limits: queue
+                .limits
+                .into_iter()
+                .filter(|limit| limit.kind() != v1::LimitKind::Keys)
+                .map(DeliveryLimit::from_wire)
+                .collect(),
             feeds_saga: wire::maybe_text(queue.feeds_saga),
             workers: queue.workers.map(QueueWorkers::from_wire),
         }
@@ -150,12 +155,24 @@ pub struct QueueCounters {
     pub oldest_delayed_head_at: Option<SystemTime>,
     /// How long that group has waited. `None`: none waits so.
     pub oldest_delayed_head_age: Option<Duration>,
+    /// Its keys now. `None`: the queue has none.
+    pub keys: Option<KeyStats>,
 }
 
 impl QueueCounters {
     /// Messages in the queue now: ready, delayed, blocked and leased.
     pub fn depth(&self) -> u64 {
         self.ready.saturating_add(self.delayed).saturating_add(self.blocked).saturating_add(self.leased)
+    }
+
+    /// Ready messages that their keys allow now. In a queue without keys, that is all ready messages.
+    pub fn offered(&self) -> u64 {
+        self.ready.saturating_sub(self.keys.map_or(0, |keys| keys.held_messages))
+    }
+
+    /// Whether messages are ready, and their keys hold all of them.
+    pub fn is_held_by_keys(&self) -> bool {
+        self.ready > 0 && self.offered() == 0
     }
 
     /// Messages that have left the queue by themselves: acked, dropped, moved away or expired. Its rate is the queue's
@@ -196,6 +213,7 @@ impl QueueCounters {
             rate: stats.rate,
             oldest_delayed_head_at: wire::maybe_time(stats.oldest_delayed_head_at),
             oldest_delayed_head_age: stats.oldest_delayed_head_age.and_then(wire::duration),
+            keys: stats.keys.map(KeyStats::from_wire),
         }
     }
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use ticketrail_proto::v1;
 
-use crate::{Client, Error, Found, MessageRef, queue};
+use crate::{Client, Error, Found, KeyHold, MessageRef, queue};
 
 /// What workers have reported of a message.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -26,6 +26,10 @@ pub struct MessageDetails {
     pub found: Found,
     /// Empty for an outcome.
     pub report: Report,
+    /// Its key, which is empty if the message has no value for the queue's `key_by`. `None`: it has no key, or is an outcome.
+    pub key: Option<String>,
+    /// What holds its key, if that is why no worker gets it.
+    pub key_hold: Option<KeyHold>,
 }
 
 impl MessageDetails {
@@ -35,12 +39,14 @@ impl MessageDetails {
             stack_trace: take(&mut info.stack_trace),
         };
         let report = answer.message.as_mut().map(of).unwrap_or_default();
-        Some(Self { found: Found::from_wire(answer)?, report })
+        let key = answer.message.as_mut().and_then(|info| info.key.take());
+        let key_hold = answer.message.as_ref().and_then(|info| KeyHold::within(info.held_by.as_ref()));
+        Some(Self { found: Found::from_wire(answer)?, report, key, key_hold })
     }
 }
 
 impl Client {
-    /// As [`Client::get`], with the progress and the last stack trace.
+    /// As [`Client::get`], with the key, the progress and the last stack trace.
     ///
     /// # Errors
     /// As for [`Client::get`].

@@ -4,11 +4,13 @@ use std::time::Duration;
 
 use ticketrail_proto::v1;
 
-use crate::wire;
+use crate::format::KEYS_FORMAT;
+use crate::{Client, Error, wire};
 
 /// Defines [`QueueConfig`] from one row for each setting: its field, its method, and its way to the wire and back.
+/// `since` names the format of a setting that an older node would drop.
 macro_rules! settings {
-    ($($(#[$doc:meta])* $name:ident: $type:ident $(<$item:ident>)?,)*) => {
+    ($($(#[$doc:meta])* $name:ident: $type:ident $(<$item:ident>)? $(since $format:ident)?,)*) => {
         /// The settings of a queue. An absent setting has its default when a queue is created, and stays as it is in an update.
         /// Each setting has a field, and a method that sets it.
         ///
@@ -32,6 +34,14 @@ macro_rules! settings {
                     self
                 }
             )*
+
+            /// Refuses settings of which an older node would store only a part.
+            pub(crate) async fn check_format(&self, client: &Client) -> Result<(), Error> {
+                $($(if self.$name.is_some() {
+                    client.require_format($format, concat!("the setting `", stringify!($name), "`")).await?;
+                })?)*
+                Ok(())
+            }
 
             pub(crate) fn into_wire(self) -> v1::QueueSettings {
                 v1::QueueSettings { $($name: OnWire::into_wire(self.$name),)* }
@@ -107,6 +117,17 @@ settings! {
     /// A message that is held for longer than this, because a dependency is unavailable, is ended as if its attempts were used
     /// up. Up to 366 days. Zero: never. Default zero.
     max_hold: Duration,
+    /// Where a message's key is: `header:NAME`, `tag:NAME` or `group`. Keys take turns, and each has its own limits. Empty: new
+    /// messages have no key. Not together with `max_wait`, or in a queue that feeds a saga. Default: empty.
+    key_by: String since KEYS_FORMAT,
+    /// The maximum number of leases of one key at one time, up to 1,000,000; 0: no limit. Default 0.
+    key_max_leased: u64 since KEYS_FORMAT,
+    /// How many messages of one key may be leased per second: up to 1,000,000, with three decimals; 0: no limit. Default 0.
+    key_rate: f64 since KEYS_FORMAT,
+    /// How many messages of one key may be leased in one burst, up to 1,000,000; 0: one second's worth of `key_rate`. Default 0.
+    key_burst: u64 since KEYS_FORMAT,
+    /// The maximum number of messages of one key, in all states together; 0: no limit. Default 0.
+    key_max_depth: u64 since KEYS_FORMAT,
 }
 
 /// A setting that may be absent, and the field `W` that carries it.
@@ -280,6 +301,11 @@ mod tests {
             dispatch_rate: Some(1.5),
             dispatch_burst: Some(14),
             max_hold: Some(Duration::from_secs(15)),
+            key_by: Some("header:seller".to_owned()),
+            key_max_leased: Some(16),
+            key_rate: Some(2.5),
+            key_burst: Some(17),
+            key_max_depth: Some(18),
         };
         for settings in [all, QueueConfig::default(), QueueConfig { shed: Some(vec![]), ..Default::default() }] {
             assert_eq!(QueueConfig::from_wire(settings.clone().into_wire()), settings);

@@ -41,13 +41,7 @@ impl<'a> Validate<'a> {
     /// As for every read; also if a permission or a quota does not suffice, or if there are more than 10,000 changes. A server of
     /// 0.1.0 refuses with [`Code::Unimplemented`](crate::Code::Unimplemented).
     pub async fn plan(&self, plan: Plan) -> Result<Vec<(usize, Refusal)>, Error> {
-        for change in &plan.changes {
-            if let Some(v1::planned_change::Request::PutSagaDefinition(put)) = &change.request {
-                crate::saga::Definition::from(put.definition.clone().unwrap_or_default())
-                    .check_format(self.client)
-                    .await?;
-            }
-        }
+        plan.check_format(self.client).await?;
         let request =
             v1::ValidateChangesRequest { namespace: self.client.namespace().to_owned(), changes: plan.changes };
         let send = async |channel, request| service!(AdminServiceClient, channel).validate_changes(request).await;
@@ -61,6 +55,7 @@ impl<'a> Validate<'a> {
     /// # Errors
     /// As that call.
     pub async fn create_queue_with(&self, queue: &str, settings: QueueConfig) -> Result<(), Error> {
+        settings.check_format(self.client).await?;
         let request = v1::CreateQueueRequest {
             namespace: self.client.namespace().to_owned(),
             queue: queue.to_owned(),
@@ -77,6 +72,7 @@ impl<'a> Validate<'a> {
     /// # Errors
     /// As that call.
     pub async fn update_queue_with(&self, queue: &str, settings: QueueConfig) -> Result<(), Error> {
+        settings.check_format(self.client).await?;
         let request = v1::UpdateQueueRequest {
             namespace: self.client.namespace().to_owned(),
             queue: queue.to_owned(),
@@ -98,6 +94,7 @@ impl<'a> Validate<'a> {
         defaults: QueueConfig,
         auto_create: bool,
     ) -> Result<(), Error> {
+        defaults.check_format(self.client).await?;
         let request = v1::SetNamespaceRequest {
             namespace: namespace.to_owned(),
             defaults: Some(defaults.into_wire()),

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use ticketrail_proto::v1;
 
-use crate::format::ORDERS_FORMAT;
+use crate::format::{KEYS_FORMAT, ORDERS_FORMAT};
 use crate::{Client, Error, wire};
 
 /// The definition of a saga: its steps, and what happens if one fails. Store it with
@@ -97,6 +97,9 @@ impl Definition {
 
     /// Refuses a definition of which an older node would store only a part.
     pub(crate) async fn check_format(&self, client: &Client) -> Result<(), Error> {
+        if self.wire.steps.iter().any(has_key) {
+            return client.require_format(KEYS_FORMAT, "a definition with `key`").await;
+        }
         let events = self.wire.events.as_ref().map(|_| "events");
         match self.wire.steps.iter().find_map(newer_field).or(events) {
             Some(field) => client.require_format(ORDERS_FORMAT, &format!("a definition with `{field}`")).await,
@@ -108,6 +111,10 @@ impl Definition {
     pub fn into_proto(self) -> v1::SagaDefinition {
         self.wire
     }
+}
+
+fn has_key(step: &v1::SagaStep) -> bool {
+    !step.key.is_empty() || step.steps.iter().any(has_key)
 }
 
 /// A field of this step that needs [`ORDERS_FORMAT`].
@@ -214,6 +221,19 @@ impl Step {
     /// ```
     pub fn when(mut self, condition: impl Into<String>) -> Self {
         self.wire.when = condition.into();
+        self
+    }
+
+    /// The path of a string or an integer in the input, the item or an earlier output. In a queue with
+    /// [`key_by`](field@crate::QueueConfig::key_by), it is the key of the messages of this step and of its undo. Default: the headers
+    /// of the saga's start give the key.
+    ///
+    /// ```
+    /// # use ticketrail_client::saga::Step;
+    /// let lines = Step::each("lines", "input.lines").step(Step::queue("print", "labels").key("item.seller"));
+    /// ```
+    pub fn key(mut self, path: impl Into<String>) -> Self {
+        self.wire.key = path.into();
         self
     }
 

@@ -9,7 +9,7 @@ use ticketrail_proto::v1::saga_service_client::SagaServiceClient;
 
 use super::{GetCall, ListCall, SagaInfo, StepStatus};
 use crate::call::service;
-use crate::{Error, FailureRecord, wire};
+use crate::{Error, FailureRecord, KeyHold, wire};
 
 impl GetCall {
     /// Shows the saga with skipped steps, items, past attempts, and the reasons why its steps wait.
@@ -175,8 +175,10 @@ pub struct StepDetails {
     pub items: Option<ItemProgress>,
     /// Whether its message is ready, and no worker asks for its queue.
     pub no_worker: bool,
-    /// Why its queue does not deliver its message, such as a pause, a circuit breaker or a limit.
+    /// Why its queue does not deliver its message, such as a pause, a circuit breaker, a limit or its key.
     pub held_by: Option<String>,
+    /// What holds the key of its ready message. `None`: nothing does.
+    pub key_hold: Option<KeyHold>,
     /// What the workers of its live message have last reported; empty without [`GetCall::with_payloads`].
     pub progress: bytes::Bytes,
 }
@@ -206,6 +208,7 @@ impl StepDetails {
             no_worker: step.no_worker,
             progress: take(&mut step.progress),
             held_by: wire::maybe_text(take(&mut step.held_by)),
+            key_hold: step.key_hold.take().map(KeyHold::from_wire),
             status: StepStatus::from_wire(step),
         }
     }

@@ -5,8 +5,11 @@ use std::time::Duration;
 use ticketrail_proto::v1;
 use ticketrail_proto::v1::planned_change::Request;
 
+use crate::format::KEYS_FORMAT;
 use crate::saga::Definition;
-use crate::{DependencySettings, EventFilter, OnFull, PutSchedule, QueueConfig, Retention, wire};
+use crate::{
+    Client, DependencySettings, Error, EventFilter, KeyRule, OnFull, PutSchedule, QueueConfig, Retention, wire,
+};
 
 /// Changes to the configuration of one namespace, in order, for [`Validate::plan`](crate::Validate::plan). Each method adds what
 /// the call of that name would do.
@@ -33,6 +36,23 @@ impl Plan {
         self
     }
 
+    /// Refuses a plan of which an older node would check only a part.
+    pub(super) async fn check_format(&self, client: &Client) -> Result<(), Error> {
+        for request in self.changes.iter().filter_map(|change| change.request.as_ref()) {
+            if let Request::PutSagaDefinition(put) = request {
+                Definition::from(put.definition.clone().unwrap_or_default()).check_format(client).await?;
+            } else if let Request::CreateQueue(v1::CreateQueueRequest { settings, .. })
+            | Request::UpdateQueue(v1::UpdateQueueRequest { settings, .. })
+            | Request::SetNamespace(v1::SetNamespaceRequest { defaults: settings, .. }) = request
+            {
+                QueueConfig::from_wire(settings.clone().unwrap_or_default()).check_format(client).await?;
+            } else if let Request::PutKeyRule(_) = request {
+                client.require_format(KEYS_FORMAT, "the rule of a key").await?;
+            }
+        }
+        Ok(())
+    }
+
     /// Sets the defaults of the namespace.
     pub fn set_namespace_with(self, defaults: QueueConfig, auto_create: bool) -> Self {
         let (defaults, auto_create) = (Some(defaults.into_wire()), Some(auto_create));
@@ -49,6 +69,12 @@ impl Plan {
     pub fn update_queue_with(self, queue: impl Into<String>, settings: QueueConfig) -> Self {
         let (queue, settings) = (queue.into(), Some(settings.into_wire()));
         self.with(Request::UpdateQueue(v1::UpdateQueueRequest { queue, settings, ..Default::default() }))
+    }
+
+    /// Replaces the rule of a key.
+    pub fn replace_key_rule(self, queue: impl Into<String>, key: impl Into<String>, rule: KeyRule) -> Self {
+        let (queue, key, rule) = (queue.into(), key.into(), Some(rule.into_wire()));
+        self.with(Request::PutKeyRule(v1::PutKeyRuleRequest { queue, key, rule, replace: true, ..Default::default() }))
     }
 
     /// Deletes a queue.

@@ -359,6 +359,9 @@ elsewhere! {
     list_queues(ListQueuesRequest) -> ListQueuesResponse;
     get_status(GetStatusRequest) -> GetStatusResponse;
     list_audit_records(ListAuditRecordsRequest) -> ListAuditRecordsResponse;
+    put_key_rule(PutKeyRuleRequest) -> PutKeyRuleResponse;
+    delete_key_rule(DeleteKeyRuleRequest) -> DeleteKeyRuleResponse;
+    list_keys(ListKeysRequest) -> ListKeysResponse;
     validate_changes(ValidateChangesRequest) -> ValidateChangesResponse;
 }
 

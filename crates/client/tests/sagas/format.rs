@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use ticketrail_client::Reason;
 use ticketrail_client::saga::{Definition, Events, Step};
+use ticketrail_client::{KeyRule, Plan, QueueConfig, Reason};
 use ticketrail_proto::v1;
 use ticketrail_proto::v1::cluster_service_server::ClusterService;
 use tonic::{Request, Response, Status};
@@ -57,6 +57,8 @@ async fn an_older_cluster_gets_no_definition_with_a_newer_field() {
         ("wait_until", order(Step::pause_until("rest", "input.at"))),
         ("done_on", order(Step::signal("approve").done_on("Approved"))),
         ("fail_on", order(Step::signal("approve").fail_on("Declined"))),
+        ("key", order(pay().key("input.seller"))),
+        ("key", order(Step::each("lines", "input.lines").step(pay().key("item.seller")))),
         ("events", order(pay()).events(Events::new("order.events").start("Placed"))),
     ];
     for (field, definition) in rows {
@@ -92,4 +94,34 @@ async fn a_node_that_is_behind_is_asked_again_and_the_answer_is_remembered() {
         client.saga("order").start_bytes("o-1", "espresso").priority(priority).await.expect("started");
         assert_eq!(server.desk(|desk| desk.started.take()).and_then(|start| start.priority), Some(priority.into()));
     }
+}
+
+#[tokio::test]
+async fn an_older_cluster_gets_no_setting_or_rule_of_keys() {
+    let (client, server) = shop().await;
+    server.desk(|desk| desk.formats = vec![10; 100]);
+    let (admin, none) = (client.admin(), QueueConfig::default);
+    let (validate, rule) = (admin.validate(), KeyRule::default().weight(2));
+    let results = [
+        ("`key_by`", admin.create_queue_with("labels", none().key_by("group")).await.map(drop)),
+        ("`key_max_leased`", admin.update_queue_with("labels", none().key_max_leased(5)).await),
+        ("`key_rate`", admin.set_namespace_with("shop", none().key_rate(1.0), true).await),
+        ("`key_burst`", validate.create_queue_with("labels", none().key_burst(1)).await),
+        ("`key_max_depth`", validate.update_queue_with("labels", none().key_max_depth(1)).await),
+        ("`key_by`", validate.set_namespace_with("shop", none().key_by("group"), true).await),
+        (
+            "`key_by`",
+            validate.plan(Plan::default().update_queue_with("labels", none().key_by("group"))).await.map(drop),
+        ),
+        ("a key", validate.plan(Plan::default().replace_key_rule("labels", "acme", rule)).await.map(drop)),
+        ("a key", admin.put_key_rule("labels", "acme", rule).await),
+        ("a key", admin.delete_key_rule("labels", "acme").await.map(drop)),
+    ];
+    for (what, result) in results {
+        let refused = result.expect_err(what);
+        assert!(refused.to_string().contains(&format!("{what} needs, but the cluster uses 10")), "{refused}");
+    }
+    // This server has no queues to change, but the call reaches it.
+    let plain = admin.update_queue_with("labels", none().max_leased(5)).await.expect_err("no such call");
+    assert_eq!(plain.refusal().map(|refusal| refusal.code), Some(tonic::Code::Unimplemented));
 }

@@ -59,6 +59,9 @@ impl AdminService for TellsStatus {
         list_namespaces: ListNamespacesRequest, ListNamespacesResponse;
         find: FindRequest, FindResponse;
         list_audit_records: ListAuditRecordsRequest, ListAuditRecordsResponse;
+        put_key_rule: PutKeyRuleRequest, PutKeyRuleResponse;
+        delete_key_rule: DeleteKeyRuleRequest, DeleteKeyRuleResponse;
+        list_keys: ListKeysRequest, ListKeysResponse;
         validate_changes: ValidateChangesRequest, ValidateChangesResponse;
     }
 }
