@@ -307,7 +307,7 @@ fn judge(error: &Error) -> (Exit, Option<String>) {
         Reason::QueueClosed => format!("accept messages again with `{}`", command("queue reopen", &[queue], "")),
         Reason::QueueFull => {
             let wait = refusal.retry_after.map(|wait| format!("try again in {wait:?}"));
-            full(namespace, queue, refusal.metadata.get("bound").map_or("max_depth", String::as_str), wait)
+            full(namespace, queue, refusal, wait)
         }
         // The message is still there only if its receive count is known.
         Reason::LeaseLost if refusal.receive_count().is_none() => "there is nothing left to do".to_owned(),
@@ -411,11 +411,16 @@ fn unavailable(reason: Option<&Reason>, last: &str) -> &'static str {
 }
 
 /// What to do if a queue is full. `wait` is absent if waiting does not help.
-fn full(namespace: &str, queue: &str, bound: &str, wait: Option<String>) -> String {
+fn full(namespace: &str, queue: &str, refusal: &Refusal, wait: Option<String>) -> String {
     let update = |options: &str| command_in(namespace, "queue update", &[queue], options);
-    let (meanwhile, change) = match bound {
+    let (meanwhile, change) = match refusal.metadata.get("bound").map_or("max_depth", String::as_str) {
         "dedup_ids" => return format!("shorten how long they are remembered: `{}`", update("--dedup-window 1h")),
         "shed" => ("give it a higher --priority", format!("change the rules: `{}`", update("--shed"))),
+        "key_max_depth" => {
+            let set =
+                command_in(namespace, "queue key set", &[queue, refusal.key().unwrap_or_default()], "--max-depth N");
+            ("let workers catch up", format!("raise it for this key: `{set}`"))
+        }
         "max_wait" => ("add workers", format!("allow more: `{}`", update("--max-wait DURATION"))),
         bound => {
             let flag = bound.replace('_', "-");

@@ -207,12 +207,13 @@ fn with<T, V>(target: T, value: Option<V>, set: impl FnOnce(T, V) -> T) -> T {
 }
 
 const KEYS: [&str; 7] = ["saga", "deadline", "steps", "events", "cancelled", "review", "retention"];
-const STEP_KEYS: [&str; 18] = [
+const STEP_KEYS: [&str; 19] = [
     "name",
     "after",
     "when",
     "queue",
     "undo",
+    "key",
     "signal",
     "done_on",
     "fail_on",
@@ -314,6 +315,7 @@ fn step(node: Part<'_>) -> Read<Step> {
     let step = with(step, node.filled("fail_on")?, Step::fail_on);
     let step = with(step, node.names("after")?, Step::after);
     let step = with(step, node.text("undo")?, Step::undo);
+    let step = with(step, node.filled("key")?, Step::key);
     let step = with(step, node.text("status")?, Step::status);
     let step = with(step, node.text("publish")?, Step::publish);
     let step = with(step, node.time("window")?, Step::window);
@@ -412,6 +414,7 @@ retention: 7d
             ("max_attempts: 3", "max_attempts: many", 8, "expected a whole number"),
             ("backoff_cap: 1m", "backoff_cap: 1", 8, "each number needs a unit"),
             ("signal: true", "signal: true, when: ''", 9, "expected a value for when, but it is empty"),
+            ("queue: notify", "queue: notify, key: ''", 12, "expected a value for key, but it is empty"),
             ("wait: 10s", "wait: 10s, wait_until: input.at", 11, "make two steps"),
             ("wait: 10s", "each: input.lines", 11, "add `steps:"),
             ("wait: 10s", "steps: [{name: a, queue: a}]", 11, "add `each:"),

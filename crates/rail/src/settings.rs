@@ -5,6 +5,7 @@ pub(crate) mod dependency;
 mod flags;
 mod kind;
 pub(crate) mod precision;
+pub(crate) mod rule;
 pub(crate) mod table;
 
 use serde_json::Value;
@@ -26,6 +27,8 @@ pub(crate) struct Setting {
     zero_is_none: bool,
     /// Whether the server leaves it out until it is set. It then counts as 0, or as empty.
     absent_until_set: bool,
+    /// Whether `rail queue show` has no line for it until it is set.
+    hidden_until_set: bool,
     get: fn(&QueueConfig) -> Option<Value>,
     get_json: fn(&QueueConfig) -> Option<Value>,
     set: fn(&mut QueueConfig, &Value) -> Result<(), String>,
@@ -42,13 +45,17 @@ impl Setting {
         self.value(settings).map(|value| value_text(&value))
     }
 
-    /// Its value in the card of a queue.
-    pub(crate) fn card_text(&self, settings: &QueueConfig) -> String {
-        match self.value(settings).or_else(|| self.unset().filter(|_| self.zero_is_none)) {
+    /// Its value in the card of a queue. `None`: the card has no line for it.
+    pub(crate) fn card_text(&self, settings: &QueueConfig) -> Option<String> {
+        let value = self.value(settings);
+        if value.is_none() && self.hidden_until_set {
+            return None;
+        }
+        Some(match value.or_else(|| self.unset().filter(|_| self.zero_is_none)) {
             Some(value) if self.zero_is_none && value == self.form.zero() => "none".to_owned(),
             Some(value) => value_text(&value),
             None => "-".to_owned(),
-        }
+        })
     }
 
     /// Its key and value in the JSON of a queue. A duration is in milliseconds, as `<name>_ms`.
@@ -155,6 +162,11 @@ pub(crate) fn complete(settings: &QueueConfig) -> QueueConfig {
     complete
 }
 
+/// Whether new messages of a queue with these settings get a key.
+pub(crate) fn has_key_by(settings: &QueueConfig) -> bool {
+    settings.key_by.as_ref().is_some_and(|source| !source.is_empty())
+}
+
 /// Fills in the settings that are absent from `settings`, with the values of `other`.
 pub(crate) fn fill(settings: &mut QueueConfig, other: &QueueConfig) {
     fill_with(settings, |setting| setting.value(other));
@@ -191,7 +203,8 @@ mod tests {
         --lease 30s --max-attempts 3 --failure-window 1h --backoff-base 10ms --backoff-cap 5s --dead-letter-queue morgue \
         --on-exhausted drop --on-group-failure block --ttl 1d --on-expired dead-letter --dedup-window 2h \
         --outcome-retention 1d --dependency payment-gateway --dependency bank --max-leased 50 --dispatch-rate 2.5 \
-        --dispatch-burst 7 --max-hold 1d --age-slo 45s --owner kitchen --runbook-url https://example.com/orders";
+        --dispatch-burst 7 --max-hold 1d --key-by header:seller --key-max-leased 5 --key-rate 1.5 --key-burst 2 \
+        --key-max-depth 9 --age-slo 45s --owner kitchen --runbook-url https://example.com/orders";
 
     #[test]
     fn each_setting_has_a_flag_a_name_and_a_value() {

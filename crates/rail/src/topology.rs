@@ -2,6 +2,8 @@
 
 mod compare;
 pub(crate) mod dependencies;
+mod keys;
+mod line;
 mod prune;
 mod sagas;
 mod schedules;
@@ -12,6 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+use ticketrail_client::command_line::key_text;
 use ticketrail_client::saga::Definition;
 use ticketrail_client::{
     DependencyInfo, DependencySettings, EventFilter, NamespaceDetails, OnFull, QueueConfig, QueueDetails, Retention,
@@ -21,14 +24,15 @@ use ticketrail_input::Mistake;
 use ticketrail_input::document::Node;
 
 use self::dependencies::Dependencies;
+pub(crate) use self::line::ChangeLine;
 use self::sagas::Sagas;
 use self::schedules::{ScheduleTable, Schedules};
 use self::topics::{FoundTopic, Topics};
 use self::workflows::Workflows;
 use crate::input::yaml;
-use crate::output::Row;
 use crate::saga_file::SagaFile;
-use crate::settings::table::Table;
+use crate::settings::rule::{RuleTable, Rules};
+use crate::settings::table::{QueueTable, Table};
 use crate::settings::{self, SETTINGS, precision};
 use crate::view::queue::dead_letter_queue;
 
@@ -46,7 +50,7 @@ pub(crate) enum Syntax {
 pub(crate) struct File {
     /// The queues of the namespace that the command line names.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    queues: BTreeMap<String, Table>,
+    queues: BTreeMap<String, QueueTable>,
     /// The dependencies of that namespace.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     dependencies: Dependencies,
@@ -78,7 +82,7 @@ struct NamespaceTable {
     #[serde(skip_serializing_if = "Option::is_none")]
     defaults: Option<Table>,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    queues: BTreeMap<String, Table>,
+    queues: BTreeMap<String, QueueTable>,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     dependencies: Dependencies,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
@@ -95,7 +99,7 @@ impl File {
         let table = |there: &There| {
             let info = &there.namespace;
             let queues = there.queues.iter().filter(|queue| !prune::is_only_implied(queue, &there.queues));
-            let queues = queues.map(|queue| (queue.name.clone(), Table::of(&queue.settings, &info.defaults)));
+            let queues = queues.map(|queue| (queue.name.clone(), keys::table(queue, there).0));
             let table = NamespaceTable {
                 auto_create: info.configured.then_some(info.auto_create),
                 defaults: info.configured.then(|| Table::of_defaults(&info.defaults)),
@@ -108,6 +112,16 @@ impl File {
             (info.name.clone(), table)
         };
         Self { namespaces: there.iter().map(table).collect(), ..Self::default() }
+    }
+
+    /// A note on each queue of which [`File::of`] leaves something out.
+    pub(crate) fn left_out(there: &There) -> Vec<String> {
+        let note = |queue: &QueueDetails| {
+            let what = keys::table(queue, there).1.join(", ");
+            (!what.is_empty())
+                .then(|| format!("queue {}/{} has no key_by, so this leaves out {what}", queue.namespace, queue.name))
+        };
+        there.queues.iter().filter_map(note).collect()
     }
 
     /// Reads a file.
@@ -154,6 +168,8 @@ pub(crate) struct Wanted {
     /// Its defaults, and whether an enqueue creates a queue. `None`: the file does not say.
     defaults: Option<(QueueConfig, bool)>,
     queues: BTreeMap<String, QueueConfig>,
+    /// The rules of the queues that have a section `keys`. A prune leaves those of other queues alone.
+    rules: BTreeMap<String, Rules>,
     dependencies: Dependencies,
     topics: BTreeMap<String, topics::Wanted>,
     workflows: Workflows,
@@ -211,10 +227,15 @@ impl Topology {
         Ok(())
     }
 
-    fn add_queues(&mut self, namespace: &str, queues: BTreeMap<String, Table>) -> Result<(), String> {
+    fn add_queues(&mut self, namespace: &str, queues: BTreeMap<String, QueueTable>) -> Result<(), String> {
         let wanted = self.namespaces.entry(namespace.to_owned()).or_default();
         for (name, table) in queues {
-            let settings = table.settings().map_err(|wrong| format!("queue {namespace}/{name}: {wrong}"))?;
+            let at = |wrong| format!("queue {namespace}/{name}: {wrong}");
+            let settings = table.settings.settings().map_err(at)?;
+            if let Some(rules) = table.keys {
+                keys::check(&rules).map_err(at)?;
+                wanted.rules.insert(name.clone(), rules);
+            }
             if wanted.queues.insert(name.clone(), settings).is_some() {
                 return Err(format!("expected queue {namespace}/{name} once, but it is given twice"));
             }
@@ -225,7 +246,7 @@ impl Topology {
     /// The namespaces that the files mention.
     pub(crate) fn namespaces(&self) -> impl Iterator<Item = &str> {
         let said = |(_, wanted): &(&String, &Wanted)| {
-            let Wanted { defaults, queues, dependencies, topics, workflows } = wanted;
+            let Wanted { defaults, queues, rules: _, dependencies, topics, workflows } = wanted;
             defaults.is_some()
                 || !queues.is_empty()
                 || !dependencies.is_empty()
@@ -235,8 +256,10 @@ impl Topology {
         self.namespaces.iter().filter(said).map(|(name, _)| name.as_str())
     }
 
-    /// The changes that turn the current state `there` into the wanted one. Namespaces come first, then dependencies, queues,
-    /// topics, sagas and schedules, and deletions last. Settings that the files do not mention stay as they are. With `prune`,
+    /// The changes that turn the current state `there` into the wanted one. Namespaces come first, then dependencies, queues
+    /// with their rules, topics, sagas and schedules, and deletions last.
+    ///
+    /// Settings that the files do not mention stay as they are. With `prune`,
     /// queues of these namespaces that the files do not mention are deleted, except those that they imply, and
     /// the subscriptions of wanted topics that the files do not mention end. [`Workflows`] says which sagas and schedules go.
     pub(crate) fn changes(&self, there: &[There], prune: bool) -> Vec<Change> {
@@ -252,9 +275,13 @@ impl Topology {
             }
         }
         for (there, wanted) in both() {
-            for (name, wanted) in &wanted.queues {
+            for (name, settings) in &wanted.queues {
                 let found = there.queues.iter().find(|queue| queue.name == *name);
-                changes.extend(queue_change(&there.namespace.name, name, found, wanted));
+                let rules = wanted.rules.get(name).map(|rules| keys::changes(there, name, rules, prune));
+                let (before, after) = rules.unwrap_or_default();
+                changes.extend(
+                    before.into_iter().chain(queue_change(&there.namespace.name, name, found, settings)).chain(after),
+                );
             }
         }
         for (there, wanted) in both() {
@@ -284,6 +311,8 @@ impl Topology {
 pub(crate) struct There {
     pub(crate) namespace: NamespaceDetails,
     pub(crate) queues: Vec<QueueDetails>,
+    /// The rules that override something, by queue.
+    pub(crate) rules: BTreeMap<String, Rules>,
     pub(crate) dependencies: Vec<DependencyInfo>,
     pub(crate) topics: Vec<FoundTopic>,
     /// The newest version of each definition.
@@ -310,6 +339,9 @@ impl Change {
             Action::CreateQueue { queue, .. }
             | Action::UpdateQueue { queue, .. }
             | Action::DeleteQueue { queue, .. } => format!("queue {}/{queue}", self.namespace),
+            Action::PutKeyRule { queue, key, .. } => {
+                format!("key {} of queue {}/{queue}", key_text(key), self.namespace)
+            }
             Action::PutDependency { dependency, .. } => format!("dependency {}/{dependency}", self.namespace),
             Action::PutSaga { file, .. } => format!("saga {}/{}", self.namespace, file.definition.name()),
             Action::DeleteSaga { saga } => format!("saga {}/{saga}", self.namespace),
@@ -352,6 +384,8 @@ pub(crate) enum Action {
     CreateQueue { queue: String, settings: QueueConfig },
     UpdateQueue { queue: String, settings: QueueConfig },
     DeleteQueue { queue: String, messages: u64 },
+    // An empty rule removes all but the pause.
+    PutKeyRule { queue: String, key: String, rule: RuleTable, is_new: bool },
     PutDependency { dependency: String, settings: DependencySettings, is_new: bool },
     SetTopic { topic: String, dedup_window: Option<Duration>, is_new: bool },
     SetRetention { topic: String, retention: Retention },
@@ -416,125 +450,6 @@ fn queue_change(namespace: &str, name: &str, found: Option<&QueueDetails>, wante
         namespace: namespace.to_owned(),
         differences,
     })
-}
-
-/// A change, as it is printed.
-#[derive(Debug, Serialize)]
-pub(crate) struct ChangeLine {
-    action: &'static str,
-    kind: &'static str,
-    namespace: String,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    topic: Option<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    queue: Option<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    dependency: Option<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    saga: Option<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    schedule: Option<String>,
-    differences: Vec<Difference>,
-    /// How many messages are deleted with the queue.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    messages: Option<u64>,
-}
-
-impl ChangeLine {
-    pub(crate) fn new(change: &Change) -> Self {
-        let new_or = |is_new: bool| if is_new { "create" } else { "change" };
-        let (mut saga, mut schedule) = (None, None);
-        let (action, topic, queue) = match &change.action {
-            Action::PutSaga { file, is_new } => {
-                saga = Some(file.definition.name().to_owned());
-                (new_or(*is_new), None, None)
-            }
-            Action::DeleteSaga { saga: name } => {
-                saga = Some(name.clone());
-                ("delete", None, None)
-            }
-            Action::PutSchedule { schedule: name, is_new, .. } => {
-                schedule = Some(name.clone());
-                (new_or(*is_new), None, None)
-            }
-            Action::DeleteSchedule { schedule: name } => {
-                schedule = Some(name.clone());
-                ("delete", None, None)
-            }
-            Action::SetNamespace { .. } => ("change", None, None),
-            Action::CreateQueue { queue, .. } => ("create", None, Some(queue)),
-            Action::UpdateQueue { queue, .. } => ("change", None, Some(queue)),
-            Action::DeleteQueue { queue, .. } => ("delete", None, Some(queue)),
-            Action::PutDependency { is_new, .. } => (new_or(*is_new), None, None),
-            Action::SetTopic { topic, is_new, .. } => (new_or(*is_new), Some(topic), None),
-            Action::SetRetention { topic, .. } => ("change", Some(topic), None),
-            Action::Subscribe { topic, queue, is_new, .. } => (new_or(*is_new), Some(topic), Some(queue)),
-            Action::Unsubscribe { topic, queue } => ("delete", Some(topic), Some(queue)),
-        };
-        let dependency =
-            if let Action::PutDependency { dependency, .. } = &change.action { Some(dependency) } else { None };
-        let kind = match (topic, queue) {
-            (None, None) if dependency.is_some() => "dependency",
-            (None, None) if saga.is_some() => "saga",
-            (None, None) if schedule.is_some() => "schedule",
-            (None, None) => "namespace",
-            (None, Some(_)) => "queue",
-            (Some(_), None) => "topic",
-            (Some(_), Some(_)) => "subscription",
-        };
-        let messages = if let Action::DeleteQueue { messages, .. } = change.action { Some(messages) } else { None };
-        Self {
-            action,
-            kind,
-            namespace: change.namespace.clone(),
-            topic: topic.cloned(),
-            queue: queue.cloned(),
-            dependency: dependency.cloned(),
-            saga,
-            schedule,
-            differences: change.differences.clone(),
-            messages,
-        }
-    }
-
-    fn says(&self) -> String {
-        if let Some(messages) = self.messages {
-            return format!("with its {messages} messages");
-        }
-        if self.action == "delete" {
-            return match (&self.saga, &self.schedule) {
-                (Some(_), _) => "with its finished sagas",
-                (None, Some(_)) => "it starts no more runs",
-                (None, None) => "it gets no more events",
-            }
-            .to_owned();
-        }
-        let absent = if self.saga.is_some() || self.schedule.is_some() { "none" } else { "built in" };
-        let difference = |difference: &Difference| {
-            let to = difference.to.as_deref().unwrap_or(absent);
-            match (&difference.from, self.action) {
-                (None, "create") => format!("{} {to}", difference.setting),
-                (from, _) => format!("{} {} -> {to}", difference.setting, from.as_deref().unwrap_or(absent)),
-            }
-        };
-        let said: Vec<String> = self.differences.iter().map(difference).collect();
-        if said.is_empty() { "with the defaults".to_owned() } else { said.join(", ") }
-    }
-}
-
-impl Row for ChangeLine {
-    const COLUMNS: &'static [&'static str] = &["ACTION", "KIND", "NAME", "CHANGES"];
-
-    fn cells(&self) -> Vec<String> {
-        let namespace = &self.namespace;
-        let own = [&self.queue, &self.dependency, &self.saga, &self.schedule].into_iter().flatten().next();
-        let name = match (&self.topic, own) {
-            (None, None) => namespace.clone(),
-            (Some(name), None) | (None, Some(name)) => format!("{namespace}/{name}"),
-            (Some(topic), Some(queue)) => format!("{namespace}/{topic} -> {queue}"),
-        };
-        vec![self.action.to_owned(), self.kind.to_owned(), name, self.says()]
-    }
 }
 
 #[cfg(test)]

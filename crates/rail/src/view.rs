@@ -1,4 +1,4 @@
-//! How queues, dependencies, topics, messages, dead letters, deliveries, schedules, singletons, sagas, outboxes, the
+//! How queues, keys, dependencies, topics, messages, dead letters, deliveries, schedules, singletons, sagas, outboxes, the
 //! finds of a search and the audit log are printed.
 
 pub(crate) mod audit;
@@ -7,6 +7,7 @@ pub(crate) mod delivery;
 pub(crate) mod dependency;
 pub(crate) mod find;
 pub(crate) mod kept;
+pub(crate) mod key;
 pub(crate) mod message;
 pub(crate) mod outbox;
 pub(crate) mod queue;

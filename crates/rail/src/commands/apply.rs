@@ -4,13 +4,13 @@
 mod draining;
 mod validate;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use clap::Args;
 use futures::StreamExt as _;
 use ticketrail_client::saga::DefinitionInfo;
-use ticketrail_client::{Admin, Client, Error, Reason};
+use ticketrail_client::{Admin, Client, Error, QueueDetails, Reason};
 use ticketrail_input::Mistake;
 
 use crate::confirm::{Sure, confirm};
@@ -19,6 +19,7 @@ use crate::exit::{Exit, Failure};
 use crate::input;
 use crate::output::{self, Format};
 use crate::saga_file::table::SagaTable;
+use crate::settings::rule::{RuleTable, Rules};
 use crate::topology::{Action, Change, ChangeLine, File, Syntax, There, Topology};
 
 /// The files to read.
@@ -28,8 +29,8 @@ struct Files {
     #[arg(short, long = "file", required = true, value_name = "FILE")]
     files: Vec<PathBuf>,
     /// Delete queues in the file's namespaces that it does not list, with all their messages, except the queues of its
-    /// subscriptions, sagas and schedules, and the dead-letter queues of all that stay. Also remove unlisted subscriptions of its topics, and unlisted saga definitions
-    /// and schedules if it has a section `sagas` or `schedules`
+    /// subscriptions, sagas and schedules, and the dead-letter queues of all that stay. Also remove unlisted subscriptions of its topics, unlisted saga definitions
+    /// and schedules if it has a section `sagas` or `schedules`, and unlisted rules of a queue that has a section `keys`
     #[arg(long)]
     prune: bool,
 }
@@ -79,6 +80,7 @@ async fn carry_out(client: &Client, args: ApplyArgs, format: Format) -> Result<E
         if let Action::PutSaga { file, .. } = &change.action {
             super::saga::advise(file);
             super::saga::advise_of_events(&client.in_namespace(&change.namespace), file).await?;
+            super::saga::advise_of_keys(&client.in_namespace(&change.namespace), file, &changes).await?;
         }
     }
     if changes.is_empty() || args.dry_run {
@@ -119,6 +121,7 @@ pub(crate) async fn export(args: ExportArgs, format: Format) -> Result<Exit, Fai
             }
         }
     }
+    there.iter().flat_map(File::left_out).for_each(output::say);
     let file = File::of(&there);
     let wrong = |error: String| Failure::new(Exit::Failed, error, "try another form with -o json");
     let text = match format {
@@ -145,6 +148,7 @@ fn question(changes: &[Change]) -> String {
             | Action::PutSchedule { .. }
             | Action::CreateQueue { .. }
             | Action::UpdateQueue { .. }
+            | Action::PutKeyRule { .. }
             | Action::PutDependency { .. }
             | Action::SetTopic { .. }
             | Action::SetRetention { .. }
@@ -246,15 +250,28 @@ async fn there(client: &Client, namespace: &str, prune: bool) -> Result<There, E
     let definitions = admin.saga_definitions().await?;
     let used = if prune { used_by_older_versions(&admin, &definitions).await? } else { BTreeSet::new() };
     let dependencies = client.in_namespace(namespace).dependencies().await?;
+    let queues = admin.describe_queues().await?;
     Ok(There {
         namespace: admin.describe_namespace(namespace).await?,
-        queues: admin.describe_queues().await?,
+        rules: rules(&admin, &queues).await?,
+        queues,
         dependencies,
         topics,
         sagas: definitions.into_iter().map(|info| info.definition).collect(),
         schedules: client.in_namespace(namespace).schedules().await?,
         used,
     })
+}
+
+/// The rules that override something, by queue. One that only pauses its key is no concern of a file.
+async fn rules(admin: &Admin, queues: &[QueueDetails]) -> Result<BTreeMap<String, Rules>, Error> {
+    let mut all = BTreeMap::new();
+    for queue in queues.iter().filter(|queue| queue.stats.keys.is_some_and(|keys| keys.rules > 0)) {
+        let keys = admin.list_keys(&queue.name).rules_only().all_pages().await?;
+        let rules = keys.into_iter().filter_map(|key| Some((key.key, RuleTable::from(key.rule?))));
+        all.insert(queue.name.clone(), rules.filter(|(_, rule)| !rule.is_empty()).collect());
+    }
+    Ok(all)
 }
 
 /// How many versions of definitions are read at one time.
@@ -286,6 +303,7 @@ async fn make(client: &Client, change: &Change) -> Result<(), Error> {
         Action::CreateQueue { queue, settings } => admin.create_queue_with(queue, settings.clone()).await.map(drop),
         Action::UpdateQueue { queue, settings } => admin.update_queue_with(queue, settings.clone()).await,
         Action::DeleteQueue { queue, .. } => admin.delete_queue(queue).await.map(drop),
+        Action::PutKeyRule { queue, key, rule, .. } => admin.replace_key_rule(queue, key, (*rule).into()).await,
         Action::PutDependency { dependency, settings, .. } => {
             client.in_namespace(&change.namespace).dependency(dependency).put(settings.clone()).await.map(drop)
         }

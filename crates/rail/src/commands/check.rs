@@ -15,7 +15,7 @@ use crate::connect::Connection;
 use crate::exit::{Exit, Failure};
 use crate::output::{self, Format, millis, short};
 use crate::parse;
-use crate::view::queue::{limit_text, rate_text};
+use crate::view::queue::{keys_text, limit_text, rate_text};
 use crate::view::queue_workers::no_worker_text;
 
 #[derive(Debug, Args)]
@@ -275,11 +275,11 @@ fn seconds(duration: Duration) -> f64 {
     millis(duration) as f64 / 1_000.0
 }
 
-/// The rate of the workers. It counts only while there is work, and only if it has been measured or is expected.
+/// The rate of the workers. It counts only while there is work that no key holds, and only if it has been measured or is expected.
 fn rate(queue: &QueueDetails, warn: Option<f64>, crit: Option<f64>) -> Figure {
     let rate = queue.stats.rate;
     let below = |bound: Option<f64>| rate.zip(bound).is_some_and(|(rate, bound)| rate < bound);
-    let health = match (queue.stats.ready > 0, below(crit), below(warn)) {
+    let health = match (queue.stats.offered() > 0, below(crit), below(warn)) {
         (true, true, _) => Health::Critical,
         (true, false, true) => Health::Warning,
         (true, false, false) | (false, _, _) => Health::Ok,
@@ -326,6 +326,9 @@ fn judge_with_workers(queue: &QueueDetails, workers: Option<&QueueWorkers>, thre
     }
     for breaker in queue.limits.iter().filter(|limit| limit.kind == LimitKind::Breaker) {
         let _ = write!(text, ", {}", limit_text(breaker));
+    }
+    if let Some(held) = keys_text(&queue.stats) {
+        let _ = write!(text, ", {held}");
     }
     Report {
         check: "queue",
@@ -425,6 +428,21 @@ mod tests {
         assert_eq!(with(3, Some(0.5)), Health::Critical);
         assert_eq!(with(0, Some(0.5)), Health::Ok);
         assert_eq!(with(3, None), Health::Ok);
+    }
+
+    #[test]
+    fn messages_that_their_keys_hold_have_an_age_but_need_no_rate() {
+        let held = |messages| {
+            changed(queue(3, Some(60)), |it| {
+                it.stats.rate = Some(0.5);
+                it.stats.keys.get_or_insert_default().held_messages = messages;
+            })
+        };
+        let by_rate = Thresholds { rate_crit: Some(1.0), ..Default::default() };
+        assert_eq!([2, 3].map(|messages| judge(&held(messages), &by_rate).health), [Health::Critical, Health::Ok]);
+        let report = judge(&held(3), &Thresholds { age_crit: secs(60), ..Default::default() });
+        assert_eq!(report.health, Health::Critical);
+        assert!(report.text.ends_with(", all ready messages are held by their keys"), "{}", report.text);
     }
 
     #[test]

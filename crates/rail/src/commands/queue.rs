@@ -1,5 +1,7 @@
 //! `rail queue`: creates, shows, changes and purges queues.
 
+mod keys;
+
 use std::time::{Duration, SystemTime};
 
 use clap::{Args, Subcommand};
@@ -102,6 +104,11 @@ enum Verb {
         /// The queue
         queue: String,
     },
+    /// List a queue's keys, the largest first: their messages, their limits, and what holds each
+    Keys(keys::List),
+    /// Change the rule of one key: its weight, its limits, or its pause
+    #[command(subcommand)]
+    Key(keys::Verb),
 }
 
 /// How many messages were deleted.
@@ -147,6 +154,8 @@ async fn carry_out(admin: Admin, verb: Verb, format: Format) -> Result<Exit, Fai
             }
             Ok(Exit::Ok)
         }
+        Verb::Keys(list) => keys::list(&admin, list, format).await,
+        Verb::Key(verb) => keys::change(&admin, verb, format).await,
         Verb::Show { queue } => show(&admin, &queue, format).await,
         Verb::Update { queue, settings } => {
             let settings = QueueConfig::from(*settings);

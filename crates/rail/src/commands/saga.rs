@@ -3,6 +3,7 @@
 mod events;
 mod file;
 mod graph;
+mod keys;
 pub(super) mod list;
 mod retry;
 mod show;
@@ -16,6 +17,7 @@ use ticketrail_client::saga::Saga;
 
 pub(super) use self::events::advise_of_events;
 pub(super) use self::file::advise;
+pub(super) use self::keys::advise_of_keys;
 use crate::confirm::{Sure, confirm};
 use crate::connect::Connection;
 use crate::exit::{Exit, Failure};

@@ -15,7 +15,7 @@ use crate::exit::{Exit, Failure};
 use crate::old_names::{self, Renamed};
 use crate::output::{self, Format, Row, millis, short};
 use crate::parse;
-use crate::view::queue::{is_held, marked, rate_text};
+use crate::view::queue::{marked, rate_text};
 
 #[derive(Debug, Args)]
 pub(crate) struct TopArgs {
@@ -97,23 +97,20 @@ struct TopLine {
     paused: bool,
     closed: bool,
     no_worker: bool,
+    /// Whether messages are ready, and their keys hold all of them.
+    held_by_keys: bool,
 }
 
 impl TopLine {
     /// The rates of a queue between two updates, `seconds` apart. A new queue has no rates yet.
     fn new(queue: &QueueDetails, before: Option<&QueueDetails>, seconds: f64, scope: Scope) -> Self {
-        let no_worker = queue.has_no_worker();
         let came = |queue: &QueueDetails| queue.stats.enqueued.saturating_add(queue.stats.moved_in);
         let rate = |count: fn(&QueueDetails) -> u64, now: u64| match before {
             Some(before) if seconds > 0.0 => now.saturating_sub(count(before)) as f64 / seconds,
             Some(_) | None => 0.0,
         };
-        let shown = marked(
-            &scope.name(&queue.namespace, &queue.name),
-            [queue.pause.is_some(), is_held(queue), queue.closed, queue.stats.groups_blocked > 0, no_worker],
-        );
         Self {
-            shown,
+            shown: marked(queue, scope),
             namespace: queue.namespace.clone(),
             name: queue.name.clone(),
             ready: queue.stats.ready,
@@ -128,7 +125,8 @@ impl TopLine {
             out_rate: rate(|queue| queue.stats.finished(), queue.stats.finished()),
             paused: queue.pause.is_some(),
             closed: queue.closed,
-            no_worker,
+            no_worker: queue.has_no_worker(),
+            held_by_keys: queue.stats.is_held_by_keys(),
         }
     }
 }

@@ -342,7 +342,7 @@ async fn dead_letters(client: &Client, stage: Stage, limit: usize) -> anyhow::Re
     let messages = match looked {
         // This queue exists only after the first dead letter.
         Err(Error::Refused(refusal)) if refusal.reason == Reason::QueueNotFound => Vec::new(),
-        looked => looked?.messages,
+        looked => looked?.messages.into_iter().map(|message| message.info).collect(),
     };
     let order = |info: MessageInfo| {
         let order = info.message.tags.get("order").context("a dead letter without the tag `order`")?;

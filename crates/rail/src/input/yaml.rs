@@ -30,11 +30,14 @@ pub(crate) fn content(keys: &[&str]) -> Content {
         [.., "schedules", _, "tags" | "headers", _]
         | [.., "events", "start" | "cancel"]
         | [.., "steps", "done_on" | "fail_on"]
-        | [.., "owner" | "runbook_url" | "status" | "types" | "tag" | "any_of" | "prefixes" | "search_keys"]
+        | [
+            ..,
+            "key_by" | "owner" | "runbook_url" | "status" | "types" | "tag" | "any_of" | "prefixes" | "search_keys",
+        ]
         | [.., "body" | "content_type" | "type" | "correlation_id" | "reply_to" | "group" | "aggregate"] => {
             Content::Text
         }
-        [.., "steps", "when" | "each" | "wait_until"] => Content::Condition,
+        [.., "steps", "when" | "each" | "wait_until" | "key"] => Content::Condition,
         _ => Content::Word,
     }
 }

@@ -67,6 +67,8 @@ pub(crate) struct StepTable {
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) undo: String,
     #[serde(skip_serializing_if = "is_default")]
+    pub(crate) key: String,
+    #[serde(skip_serializing_if = "is_default")]
     pub(crate) signal: bool,
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) done_on: String,
@@ -145,6 +147,7 @@ impl SagaTable {
                 when: step.when,
                 queue: step.queue,
                 undo: step.undo,
+                key: step.key,
                 signal: step.signal,
                 done_on: step.done_on,
                 fail_on: step.fail_on,

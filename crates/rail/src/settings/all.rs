@@ -38,6 +38,7 @@ macro_rules! settings {
                 form: kind::$kind.form,
                 zero_is_none: false,
                 absent_until_set: false,
+                hidden_until_set: false,
                 get: |settings| settings.$name.as_ref().map(kind::$kind.write),
                 get_json: |settings| settings.$name.as_ref().map(kind::$kind.json),
                 set: |settings, value| {
@@ -116,6 +117,21 @@ settings! {
     /// Give up on a message if a dependency is unavailable for this long; 0s: never [default: 0s]
     #[arg(long, value_parser = parse::duration, value_name = "DURATION")]
     max_hold: Option<Duration> => DURATION, "held at most", zero_is_none, absent_until_set;
+    /// Where a message's key is: header:NAME, tag:NAME or group. Keys take turns, and each has its own limits; '' turns keys off
+    #[arg(long, value_name = "SOURCE")]
+    key_by: Option<String> => TEXT, "key by", absent_until_set, hidden_until_set;
+    /// The maximum number of messages of one key leased at once; 0: no limit [default: 0]
+    #[arg(long, value_name = "N")]
+    key_max_leased: Option<u64> => COUNT, "key max leased", zero_is_none, absent_until_set, hidden_until_set;
+    /// The delivery rate limit of one key, in messages per second; 0: no limit [default: 0]
+    #[arg(long, value_name = "RATE")]
+    key_rate: Option<f64> => RATE, "key rate", zero_is_none, absent_until_set, hidden_until_set;
+    /// The burst size of a key's rate limit; 0: one second's worth of messages [default: 0]
+    #[arg(long, value_name = "N")]
+    key_burst: Option<u64> => COUNT, "key burst", absent_until_set, hidden_until_set;
+    /// The maximum number of messages of one key, in all states together; 0: no limit [default: 0]
+    #[arg(long, value_name = "N")]
+    key_max_depth: Option<u64> => COUNT, "key max depth", zero_is_none, absent_until_set, hidden_until_set;
     /// `rail check queue` alerts if the oldest ready message is older than this; 0s: no SLO [default: 0s]
     #[arg(long, value_parser = parse::duration, value_name = "DURATION")]
     age_slo: Option<Duration> => DURATION, "oldest at most", zero_is_none;

@@ -8,6 +8,7 @@ use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::{Map, Value};
 use ticketrail_client::QueueConfig;
 
+use super::rule::Rules;
 use super::{Form, SETTINGS, Setting, named};
 use crate::old_names::FILE_KEYS;
 
@@ -32,49 +33,90 @@ impl Table {
         Self::of(defaults, defaults)
     }
 
+    /// Removes the limits of keys that are not 0, and returns their names. A new queue without `key_by` cannot be given them.
+    pub(crate) fn remove_key_limits(&mut self) -> Vec<&'static str> {
+        let limits = SETTINGS.iter().filter(|setting| setting.name.starts_with("key_") && setting.form != Form::Text);
+        let set = limits.filter(|setting| self.0.get(setting.name).is_some_and(|value| *value != setting.form.zero()));
+        let names: Vec<&str> = set.map(|setting| setting.name).collect();
+        self.0.retain(|name, _| !names.contains(&name.as_str()));
+        names
+    }
+
     pub(crate) fn settings(&self) -> Result<QueueConfig, String> {
         super::read(&self.0)
     }
 }
 
+/// A queue in a file.
+#[derive(Debug, Clone, Default, PartialEq, Serialize)]
+pub(crate) struct QueueTable {
+    #[serde(flatten)]
+    pub(crate) settings: Table,
+    /// The rules of its keys. `None`: the file has no such section.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) keys: Option<Rules>,
+}
+
+/// The section with the rules of a queue.
+const KEYS: &str = "keys";
+
 static NAMES: LazyLock<Vec<&str>> = LazyLock::new(|| SETTINGS.iter().map(|setting| setting.name).collect());
+static QUEUE_NAMES: LazyLock<Vec<&str>> = LazyLock::new(|| NAMES.iter().copied().chain([KEYS]).collect());
 
 impl<'de> Deserialize<'de> for Table {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_struct("settings", &NAMES, Settings)
+        Ok(deserializer.deserialize_struct("settings", &NAMES, Known(&NAMES))?.settings)
     }
 }
 
-struct Settings;
+impl<'de> Deserialize<'de> for QueueTable {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_struct("queue", &QUEUE_NAMES, Known(&QUEUE_NAMES))
+    }
+}
 
-impl<'de> Visitor<'de> for Settings {
-    type Value = Table;
+/// Reads a table that may have these names, and the deprecated names of settings.
+#[derive(Clone, Copy)]
+struct Known(&'static [&'static str]);
+
+impl<'de> Visitor<'de> for Known {
+    type Value = QueueTable;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("a table of settings")
     }
 
-    fn visit_map<A: MapAccess<'de>>(self, mut entries: A) -> Result<Table, A::Error> {
-        let mut table = Map::new();
-        while let Some(Key { written, setting }) = entries.next_key()? {
-            table.insert(written, entries.next_value_seed(setting)?);
+    fn visit_map<A: MapAccess<'de>>(self, mut entries: A) -> Result<QueueTable, A::Error> {
+        let mut table = QueueTable::default();
+        while let Some(name) = entries.next_key_seed(self)? {
+            match name {
+                Name::Setting { written, setting } => {
+                    drop(table.settings.0.insert(written, entries.next_value_seed(setting)?))
+                }
+                Name::Keys => table.keys = Some(entries.next_value()?),
+            }
         }
-        Ok(Table(table))
+        Ok(table)
     }
 }
 
-/// The name of a setting, or a deprecated one.
-struct Key {
-    written: String,
-    setting: &'static Setting,
+/// What a name in a table stands for.
+enum Name {
+    Setting { written: String, setting: &'static Setting },
+    Keys,
 }
 
-impl<'de> Deserialize<'de> for Key {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+impl<'de> DeserializeSeed<'de> for Known {
+    type Value = Name;
+
+    fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<Name, D::Error> {
         let written = String::deserialize(deserializer)?;
+        if written == KEYS && self.0.contains(&KEYS) {
+            return Ok(Name::Keys);
+        }
         let name = FILE_KEYS.iter().find(|(old, _)| *old == written).map_or(written.as_str(), |(_, new)| new);
-        let setting = named(name).map_err(|_| D::Error::unknown_field(&written, &NAMES))?;
-        Ok(Self { written, setting })
+        let setting = named(name).map_err(|_| D::Error::unknown_field(&written, self.0))?;
+        Ok(Name::Setting { written, setting })
     }
 }
 

@@ -56,8 +56,9 @@ mod tests {
 
     use ticketrail_client::{Breaker, BreakerState};
 
-    use super::super::{ChangeLine, File, Row as _, Syntax, There, Topology};
+    use super::super::{ChangeLine, File, Syntax, There, Topology};
     use super::*;
+    use crate::output::Row as _;
 
     const FILE: &str = r#"
         [dependencies.payment-gateway]

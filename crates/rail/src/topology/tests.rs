@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use super::*;
+use crate::output::Row as _;
 
 const TOML: &str = r#"
         [queues.orders]
@@ -50,6 +51,7 @@ pub(super) fn there(name: &str, queues: Vec<QueueDetails>) -> There {
     There {
         namespace,
         queues,
+        rules: BTreeMap::new(),
         dependencies: Vec::new(),
         topics: Vec::new(),
         sagas: Vec::new(),
@@ -135,6 +137,7 @@ fn applied_twice_nothing_is_left_to_do() {
             }
             other @ (Action::UpdateQueue { .. }
             | Action::DeleteQueue { .. }
+            | Action::PutKeyRule { .. }
             | Action::PutDependency { .. }
             | Action::SetTopic { .. }
             | Action::SetRetention { .. }
@@ -190,6 +193,9 @@ fn mistakes_in_a_file_say_where_they_are() {
         ),
         ("[namespaces.shop]\nauto_make = true\n", "line 2: namespaces.shop: expected one of auto_create,"),
         ("[queues.a]\n[namespaces.default.queues.a]\n", "expected queue default/a once"),
+        ("[queues.a.keys.acme]\npaused = true", "line 2: queues.a.keys.acme: expected one of weight, max_leased,"),
+        ("[queues.a.keys.acme.com]\nweight = 2", "queues.a.keys.\"acme.com\": expected a name with dots in quotes"),
+        ("[namespaces.shop.defaults]\nkeys = 5", "line 2: namespaces.shop.defaults: expected"),
         ("queues = 5", "line 1: queues: expected a table"),
         ("[queues.stock.reserve]\nlease = \"30s\"", "queues.\"stock.reserve\": expected a name with dots in quotes"),
         ("[topics.t]\n\ndedup_window = \"1M\"", "line 3: topics.t.dedup_window: expected a duration"),

@@ -240,8 +240,9 @@ mod tests {
 
     use ticketrail_client::TopicStats;
 
-    use super::super::{ChangeLine, Row as _};
+    use super::super::ChangeLine;
     use super::*;
+    use crate::output::Row as _;
 
     const FILE: &str = r#"
         [order-events]

@@ -5,7 +5,7 @@ use std::time::SystemTime;
 use serde::Serialize;
 use ticketrail_client::command_line::{command, in_namespace, option};
 use ticketrail_client::saga::SagaDetails;
-use ticketrail_client::{FinishedMessage, First, FoundMessage, MessageState};
+use ticketrail_client::{FinishedMessage, First, FoundMessage, Listed, MessageState};
 
 use super::queue::HeldByView;
 use super::saga_step::{StepLine, current_step, last_failure};
@@ -45,6 +45,9 @@ pub(crate) struct FindLine {
     current: Option<Vec<StepLine>>,
     /// The command that shows more.
     show: String,
+    /// The key of a message.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    key: Option<String>,
     /// The state as text for people.
     #[serde(skip)]
     text: String,
@@ -79,6 +82,7 @@ impl FindLine {
             failing: None,
             current: None,
             show,
+            key: None,
             text: state.to_owned(),
         }
     }
@@ -101,12 +105,12 @@ impl FindLine {
         }
     }
 
-    pub(crate) fn message(message: &FoundMessage) -> Self {
+    pub(crate) fn message(message: &Listed<FoundMessage>) -> Self {
         let state = message.state.map_or("other", MessageState::as_str);
         let kind = if message.dead_letter.is_some() { "dead_letter" } else { "message" };
         let show = command(&format!("msg get{}", in_namespace(&message.namespace)), &[&message.message_id], "");
         let available_at = message.available_at.map(timestamp);
-        let held_by = message.held_by.as_ref().map(HeldByView::new);
+        let held_by = message.held_by.as_ref().map(|held_by| HeldByView::new(held_by, message.key_hold.as_ref()));
         let text = match (&message.dead_letter, &available_at) {
             _ if !message.worker.is_empty() => format!("{state} by {}", message.worker),
             (Some(dead), _) if !dead.code.is_empty() => format!("{}: {}", dead.reason.as_str(), dead.code),
@@ -124,6 +128,7 @@ impl FindLine {
             reason: message.dead_letter.as_ref().map(|dead| dead.reason.as_str().to_owned()),
             code: message.dead_letter.as_ref().and_then(|dead| some(&dead.code)),
             held_by,
+            key: message.key.clone(),
             text,
             ..Self::new(kind, &message.namespace, &message.message_id, state, Some(message.since), show)
         }

@@ -3,8 +3,10 @@
 use std::collections::BTreeMap;
 
 use serde::Serialize;
+use ticketrail_client::command_line::key_text;
 use ticketrail_client::{
-    DeadLetter, Delivery, EventHeader, FailureRecord, LeaseRecord, Message, MessageInfo, MessageRetry, Outcome, Report,
+    DeadLetter, Delivery, EventHeader, FailureRecord, KeyHold, LeaseRecord, Listed, Message, MessageInfo, MessageRetry,
+    Outcome, Report,
 };
 
 use super::delivery::StepView;
@@ -161,6 +163,8 @@ pub(crate) struct MessageCard {
     /// That of its last failure.
     #[serde(skip_serializing_if = "String::is_empty")]
     stack_trace: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    key: Option<String>,
 }
 
 #[derive(Debug, Serialize)]
@@ -230,7 +234,11 @@ impl FailureView {
 }
 
 impl MessageCard {
-    pub(crate) fn new(info: MessageInfo) -> Self {
+    pub(crate) fn listed(message: Listed<MessageInfo>) -> Self {
+        Self::new(message.info, message.key, message.key_hold.as_ref())
+    }
+
+    pub(crate) fn new(info: MessageInfo, key: Option<String>, key_hold: Option<&KeyHold>) -> Self {
         Self {
             message: MessageView::new(info.message),
             state: info.state.map_or("other", ticketrail_client::MessageState::as_str),
@@ -248,10 +256,11 @@ impl MessageCard {
             dead_letter_queue: info.dead_letter_queue,
             lease: info.lease.map(LeaseView::new),
             saga: info.saga.as_ref().map(StepView::new),
-            held_by: info.held_by.as_ref().map(HeldByView::new),
+            held_by: info.held_by.as_ref().map(|held_by| HeldByView::new(held_by, key_hold)),
             history: info.history.into_iter().map(FailureView::new).collect(),
             progress: String::new(),
             stack_trace: String::new(),
+            key,
         }
     }
 
@@ -362,6 +371,7 @@ impl Card for MessageCard {
         if let Some(held_by) = &self.held_by {
             fields.insert(4, ("held by", held_by.text.clone()));
         }
+        fields.extend(self.key.as_deref().map(|key| ("key", key_text(key))));
         if self.holds > 0 {
             fields.push(("held in a row", self.holds.to_string()));
         }
@@ -474,8 +484,8 @@ pub(crate) struct DeadLine {
 }
 
 impl DeadLine {
-    pub(crate) fn new(info: MessageInfo) -> Self {
-        Self { card: MessageCard::new(info) }
+    pub(crate) fn new(message: Listed<MessageInfo>) -> Self {
+        Self { card: MessageCard::listed(message) }
     }
 }
 

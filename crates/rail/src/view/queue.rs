@@ -2,10 +2,12 @@
 
 use serde::Serialize;
 use serde_json::{Map, Value};
+use ticketrail_client::command_line::key_text;
 use ticketrail_client::{
-    BreakerState, DeliveryLimit, HeldBy, LimitKind, Pause, QueueConfig, QueueCounters, QueueDetails,
+    BreakerState, DeliveryLimit, HeldBy, KeyHold, LimitKind, Pause, QueueConfig, QueueCounters, QueueDetails,
 };
 
+use super::key::{HoldView, KeyStatsView, hold_text};
 use super::ms;
 use super::queue_workers::WorkersView;
 use crate::connect::Scope;
@@ -34,6 +36,9 @@ pub(crate) struct QueueLine {
     held: bool,
     /// Whether messages are ready, and no worker asks for them.
     no_worker: bool,
+    key_by: String,
+    /// Whether messages are ready, and their keys hold all of them.
+    held_by_keys: bool,
     #[serde(skip)]
     oldest: String,
     /// The name to show in a table.
@@ -46,7 +51,7 @@ impl QueueLine {
     pub(crate) fn new(queue: &QueueDetails, scope: Scope) -> Self {
         let oldest = queue.stats.oldest_ready_age;
         Self {
-            shown: scope.name(&queue.namespace, &queue.name),
+            shown: marked(queue, scope),
             namespace: queue.namespace.clone(),
             name: queue.name.clone(),
             ready: queue.stats.ready,
@@ -63,6 +68,8 @@ impl QueueLine {
             closed: queue.closed,
             held: is_held(queue),
             no_worker: queue.has_no_worker(),
+            key_by: queue.settings.key_by.clone().unwrap_or_default(),
+            held_by_keys: queue.stats.is_held_by_keys(),
             oldest: oldest.map(short).unwrap_or_default(),
         }
     }
@@ -74,7 +81,7 @@ impl Row for QueueLine {
 
     fn cells(&self) -> Vec<String> {
         vec![
-            marked(&self.shown, [self.paused, self.held, self.closed, self.groups_blocked > 0, self.no_worker]),
+            self.shown.clone(),
             self.ready.to_string(),
             self.leased.to_string(),
             self.delayed.to_string(),
@@ -86,16 +93,23 @@ impl Row for QueueLine {
 }
 
 /// Whether a queue delivers probes at most, because the breaker of a dependency is not closed.
-pub(crate) fn is_held(queue: &QueueDetails) -> bool {
+fn is_held(queue: &QueueDetails) -> bool {
     queue.limits.iter().any(|limit| limit.kind == LimitKind::Breaker)
 }
 
-/// A queue's name, marked if the queue is paused, held or closed, if one of its groups waits for a dead letter, or if it
-/// has no worker.
-pub(crate) fn marked(name: &str, is_so: [bool; 5]) -> String {
-    let marks = is_so.into_iter().zip(["paused", "held", "closed", "stuck group", "no worker"]);
-    let marks: Vec<_> = marks.filter_map(|(is_so, mark)| is_so.then_some(mark)).collect();
-    if marks.is_empty() { name.to_owned() } else { format!("{name} ({})", marks.join(", ")) }
+/// A queue's name in a list of `scope`, marked with what keeps messages from coming in or going out.
+pub(crate) fn marked(queue: &QueueDetails, scope: Scope) -> String {
+    let marks = [
+        (queue.pause.is_some(), "paused"),
+        (is_held(queue), "held"),
+        (queue.stats.is_held_by_keys(), "keys held"),
+        (queue.closed, "closed"),
+        (queue.stats.groups_blocked > 0, "stuck group"),
+        (queue.has_no_worker(), "no worker"),
+    ];
+    let marks: Vec<_> = marks.into_iter().filter_map(|(is_so, mark)| is_so.then_some(mark)).collect();
+    let name = scope.name(&queue.namespace, &queue.name);
+    if marks.is_empty() { name } else { format!("{name} ({})", marks.join(", ")) }
 }
 
 /// A queue with all its fields.
@@ -168,6 +182,27 @@ impl LimitView {
     }
 }
 
+/// The limits of a queue, with that of its keys while they hold a message.
+fn limits(queue: &QueueDetails) -> Vec<LimitView> {
+    let keys = keys_text(&queue.stats).map(|text| LimitView {
+        kind: "keys",
+        dependency: None,
+        free: queue.stats.offered(),
+        breaker: None,
+        since: None,
+        more_at: None,
+        text,
+    });
+    queue.limits.iter().cloned().map(LimitView::new).chain(keys).collect()
+}
+
+/// How many ready messages are held by their keys. `None`: none is.
+pub(crate) fn keys_text(stats: &QueueCounters) -> Option<String> {
+    let held = stats.keys.map(|keys| keys.held_messages).filter(|held| *held > 0)?;
+    let how_many = if stats.is_held_by_keys() { "all".to_owned() } else { held.to_string() };
+    Some(format!("{how_many} ready messages are held by their keys"))
+}
+
 /// What a limit without room waits for, such as `payment-gateway is open since …, next probe …`.
 pub(crate) fn limit_text(limit: &DeliveryLimit) -> String {
     let DeliveryLimit { kind, dependency, free, breaker, since, more_at } = limit;
@@ -196,13 +231,13 @@ pub(crate) fn held_back(queue: &QueueDetails) -> Option<String> {
     if let Some(pause) = &queue.pause {
         return Some(format!("paused by {}: {}", pause.author, pause.reason));
     }
-    held_by(queue.limits.iter().map(|limit| (limit.free, limit_text(limit))))
+    held_by(&limits(queue))
 }
 
 /// Why no worker gets a message, as it is printed.
 #[derive(Debug, Serialize)]
 pub(crate) struct HeldByView {
-    /// `pause`, `leases`, `rate`, `breaker`, `group` or `other`.
+    /// `pause`, `leases`, `rate`, `breaker`, `group`, `key` or `other`.
     reason: &'static str,
     /// The dependency that holds it; `None`: none does.
     dependency: Option<String>,
@@ -210,11 +245,18 @@ pub(crate) struct HeldByView {
     message: Option<String>,
     /// The same for people.
     pub(crate) text: String,
+    /// What holds its key.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    key_hold: Option<HoldView>,
 }
 
 impl HeldByView {
-    pub(crate) fn new(held_by: &HeldBy) -> Self {
-        let view = |reason, text| Self { reason, dependency: None, message: None, text };
+    pub(crate) fn new(held_by: &HeldBy, key_hold: Option<&KeyHold>) -> Self {
+        let view = |reason, text| Self { reason, dependency: None, message: None, text, key_hold: None };
+        if let Some(hold) = key_hold {
+            let text = format!("its key {} {}", key_text(&hold.key), hold_text(hold));
+            return Self { key_hold: Some(HoldView::new(hold)), ..view("key", text) };
+        }
         match held_by {
             HeldBy::Pause(pause) => view("pause", format!("the queue is paused by {}: {}", pause.author, pause.reason)),
             HeldBy::Limit(limit) => {
@@ -230,10 +272,10 @@ impl HeldByView {
     }
 }
 
-/// Says which limits have no room, from what each has left and its text. `None`: all have some.
-fn held_by<T: AsRef<str>>(limits: impl Iterator<Item = (u64, T)>) -> Option<String> {
-    let full: Vec<T> = limits.filter(|(free, _)| *free == 0).map(|(_, text)| text).collect();
-    (!full.is_empty()).then(|| format!("held back: {}", full.iter().map(AsRef::as_ref).collect::<Vec<_>>().join("; ")))
+/// Says which limits have no room. `None`: all have some.
+fn held_by(limits: &[LimitView]) -> Option<String> {
+    let full: Vec<&str> = limits.iter().filter(|limit| limit.free == 0).map(|limit| limit.text.as_str()).collect();
+    (!full.is_empty()).then(|| format!("held back: {}", full.join("; ")))
 }
 
 #[derive(Debug, Serialize)]
@@ -267,10 +309,12 @@ struct StatsView {
     rate: Option<f64>,
     oldest_delayed_head_at: Option<String>,
     oldest_delayed_head_age_ms: Option<u64>,
+    keys: Option<KeyStatsView>,
 }
 
 impl QueueCard {
     pub(crate) fn new(queue: QueueDetails, workers: WorkersView) -> Self {
+        let limits = limits(&queue);
         let mut said = queue.settings;
         said.dead_letter_queue = Some(dead_letter_queue(&queue.name, &said));
         Self {
@@ -284,7 +328,7 @@ impl QueueCard {
             created_at: timestamp(queue.created_at),
             closed: queue.closed,
             pause: queue.pause.map(PauseView::new),
-            limits: queue.limits.into_iter().map(LimitView::new).collect(),
+            limits,
             workers,
         }
     }
@@ -330,6 +374,7 @@ impl StatsView {
             rate: stats.rate,
             oldest_delayed_head_at: stats.oldest_delayed_head_at.map(timestamp),
             oldest_delayed_head_age_ms: stats.oldest_delayed_head_age.map(millis),
+            keys: stats.keys.map(KeyStatsView::new),
         }
     }
 }
@@ -341,10 +386,7 @@ impl Card for QueueCard {
         let stats = &self.stats;
         let delivery = match &self.pause {
             Some(pause) => format!("paused {}", pause.text()),
-            None => {
-                let held = held_by(self.limits.iter().map(|limit| (limit.free, limit.text.as_str())));
-                held.unwrap_or_else(|| "on".to_owned())
-            }
+            None => held_by(&self.limits).unwrap_or_else(|| "on".to_owned()),
         };
         let rate = stats.rate.map_or_else(|| "unknown".to_owned(), |rate| format!("{} per second", rate_text(rate)));
         let mut fields = vec![
@@ -372,8 +414,9 @@ impl Card for QueueCard {
             ("dedup ids", stats.dedup_ids.to_string()),
             ("outcomes kept", stats.outcomes.to_string()),
         ]);
+        fields.extend(stats.keys.iter().flat_map(KeyStatsView::fields));
         let settings = SETTINGS.iter().filter(|setting| setting.name != "dead_letter_queue");
-        fields.extend(settings.map(|setting| (setting.label, setting.card_text(&self.said))));
+        fields.extend(settings.filter_map(|setting| Some((setting.label, setting.card_text(&self.said)?))));
         fields.extend([
             ("enqueued ever", stats.enqueued.to_string()),
             ("duplicates ever", stats.duplicates.to_string()),

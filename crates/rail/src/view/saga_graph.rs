@@ -30,6 +30,8 @@ pub(crate) struct GraphStep {
     wait_until: Option<String>,
     pub(crate) done_on: Option<String>,
     pub(crate) fail_on: Option<String>,
+    /// The path of the key of its messages.
+    key: Option<String>,
 }
 
 impl GraphStep {
@@ -46,6 +48,7 @@ impl GraphStep {
         ];
         let work = [
             kinds.into_iter().flatten().next().or_else(|| Some("at once".to_owned())),
+            says("key", &step.key),
             says("done on", &step.done_on),
             says("fails on", &step.fail_on),
             step.window.map(|Span(window)| format!("within {}", short(window))),
@@ -68,6 +71,7 @@ impl GraphStep {
             wait_until: some(&step.wait_until),
             done_on: some(&step.done_on),
             fail_on: some(&step.fail_on),
+            key: some(&step.key),
         }
     }
 

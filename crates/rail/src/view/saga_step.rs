@@ -3,6 +3,7 @@
 use serde::Serialize;
 use ticketrail_client::saga::{Item, SagaDetails, StepDetails, StepState};
 
+use super::key::HoldView;
 use super::message::{FailureView, LeaseView};
 use super::saga_waits::{failure, failures, progress};
 use crate::output::{Row, cut, millis, timestamp};
@@ -40,6 +41,9 @@ pub(crate) struct StepLine {
     output_base64: Option<String>,
     #[serde(skip_serializing_if = "String::is_empty")]
     progress: String,
+    /// What holds the key of its message.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    key_hold: Option<HoldView>,
 }
 
 impl StepLine {
@@ -81,6 +85,7 @@ impl StepLine {
             output,
             output_base64,
             progress: String::from_utf8_lossy(&step.progress).into_owned(),
+            key_hold: step.key_hold.as_ref().map(HoldView::new),
         }
     }
 

@@ -7,7 +7,7 @@ use ticketrail_client::saga::SagaKey;
 use ticketrail_client::{ScheduleInfo, ScheduleRun, ScheduleTarget, Triggered};
 use ticketrail_cron::Ambiguity;
 
-use super::queue::{PauseView, marked};
+use super::queue::PauseView;
 use crate::output::{Card, Row, cut, timestamp};
 use crate::parse::base64_text;
 
@@ -90,7 +90,7 @@ impl Row for ScheduleLine {
 
     fn cells(&self) -> Vec<String> {
         vec![
-            marked(&self.name, [self.paused, false, false, false, false]),
+            if self.paused { format!("{} (paused)", self.name) } else { self.name.clone() },
             self.expression.clone(),
             self.next.clone(),
             self.last_outcome.unwrap_or_default().to_owned(),

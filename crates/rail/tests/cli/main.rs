@@ -7,6 +7,7 @@ mod curl;
 mod dependencies;
 mod files;
 mod find;
+mod keys;
 mod namespace_files;
 mod old_scripts;
 mod old_sdk;

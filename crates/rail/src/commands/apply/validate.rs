@@ -58,6 +58,7 @@ async fn together<'a>(client: &Client, changes: &[&'a Change]) -> Result<Option<
         Action::CreateQueue { queue, settings } => plan.create_queue_with(queue, settings),
         Action::UpdateQueue { queue, settings } => plan.update_queue_with(queue, settings),
         Action::DeleteQueue { queue, .. } => plan.delete_queue(queue),
+        Action::PutKeyRule { queue, key, rule, .. } => plan.replace_key_rule(queue, key, rule.into()),
         Action::PutDependency { dependency, settings, .. } => plan.put_dependency(dependency, settings),
         Action::SetTopic { topic, dedup_window, .. } => plan.create_topic(topic, dedup_window),
         Action::SetRetention { topic, retention } => plan.set_retention(topic, Some(retention)),
@@ -117,6 +118,7 @@ async fn would_succeed(client: &Client, change: &Change, all: &[Change]) -> Resu
         | Action::DeleteSaga { .. }
         | Action::PutSchedule { .. }
         | Action::DeleteSchedule { .. }
+        | Action::PutKeyRule { .. }
         | Action::PutDependency { .. }
         | Action::SetTopic { .. }
         | Action::SetRetention { .. }

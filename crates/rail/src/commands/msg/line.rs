@@ -61,6 +61,7 @@ const PRINTED_FIELDS: &[&str] = &[
     "saga",
     "held_by",
     "history",
+    "key",
 ];
 
 /// Whether a line has only white space, and so is no message.

@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime};
 use clap::{Args, ValueEnum};
 use futures::StreamExt as _;
 use ticketrail_client::{
-    Client, Error, Found, MessageDetails, MessageInfo, MessageRef, MessageState, Peek as Look, Reason,
+    Client, Error, Found, Listed, MessageDetails, MessageInfo, MessageRef, MessageState, Peek as Look, Reason,
 };
 
 use crate::exit::{Exit, Failure};
@@ -118,7 +118,7 @@ pub(super) async fn peek(client: &Client, args: Peek, format: Format) -> Result<
     let state = args.state.unwrap_or(State::Ready);
     let Seen { mut messages, more } = looked_at(client, queue, state, |look| args.filter(look), limit).await?;
     sort_for_sending(&mut messages, format);
-    let cards: Vec<MessageCard> = messages.into_iter().map(MessageCard::new).collect();
+    let cards: Vec<MessageCard> = messages.into_iter().map(MessageCard::listed).collect();
     output::list(format, &cards)?;
     if cards.is_empty() {
         let states: Vec<_> = state.each().iter().map(|state| state.as_str()).collect();
@@ -146,7 +146,7 @@ async fn peek_everywhere(client: &Client, args: &Peek, limit: usize, format: For
         match looked_at(client, &info.name, state, |look| args.filter(look), left).await {
             Ok(mut seen) => {
                 sort_for_sending(&mut seen.messages, format);
-                found.extend(seen.messages.into_iter().map(|message| FoundCard(MessageCard::new(message))));
+                found.extend(seen.messages.into_iter().map(|message| FoundCard(MessageCard::listed(message))));
                 more = seen.more;
                 if more {
                     break;
@@ -169,7 +169,7 @@ async fn peek_everywhere(client: &Client, args: &Peek, limit: usize, format: For
 
 /// Puts the messages of one queue in the order in which `rail msg send --jsonl` must get them, if that is their format. They are
 /// read state by state, which says nothing of their order in a group.
-pub(crate) fn sort_for_sending(messages: &mut Vec<MessageInfo>, format: Format) {
+pub(crate) fn sort_for_sending(messages: &mut Vec<Listed<MessageInfo>>, format: Format) {
     if format != Format::Jsonl {
         return;
     }
@@ -180,13 +180,13 @@ pub(crate) fn sort_for_sending(messages: &mut Vec<MessageInfo>, format: Format) 
     messages.sort_by_key(|info| info.state != Some(MessageState::Leased));
     // Each group keeps the lines that it has, and fills them in its order.
     let groups: Vec<String> = messages.iter().map(|info| info.message.group.clone()).collect();
-    let mut members: BTreeMap<String, Vec<MessageInfo>> = BTreeMap::new();
+    let mut members: BTreeMap<String, Vec<Listed<MessageInfo>>> = BTreeMap::new();
     for info in messages.drain(..) {
         members.entry(info.message.group.clone()).or_default().push(info);
     }
     for (group, members) in &mut members {
         if !group.is_empty() {
-            members.sort_by_key(turn_in_group);
+            members.sort_by_key(|message| turn_in_group(&message.info));
         }
         members.reverse();
     }
@@ -219,12 +219,15 @@ pub(super) async fn get(client: &Client, args: Get, format: Format) -> Result<Ex
     if let Some(wait) = args.wait {
         return wait_for_outcome(client, target, wait, format).await;
     }
-    let MessageDetails { found, report, .. } = client.get_details(target).await?;
-    match found {
-        Found::Message(info) => output::card(format, &MessageCard::new(*info).with(report))?,
-        Found::Done(outcome) => output::card(format, &OutcomeCard::new(outcome))?,
-    }
+    show(client.get_details(target).await?, format)?;
     Ok(Exit::Ok)
+}
+
+fn show(MessageDetails { found, report, key, key_hold, .. }: MessageDetails, format: Format) -> std::io::Result<()> {
+    match found {
+        Found::Message(info) => output::card(format, &MessageCard::new(*info, key, key_hold.as_ref()).with(report)),
+        Found::Done(outcome) => output::card(format, &OutcomeCard::new(outcome)),
+    }
 }
 
 /// Shows the outcome of a message as soon as it has one. Otherwise it shows the message, and fails.
@@ -250,7 +253,10 @@ async fn wait_for_outcome(
         ),
     };
     let what = format!("expected an outcome of message {}, but {but}", info.message.id);
-    output::card(format, &MessageCard::new(*info))?;
+    // The wait does not tell the key. If the message has gone since, it is shown without.
+    let (key, key_hold) =
+        client.get_details(&info.message.id).await.map(|it| (it.key, it.key_hold)).unwrap_or_default();
+    output::card(format, &MessageCard::new(*info, key, key_hold.as_ref()))?;
     Err(Failure::new(exit, what, next))
 }
 
@@ -263,10 +269,7 @@ async fn get_everywhere(client: &Client, dedup: &str, format: Format) -> Result<
     let mut finished = Vec::new();
     for answer in answers {
         match answer {
-            Ok(MessageDetails { found: Found::Message(info), report, .. }) => {
-                output::card(format, &MessageCard::new(*info).with(report))?;
-            }
-            Ok(MessageDetails { found: Found::Done(outcome), .. }) => output::card(format, &OutcomeCard::new(outcome))?,
+            Ok(details) => show(details, format)?,
             Err(Error::Refused(refusal)) if refusal.reason == Reason::MessageNotFound => {
                 finished.extend(refusal.metadata.contains_key("first_state").then_some(refusal.text));
                 continue;
@@ -297,7 +300,7 @@ const AT_ONCE: usize = 16;
 
 /// Messages that a command shows.
 pub(crate) struct Seen {
-    pub(crate) messages: Vec<MessageInfo>,
+    pub(crate) messages: Vec<Listed<MessageInfo>>,
     /// Whether the queue has more of them.
     pub(crate) more: bool,
 }
@@ -330,8 +333,8 @@ pub(crate) async fn looked_at_some(
         let mut after = String::new();
         while messages.len() < wanted {
             let size = u32::try_from(wanted - messages.len()).unwrap_or(u32::MAX).min(1_000);
-            let page = filter(queue.peek()).state(*state).page_size(size).after(after).await?;
-            messages.extend(page.messages.into_iter().filter(&keeps));
+            let page = filter(queue.peek()).state(*state).page_size(size).after(after).details().await?;
+            messages.extend(page.messages.into_iter().filter(|message| keeps(&message.info)));
             match page.next {
                 Some(next) => after = next,
                 None => break,

@@ -23,6 +23,7 @@ pub(super) async fn apply(client: &Client, files: &[PathBuf], dry_run: bool, for
         check(client, file).await?;
         advise(file);
         super::advise_of_events(client, file).await?;
+        super::advise_of_keys(client, file, &[]).await?;
         match name_missing(client, file).await {
             // A token for some names cannot list all.
             Err(error) if error.reason() == Some(&Reason::PermissionDenied) => {}

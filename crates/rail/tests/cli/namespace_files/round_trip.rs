@@ -25,6 +25,9 @@ const NOT_IN_FILES: &[&str] = &[
     "validate_only",
     "CreateTopicRequest.remove_retention",
     "SubscribeRequest.from",
+    "PutKeyRuleRequest.replace",
+    // A file never changes a pause.
+    "KeyRule.paused",
     // A schedule refuses them, or they have no effect in one.
     "NewMessage.delay",
     "NewMessage.available_at",
@@ -147,10 +150,18 @@ fn state(server: &Server, namespace: &str) -> Value {
         topic["subscriptions"] = found["subscriptions"].clone();
         topic
     };
+    // As text, because a 0 in a rule means something.
+    let queue = |mut queue: Value| {
+        let found =
+            call(server, namespace, "AdminService/ListKeys", json!({"queue": queue["name"], "rulesOnly": true}));
+        queue["rules"] = found["keys"].to_string().into();
+        queue
+    };
+    let queues = list("AdminService/ListQueues", "queues", &["name", "createdAt", "settings"]);
     let topics = list("TopicService/ListTopics", "topics", &["name", "createdAt", "dedupWindow"]);
     json!({
         "namespace": call(server, namespace, "AdminService/GetNamespace", json!({}))["namespace"],
-        "queues": list("AdminService/ListQueues", "queues", &["name", "createdAt", "settings"]),
+        "queues": queues.into_iter().map(queue).collect::<Value>(),
         "dependencies": list("DependencyService/ListDependencies", "dependencies", &["name", "createdAt", "settings"]),
         "topics": topics.into_iter().map(topic).collect::<Value>(),
         "sagas": list("SagaService/ListSagaDefinitions", "definitions", &["createdAt", "version", "definition"]),
@@ -167,6 +178,9 @@ fn meaning(mut state: Value) -> Value {
                 ("createdAt", _) => false,
                 ("maxLeased" | "dispatchRate" | "dispatchBurst" | "maxHold", value) => {
                     ![json!("0"), json!(0.0), json!("0s")].contains(value)
+                }
+                ("keyBy" | "keyMaxLeased" | "keyRate" | "keyBurst" | "keyMaxDepth", value) => {
+                    ![json!(""), json!("0"), json!(0.0)].contains(value)
                 }
                 ("dependencies" | "retry" | "cancelled", value) => *value != json!({}),
                 ("subscriptions" | "types" | "tags" | "anyOf" | "prefixes", Value::Array(alternatives)) => {

@@ -88,9 +88,12 @@ impl Generator {
             calls.push(("DependencyService/PutDependency", json!({"dependency": name, "settings": self.dependency()})));
         }
         let defaults_at = self.rng.usize(..queues.len() + 2);
+        let mut inherits_key_by = false;
         for (number, name) in queues.iter().enumerate() {
             if number == defaults_at {
                 let defaults = if self.rng.u8(..4) == 0 { json!({}) } else { self.settings() };
+                let defaults = if self.rng.u8(..3) == 0 { with(defaults, self.keys()) } else { defaults };
+                inherits_key_by = defaults["keyBy"].is_string();
                 calls.push(("AdminService/SetNamespace", json!({"defaults": defaults, "autoCreate": self.rng.bool()})));
             }
             let mut settings = self.settings();
@@ -98,7 +101,21 @@ impl Generator {
             settings["deadLetterQueue"] = self.maybe(dead_letter_queue);
             let count = self.rng.usize(..=dependencies.len());
             settings["dependencies"] = self.maybe(json!({"names": dependencies[..count]}));
+            let has_keys = self.rng.u8(..3) == 0;
+            if has_keys {
+                settings = with(settings, self.keys());
+            } else if inherits_key_by {
+                settings["keyBy"] = "".into();
+            }
             calls.push(("AdminService/CreateQueue", json!({"queue": name, "settings": settings})));
+            for _ in 0..if has_keys { self.rng.usize(..4) } else { 0 } {
+                let key = if self.rng.bool() { self.text() } else { self.name() };
+                let key = if self.rng.u8(..8) == 0 { key.repeat(100) } else { key };
+                calls.push((
+                    "AdminService/PutKeyRule",
+                    json!({"queue": name, "key": key, "rule": self.rule(), "replace": true}),
+                ));
+            }
         }
         for name in topics {
             let retention = json!({"maxAge": self.span(SECOND, 3_660 * DAY), "maxBytes": self.count(1, u64::MAX)});
@@ -154,6 +171,29 @@ impl Generator {
         self.some_of(settings)
     }
 
+    /// The settings that give a queue keys.
+    fn keys(&mut self) -> Value {
+        let limits = json!({
+            "keyMaxLeased": self.count(0, 1_000_000),
+            "keyRate": self.rate(),
+            "keyBurst": self.count(0, 1_000_000),
+            "keyMaxDepth": self.count(0, u64::MAX),
+        });
+        let key_by = self.one(&["group", "header:seller", "tag:a #1", "header:Küche: 007"]);
+        with(self.some_of(limits), json!({"keyBy": key_by, "maxWait": "0s"}))
+    }
+
+    fn rule(&mut self) -> Value {
+        let rule = json!({
+            "weight": self.count(1, 1_000),
+            "maxLeased": self.count(0, 1_000_000),
+            "rate": self.rate(),
+            "burst": self.count(0, 1_000_000),
+            "maxDepth": self.count(0, u64::MAX),
+        });
+        self.some_of(rule)
+    }
+
     fn dependency(&mut self) -> Value {
         let settings = json!({
             "maxLeased": self.count(0, 1_000_000),
@@ -184,7 +224,8 @@ impl Generator {
         let work = |it: &mut Self, name: &str| {
             let step =
                 json!({"undo": it.name(), "window": it.span(SECOND, deadline), "retry": it.retry(), "optional": true});
-            with(it.some_of(step), json!({"name": name, "queue": it.name()}))
+            let key = it.one(&["input.seller", "input[\"store #1\"]"]);
+            with(it.some_of(step), json!({"name": name, "queue": it.name(), "key": it.maybe(key)}))
         };
         let mut signal = json!({"window": self.span(SECOND, deadline), "optional": true});
         if has_events {

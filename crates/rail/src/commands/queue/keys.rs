@@ -1,0 +1,150 @@
+//! `rail queue keys` and `rail queue key`: the keys of a queue, and their rules.
+
+use std::time::SystemTime;
+
+use clap::{Args, Subcommand};
+use ticketrail_client::command_line::{command_in, key_text};
+use ticketrail_client::{Admin, Error, KeyInfo, ListKeys, QueueDetails};
+
+use crate::exit::{Exit, Failure};
+use crate::output::{self, Format};
+use crate::settings::rule::RuleTable;
+use crate::view::key::KeyLine;
+
+/// The most keys in a page, and so in a list of the largest.
+const PAGE: u32 = 1_000;
+
+#[derive(Debug, Args)]
+pub(super) struct List {
+    /// The queue
+    queue: String,
+    /// Sort by name
+    #[arg(long)]
+    by_name: bool,
+    /// Only keys that have a rule, by name
+    #[arg(long)]
+    rules: bool,
+    /// Only this key, even if it has no messages; '' is the key of messages without a value
+    #[arg(long, value_name = "KEY", conflicts_with_all = ["by_name", "rules", "limit"])]
+    key: Option<String>,
+    /// The maximum number of keys [default: 20 in a table; in JSON the 1000 largest, or all by name]
+    #[arg(long, value_parser = clap::value_parser!(u32).range(1..), value_name = "N")]
+    limit: Option<u32>,
+}
+
+#[derive(Debug, Subcommand)]
+pub(super) enum Verb {
+    /// Give a key its own weight or limits; omitted ones are unchanged
+    Set {
+        #[command(flatten)]
+        which: Which,
+        /// Remove the weight and the limits that are not given; a pause stays
+        #[arg(long)]
+        replace: bool,
+        #[command(flatten)]
+        rule: RuleTable,
+    },
+    /// Stop the delivery of a key's messages; producers can still enqueue
+    Pause(Which),
+    /// Resume the delivery of a key's messages
+    Resume(Which),
+    /// Delete the rule of a key, which also ends its pause
+    Unset(Which),
+}
+
+#[derive(Debug, Args)]
+pub(super) struct Which {
+    /// The queue
+    queue: String,
+    /// The key; '' is the key of messages without a value. Put -- before one that begins with a dash
+    key: String,
+}
+
+pub(super) async fn list(admin: &Admin, args: List, format: Format) -> Result<Exit, Failure> {
+    let List { queue, by_name, rules, key, limit } = args;
+    let limit = limit.or((format == Format::Table).then_some(20));
+    let call = admin.list_keys(&queue);
+    let (keys, note) = match key {
+        Some(key) => (vec![admin.key(&queue, &key).await?], None),
+        None if rules => first(call.rules_only(), limit.unwrap_or(u32::MAX)).await?,
+        None if by_name => first(call, limit.unwrap_or(u32::MAX)).await?,
+        None => largest(call, limit.unwrap_or(PAGE)).await?,
+    };
+    let info = admin.describe_queue(&queue).await?;
+    let lines: Vec<KeyLine> = keys.into_iter().map(|key| KeyLine::new(key, cluster_time(&info))).collect();
+    output::list(format, &lines)?;
+    if info.stats.keys.is_none() {
+        let update = command_in(&info.namespace, "queue update", &[&queue], "--key-by header:NAME");
+        output::say(format!("queue {queue} has no keys: `{update}` turns them on"));
+    } else if lines.is_empty() {
+        output::say(format!("no key of {queue} has {}a rule", if rules { "" } else { "messages or " }));
+    }
+    note.into_iter().for_each(output::say);
+    Ok(Exit::Ok)
+}
+
+/// Keys, and a note if others are left out.
+type Shown = (Vec<KeyInfo>, Option<String>);
+
+/// The first keys by name.
+async fn first(call: ListKeys, limit: u32) -> Result<Shown, Error> {
+    // One key more than it shows tells whether there are more.
+    let (mut keys, mut call) = (Vec::new(), call.page_size(limit.saturating_add(1).min(PAGE)));
+    loop {
+        let page = call.clone().await?;
+        keys.extend(page.keys);
+        if keys.len() > limit as usize {
+            keys.truncate(limit as usize);
+            return Ok((keys, Some(format!("these are the first {limit}: --limit shows more"))));
+        }
+        let Some(token) = page.next else { return Ok((keys, None)) };
+        call = call.after(token);
+    }
+}
+
+/// The keys with the most messages.
+async fn largest(call: ListKeys, limit: u32) -> Result<Shown, Failure> {
+    if limit > PAGE {
+        let what = format!("expected a --limit of at most {PAGE} for the largest keys, but got {limit}");
+        return Err(Failure::usage(what, "--by-name lists any number"));
+    }
+    let size = (limit + 1).min(PAGE);
+    let mut page = call.by_depth().page_size(size).await?;
+    let is_full = page.keys.len() >= size as usize;
+    page.keys.truncate(limit as usize);
+    let note = match (page.partial, is_full) {
+        (true, _) => Some(
+            "the queue has more keys than were compared, so larger ones may be missing; --by-name lists all".to_owned(),
+        ),
+        (false, true) => Some(format!("these are the {limit} largest: --limit or --by-name shows more")),
+        (false, false) => None,
+    };
+    Ok((page.keys, note))
+}
+
+pub(super) async fn change(admin: &Admin, verb: Verb, format: Format) -> Result<Exit, Failure> {
+    let (Verb::Set { which, .. } | Verb::Pause(which) | Verb::Resume(which) | Verb::Unset(which)) = &verb;
+    let Which { queue, key } = which;
+    match &verb {
+        Verb::Set { rule, replace: true, .. } => admin.replace_key_rule(queue, key, (*rule).into()).await?,
+        Verb::Set { rule, .. } if rule.is_empty() => {
+            return Err(Failure::usage("expected a weight or a limit to set, but none is given", "see --help"));
+        }
+        Verb::Set { rule, .. } => admin.put_key_rule(queue, key, (*rule).into()).await?,
+        Verb::Pause(_) => admin.pause_key(queue, key).await?,
+        Verb::Resume(_) => admin.resume_key(queue, key).await?,
+        Verb::Unset(_) => {
+            if !admin.delete_key_rule(queue, key).await? {
+                output::say(format!("key {} of {queue} had no rule", key_text(key)));
+            }
+        }
+    }
+    let key = admin.key(queue, key).await?;
+    output::card(format, &KeyLine::new(key, cluster_time(&admin.describe_queue(queue).await?)))?;
+    Ok(Exit::Ok)
+}
+
+/// The time at which the cluster described a queue, if a message was ready. This machine's clock may differ from it.
+fn cluster_time(queue: &QueueDetails) -> Option<SystemTime> {
+    queue.stats.oldest_ready_at?.checked_add(queue.stats.oldest_ready_age?)
+}
