@@ -9,6 +9,7 @@ use axum::response::{IntoResponse, Redirect, Response};
 use axum::routing::{MethodRouter, get};
 use maud::{Markup, html};
 use serde::Deserialize;
+use ticketrail_client::command_line::key_text;
 use ticketrail_client::{Pause, When};
 
 use crate::Console;
@@ -27,6 +28,8 @@ pub(crate) enum Verb {
     CloseQueue,
     ReopenQueue,
     PurgeQueue,
+    PauseKey,
+    ResumeKey,
     /// Move dead letters back. It has a page of its own: `/dead-letters/redrive`.
     Redrive,
     /// Delete dead letters, on the same page.
@@ -56,6 +59,8 @@ pub(crate) struct Object {
     name: String,
     /// The message, saga or member.
     id: String,
+    /// The key in the queue. The empty key is one like any other.
+    key: String,
     /// The step of the saga.
     step: String,
     /// Not empty: the undo of the step.
@@ -119,6 +124,8 @@ impl Verb {
             Verb::CloseQueue => "The queue refuses new messages. Existing messages are still delivered.",
             Verb::ReopenQueue => "The queue accepts messages again.",
             Verb::PurgeQueue => "The messages are deleted.",
+            Verb::PauseKey => "The key is paused. Producers can still send.",
+            Verb::ResumeKey => "The key is resumed.",
             Verb::Redrive => "The dead letters are being redriven.",
             Verb::Discard => "The dead letters are being deleted.",
             Verb::CancelRedrive => "The redrive is cancelled. Messages already moved are not moved back.",
@@ -147,6 +154,8 @@ impl Verb {
             Verb::CloseQueue => "close-queue",
             Verb::ReopenQueue => "reopen-queue",
             Verb::PurgeQueue => "purge-queue",
+            Verb::PauseKey => "pause-key",
+            Verb::ResumeKey => "resume-key",
             Verb::Redrive => "redrive",
             Verb::Discard => "discard",
             Verb::CancelRedrive => "cancel-redrive",
@@ -191,7 +200,7 @@ impl Verb {
 
     fn question(self, look: &Look, object: &Object) -> Question {
         use Asks::{Author, Code, Minutes, Output, Reason, Why};
-        let Object { name, id, step, .. } = object;
+        let Object { name, id, key, step, .. } = object;
         let queue = look.queue(name);
         let dead = look.url("/dead-letters", [("queue", name.as_str())]);
         let saga = look.url("/saga", [("definition", name.as_str()), ("id", id), ("shadow", &object.shadow)]);
@@ -264,6 +273,25 @@ impl Verb {
                     Tab::Queues,
                 )
             },
+            Verb::PauseKey => ask(
+                format!("Pause the key {} of {name}?", key_text(key)),
+                "Its messages are not delivered until it is resumed. Producers can still send, work in progress continues, and \
+                 other keys keep their turns.",
+                "Pause the key",
+                &[Reason],
+                ("queue key pause", &[name, key], WHY),
+                &queue,
+                Tab::Queues,
+            ),
+            Verb::ResumeKey => ask(
+                format!("Resume the key {} of {name}?", key_text(key)),
+                "Its messages are delivered again, within its limits.",
+                "Resume the key",
+                &[Why],
+                ("queue key resume", &[name, key], WHY),
+                &queue,
+                Tab::Queues,
+            ),
             Verb::Redrive | Verb::Discard => ask(
                 format!("Redrive the dead letters of {name}?"),
                 "The next page counts them first.",
@@ -435,7 +463,7 @@ impl Verb {
     /// Does it, in the words of the person.
     async fn run(self, look: &Look, object: &Object, said: Said) -> Result<(), Problem> {
         let client = look.changer().because(&said.reason);
-        let (admin, Object { name, id, step, .. }) = (client.admin(), object);
+        let (admin, Object { name, id, key, step, .. }) = (client.admin(), object);
         let Said { reason, author, minutes, output } = said;
         let author = if author.is_empty() { "console".to_owned() } else { author };
         let saga = || if object.shadow.is_empty() { client.saga(name) } else { client.saga(name).shadow() };
@@ -447,6 +475,8 @@ impl Verb {
             Verb::CloseQueue => admin.close_queue(name).await?,
             Verb::ReopenQueue => admin.reopen_queue(name).await?,
             Verb::PurgeQueue => drop(admin.purge_queue(name).await?),
+            Verb::PauseKey => admin.pause_key(name, key).await?,
+            Verb::ResumeKey => admin.resume_key(name, key).await?,
             Verb::Redrive | Verb::Discard => {
                 return Err(Problem::Asked(
                     "expected this to come from the page that counts dead letters first".to_owned(),

@@ -1,10 +1,11 @@
 //! The parts that pages are made of.
 
 use maud::{Markup, html};
+use ticketrail_client::command_line::key_text;
 
 use crate::look::Look;
 use crate::pulse::QueueRow;
-use crate::text::{name, number, rate, short};
+use crate::text::{clip, name, number, rate, short};
 use crate::{chart, link};
 
 /// How many rows of a list stand on a page.
@@ -46,6 +47,14 @@ pub(crate) fn facts<'a>(facts: impl IntoIterator<Item = (&'a str, Option<Markup>
 /// A text, unless it is empty.
 pub(crate) fn some(text: &str) -> Option<Markup> {
     (!text.is_empty()).then(|| crate::text::said(text))
+}
+
+/// The key of messages.
+pub(crate) fn key(key: &str) -> Markup {
+    html! {
+        code { (clip(&key_text(key), 60)) }
+        @if key.is_empty() { " " span.text { "(no value)" } }
+    }
 }
 
 /// A table that scrolls by itself where the screen is narrow.

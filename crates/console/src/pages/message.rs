@@ -6,7 +6,7 @@ use axum::response::{IntoResponse, Response};
 use maud::{Markup, html};
 use serde::Deserialize;
 use std::sync::Arc;
-use ticketrail_client::{FailureRecord, Found, Message, MessageInfo, MessageState, Outcome};
+use ticketrail_client::{FailureRecord, Found, Message, MessageDetails, MessageInfo, MessageState, Outcome};
 
 use crate::Console;
 use crate::act::Verb;
@@ -16,7 +16,7 @@ use crate::page::{Page, Tab};
 use crate::problem::Problem;
 use crate::rail;
 use crate::text::{ago, count, said, short, size, when, why};
-use crate::ui::{chip, facts, some};
+use crate::ui::{self, chip, facts, some};
 
 /// Which message.
 #[derive(Debug, Clone, Default, Deserialize)]
@@ -28,9 +28,9 @@ pub(crate) struct Asked {
 /// Shows the page.
 pub(crate) async fn show(look: Look, Asked { id }: Asked) -> Result<Page, Problem> {
     let details = look.client.get_details(&id).await?;
-    let (head, live) = match details.found {
-        Found::Message(info) => (actions(&look, &info), message(&look, &info, &details.report)),
-        Found::Done(outcome) => (html! {}, done(&look, &outcome)),
+    let (head, live) = match &details.found {
+        Found::Message(info) => (actions(&look, info), message(&look, info, &details)),
+        Found::Done(outcome) => (html! {}, done(&look, outcome)),
     };
     let rest = rail::same(&look, "msg get", &[&id]);
     Ok(Page { title: format!("Message {id}"), tab: Tab::Queues, head, live, rest, ..Page::default() })
@@ -74,7 +74,8 @@ fn actions(look: &Look, info: &MessageInfo) -> Markup {
     }
 }
 
-fn message(look: &Look, info: &MessageInfo, report: &ticketrail_client::Report) -> Markup {
+fn message(look: &Look, info: &MessageInfo, details: &MessageDetails) -> Markup {
+    let MessageDetails { report, key, key_hold, .. } = details;
     let Message {
         id,
         queue,
@@ -114,6 +115,10 @@ fn message(look: &Look, info: &MessageInfo, report: &ticketrail_client::Report) 
     html! {
         (facts([
             ("Where", Some(html! { a href=(look.queue(queue)) { (queue) } " " (state) })),
+            ("Held back", key_hold.as_ref().map(|hold| html! {
+                a href=(format!("{}#keys", look.queue(queue))) { "Its key" } " " (hold.reason.text())
+                @if let Some(at) = hold.more_at { "; more " (when(at, look.now)) }
+            })),
             ("Enqueued", Some(ago(*enqueued_at, look.now))),
             ("Ready", info.available_at.map(|at| when(at, look.now))),
             (
@@ -145,6 +150,7 @@ fn message(look: &Look, info: &MessageInfo, report: &ticketrail_client::Report) 
                 a href=(look.url("/queue", [("name", queue.as_str()), ("group", group)])) { (said(group)) }
                 @if let Some(position) = info.group_position { ", at position " (position) }
             })),
+            ("Key", key.as_deref().map(ui::key)),
             ("Dedup id", some(&info.dedup_id)),
             ("Priority", (*priority != 4).then(|| html! { (priority) })),
             (

@@ -1,5 +1,6 @@
 //! One queue: what it has, why it delivers nothing, its workers, its messages, its settings.
 
+mod keys;
 mod settings;
 mod workers;
 
@@ -42,9 +43,11 @@ pub(crate) struct Asked {
 pub(crate) async fn show(look: Look, asked: Asked) -> Result<Page, Problem> {
     let info = &look.client.admin().queue_details(&asked.name).await?;
     let points = look.points([info.id]).pop().unwrap_or_default();
+    let keys = keys::section(&look, info).await?;
     let live = html! {
         (workers::missing(&look, info))
         (live(&look, info, &points))
+        (keys)
         (workers::section(&look, info))
     };
     let rest = if look.is_refresh {
@@ -170,6 +173,12 @@ fn stopped(look: &Look, info: &QueueDetails) -> Markup {
             div.notice.bad {
                 strong { "Blocked" }
                 ": " (count(info.stats.groups_blocked, "group")) " cannot go on until a dead letter is resolved."
+            }
+        }
+        @if info.stats.is_held_by_keys() {
+            div.notice.warn {
+                strong { "Held back" }
+                ": all ready messages are held by " a href="#keys" { "their keys" } "."
             }
         }
         @for limit in info.limits.iter().filter(|limit| limit.free == 0) {

@@ -1,6 +1,7 @@
 //! The console before a real node, as HTTP requests and in a browser.
 
 mod browser;
+mod keys;
 mod sagas;
 mod site;
 
@@ -12,7 +13,7 @@ use axum::http::StatusCode;
 use axum::routing::get;
 use futures::StreamExt as _;
 use ticketrail_client::saga::{Definition, Step};
-use ticketrail_client::{Client, DependencySettings, EventFilter, NewMessage, OnFull, Settlement};
+use ticketrail_client::{Client, DependencySettings, EventFilter, NewMessage, OnFull, QueueConfig, Settlement};
 use ticketrail_poll::until_async;
 
 use crate::browser::Browser;
@@ -30,6 +31,9 @@ async fn fill(client: &Client) {
     let received = client.queue("payments").receive().await.expect("received");
     let rejected = received.deliveries.iter().map(|delivery| Settlement::reject(delivery, "GATEWAY&503", HOSTILE));
     assert_eq!(client.settle(rejected).await.expect("settled").refused(), 0);
+    admin.create_queue_with("labels", QueueConfig::default().key_by("header:seller")).await.expect("created");
+    client.queue("labels").send("a label").header("seller", HOSTILE).await.expect("sent");
+    admin.pause_key("labels", "-<b>").await.expect("paused");
     let order = Definition::new("order")
         .deadline(Duration::from_secs(900))
         .step(Step::queue("reserve", "stock").undo("stock.release"))

@@ -37,6 +37,11 @@ pub(super) fn section(look: &Look, info: &QueueDetails) -> Markup {
         ("Rate limit", per_second(it.dispatch_rate)),
         ("Burst", burst(it.dispatch_burst)),
         ("Max hold", time(it.max_hold, "no limit")),
+        ("Key by", it.key_by.as_deref().and_then(some)),
+        ("Max leases of a key", limit(it.key_max_leased, number)),
+        ("Rate limit of a key", per_second(it.key_rate)),
+        ("Burst of a key", burst(it.key_burst)),
+        ("Max messages of a key", limit(it.key_max_depth, number)),
         ("Created", Some(html! { (stamp(info.created_at)) })),
     ];
     html! {
