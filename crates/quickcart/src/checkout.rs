@@ -4,6 +4,8 @@
 //! The event and the expiry job (`expiry.rs`) are sent together, or not at all: by one transaction of the shop's database
 //! (`outbox.rs`), or, without a database, by one commit to the cluster.
 //!
+//! The event names the order's store in a header (`stores.rs`). The orders of the large store come all at once.
+//!
 //! Some orders come late, as if their event had been held up on its way. Their expiry job is sent in time, but the event only
 //! when the job is over. The saga must not start any more.
 
@@ -22,9 +24,9 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
 
 use crate::basket::Basket;
-use crate::expiry;
 use crate::outbox::Outbox;
 use crate::shop::{Shop, TOPIC};
+use crate::{expiry, stores};
 
 /// The type of the event that starts a saga.
 pub(crate) const PLACED: &str = "OrderPlaced";
@@ -94,7 +96,7 @@ pub(crate) async fn run(shop: &Shop, args: &CheckoutArgs) -> anyhow::Result<()> 
     let room = Arc::new(Semaphore::new(IN_FLIGHT));
     let (every, opened) = (Duration::from_secs(1) / args.rate, Instant::now());
     let mut flying = JoinSet::new();
-    for (place, order) in (0..).zip(orders(args.orders)?) {
+    for (place, order) in arrivals(orders(args.orders)?) {
         sleep_until(opened + every * place).await;
         let checkout = Arc::clone(&checkout);
         if is_late(&order) {
@@ -115,6 +117,17 @@ pub(crate) async fn run(shop: &Shop, args: &CheckoutArgs) -> anyhow::Result<()> 
         done??;
     }
     Ok(())
+}
+
+/// The orders as they arrive, each with its place in the steady flow. Those of the large store all have the place of its first.
+fn arrivals(orders: Vec<Order>) -> Vec<(u32, Order)> {
+    let mut sale = None;
+    let arrival = |(place, order): (u32, Order)| {
+        (if stores::is_large(&order.order) { *sale.get_or_insert(place) } else { place }, order)
+    };
+    let mut arrivals: Vec<_> = (0..).zip(orders).map(arrival).collect();
+    arrivals.sort_by_key(|(place, _)| *place);
+    arrivals
 }
 
 /// Whether the event of this order is late.
@@ -151,6 +164,7 @@ impl Checkout {
         if let Some(basket) = basket {
             // The aggregate becomes the id of the saga.
             let event = NewEvent::new(basket.to_owned()).event_type(PLACED).aggregate(order, 1);
+            let event = event.header(stores::HEADER, stores::of(order));
             commit = commit.publish(TOPIC, event.content_type("application/json"));
         }
         if let Some(after) = expire_after {
@@ -175,6 +189,15 @@ fn body(order: &Order) -> anyhow::Result<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_large_stores_orders_come_at_once_and_the_others_keep_their_places() {
+        let arrivals = arrivals(orders(500).expect("readable"));
+        assert!(arrivals.len() == 500 && arrivals.is_sorted_by_key(|(place, _)| *place));
+        let (large, small): (Vec<_>, Vec<_>) = arrivals.iter().partition(|(_, order)| stores::is_large(&order.order));
+        assert_eq!(large.iter().map(|(place, _)| *place).collect::<Vec<_>>(), [21; 50]);
+        assert!(small.iter().all(|(place, order)| order.order == format!("CD-{:05}", place + 1)));
+    }
 
     #[test]
     fn some_orders_are_late_and_some_cannot_be_read() {

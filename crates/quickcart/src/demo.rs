@@ -5,11 +5,12 @@
 //! - [`polyglot`]: workers in other languages;
 //! - [`database`]: PostgreSQL with the outbox and their inbox; [`events`]: the queue that feeds the saga;
 //! - [`watch`]: how many orders are in which state;
-//! - [`audit`], [`report`] and [`timeline`]: the result.
+//! - [`audit`], [`fairness`], [`report`] and [`timeline`]: the result.
 
 mod audit;
 mod database;
 mod events;
+mod fairness;
 mod faults;
 mod polyglot;
 mod programs;

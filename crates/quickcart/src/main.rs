@@ -7,6 +7,7 @@
 //!
 //! - [`checkout`]: accepts orders, each a [`basket`], and announces them, by way of its [`outbox`] if it has a database;
 //! - [`stock`], [`fraud`], [`payment`], [`store`], [`courier`], [`notification`]: the workers, one for each step;
+//! - [`stores`]: which store an order is for, and the limit of each;
 //! - [`expiry`]: cancels orders that take too long;
 //! - [`shop`], [`desk`]: what all programs share;
 //! - [`outside`]: the companies that QuickCart works with, such as the payment gateway;
@@ -26,6 +27,7 @@ mod payment;
 mod shop;
 mod stock;
 mod store;
+mod stores;
 
 use std::fmt;
 use std::process::ExitCode;

@@ -9,16 +9,16 @@ use anyhow::Context as _;
 use tokio_postgres::{Client, NoTls};
 
 use crate::checkout::PLACED;
-use crate::expiry;
 use crate::shop::TOPIC;
+use crate::{expiry, stores};
 
 /// One statement is one transaction. The event's aggregate becomes the id of the saga.
 const WRITE: &str = "
     WITH stored AS (
         INSERT INTO quickcart_orders (id, basket) SELECT $1::text, $2::text WHERE $2 IS NOT NULL ON CONFLICT DO NOTHING
     ), event AS (
-        INSERT INTO ticketrail_outbox (topic, type, aggregate, content_type, body)
-        SELECT $3::text, $4::text, $1, 'application/json', $2 WHERE $2 IS NOT NULL
+        INSERT INTO ticketrail_outbox (topic, type, aggregate, content_type, body, headers)
+        SELECT $3::text, $4::text, $1, 'application/json', $2, jsonb_build_object($7::text, $8::text) WHERE $2 IS NOT NULL
     )
     INSERT INTO ticketrail_outbox (queue, available_at, content_type, body)
     SELECT $5::text, now() + make_interval(secs => $6::float8), 'application/json', to_json($1)::text WHERE $6 IS NOT NULL";
@@ -53,7 +53,9 @@ impl Outbox {
         expiry: Option<Duration>,
     ) -> anyhow::Result<()> {
         let seconds = expiry.map(|after| after.as_secs_f64());
-        let written = self.0.execute(WRITE, &[&order, &basket, &TOPIC, &PLACED, &expiry::QUEUE, &seconds]).await;
+        let (header, store) = (stores::HEADER, stores::of(order));
+        let written =
+            self.0.execute(WRITE, &[&order, &basket, &TOPIC, &PLACED, &expiry::QUEUE, &seconds, &header, &store]).await;
         written.map(drop).context("writing to the outbox, which `rail outbox install` creates")
     }
 }

@@ -4,6 +4,8 @@
 //! store's [`tablet`] ends that step with an event. If the store does not answer within the step's window, the order is
 //! cancelled.
 //!
+//! The cluster gives this worker only a few orders of one store at a time (`stores.rs`), so the worker counts nothing.
+//!
 //! `payment.rs` explains how a worker with an undo is made.
 
 use std::time::Duration;

@@ -38,6 +38,10 @@ fn a_small_demo_breaks_no_rule_and_leaves_nothing() {
     let ended = ["confirmed", "cancelled", "needs_review"].map(|end| report[end].as_u64().expect("a count"));
     assert_eq!(ended.iter().sum::<u64>(), 500, "{report}");
     assert!(ended[0] > 250 && ended[1] > 10, "{report}");
+    let stores = ["flood", "limit", "most_at_once", "served_meanwhile", "confirmed_meanwhile"];
+    let [flood, limit, at_once, served, confirmed] = stores.map(|key| report["stores"][key].as_u64().expect("a count"));
+    assert!(flood >= 45 && limit == 3 && (2..=limit).contains(&at_once), "{report}");
+    assert!((1..=served).contains(&confirmed), "{report}");
     for kill in report["leader_kills"].as_array().expect("kills") {
         assert_ne!(kill["node"], kill["next"], "{report}");
         assert!(kill["outage_ms"].as_u64() <= report["longest_write_outage_ms"].as_u64(), "{report}");

@@ -11,6 +11,7 @@ use ticketrail_demo::orders::Order;
 use ticketrail_demo::outage;
 
 use super::audit::{Breaches, End, Evidence, Rule, audit};
+use super::fairness::Fairness;
 use super::faults::{Fault, Faults, script};
 use super::polyglot::{Languages, Twins};
 use super::timeline::{Event, Story, picture, seconds};
@@ -39,6 +40,8 @@ pub(super) struct Material {
     /// The attempts of the payment workers, and of the expiry worker.
     pub(super) payments: Vec<Attempt>,
     pub(super) expiries: Vec<Attempt>,
+    /// The attempts of the store's workers.
+    pub(super) store_calls: Vec<Attempt>,
     /// The workers that ran in another language.
     pub(super) twins: Twins,
     pub(super) faults: Faults,
@@ -129,6 +132,8 @@ pub(crate) struct Report {
     /// Faults without effect. With any of them, the run proves nothing.
     invalid: Vec<String>,
     seconds: u64,
+    /// How the stores shared their worker.
+    stores: Fairness,
     #[serde(skip)]
     picture: String,
 }
@@ -152,7 +157,8 @@ impl Report {
         let is_confirmed = |order: &&Order| material.evidence.ends.get(&order.order) == Some(&End::Confirmed);
         let confirmed: Vec<Basket> = material.orders.iter().filter(is_confirmed).map(Basket::of).collect();
         accepted_ns.sort_unstable();
-        let effects = effects(&material);
+        let stores = Fairness::of(&material.accepted, &material.evidence, &material.store_calls);
+        let effects = effects(&material, &stores);
         let shown = material.shown.as_ref().map(|saga| picture(&story(saga, &material.orders)));
         let is_cancelled = |end| matches!(end, End::Cancelled | End::NeverStarted);
         let mut report = Self {
@@ -172,6 +178,7 @@ impl Report {
             longest_write_outage_ms: outage::longest_ms(&accepted_ns),
             invalid: material.invalid,
             seconds: took.as_secs(),
+            stores,
             picture: shown.unwrap_or_default(),
         };
         for kill in &mut report.leader_kills {
@@ -181,6 +188,7 @@ impl Report {
         report.invalid.extend(without.map(|FaultEffect { fault, count, of, least }| {
             format!("{fault}: expected at least {least} {of}, but there were {count}")
         }));
+        report.findings.extend(report.stores.breach());
         if report.accepted < report.orders {
             report.findings.push(format!("{} orders were not accepted", report.orders - report.accepted));
         }
@@ -198,7 +206,7 @@ impl Report {
 }
 
 /// What came of each fault, according to the ledgers.
-fn effects(material: &Material) -> Vec<FaultEffect> {
+fn effects(material: &Material, stores: &Fairness) -> Vec<FaultEffect> {
     let Material { orders, refused, evidence, payments, expiries, twins, faults, .. } = material;
     let planned = |is: fn(Fault) -> bool| script(twins).into_iter().filter(|(_, fault)| is(*fault)).count();
     let unanswered = faults.gateway_paused_ns.map_or(0, |(since, until)| {
@@ -227,6 +235,7 @@ fn effects(material: &Material) -> Vec<FaultEffect> {
         ),
         effect("late events", late, "orders stayed cancelled", 1),
         effect("malformed orders", malformed, "dead-lettered, no other held up", 1),
+        effect("a large store's flood", stores.served_meanwhile, "later orders of small stores overtook it", 1),
     ]
 }
 
@@ -290,6 +299,12 @@ impl fmt::Display for Report {
         for FaultEffect { fault, count, of, .. } in self.effects.iter().skip(1) {
             line(fault, format!("{count} {of}"))?;
         }
+        let Fairness { flood, confirmed_meanwhile, most_at_once, limit, .. } = &self.stores;
+        line(
+            "small stores",
+            format!("{confirmed_meanwhile} of those CONFIRMED before its backlog of {flood} was gone"),
+        )?;
+        line("one store at a time", format!("at most {most_at_once} orders, with a limit of {limit}"))?;
         line("took", format!("{} s", self.seconds))?;
         for finding in &self.findings {
             line("WRONG", finding.clone())?;
@@ -324,6 +339,7 @@ mod tests {
             longest_write_outage_ms: 700,
             invalid: invalid.iter().map(|text| (*text).to_owned()).collect(),
             seconds: 9,
+            stores: Fairness::default(),
             picture: String::new(),
         }
     }

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, ensure};
 use clap::ValueEnum as _;
 use ticketrail_client::saga::{Phase, Saga, SagaInfo};
-use ticketrail_client::{Client, Error, QueueSettings, Reason};
+use ticketrail_client::{Client, Error, QueueConfig, Reason};
 use ticketrail_demo::board::Board;
 use ticketrail_demo::course::{Course, Stuck};
 use ticketrail_demo::ledger::{self, Tail};
@@ -25,13 +25,13 @@ use super::programs::{Program, Programs};
 use super::report::{Material, Report};
 use super::watch::{self as sagas, STATES, Seen, State};
 use super::{DemoArgs, NO_INBOX};
-use crate::Worker;
 use crate::basket::Basket;
 use crate::checkout::{self, Accepted};
 use crate::desk::{Attempt, ledger_of};
 use crate::outside::Name;
 use crate::outside::company::Flaws;
 use crate::shop::SAGA;
+use crate::{Worker, stores};
 
 /// How long a worker has an order until another one may get it.
 const LEASE: Duration = Duration::from_secs(5);
@@ -154,8 +154,9 @@ impl Run {
         self.nodes.serve(&self.board).await?;
         let addresses = self.nodes.addresses();
         let client = self.client()?;
-        let settings = QueueSettings { lease: Some(LEASE), backoff_cap: Some(BACKOFF_CAP), ..QueueSettings::default() };
-        client.admin().set_namespace("default", settings, true).await.context("setting the defaults of queues")?;
+        let settings = QueueConfig::default().lease(LEASE).backoff_cap(BACKOFF_CAP);
+        client.admin().set_namespace_with("default", settings, true).await.context("setting the defaults of queues")?;
+        stores::limit(&client).await.context("limiting each store")?;
         self.define(&addresses).await?;
         events::subscribe(&client).await?;
         self.start_database(&addresses).await?;
@@ -207,7 +208,7 @@ impl Run {
         let (admin, started) = (client.admin(), Instant::now());
         for (worker, queue) in self.programs.twins.queues() {
             // Only a queue that exists shows its workers.
-            match admin.create_queue(queue, QueueSettings::default()).await {
+            match admin.create_queue_with(queue, QueueConfig::default()).await {
                 Ok(_) => {}
                 Err(Error::Refused(refusal)) if refusal.reason == Reason::QueueExists => {}
                 Err(error) => return Err(error).with_context(|| format!("creating the queue {queue}")),
@@ -339,6 +340,7 @@ impl Run {
             evidence,
             payments,
             expiries,
+            store_calls: attempts("store")?,
             twins: self.programs.twins.clone(),
             faults: std::mem::take(&mut self.faults),
             invalid: std::mem::take(&mut self.invalid),

@@ -2,6 +2,8 @@
 //!
 //! A request that waits while the program stands still (SIGSTOP) is carried out later, when its worker has long given
 //! up. Real companies do that too.
+//!
+//! The large store takes its time to answer, while requests for the other stores go on.
 
 use std::io::{Read as _, Write as _};
 use std::os::unix::net::{UnixListener, UnixStream};
@@ -16,9 +18,13 @@ use ticketrail_demo::orders::share;
 
 use super::book::{Book, Entry};
 use super::{Answer, Name, Request};
+use crate::stores;
 
 /// How long a caller may take for its request. It sends it at once, unless it stands still.
 const PATIENCE: Duration = Duration::from_secs(1);
+
+/// How long the large store takes to answer when it is shown an order.
+const LARGE_STORE_TAKES: Duration = Duration::from_millis(600);
 
 /// How a company fails.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Args)]
@@ -31,7 +37,7 @@ pub(crate) struct Flaws {
     pub(crate) mute: u64,
 }
 
-/// Answers requests until the process is ended. Its socket and its ledger are in `dir`.
+/// Answers requests until the process is ended. Its socket and its ledger are in `dir`. The store needs a Tokio runtime.
 pub(crate) fn run(name: Name, dir: &Path, flaws: Flaws) -> anyhow::Result<()> {
     let path = name.ledger(dir);
     let mut book = Book::new(name, &ledger::read_all::<Entry>(&path)?);
@@ -47,7 +53,7 @@ pub(crate) fn run(name: Name, dir: &Path, flaws: Flaws) -> anyhow::Result<()> {
         // The chance of a request depends on its number too, so that a repeat has a new one.
         let chance = |of: u64, what: &str| share(&number.to_string(), what) < of;
         let faults = (chance(flaws.busy, "busy"), chance(flaws.mute, "mute"));
-        if let Err(error) = serve(&mut stream?, &mut book, &mut ledger, faults)? {
+        if let Err(error) = serve(name, stream?, &mut book, &mut ledger, faults)? {
             eprintln!("a caller is gone: {error}");
         }
     }
@@ -56,7 +62,8 @@ pub(crate) fn run(name: Name, dir: &Path, flaws: Flaws) -> anyhow::Result<()> {
 
 /// Answers one request. The inner error is that of the caller.
 fn serve(
-    stream: &mut UnixStream,
+    name: Name,
+    mut stream: UnixStream,
     book: &mut Book,
     ledger: &mut Ledger,
     (busy, mute): (bool, bool),
@@ -69,6 +76,8 @@ fn serve(
     let Ok(request) = serde_json::from_slice::<Request>(&text) else {
         return Ok(Err(std::io::Error::other("expected a request in JSON")));
     };
+    let is_slow =
+        name == Name::Store && matches!(&request, Request::Hold { order, .. } if stores::is_large(&order.order));
     let (key, order, line, (effect, answer)) = match request {
         Request::LookUp { key } => {
             let answer = if book.knows(&key) { Answer::Yes } else { Answer::No };
@@ -85,7 +94,17 @@ fn serve(
     };
     let answered = !mute;
     ledger.append(&Entry { at_ns: monotonic_ns(), order: order.order, line, key, effect, answered })?;
-    Ok(if answered { stream.write_all(&serde_json::to_vec(&answer)?) } else { Ok(()) })
+    let answer = serde_json::to_vec(&answer)?;
+    if answered && is_slow {
+        tokio::spawn(async move {
+            tokio::time::sleep(LARGE_STORE_TAKES).await;
+            if let Err(error) = stream.write_all(&answer) {
+                eprintln!("a caller is gone: {error}");
+            }
+        });
+        return Ok(Ok(()));
+    }
+    Ok(if answered { stream.write_all(&answer) } else { Ok(()) })
 }
 
 #[cfg(test)]
