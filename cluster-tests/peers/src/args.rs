@@ -7,14 +7,55 @@ use anyhow::Context as _;
 use ticketrail_bench::Load;
 
 use crate::broker::NODES;
+use crate::keys::Part;
 use crate::table::Side;
+use crate::{flash_sale, keys};
 
-/// The text of `--help`.
-pub(crate) const USAGE: &str = include_str!("usage.txt");
+/// The options that only `keys` has, and those that it shares with the others.
+const ONLY_FOR_KEYS: [&str; 4] = ["--parts", "--keys", "--concurrency", "--drain"];
+const ALSO_FOR_KEYS: [&str; 8] =
+    ["--before", "--pairs", "--seconds", "--backlog", "--size", "--rate", "--rail", "--dir"];
+
+/// What the program runs.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Benchmark {
+    Peers,
+    FlashSale,
+    Keys,
+}
+
+impl Benchmark {
+    /// The one that the first word of the command line selects.
+    pub(crate) fn named(word: Option<&str>) -> Self {
+        match word {
+            Some("flash-sale") => Benchmark::FlashSale,
+            Some("keys") => Benchmark::Keys,
+            Some(_) | None => Benchmark::Peers,
+        }
+    }
+
+    /// The text of `--help`.
+    pub(crate) fn usage(self) -> &'static str {
+        match self {
+            Benchmark::Peers => include_str!("usage.txt"),
+            Benchmark::FlashSale => flash_sale::USAGE,
+            Benchmark::Keys => keys::USAGE,
+        }
+    }
+
+    fn refuses(self, option: &str) -> bool {
+        match self {
+            Benchmark::Peers | Benchmark::FlashSale => ONLY_FOR_KEYS.contains(&option),
+            Benchmark::Keys => !ONLY_FOR_KEYS.contains(&option) && !ALSO_FOR_KEYS.contains(&option),
+        }
+    }
+}
 
 /// The options of the command line.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Args {
+    /// What is run.
+    pub(crate) benchmark: Benchmark,
     /// How often each system is measured.
     pub(crate) pairs: usize,
     /// How long a measurement lasts.
@@ -37,8 +78,14 @@ pub(crate) struct Args {
     pub(crate) growth: bool,
     /// Whether to measure a polite client beside a greedy one, instead of the usual figures.
     pub(crate) neighbours: bool,
-    /// Whether to run the flash sale instead.
-    pub(crate) flash_sale: bool,
+    /// The parts of `keys` that are measured.
+    pub(crate) parts: Vec<Part>,
+    /// How many keys share the messages.
+    pub(crate) keys: u64,
+    /// The handlers of the worker that a small key waits for.
+    pub(crate) concurrency: usize,
+    /// Whether `keys` drains its backlogs at the end.
+    pub(crate) drain: bool,
     /// Whether the flash sale leaves times unjudged.
     pub(crate) untimed: bool,
     /// The file for the plot.
@@ -65,7 +112,9 @@ pub(crate) struct Args {
 impl Args {
     /// Parses the command line, without the program's name.
     pub(crate) fn parse(words: impl Iterator<Item = String>) -> Result<Args, String> {
+        let mut words = words.peekable();
         let mut args = Args {
+            benchmark: Benchmark::named(words.peek().map(String::as_str)),
             pairs: 3,
             seconds: 20,
             messages: 300_000,
@@ -77,7 +126,10 @@ impl Args {
             nodes: None,
             growth: false,
             neighbours: false,
-            flash_sale: false,
+            parts: Vec::new(),
+            keys: 1_000,
+            concurrency: 8,
+            drain: false,
             untimed: false,
             plot: None,
             rail: "rail".into(),
@@ -89,20 +141,29 @@ impl Args {
             sides: vec![Side::Ticketrail, Side::NatsAlways, Side::NatsDefault, Side::RabbitMq, Side::Restate],
             help: false,
         };
-        let mut words = words.peekable();
-        if words.next_if_eq("flash-sale").is_some() {
-            args = Args { flash_sale: true, seconds: 600, size: 256, rate: 20_000, ..args };
-        }
+        args = match args.benchmark {
+            Benchmark::Peers => args,
+            Benchmark::FlashSale => Args { seconds: 600, size: 256, rate: 20_000, ..args },
+            Benchmark::Keys => Args { seconds: 6, rate: 50, ..args },
+        };
+        words.next_if(|_| args.benchmark != Benchmark::Peers);
         while let Some(word) = words.next() {
             if word == "--help" || word == "-h" {
                 args.help = true;
+                continue;
+            }
+            if args.benchmark.refuses(&word) {
+                return Err(format!("expected one of the options below, but got {word}"));
+            }
+            if word == "--drain" {
+                args.drain = true;
                 continue;
             }
             if word == "--latency" {
                 args.latency = true;
                 continue;
             }
-            if word == "--untimed" && args.flash_sale {
+            if word == "--untimed" && args.benchmark == Benchmark::FlashSale {
                 args.untimed = true;
                 continue;
             }
@@ -121,7 +182,10 @@ impl Args {
                 "--size" => args.size = number(&word, &value, 1)?,
                 "--rate" => args.rate = number(&word, &value, 1)?,
                 "--messages" => args.messages = number(&word, &value, 1)?,
-                "--backlog" => args.backlog = number(&word, &value, 0)?,
+                "--backlog" => args.backlog = number(&word, &value, (args.benchmark == Benchmark::Keys).into())?,
+                "--keys" => args.keys = number(&word, &value, 1)?,
+                "--concurrency" => args.concurrency = number(&word, &value, 1)?,
+                "--parts" => args.parts = value.split(',').map(Part::named).collect::<Result<_, _>>()?,
                 "--kills" => args.kills = number(&word, &value, 0)?,
                 "--plot" => args.plot = Some(value.into()),
                 "--sides" => args.sides = value.split(',').map(side).collect::<Result<_, _>>()?,
@@ -138,6 +202,9 @@ impl Args {
                 _ => return Err(format!("expected one of the options below, but got {word}")),
             }
         }
+        if args.benchmark == Benchmark::Keys {
+            return args.with_parts();
+        }
         if args.sides.contains(&Side::Before) != args.before.is_some() {
             return Err("expected --before FILE together with `before` in --sides, but got only one of them".to_owned());
         }
@@ -145,6 +212,25 @@ impl Args {
             args.sides = [Side::Ticketrail].into_iter().chain(args.before.as_ref().map(|_| Side::Before)).collect();
         }
         Ok(args)
+    }
+
+    /// Chooses the parts of `keys` unless they are named, and refuses options that none of them would use.
+    fn with_parts(mut self) -> Result<Args, String> {
+        if self.parts.is_empty() {
+            self.parts =
+                [Part::Wait, Part::Rate].into_iter().chain(self.before.as_ref().map(|_| Part::Plain)).collect();
+        }
+        if self.parts.contains(&Part::Plain) != self.before.is_some() {
+            return Err("expected --before FILE together with `plain` in --parts, but got only one of them".to_owned());
+        }
+        if self.drain && !self.parts.contains(&Part::Rate) {
+            return Err("expected `rate` in --parts together with --drain, but it is not there".to_owned());
+        }
+        // That part may come last, after many minutes.
+        match &self.before {
+            Some(file) if !file.is_file() => Err(format!("expected a program after --before, but {file:?} is no file")),
+            Some(_) | None => Ok(self),
+        }
     }
 
     /// The load of both at once.
@@ -196,8 +282,17 @@ mod tests {
             [Side::Ticketrail, Side::Before]
         );
         let sale = parse("flash-sale --seconds 5").expect("the flash sale");
-        assert_eq!((sale.flash_sale, sale.seconds, sale.rate, sale.size), (true, 5, 20_000, 256));
+        assert_eq!((sale.benchmark, sale.seconds, sale.rate, sale.size), (Benchmark::FlashSale, 5, 20_000, 256));
         assert!(parse("--help").expect("the help").help);
+    }
+
+    #[test]
+    fn keys_are_compared_with_an_earlier_build_if_one_is_named() {
+        let keys = parse("keys --keys 7 --drain").expect("keys");
+        assert_eq!((keys.benchmark, keys.keys, keys.drain, keys.backlog), (Benchmark::Keys, 7, true, 1_000_000));
+        assert_eq!(keys.parts, [Part::Wait, Part::Rate]);
+        assert_eq!(parse("keys --before /bin/sh").expect("all").parts, [Part::Wait, Part::Rate, Part::Plain]);
+        assert_eq!(parse("keys --parts plain --before /bin/sh").expect("one").parts, [Part::Plain]);
     }
 
     #[test]
@@ -210,6 +305,14 @@ mod tests {
             ("--jump 1", "--jump"),
             ("--sides mine", "mine"),
             ("--sides before", "--before"),
+            ("--keys 5", "--keys"),
+            ("keys --kills 1", "--kills"),
+            ("keys --backlog 0", "from 1"),
+            ("keys --parts wait,all", "all"),
+            ("keys --parts plain", "--before"),
+            ("keys --parts wait --before /bin/sh", "plain"),
+            ("keys --parts wait --drain", "--drain"),
+            ("keys --before /no/such/rail", "no file"),
         ] {
             let problem = parse(line).expect_err(line);
             assert!(problem.starts_with("expected ") && problem.contains(part), "{problem}");

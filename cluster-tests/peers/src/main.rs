@@ -7,6 +7,7 @@
 //! - [`deadline`]: the limits on all waits;
 //! - [`measure`]: what is measured of each broker; [`growth`] and [`neighbours`]: what is measured of Ticketrail alone;
 //! - [`flash_sale`]: ten minutes of overload, with a check of each order;
+//! - [`keys`]: the wait of a small key beside a large one, and what keys cost;
 //! - [`one_node`]: single calls and sagas, beside [`restate`];
 //! - [`table`] and [`plot`]: the results of all runs side by side.
 
@@ -16,6 +17,7 @@ mod deadline;
 mod disk;
 mod flash_sale;
 mod growth;
+mod keys;
 mod measure;
 #[cfg(feature = "others")]
 mod nats;
@@ -33,7 +35,7 @@ use std::process::ExitCode;
 
 use anyhow::Context as _;
 
-use args::Args;
+use args::{Args, Benchmark};
 use broker::NODES;
 use plot::Panel;
 use rail::Rail;
@@ -43,12 +45,12 @@ fn main() -> ExitCode {
     let args = match Args::parse(std::env::args().skip(1)) {
         Ok(args) => args,
         Err(problem) => {
-            eprint!("{problem}\n\n{}", args::USAGE);
+            eprint!("{problem}\n\n{}", Benchmark::named(std::env::args().nth(1).as_deref()).usage());
             return ExitCode::from(2);
         }
     };
     if args.help {
-        print!("{}", if args.flash_sale { flash_sale::USAGE } else { args::USAGE });
+        print!("{}", args.benchmark.usage());
         return ExitCode::SUCCESS;
     }
     match run(&args) {
@@ -69,10 +71,12 @@ fn run(args: &Args) -> anyhow::Result<()> {
 }
 
 async fn measure_and_plot(args: &Args) -> anyhow::Result<()> {
-    if args.flash_sale {
-        return flash_sale::run(args).await;
-    }
-    let panels = if args.growth { growth::all(args).await? } else { tables(args).await? };
+    let panels = match args.benchmark {
+        Benchmark::FlashSale => return flash_sale::run(args).await,
+        Benchmark::Keys => return keys::run(args).await,
+        Benchmark::Peers if args.growth => growth::all(args).await?,
+        Benchmark::Peers => tables(args).await?,
+    };
     match &args.plot {
         Some(file) => std::fs::write(file, plot::svg(&panels)).with_context(|| format!("write {}", file.display())),
         None => Ok(()),

@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use tempfile::TempDir;
-use ticketrail_bench::sdk::{Calls, Sends, StreamConsumer, StreamProducer};
+use ticketrail_bench::sdk::{Calls, Keys, Sends, StreamConsumer, StreamProducer};
 use ticketrail_bench::{Figures, Load};
-use ticketrail_client::{Client, QueueSettings, Reason};
+use ticketrail_client::{Client, QueueConfig, Reason};
 
 use crate::broker::{Broker, CALLS, CLIENTS, QUEUE, WINDOW, connected, without_errors};
 use crate::deadline::{self, until_ok};
-use crate::process::{Process, free_ports};
+use crate::process::{Process, Usage, free_ports};
 
 /// The timeout for a call while the cluster starts.
 const QUICK: Duration = Duration::from_secs(2);
@@ -22,6 +22,8 @@ pub(crate) struct Rail {
     pub(crate) addresses: Vec<String>,
     /// Producers spread their messages over so many groups. 0: messages have no group.
     pub(crate) groups: u64,
+    /// The keys that producers give their messages. `None`: messages have no header.
+    pub(crate) keys: Option<Keys>,
     nodes: Vec<Process>,
     _dir: TempDir,
 }
@@ -56,7 +58,12 @@ impl Rail {
             make_queue(&addresses).await
         })
         .await?;
-        Ok(Self { addresses, groups: 0, nodes, _dir: dir })
+        Ok(Self { addresses, groups: 0, keys: None, nodes, _dir: dir })
+    }
+
+    /// What its nodes have used so far.
+    pub(crate) fn usage(&self) -> anyhow::Result<Usage> {
+        Usage::of(&self.nodes)
     }
 
     /// Opens a connection. Connections go to the nodes in turn.
@@ -97,7 +104,7 @@ impl Broker for Rail {
     }
 
     async fn producer(&self, number: usize) -> anyhow::Result<StreamProducer> {
-        Ok(StreamProducer::new(&self.connect(number).await?.queue(QUEUE), WINDOW, self.groups))
+        Ok(StreamProducer::new(&self.connect(number).await?.queue(QUEUE), WINDOW, self.groups).keys(self.keys.clone()))
     }
 
     async fn consumer(&self, number: usize) -> anyhow::Result<StreamConsumer> {
@@ -108,8 +115,8 @@ impl Broker for Rail {
 /// Creates the queue. Fails until every node has applied that.
 async fn make_queue(addresses: &[String]) -> anyhow::Result<()> {
     let quick = |addresses: &[String]| Client::builder().addresses(addresses).timeout(QUICK).connect();
-    let unbounded = QueueSettings { max_depth: Some(0), max_bytes: Some(0), ..QueueSettings::default() };
-    match quick(addresses)?.admin().create_queue(QUEUE, unbounded).await {
+    let unbounded = QueueConfig::default().max_depth(0).max_bytes(0);
+    match quick(addresses)?.admin().create_queue_with(QUEUE, unbounded).await {
         Ok(_) => {}
         Err(error) if error.reason() == Some(&Reason::QueueExists) => {}
         Err(error) => return Err(error.into()),

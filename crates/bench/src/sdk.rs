@@ -1,7 +1,7 @@
 //! Producers and consumers of Ticketrail: over streams, or with a call for each batch.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -13,6 +13,36 @@ use crate::{Answer, Consumer, Producer, WAIT, age};
 
 /// The worker's name in leases.
 const WORKER: &str = "bench";
+
+/// The header with a message's key.
+pub const KEY_HEADER: &str = "tenant";
+
+/// Keys that are given out in turn. Clones share the turn, so that each key is used once before any is used again.
+#[derive(Debug, Clone)]
+pub struct Keys {
+    count: u64,
+    turn: Arc<AtomicU64>,
+}
+
+impl Keys {
+    /// So many keys, at least one.
+    pub fn new(count: u64) -> Self {
+        Self { count: count.max(1), turn: Arc::default() }
+    }
+
+    /// Names that count up would be cheaper to store than real ones. An odd factor scatters them, and keeps them distinct.
+    fn next(&self) -> String {
+        let number = self.turn.fetch_add(1, Ordering::Relaxed) % self.count;
+        format!("{:016x}", number.wrapping_mul(0x9e37_79b9_7f4a_7c15))
+    }
+}
+
+fn with_key(body: Bytes, key: Option<String>) -> NewMessage {
+    match key {
+        Some(key) => NewMessage::from(body).header(KEY_HEADER, key),
+        None => NewMessage::from(body),
+    }
+}
 
 fn ages(deliveries: &[Delivery]) -> Vec<Duration> {
     deliveries.iter().map(|delivery| age(&delivery.message.body)).collect()
@@ -38,6 +68,7 @@ pub struct StreamProducer {
     producer: ticketrail_client::Producer,
     unconfirmed: usize,
     groups: u64,
+    keys: Option<Keys>,
 }
 
 impl StreamProducer {
@@ -47,7 +78,13 @@ impl StreamProducer {
             producer: ticketrail_client::Producer::builder(queue).unconfirmed(unconfirmed).start(),
             unconfirmed,
             groups,
+            keys: None,
         }
+    }
+
+    /// Each message gets the next of these keys in [`KEY_HEADER`]. `None`: no header.
+    pub fn keys(self, keys: Option<Keys>) -> Self {
+        Self { keys, ..self }
     }
 }
 
@@ -58,7 +95,8 @@ impl Producer for StreamProducer {
 
     async fn send(&mut self, bodies: Vec<Bytes>) -> anyhow::Result<Answer> {
         let mut confirms = Vec::with_capacity(bodies.len());
-        for message in bodies.into_iter().map(NewMessage::from) {
+        for body in bodies {
+            let message = with_key(body, self.keys.as_ref().map(Keys::next));
             let message =
                 if self.groups == 0 { message } else { message.group(fastrand::u64(..self.groups).to_string()) };
             confirms.push(self.producer.send(message).await?);
@@ -95,12 +133,20 @@ impl Consumer for StreamConsumer {
 }
 
 /// Sends one message at a time, as a web request does. The SDK lets concurrent sends share a call.
-pub struct Sends(Queue);
+pub struct Sends {
+    queue: Queue,
+    key: Option<String>,
+}
 
 impl Sends {
     /// A task that sends to `queue`.
     pub fn new(queue: Queue) -> Self {
-        Self(queue)
+        Self { queue, key: None }
+    }
+
+    /// Each message gets this key in [`KEY_HEADER`].
+    pub fn key(self, key: &str) -> Self {
+        Self { key: Some(key.to_owned()), ..self }
     }
 }
 
@@ -110,7 +156,10 @@ impl Producer for Sends {
     }
 
     async fn send(&mut self, bodies: Vec<Bytes>) -> anyhow::Result<Answer> {
-        Ok(all(bodies.into_iter().map(|body| self.0.send(body).into_future()).collect()))
+        Ok(all(bodies
+            .into_iter()
+            .map(|body| self.queue.send(with_key(body, self.key.clone())).into_future())
+            .collect()))
     }
 }
 
@@ -163,5 +212,22 @@ impl Consumer for Calls {
             Ok(if acks.is_empty() { Vec::new() } else { refused(client.settle(acks).await?) })
         };
         Ok((ages, acked.boxed()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+
+    #[test]
+    fn producers_use_each_key_once_before_any_is_used_again() {
+        let keys = Keys::new(1_000);
+        let producers = [keys.clone(), keys];
+        let round = || producers.iter().cycle().take(1_000).map(Keys::next).collect::<BTreeSet<_>>();
+        let first = round();
+        assert_eq!(first.len(), 1_000);
+        assert_eq!(round(), first);
     }
 }

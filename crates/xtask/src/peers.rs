@@ -1,5 +1,5 @@
 //! `cargo xtask bench peers`: compares Ticketrail with NATS JetStream, RabbitMQ and Restate. All run on this machine, one after
-//! the other. The same program runs `cargo xtask bench flash-sale`.
+//! the other. The same program runs `cargo xtask bench flash-sale` and `cargo xtask bench keys`.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode, Stdio};
@@ -19,6 +19,8 @@ const USAGE: &str = include_str!("../../../cluster-tests/peers/src/usage.txt");
 
 const FLASH_SALE_USAGE: &str = include_str!("../../../cluster-tests/peers/src/flash_sale/usage.txt");
 
+const KEYS_USAGE: &str = include_str!("../../../cluster-tests/peers/src/keys/usage.txt");
+
 /// The arguments for cargo that build the benchmark.
 const OPTIMISED: [&str; 5] = ["--package", "ticketrail-peers", "--features", "others", "--release"];
 
@@ -26,6 +28,19 @@ const OPTIMISED: [&str; 5] = ["--package", "ticketrail-peers", "--features", "ot
 pub(crate) fn flash_sale(workspace: &Workspace, args: &[String]) -> Result<ExitCode, String> {
     help_or_become(args, FLASH_SALE_USAGE, || {
         sale(workspace, &workspace.build("peers", &OPTIMISED)?, &workspace.build_rail(Profile::Release)?)
+    })
+}
+
+/// Builds the programs, then replaces this process with the benchmark of keys. Returns only if that fails.
+pub(crate) fn keys(workspace: &Workspace, args: &[String]) -> Result<ExitCode, String> {
+    help_or_become(args, KEYS_USAGE, || {
+        // It needs no client of another broker.
+        let mut command = Command::new(workspace.build("peers", &["--package", "ticketrail-peers", "--release"])?);
+        command.args(["keys", "--dir"]).arg(folder(workspace)?);
+        if !args.iter().any(|arg| arg == "--rail") {
+            command.arg("--rail").arg(workspace.build_rail(Profile::Release)?);
+        }
+        Ok(command)
     })
 }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use futures::future::try_join_all;
-use ticketrail_client::{Client, Consumer, DependencySettings, Message, Queue, QueueSettings, Task, TaskError, Worker};
+use ticketrail_client::{Client, Consumer, DependencySettings, Message, Queue, QueueConfig, Task, TaskError, Worker};
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
@@ -22,11 +22,11 @@ fn slack(limit: u32) -> u32 {
 
 /// Creates the dependency, and returns the settings that bind a queue to it. In one second the provider can get the rate, the
 /// burst, and what was leased before that second. Together they are its limit.
-pub(super) async fn limit(client: &Client, limit: u32) -> anyhow::Result<QueueSettings> {
+pub(super) async fn limit(client: &Client, limit: u32) -> anyhow::Result<QueueConfig> {
     let (slack, rate) = (Some(slack(limit).into()), Some((limit - 2 * slack(limit)).into()));
     let settings = DependencySettings { rate, burst: slack, max_leased: slack, ..DependencySettings::default() };
     client.dependency(DEPENDENCY).put(settings).await?;
-    Ok(QueueSettings { dependencies: Some(vec![DEPENDENCY.to_owned()]), ..QueueSettings::default() })
+    Ok(QueueConfig::default().dependencies(vec![DEPENDENCY.to_owned()]))
 }
 
 fn charge(message: &Message, ledger: &Ledger) -> anyhow::Result<()> {
