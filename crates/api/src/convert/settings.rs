@@ -5,7 +5,7 @@ pub(crate) mod table;
 
 use ticketrail_core::command::{Pause, QueueSettings};
 use ticketrail_core::limits;
-use ticketrail_core::query::{Clock, NamespaceInfo, QueueInfo, Stats};
+use ticketrail_core::query::{Clock, LimitKind, NamespaceInfo, QueueInfo, Stats};
 use ticketrail_proto::v1;
 
 use super::field::{self, duration_of_ms, timestamp_of_ms};
@@ -102,6 +102,9 @@ pub(crate) fn queue_info(info: QueueInfo, dead_letters: u64, clock: &Clock) -> v
     for number in [&mut settings.max_leased, &mut settings.dispatch_rate_milli, &mut settings.dispatch_burst] {
         number.get_or_insert_default();
     }
+    // Released clients say that a queue is held back if any limit has nothing free, which is so for the keys of an empty queue.
+    let is_held_by_keys = stats.offered() < stats.ready;
+    let limits = limits.into_iter().filter(|limit| limit.kind != LimitKind::Keys || is_held_by_keys);
     v1::QueueInfo {
         namespace: name.namespace,
         name: name.name,
@@ -112,7 +115,7 @@ pub(crate) fn queue_info(info: QueueInfo, dead_letters: u64, clock: &Clock) -> v
         closed,
         stats: Some(stats_to_wire(&stats, clock)),
         dead_letters,
-        limits: limits.into_iter().map(super::dependency::limit).collect(),
+        limits: limits.map(super::dependency::limit).collect(),
         feeds_saga,
         workers: None,
     }

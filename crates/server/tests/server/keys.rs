@@ -142,6 +142,8 @@ async fn held_messages_say_why_and_do_not_make_keda_add_workers() {
 async fn keys_are_listed_by_name_by_depth_or_by_their_rules() {
     let server = start(v1::QueueSettings { key_max_leased: Some(5), ..by_seller() }).await;
     let mut admin = server.admin().await;
+    let request = v1::GetQueueRequest { queue: QUEUE.into(), ..Default::default() };
+    assert_eq!(admin.get_queue(request).await.expect("a queue").into_inner().queue.expect("a queue").limits, []);
     send_for(&server, &["", "b", "b", "b", "ä c", "ä c"]).await;
     admin.put_key_rule(put("a", v1::KeyRule { weight: Some(4), ..Default::default() })).await.expect("a rule");
 
@@ -226,6 +228,31 @@ async fn turning_keys_on_and_off_during_a_flood_loses_and_strands_nothing() {
     let queue = admin.get_queue(request).await.expect("a queue").into_inner().queue.expect("a queue");
     assert_eq!((queue.limits, queue.stats.and_then(|stats| stats.keys)), (vec![], None));
     assert_eq!(glance(&mut queues, QUEUE, 1).await, []);
+    server.stop().await;
+}
+
+#[tokio::test]
+async fn a_full_key_delays_the_others_of_a_producer_which_keeps_its_order() {
+    use ticketrail_client::NewMessage;
+    let server = start(v1::QueueSettings { key_max_depth: Some(1), ..by_seller() }).await;
+    let mut queues = server.queues().await;
+    send_for(&server, &["big"]).await;
+    let client = ticketrail_client::Client::builder().address(&server.address).connect().expect("an address");
+    let producer = client.queue(QUEUE).producer();
+    let big = producer.send(NewMessage::new("").header("seller", "big")).await.expect("taken");
+    let labels = [("namespace", "default"), ("queue", QUEUE), ("reason", "QUEUE_FULL")];
+    let refusals = async || page(&server.http()).await.value("ticketrail_refusals_total", &labels).unwrap_or(0.0);
+    // By its second try, the producer knows of the first refusal.
+    until_async("a second try", async || refusals().await >= 2.0).await;
+    let small = producer.send(NewMessage::new("").header("seller", "small")).await.expect("taken");
+    let so_far = refusals().await;
+    until_async("another try", async || refusals().await > so_far).await;
+
+    let first = take(&mut queues, QUEUE, 10).await;
+    assert_eq!(sellers(&first), ["big"]);
+    settle(&mut queues, vec![ack(&first[0])]).await;
+    let (big, small) = (big.await.expect("room"), small.await.expect("room"));
+    assert!(big.sequence < small.sequence, "{big:?} {small:?}");
     server.stop().await;
 }
 
