@@ -69,6 +69,7 @@ pub(crate) const ALL: &[Case] = &[
     case("stop-in-long-poll", stopping::in_long_poll),
     case("stop-after-drain", stopping::after_drain),
     case("max-leased", leases::max_leased),
+    case("keys", leases::keys),
     case("child-process", leases::child_process),
     case("progress", reports::progress),
     case("outbox", transactions::outbox),

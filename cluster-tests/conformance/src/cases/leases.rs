@@ -69,6 +69,23 @@ pub(super) fn max_leased(stage: &Stage<'_>) -> anyhow::Result<()> {
     judge.acked_cleanly("orders", 8)
 }
 
+pub(super) fn keys(stage: &Stage<'_>) -> anyhow::Result<()> {
+    let (judge, gate) = (&stage.judge, stage.gate("gate"));
+    let settings = QueueSettings { key_by: Some("header:store".into()), key_max_leased: Some(2), ..Default::default() };
+    judge.queue("orders", settings)?;
+    let driver = stage.driver()?;
+    for (key, store) in [("a", "big"), ("b", "big"), ("c", "big"), ("d", "big"), ("small", "small")] {
+        let message = json!({"body": body(key, [json!({"gate": gate.0})]), "headers": {"store": store}});
+        driver.ask(json!({"do": "send", "queue": "orders", "message": message}))?;
+    }
+    driver.ask(json!({"do": "work", "queue": "orders", "concurrency": 8}))?;
+    ["a", "b", "small"].into_iter().try_for_each(|key| driver.event("began", key).map(drop))?;
+    let stats = judge.stats("orders")?;
+    same("leases and held messages", (stats.leased, stats.keys.map(|keys| keys.held_messages)), (3, Some(2)))?;
+    gate.open()?;
+    judge.acked_cleanly("orders", 5)
+}
+
 pub(super) fn child_process(stage: &Stage<'_>) -> anyhow::Result<()> {
     let (judge, gate) = (&stage.judge, stage.gate("gate"));
     judge.queues(&["orders", "sent"])?;
