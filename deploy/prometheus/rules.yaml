@@ -161,6 +161,8 @@ groups:
           unless max by (job, namespace, queue) (ticketrail_queue_messages{state="leased"}) > 0
           unless max by (job, namespace, queue) (increase(ticketrail_messages_delivered_total[5m])) > 0
           unless max by (job, namespace, queue) (ticketrail_queue_paused) == 1
+          unless max by (job, namespace, queue) (ticketrail_queue_key_held_messages)
+            >= max by (job, namespace, queue) (ticketrail_queue_messages{state="ready"})
         for: 5m
         labels: { severity: page, owner: application }
         annotations:
