@@ -41,7 +41,7 @@ pub(crate) fn number(number: u64) -> String {
 
 /// `1 message`, `1,200 messages`.
 pub(crate) fn count(count: u64, one: &str) -> String {
-    match one.strip_suffix('y') {
+    match one.strip_suffix('y').filter(|start| !start.ends_with(['a', 'e', 'o', 'u'])) {
         _ if count == 1 => format!("1 {one}"),
         Some(start) => format!("{} {start}ies", number(count)),
         None => format!("{} {one}s", number(count)),
@@ -199,7 +199,7 @@ mod tests {
         assert_eq!([0.0, 0.01, 0.34, 9.96, 1_234.4].map(rate), ["0", "<0.1", "0.3", "10.0", "1,234"]);
         assert_eq!([0, 1_023, 1_536, 20_480, 5 << 30].map(size), ["0 B", "1023 B", "1.5 KiB", "20 KiB", "5.0 GiB"]);
         assert_eq!([1, 2].map(|n| count(n, "queue")), ["1 queue", "2 queues"]);
-        assert_eq!(count(3, "dependency"), "3 dependencies");
+        assert_eq!(["dependency", "key"].map(|one| count(3, one)), ["3 dependencies", "3 keys"]);
     }
 
     #[test]

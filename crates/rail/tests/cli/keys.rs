@@ -52,7 +52,8 @@ fn keys_are_listed_and_have_rules() {
     assert_eq!(each(&server, "queue keys labels --by-name", "depth"), json!([1, 2, 3]));
     run(&server, "queue keys labels --limit 2").ends(0).says("the 2 largest");
     run(&server, "queue keys labels --by-name --limit 2").ends(0).says("the first 2");
-    assert_eq!(run(&server, "queue keys labels --limit 3").ends(0).stderr, "");
+    let all = run(&server, "queue keys labels --limit 3").ends(0).says("without a value for header:seller: 1.");
+    assert!(!all.stderr.contains("largest"), "{}", all.stderr);
     run(&server, "queue keys labels --limit 1001").ends(2).says("--by-name");
     prints(&server, "queue keys labels --key ''", "RULE \"\" 1 1 0 ");
     run(&server, "msg receive labels").ends(0);
@@ -71,7 +72,21 @@ fn keys_are_listed_and_have_rules() {
     assert_eq!(each(&server, "queue keys labels --rules", "key"), json!(["-dash", "acme"]));
     assert_eq!(run(&server, "queue key unset labels acme").ends(0).stderr, "");
     run(&server, "queue key unset labels acme").ends(0).says("had no rule");
+    run(&server, "queue key unset labels -- -dash").ends(0).says("was paused, and is delivered again");
     assert_eq!(json(&server, "queue update labels --key-by ''")["settings"]["key_by"], "");
+}
+
+#[test]
+fn messages_that_are_older_than_the_keys_are_pointed_out() {
+    let server = Server::start(&[]);
+    run(&server, "queue create labels").ends(0);
+    send(&server, "acme");
+    for line in ["queue update labels --key-by header:seller", "queue keys labels"] {
+        run(&server, line).ends(0).says("from before the keys were turned on: 1.");
+    }
+    run(&server, "msg receive labels --auto-ack").ends(0);
+    send(&server, "acme");
+    assert_eq!(run(&server, "queue keys labels").ends(0).stderr, "");
 }
 
 #[test]

@@ -71,6 +71,7 @@ pub(super) async fn list(admin: &Admin, args: List, format: Format) -> Result<Ex
         None => largest(call, limit.unwrap_or(PAGE)).await?,
     };
     let info = admin.describe_queue(&queue).await?;
+    let unlimited = keys.iter().find_map(|key| without_a_value(&info, key));
     let lines: Vec<KeyLine> = keys.into_iter().map(|key| KeyLine::new(key, cluster_time(&info))).collect();
     output::list(format, &lines)?;
     if info.stats.keys.is_none() {
@@ -79,8 +80,31 @@ pub(super) async fn list(admin: &Admin, args: List, format: Format) -> Result<Ex
     } else if lines.is_empty() {
         output::say(format!("no key of {queue} has {}a rule", if rules { "" } else { "messages or " }));
     }
-    note.into_iter().for_each(output::say);
+    [older_messages(&info), unlimited, note].into_iter().flatten().for_each(output::say);
     Ok(Exit::Ok)
+}
+
+/// A note if all messages of a queue with keys are older than those. A list of keys does not show them.
+pub(super) fn older_messages(queue: &QueueDetails) -> Option<String> {
+    let depth = queue.stats.depth();
+    (queue.stats.keys?.keys == 0 && depth > 0).then(|| {
+        format!(
+            "messages from before the keys were turned on: {depth}. They do not get the key of their header or tag, so its limits \
+             and its pause do not apply to them"
+        )
+    })
+}
+
+/// A note if messages escape the queue's limits in the empty key, which is where a misspelt `key_by` puts all of them.
+fn without_a_value(queue: &QueueDetails, key: &KeyInfo) -> Option<String> {
+    let key_by = queue.settings.key_by.as_deref().filter(|key_by| !key_by.is_empty())?;
+    (key.key.is_empty() && key.depth > 0 && key.rule.is_none()).then(|| {
+        format!(
+            "messages without a value for {key_by}: {}. They share the key \"\", which has no limits without a rule. Names are \
+             case-sensitive",
+            key.depth
+        )
+    })
 }
 
 /// Keys, and a note if others are left out.
@@ -134,8 +158,11 @@ pub(super) async fn change(admin: &Admin, verb: Verb, format: Format) -> Result<
         Verb::Pause(_) => admin.pause_key(queue, key).await?,
         Verb::Resume(_) => admin.resume_key(queue, key).await?,
         Verb::Unset(_) => {
+            let was_paused = admin.key(queue, key).await?.effective.paused == Some(true);
             if !admin.delete_key_rule(queue, key).await? {
                 output::say(format!("key {} of {queue} had no rule", key_text(key)));
+            } else if was_paused {
+                output::say(format!("key {} of {queue} was paused, and is delivered again", key_text(key)));
             }
         }
     }
