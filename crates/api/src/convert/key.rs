@@ -46,7 +46,7 @@ pub(crate) fn selection(request: &v1::ListKeysRequest) -> Result<(KeySelection, 
         _ if !page_token.is_empty() => {
             return Err(FieldError::new(
                 "page_token",
-                "expected none with key or by_depth, which have one page, but got one",
+                "expected none with key or by_depth, which have a single page, but got a token",
             ));
         }
         (None, false, true) => KeySelection::ByDepth,

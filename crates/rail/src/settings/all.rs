@@ -1,6 +1,6 @@
 //! All settings of a queue, in the order in which they are printed.
 //!
-//! A row has the help and the definition of the flag, the [kind](super::kind) of its value, its label in `rail queue show`, and
+//! A row has the help and the definition of the flag, the [kind] of its value, its label in `rail queue show`, and
 //! those options of [`Setting`] that are true.
 
 use std::time::Duration;
