@@ -85,7 +85,7 @@ impl Default for QueueDetails {
 pub struct QueueDetailsPage {
     /// The queues.
     pub queues: Vec<QueueDetails>,
-    /// Where the next page starts, for [`ListQueues::after`]. `None`: this is the last page.
+    /// Where the next page starts, for [`ListQueues::after`](crate::ListQueues::after). `None`: this is the last page.
     pub next: Option<String>,
 }
 
