@@ -213,22 +213,22 @@ pub(crate) fn delete_lease(
     lease: &LeaseRecord,
     after: AfterLease,
 ) -> Result<(), Fault> {
-    remove_lease(txn, place, lease);
+    remove_lease(txn, place, lease.deadline_ms);
     lease.key.as_ref().map_or(Ok(()), |name| key::end_lease(txn, place.queue, name, after))
 }
 
 /// Stores a lease that goes on with another deadline. It keeps its slot.
-pub(crate) fn replace_lease(txn: &mut Txn<'_>, place: Place, before: &LeaseRecord, lease: &LeaseRecord) {
-    remove_lease(txn, place, before);
-    put_lease(txn, place, lease);
-    let LeaseRecord { deadline_ms, granted_index, .. } = *lease;
+pub(crate) fn replace_lease(txn: &mut Txn<'_>, place: Place, lease: LeaseRecord, deadline_ms: u64) {
+    remove_lease(txn, place, lease.deadline_ms);
+    let granted_index = lease.granted_index;
+    put_lease(txn, place, &LeaseRecord { deadline_ms, ..lease });
     txn.effects.push(Effect::Leased { queue: place.queue, sequence: place.sequence, deadline_ms, granted_index });
 }
 
-fn remove_lease(txn: &mut Txn<'_>, place: Place, lease: &LeaseRecord) {
+fn remove_lease(txn: &mut Txn<'_>, place: Place, deadline_ms: u64) {
     let Place { queue, sequence, .. } = place;
     txn.overlay.delete(keys::lease(queue, sequence));
-    txn.effects.push(Effect::LeaseEnded { queue, sequence, deadline_ms: lease.deadline_ms });
+    txn.effects.push(Effect::LeaseEnded { queue, sequence, deadline_ms });
 }
 
 /// Deletes all records of a message but its lease and its body.

@@ -14,6 +14,7 @@ use crate::queue::pause_and_close::Pause;
 use crate::refs::{DependencyRef, QueueRef};
 use crate::rejection::{Rejection, invalid};
 
+// The settings are checked in this order. The text of a rejection is stored, so a new setting goes to the end.
 settings! {
     /// A queue's settings. An absent one has its default, or stays as it is in an update.
     #[derive(Clone, PartialEq, Eq, prost::Message)]
@@ -44,7 +45,7 @@ settings! {
         pub backoff_base_ms: Option<u64>,
         /// The backoff's cap in milliseconds, from the base to 1 day.
         #[prost(uint64, optional, tag = "7")]
-        #[setting(default = limits::BACKOFF_CAP_DEFAULT_MS)]
+        #[setting(default = limits::BACKOFF_CAP_DEFAULT_MS, check_with_others = check_backoff_cap)]
         pub backoff_cap_ms: Option<u64>,
         /// The dead-letter queue; empty: `<queue>.dlq`.
         #[prost(string, optional, tag = "8")]
@@ -59,14 +60,6 @@ settings! {
         #[prost(uint64, optional, tag = "10")]
         #[setting(default = 0, check = within("expected_rate_milli", 0, limits::EXPECTED_RATE_MAX_MILLI))]
         pub expected_rate_milli: Option<u64>,
-        /// What happens to a group when its head is dead-lettered.
-        #[prost(enumeration = "OnGroupFailure", optional, tag = "11")]
-        #[setting(default = OnGroupFailure::Continue.into(), check = choice::<OnGroupFailure>("on_group_failure"))]
-        pub on_group_failure: Option<i32>,
-        /// Which messages are refused as the queue fills up.
-        #[prost(message, optional, tag = "12")]
-        #[setting(default = Shed::default(), check = check_shed)]
-        pub shed: Option<Shed>,
         /// The time to live of messages that set none, in milliseconds, up to 366 days; 0: none.
         #[prost(uint64, optional, tag = "13")]
         #[setting(default = 0, check = within("ttl_ms", 0, limits::TTL_MAX_MS))]
@@ -75,14 +68,6 @@ settings! {
         #[prost(uint64, optional, tag = "14")]
         #[setting(default = 0, check = within("outcome_retention_ms", 0, limits::OUTCOME_RETENTION_MAX_MS))]
         pub outcome_retention_ms: Option<u64>,
-        /// Who is responsible for the queue.
-        #[prost(string, optional, tag = "15")]
-        #[setting(default = String::new(), check = note("owner"))]
-        pub owner: Option<String>,
-        /// The page that says what to do when the queue alarms.
-        #[prost(string, optional, tag = "16")]
-        #[setting(default = String::new(), check = note("runbook_url"))]
-        pub runbook_url: Option<String>,
         /// The greatest age of the oldest ready message that is fine, in milliseconds; 0: not set.
         #[prost(uint64, optional, tag = "17")]
         #[setting(default = 0, check = within("age_slo_ms", 0, limits::MAX_WAIT_MAX_MS))]
@@ -91,6 +76,10 @@ settings! {
         #[prost(uint64, optional, tag = "18")]
         #[setting(default = limits::DEDUP_WINDOW_DEFAULT_MS, check = within("dedup_window_ms", 1_000, limits::DEDUP_WINDOW_MAX_MS))]
         pub dedup_window_ms: Option<u64>,
+        /// What happens to a group when its head is dead-lettered.
+        #[prost(enumeration = "OnGroupFailure", optional, tag = "11")]
+        #[setting(default = OnGroupFailure::Continue.into(), check = choice::<OnGroupFailure>("on_group_failure"))]
+        pub on_group_failure: Option<i32>,
         /// What happens to expired messages.
         #[prost(enumeration = "OnExpired", optional, tag = "19")]
         #[setting(default = OnExpired::Drop.into(), check = choice::<OnExpired>("on_expired"))]
@@ -99,10 +88,18 @@ settings! {
         #[prost(enumeration = "OnExhausted", optional, tag = "20")]
         #[setting(default = OnExhausted::DeadLetter.into(), check = choice::<OnExhausted>("on_exhausted"))]
         pub on_exhausted: Option<i32>,
-        /// What its messages need, such as `payment-gateway`: up to 4 dependencies of its namespace.
-        #[prost(message, optional, tag = "53")]
-        #[setting(since = PROTECT_FORMAT, check = check_dependencies)]
-        pub dependencies: Option<DependencyNames>,
+        /// Who is responsible for the queue.
+        #[prost(string, optional, tag = "15")]
+        #[setting(default = String::new(), check = note("owner"))]
+        pub owner: Option<String>,
+        /// The page that says what to do when the queue alarms.
+        #[prost(string, optional, tag = "16")]
+        #[setting(default = String::new(), check = note("runbook_url"))]
+        pub runbook_url: Option<String>,
+        /// Which messages are refused as the queue fills up.
+        #[prost(message, optional, tag = "12")]
+        #[setting(default = Shed::default(), check = check_shed)]
+        pub shed: Option<Shed>,
         /// The most leases at one time, up to 1,000,000; 0: without limit.
         #[prost(uint64, optional, tag = "54")]
         #[setting(since = PROTECT_FORMAT, check = within("max_leased", 0, limits::LEASED_MAX))]
@@ -120,6 +117,10 @@ settings! {
         #[prost(uint64, optional, tag = "57")]
         #[setting(since = PROTECT_FORMAT, check = within("max_hold_ms", 0, limits::HOLD_MAX_MS))]
         pub max_hold_ms: Option<u64>,
+        /// What its messages need, such as `payment-gateway`: up to 4 dependencies of its namespace.
+        #[prost(message, optional, tag = "53")]
+        #[setting(since = PROTECT_FORMAT, check = check_dependencies)]
+        pub dependencies: Option<DependencyNames>,
         /// Where a message's key is: `header:NAME`, `tag:NAME` or `group`; empty: messages have none.
         #[prost(string, optional, tag = "58")]
         #[setting(since = KEYS_FORMAT, check = |key_by: &String| key::source::check(key_by))]
@@ -246,8 +247,6 @@ pub(crate) fn check_range(field: &str, value: Option<u64>, low: u64, high: u64) 
 pub(crate) fn check(name: &QueueRef, settings: &QueueSettings) -> Result<(), Rejection> {
     settings.check_each()?;
     key::settings::check(settings)?;
-    let base = settings.backoff_base_ms.unwrap_or(1);
-    check_range("backoff_cap_ms", settings.backoff_cap_ms, base, limits::BACKOFF_MAX_MS)?;
     let named = settings.dead_letter_queue.as_deref().unwrap_or_default();
     if named == name.name {
         return Err(invalid("dead_letter_queue", "expected another queue, but it is the queue itself"));
@@ -283,6 +282,11 @@ pub(crate) fn check_change(name: &QueueRef, settings: &QueueSettings) -> Result<
     }
 }
 
+fn check_backoff_cap(settings: &QueueSettings) -> Result<(), Rejection> {
+    let base = settings.backoff_base_ms.unwrap_or(1);
+    check_range("backoff_cap_ms", settings.backoff_cap_ms, base, limits::BACKOFF_MAX_MS)
+}
+
 fn check_dependencies(DependencyNames { names }: &DependencyNames) -> Result<(), Rejection> {
     if names.len() > limits::QUEUE_DEPENDENCIES {
         let reason = format!("expected at most {} names, but got {}", limits::QUEUE_DEPENDENCIES, names.len());
@@ -311,6 +315,12 @@ impl QueueSettings {
     /// Whether it has settings that only versions with dependencies know.
     pub(crate) fn is_about_protection(&self) -> bool {
         self.has_setting_of(PROTECT_FORMAT)
+    }
+
+    /// Whether it has `key_by`, or a limit for each key.
+    pub(crate) fn is_about_keys(&self) -> bool {
+        let limits = [self.key_max_leased, self.key_rate_milli, self.key_burst, self.key_max_depth];
+        self.key_by.is_some() || limits.iter().any(Option::is_some)
     }
 
     /// The rate of delivery, if it has one.
@@ -418,5 +428,42 @@ mod tests {
             panic!("a queue without a dead-letter queue");
         };
         assert_eq!(cleared.field, "dead_letter_queue");
+    }
+
+    /// A log replays to the same bytes only if a request with several mistakes is refused for the same one.
+    #[test]
+    fn of_several_mistakes_the_first_in_the_released_order_is_named() {
+        type Mistake = fn(&mut QueueSettings);
+        let mistakes: [(&str, Mistake); 23] = [
+            ("lease_ms", |it| it.lease_ms = Some(0)),
+            ("max_attempts", |it| it.max_attempts = Some(u32::MAX)),
+            ("failure_window_ms", |it| it.failure_window_ms = Some(0)),
+            ("backoff_base_ms", |it| it.backoff_base_ms = Some(0)),
+            ("backoff_cap_ms", |it| it.backoff_cap_ms = Some(u64::MAX)),
+            ("max_wait_ms", |it| it.max_wait_ms = Some(u64::MAX)),
+            ("expected_rate_milli", |it| it.expected_rate_milli = Some(u64::MAX)),
+            ("ttl_ms", |it| it.ttl_ms = Some(u64::MAX)),
+            ("outcome_retention_ms", |it| it.outcome_retention_ms = Some(u64::MAX)),
+            ("age_slo_ms", |it| it.age_slo_ms = Some(u64::MAX)),
+            ("dedup_window_ms", |it| it.dedup_window_ms = Some(0)),
+            ("on_group_failure", |it| it.on_group_failure = Some(99)),
+            ("on_expired", |it| it.on_expired = Some(99)),
+            ("on_exhausted", |it| it.on_exhausted = Some(99)),
+            ("owner", |it| it.owner = Some("x".repeat(513))),
+            ("runbook_url", |it| it.runbook_url = Some("x".repeat(513))),
+            ("shed", |it| it.shed = Some(Shed { rules: vec![ShedRule::default(); 11] })),
+            ("max_leased", |it| it.max_leased = Some(u64::MAX)),
+            ("dispatch_rate", |it| it.dispatch_rate_milli = Some(u64::MAX)),
+            ("dispatch_burst", |it| it.dispatch_burst = Some(u64::MAX)),
+            ("max_hold_ms", |it| it.max_hold_ms = Some(u64::MAX)),
+            ("dependencies", |it| it.dependencies = Some(DependencyNames { names: vec!["a b".into()] })),
+            ("dead_letter_queue", |it| it.dead_letter_queue = Some("orders".into())),
+        ];
+        let (name, mut settings) = (QueueRef { namespace: "default".into(), name: "orders".into() }, defaults());
+        for (field, mistake) in mistakes.into_iter().rev() {
+            mistake(&mut settings);
+            let Err(Rejection::Invalid(invalid)) = check(&name, &settings) else { panic!("{field} was let through") };
+            assert_eq!(invalid.field, field);
+        }
     }
 }

@@ -12,7 +12,7 @@ use crate::planted::{Bug, is_planted};
 use crate::query::{DeadReason, FailureClass, MessageState};
 use crate::queue::group::Departure;
 use crate::queue::key::AfterLease;
-use crate::queue::lease::{self, LeaseRecord, LeasedMessage};
+use crate::queue::lease::{self, LeasedMessage};
 use crate::queue::message::{MessageRecord, StateRecord, StoredMessage};
 use crate::queue::report::{self, Report};
 use crate::queue::retry::{self, FailedAttempt};
@@ -421,6 +421,6 @@ fn extend(txn: &mut Txn<'_>, leased: LeasedMessage, lease_ms: u64) -> Result<Set
     let deadline_ms = now.saturating_add(lease_ms).min(last);
     let extended = Extended { deadline_ms, remaining_ms: deadline_ms.saturating_sub(now) };
     let deadline_ms = if is_planted(Bug::ExtensionForgotten) { lease.deadline_ms } else { deadline_ms };
-    index::replace_lease(txn, place, &lease, &LeaseRecord { deadline_ms, ..lease.clone() });
+    index::replace_lease(txn, place, lease, deadline_ms);
     Ok(SettleOutcome::Extended(extended))
 }

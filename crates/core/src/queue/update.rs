@@ -1,7 +1,6 @@
 //! `UpdateQueue`: changes settings.
 
 use crate::dependency::bind;
-use crate::entry::KEYS_FORMAT;
 use crate::fault::Error;
 use crate::queue::settings::{ConfigRecord, QueueSettings};
 use crate::queue::{QueueChanged, find, key, settings};
@@ -34,7 +33,7 @@ pub(crate) fn run(txn: &mut Txn<'_>, command: &UpdateQueue) -> Result<Answered, 
     // What the old rate has saved until now is not reckoned again with the new one.
     let credit = config.settings.rate().map(|rate| rate.at(queue.record.credit, lease_ms));
     queue.record.credit = credit.filter(|_| changes.is_about_protection()).or(queue.record.credit);
-    let is_about_keys = changes.has_setting_of(KEYS_FORMAT);
+    let is_about_keys = changes.is_about_keys();
     if changes.is_about_protection() || is_about_keys {
         txn.wake(id);
     }

@@ -59,9 +59,9 @@ impl Instance {
         match self.step(at.step)?.kind() {
             StepKind::Immediate => self.done(txn, at, Why::default()),
             StepKind::Queue | StepKind::Signal | StepKind::Pause => match self.own_key(txn, at)? {
-                Ok(_) => {
+                Ok(own_key) => {
                     self.note(txn, SagaEventKind::StepStarted, Some(at), Why::default());
-                    self.open(txn, at, false)
+                    self.open_with_key(txn, at, false, own_key.as_deref())
                 }
                 Err(undecided) => self.undecided(txn, at, undecided),
             },
@@ -122,14 +122,18 @@ impl Instance {
         }
     }
 
-    /// Sends the message of a step or an undo, if it has one, and sets its clock. A step that an operator retries although its `key`
-    /// cannot be read gets the key of its headers.
+    /// Opens an undo, or a step that is retried. If the step's `key` cannot be read, its message gets the key of its headers.
     fn open(&mut self, txn: &mut Txn<'_>, at: At, undo: bool) -> Result<(), Fault> {
         let own_key = self.own_key(txn, at)?.unwrap_or_default();
+        self.open_with_key(txn, at, undo, own_key.as_deref())
+    }
+
+    /// Sends the message of a step or an undo, if it has one, and sets its clock.
+    fn open_with_key(&mut self, txn: &mut Txn<'_>, at: At, undo: bool, own_key: Option<&str>) -> Result<(), Fault> {
         let definition = self.step(at.step)?;
         let sends = !self.record.key.shadow && (undo || definition.kind() == StepKind::Queue);
         let wait_ms = if undo { 0 } else { definition.wait_ms };
-        let message = if sends { Some(message::send(txn, self, at, undo, own_key.as_deref())?.into()) } else { None };
+        let message = if sends { Some(message::send(txn, self, at, undo, own_key)?.into()) } else { None };
         let mut open = OpenStep { message, ..OpenStep::new(txn, at, undo) };
         if wait_ms > 0 {
             open.wait_until_ms = open.since_ms.saturating_add(wait_ms);

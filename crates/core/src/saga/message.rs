@@ -265,5 +265,5 @@ fn shorten(txn: &mut Txn<'_>, place: Place, lease: LeaseRecord) {
         return;
     }
     let deadline_ms = lease.deadline_ms.min(txn.header.lease_ms.saturating_add(limits::SAGA_LAST_LEASE_MS));
-    index::replace_lease(txn, place, &lease, &LeaseRecord { deadline_ms, withdrawn: true, ..lease.clone() });
+    index::replace_lease(txn, place, LeaseRecord { withdrawn: true, ..lease }, deadline_ms);
 }

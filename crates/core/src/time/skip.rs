@@ -69,6 +69,6 @@ fn shift_lease(txn: &mut Txn<'_>, key: &[u8], lease: LeaseRecord, step_ms: u64) 
     let place = lease.place(QueueId(queue), sequence)?;
     let deadline_ms = lease.deadline_ms.saturating_add(step_ms);
     let granted_lease_ms = lease.granted_lease_ms.saturating_add(step_ms);
-    index::replace_lease(txn, place, &lease, &LeaseRecord { deadline_ms, granted_lease_ms, ..lease.clone() });
+    index::replace_lease(txn, place, LeaseRecord { granted_lease_ms, ..lease }, deadline_ms);
     Ok(())
 }

@@ -95,7 +95,7 @@ fn a_thousand_dead_letters_with_keys_are_redriven() {
     labels.is_whole();
 }
 
-/// The leader names the leases again that one entry has left.
+/// One entry has no room for them all, so the leader proposes `Expire` again for those that remain.
 #[test]
 fn a_thousand_leases_expire_into_dead_letters_with_keys() {
     let mut labels = crowded();

@@ -10,14 +10,14 @@ use crate::rejection::{Rejection, invalid};
 /// - `default`: its value in a new queue. Only the settings of the first format have one. A later one must stay absent until it is
 ///   set, so that replaying an older log writes the same bytes.
 /// - `since`: the entry format that a command with this setting needs.
-/// - `check`: a function that refuses a bad value.
+/// - `check`: a function that refuses a bad value. `check_with_others` is one that gets all settings.
 macro_rules! settings {
     (
         $(#[$outer:meta])*
         pub struct $settings:ident {$(
             $(#[doc = $doc:literal])*
             #[prost $encoding:tt]
-            #[setting($(since = $since:ident)? $(default = $default:expr)? $(, check = $check:expr)?)]
+            #[setting($(since = $since:ident)? $(default = $default:expr)? $(, check = $check:expr)? $(, check_with_others = $related:expr)?)]
             pub $name:ident: Option<$kind:ident>,
         )*}
     ) => {
@@ -49,9 +49,9 @@ macro_rules! settings {
                 [$($(self.$name.as_ref().map(|_| $since),)?)*].into_iter().flatten().fold(QUEUE_FORMAT, u32::max)
             }
 
-            /// Checks each setting on its own.
+            /// Checks each setting, in the order of the fields.
             fn check_each(&self) -> Result<(), Rejection> {
-                $($(self.$name.as_ref().map_or(Ok(()), $check)?;)?)*
+                $($(self.$name.as_ref().map_or(Ok(()), $check)?;)? $($related(self)?;)?)*
                 Ok(())
             }
         }
