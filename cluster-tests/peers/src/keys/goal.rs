@@ -30,7 +30,7 @@ pub(super) struct Goal {
 }
 
 impl Goal {
-    /// A must that one figure decides.
+    /// A required goal, which one figure decides.
     pub(super) fn must(text: String, measured: String, is_met: bool) -> Self {
         Self { kind: Kind::Must, text, measured, verdict: if is_met { Verdict::Met } else { Verdict::Missed } }
     }

@@ -12,8 +12,9 @@ use crate::broker::{CLIENTS, through};
 use crate::table::{median, number};
 use crate::{disk, turns};
 
-/// The share of a plain queue's rate that one with few keys should carry, and the share of that with many, in percent.
+/// The target rate with few keys, in percent of a plain queue's.
 const FEW_OF_PLAIN: f64 = 60.0;
+/// The target rate with many keys, in percent of that with few.
 const MANY_OF_FEW: f64 = 80.0;
 const MOST_MEMORY_MIB: f64 = 256.0;
 

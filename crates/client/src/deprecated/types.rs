@@ -135,9 +135,6 @@ pub struct QueueInfo {
 
 impl QueueInfo {
     pub(crate) fn from_wire(queue: &v1::QueueInfo) -> Self {
-        // The limit of keys has no room in an empty queue either, which a released program would report as held back.
-        let has_ready = queue.stats.is_some_and(|stats| stats.ready > 0);
-        let limits = queue.limits.iter().filter(|limit| has_ready || limit.kind() != v1::LimitKind::Keys);
         Self {
             namespace: queue.namespace.clone(),
             name: queue.name.clone(),
@@ -148,7 +145,7 @@ impl QueueInfo {
             closed: queue.closed,
             stats: QueueCounters::from_wire(queue.stats.unwrap_or_default()).into(),
             dead_letters: queue.dead_letters,
-            limits: limits.cloned().map(DeliveryLimit::from_wire).collect(),
+            limits: queue.limits.iter().cloned().map(DeliveryLimit::from_wire).collect(),
         }
     }
 }

@@ -162,7 +162,7 @@ async fn carry_out(admin: Admin, verb: Verb, format: Format) -> Result<Exit, Fai
             if settings == QueueConfig::default() {
                 return Err(Failure::usage("expected a setting to change, but none is given", "see --help"));
             }
-            let sets_key_by = settings.key_by.as_deref().is_some_and(|key_by| !key_by.is_empty());
+            let sets_key_by = crate::settings::has_key_by(&settings);
             admin.update_queue_with(&queue, settings).await?;
             if sets_key_by && let Some(note) = keys::older_messages(&admin.describe_queue(&queue).await?) {
                 output::say(note);
