@@ -39,7 +39,7 @@ fn an_expiry_creates_a_dead_letter_queue_after_a_saga_has_used_a_queue_id() -> a
     let content = Content { body: body::make(1, 8).into(), ..Content::default() };
     let expiring = Enqueue { message: Some(content), ttl_ms: 500, ..Enqueue::default() };
     let mut audit = audit([
-        Command::InitCluster(InitCluster { secret: vec![7; 32].into() }),
+        Command::InitCluster(InitCluster { secret: vec![7; 32].into(), restored_ms: 0 }),
         Command::CreateQueue(CreateQueue { queue: Some(queue("mail")), settings: Some(settings) }),
         Command::PutSaga(PutSaga { namespace: "default".into(), definition: Some(definition) }),
         Command::Commit(Commit { saga: vec![start], atomic: true, ..Commit::default() }),

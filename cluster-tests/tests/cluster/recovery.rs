@@ -1,9 +1,12 @@
 //! A majority is lost for good: `rail cluster recover` on the disk that is left.
 
+use std::process::Command;
+
 use anyhow::{Context as _, ensure};
 use ticketrail_cluster_tests::cluster::Cluster;
 use ticketrail_cluster_tests::faults::copy_dir;
 use ticketrail_cluster_tests::load::{Load, Plan};
+use ticketrail_cluster_tests::server::rail;
 
 use crate::turns;
 
@@ -24,6 +27,13 @@ fn one_disk_of_three_goes_on() -> anyhow::Result<()> {
     cluster.node_mut(1)?.server.kill_9()?;
     cluster.node(1)?.wipe()?;
     cluster.node_mut(2)?.server.kill_9()?;
+    // A clock that is behind is refused, and the disk stays as it is.
+    let refused = Command::new(rail()?)
+        .args(["cluster", "recover", "--yes", "--cluster-id", &before, "--now", "2020-01-01T00:00:00Z", "--data-dir"])
+        .arg(cluster.node(2)?.server.data_dir())
+        .output()?;
+    let said = String::from_utf8_lossy(&refused.stderr);
+    ensure!(!refused.status.success() && said.contains("2020-01-01T00:00:00.000Z") && said.contains("--now"), "{said}");
     let said = cluster.recover(2)?;
     ensure!(said.contains("LOST") && said.contains("only voter"), "{said}");
     cluster.restart(2)?;

@@ -363,7 +363,8 @@ impl Deed {
                 }
             }
             SagaVerb::Retry(RetryStep { step, reason }) => ("retry step", reason, format!("step={step}")),
-            SagaVerb::Cancel(CancelSaga { reason }) => ("cancel saga", reason, String::new()),
+            SagaVerb::Cancel(CancelSaga { reason, force: false }) => ("cancel saga", reason, String::new()),
+            SagaVerb::Cancel(CancelSaga { reason, force: true }) => ("cancel saga", reason, "force=true".to_owned()),
         };
         let saga = change.saga.clone()?;
         let deed = Self::new(action, saga.namespace, saga.definition, details).because(reason);
@@ -511,7 +512,10 @@ mod tests {
         let retry = of(SagaVerb::Retry(RetryStep { step: "pay".into(), reason: "bank is back".into() })).unwrap();
         assert_eq!((retry.action, &*retry.namespace, &*retry.name), ("retry step", "shop", "order"));
         assert_eq!((&*retry.saga_id, &*retry.reason, &*retry.details), ("o-1", "bank is back", "step=pay"));
-        assert_eq!(of(SagaVerb::Cancel(CancelSaga { reason: "asked".into() })).unwrap().action, "cancel saga");
+        for (force, details) in [(false, ""), (true, "force=true")] {
+            let cancel = of(SagaVerb::Cancel(CancelSaga { reason: "asked".into(), force })).unwrap();
+            assert_eq!((cancel.action, &*cancel.details), ("cancel saga", details));
+        }
         assert_eq!(of(SagaVerb::Start(Default::default())), None);
     }
 
@@ -519,7 +523,7 @@ mod tests {
     fn of_sagas_only_changes_with_a_reason_are_noted() {
         let saga = SagaKey { namespace: "shop".into(), definition: "order".into(), id: "o-1".into(), shadow: false };
         let cancel = |reason: &str| {
-            let verb = Some(SagaVerb::Cancel(CancelSaga { reason: reason.into() }));
+            let verb = Some(SagaVerb::Cancel(CancelSaga { reason: reason.into(), force: false }));
             Deed::of_saga(&SagaChange { saga: Some(saga.clone()), verb })
         };
         let deeds = [None, cancel(""), cancel("asked")];

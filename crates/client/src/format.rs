@@ -15,6 +15,8 @@ use crate::{Client, Error, Reason, Refusal};
 pub(crate) const ORDERS_FORMAT: u32 = 10;
 /// The format in which a step is given up explicitly.
 pub(crate) const GIVE_UP_FORMAT: u32 = 11;
+/// The format in which a saga is cancelled by force.
+pub(crate) const RESTORE_FORMAT: u32 = 11;
 /// The format of queues with keys.
 pub(crate) const KEYS_FORMAT: u32 = 11;
 

@@ -42,6 +42,10 @@ pub(crate) enum Verb {
     FailStep,
     GiveUpStep,
     CancelSaga,
+    /// Continue a saga that is stuck after a restore.
+    ContinueSaga,
+    /// Cancel a marked saga by force.
+    UndoSaga,
     TriggerSchedule,
     PauseSchedule,
     ResumeSchedule,
@@ -135,7 +139,8 @@ impl Verb {
             Verb::CompleteStep => "The step is done.",
             Verb::FailStep => "The step is marked as failed.",
             Verb::GiveUpStep => "The step is given up.",
-            Verb::CancelSaga => "The saga is cancelled, and its steps are undone.",
+            Verb::CancelSaga | Verb::UndoSaga => "The saga is cancelled, and its steps are undone.",
+            Verb::ContinueSaga => "The saga continues, with a full new deadline.",
             Verb::TriggerSchedule => "A run has started.",
             Verb::PauseSchedule => "The schedule is paused.",
             Verb::ResumeSchedule => "The schedule is resumed.",
@@ -166,6 +171,8 @@ impl Verb {
             Verb::FailStep => "fail-step",
             Verb::GiveUpStep => "give-up-step",
             Verb::CancelSaga => "cancel-saga",
+            Verb::ContinueSaga => "continue-saga",
+            Verb::UndoSaga => "undo-saga",
             Verb::TriggerSchedule => "trigger-schedule",
             Verb::PauseSchedule => "pause-schedule",
             Verb::ResumeSchedule => "resume-schedule",
@@ -388,6 +395,29 @@ impl Verb {
                     Tab::Sagas,
                 )
             },
+            Verb::ContinueSaga => ask(
+                format!("Continue {name} {id}?"),
+                "Its stuck steps start again with the same idempotency keys, and it gets a full new deadline. Make sure that it was \
+                 not undone or cancelled after the restored moment.",
+                "Continue the saga",
+                &[Reason],
+                ("saga retry", &[name, id, step], WHY),
+                &saga,
+                Tab::Sagas,
+            ),
+            Verb::UndoSaga => Question {
+                is_final: true,
+                ..ask(
+                    format!("Undo {name} {id}?"),
+                    "The steps that it has reached are undone. Make sure that it did not pass its point of no return after the \
+                     restored moment.",
+                    "Undo the saga",
+                    &[Reason],
+                    ("saga cancel", &[name, id], "--force --reason WHY"),
+                    &saga,
+                    Tab::Sagas,
+                )
+            },
             Verb::TriggerSchedule => ask(
                 format!("Run {name} now?"),
                 "One run starts immediately, in addition to the scheduled ones.",
@@ -485,7 +515,7 @@ impl Verb {
             Verb::CancelRedrive => drop(client.dead_letters(name).cancel().await?),
             Verb::CancelMessage => drop(client.cancel(id).await?),
             Verb::DeliverNow => drop(client.reschedule(id, When::Now).await?),
-            Verb::RetryStep => drop(saga().retry(id, step, reason).await?),
+            Verb::RetryStep | Verb::ContinueSaga => drop(saga().retry(id, step, reason).await?),
             Verb::CompleteStep | Verb::FailStep => {
                 let mut call = saga().complete(id, step).reason(&reason);
                 call = if self == Verb::CompleteStep { call.output(output) } else { call.failure(output, reason) };
@@ -499,7 +529,14 @@ impl Verb {
                 let call = if object.undo.is_empty() { call } else { call.undo() };
                 call.await?;
             }
-            Verb::CancelSaga => drop(saga().cancel(id, reason).await?),
+            Verb::CancelSaga => {
+                if saga().cancel(id, reason).await?.phase == ticketrail_client::saga::Phase::Running {
+                    return Err(Problem::Asked(
+                        "expected to undo the saga, but a restore has marked it, so it is now stuck; decide on its page".to_owned(),
+                    ));
+                }
+            }
+            Verb::UndoSaga => drop(saga().cancel(id, reason).force().await?),
             Verb::TriggerSchedule => drop(client.schedule(name).trigger().await?),
             Verb::PauseSchedule => {
                 client.schedule(name).pause(Pause { reason, author, until: until(look.now, &minutes)? }).await?;

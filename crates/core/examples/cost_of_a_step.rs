@@ -90,7 +90,7 @@ fn cpu() -> Result<Duration, Error> {
 
 fn main() -> Result<(), Error> {
     let (mut machine, mut other) = (Machine { view: MemView::new(), index: 0 }, Cost::default());
-    machine.propose(Command::InitCluster(InitCluster { secret: vec![7; 32].into() }), &mut other)?;
+    machine.propose(Command::InitCluster(InitCluster { secret: vec![7; 32].into(), restored_ms: 0 }), &mut other)?;
     machine.propose(Command::UseFormat(UseFormat::newest()), &mut other)?;
     let queue = |name: String| QueueRef { namespace: "default".into(), name };
 

@@ -78,7 +78,7 @@ fn group_of(n: u64) -> u64 {
 /// The waits of healthy groups' messages for their first delivery, in milliseconds, sorted.
 fn run(minutes: u64, fails: bool) -> Result<Vec<u64>, Error> {
     let mut machine = Machine { view: MemView::new(), index: 0 };
-    let init = InitCluster { secret: Bytes::from_static(&[7; 32]) };
+    let init = InitCluster { secret: Bytes::from_static(&[7; 32]), restored_ms: 0 };
     machine.propose(MORNING_MS, Command::InitCluster(init))?;
     let is_failing = |group: u64| fails && group.is_multiple_of(FAILING);
     let mut waits = Vec::new();

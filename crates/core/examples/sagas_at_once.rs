@@ -99,7 +99,7 @@ fn long() -> Vec<SagaStep> {
 
 fn main() -> Result<(), Error> {
     let mut machine = Machine { view: MemView::new(), index: 0, now: MORNING_MS, effects: Vec::new() };
-    machine.propose(Command::InitCluster(InitCluster { secret: vec![7; 32].into() }))?;
+    machine.propose(Command::InitCluster(InitCluster { secret: vec![7; 32].into(), restored_ms: 0 }))?;
     machine.propose(Command::UseFormat(UseFormat::newest()))?;
     let definitions = [
         ("one step", vec![step("a".into(), None)]),

@@ -2,6 +2,7 @@
 //! cluster goes on with the state of a backup.
 
 pub(crate) mod format;
+pub(crate) mod mark_sagas;
 pub(crate) mod raft_groups;
 pub(crate) mod recovery;
 pub(crate) mod restore;
@@ -22,6 +23,10 @@ pub struct InitCluster {
     /// 32 random bytes. Only the first such command has an effect.
     #[prost(bytes = "bytes", tag = "1")]
     pub secret: Bytes,
+    /// For a Raft group that is added to a restored cluster: [`Clock::restored_ms`](crate::query::Clock::restored_ms) of the first
+    /// group. The earlier cluster may have had this group too, so its numbers start at that time. 0: they start at 1.
+    #[prost(uint64, tag = "2")]
+    pub restored_ms: u64,
 }
 
 /// The cluster has a secret.
@@ -44,6 +49,9 @@ pub(crate) fn init(txn: &mut Txn<'_>, init: &InitCluster) -> Result<Answered, Er
     let first = txn.secret().is_none();
     if first {
         txn.set_secret(secret, Bytes::copy_from_slice(&init.secret));
+        if init.restored_ms != 0 {
+            recovery::start_added_group(&mut txn.header, init.restored_ms);
+        }
     }
     Ok(Answered::Initialized(Initialized { first }))
 }

@@ -11,7 +11,7 @@ pub use crate::dependency::put::PutDependency;
 pub use crate::dependency::settings::DependencySettings;
 use crate::entry::{
     AUDIT_FORMAT, GIVE_UP_FORMAT, GROUPS_FORMAT, KEYS_FORMAT, ORDERS_FORMAT, OUTAGE_FORMAT, PROTECT_FORMAT,
-    QUEUE_FORMAT, RETURN_FORMAT, SAGA_FORMAT, TIMERS_FORMAT,
+    QUEUE_FORMAT, RESTORE_FORMAT, RETURN_FORMAT, SAGA_FORMAT, TIMERS_FORMAT,
 };
 pub use crate::entry::{ENTRY_FORMATS, Entry, EntryError, Request, RequestId};
 pub use crate::failure::Failure;
@@ -223,6 +223,8 @@ impl Command {
             Command::SkipTime(_) => SkipTime::FORMAT,
             Command::PutKeyRule(_) | Command::DeleteKeyRule(_) => KEYS_FORMAT,
             Command::PutSaga(PutSaga { definition: Some(definition), .. }) if definition.has_keys() => KEYS_FORMAT,
+            Command::InitCluster(init) if init.restored_ms != 0 => RESTORE_FORMAT,
+            Command::Commit(commit) if commit.forces_cancel() => RESTORE_FORMAT,
             Command::Commit(commit) if commit.has_reports() => Commit::REPORT_FORMAT,
             Command::Commit(commit) if commit.gives_up_step() => GIVE_UP_FORMAT,
             Command::Commit(commit) if commit.needs_orders_format() => ORDERS_FORMAT,

@@ -53,6 +53,8 @@ pub(crate) const BACKLOG_FORMAT: u32 = 11;
 pub(crate) const SKIP_FORMAT: u32 = 11;
 /// The format of queues with keys, and of steps that name one.
 pub(crate) const KEYS_FORMAT: u32 = 11;
+/// The format of a restored state, which has marked sagas and remembers the time from which it numbers.
+pub(crate) const RESTORE_FORMAT: u32 = 11;
 /// The format of version 0.3.0.
 const NEWEST_FORMAT: u32 = 11;
 

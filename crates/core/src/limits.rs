@@ -474,11 +474,23 @@ pub const RETRY_AFTER_MIN_MS: u64 = 100;
 /// The longest Retry-After.
 pub const RETRY_AFTER_MAX_MS: u64 = 60_000;
 
-/// After a recovery from one disk, a cluster numbers its entries and messages from the next multiple of this on. The
+/// After a restore or a recovery from one disk, a cluster numbers its log entries from the next multiple of this on. The
 /// lost disks cannot have numbered so many, and the new numbers are easy to tell apart.
 pub const RECOVERY_STEP: u64 = 1_000_000_000_000;
-/// The same for the ids of queues.
-pub const RECOVERY_QUEUE_STEP: u64 = 1_000_000_000;
+/// A restored or recovered cluster starts its counters at the milliseconds since this time, 2026-01-01T00:00:00Z, times a factor.
+pub const NUMBERS_FROM_MS: u64 = 1_767_225_600_000;
+/// The latest time of a restore, 2300-01-01T00:00:00Z. Until then, the queue ids of a Raft group stay below those of the next.
+pub const NUMBERS_UNTIL_MS: u64 = 10_413_792_000_000;
+/// The factor for message sequences. No queue gets ten million messages a second, and sequences stay below 2^53, which JavaScript
+/// reads exactly, until 2054.
+pub const SEQUENCES_PER_MS: u64 = 10_000;
+/// The factor for the epochs of singletons.
+pub const EPOCHS_PER_MS: u64 = 1_000;
+/// The factor for queue ids.
+pub const QUEUE_IDS_PER_MS: u64 = 100;
+/// How far the time of a restored state may be ahead of the clock. The clocks of two regions differ a little, and that must not
+/// block a promotion. The numbers are safe regardless, because no counter may be ahead at all.
+pub const RESTORE_CLOCK_SKEW_MS: u64 = 60_000;
 /// Raft groups of a cluster, the first one included.
 pub const RAFT_GROUPS: u32 = 8;
 /// Recoveries that a cluster remembers, to refuse disks from before them: more than a cluster ever has.

@@ -88,6 +88,9 @@ bugs! {
     // In `core`, in the events of sagas: see `OF_EVENTS`.
     EarlySignalLost "early-signal-lost" "a signal that comes before its saga's start is acked",
     HistoryStartsSaga "history-starts-saga" "a replayed event starts a saga",
+    // In `core`, in a restore: see `OF_RESTORES`.
+    NumberReused "number-reused" "a restore derives its numbers from the backup alone, so a second one issues them again",
+    MarkIgnored "mark-ignored" "a marked saga compensates like any other",
     // In `core`, where an event is copied.
     SagaEventShed "saga-event-shed" "a full queue that feeds a saga drops events to make room",
     // In `node`, between Raft and its log.
@@ -132,6 +135,8 @@ impl Bug {
     /// The bugs of keys. The tests in `tests/keys` catch these.
     pub const OF_KEYS: &'static [Bug] =
         &[Bug::KeySlotKept, Bug::KeyForgottenEarly, Bug::SecondTurn, Bug::OfferedSurvivesPurge];
+    /// The bugs of restores. The tests in `tests/restore` and `tests/sagas` catch these.
+    pub const OF_RESTORES: &'static [Bug] = &[Bug::NumberReused, Bug::MarkIgnored];
     /// The bugs of dependencies. Their histories catch these, in `tests/partners`.
     pub const OF_DEPENDENCIES: &'static [Bug] = &[Bug::SlotsLeak, Bug::OldLeaseCloses];
 }

@@ -39,7 +39,7 @@ use crate::queue::settings::QueueSettings;
 use crate::refs::{DependencyRef, QueueRef, SagaKey, SagaName, ScheduleRef, SingletonRef, TopicRef};
 use crate::rejection::Rejection;
 pub use crate::saga::info::{
-    SagaDefinitionInfo, SagaDelivery, SagaEvent, SagaEventKind, SagaFailure, SagaFilter, SagaInfo, SagaItem,
+    HaltCause, SagaDefinitionInfo, SagaDelivery, SagaEvent, SagaEventKind, SagaFailure, SagaFilter, SagaInfo, SagaItem,
     SagaItemPage, SagaItems, SagaMessage, SagaOutput, SagaPage, SagaPastAttempts, SagaPhase, SagaStepAttempts,
     SagaStepInfo, SagaStepLease, SagaStepPreview, SagaStepRuns, SagaStepState, StallReason, StalledSaga, StalledSagas,
 };
@@ -501,6 +501,8 @@ pub struct Clock {
     pub entry_format: u32,
     /// Whether the state has the newest format that this version knows ([`UseFormat`](crate::command::UseFormat)).
     pub has_newest_format: bool,
+    /// When the cluster was last restored or recovered, in milliseconds since the Unix epoch; 0: never, or below format 11.
+    pub restored_ms: u64,
 }
 
 impl Clock {

@@ -250,6 +250,8 @@ pub enum StepObstacle {
     Stuck = 1,
     /// The call gives up a step that is not stuck.
     NotStuck = 2,
+    /// The step is stuck with the code `RESTORED`, and only a retry or a cancel by force ends that.
+    Restored = 3,
 }
 
 /// Sagas of a definition that are not finished.

@@ -29,6 +29,7 @@ pub(crate) mod instance;
 pub(crate) mod items;
 pub(crate) mod list;
 pub(crate) mod listing;
+pub(crate) mod marked;
 pub(crate) mod marks;
 pub(crate) mod message;
 pub(crate) mod message_events;

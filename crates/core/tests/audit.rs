@@ -33,7 +33,7 @@ impl Machine {
     /// A cluster that uses the newest format.
     fn new() -> Self {
         let mut machine = Self::default();
-        let init = Command::InitCluster(InitCluster { secret: vec![7; 32].into() });
+        let init = Command::InitCluster(InitCluster { secret: vec![7; 32].into(), restored_ms: 0 });
         machine.propose([init, Command::UseFormat(UseFormat::newest())].map(Request::anonymous).into());
         machine
     }

@@ -54,7 +54,7 @@ fn orders() -> QueueRef {
 impl Counted {
     fn new(settings: QueueSettings) -> Result<Self, String> {
         let mut counted = Self { stamp: 1_767_225_600_000, ..Self::default() };
-        counted.apply(Command::InitCluster(InitCluster { secret: vec![7; 32].into() }))?;
+        counted.apply(Command::InitCluster(InitCluster { secret: vec![7; 32].into(), restored_ms: 0 }))?;
         counted.apply(Command::CreateQueue(CreateQueue { queue: Some(orders()), settings: Some(settings) }))?;
         Ok(counted)
     }

@@ -61,7 +61,7 @@ impl Machine {
         ];
         let definition = SagaDefinition { name: "order".into(), deadline_ms: 900_000, steps, ..Default::default() };
         for command in [
-            Command::InitCluster(InitCluster { secret: vec![7; 32].into() }),
+            Command::InitCluster(InitCluster { secret: vec![7; 32].into(), restored_ms: 0 }),
             Command::UseFormat(format),
             Command::PutSaga(PutSaga { namespace: "shop".into(), definition: Some(definition) }),
             start(input),

@@ -115,7 +115,7 @@ fn a_saga_says_why_it_compensates_and_shows_a_stack_trace_only_with_payloads() {
     let declined = Verdict::Reject(Failure { code: "DECLINED".into(), text: "no funds".into() });
     assert!(settle(&mut machine, &delivery, declined, "", "at charge"));
     machine.change("cancelled", start());
-    machine.change("cancelled", SagaVerb::Cancel(CancelSaga { reason: "sold out".into() }));
+    machine.change("cancelled", SagaVerb::Cancel(CancelSaga { reason: "sold out".into(), force: false }));
     machine.change("late", start());
     skip(&mut machine, 60_000);
     for (id, expected) in [

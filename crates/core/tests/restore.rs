@@ -1,5 +1,7 @@
 //! What a new cluster does to the state of a backup before it goes on with it.
 
+mod numbers;
+
 use bytes::Bytes;
 use ticketrail_core::command::{
     Ack, CreateQueue, DeleteQueue, Failure, PauseSchedule, PutSaga, QueueSettings, SagaChange, SagaDefinition, SagaKey,
@@ -15,12 +17,13 @@ use ticketrail_core::query::{Delivery, QueueInfo, SagaPhase};
 use ticketrail_core::reply::{Answered, SettleOutcome};
 use ticketrail_core::{
     Answer, Entry, LogPosition, MemView, Query, Rejection, Request, RestoreCommands, RestoreStep, Timestamp, answer,
-    apply, freeze_all, limits, next_due, replace_secret,
+    apply, freeze_all, limits, mark_sagas, next_due, replace_secret,
 };
 
 /// 2026-01-01T00:00:00Z.
 const MORNING: u64 = 1_767_225_600_000;
 
+#[derive(Clone)]
 struct Machine {
     view: MemView,
     index: u64,
@@ -29,8 +32,10 @@ struct Machine {
 
 impl Machine {
     fn new() -> Self {
+        #[cfg(feature = "planted")]
+        crate::planting::plant_named();
         let mut machine = Self { view: MemView::new(), index: 0, now: MORNING };
-        machine.does(Command::InitCluster(InitCluster { secret: vec![7; 32].into() }));
+        machine.does(Command::InitCluster(InitCluster { secret: vec![7; 32].into(), restored_ms: 0 }));
         machine.does(Command::UseFormat(UseFormat::newest()));
         machine
     }
@@ -337,6 +342,33 @@ fn the_clocks_of_a_saga_wait_until_its_queues_are_resumed() {
     assert_eq!(machine.phase("slow"), running, "its step has a whole window from the resume on");
     machine.waits(2_000);
     assert_eq!(machine.phase("slow"), undone);
+}
+
+/// Otherwise a queue that is resumed could deliver the pivot of an overdue saga, while another queue keeps its deadline frozen.
+#[test]
+fn the_deadline_of_a_marked_saga_passes_while_its_queues_are_frozen() {
+    let mut machine = Machine::new();
+    machine.starts("late", 10_000, 0);
+    machine.restores_paused();
+    let marked = mark_sagas(&machine.view, &[], 10, Timestamp(machine.now)).expect("no fault");
+    machine.view.commit(&marked.writes);
+    machine.waits(20_000);
+    let Answer::Saga(Some(info)) = machine.ask(&Query::Saga { saga: saga("late"), with_payloads: false }) else {
+        panic!("expected a saga")
+    };
+    assert_eq!((info.phase, info.stuck, machine.info("late").stats.ready), (SagaPhase::Running, 1, 0));
+}
+
+#[cfg(feature = "planted")]
+#[test]
+fn each_planted_bug_is_caught() -> std::io::Result<()> {
+    use ticketrail_core::planted::Bug;
+
+    let caught = [
+        (Bug::NumberReused, "restore::numbers::one_backup_restored_twice_issues_other_ids_and_higher_epochs"),
+        (Bug::MarkIgnored, "sagas::orders::marked::an_overdue_saga_whose_pivot_may_have_run_is_not_compensated"),
+    ];
+    crate::planting::are_caught(Bug::OF_RESTORES, &caught)
 }
 
 #[test]

@@ -261,6 +261,7 @@ pub(crate) fn jobs(
         queue: shared.queue.clone(),
         peers: shared.peers.clone(),
         due_format: due_format.clone(),
+        peering: shared.peering.clone(),
         broken: shared.broken.clone(),
         clock: shared.config.clock.clone(),
         heartbeat: Duration::from_millis(shared.config.heartbeat_ms),

@@ -1,5 +1,7 @@
 //! Reads the state in a backup, and makes the first node of a new cluster from it.
 
+mod marked_list;
+
 use std::fs::File;
 use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
@@ -15,14 +17,18 @@ use ticketrail_storage::dir::DataDir;
 use ticketrail_storage::rocks::{RocksState, SavedState};
 use ticketrail_storage::state::{StateFile, StateStore as _};
 
-use crate::recover::{EntryId, UNGUARDED, time};
+use self::marked_list::MarkedList;
+use crate::recover::{EntryId, UNGUARDED, explain, read_clock, time, timestamp, wrong_clock};
+
+/// The file in a restored data directory that lists the marked sagas, one JSON object on each line.
+pub const MARKED_SAGAS: &str = "marked-sagas.jsonl";
 
 /// Bytes that are copied at one time.
 const COPY_BYTES: usize = 1 << 20;
 /// Records that are read at one time.
 const PAGE: usize = 10_000;
-/// What an empty volume may have. The rest of a data directory in use would be mixed with the backup.
-const HARMLESS: [&str; 3] = ["lost+found", "LOCK", "recovering"];
+/// What an empty volume may have, or an interrupted restore may have left. The rest of a data directory in use would be mixed with the backup.
+const HARMLESS: [&str; 4] = ["lost+found", "LOCK", "recovering", MARKED_SAGAS];
 
 /// Why a backup cannot be read or restored.
 #[derive(Debug, thiserror::Error)]
@@ -33,7 +39,7 @@ pub enum BackupError {
     /// The data directory is not empty, or another process uses it.
     #[error("{0}")]
     Taken(String),
-    /// The data directory cannot be written.
+    /// The data directory cannot be written, or the clock is behind the state.
     #[error(transparent)]
     Failed(anyhow::Error),
 }
@@ -76,6 +82,28 @@ pub struct Restored {
     pub cluster_id: String,
     /// The Raft id of its only node.
     pub node: u64,
+}
+
+/// How to restore.
+#[derive(Debug, Clone, Default)]
+#[non_exhaustive]
+pub struct RestoreOptions {
+    /// Pauses all queues and schedules.
+    pub pause: Option<PauseAll>,
+    /// The time from which the new cluster takes its ids, and at which sagas count as overdue. `None`: this machine's clock.
+    pub now: Option<SystemTime>,
+}
+
+/// The cluster that a restore has made.
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct NewCluster {
+    /// Its id, in hexadecimal.
+    pub cluster_id: String,
+    /// The Raft id of its only node.
+    pub node: u64,
+    /// How many sagas are marked. The file [`MARKED_SAGAS`] lists them.
+    pub marked_sagas: u64,
 }
 
 /// The states in a backup, open to read.
@@ -141,7 +169,7 @@ fn ask(state: &SavedState, query: &Query) -> Result<Answer, BackupError> {
 }
 
 /// The name that a file of a backup has in the state of `group`. `None`: it belongs to another group.
-fn name_in(group: GroupId, name: &str) -> Option<&str> {
+pub(crate) fn name_in(group: GroupId, name: &str) -> Option<&str> {
     let is_of_another = |name: &str| GroupId::added().any(|other| name.starts_with(&backup_prefix(other)));
     name.strip_prefix(&backup_prefix(group)).filter(|name| !is_of_another(name))
 }
@@ -178,17 +206,19 @@ pub fn restore(
     data_dir: &Path,
     pause: Option<PauseAll>,
 ) -> Result<Restored, BackupError> {
-    refuse_used(data_dir)?;
-    let pause = pause.map(|PauseAll { reason, author }| Pause { reason, author, until_ms: 0 });
-    let live = DataDir::open(data_dir)?;
-    if let Some(identity) = live.identity() {
-        let path = data_dir.display();
-        return Err(BackupError::Taken(format!("expected an empty data directory, but {path} belongs to {identity}")));
-    }
-    let new = live.begin_exchange()?;
-    let identity = recovery::name_restored(&mut new.metadata()).map_err(failed)?;
-    let new = new.open_store(UNGUARDED)?;
-    let restore = |group, state: &Arc<RocksState>| {
+    let NewCluster { cluster_id, node, .. } = restore_with(dir, files, data_dir, &RestoreOptions { pause, now: None })?;
+    Ok(Restored { cluster_id, node })
+}
+
+/// As [`restore`], with all options.
+pub fn restore_with(
+    dir: &Path,
+    files: &[SavedFile],
+    data_dir: &Path,
+    options: &RestoreOptions,
+) -> Result<NewCluster, BackupError> {
+    refuse_used(data_dir, &[])?;
+    make_cluster(DataDir::open(data_dir)?, options, |group, state| {
         let own = |file: &SavedFile| Some(StateFile { name: name_in(group, &file.name)?.to_owned(), size: file.size });
         let files: Vec<_> = files.iter().filter_map(own).collect();
         let mut incoming = state.begin_incoming(&files).map_err(failed)?;
@@ -197,20 +227,57 @@ pub fn restore(
                 state.write_chunk(&mut incoming, number, offset, bytes).map_err(failed)
             })?;
         }
-        state.install(&state.finish_incoming(incoming).map_err(failed)?).map_err(failed)?;
-        recovery::restore(group, &*new.log, state, pause.clone()).map_err(failed)
+        state.install(&state.finish_incoming(incoming).map_err(failed)?).map_err(failed)
+    })
+}
+
+/// Makes the first node of a new cluster in `live`, which must belong to no node. `fill` installs the state of each Raft group.
+/// An added group whose state it leaves empty begins without queues.
+pub(crate) fn make_cluster(
+    live: DataDir,
+    options: &RestoreOptions,
+    fill: impl Fn(GroupId, &Arc<RocksState>) -> Result<(), BackupError>,
+) -> Result<NewCluster, BackupError> {
+    if let Some(identity) = live.identity() {
+        let path = live.path().display();
+        return Err(BackupError::Taken(format!("expected an empty data directory, but {path} belongs to {identity}")));
+    }
+    let pause = options.pause.clone().map(|PauseAll { reason, author }| Pause { reason, author, until_ms: 0 });
+    let new = live.begin_exchange()?;
+    let identity = recovery::name_restored(&mut new.metadata()).map_err(failed)?;
+    let cannot_list = |error: io::Error| {
+        BackupError::Failed(anyhow::anyhow!("expected to write the list of marked sagas, but {error}"))
+    };
+    let mut marked = MarkedList::create(new.path()).map_err(cannot_list)?;
+    let new = new.open_store(UNGUARDED)?;
+    let mut restore = |group, state: &Arc<RocksState>| {
+        fill(group, state)?;
+        // A copy can take minutes, and the earlier cluster may still be running.
+        let now = read_clock(options.now);
+        recovery::restore(group, &*new.log, state, pause.clone(), now, |saga| marked.add(&saga))
+            .map_err(|error| BackupError::Failed(explain(error, now)))
     };
     restore(GroupId::FIRST, &new.state)?;
     for group in recovery::added_groups(&new.state).map_err(failed)? {
         restore(group, &new.states.open(group)?)?;
     }
     let new = new.close();
+    // Before the exchange, so that no restored cluster lacks its list.
+    let marked_sagas = marked.move_to(live.path()).map_err(cannot_list)?;
     live.exchange(new)?;
-    Ok(Restored { cluster_id: identity.cluster.to_string(), node: identity.node })
+    Ok(NewCluster { cluster_id: identity.cluster.to_string(), node: identity.node, marked_sagas })
 }
 
-/// Refuses a directory that has anything in it. An empty volume may be mounted there.
-fn refuse_used(data_dir: &Path) -> Result<(), BackupError> {
+/// Refuses a clock that a restore of a state with this cluster time would refuse. `now` stands in for this machine's clock, which
+/// may be up to a minute behind the state. The restore itself also compares the clock with the state's counters.
+pub fn check_clock(now: Option<SystemTime>, state_time: SystemTime) -> Result<(), BackupError> {
+    let now = read_clock(now);
+    ticketrail_core::check_clock(now, timestamp(state_time))
+        .map_err(|error| BackupError::Failed(wrong_clock(error, now)))
+}
+
+/// Refuses a directory that has anything in it but the names `also_harmless`. An empty volume may be mounted there.
+pub(crate) fn refuse_used(data_dir: &Path, also_harmless: &[&str]) -> Result<(), BackupError> {
     let entries = match std::fs::read_dir(data_dir) {
         Ok(entries) => entries,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
@@ -218,7 +285,7 @@ fn refuse_used(data_dir: &Path) -> Result<(), BackupError> {
     };
     for entry in entries {
         let name = entry.map_err(|error| cannot_read(data_dir, &error))?.file_name();
-        if !HARMLESS.iter().any(|harmless| name == *harmless) {
+        if !HARMLESS.iter().chain(also_harmless).any(|harmless| name == *harmless) {
             let path = data_dir.display();
             return Err(BackupError::Taken(format!("expected an empty data directory, but {path} has {name:?}")));
         }
@@ -244,7 +311,7 @@ fn cannot_read(path: &Path, error: &io::Error) -> BackupError {
     BackupError::Failed(anyhow::anyhow!("expected to read {}, but {error}", path.display()))
 }
 
-fn failed(error: impl std::error::Error + Send + Sync + 'static) -> BackupError {
+pub(crate) fn failed(error: impl std::error::Error + Send + Sync + 'static) -> BackupError {
     BackupError::Failed(error.into())
 }
 

@@ -4,8 +4,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use ticketrail_core::GroupId;
-use ticketrail_node::recovery::{self, Holdings};
+use ticketrail_core::{ClockError, GroupId, Timestamp};
+use ticketrail_node::Clock;
+use ticketrail_node::recovery::{self, Holdings, NotRecovered};
 use ticketrail_storage::dir::{DataDir, Store};
 use ticketrail_storage::disk::DiskOptions;
 use ticketrail_storage::log::{LogId, RaftLog};
@@ -59,6 +60,8 @@ pub struct StoppedNode {
     holdings: Holdings,
     /// The added Raft groups that its applied state lists.
     added: Vec<GroupId>,
+    /// The time that stands in for this machine's clock.
+    now: Option<SystemTime>,
 }
 
 /// The position of a log entry, to compare disks. The higher term is newer; within a term, the higher index.
@@ -129,7 +132,12 @@ impl StoppedNode {
         let holdings = recovery::holdings(GroupId::FIRST, &*store.log, &store.state)
             .map_err(|error| RecoverError::Failed(error.into()))?;
         let added = recovery::added_groups(&store.state).map_err(|error| RecoverError::Failed(error.into()))?;
-        Ok(Self { store, identity, recoveries, holdings, added })
+        Ok(Self { store, identity, recoveries, holdings, added, now: None })
+    }
+
+    /// Lets the new cluster take its ids from the time `now`, instead of this machine's clock.
+    pub fn at_time(self, now: SystemTime) -> Self {
+        Self { now: Some(now), ..self }
     }
 
     /// Describes the state of the disk.
@@ -160,7 +168,7 @@ impl StoppedNode {
     /// Makes this node the only voter of a new cluster, which continues from the state on this disk. After a crash at
     /// any point, the disk is either unchanged or fully recovered. Blocks.
     ///
-    /// Fails if the replay of the log gives another state than the node had.
+    /// Fails if the replay of the log gives another state than the node had, or if the clock is behind the state.
     pub fn recover(self) -> Result<Recovered, RecoverError> {
         self.recover_by(recovery::make)
     }
@@ -172,19 +180,21 @@ impl StoppedNode {
 
     fn recover_by(
         self,
-        make: impl Fn(GroupId, u64, Stores, Stores) -> Result<(), recovery::NotRecovered>,
+        make: impl Fn(GroupId, u64, Stores, Stores, Timestamp) -> Result<(), NotRecovered>,
     ) -> Result<Recovered, RecoverError> {
-        let Self { store, identity, recoveries, holdings, added: _ } = self;
-        let failed = |error: recovery::NotRecovered| RecoverError::Failed(error.into());
+        let Self { store, identity, recoveries, holdings, added: _, now } = self;
+        let now = read_clock(now);
+        let failed = |error| RecoverError::Failed(explain(error, now));
         let new = store.dir().begin_exchange()?;
         let named = recovery::name(&identity, &recoveries, &holdings, &mut new.metadata()).map_err(failed)?;
         let new = new.open_store(UNGUARDED)?;
         let (old_state, new_state) = (store.state.clone(), new.state.clone());
-        make(GroupId::FIRST, identity.node, (store.log.clone(), old_state), (new.log.clone(), new_state))
+        make(GroupId::FIRST, identity.node, (store.log.clone(), old_state), (new.log.clone(), new_state), now)
             .map_err(failed)?;
         for group in recovery::added_groups(&new.state).map_err(|error| failed(error.into()))? {
             let (old_state, new_state) = (store.states.open(group)?, new.states.open(group)?);
-            make(group, identity.node, (store.log.clone(), old_state), (new.log.clone(), new_state)).map_err(failed)?;
+            make(group, identity.node, (store.log.clone(), old_state), (new.log.clone(), new_state), now)
+                .map_err(failed)?;
         }
         let (new, old) = (new.close(), store.close());
         let dir = old.exchange(new)?;
@@ -193,6 +203,39 @@ impl StoppedNode {
             kept: dir.path().join(format!("before-{}", identity.cluster)),
         })
     }
+}
+
+/// The time from which a new cluster takes its ids: `now`, or else this machine's.
+pub(crate) fn read_clock(now: Option<SystemTime>) -> Timestamp {
+    timestamp(now.unwrap_or_else(|| Clock::system().wall()))
+}
+
+/// Why no cluster was made at the time `now`.
+pub(crate) fn explain(error: NotRecovered, now: Timestamp) -> anyhow::Error {
+    match error {
+        NotRecovered::Holdings(recovery::RecoverError::Clock(error)) => wrong_clock(error, now),
+        NotRecovered::Holdings(_) | NotRecovered::NodeMetadata(_) | NotRecovered::Random(_) => error.into(),
+    }
+}
+
+/// Says what is wrong with the time `now`, and what to do.
+pub(crate) fn wrong_clock(error: ClockError, now: Timestamp) -> anyhow::Error {
+    // RFC 3339 ends with the year 9999.
+    let shown = |at: Timestamp| humantime::format_rfc3339_millis(time(at.0.min(253_402_300_799_999)));
+    let expected = match error {
+        ClockError::BehindState(at) => format!("that is not behind the state's time, {}", shown(at)),
+        ClockError::BehindNumbers(at) => format!("of at least {}, so that no id is issued twice", shown(at)),
+        ClockError::TooLate(at) => format!("before {}", shown(at)),
+    };
+    anyhow::anyhow!(
+        "expected a clock {expected}, but it says {}; set this machine's clock, or give the right time with --now",
+        shown(now)
+    )
+}
+
+pub(crate) fn timestamp(time: SystemTime) -> Timestamp {
+    let since = time.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
+    Timestamp(u64::try_from(since.as_millis()).unwrap_or(u64::MAX))
 }
 
 pub(crate) fn time(ms: u64) -> SystemTime {

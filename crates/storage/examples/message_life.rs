@@ -162,7 +162,7 @@ fn main() -> Result<(), Error> {
     let dir = tempfile::tempdir()?;
     let state = RocksState::open(StateOptions::new(dir.path().join("sm"), GroupId::FIRST))?;
     let mut replica = Replica { state, index: 0, cost: Cost::default(), sessions: Vec::new(), tokens };
-    let init = Command::InitCluster(InitCluster { secret: vec![7; 32].into() });
+    let init = Command::InitCluster(InitCluster { secret: vec![7; 32].into(), restored_ms: 0 });
     replica.entry(vec![Request::anonymous(init)])?;
     for session in 1..=SESSIONS {
         let open = OpenSession { renew: 0, session, share: Some(0) };

@@ -218,7 +218,7 @@ fn lists(replica: &mut Replica, held: u64) -> Result<(), Error> {
     replica.define(&name, vec![SagaStep { name: "wait".into(), signal: true, ..SagaStep::default() }])?;
     for first in (0..held).step_by(BATCH as usize) {
         replica.start(&name, first, 64)?;
-        let cancel = SagaVerb::Cancel(CancelSaga { reason: "measured".into() });
+        let cancel = SagaVerb::Cancel(CancelSaga { reason: "measured".into(), force: false });
         let saga = (first..first + BATCH).step_by(CANCELLED as usize).map(|id| change(&name, id, cancel.clone()));
         replica.entry(Command::Commit(Commit { saga: saga.collect(), ..Commit::default() }))?;
     }
@@ -255,7 +255,7 @@ fn main() -> Result<(), Error> {
     let dir = tempfile::tempdir()?;
     let state = RocksState::open(StateOptions::new(dir.path().join("sm"), GroupId::FIRST))?;
     let mut replica = Replica { state, index: 0, cost: Cost::default() };
-    replica.entry(Command::InitCluster(InitCluster { secret: vec![7; 32].into() }))?;
+    replica.entry(Command::InitCluster(InitCluster { secret: vec![7; 32].into(), restored_ms: 0 }))?;
     steps(&mut replica)?;
     lists(&mut replica, 1_000)?;
     lists(&mut replica, held)

@@ -67,7 +67,7 @@ impl Replica {
     fn new(dir: &std::path::Path) -> Result<Self, Error> {
         let state = RocksState::open(StateOptions::new(dir.join("sm"), GroupId::FIRST))?;
         let mut replica = Self { state, index: 0 };
-        replica.entry(Command::InitCluster(InitCluster { secret: vec![7; 32].into() }), None)?;
+        replica.entry(Command::InitCluster(InitCluster { secret: vec![7; 32].into(), restored_ms: 0 }), None)?;
         Ok(replica)
     }
 

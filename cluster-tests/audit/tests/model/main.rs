@@ -292,7 +292,7 @@ impl Traffic {
                 }
             }
             98 => Command::DeleteQueue(DeleteQueue { queue: Some(self.name()) }),
-            _ => Command::InitCluster(InitCluster { secret: Bytes::from(vec![9; 32]) }),
+            _ => Command::InitCluster(InitCluster { secret: Bytes::from(vec![9; 32]), restored_ms: 0 }),
         }
     }
 
@@ -362,7 +362,10 @@ impl Traffic {
             self.clock += self.random.below(20_000);
         }
         let requests = match self.index {
-            1 | 2 => vec![Request::anonymous(Command::InitCluster(InitCluster { secret: Bytes::from(vec![7; 32]) }))],
+            1 | 2 => vec![Request::anonymous(Command::InitCluster(InitCluster {
+                secret: Bytes::from(vec![7; 32]),
+                restored_ms: 0,
+            }))],
             _ => (0..self.random.below(5)).map(|_| self.request()).collect(),
         };
         let entry = Entry::new(Timestamp(self.clock), requests);

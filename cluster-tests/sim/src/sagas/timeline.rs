@@ -348,6 +348,8 @@ mod tests {
             failing: false,
             current: Vec::new(),
             failure: None,
+            marked: false,
+            halted_by: None,
         };
         follow(&if text.contains("lines") { with_choices() } else { order() }, &info).map(drop)
     }

@@ -194,6 +194,7 @@ fn of_commit(commit: &Commit) -> Vec<Need<'_>> {
     needs.extend(targets.filter_map(|target| Some(target.queue.as_ref()?.needs(Send))));
     needs.extend(commit.saga.iter().filter_map(|part| {
         let verb = match part.verb.as_ref()? {
+            SagaVerb::Cancel(cancel) if cancel.force => Operate,
             SagaVerb::Start(_) | SagaVerb::Cancel(_) => Send,
             SagaVerb::Complete(complete) if complete.give_up => Operate,
             SagaVerb::Complete(_) => Receive,

@@ -206,6 +206,22 @@ fn each_verb_allows_its_own_work() {
 }
 
 #[test]
+fn only_an_operator_cancels_a_saga_by_force() {
+    let may = |verb: &str, force| {
+        let saga = ticketrail_core::command::SagaKey {
+            namespace: "default".into(),
+            definition: "checkout".into(),
+            id: "o-1".into(),
+            shadow: false,
+        };
+        let cancel = SagaVerb::Cancel(ticketrail_core::command::CancelSaga { reason: "checked".into(), force });
+        let commit = Commit { saga: vec![SagaChange { saga: Some(saga), verb: Some(cancel) }], ..Default::default() };
+        client(serde_json::json!([{"verbs": [verb]}])).change(&Command::Commit(commit)).is_ok()
+    };
+    assert!(may("send", false) && !may("send", true) && may("operate", true));
+}
+
+#[test]
 fn what_only_the_leader_does_is_denied_to_all() {
     let verbs = ["view", "read", "send", "receive", "operate", "configure", "admin"];
     let all = client(serde_json::json!([{"verbs": verbs, "namespace": "*"}]));

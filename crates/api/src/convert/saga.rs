@@ -166,9 +166,9 @@ pub(crate) fn retry(at: &str, commit: InCommit<'_>, wire: v1::RetryStepRequest) 
 
 /// The cancel of a saga, from the fields after `at`.
 pub(crate) fn cancel(at: &str, commit: InCommit<'_>, wire: v1::CancelSagaRequest) -> Result<SagaChange, FieldError> {
-    let v1::CancelSagaRequest { request_id: _, fences: _, saga, reason, shadow } = wire;
+    let v1::CancelSagaRequest { request_id: _, fences: _, saga, reason, shadow, force } = wire;
     let saga = key(at, commit, saga, shadow)?;
-    Ok(change(saga, SagaVerb::Cancel(CancelSaga { reason: self::reason(at, reason)? })))
+    Ok(change(saga, SagaVerb::Cancel(CancelSaga { reason: self::reason(at, reason)?, force })))
 }
 
 /// The name of a step, or of an item's step, such as `reserve[3]`.

@@ -144,6 +144,11 @@ pub(super) fn step_not_waiting(at: &SagaStepRef) -> Refusal {
             "expected a stuck step to give up, but step {:?} is not stuck; if you mean its undo, say so (`undo`, or --undo)",
             at.step
         ),
+        StepObstacle::Restored => format!(
+            "expected a step that waits, but step {:?} is stuck with the code RESTORED; check what happened after the restored \
+             moment, then continue the saga with `rail saga retry`, or undo it with `rail saga cancel --force`",
+            at.step
+        ),
         StepObstacle::Unspecified | StepObstacle::Stuck => format!(
             "expected a step, or an undo, that is stuck or waits, but step {:?} has none; see `rail saga show`",
             at.step

@@ -12,7 +12,7 @@ use ticketrail_proto::v1::saga_service_client::SagaServiceClient;
 use super::start::{StartCall, Started};
 use super::{Phase, Saga};
 use crate::call::{Attempt, service};
-use crate::format::GIVE_UP_FORMAT;
+use crate::format::{GIVE_UP_FORMAT, RESTORE_FORMAT};
 use crate::hook::{Operation, Outgoing};
 use crate::queue::Calling;
 use crate::settle::no_outcome;
@@ -75,6 +75,8 @@ impl Saga {
     /// Sends a stuck step again, under its old idempotency key, or ends its backoff. While the saga compensates, this is
     /// the undo of the step. `reason` is for the saga's events; at most 512 bytes.
     ///
+    /// If the step is [stuck after a restore](super::StepDetails::restored), its whole saga continues, with a full new deadline.
+    ///
     /// ```no_run
     /// # async fn example(client: ticketrail_client::Client) -> Result<(), ticketrail_client::Error> {
     /// client.saga("order").retry("o-7001", "authorise-payment", "the gateway is back").await?;
@@ -98,6 +100,9 @@ impl Saga {
 
     /// Cancels a saga: its steps are undone. An id that is not known yet is recorded, and a later start with it does
     /// nothing. `reason` is for the saga's events; at most 512 bytes.
+    ///
+    /// A saga that a restore has [marked](super::SagaDetails::marked) is not undone. It gets stuck, and its [`Cancelled::phase`] is
+    /// [`Phase::Running`]: see [`CancelCall::force`].
     ///
     /// ```no_run
     /// # async fn example(client: ticketrail_client::Client) -> Result<(), ticketrail_client::Error> {
@@ -232,12 +237,31 @@ pub struct CancelCall {
     request: v1::CancelSagaRequest,
 }
 
+impl CancelCall {
+    /// Undoes the saga even if a restore has [marked](super::SagaDetails::marked) it. Make sure first that its pivot did not run after
+    /// the restored moment. Only the steps that it has reached are undone. This needs the permission `operate`, and format 11.
+    ///
+    /// ```no_run
+    /// # async fn example(client: ticketrail_client::Client) -> Result<(), ticketrail_client::Error> {
+    /// client.saga("order").cancel("o-7001", "the warehouse has not shipped it").force().await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn force(mut self) -> Self {
+        self.request.force = true;
+        self
+    }
+}
+
 impl IntoFuture for CancelCall {
     type Output = Result<Cancelled, Error>;
     type IntoFuture = Calling<Cancelled>;
 
     fn into_future(self) -> Self::IntoFuture {
         Box::pin(async move {
+            if self.request.force {
+                self.client.require_format(RESTORE_FORMAT, "a cancel by force").await?;
+            }
             let make = |attempt: Attempt| v1::CancelSagaRequest {
                 request_id: Some(attempt.id),
                 fences: self.client.fences(),
@@ -266,11 +290,11 @@ pub struct Completed {
 /// A saga that is being undone, or was cancelled before.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Cancelled {
-    /// Its phase.
+    /// Its phase. [`Phase::Running`]: a restore has marked it, so it is stuck instead.
     pub phase: Phase,
     /// Whether no saga with this id has started. The cancel is remembered, and a later start does nothing.
     pub never_started: bool,
-    /// Whether it was being undone before, or had been. Then nothing has changed.
+    /// Whether it was being undone before, had been, or is stuck because of an earlier cancel. Then nothing has changed.
     pub duplicate: bool,
     /// The log position of the change.
     pub position: Position,

@@ -91,6 +91,13 @@ pub struct SagaDetails {
     pub current: Vec<StepDetails>,
     /// Why it is being undone, or was. `None`: it is not, or it began to compensate before format 11.
     pub failure: Option<SagaFailure>,
+    /// Whether a restore has marked it, and its pivot has not begun since. It may have gone further, or been undone, after the
+    /// restored moment. So it is undone only after a [`no_effect`](super::Call::no_effect), and otherwise gets stuck with the code
+    /// `RESTORED`.
+    pub marked: bool,
+    /// What would have undone a marked saga: `deadline`, `cancelled` or `failure`. No step starts until an operator
+    /// [retries](super::Saga::retry) it or [cancels it by force](super::CancelCall::force).
+    pub halted_by: Option<String>,
 }
 
 /// What has made a saga compensate.
@@ -118,6 +125,8 @@ impl SagaDetails {
             priority: saga.priority.map_or(4, |priority| u8::try_from(priority).unwrap_or(u8::MAX)),
             headers: take(&mut saga.headers),
             failing: saga.failing,
+            marked: saga.marked,
+            halted_by: wire::maybe_text(take(&mut saga.halted_by)),
             failure: saga.failure.take().map(|v1::SagaFailure { step, code, text }| SagaFailure { step, code, text }),
             current: StepDetails::all(take(&mut saga.current)),
             info: SagaInfo {
@@ -133,7 +142,17 @@ impl SagaDetails {
 impl From<SagaInfo> for SagaDetails {
     fn from(info: SagaInfo) -> Self {
         let steps = info.steps.iter().cloned().map(StepDetails::from).collect();
-        Self { info, priority: 4, headers: BTreeMap::new(), failing: false, steps, current: Vec::new(), failure: None }
+        Self {
+            info,
+            priority: 4,
+            headers: BTreeMap::new(),
+            failing: false,
+            steps,
+            current: Vec::new(),
+            failure: None,
+            marked: false,
+            halted_by: None,
+        }
     }
 }
 
@@ -181,6 +200,8 @@ pub struct StepDetails {
     pub key_hold: Option<KeyHold>,
     /// What the workers of its live message have last reported; empty without [`GetCall::with_payloads`].
     pub progress: bytes::Bytes,
+    /// Whether it is stuck with the code `RESTORED`: see [`SagaDetails::halted_by`].
+    pub restored: bool,
 }
 
 impl StepDetails {
@@ -206,6 +227,7 @@ impl StepDetails {
             past: take(&mut step.past).into_iter().map(PastAttempts::from_wire).collect(),
             items: step.items.take().map(ItemProgress::from_wire),
             no_worker: step.no_worker,
+            restored: step.restored,
             progress: take(&mut step.progress),
             held_by: wire::maybe_text(take(&mut step.held_by)),
             key_hold: step.key_hold.take().map(KeyHold::from_wire),

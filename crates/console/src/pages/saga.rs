@@ -74,7 +74,9 @@ pub(crate) async fn show(look: Look, asked: Asked) -> Result<Page, Problem> {
         Err(error) => return Err(error.into()),
     };
     let head = html! {
-        @if saga.deadline.is_some() {
+        @if saga.marked {
+            div.buttons.actions { (Verb::UndoSaga.link(&look, "Undo the saga", object(&saga, "", false))) }
+        } @else if saga.deadline.is_some() {
             div.buttons.actions { (Verb::CancelSaga.link(&look, "Cancel the saga", object(&saga, "", false))) }
         }
     };
@@ -117,6 +119,10 @@ fn live(look: &Look, saga: &SagaDetails, plan: &[Plan]) -> Markup {
         (facts([
             ("Where", Some(html! { (super::sagas::phase(saga)) " " (since(saga.phase_since, look.now)) })),
             ("Status", some(&saga.status)),
+            (
+                "Marked",
+                saga.marked.then(|| html! { "by a restore: a failure, a cancel or its deadline makes it stuck instead of undoing it" })
+            ),
             ("Undone for", saga.failure.as_ref().map(|failure| html! { (failure.step) " " (why(&failure.code, &failure.text)) })),
             ("Next deadline", deadline(look, saga, plan)),
             ("Started", Some(html! { (ago(saga.started_at, look.now)) " with version " (saga.version) })),
@@ -151,13 +157,13 @@ fn live(look: &Look, saga: &SagaDetails, plan: &[Plan]) -> Markup {
 }
 
 /// The next deadline of the saga or of one of its steps, and what happens then.
-fn deadline(look: &Look, saga: &SagaInfo, plan: &[Plan]) -> Option<Markup> {
+fn deadline(look: &Look, saga: &SagaDetails, plan: &[Plan]) -> Option<Markup> {
     let by_saga = saga.deadline.map(|at| {
         (
             at.duration_since(look.now).unwrap_or_default(),
             html! {
                 (when(at, look.now))
-                ", then it is cancelled and undone"
+                @if saga.marked { ", then it needs attention" } @else { ", then it is cancelled and undone" }
             },
         )
     });
@@ -166,6 +172,7 @@ fn deadline(look: &Look, saga: &SagaInfo, plan: &[Plan]) -> Option<Markup> {
         let then = match graph::plan_of(plan, &step.name) {
             _ if waits::is_undo(saga, plan, step) => ", then its undo needs attention",
             Some(known) if known.is_optional => ", then the saga continues without it",
+            Some(_) if saga.marked => ", then the saga needs attention",
             // The saga's deadline ends when the pivot begins.
             Some(_) if saga.deadline.is_some() => ", then the saga is undone",
             Some(_) | None => "",

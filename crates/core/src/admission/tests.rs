@@ -43,7 +43,7 @@ impl World {
     /// Two messages on each queue: a queue with a bound is full.
     fn new() -> Self {
         let mut world = Self { view: MemView::new(), index: 0 };
-        world.carry_out(Command::InitCluster(InitCluster { secret: vec![7; 32].into() }));
+        world.carry_out(Command::InitCluster(InitCluster { secret: vec![7; 32].into(), restored_ms: 0 }));
         let deep = || QueueSettings { max_depth: Some(2), ..QueueSettings::default() };
         let rules = vec![ShedRule { above_percent: 10, below_priority: 5 }];
         let slow =

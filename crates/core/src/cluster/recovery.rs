@@ -1,53 +1,105 @@
-//! Ids after a recovery from one disk, which may lack the latest log entries. New messages and queues must not get ids
-//! that the lost entries have given: a client with such an id would look at, cancel or reschedule another message. The same
-//! holds for the epochs of singletons, which users store in databases of their own.
+//! The numbers of a cluster that continues from a backup, or from one disk. The earlier cluster may have issued ids that this state does
+//! not know, and so may another restore of the same backup. A client with such an id must not find another message under it, and the
+//! epochs of singletons, which users store in their own databases, must keep growing.
+//!
+//! So each counter starts at a multiple of the time. No cluster counts that fast, so a later restore starts above all that was issued
+//! before it. A queue that is created afterwards numbers its messages from 1, under an id that no other queue has had.
 
 use bytes::Bytes;
 use prost::Message;
 
+use crate::cluster::restore::each;
 use crate::fault::Fault;
-use crate::ids::QueueId;
+use crate::keys::{self, Tag};
+use crate::limits;
+use crate::planted::{Bug, is_planted};
 use crate::queue::counters::QueueRecord;
 use crate::records::decode;
 use crate::state::header::Header;
 use crate::state::view::View;
 use crate::state::writes::{Write, WriteSet};
-use crate::{keys, limits};
+use crate::time::Timestamp;
 
-/// Queues read at one time.
-const PAGE: usize = 1_000;
+/// Why no numbers can be taken from a clock.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ClockError {
+    /// It is too far behind this cluster time of the state.
+    BehindState(Timestamp),
+    /// The state has numbers that the clock gives only from this time on.
+    BehindNumbers(Timestamp),
+    /// It is past this time, from which the numbers would be too large.
+    TooLate(Timestamp),
+}
 
-/// The next number after a loss of entries: greater than any number that they can have given.
+/// The first log index after a loss of entries: greater than any that they can have had.
 pub fn next_after_loss(last: u64, step: u64) -> u64 {
     let passed = last.checked_div(step).unwrap_or_default();
     passed.saturating_add(1).saturating_mul(step)
 }
 
-/// Skips the ids that the lost entries can have given.
-pub fn skip_lost_ids(view: &dyn View) -> Result<WriteSet, Fault> {
+/// Checks the clock `now` against the cluster time of a state. [`start_numbers`] also checks it against the counters.
+pub fn check_clock(now: Timestamp, state: Timestamp) -> Result<(), ClockError> {
+    if now.0.saturating_add(limits::RESTORE_CLOCK_SKEW_MS) < state.0 {
+        Err(ClockError::BehindState(state))
+    } else if now.0 < limits::NUMBERS_FROM_MS {
+        Err(ClockError::BehindNumbers(Timestamp(limits::NUMBERS_FROM_MS)))
+    } else if now.0 > limits::NUMBERS_UNTIL_MS {
+        Err(ClockError::TooLate(Timestamp(limits::NUMBERS_UNTIL_MS)))
+    } else {
+        Ok(())
+    }
+}
+
+/// Starts message sequences, queue ids and epochs at the numbers of the time `now`. It leaves the state's format as it is.
+pub fn start_numbers(view: &dyn View, now: Timestamp) -> Result<Result<WriteSet, ClockError>, Fault> {
     let key = keys::header();
     // A disk may have nothing yet of an added Raft group.
-    let (header, is_empty) = (Header::read(view)?, view.get(&key)?.is_none());
-    let last_queue = next_after_loss(header.last_queue, limits::RECOVERY_QUEUE_STEP);
-    // A node of an older version would drop this field, and the replicas would differ.
-    let last_epoch = match is_empty || header.knows_protection() {
-        true => next_after_loss(header.last_epoch, limits::RECOVERY_QUEUE_STEP),
-        false => header.last_epoch,
-    };
-    let mut writes = WriteSet::new();
-    writes.push(put(key, Header { last_queue, last_epoch, ..header }.encode_to_vec()));
-    let end = keys::after(&keys::queue(QueueId(u64::MAX)));
-    let mut from = keys::queue(QueueId(0));
-    loop {
-        let page = view.scan(&from, &end, PAGE)?;
-        let Some((last, _)) = page.last() else { return Ok(writes) };
-        from = keys::after(last);
-        for (key, value) in page {
-            let queue: QueueRecord = decode("a queue's counters", &key, value)?;
-            let last_sequence = next_after_loss(queue.last_sequence, limits::RECOVERY_STEP);
-            writes.push(put(key, QueueRecord { last_sequence, ..queue }.encode_to_vec()));
-        }
+    let (mut header, is_empty) = (Header::read(view)?, view.get(&key)?.is_none());
+    if let Err(error) = check_clock(now, header.now()) {
+        return Ok(Err(error));
     }
+    let start = |last: u64, per_ms: u64| match is_planted(Bug::NumberReused) {
+        true => next_after_loss(last, limits::RECOVERY_STEP),
+        false => number_at(now.0, per_ms),
+    };
+    let mut earliest_ms =
+        time_of(header.last_queue, limits::QUEUE_IDS_PER_MS).max(time_of(header.last_epoch, limits::EPOCHS_PER_MS));
+    let mut writes = WriteSet::new();
+    each(view, Tag::QueueCounters, |key, value| {
+        let queue: QueueRecord = decode("a queue's counters", &key, value)?;
+        earliest_ms = earliest_ms.max(time_of(queue.last_sequence, limits::SEQUENCES_PER_MS));
+        let last_sequence = start(queue.last_sequence, limits::SEQUENCES_PER_MS);
+        writes.push(put(key, QueueRecord { last_sequence, ..queue }.encode_to_vec()));
+        Ok(())
+    })?;
+    if now.0 < earliest_ms {
+        return Ok(Err(ClockError::BehindNumbers(Timestamp(earliest_ms))));
+    }
+    header.last_queue = start(header.last_queue, limits::QUEUE_IDS_PER_MS);
+    // A node of an older version would drop these two fields, and the replicas would differ.
+    if is_empty || header.knows_protection() {
+        header.last_epoch = start(header.last_epoch, limits::EPOCHS_PER_MS);
+    }
+    if header.notes_restores() {
+        header.restored_ms = now.0;
+    }
+    writes.push(put(key, header.encode_to_vec()));
+    Ok(Ok(writes))
+}
+
+/// Starts the counters of a Raft group that is added to a cluster which was restored at this time.
+pub(crate) fn start_added_group(header: &mut Header, restored_ms: u64) {
+    header.last_queue = header.last_queue.max(number_at(restored_ms, limits::QUEUE_IDS_PER_MS));
+    header.last_epoch = header.last_epoch.max(number_at(restored_ms, limits::EPOCHS_PER_MS));
+}
+
+fn number_at(time_ms: u64, per_ms: u64) -> u64 {
+    time_ms.saturating_sub(limits::NUMBERS_FROM_MS).saturating_mul(per_ms)
+}
+
+/// The first time whose number is at least `number`.
+fn time_of(number: u64, per_ms: u64) -> u64 {
+    limits::NUMBERS_FROM_MS.saturating_add(number.div_ceil(per_ms))
 }
 
 fn put(key: impl Into<Bytes>, value: Vec<u8>) -> Write {
@@ -57,10 +109,13 @@ fn put(key: impl Into<Bytes>, value: Vec<u8>) -> Write {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::ids::{GroupId, QueueId};
     use crate::state::view::MemView;
 
+    const NOW: Timestamp = Timestamp(limits::NUMBERS_FROM_MS + 5_000);
+
     #[test]
-    fn the_next_numbers_lie_behind_all_that_may_be_lost() {
+    fn the_next_index_lies_behind_all_that_may_be_lost() {
         assert_eq!(next_after_loss(0, 1_000), 1_000);
         assert_eq!(next_after_loss(999, 1_000), 1_000);
         assert_eq!(next_after_loss(1_000, 1_000), 2_000, "after a second loss");
@@ -68,21 +123,36 @@ mod tests {
     }
 
     #[test]
-    fn epochs_go_on_behind_all_that_may_be_lost() {
-        for (format, last_epoch, expected) in [(3, 0, 0), (4, 7, limits::RECOVERY_QUEUE_STEP)] {
+    fn a_state_keeps_its_format_and_gets_only_fields_of_that_format() {
+        for (format, last_epoch, restored_ms) in
+            [(3, 0, 0), (4, 5_000_000, 0), (11, 5_000_000, 0), (12, 5_000_000, NOW.0)]
+        {
             let mut view = MemView::new();
-            let header = Header { format, last_epoch, ..Header::default() };
+            let header = Header { format, ..Header::default() };
             view.commit(&std::iter::once(put(keys::header(), header.encode_to_vec())).collect());
-            view.commit(&skip_lost_ids(&view).unwrap());
-            assert_eq!(Header::read(&view).unwrap().last_epoch, expected);
+            view.commit(&start_numbers(&view, NOW).unwrap().unwrap());
+            assert_eq!(Header::read(&view).unwrap(), Header { last_queue: 500_000, last_epoch, restored_ms, ..header });
         }
     }
 
     #[test]
-    fn an_empty_state_has_given_no_ids() {
+    fn an_empty_state_numbers_from_the_clock_too() {
         let mut empty = MemView::new();
-        empty.commit(&skip_lost_ids(&empty).unwrap());
+        empty.commit(&start_numbers(&empty, NOW).unwrap().unwrap());
         let Header { last_queue, last_epoch, .. } = Header::read(&empty).unwrap();
-        assert_eq!([last_queue, last_epoch], [limits::RECOVERY_QUEUE_STEP; 2]);
+        assert_eq!([last_queue, last_epoch], [500_000, 5_000_000]);
+    }
+
+    #[test]
+    fn the_numbers_fit_their_encodings() {
+        let (exact_in_json, start_of_2054) = (1 << 53, 2_650_838_400_000);
+        assert!(number_at(start_of_2054, limits::SEQUENCES_PER_MS) < exact_in_json);
+        let last = |per_ms| number_at(limits::NUMBERS_UNTIL_MS, per_ms);
+        assert!(i64::try_from(last(limits::SEQUENCES_PER_MS)).is_ok(), "KubeMQ has signed sequences");
+        assert!(last(limits::EPOCHS_PER_MS) < exact_in_json);
+        for group in [GroupId::FIRST, GroupId(limits::RAFT_GROUPS)] {
+            let id = QueueId::new(group, last(limits::QUEUE_IDS_PER_MS));
+            assert!(id.group() == group && id.0 < exact_in_json, "{id:?}");
+        }
     }
 }

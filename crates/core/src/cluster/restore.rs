@@ -1,8 +1,9 @@
 //! What a restored backup must not take over from the cluster that it came from: leases, holders of singletons, and the
 //! secret under which lease tokens were made. And, on request, deliveries: the other cluster may still run.
 //!
-//! Everything but the secret and the freeze goes through ordinary commands, as if each worker had given its messages back. So all
-//! counters, groups, sagas and limits follow.
+//! Leases, singletons and pauses go through ordinary commands, as if each worker had given its messages back. So all counters, groups,
+//! sagas and limits follow. These commands can create queues and messages and fail sagas, so they come after [`raise_format`],
+//! [`start_numbers`](crate::start_numbers) and [`mark_sagas`](crate::mark_sagas).
 
 use bytes::Bytes;
 use prost::Message;
@@ -10,7 +11,7 @@ use prost::Message;
 use crate::cluster::secret::Secret;
 use crate::cluster::secret_key;
 use crate::command::Command;
-use crate::entry::{RETURN_FORMAT, Request};
+use crate::entry::{RESTORE_FORMAT, RETURN_FORMAT, Request};
 use crate::fault::{Fault, broken};
 use crate::ids::QueueId;
 use crate::keys::{self, Tag};
@@ -149,6 +150,13 @@ fn name_in(key: &[u8]) -> Result<(String, String), Fault> {
     Ok((text(namespace), text(name)))
 }
 
+/// Gives the state the format that marked sagas need.
+pub fn raise_format(view: &dyn View) -> Result<WriteSet, Fault> {
+    let mut header = Header::read(view)?;
+    header.use_format(RESTORE_FORMAT);
+    Ok(std::iter::once(Write::Put { key: keys::header().into(), value: header.encode_to_vec().into() }).collect())
+}
+
 /// Freezes all queues, and the schedules that are about to be paused: time takes nothing from them until each is resumed. To be
 /// followed by [`RestoreStep::PauseQueues`] and [`RestoreStep::PauseSchedules`].
 pub fn freeze_all(view: &dyn View) -> Result<WriteSet, Fault> {
@@ -178,7 +186,11 @@ pub fn freeze_all(view: &dyn View) -> Result<WriteSet, Fault> {
 }
 
 /// Calls `with` for each record of a kind.
-fn each(view: &dyn View, tag: Tag, mut with: impl FnMut(Bytes, Bytes) -> Result<(), Fault>) -> Result<(), Fault> {
+pub(super) fn each(
+    view: &dyn View,
+    tag: Tag,
+    mut with: impl FnMut(Bytes, Bytes) -> Result<(), Fault>,
+) -> Result<(), Fault> {
     let (mut from, end) = keys::space(tag);
     loop {
         let page = view.scan(&from, &end, limits::PAGE)?;

@@ -178,6 +178,7 @@ fn clocks(txn: &Txn<'_>) -> Clock {
         digest: header.digest,
         entry_format: header.entry_format(),
         has_newest_format: header.has_newest_format(),
+        restored_ms: header.restored_ms,
     }
 }
 

@@ -182,7 +182,7 @@ mod tests {
 
     fn state(commands: Vec<Command>) -> MemView {
         let mut view = MemView::new();
-        let init = Command::InitCluster(crate::cluster::InitCluster { secret: vec![7; 32].into() });
+        let init = Command::InitCluster(crate::cluster::InitCluster { secret: vec![7; 32].into(), restored_ms: 0 });
         for (index, command) in (1..).zip(std::iter::once(init).chain(commands)) {
             let entry = Entry::new(Timestamp(1_000), vec![Request::anonymous(command)]);
             let outcome = apply(&view, LogPosition { term: 1, index }, &entry).expect("no fault");

@@ -93,6 +93,11 @@ impl Commit {
         self.saga.iter().any(|part| matches!(&part.verb, Some(SagaVerb::Complete(complete)) if complete.give_up))
     }
 
+    /// Whether an operator cancels a saga by force.
+    pub(crate) fn forces_cancel(&self) -> bool {
+        self.saga.iter().any(|part| matches!(&part.verb, Some(SagaVerb::Cancel(cancel)) if cancel.force))
+    }
+
     /// Whether a worker vouches for all attempts, or a start has headers or a priority.
     pub(crate) fn needs_orders_format(&self) -> bool {
         self.settle.iter().any(|part| matches!(part.verdict, Some(Verdict::NoEffect(_))))

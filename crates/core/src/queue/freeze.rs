@@ -107,10 +107,12 @@ pub(crate) fn stops_timer(txn: &mut Txn<'_>, kind: TimerKind, key: &[u8], value:
     }
     let saga = match (kind, Timer::parse(key)) {
         (TimerKind::SagaLimits, _) => keys::last_two_numbers(key)?.0,
-        (
-            _,
-            Some(Timer::SagaDeadline { saga, .. } | Timer::SagaWait { saga, .. } | Timer::SagaRetention { saga, .. }),
-        ) => saga,
+        (_, Some(Timer::SagaDeadline { saga, .. })) => {
+            // The deadline of a marked saga undoes nothing. If it waited, a queue that is resumed could deliver the overdue pivot.
+            let saga = Instance::load(txn, saga)?.filter(|saga| !saga.needs_proof());
+            return saga.map_or(Ok(false), |saga| is_saga_frozen(txn, &saga));
+        }
+        (_, Some(Timer::SagaWait { saga, .. } | Timer::SagaRetention { saga, .. })) => saga,
         (_, Some(Timer::MessageTtl { place, .. })) => {
             return message::find_by_origin(txn, place)?.map_or(Ok(false), |found| is_frozen(txn, found.place.queue));
         }

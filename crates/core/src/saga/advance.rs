@@ -31,7 +31,13 @@ impl Instance {
             let steps = match next {
                 Next::Begin(Steps::NONE) => return Ok(()),
                 Next::Begin(steps) => steps,
-                Next::End => return self.end(txn, end),
+                Next::End => {
+                    return match self.record.halt_cause().zip(self.graph.all.iter().last()) {
+                        // It may have been undone before the restore, so it must not complete either.
+                        Some((cause, last)) => self.stick_halted(txn, last.into(), cause),
+                        None => self.end(txn, end),
+                    };
+                }
             };
             for step in steps.iter() {
                 if phase == SagaPhase::Compensating {
@@ -47,6 +53,9 @@ impl Instance {
     pub(crate) fn start(&mut self, txn: &mut Txn<'_>, at: At) -> Result<(), Fault> {
         if Steps(self.record.early).has(at.step) {
             return self.start_early(txn, at.step);
+        }
+        if let Some(cause) = self.record.halt_cause() {
+            return self.stick_halted(txn, at, cause);
         }
         match self.is_wanted(txn, at)? {
             Ok(true) => self.carry_out(txn, at),

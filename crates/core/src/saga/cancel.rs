@@ -2,7 +2,7 @@
 
 use crate::fault::Error;
 use crate::planted::{Bug, is_planted};
-use crate::query::{SagaEventKind, SagaPhase};
+use crate::query::{HaltCause, SagaEventKind, SagaPhase};
 use crate::refs::SagaKey;
 use crate::saga::change::find;
 use crate::saga::complete::check_reason;
@@ -14,11 +14,16 @@ use crate::state::Txn;
 
 /// Cancels a saga: its steps are undone. It is no error if it is being undone, or has been. `SagaTooLate` from the first
 /// lease of the pivot on. A saga that was never started is recorded as cancelled, and a later start does nothing.
+///
+/// A saga that a restore has marked gets stuck instead, and stays `Running`.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct CancelSaga {
     /// Why, for the timeline; at most 512 bytes.
     #[prost(string, tag = "1")]
     pub reason: String,
+    /// Whether an operator undoes a marked saga too. It does not pass over a pivot that has begun.
+    #[prost(bool, tag = "2")]
+    pub force: bool,
 }
 
 /// A saga that was cancelled.
@@ -30,7 +35,7 @@ pub struct SagaCancelled {
     /// Whether it never started. The cancel is remembered, and a later start does nothing.
     #[prost(bool, tag = "2")]
     pub never_started: bool,
-    /// Whether it was being undone before, or had been. Then nothing has changed.
+    /// Whether it was being undone before, had been, or is stuck because of an earlier cancel. Then nothing has changed.
     #[prost(bool, tag = "3")]
     pub duplicate: bool,
 }
@@ -55,8 +60,15 @@ pub(crate) fn run(txn: &mut Txn<'_>, key: &SagaKey, part: &CancelSaga) -> Result
     if is_late {
         return Err(saga.too_late(txn, "")?.into());
     }
+    if !part.force && saga.record.halt_cause() == Some(HaltCause::Cancelled) {
+        return Ok(saga.cancelled(true));
+    }
     saga.note(txn, SagaEventKind::Cancelled, None, Why::reason(&part.reason));
-    saga.compensate(txn)?;
+    if part.force {
+        saga.compensate(txn)?;
+    } else {
+        saga.compensate_or_halt(txn, HaltCause::Cancelled)?;
+    }
     saga.advance(txn)?;
     let cancelled = saga.cancelled(false);
     saga.save(txn)?;
@@ -69,7 +81,7 @@ impl Instance {
     }
 
     /// Whether the point of no return is passed, or may be: a worker has had the pivot.
-    fn has_begun_pivot(&self) -> bool {
+    pub(crate) fn has_begun_pivot(&self) -> bool {
         self.record.pivot_begun || !(self.graph.pivot & Steps(self.record.done)).is_empty()
     }
 }

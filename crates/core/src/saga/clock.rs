@@ -5,7 +5,7 @@ use crate::effect::Effect;
 use crate::fault::Fault;
 use crate::keys::{self, Builder, Key, Tag};
 use crate::limits;
-use crate::query::{SagaEventKind, SagaPhase};
+use crate::query::{HaltCause, SagaEventKind, SagaPhase};
 use crate::queue::index;
 use crate::saga::at::At;
 use crate::saga::forget;
@@ -45,6 +45,13 @@ impl Instance {
         let Some((freeze, open)) = thawed.zip(self.record.open(at)) else { return Ok(None) };
         let until = self.time_for(at, open.undo)?.map(|time_ms| freeze.thawed_lease_ms.saturating_add(time_ms));
         Ok(until.filter(|until| *until > txn.header.lease_ms))
+    }
+
+    /// Its deadline has passed.
+    pub(crate) fn pass_deadline(&mut self, txn: &mut Txn<'_>) -> Result<(), Fault> {
+        self.note(txn, SagaEventKind::Deadline, None, Why::default());
+        self.compensate_or_halt(txn, HaltCause::Deadline)?;
+        self.advance(txn)
     }
 
     /// The deadline counts no more: the pivot has begun, or the saga is undone already.
@@ -131,9 +138,7 @@ pub(crate) fn fire_wait(txn: &mut Txn<'_>, saga: u64, step: u32, due: u64) -> Re
 pub(crate) fn fire_deadline(txn: &mut Txn<'_>, saga: u64, due: u64) -> Result<(), Fault> {
     let expects = |record: &SagaRecord| record.deadline_ms == due && record.phase == SagaPhase::Running.into();
     let Some(mut saga) = expecting(txn, saga, expects)? else { return Ok(()) };
-    saga.note(txn, SagaEventKind::Deadline, None, Why::default());
-    saga.compensate(txn)?;
-    saga.advance(txn)?;
+    saga.pass_deadline(txn)?;
     saga.save(txn)
 }
 

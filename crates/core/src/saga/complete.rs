@@ -5,7 +5,7 @@ use bytes::Bytes;
 use crate::failure::Failure;
 use crate::fault::{Error, Fault};
 use crate::limits;
-use crate::query::{SagaEventKind, SagaPhase};
+use crate::query::{HaltCause, SagaEventKind, SagaPhase};
 use crate::queue::settle;
 use crate::refs::SagaKey;
 use crate::rejection::{Rejection, invalid};
@@ -17,7 +17,7 @@ use crate::saga::message::{self, Found, Withdrawn};
 use crate::saga::outcome::Effect;
 use crate::saga::steps::Steps;
 use crate::saga::timeline::Why;
-use crate::saga::{give_up, rule};
+use crate::saga::{give_up, marked, rule};
 use crate::state::Txn;
 
 /// Ends a step that no worker holds.
@@ -37,6 +37,8 @@ use crate::state::Txn;
 /// two it means: a call that comes late, when the saga already compensates, must not stand for the undo.
 ///
 /// An inner step must be open or have ended. A step with `each` can only be given up, while it is stuck.
+///
+/// A step that is stuck with the code `RESTORED` takes only an output, and the pivot not even that (`SagaStepNotWaiting`).
 ///
 /// When the saga has ended, the rejection is `SagaTooLate`, except for the repeat of a signal.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
@@ -87,6 +89,9 @@ pub(crate) fn run(txn: &mut Txn<'_>, key: &SagaKey, part: &CompleteStep) -> Resu
         StepResult::Failed(failure) => Why { code: &failure.code, text: &part.reason },
         StepResult::Done(_) => Why::reason(&part.reason),
     };
+    if marked::screen(txn, &saga, at, part, result, why)? {
+        return Ok(StepCompleted { duplicate: true });
+    }
     if let StepResult::Failed(failure) = result
         && give_up::screen(txn, &saga, at, part, failure, why)?
     {
@@ -98,6 +103,10 @@ pub(crate) fn run(txn: &mut Txn<'_>, key: &SagaKey, part: &CompleteStep) -> Resu
     if !duplicate {
         saga.remember_failure(txn, at, why);
         saga.advance(txn)?;
+        // A saga that this failure has halted is stuck only now.
+        if matches!(result, StepResult::Failed(_)) && !part.undo && saga.record.is_halted_at(at) {
+            saga.remember_failure(txn, at, why);
+        }
         saga.save(txn)?;
     }
     Ok(StepCompleted { duplicate })
@@ -253,6 +262,10 @@ fn end_early(
     remove(&mut saga.record.deferred, this);
     match result {
         StepResult::Done(output) => saga.put_output(txn, at, output)?,
+        StepResult::Failed(_) if saga.fails_saga(at)? && saga.needs_proof() => {
+            saga.halt(txn, HaltCause::Failure)?;
+            return Ok(Some(false));
+        }
         StepResult::Failed(_) if saga.fails_saga(at)? => {
             add(&mut saga.record.failed, this);
             saga.compensate(txn)?;
@@ -265,7 +278,7 @@ fn end_early(
 }
 
 /// Whether a step has ended in this way already.
-fn is_repeat(txn: &Txn<'_>, saga: &Instance, at: At, result: &StepResult) -> Result<bool, Fault> {
+pub(crate) fn is_repeat(txn: &Txn<'_>, saga: &Instance, at: At, result: &StepResult) -> Result<bool, Fault> {
     let marks = saga.marks(txn, at.item)?;
     // While the saga compensates, it is the undo that was given up.
     let has_turned = matches!(saga.phase()?, SagaPhase::Compensating | SagaPhase::Compensated);
@@ -319,6 +332,9 @@ impl Instance {
 
     /// A person says that the pivot has failed. That counts, also if a worker had it.
     fn fail_pivot(&mut self, txn: &mut Txn<'_>, step: u32, why: Why<'_>) -> Result<(), Fault> {
+        if self.needs_proof() {
+            return self.failed(txn, step.into(), Effect::None, why);
+        }
         self.close(txn, step.into())?;
         remove(&mut self.record.unknown, Steps::of(step));
         add(&mut self.record.failed, Steps::of(step));

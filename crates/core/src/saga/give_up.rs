@@ -56,7 +56,8 @@ fn is_from_operator_tool(part: &CompleteStep, failure: &Failure) -> bool {
     !part.reason.is_empty() && part.reason == failure.text
 }
 
-fn fingerprint(why: Why<'_>) -> u64 {
+/// What a stuck step remembers of a failure.
+pub(crate) fn fingerprint(why: Why<'_>) -> u64 {
     let mut hasher = SipHasher13::new();
     hasher.write(why.code.as_bytes());
     // No text has this byte.

@@ -102,6 +102,22 @@ pub struct SagaInfo {
     pub current: Vec<SagaStepInfo>,
     /// Why it is being undone, or was.
     pub failure: Option<SagaFailure>,
+    /// Whether a restore has marked it, and its pivot has not begun since. Then it compensates by itself only on proof.
+    pub marked: bool,
+    /// Why a marked saga waits for an operator.
+    pub halted_by: Option<HaltCause>,
+}
+
+/// What would have compensated a marked saga, with the numbers that records hold.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, prost::Enumeration)]
+#[repr(i32)]
+pub enum HaltCause {
+    /// Its deadline has passed.
+    Deadline = 1,
+    /// It was cancelled.
+    Cancelled = 2,
+    /// A required step has failed.
+    Failure = 3,
 }
 
 /// What has made a saga compensate.
@@ -147,6 +163,8 @@ pub struct SagaStepInfo {
     pub past: Vec<SagaPastAttempts>,
     /// Its items, once its list has been read.
     pub items: Option<SagaItems>,
+    /// Whether it is stuck with the code `RESTORED`.
+    pub restored: bool,
 }
 
 /// The failed attempts of a step, or of its undo. They are kept after it has ended.

@@ -20,6 +20,7 @@ use crate::saga::facts::Texts;
 use crate::saga::graph::Graph;
 use crate::saga::hints::Standing;
 use crate::saga::items::EachRecord;
+use crate::saga::marked::RestoredRecord;
 use crate::saga::marks::ChangedItem;
 use crate::saga::parts::Part;
 use crate::saga::rule::Position;
@@ -130,6 +131,9 @@ pub(crate) struct SagaRecord {
     /// The event that has made it compensate. The timeline may drop that.
     #[prost(message, optional, tag = "33")]
     pub failure: Option<EventRecord>,
+    /// Present if a restore has [marked](crate::saga::marked) it.
+    #[prost(message, optional, tag = "34")]
+    pub restored: Option<RestoredRecord>,
 }
 
 /// A step that is live or stuck.

@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use crate::fault::Fault;
 use crate::planted::{Bug, is_planted};
-use crate::query::{SagaEventKind, SagaPhase};
+use crate::query::{HaltCause, SagaEventKind, SagaPhase};
 use crate::saga::at::{At, Item};
 use crate::saga::definition::StepKind;
 use crate::saga::instance::{Instance, OpenStep, add, remove};
@@ -106,7 +106,7 @@ impl Instance {
         self.note(txn, kind, Some(at), why);
         let has_turned = self.phase()? != SagaPhase::Running;
         let is_later = self.graph.after_pivot().has(at.outer());
-        let is_unknown_pivot = self.graph.pivot.has(at.step) && is_unknown;
+        let is_unknown_pivot = self.graph.pivot.has(at.step) && is_unknown && !self.needs_proof();
         let is_optional = self.step(at.step)?.optional;
         if !has_turned && !is_optional && (is_later || is_unknown_pivot) {
             return self.stick(txn, at, why);
@@ -115,6 +115,7 @@ impl Instance {
         match (has_turned, is_optional) {
             (true, _) => Ok(()),
             (false, true) => self.go_on_without(txn, at, is_unknown),
+            (false, false) if effect == Effect::NoneAtAll => self.compensate_for(txn, at),
             (false, false) => self.fail_saga(txn, at),
         }
     }
@@ -129,9 +130,9 @@ impl Instance {
 
     /// Records what is known of a step that has ended without success, and returns whether it is unknown. Once unknown, it stays
     /// so until it is done, or a worker vouches for it.
-    fn settle_effect(&mut self, txn: &Txn<'_>, at: At, effect: Effect) -> Result<bool, Fault> {
+    pub(crate) fn settle_effect(&mut self, txn: &Txn<'_>, at: At, effect: Effect) -> Result<bool, Fault> {
         let is_unknown = match effect {
-            Effect::None => self.marks(txn, at.item)?.unknown.has(at.step),
+            Effect::None => self.may_have_run_before(at) || self.marks(txn, at.item)?.unknown.has(at.step),
             Effect::Unknown => true,
             Effect::NoneAtAll => false,
         };
@@ -162,7 +163,12 @@ impl Instance {
         Ok(())
     }
 
+    /// A required step has failed, and no worker vouches that it had no effect.
     fn fail_saga(&mut self, txn: &mut Txn<'_>, at: At) -> Result<(), Fault> {
+        if self.needs_proof() { self.halt(txn, HaltCause::Failure) } else { self.compensate_for(txn, at) }
+    }
+
+    fn compensate_for(&mut self, txn: &mut Txn<'_>, at: At) -> Result<(), Fault> {
         if let Some(each) = at.item.and_then(|item| self.record.each_mut(item.each)) {
             each.failed = true;
         }
@@ -177,6 +183,7 @@ impl Instance {
         if txn.header.keeps_reports() && self.phase()? == SagaPhase::Running {
             self.record.failure = self.record.events.last().cloned();
         }
+        self.close_halted(txn)?;
         self.end_deferrals(txn, None)?;
         self.enter(txn, SagaPhase::Compensating);
         self.end_deadline(txn);
@@ -203,7 +210,7 @@ impl Instance {
     }
 
     /// Lets the steps whose conditions wait for an undo ask again: those of one item, or else all.
-    fn end_deferrals(&mut self, txn: &Txn<'_>, item: Option<Item>) -> Result<(), Fault> {
+    pub(crate) fn end_deferrals(&mut self, txn: &Txn<'_>, item: Option<Item>) -> Result<(), Fault> {
         if self.expressions.is_empty() || self.phase()? != SagaPhase::Running {
             return Ok(());
         }
@@ -294,7 +301,8 @@ impl Instance {
         open.and_then(|open| open.review).map_or(Ok(()), |asked| review::take_back(txn, &asked))
     }
 
-    fn stop_clock(&mut self, at: At) {
+    /// Only the end of its lease ends a step from now on.
+    pub(crate) fn stop_clock(&mut self, at: At) {
         if let Some(open) = self.record.open_mut(at) {
             open.until_lease_ms = 0;
         }

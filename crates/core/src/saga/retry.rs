@@ -15,6 +15,8 @@ use crate::state::Txn;
 
 /// Tries a step again: one that is stuck is sent again, under the same idempotency key; one whose message waits is ready at
 /// once. Any other step refuses it (`SagaStepNotWaiting`). If the undo of the step is open, this is about the undo.
+///
+/// A step that is stuck with the code `RESTORED` stands for its whole saga, which continues with a full deadline.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct RetryStep {
     /// The step's name.
@@ -30,6 +32,13 @@ pub(crate) fn run(txn: &mut Txn<'_>, key: &SagaKey, part: &RetryStep) -> Result<
     check_reason(&part.reason)?;
     let mut saga = existing(txn, key)?;
     let at = saga.named(&part.step)?;
+    if saga.record.is_halted_at(at) {
+        saga.note(txn, SagaEventKind::Retried, Some(at), Why::reason(&part.reason));
+        saga.resume(txn)?;
+        saga.advance(txn)?;
+        saga.save(txn)?;
+        return Ok(Empty {});
+    }
     let refused = || Error::from(Rejection::SagaStepNotWaiting(saga.reference(&part.step)));
     let has_items = saga.step(at.step)?.kind() == StepKind::Each;
     let Some(open) = saga.record.open(at).copied().filter(|_| !has_items) else { return Err(refused()) };

@@ -71,6 +71,8 @@ pub(crate) fn summary(txn: &mut Txn<'_>, saga: &Instance) -> Result<SagaInfo, Fa
         failing: record.is_failing(),
         current: saga.show_current(txn)?,
         failure: record.failure.as_ref().map(|event| show_failure(saga, event)).transpose()?,
+        marked: saga.needs_proof(),
+        halted_by: record.halt_cause(),
     })
 }
 
@@ -101,8 +103,12 @@ impl Instance {
     pub(crate) fn status(&self) -> Result<String, Fault> {
         let at = self.record.marks();
         let phase = self.phase()?;
-        let needs_word =
-            self.record.open.iter().any(|open| open.stuck && (open.undo || self.graph.pivot.has(open.step)));
+        let is_halted = self.record.halt_cause().is_some();
+        let needs_word = self
+            .record
+            .open
+            .iter()
+            .any(|open| open.stuck && (open.undo || is_halted || self.graph.pivot.has(open.step)));
         let review = self.definition.review.as_ref().filter(|_| needs_word);
         let cancelled = self.definition.cancelled.as_ref().filter(|_| phase == SagaPhase::Compensated);
         let by_end = review.map(|review| &review.status).into_iter().chain(cancelled.map(|end| &end.status));

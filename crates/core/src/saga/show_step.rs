@@ -46,6 +46,7 @@ impl Instance {
             waits_for_undo: self.marks(txn, at.item)?.deferred.has(at.step),
             past: self.past_attempts(txn, at, with_payloads)?,
             items: each.map(|each| self.show_list(txn, each)).transpose()?,
+            restored: self.record.is_halted_at(at),
         })
     }
 

@@ -66,7 +66,7 @@ pub(crate) fn is_swept(txn: &Txn<'_>) -> Result<bool, Fault> {
 }
 
 /// Where the sagas of the definition after this one begin.
-fn next_definition(definition: u64) -> Key {
+pub(crate) fn next_definition(definition: u64) -> Key {
     match definition.checked_add(1) {
         Some(next) => keys::saga_phase(next, 0, 0, 0),
         None => keys::space(Tag::SagaPhase).1,
@@ -200,7 +200,12 @@ mod tests {
         let put = PutSaga { namespace: "shop".into(), definition: Some(definition) };
         let start = |id| SagaChange { saga: Some(order(id)), verb: Some(SagaVerb::Start(StartSaga::default())) };
         let starts = Commit { saga: vec![start("o-1"), start("o-2")], atomic: true, ..Commit::default() };
-        let view = then(&MemView::new(), 1, 1_000, Command::InitCluster(InitCluster { secret: vec![7; 32].into() }));
+        let view = then(
+            &MemView::new(),
+            1,
+            1_000,
+            Command::InitCluster(InitCluster { secret: vec![7; 32].into(), restored_ms: 0 }),
+        );
         then(&then(&view, 2, 2_000, Command::PutSaga(put)), 3, 3_000, Command::Commit(starts))
     }
 
@@ -212,7 +217,7 @@ mod tests {
 
     #[test]
     fn a_deadline_that_never_fired_is_found() {
-        let again = || Command::InitCluster(InitCluster { secret: vec![7; 32].into() });
+        let again = || Command::InitCluster(InitCluster { secret: vec![7; 32].into(), restored_ms: 0 });
         let (due, patience) = (903_000, limits::SAGA_STALLED_AFTER_MS);
         assert_eq!(found(&then(&two_orders(), 4, due + patience, again())), []);
         let late = found(&then(&two_orders(), 4, due + patience + 1, again()));

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use crate::cluster::raft_groups::AddRaftGroup;
 use crate::entry::{
     BACKLOG_FORMAT, CURSOR_FORMAT, DIGEST_FORMAT, FAIR_FORMAT, GIVE_UP_FORMAT, ORDERS_FORMAT, PROTECT_FORMAT,
-    REPORT_FORMAT, RETURN_FORMAT, SAGA_FORMAT,
+    REPORT_FORMAT, RESTORE_FORMAT, RETURN_FORMAT, SAGA_FORMAT,
 };
 use crate::fault::Fault;
 use crate::keys::{self, Builder, Key, Tag};
@@ -88,6 +88,9 @@ pub(crate) struct Header {
     /// What a paused restore has frozen; absent: there was none.
     #[prost(message, optional, tag = "26")]
     pub freeze: Option<FreezeRecord>,
+    /// The time of the last restore or recovery, from which its numbers come; 0: there was none in a format that notes this.
+    #[prost(uint64, tag = "27")]
+    pub restored_ms: u64,
     /// Topics now.
     #[prost(uint64, tag = "40")]
     pub topics: u64,
@@ -265,6 +268,11 @@ impl Header {
     /// Whether all replicas have the higher limit on dedup ids, and read packs.
     pub(crate) fn holds_large_backlogs(&self) -> bool {
         self.format >= state_format(BACKLOG_FORMAT)
+    }
+
+    /// Whether all replicas keep [`Header::restored_ms`].
+    pub(crate) fn notes_restores(&self) -> bool {
+        self.format >= state_format(RESTORE_FORMAT)
     }
 
     /// The key of a timer on cluster time.

@@ -38,7 +38,7 @@ impl Leader {
     /// The leader of a cluster with the queue `orders`.
     pub(crate) fn new(settings: QueueSettings) -> Result<Self, String> {
         let mut leader = Self { view: MemView::new(), entries: 0, now_ms: MORNING_MS };
-        let init = Command::InitCluster(InitCluster { secret: vec![7; 32].into() });
+        let init = Command::InitCluster(InitCluster { secret: vec![7; 32].into(), restored_ms: 0 });
         let create = Command::CreateQueue(CreateQueue { queue: Some(orders()), settings: Some(settings) });
         for reply in leader.propose(vec![init, Command::UseFormat(UseFormat::newest()), create])? {
             reply.map_err(|why| format!("expected a queue, but got {why:?}"))?;

@@ -60,7 +60,7 @@ fn queue(name: &str) -> QueueRef {
 impl Machine {
     fn new() -> Self {
         let mut machine = Self { view: MemView::new(), now_ms: 1_000_000, is_upgraded: false };
-        machine.does(Command::InitCluster(InitCluster { secret: vec![7; 32].into() }));
+        machine.does(Command::InitCluster(InitCluster { secret: vec![7; 32].into(), restored_ms: 0 }));
         machine
     }
 

@@ -654,7 +654,7 @@ fn described(model: &Model, queues: &[&Queue], shown: &[QueueInfo]) -> Vec<Queue
 
 /// The first command of a cluster.
 pub(crate) fn init(seed: u8) -> Request {
-    Request::anonymous(Command::InitCluster(InitCluster { secret: vec![seed; 32].into() }))
+    Request::anonymous(Command::InitCluster(InitCluster { secret: vec![seed; 32].into(), restored_ms: 0 }))
 }
 
 /// enqueued + moved_in = ready + delayed + blocked + leased + acked + moved_out + expired_dropped + cancelled + purged + dropped

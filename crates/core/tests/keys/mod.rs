@@ -70,7 +70,7 @@ struct Labels {
 impl Labels {
     fn new(settings: QueueSettings) -> Self {
         let mut labels = Self::default();
-        labels.does(Command::InitCluster(InitCluster { secret: vec![7; 32].into() }));
+        labels.does(Command::InitCluster(InitCluster { secret: vec![7; 32].into(), restored_ms: 0 }));
         labels.does(Command::CreateQueue(CreateQueue { queue: Some(queue("labels")), settings: Some(settings) }));
         labels
     }

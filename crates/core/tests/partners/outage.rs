@@ -52,7 +52,10 @@ impl World {
             attempts: BTreeMap::new(),
             acked: 0,
         };
-        world.propose(vec![Request::anonymous(Command::InitCluster(InitCluster { secret: vec![7; 32].into() }))]);
+        world.propose(vec![Request::anonymous(Command::InitCluster(InitCluster {
+            secret: vec![7; 32].into(),
+            restored_ms: 0,
+        }))]);
         let settings = DependencySettings {
             max_leased: Some(LEASED as u64),
             rate_milli: Some(RATE as u64 * 1_000),

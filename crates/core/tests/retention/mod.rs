@@ -79,7 +79,7 @@ impl Machine {
         crate::planting::plant_named();
         let mut machine =
             Self { view: MemView::new(), at: LogPosition { term: 1, index: 0 }, now: MORNING, written: 0 };
-        machine.does(Command::InitCluster(InitCluster { secret: vec![7; 32].into() }));
+        machine.does(Command::InitCluster(InitCluster { secret: vec![7; 32].into(), restored_ms: 0 }));
         machine
     }
 

@@ -63,7 +63,7 @@ fn call(twin: &mut Shop, Event { id, of, body }: Event) -> bool {
     };
     let verb = match of {
         "Placed" => SagaVerb::Start(StartSaga { input: body, ..StartSaga::default() }),
-        "Cancelled" => SagaVerb::Cancel(CancelSaga { reason }),
+        "Cancelled" => SagaVerb::Cancel(CancelSaga { reason, force: false }),
         "Approved" => complete("approve", StepResult::Done(body)),
         "Declined" => complete("approve", StepResult::Failed(Failure { code: of.into(), text: String::new() })),
         "Delivered" => complete("deliver", StepResult::Done(body)),

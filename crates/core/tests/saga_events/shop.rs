@@ -79,7 +79,7 @@ impl Shop {
         crate::planting::plant_named();
         let at = LogPosition { term: 1, index: 0 };
         let mut shop = Self { view: MemView::new(), at, now: 1_767_225_600_000, effects: Vec::new() };
-        shop.does(Command::InitCluster(InitCluster { secret: vec![7; 32].into() }));
+        shop.does(Command::InitCluster(InitCluster { secret: vec![7; 32].into(), restored_ms: 0 }));
         shop.does(Command::UseFormat(format));
         shop
     }

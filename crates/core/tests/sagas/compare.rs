@@ -105,6 +105,7 @@ pub(crate) fn saga(saga: &Saga, info: &SagaInfo, now: Now) -> Result<(), String>
         shown::items(saga, step)?;
         shown::failed_attempts(saga, step)?;
         equal(&of(&format!("{name} waits for an undo")), &shown::waits_for_undo(saga, name), &step.waits_for_undo)?;
+        equal(&of(&format!("{name} is stuck as RESTORED")), &saga.halted_steps.contains_key(name), &step.restored)?;
         let live = saga.live.get(name);
         let queue = saga.message(name).map_or("", |message| &message.queue);
         equal(&of(&format!("queue of {name}")), &queue, &step.queue.as_str())?;
@@ -132,6 +133,7 @@ pub(crate) fn saga(saga: &Saga, info: &SagaInfo, now: Now) -> Result<(), String>
     let abandoned: usize = saga.items.values().map(|items| items.abandoned).sum();
     equal(&of("steps given up"), &(saga.given_up.len() - abandoned), &(info.given_up as usize))?;
     equal(&of("deadline"), &saga.deadline, &info.deadline.map(|at| at.0))?;
+    equal(&of("mark"), &(saga.needs_proof(), saga.halted), &(info.marked, info.halted_by))?;
     equal(&of("version"), &saga.version, &info.version)?;
     equal(&of("search keys"), &saga.search_keys, &info.search_keys)?;
     equal(&of("times"), &(saga.started_at, saga.phase_since), &(info.started_at.0, info.phase_since.0))?;

@@ -125,7 +125,7 @@ impl World {
                 Expected::of(self.sagas[known].hear(complete, result, now))
             }
             (SagaVerb::Retry(retry), Some(known)) => Expected::of(self.sagas[known].retry(&retry.step, now)),
-            (SagaVerb::Cancel(_), Some(known)) => Expected::of(self.sagas[known].cancel(now)),
+            (SagaVerb::Cancel(cancel), Some(known)) => Expected::of(self.sagas[known].cancel(cancel.force, now)),
         })
     }
 }
@@ -161,6 +161,9 @@ pub(crate) fn new_saga(key: &SagaKey, definition: &SagaDefinition, version: u32,
         attempts: Default::default(),
         priority: 4,
         headers: Default::default(),
+        marked: None,
+        halted: None,
+        halted_steps: Default::default(),
     }
 }
 

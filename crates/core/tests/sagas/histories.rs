@@ -73,7 +73,7 @@ fn start(world: &mut World) -> Result<SagaOutcome, String> {
 }
 
 pub(super) fn cancel(world: &mut World) -> Result<SagaOutcome, String> {
-    change(world, SagaVerb::Cancel(CancelSaga { reason: "the shopper changed her mind".into() }))
+    change(world, SagaVerb::Cancel(CancelSaga { reason: "the shopper changed her mind".into(), force: false }))
 }
 
 pub(super) fn complete(world: &mut World, step: &str, result: StepResult) -> Result<SagaOutcome, String> {

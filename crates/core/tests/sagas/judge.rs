@@ -26,6 +26,10 @@ struct History {
     old_doubts: BTreeSet<String>,
     /// Each `each` of which a person has retried or failed an item. That may have been stuck in between, unseen.
     handled: BTreeSet<String>,
+    /// Whether a restore has marked it.
+    is_marked: bool,
+    /// Whether an operator has cancelled it by force.
+    is_forced: bool,
 }
 
 #[derive(Debug, Clone, PartialEq)]
@@ -59,11 +63,19 @@ impl Ledger {
         self.open.entry(saga.clone()).or_default().events.push(event);
     }
 
+    pub(crate) fn marked(&mut self, saga: &SagaKey) {
+        self.open.entry(saga.clone()).or_default().is_marked = true;
+    }
+
     pub(crate) fn handled(&mut self, saga: &SagaKey, verb: &SagaVerb) {
         let step = match verb {
+            SagaVerb::Cancel(cancel) => {
+                self.open.entry(saga.clone()).or_default().is_forced |= cancel.force;
+                return;
+            }
             SagaVerb::Retry(retry) => &retry.step,
             SagaVerb::Complete(complete) if matches!(complete.result, Some(StepResult::Failed(_))) => &complete.step,
-            SagaVerb::Complete(_) | SagaVerb::Start(_) | SagaVerb::Cancel(_) => return,
+            SagaVerb::Complete(_) | SagaVerb::Start(_) => return,
         };
         let history = self.open.entry(saga.clone()).or_default();
         let inner = history.definition.steps.iter().find(|known| known.name == split(step).0);
@@ -108,6 +120,7 @@ impl History {
     fn judge(&self) -> Result<(), String> {
         self.has_at_most_one_final_phase()?;
         self.is_never_confirmed_and_compensated()?;
+        self.is_not_compensated_without_proof()?;
         self.is_undone_in_reverse()?;
         self.undoes_exactly_what_was_done_or_is_unknown()?;
         self.undoes_nothing_at_or_after_the_pivot()?;
@@ -156,6 +169,23 @@ impl History {
         attempts > 0 && !(self.is_done(step, false) || rejected(true) || (attempts == 1 && rejected(false)))
     }
 
+    /// The same, or a worker of the cluster before a restore may have had it.
+    fn may_be_in_doubt(&self, step: &str) -> bool {
+        self.is_in_doubt(step) || (self.is_marked && !self.is_done(step, false))
+    }
+
+    /// A marked saga compensates only on the word of a worker or an operator, or once its pivot has been delivered.
+    fn is_not_compensated_without_proof(&self) -> Result<(), String> {
+        let is_vouched = self.events.iter().any(|event| matches!(event, Event::Rejected { no_effect: true, .. }));
+        let has_begun = self.graph().pivot().is_some_and(|pivot| self.deliveries(&pivot, false) > 0);
+        let has_turned =
+            self.shown().any(|(phase, _)| matches!(phase, SagaPhase::Compensating | SagaPhase::Compensated));
+        match self.is_marked && has_turned && !(is_vouched || self.is_forced || has_begun) {
+            true => Err("it is marked, and compensated without proof".into()),
+            false => Ok(()),
+        }
+    }
+
     fn has_at_most_one_final_phase(&self) -> Result<(), String> {
         let phases: Vec<SagaPhase> = self.shown().map(|(phase, _)| phase).collect();
         let leads_to = |from: SagaPhase, to: SagaPhase| match from {
@@ -185,7 +215,7 @@ impl History {
         for step in self.steps(&graph) {
             let started = self.shown().find(|(_, states)| matches!(states.get(&step), Some(Undoing | Stuck)));
             let Some((_, states)) = started.filter(|(_, states)| states.get(&step) == Some(&Undoing)) else { continue };
-            if graph.step(&step).optional && self.is_in_doubt(&step) {
+            if graph.step(&step).optional && self.may_be_in_doubt(&step) {
                 continue;
             }
             let outer = graph.outer(&step);
@@ -195,7 +225,7 @@ impl History {
             let is_undoing = |(name, state): (&String, &SagaStepState)| {
                 *state == Undoing
                     && graph.outer(name) == outer
-                    && !(graph.step(name).optional && self.is_in_doubt(name))
+                    && !(graph.step(name).optional && self.may_be_in_doubt(name))
             };
             let is_first = || {
                 self.shown().find(|(_, states)| states.iter().any(is_undoing)).map(|(_, first)| first) == Some(states)
@@ -245,10 +275,11 @@ impl History {
                 return Err(format!("{step} was done, or may have been, and is not undone"));
             }
             let undo_began = self.deliveries(&step, true) > 0 || self.was(&step, &[Undoing, Undone]);
-            if undo_began && !is_in_doubt && !self.is_done(&step, false) && !self.was(&step, &[Done]) {
+            if undo_began && !self.may_be_in_doubt(&step) && !self.is_done(&step, false) && !self.was(&step, &[Done]) {
                 return Err(format!("{step} is undone, but it certainly had no effect"));
             }
-            if undo_began && matches!(phase, SagaPhase::Running | SagaPhase::Completed) && !is_always_undone {
+            let may_be_undone_alone = graph.step(&step).optional && self.may_be_in_doubt(&step);
+            if undo_began && matches!(phase, SagaPhase::Running | SagaPhase::Completed) && !may_be_undone_alone {
                 return Err(format!("{step} is undone, but its saga is not"));
             }
             if last[&step] == Undone && !self.is_done(&step, true) {
@@ -265,7 +296,10 @@ impl History {
         for (step, state) in last.iter().filter(|(step, _)| self.was(step, &[SagaStepState::Skipped])) {
             let has_items = last.keys().any(|other| graph.step(other).parent == *step);
             let is_sent = self.deliveries(step, false) + self.deliveries(step, true) > 0;
-            if *state != SagaStepState::Skipped || is_sent || has_items {
+            // A marked saga whose steps are all done is stuck at the last one.
+            let is_last_of_marked =
+                self.is_marked && *state == SagaStepState::Stuck && graph.steps().last() == Some(step);
+            if (*state != SagaStepState::Skipped && !is_last_of_marked) || is_sent || has_items {
                 return Err(format!("{step} was skipped, but it is sent, or {state:?}"));
             }
         }

@@ -11,7 +11,7 @@ use ticketrail_core::{
 };
 
 use crate::sagas::cases;
-use crate::sagas::story::{Story, act, finish, story, story_with_choices};
+use crate::sagas::story::{Story, act, finish, story, story_with_choices, story_with_restores};
 use crate::sagas::world::{World, replayed};
 
 proptest! {
@@ -152,6 +152,20 @@ fn stories_with_choices_meet_all_that_may_happen() -> Result<(), String> {
         "step Skipped",
     ];
     meet(&story_with_choices(40), &all)
+}
+
+/// The same for stories with restores.
+#[test]
+fn stories_with_restores_meet_all_that_may_happen() -> Result<(), String> {
+    let all = [
+        "a marked saga is retried",
+        "an item of a marked saga is stuck",
+        "halted by a cancel",
+        "halted by a failure",
+        "halted by its deadline",
+        "halted while a worker has a step",
+    ];
+    meet(&story_with_restores(30), &all)
 }
 
 fn meet(stories: &impl Strategy<Value = Story>, all: &[&str]) -> Result<(), String> {

@@ -27,7 +27,7 @@ fn applied(commands: Vec<Command>) -> MemView {
 /// The last ones must be found too, whatever one page may read.
 #[test]
 fn a_list_over_all_definitions_leaves_none_out() {
-    let mut commands = vec![Command::InitCluster(InitCluster { secret: vec![7; 32].into() })];
+    let mut commands = vec![Command::InitCluster(InitCluster { secret: vec![7; 32].into(), restored_ms: 0 })];
     let names: Vec<String> = (0..=limits::PAGE).map(|number| format!("d{number:05}")).collect();
     for name in &names {
         let wait = SagaStep { name: "wait".into(), signal: true, ..SagaStep::default() };
@@ -66,7 +66,7 @@ fn a_saga_is_found_once_by_id_and_search_key() {
     let definition =
         SagaDefinition { name: "order".into(), steps: vec![wait], deadline_ms: 60_000, ..SagaDefinition::default() };
     let mut commands = vec![
-        Command::InitCluster(InitCluster { secret: vec![7; 32].into() }),
+        Command::InitCluster(InitCluster { secret: vec![7; 32].into(), restored_ms: 0 }),
         Command::PutSaga(PutSaga { namespace: "shop".into(), definition: Some(definition) }),
     ];
     for (id, search_key) in [("9001", "9001"), ("9002", "9001"), ("9003", "alice")] {
@@ -115,7 +115,7 @@ fn start() -> SagaVerb {
 }
 
 fn init() -> Command {
-    Command::InitCluster(InitCluster { secret: vec![7; 32].into() })
+    Command::InitCluster(InitCluster { secret: vec![7; 32].into(), restored_ms: 0 })
 }
 
 fn shop() -> SagaFilter {

@@ -77,6 +77,16 @@ proptest! {
     }
 }
 
+proptest! {
+    #![proptest_config(cases(20))]
+
+    /// The same with restores.
+    #[test]
+    fn the_model_explains_every_history_with_restores(story in story::story_with_restores(30)) {
+        is_explained(&story)?;
+    }
+}
+
 fn is_explained(story: &story::Story) -> Result<(), TestCaseError> {
     let mut world = story.play().map_err(TestCaseError::fail)?;
     story::finish(&mut world).map_err(TestCaseError::fail)?;

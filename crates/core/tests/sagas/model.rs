@@ -6,12 +6,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use ticketrail_core::MessageId;
 use ticketrail_core::command::{SagaDefinition, SagaKey, SagaStep, StepResult};
-use ticketrail_core::query::SagaPhase;
+use ticketrail_core::query::{HaltCause, SagaPhase};
 
 mod conditions;
 mod giving_up;
 mod items;
 mod json;
+mod marked;
 mod verbs;
 mod work;
 
@@ -85,6 +86,12 @@ pub(crate) struct Saga {
     pub(crate) attempts: BTreeMap<(String, bool), Attempts>,
     pub(crate) priority: u8,
     pub(crate) headers: BTreeMap<String, String>,
+    /// If a restore has marked it: the length of a full deadline.
+    pub(crate) marked: Option<u64>,
+    /// What would have compensated it.
+    pub(crate) halted: Option<HaltCause>,
+    /// The steps that are stuck for that, and whether each had ended already.
+    pub(crate) halted_steps: BTreeMap<String, bool>,
 }
 
 /// A step or an undo that is under way.
@@ -200,17 +207,20 @@ impl Saga {
 impl Saga {
     /// Done or skipped, or its failure counts as done: it is optional, or a person has given it up.
     pub(crate) fn counts_as_done(&self, name: &str) -> bool {
-        let has_failed = self.not_done.contains(name) || self.unknown.contains(name);
+        let has_failed = self.reached.contains(name) && (self.not_done.contains(name) || self.unknown.contains(name));
         self.done.contains(name)
             || self.skipped.contains(name)
             || self.given_up.contains(name)
             || (self.step(name).optional && has_failed && (!self.is_open(name) || self.is_at_undo(name)))
     }
 
-    /// Whether it is the undo of a step that is live or stuck. Before the pivot, only an undo can be stuck.
+    /// Whether it is the undo of a step that is live or stuck. Before the pivot, only an undo can be stuck, unless
+    /// the saga is marked.
     pub(crate) fn is_at_undo(&self, name: &str) -> bool {
         self.live.get(name).is_some_and(|live| live.undo)
-            || (self.stuck.contains(name) && self.place(name) == Where::BeforePivot)
+            || (self.stuck.contains(name)
+                && self.place(name) == Where::BeforePivot
+                && !self.halted_steps.contains_key(name))
     }
 
     /// Forwards: "a step starts when all that it comes after are done".
@@ -251,6 +261,9 @@ impl Saga {
         }
         // "All done: COMPLETED."
         if self.phase == SagaPhase::Running && self.steps().iter().all(|step| self.counts_as_done(step)) {
+            if self.halted.is_some() {
+                return self.halts_at_its_end();
+            }
             self.enter(SagaPhase::Completed, now);
         }
         // "Nothing live and nothing left to undo: COMPENSATED."
@@ -299,6 +312,7 @@ impl Saga {
                 }
                 self.fails(name, true, now);
             }
+            (None, _) if self.halted.is_some() => self.halts_at(name),
             (None, Ok(true)) => self.set_live(name, now),
             (None, Ok(false)) => self.skip(name),
             (None, Err(Unanswered::Error)) => self.cannot_be_read(name, now),
@@ -320,6 +334,7 @@ impl Saga {
     fn cannot_be_read(&mut self, name: &str, now: Now) {
         self.not_done.insert(name.to_owned());
         match self.place(name) {
+            _ if self.needs_proof() => self.fails_without_proof(name, now),
             Where::BeforePivot | Where::Pivot => self.compensate(now),
             Where::AfterPivot => self.is_stuck(name),
         }
@@ -396,6 +411,7 @@ impl Saga {
     pub(crate) fn is_done(&mut self, name: &str, output: Bytes, _now: Now) {
         self.live.remove(name);
         self.stuck.remove(name);
+        self.halted_steps.remove(name);
         self.unknown.remove(name);
         self.not_done.remove(name);
         self.done.insert(name.to_owned());
@@ -430,6 +446,13 @@ impl Saga {
 
     /// A step has ended without success. `no_effect`: certainly so.
     pub(crate) fn fails(&mut self, name: &str, no_effect: bool, now: Now) {
+        // "Each of its messages counts as leased before."
+        let may_have_run = self.marked.is_some() && self.message(name).is_some();
+        self.has_failed(name, no_effect && !may_have_run, false, now);
+    }
+
+    /// `is_vouched`: a worker has rejected it with `no_effect`.
+    pub(crate) fn has_failed(&mut self, name: &str, no_effect: bool, is_vouched: bool, now: Now) {
         self.live.remove(name);
         // "Once unknown it stays so until it is done, also over a retry."
         if no_effect && !self.unknown.contains(name) {
@@ -448,6 +471,7 @@ impl Saga {
             return;
         }
         match self.place(name) {
+            _ if self.needs_proof() && !is_vouched => self.fails_without_proof(name, now),
             Where::BeforePivot => self.compensate(now),
             Where::Pivot if self.not_done.contains(name) => self.compensate(now),
             Where::Pivot | Where::AfterPivot => self.is_stuck(name),
@@ -469,6 +493,7 @@ impl Saga {
     /// at most one minute of its lease."
     pub(crate) fn compensate(&mut self, now: Now) {
         self.enter(SagaPhase::Compensating, now);
+        self.withdraw_halted();
         // Reported done before their turn, these steps are undone like the others.
         for (name, result) in self.early.clone() {
             if let StepResult::Done(output) = result
@@ -482,7 +507,7 @@ impl Saga {
         for (name, live) in self.live.clone().into_iter().filter(|(_, live)| !live.undo) {
             match live.awaits {
                 Awaits::Worker(message) if message.lease.is_some() => self.cut_lease(&name, now),
-                Awaits::Worker(message) if message.leases > 0 => {
+                Awaits::Worker(message) if message.leases > 0 || self.marked.is_some() => {
                     self.live.remove(&name);
                     self.unknown.insert(name);
                 }

@@ -6,6 +6,7 @@ mod formats;
 mod giving_up;
 mod items;
 mod judged;
+mod marked;
 mod messages;
 mod refused;
 

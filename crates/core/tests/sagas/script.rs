@@ -53,6 +53,7 @@ scripts! {
     definitions_have_versions
     done_step_by_step
     failure_undoes_in_reverse
+    marked_sagas_need_proof
     pivot_is_the_point_of_no_return
     queues_are_purged_and_deleted
     shadows_send_nothing
@@ -68,7 +69,9 @@ fn run(path: &str) -> std::io::Result<()> {
     let script = std::fs::read_to_string(path)?;
     let mut runner = ScriptRunner::new(World::in_format(UseFormat::newest())).map_err(std::io::Error::other)?;
     let newest = goldenscript::generate(&mut runner, &script)?;
-    assert_eq!(newest.replace(": Cancelled\n", ": Failed\n"), script, "in the newest format");
+    // A restore raises the format, so a script with one shows such steps as cancelled in both runs.
+    let newest = if script.contains("\nrestore ") { newest } else { newest.replace(": Cancelled\n", ": Failed\n") };
+    assert_eq!(newest, script, "in the newest format");
     Ok(())
 }
 
@@ -126,6 +129,7 @@ impl ScriptRunner {
                 self.world.outage(millis(need(args, "a duration")?)?)?;
                 return Ok(String::new());
             }
+            "restore" => return self.restore(millis(need(args, "a duration")?)?),
             "show" => return self.show(&saga(need(args, "a saga")?)),
             "events" => return self.events(&saga(need(args, "a saga")?)),
             "list" => return self.list(args),
@@ -151,7 +155,7 @@ impl ScriptRunner {
             }
             "purge" => Command::PurgeQueue(PurgeQueue { queue: Some(queue(need(args, "a queue")?)) }),
             "delete" => Command::DeleteQueue(DeleteQueue { queue: Some(queue(need(args, "a queue")?)) }),
-            "ack" | "nack" | "reject" | "release" | "extend" => self.settle(name, args)?,
+            "ack" | "nack" | "reject" | "no-effect" | "release" | "extend" => self.settle(name, args)?,
             _ => {
                 let saga = saga(need(args, "a saga")?);
                 commit(vec![SagaChange { saga: Some(saga), verb: Some(self.verb(name, args)?) }], vec![], false)
@@ -198,7 +202,7 @@ impl ScriptRunner {
                 })
             }
             "retry" => SagaVerb::Retry(RetryStep { step: need(args, "a step")?.into(), reason }),
-            "cancel" => SagaVerb::Cancel(CancelSaga { reason }),
+            "cancel" => SagaVerb::Cancel(CancelSaga { reason, force: args.take_key("force") == Some("yes") }),
             _ => return Err(format!("no command {name:?}").into()),
         })
     }
@@ -213,6 +217,7 @@ impl ScriptRunner {
             }
             "nack" => Verdict::Retry(Retry { failure: Some(failure()), delay_ms: Some(60_000) }),
             "reject" => Verdict::Reject(failure()),
+            "no-effect" => Verdict::NoEffect(failure()),
             "release" => Verdict::Release(Release {}),
             _ => Verdict::Extend(Extend { lease_ms: 600_000 }),
         };
@@ -258,6 +263,16 @@ impl ScriptRunner {
         Ok(if said.is_empty() { tell::answer(&answered) } else { said })
     }
 
+    /// The cluster is lost, and restored as it is now, `ms` later.
+    fn restore(&mut self, ms: u64) -> Said {
+        let mut said = String::new();
+        for saga in self.world.restore(ms)? {
+            writeln!(said, "marked {}{}", saga.key.id, if saga.overdue { ", overdue" } else { "" })?;
+        }
+        self.world.outage(ms)?;
+        Ok(said)
+    }
+
     fn show(&self, key: &SagaKey) -> Said {
         let Some(info) = self.world.info(key)? else { return Ok("no such saga".into()) };
         let mut said = format!("{:?} since {}", info.phase, at(info.phase_since.0));
@@ -266,6 +281,9 @@ impl ScriptRunner {
         }
         if let Some(deadline) = info.deadline {
             write!(said, ", deadline {}", at(deadline.0))?;
+        }
+        if let Some(cause) = info.halted_by {
+            write!(said, ", halted by {cause:?}")?;
         }
         said.push('\n');
         for step in &info.steps {

@@ -1,7 +1,7 @@
 //! What queries may show of items, of skipped and cancelled steps, and of failed attempts.
 
 use ticketrail_core::command::SagaKey;
-use ticketrail_core::query::{SagaInfo, SagaPhase, SagaStepInfo, SagaStepState};
+use ticketrail_core::query::{HaltCause, SagaEventKind, SagaInfo, SagaPhase, SagaStepInfo, SagaStepState};
 use ticketrail_core::{Answer, Query};
 
 use crate::sagas::compare::equal;
@@ -34,6 +34,7 @@ pub(crate) fn states_of_each(saga: &Saga, each: &str) -> Vec<SagaStepState> {
     let is_done = saga.done.contains(each);
     let ended = if is_done { vec![Done] } else { vec![Failed, Unknown] };
     match saga.phase {
+        _ if saga.halted_steps.contains_key(each) => vec![Stuck],
         SagaPhase::Running | SagaPhase::Completed => vec![if is_done { Done } else { Live }],
         _ if saga.given_up.contains(each) => vec![GivenUp],
         _ if saga.has_item_at_work(each) => vec![Live],
@@ -101,6 +102,18 @@ pub(crate) fn met(info: &SagaInfo) -> Vec<String> {
         ("an item waits for a place", runs && any(&|step| step.items.iter().any(|items| items.begun < items.count))),
         ("an undo of an item while the saga runs", runs && step_is(Undoing, true)),
         ("an undo while the saga runs", runs && step_is(Undoing, false)),
+        ("an item of a marked saga is stuck", any(&|step| step.restored && split(&step.name).1.is_some())),
+        ("halted by a cancel", info.halted_by == Some(HaltCause::Cancelled)),
+        ("halted by a failure", info.halted_by == Some(HaltCause::Failure)),
+        ("halted by its deadline", info.halted_by == Some(HaltCause::Deadline)),
+        (
+            "halted while a worker has a step",
+            info.halted_by.is_some() && any(&|step| step.state == SagaStepState::Live && step.message.is_some()),
+        ),
+        (
+            "a marked saga is retried",
+            info.marked && info.events.iter().any(|event| event.kind == SagaEventKind::Retried),
+        ),
         ("past attempts", any(&|step| !step.past.is_empty())),
     ];
     all.into_iter().filter(|(_, is_met)| *is_met).map(|(name, _)| name.to_owned()).collect()

@@ -72,6 +72,10 @@ pub(crate) enum Act {
     Expire,
     /// The cluster uses the newest format from now on.
     UseFormat,
+    /// The cluster is lost, and restored so much later.
+    Restore {
+        ms: u64,
+    },
 }
 
 #[derive(Debug, Clone)]
@@ -95,6 +99,7 @@ pub(crate) enum Change {
     },
     Cancel {
         saga: u8,
+        force: bool,
     },
 }
 
@@ -122,7 +127,7 @@ fn change() -> impl Strategy<Value = Change> {
         6 => (0u8..4, any::<u8>(), prop::bool::weighted(0.2), prop::bool::weighted(0.7), 0..OUTPUTS)
             .prop_map(|(saga, step, late, done, output)| Change::Complete { saga, step, late, done, output }),
         3 => (0u8..4, any::<u8>()).prop_map(|(saga, step)| Change::Retry { saga, step }),
-        1 => (0u8..4).prop_map(|saga| Change::Cancel { saga }),
+        1 => (0u8..4).prop_map(|saga| Change::Cancel { saga, force: false }),
     ]
 }
 
@@ -205,6 +210,24 @@ pub(crate) fn story_with_keys(length: usize) -> impl Strategy<Value = Story> {
     })
 }
 
+/// A story in which running sagas are restored, and operators decide them.
+pub(crate) fn story_with_restores(length: usize) -> impl Strategy<Value = Story> {
+    let alone = |change| Act::Commit { changes: vec![change], settlings: vec![], atomic: false };
+    let restore = || prop_oneof![3 => 0u64..5_000, 1 => 0u64..500_000].prop_map(|ms| Act::Restore { ms });
+    let later = prop_oneof![
+        24 => act(),
+        4 => (0u8..2, any::<u8>()).prop_map(move |(saga, step)| alone(Change::Retry { saga, step })),
+        3 => (0u8..2, prop::bool::weighted(0.3)).prop_map(move |(saga, force)| alone(Change::Cancel { saga, force })),
+        1 => restore(),
+    ];
+    let before = prop_oneof![story(8), story_with_choices(4)];
+    (before, restore(), prop::collection::vec(later, 1..length)).prop_map(move |(mut story, restore, later)| {
+        story.acts.splice(0..0, [0, 1].map(|saga| alone(Change::Start { saga, input: 0, deadline_s: None })));
+        story.acts.extend([restore].into_iter().chain(later));
+        story
+    })
+}
+
 /// Three sagas, and the shadow of the first.
 pub(crate) fn saga_key(saga: u8) -> SagaKey {
     match saga {
@@ -277,6 +300,7 @@ impl Story {
             }
             Act::Outage { ms } => world.outage(*ms),
             Act::Expire => world.expire_leases(),
+            Act::Restore { ms } => world.restore(*ms).and_then(|_| world.outage(*ms)),
         }
     }
 
@@ -310,6 +334,7 @@ impl Story {
             | Act::Pass { .. }
             | Act::ToNextTimer { .. }
             | Act::Outage { .. }
+            | Act::Restore { .. }
             | Act::Expire => {
                 return None;
             }
@@ -380,7 +405,7 @@ fn change_of(world: &World, change: &Change, inputs: &[String]) -> SagaChange {
             let step = step_of(world, &saga_key(*saga), *step);
             (*saga, SagaVerb::Retry(RetryStep { step, reason }))
         }
-        Change::Cancel { saga } => (*saga, SagaVerb::Cancel(CancelSaga { reason })),
+        Change::Cancel { saga, force } => (*saga, SagaVerb::Cancel(CancelSaga { reason, force: *force })),
     };
     SagaChange { saga: Some(saga_key(saga)), verb: Some(verb) }
 }
@@ -469,6 +494,15 @@ pub(crate) fn finish(world: &mut World) -> Result<(), String> {
             }
             let mut changes = Vec::new();
             for saga in &world.sagas {
+                // The owner first continues a saga that is stuck after a restore, and undoes it if it gets stuck again.
+                if saga.halted.is_some() && owner_helps {
+                    let verb = match saga.halted_steps.keys().next().filter(|_| round == 0) {
+                        Some(step) => SagaVerb::Retry(RetryStep { step: step.clone(), reason: String::new() }),
+                        None => SagaVerb::Cancel(CancelSaga { reason: String::new(), force: true }),
+                    };
+                    changes.push(SagaChange { saga: Some(saga.key.clone()), verb: Some(verb) });
+                    continue;
+                }
                 let mut complete = |step: &String, result| {
                     let give_up = matches!(result, StepResult::Failed(_)) && world.now.gives_up_explicitly;
                     let (undo, step, result) = (is_about_undo(saga, step), step.clone(), Some(result));

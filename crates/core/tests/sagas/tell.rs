@@ -25,6 +25,7 @@ fn change(change: &SagaChange) -> String {
             None => format!("complete {id} {} with nothing", complete.step),
         },
         Some(SagaVerb::Retry(retry)) => format!("retry {id} {}", retry.step),
+        Some(SagaVerb::Cancel(cancel)) if cancel.force => format!("cancel {id} by force"),
         Some(SagaVerb::Cancel(_)) => format!("cancel {id}"),
         None => "nothing".into(),
     }

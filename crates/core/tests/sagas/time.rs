@@ -1,8 +1,10 @@
 //! How time passes in a world: what leaders do, and shortcuts for histories that are too long to look at after every entry.
 
-use ticketrail_core::command::{Command, Expire, ExpiredLease, Tick};
-use ticketrail_core::{Effect, Entry, Request, Timestamp, limits};
+use bytes::Bytes;
+use ticketrail_core::command::{Command, Expire, ExpiredLease, Tick, UseFormat};
+use ticketrail_core::{Effect, Entry, MarkedSaga, MarkedSagas, Request, RestoreStep, Timestamp, limits, mark_sagas};
 
+use crate::sagas::compare;
 use crate::sagas::world::{World, replayed};
 
 impl World {
@@ -51,6 +53,39 @@ impl World {
             }
         }
         Err("a hundred ticks, and still something is due".into())
+    }
+
+    /// The cluster is lost, and restored as it is now, `ms` later. Returns the marked sagas. Time stands still until an `outage`.
+    pub(crate) fn restore(&mut self, ms: u64) -> Result<Vec<MarkedSaga>, String> {
+        self.play(Command::UseFormat(UseFormat::newest()))?.map_err(|refusal| format!("{refusal:?}"))?;
+        self.transcript.push(format!("restore, {ms} ms later"));
+        let (now, at) = (self.now, self.now.cluster + ms);
+        let (mut marked, mut from) = (Vec::new(), Some(Bytes::new()));
+        while let Some(key) = from {
+            let MarkedSagas { writes, sagas, next } =
+                mark_sagas(&self.view, &key, 2, Timestamp(at)).map_err(|fault| fault.to_string())?;
+            self.view.commit(&writes);
+            marked.extend(sagas);
+            from = next;
+        }
+        marked.sort_by(|one, other| one.key.cmp(&other.key));
+        let mut expected: Vec<_> =
+            self.sagas.iter_mut().filter_map(|saga| Some((saga.key.clone(), saga.is_restored(at, now)?))).collect();
+        expected.sort();
+        compare::equal(
+            "marked sagas",
+            &expected,
+            &marked.iter().map(|saga| (saga.key.clone(), saga.overdue)).collect(),
+        )?;
+        marked.iter().for_each(|saga| self.ledger.marked(&saga.key));
+        self.restored = (self.view.clone(), self.log.len());
+        compare::all(self)?;
+        let leases =
+            RestoreStep::EndLeases.commands(&self.view, &Bytes::new(), 1_000).map_err(|fault| fault.to_string())?;
+        for command in leases.requests.into_iter().filter_map(|request| request.command) {
+            self.play(command)?.map_err(|refusal| format!("{refusal:?}"))?;
+        }
+        Ok(marked)
     }
 
     /// There is no leader for some time; then there is a new one.

@@ -60,6 +60,8 @@ pub(crate) struct World {
     /// Whether all that queries show is compared after each entry.
     pub(crate) is_watched: bool,
     pub(crate) queues: BTreeMap<String, QueueFacts>,
+    /// The state after the last restore, which no log explains, and how many entries came before it.
+    pub(crate) restored: (MemView, usize),
 }
 
 pub(crate) type Answers = Result<Answered, Rejection>;
@@ -93,9 +95,12 @@ impl World {
             keys_written: 0,
             is_watched: true,
             queues: BTreeMap::new(),
+            restored: (MemView::new(), 0),
         };
         let secret = vec![7; 32].into();
-        world.play(Command::InitCluster(InitCluster { secret }))?.map_err(|refusal| format!("{refusal:?}"))?;
+        world
+            .play(Command::InitCluster(InitCluster { secret, restored_ms: 0 }))?
+            .map_err(|refusal| format!("{refusal:?}"))?;
         Ok(world)
     }
 
@@ -164,9 +169,9 @@ impl World {
         LogPosition { term: self.term, index: self.log.len() as u64 + 1 }
     }
 
-    /// The log applied to an empty state.
+    /// The log applied to an empty state, or what follows a restore applied to that state.
     pub(crate) fn replay(&self) -> Result<MemView, String> {
-        replayed(MemView::new(), &self.log)
+        replayed(self.restored.0.clone(), &self.log[self.restored.1..])
     }
 
     fn clock(&self) -> String {

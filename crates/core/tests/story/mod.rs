@@ -399,7 +399,10 @@ impl Memory {
                 Command::OpenSession(OpenSession { renew: self.opened(*pick), ..OpenSession::default() })
             }
             Act::EndSession(pick) => Command::CloseSession(CloseSession { session: self.opened(*pick) }),
-            Act::Init => Command::InitCluster(ticketrail_core::command::InitCluster { secret: vec![9; 32].into() }),
+            Act::Init => Command::InitCluster(ticketrail_core::command::InitCluster {
+                secret: vec![9; 32].into(),
+                restored_ms: 0,
+            }),
             Act::Request { act, .. } | Act::Token { act, .. } => self.command(machine, act),
         }
     }

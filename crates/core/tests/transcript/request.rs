@@ -67,7 +67,7 @@ impl ScriptRunner {
         Ok(match name {
             "init" => {
                 let seed = args.next_pos().unwrap_or("7").parse()?;
-                Command::InitCluster(InitCluster { secret: vec![seed; 32].into() })
+                Command::InitCluster(InitCluster { secret: vec![seed; 32].into(), restored_ms: 0 })
             }
             "newest_format" => Command::UseFormat(UseFormat::newest()),
             "record_change" => Command::RecordChange(RecordChange {}),

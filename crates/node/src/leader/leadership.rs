@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ticketrail_core::command::{InitCluster, Tick, UseFormat};
-use ticketrail_core::{Command, Fault};
+use ticketrail_core::{Command, Fault, GroupId};
 use ticketrail_storage::log::LeaderId;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
@@ -17,6 +17,7 @@ use tokio::time::{sleep, timeout};
 use crate::leader::format_upgrade::DueFormat;
 use crate::leader::proposal_queue::{PendingRequest, ProposalQueue};
 use crate::leader::term_clock::TermClock;
+use crate::membership::Peering;
 use crate::peer::connections::Peers;
 use crate::raft::apply_hints::ApplyHints;
 use crate::raft::consensus::{AppliedState, Consensus, RaftStatus, ReadRefused};
@@ -87,6 +88,7 @@ pub(crate) struct LeadershipTask {
     pub(crate) queue: Arc<ProposalQueue>,
     pub(crate) peers: Arc<Peers>,
     pub(crate) due_format: DueFormat,
+    pub(crate) peering: Peering,
     pub(crate) broken: Arc<Broken>,
     pub(crate) clock: Clock,
     pub(crate) heartbeat: Duration,
@@ -145,9 +147,16 @@ impl LeadershipTask {
         };
         let mut first = Vec::new();
         if !stored.initialized {
+            let restored_ms = match self.restored_ms() {
+                Ok(restored_ms) => restored_ms,
+                Err(fault) => return self.broken.report(fault.to_string()),
+            };
             match self.random.bytes::<32>() {
                 Ok(secret) => {
-                    first.push(Command::InitCluster(InitCluster { secret: Bytes::copy_from_slice(&secret) }));
+                    first.push(Command::InitCluster(InitCluster {
+                        secret: Bytes::copy_from_slice(&secret),
+                        restored_ms,
+                    }));
                 }
                 Err(error) => return self.broken.report(error.to_string()),
             }
@@ -178,6 +187,15 @@ impl LeadershipTask {
             );
         }
         self.tell.send_replace(Some(LedTerm { leader, clock }));
+    }
+
+    /// When the cluster to which a new group is added was restored; 0: never.
+    fn restored_ms(&self) -> Result<u64, Fault> {
+        if self.peers.group() == GroupId::FIRST {
+            return Ok(0);
+        }
+        // The first group runs before any other starts.
+        self.peering.node().map_or(Ok(0), |first| first.state.clock().map(|clock| clock.restored_ms))
     }
 
     /// The format of a new group, if all members say soon which they can read. If one is silent, `FormatUpgrade` goes on asking.

@@ -5,10 +5,11 @@
 //! remember it: a node that learns that its cluster was recovered stops. Each cluster refuses the nodes of the other
 //! one by its id.
 
+use std::io;
 use std::sync::Arc;
 
 use ticketrail_core::command::Pause;
-use ticketrail_core::{GroupId, limits};
+use ticketrail_core::{GroupId, MarkedSaga, Timestamp, limits};
 use ticketrail_storage::log::{RaftLog, StateChecksum};
 use ticketrail_storage::metadata::{NodeMetadata, Recovery};
 use ticketrail_storage::state::{AnyState, StateStore};
@@ -83,19 +84,24 @@ pub fn name_restored(new: &mut dyn NodeMetadata) -> Result<Identity, NotRecovere
 
 /// Makes one Raft group of a restored node. `state` holds what the backup holds, and `log` is empty. With `pause`, nothing
 /// is delivered and no schedule runs before each queue and schedule is resumed.
+///
+/// The group takes its ids from the time `now`. `marked` gets each saga that the restore marks.
 pub fn restore(
     group: GroupId,
     log: &dyn RaftLog,
     state: &Arc<impl StateStore>,
     pause: Option<Pause>,
+    now: Timestamp,
+    mut marked: impl FnMut(MarkedSaga) -> io::Result<()>,
 ) -> Result<(), NotRecovered> {
     let (secret, state) = (Random::system().bytes()?, AnyState::new(state.clone()));
-    let begin = raft::restore((group, RESTORED), (secret, pause), (log, &state))?;
+    let begin = raft::restore((group, RESTORED), (secret, pause), (log, &state), now, &mut marked)?;
     tracing::info!(%group, node = RESTORED, index = begin.index, term = begin.leader.term, "made a cluster from a backup");
     Ok(())
 }
 
 /// Makes one Raft group of the new cluster in the empty stores `new`, from the contents of `old`. Each pair is the log and the state.
+/// The group takes its ids from the time `now`.
 ///
 /// Fails if the replay of the old log gives another state than the old node had.
 pub fn make(
@@ -103,9 +109,10 @@ pub fn make(
     node: u64,
     old: (Arc<dyn RaftLog>, Arc<impl StateStore>),
     new: (Arc<dyn RaftLog>, Arc<impl StateStore>),
+    now: Timestamp,
 ) -> Result<(), NotRecovered> {
     let checksums = old.0.checksums(group);
-    make_with(&checksums, (group, node), old, new)
+    make_with(&checksums, (group, node), old, new, now)
 }
 
 /// As [`make`], but takes whatever state the replay gives.
@@ -114,8 +121,9 @@ pub fn make_unchecked(
     node: u64,
     old: (Arc<dyn RaftLog>, Arc<impl StateStore>),
     new: (Arc<dyn RaftLog>, Arc<impl StateStore>),
+    now: Timestamp,
 ) -> Result<(), NotRecovered> {
-    make_with(&[], (group, node), old, new)
+    make_with(&[], (group, node), old, new, now)
 }
 
 fn make_with(
@@ -123,9 +131,15 @@ fn make_with(
     (group, node): (GroupId, u64),
     (old_log, old_state): (Arc<dyn RaftLog>, Arc<impl StateStore>),
     (log, state): (Arc<dyn RaftLog>, Arc<impl StateStore>),
+    now: Timestamp,
 ) -> Result<(), NotRecovered> {
-    let begin =
-        raft::recover((group, node), (old_log, &AnyState::new(old_state)), (&*log, &AnyState::new(state)), checksums)?;
+    let begin = raft::recover(
+        (group, node),
+        (old_log, &AnyState::new(old_state)),
+        (&*log, &AnyState::new(state)),
+        checksums,
+        now,
+    )?;
     tracing::info!(%group, node, index = begin.index, term = begin.leader.term, "made a cluster of one voter");
     Ok(())
 }

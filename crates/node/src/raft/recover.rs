@@ -3,6 +3,7 @@
 //! them at the next start. The log of an added group is begun in the same way.
 
 use std::collections::BTreeMap;
+use std::io;
 use std::sync::Arc;
 use std::sync::mpsc;
 
@@ -11,7 +12,8 @@ use futures::channel::oneshot;
 use openraft::EntryPayload;
 use ticketrail_core::command::Pause;
 use ticketrail_core::{
-    Entry, GroupId, LogPosition, RestoreCommands, RestoreStep, Timestamp, next_after_loss, skip_lost_ids,
+    ClockError, Entry, Fault, GroupId, LogPosition, MarkedSaga, MarkedSagas, RestoreCommands, RestoreStep, Timestamp,
+    WriteSet, next_after_loss,
 };
 use ticketrail_storage::log::{LeaderId, LogError, LogId, RaftLog, StateChecksum, Vote};
 use ticketrail_storage::state::{AnyState, Applied, StateError};
@@ -72,6 +74,16 @@ pub enum RecoverError {
         "expected a member of the cluster, but node {0} is none in the newest membership on its disk: take the disk of a member"
     )]
     NoMember(u64),
+    /// The new cluster cannot take its numbers from the clock.
+    #[error("expected a clock that fits the state, but it is {0:?}")]
+    Clock(ClockError),
+    /// The caller could not record a marked saga.
+    #[error("expected to write the list of marked sagas, but {0}")]
+    List(io::Error),
+}
+
+fn damaged(fault: Fault) -> RecoverError {
+    RecoverError::Damaged(fault.to_string())
 }
 
 impl From<CodecError> for RecoverError {
@@ -89,7 +101,7 @@ impl From<ReplayError> for RecoverError {
 /// Reads what the stores of a stopped replica hold.
 pub(crate) fn holdings(group: GroupId, log: &dyn RaftLog, state: &AnyState) -> Result<Holdings, RecoverError> {
     let (held, applied) = (log.state(group), state.applied());
-    let clock = state.clock().map_err(|fault| RecoverError::Damaged(fault.to_string()))?;
+    let clock = state.clock().map_err(damaged)?;
     let mut written_at = Some(clock.cluster).filter(|at| *at > Timestamp(0));
     let mut membership = codec::stored_membership_from_bytes(applied.membership.clone())?;
     each_entry(group, log, applied.last, |entry| {
@@ -121,8 +133,8 @@ pub(crate) fn holdings(group: GroupId, log: &dyn RaftLog, state: &AnyState) -> R
 /// earlier group has left in `old_log` and `old_state`, including entries that may not have been committed. Returns the
 /// position at which the new log begins.
 ///
-/// The new group numbers its entries, terms and ids from far beyond anything that the lost disks can have held. So it
-/// never gives out a number that a client was already told.
+/// The new group numbers its entries and terms from far beyond anything that the lost disks can have held, and its ids
+/// from the time `now`. So it never gives out a number that a client was already told.
 ///
 /// `checksums` are those that the replay of `old_log` must meet.
 pub(crate) fn recover(
@@ -130,6 +142,7 @@ pub(crate) fn recover(
     (old_log, old_state): (Arc<dyn RaftLog>, &AnyState),
     (log, state): (&dyn RaftLog, &AnyState),
     checksums: &[StateChecksum],
+    now: Timestamp,
 ) -> Result<LogId, RecoverError> {
     LogStorage::new(old_log.clone(), group).cut_replaced(old_state.applied().last).map_err(RecoverError::Damaged)?;
     let Holdings { last, term, members, .. } = holdings(group, &*old_log, old_state)?;
@@ -144,7 +157,7 @@ pub(crate) fn recover(
     each_entry(group, &*old_log, state.applied().last, |entry| {
         applier.apply(entry, &mut encoded).map(drop).map_err(|error| error.to_string())
     })?;
-
+    start_numbers(now, state)?;
     begin((group, node), member, (last, term), (log, state))
 }
 
@@ -153,19 +166,29 @@ pub(crate) fn recover(
 ///
 /// What was leased is given back, singletons have no holder, and lease tokens of the earlier group prove nothing,
 /// because the new group has `secret` in place of the old one. With `pause`, all queues and schedules are paused and frozen.
+/// Ids start at the time `now`. Each saga whose pivot has not begun is marked, and given to `marked`.
 pub(crate) fn restore(
     (group, node): (GroupId, u64),
     (secret, pause): ([u8; 32], Option<Pause>),
     (log, state): (&dyn RaftLog, &AnyState),
+    now: Timestamp,
+    marked: &mut dyn FnMut(MarkedSaga) -> io::Result<()>,
 ) -> Result<LogId, RecoverError> {
-    if state.applied().last.is_none() {
+    // A group that was just added may have no entry yet.
+    if group == GroupId::FIRST && state.applied().last.is_none() {
         return Err(RecoverError::Damaged("expected the state of a cluster, but the backup holds no entry".to_owned()));
     }
     let pause_all = || pause.as_ref().map_or(Ok(()), |pause| pause_all(pause, state));
+    state.commit(&state.read(ticketrail_core::raise_format).map_err(damaged)?, &state.applied())?;
+    // The steps below can create queues and messages, which must have new ids too.
+    start_numbers(now, state)?;
     pause_all()?;
+    // The end of a lease can fail a saga, so the marks come first.
+    mark_sagas(now, state, marked)?;
     carry_out(&RestoreStep::EndLeases, state)?;
     carry_out(&RestoreStep::ReleaseSingletons, state)?;
-    // A lease that was over at the backup may have created a dead-letter queue, or the queue of an undo.
+    // A lease that was over at the backup may have created a dead-letter queue or the queue of an undo, and a stuck saga its
+    // review queue.
     pause_all()?;
     state.commit(&ticketrail_core::replace_secret(secret), &state.applied())?;
     let last = state.applied().last;
@@ -173,9 +196,30 @@ pub(crate) fn restore(
     begin((group, node), &Member::default(), (last, last.map_or(0, |last| last.leader.term)), (log, state))
 }
 
+fn start_numbers(now: Timestamp, state: &AnyState) -> Result<(), RecoverError> {
+    let writes = state.read(|view| ticketrail_core::start_numbers(view, now)).map_err(damaged)?;
+    Ok(state.commit(&writes.map_err(RecoverError::Clock)?, &state.applied())?)
+}
+
+fn mark_sagas(
+    now: Timestamp,
+    state: &AnyState,
+    marked: &mut dyn FnMut(MarkedSaga) -> io::Result<()>,
+) -> Result<(), RecoverError> {
+    let mut from = Some(Bytes::new());
+    while let Some(key) = from {
+        let part = state.read(|view| ticketrail_core::mark_sagas(view, &key, RESTORE_PART, now));
+        let MarkedSagas { writes, sagas, next } = part.map_err(damaged)?;
+        state.commit(&writes, &state.applied())?;
+        sagas.into_iter().try_for_each(&mut *marked).map_err(RecoverError::List)?;
+        from = next;
+    }
+    Ok(())
+}
+
 /// Freezes and pauses all queues and schedules.
 fn pause_all(pause: &Pause, state: &AnyState) -> Result<(), RecoverError> {
-    let writes = state.read(ticketrail_core::freeze_all).map_err(|fault| RecoverError::Damaged(fault.to_string()))?;
+    let writes = state.read(ticketrail_core::freeze_all).map_err(damaged)?;
     state.commit(&writes, &state.applied())?;
     carry_out(&RestoreStep::PauseQueues(pause.clone()), state)?;
     carry_out(&RestoreStep::PauseSchedules(pause.clone()), state)
@@ -229,11 +273,10 @@ fn begin(
         leader,
         index: next_after_loss(last.map_or(0, |last| last.index), ticketrail_core::limits::RECOVERY_STEP),
     };
-    let writes = state.read(skip_lost_ids).map_err(|fault| RecoverError::Damaged(fault.to_string()))?;
     let alone = alone(node, member)?;
     let membership = StoredMembership::new(Some(codec::log_id_from_store(&begin)), alone);
     let membership = codec::stored_membership_to_bytes(&membership);
-    state.commit(&writes, &Applied { last: Some(begin), membership })?;
+    state.commit(&WriteSet::new(), &Applied { last: Some(begin), membership })?;
     state.flush()?;
     log.purge(group, begin)?;
     // Syncing the vote also syncs everything that was written before it.

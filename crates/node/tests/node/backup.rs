@@ -9,6 +9,7 @@ use ticketrail_node::{BackupError, Handle, recovery};
 use ticketrail_storage::state::StateStore as _;
 
 use crate::cluster::{Cluster, Contents};
+use crate::recovery::now;
 use crate::rig::{call, enqueue, enqueued, receive, settle};
 
 /// The disk of the first node of a new cluster, made from a backup that `handle` gives.
@@ -25,7 +26,7 @@ async fn restored(handle: &Handle) -> Contents {
     let last = new.state.checkpoint_applied(&checkpoint).last.expect("an entry");
     assert_eq!((last.leader.term, last.index), (backup.last.term, backup.last.index));
     new.state.install(&checkpoint).expect("installed");
-    recovery::restore(GroupId::FIRST, &*new.log, &new.state, None).expect("a cluster of one");
+    recovery::restore(GroupId::FIRST, &*new.log, &new.state, None, now(), |_| Ok(())).expect("a cluster of one");
     new
 }
 

@@ -2,15 +2,21 @@
 
 use std::time::Duration;
 
-use ticketrail_core::{GroupId, limits};
+use ticketrail_core::{GroupId, Timestamp, limits};
 use ticketrail_node::call::Call;
-use ticketrail_node::recovery;
+use ticketrail_node::{Clock, recovery};
 use ticketrail_storage::log::RaftLog as _;
 use ticketrail_storage::metadata::NodeMetadata as _;
 
 use crate::cluster::{Cluster, Contents};
 use crate::rig::{SOON, call, enqueue, enqueued, queue};
 use ticketrail_poll::{until, until_async};
+
+/// The time by which the nodes of these tests run.
+pub(crate) fn now() -> Timestamp {
+    let since = Clock::system().wall().duration_since(std::time::UNIX_EPOCH).expect("a time after 1970");
+    Timestamp(since.as_millis().try_into().expect("a time of our age"))
+}
 
 impl Contents {
     /// The disk that a recovery makes from this one.
@@ -24,6 +30,7 @@ impl Contents {
             identity.node,
             (self.log.clone(), self.state.clone()),
             (new.log.clone(), new.state.clone()),
+            now(),
         )
         .expect("a cluster of one");
         new

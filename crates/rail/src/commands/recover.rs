@@ -2,6 +2,7 @@
 
 use std::io::{self, BufRead as _, IsTerminal as _};
 use std::path::PathBuf;
+use std::time::SystemTime;
 
 use clap::Args;
 use serde::Serialize;
@@ -10,6 +11,7 @@ use ticketrail_server::recover::{EntryId, KnownMember, RecoverError, StoppedNode
 use crate::confirm::{Sure, confirm};
 use crate::exit::{Exit, Failure};
 use crate::output::{self, Card, Format};
+use crate::parse;
 
 #[derive(Debug, Args)]
 pub(crate) struct RecoverArgs {
@@ -26,6 +28,9 @@ pub(crate) struct RecoverArgs {
     /// standalone node
     #[arg(long)]
     accept_replay: bool,
+    /// The current time, if this machine's clock is wrong; new message ids and epochs are derived from it
+    #[arg(long, value_parser = parse::time, value_name = "TIME")]
+    now: Option<SystemTime>,
     #[command(flatten)]
     sure: Sure,
 }
@@ -212,6 +217,10 @@ pub(crate) fn run(args: RecoverArgs, format: Format) -> Result<Exit, Failure> {
     }
     output::say_lines(&warning(&survey, &card));
     check_id(&args, &survey)?;
+    let node = match args.now {
+        Some(now) => node.at_time(now),
+        None => node,
+    };
     let recovered = if args.accept_replay { node.recover_unchecked()? } else { node.recover()? };
     let Survey { cluster_id: recovered_from, node, .. } = survey;
     output::say(format!(

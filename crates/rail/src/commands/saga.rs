@@ -1,11 +1,13 @@
 //! `rail saga`: definitions of sagas, and what operators do with sagas.
 
+mod cancel;
 mod events;
 mod file;
 mod graph;
 mod keys;
 pub(super) mod list;
 mod retry;
+mod selection;
 mod show;
 mod start;
 
@@ -76,14 +78,8 @@ enum Verb {
     },
     /// Retry a stuck step, or skip its backoff; with --all, retry every stuck step
     Retry(retry::Retry),
-    /// Cancel a saga: its steps are undone
-    Cancel {
-        #[command(flatten)]
-        which: Which,
-        /// The reason, shown in the timeline
-        #[arg(long, value_parser = parse::reason)]
-        reason: String,
-    },
+    /// Cancel a saga: its steps are undone; with --all --force, every saga that is stuck after a restore
+    Cancel(cancel::Cancel),
     /// List the steps that need attention: since when, why, their owner, and the command that retries them
     Stuck {
         /// The definition [default: all]
@@ -162,12 +158,7 @@ async fn carry_out(client: &Client, verb: Verb, format: Format) -> Result<Exit, 
             output::card(format, &which.changed_step(client, step, undo, done, repeat).await)?;
         }
         Verb::Retry(args) => retry::run(client, args, format).await?,
-        Verb::Cancel { which, reason } => {
-            let cancelled = which.of(client).cancel(&which.id, reason).await?;
-            let changed = which.changed(Done::Cancelled).in_phase(cancelled.phase);
-            let (repeat, never_started) = (cancelled.duplicate, cancelled.never_started);
-            output::card(format, &Changed { repeat, never_started, ..changed })?;
-        }
+        Verb::Cancel(args) => cancel::run(client, args, format).await?,
         Verb::Stuck { definition, limit } => {
             list::stuck(client, definition, limit, format).await?;
         }

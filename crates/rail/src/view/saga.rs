@@ -102,6 +102,12 @@ pub(crate) struct SagaLine {
     no_worker: bool,
     /// Some of its open steps, those in trouble first.
     current: Vec<StepLine>,
+    /// Whether a restore has marked it, and its pivot has not begun since.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    marked: bool,
+    /// What would have undone a marked saga.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    halted_by: Option<String>,
     #[serde(skip)]
     step: String,
     #[serde(skip)]
@@ -126,6 +132,8 @@ impl SagaLine {
             failing: saga.failing,
             no_worker: saga.current.iter().any(|step| step.no_worker),
             current: saga.current.iter().map(|step| StepLine::new(step, false)).collect(),
+            marked: saga.marked,
+            halted_by: saga.halted_by.clone(),
             step: current_step(saga),
             last_failure: saga.current.first().map(last_failure).unwrap_or_default(),
         }
@@ -245,6 +253,12 @@ impl Card for SagaCard {
             ("where", format!("{}{status}", saga.phase)),
             ("since", saga.phase_since.clone()),
         ];
+        if saga.marked {
+            fields.push((
+                "marked",
+                "by a restore: a failure, a cancel or its deadline makes it stuck instead of undoing it".to_owned(),
+            ));
+        }
         for Wait { what, details } in &self.waits {
             fields.push(("waits for", what.clone()));
             fields.extend(details.iter().cloned());

@@ -85,6 +85,9 @@ impl Changed {
             (Done::GivenUp, true) => "given up before",
             (Done::Retried, _) => "retried",
             (Done::Cancelled, _) if self.never_started => "noted: none has started with this id, and none will",
+            (Done::Cancelled, _) if self.phase == Some(Phase::Running.as_str()) => {
+                "not undone: a restore has marked it, so it is stuck with the code RESTORED"
+            }
             (Done::Cancelled, false) => "cancelled",
             (Done::Cancelled, true) => "nothing: it was already being undone",
         }

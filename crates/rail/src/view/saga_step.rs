@@ -44,6 +44,9 @@ pub(crate) struct StepLine {
     /// What holds the key of its message.
     #[serde(skip_serializing_if = "Option::is_none")]
     key_hold: Option<HoldView>,
+    /// Whether it is stuck with the code `RESTORED`.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    restored: bool,
 }
 
 impl StepLine {
@@ -86,6 +89,7 @@ impl StepLine {
             output_base64,
             progress: String::from_utf8_lossy(&step.progress).into_owned(),
             key_hold: step.key_hold.as_ref().map(HoldView::new),
+            restored: step.restored,
         }
     }
 

@@ -27,8 +27,10 @@ pub(crate) struct StuckLine {
     pub(crate) mend: String,
     /// The command that says that a person has done the work; empty for the same reason.
     pub(crate) done: String,
-    /// The command that says that the work will never be done.
+    /// The command that says that the work will never be done; after a restore, the one that undoes the saga.
     pub(crate) give_up: String,
+    /// Whether it is stuck with the code `RESTORED`.
+    pub(crate) restored: bool,
 }
 
 impl StuckLine {
@@ -49,6 +51,7 @@ impl StuckLine {
                 mend: mend.unwrap_or_default(),
                 done: done.unwrap_or_default(),
                 give_up,
+                restored: step.restored,
             }
         };
         all_steps(saga).filter(|step| step.state == StepState::Stuck).map(line).collect()

@@ -4,12 +4,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::SystemTime;
 
 use ticketrail_client::command_line::{command, in_namespace, option};
-use ticketrail_client::saga::{ItemProgress, Phase, SagaDetails, SagaInfo, StepDetails, StepState, StepStatus};
+use ticketrail_client::saga::{
+    ItemProgress, Phase, SagaDetails, SagaEvent, SagaInfo, StepDetails, StepState, StepStatus,
+};
 use ticketrail_client::{Client, Error, FailureRecord, Reason};
 
 use super::saga_graph::{self, GraphStep};
 use crate::output::{short, timestamp};
 use crate::saga_file::table::SagaTable;
+
+/// The code of a step that is stuck because a restore has marked its saga.
+pub(crate) const RESTORED: &str = "RESTORED";
 
 /// What else is known of the places where a saga waits.
 #[derive(Debug, Default)]
@@ -65,11 +70,11 @@ impl Around {
     }
 
     /// Whether what is open of a step is its undo. A step with an undo comes before the pivot, where only undos get stuck: so also
-    /// while the saga runs, if the step is in doubt.
-    pub(super) fn is_undo(&self, saga: &SagaInfo, step: &StepStatus) -> bool {
+    /// while the saga runs, if the step is in doubt. A step that is stuck after a restore is the exception.
+    pub(super) fn is_undo(&self, saga: &SagaInfo, step: &StepDetails) -> bool {
         let has_undo = self.step(&step.name).is_some_and(|known| !known.undo.is_empty());
         step.state == StepState::Undoing
-            || (step.state == StepState::Stuck && (has_undo || saga.phase == Phase::Compensating))
+            || (step.state == StepState::Stuck && !step.restored && (has_undo || saga.phase == Phase::Compensating))
     }
 }
 
@@ -208,8 +213,12 @@ fn events(step: &GraphStep, around: &Around) -> Option<String> {
 }
 
 /// Why a step is stuck, and what a person can do.
-fn help(saga: &SagaInfo, step: &StepStatus, around: &Around) -> Vec<(&'static str, String)> {
+fn help(saga: &SagaInfo, step: &StepDetails, around: &Around) -> Vec<(&'static str, String)> {
     let Help { retry, done, give_up } = Help::of(saga, step, around);
+    if step.restored {
+        let retry = retry.unwrap_or_default();
+        return vec![("  why", why_stuck(saga, step)), ("  continue it", retry), ("  or undo it", give_up)];
+    }
     let known = around.step(&step.name);
     // The failure of a pivot turns the saga round.
     let give_up = if known.is_some_and(|known| known.pivot) && saga.phase == Phase::Running {
@@ -254,13 +263,23 @@ pub(super) fn said(code: &str, text: &str) -> String {
 }
 
 /// Why a step needs a person, as the saga's events say.
-pub(super) fn why_stuck(saga: &SagaInfo, step: &StepStatus) -> String {
-    let last = saga.events.iter().rfind(|event| event.event_type == "stuck" && event.step == step.name);
-    match last {
+pub(super) fn why_stuck(saga: &SagaInfo, step: &StepDetails) -> String {
+    match stuck_event(saga, step) {
         Some(event) if event.code == "window" => said("its time is over", &event.text),
         Some(event) => said(&event.code, &event.text),
+        None if step.restored => RESTORED.to_owned(),
         None => "its event is no longer kept".to_owned(),
     }
+}
+
+/// The code with which a step is stuck. `None`: it is not stuck, or its event is no longer kept.
+pub(crate) fn stuck_code<'s>(saga: &'s SagaInfo, step: &StepDetails) -> Option<&'s str> {
+    let event = stuck_event(saga, step).filter(|_| step.state == StepState::Stuck);
+    if step.restored { Some(RESTORED) } else { event.map(|event| event.code.as_str()) }
+}
+
+fn stuck_event<'s>(saga: &'s SagaInfo, step: &StepStatus) -> Option<&'s SagaEvent> {
+    saga.events.iter().rfind(|event| event.event_type == "stuck" && event.step == step.name)
 }
 
 /// The commands with which a person can help a stuck step.
@@ -270,12 +289,12 @@ pub(super) struct Help {
     pub(super) retry: Option<String>,
     /// Says that it is done; `None` for the same reason.
     pub(super) done: Option<String>,
-    /// Says that it will never be done.
+    /// Says that it will never be done. After a restore, this undoes the saga.
     pub(super) give_up: String,
 }
 
 impl Help {
-    pub(super) fn of(saga: &SagaInfo, step: &StepStatus, around: &Around) -> Self {
+    pub(super) fn of(saga: &SagaInfo, step: &StepDetails, around: &Around) -> Self {
         let key = &saga.key;
         let namespace = in_namespace(&key.namespace);
         let shadow = if saga.shadow { "--shadow " } else { "" };
@@ -283,6 +302,11 @@ impl Help {
         let of_step = |verb: &str, options: String| {
             command(&format!("saga {verb}{namespace}"), &[&key.definition, &key.id, &step.name], &options)
         };
+        if step.restored {
+            let options = format!("{shadow}--force --reason WHY");
+            let give_up = command(&format!("saga cancel{namespace}"), &[&key.definition, &key.id], &options);
+            return Self { retry: Some(of_step("retry", format!("{shadow}--reason WHY"))), done: None, give_up };
+        }
         let is_single = around.step(&step.name).is_none_or(|known| known.each.is_none());
         Self {
             retry: is_single.then(|| of_step("retry", format!("{shadow}--reason WHY"))),
@@ -311,6 +335,7 @@ pub(super) fn deadlines(saga: &SagaDetails, around: &Around, now: SystemTime) ->
             Some(known) if from_pivot_on.contains(&without_index(name)) && !is_pivot_in_queue(known) => {
                 format!("{name} needs attention")
             }
+            Some(_) if saga.marked => format!("{name} is overdue, and the saga needs attention"),
             Some(_) => format!("{name} is overdue, and the saga is undone"),
             None => format!("{name} is overdue"),
         };
@@ -319,7 +344,8 @@ pub(super) fn deadlines(saga: &SagaDetails, around: &Around, now: SystemTime) ->
         Some((left, format!("in {}: {then}{when}", short(left))))
     });
     let by_saga = saga.deadline.map(|at| {
-        (at.duration_since(now).unwrap_or_default(), format!("at {}: the saga is cancelled and undone", timestamp(at)))
+        let then = if saga.marked { "needs attention" } else { "is cancelled and undone" };
+        (at.duration_since(now).unwrap_or_default(), format!("at {}: the saga {then}", timestamp(at)))
     });
     let mut all: Vec<_> = by_step.chain(by_saga).collect();
     all.sort_by_key(|(left, _)| *left);
@@ -330,7 +356,7 @@ pub(super) fn deadlines(saga: &SagaDetails, around: &Around, now: SystemTime) ->
 pub(super) mod tests {
     use std::time::Duration;
 
-    use ticketrail_client::saga::{Definition, SagaEvent, SagaKey, Step};
+    use ticketrail_client::saga::{Definition, SagaKey, Step};
     use ticketrail_client::{FailureClass, FailureRecord, LeaseRecord};
 
     use super::*;

@@ -8,6 +8,7 @@ mod dependencies;
 mod files;
 mod find;
 mod keys;
+mod marked_sagas;
 mod namespace_files;
 mod old_scripts;
 mod old_sdk;

@@ -4,10 +4,14 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
+use ticketrail_client::saga::{Definition, Phase, Step, StepState};
 use ticketrail_client::{Client, Reason, Settlement};
-use ticketrail_server::backup::{BackupError, PauseAll, Restored, SavedCluster, SavedFile, restore};
+use ticketrail_server::backup::{
+    BackupError, MARKED_SAGAS, NewCluster, PauseAll, RestoreOptions, Restored, SavedCluster, SavedFile, check_clock,
+    restore, restore_with,
+};
 
 use crate::harness::*;
 
@@ -128,4 +132,112 @@ async fn a_paused_restore_delivers_nothing_before_it_is_resumed() {
     client.admin().resume_queue("payments").await.expect("resumed");
     assert_eq!(all(&client, "payments").await, ["1 euro"]);
     restored.stop().await;
+}
+
+fn at(now: Option<SystemTime>) -> RestoreOptions {
+    let mut options = RestoreOptions::default();
+    options.now = now;
+    options
+}
+
+/// Restores a backup at the time `now`, and starts its server.
+async fn started(dir: &Path, files: &[SavedFile], now: Option<SystemTime>) -> (Server, NewCluster, String) {
+    let new = tempfile::tempdir().expect("a directory");
+    let settings = config(new.path());
+    let made = restore_with(dir, files, &settings.data_dir, &at(now)).expect("a data directory");
+    let list = std::fs::read_to_string(settings.data_dir.join(MARKED_SAGAS)).expect("a list");
+    (Server::start_in(new, settings).await, made, list)
+}
+
+fn time_of(dir: &Path) -> SystemTime {
+    SavedCluster::open(dir).expect("a state").contents().expect("counts").cluster_time
+}
+
+/// Group 2 is in the backup, and each cluster adds group 3 afterwards.
+#[tokio::test]
+async fn two_restores_of_one_backup_share_no_id_or_epoch_in_any_raft_group() {
+    let original = Server::start().await;
+    let old = client(&original);
+    old.admin().add_raft_group(2).await.expect("a group");
+    for namespace in ["shop", "shop@2"] {
+        old.in_namespace(namespace).queue("orders").send("x").await.expect("sent");
+    }
+    let dir = tempfile::tempdir().expect("a directory");
+    let files = back_up(&old, dir.path()).await;
+
+    let (mut ids, mut epochs, mut original) = (BTreeSet::new(), [0; 3], Some(original));
+    for _ in 0..3 {
+        let server = match original.take() {
+            Some(server) => server,
+            None => started(dir.path(), &files, None).await.0,
+        };
+        let client = client(&server);
+        client.admin().add_raft_group(3).await.expect("a group");
+        for (namespace, last) in ["shop", "shop@2", "shop@3"].into_iter().zip(&mut epochs) {
+            let client = client.in_namespace(namespace);
+            for queue in ["orders", "new"] {
+                let id = client.queue(queue).send("x").await.expect("sent").message_id;
+                assert!(ids.insert(id.clone()), "{id} is issued twice");
+            }
+            let held = client.singleton("relay").acquire().await.expect("a singleton");
+            assert!(held.epoch() > *last, "epoch {} after {last} in {namespace}", held.epoch());
+            *last = held.epoch();
+        }
+        server.stop().await;
+    }
+}
+
+#[tokio::test]
+async fn a_restore_lists_its_marked_sagas_and_compensates_none_that_is_overdue() {
+    let server = Server::start().await;
+    let old = client(&server);
+    let hour = Duration::from_secs(3_600);
+    let order = Definition::new("order")
+        .deadline(hour)
+        .step(Step::queue("pay", "holds").undo("voids").status("PAID"))
+        .step(Step::queue("ship", "ship").pivot());
+    old.admin().put_saga_definition(order).await.expect("stored");
+    old.saga("order").start("o-1", "x").await.expect("started");
+    old.queue("holds").receive().await.expect("a lease").deliveries.remove(0).ack().await.expect("paid");
+    let dir = tempfile::tempdir().expect("a directory");
+    let files = back_up(&old, dir.path()).await;
+    server.stop().await;
+
+    let (restored, made, list) = started(dir.path(), &files, Some(time_of(dir.path()) + 2 * hour)).await;
+    let expected = serde_json::json!({
+        "namespace": "default", "definition": "order", "id": "o-1", "shadow": false, "status": "PAID", "overdue": true,
+    });
+    assert_eq!((made.marked_sagas, serde_json::from_str(&list).ok()), (1, Some(expected)));
+    let new = client(&restored);
+    let orders = new.saga("order");
+    let saga = orders.get("o-1").details().await.expect("a saga");
+    assert_eq!((saga.phase, saga.marked, saga.halted_by.as_deref()), (Phase::Running, true, Some("deadline")));
+    assert_eq!((saga.steps[1].state, saga.steps[1].restored), (StepState::Stuck, true));
+    assert_eq!(all(&new, "ship").await, Vec::<String>::new());
+    assert_eq!(orders.cancel("o-1", "again").await.expect("noted").phase, Phase::Running);
+    let refused = orders.give_up("o-1", "ship", "no").await.expect_err("a refusal").to_string();
+    assert!(refused.contains("RESTORED") && refused.contains("rail saga cancel --force"), "{refused}");
+    assert_eq!(orders.cancel("o-1", "not shipped").force().await.expect("undone").phase, Phase::Compensating);
+    assert_eq!(all(&new, "voids").await, [r#""x""#]);
+    restored.stop().await;
+}
+
+#[tokio::test]
+async fn a_restore_refuses_a_clock_that_is_behind_and_names_both_times() {
+    let server = Server::start().await;
+    let old = client(&server);
+    old.queue("orders").send("x").await.expect("sent");
+    let dir = tempfile::tempdir().expect("a directory");
+    let files = back_up(&old, dir.path()).await;
+    server.stop().await;
+
+    let (state, new) = (time_of(dir.path()), tempfile::tempdir().expect("a directory"));
+    let (slow, wrong) = (state - Duration::from_secs(5), state - Duration::from_secs(3_600));
+    let refused = restore_with(dir.path(), &files, new.path(), &at(Some(wrong))).expect_err("a refusal").to_string();
+    let [state_text, wrong_text] = [state, wrong].map(|time| humantime::format_rfc3339_millis(time).to_string());
+    assert!([&state_text, &wrong_text, "--now"].iter().all(|text| refused.contains(text)), "{refused}");
+    assert_eq!(check_clock(Some(wrong), state).expect_err("a refusal").to_string(), refused);
+
+    check_clock(Some(slow), state).expect("a few seconds are tolerated");
+    restore_with(dir.path(), &files, new.path(), &at(Some(slow))).expect("the refusal has left nothing in the way");
 }

@@ -1,8 +1,8 @@
 //! Where a saga is, and the lists of sagas.
 
 use ticketrail_core::query::{
-    Clock, SagaEvent, SagaEventKind, SagaFailure, SagaFilter, SagaInfo, SagaItem, SagaItems, SagaPastAttempts,
-    SagaPhase, SagaStepAttempts, SagaStepInfo, SagaStepLease, SagaStepState,
+    Clock, HaltCause, SagaEvent, SagaEventKind, SagaFailure, SagaFilter, SagaInfo, SagaItem, SagaItems,
+    SagaPastAttempts, SagaPhase, SagaStepAttempts, SagaStepInfo, SagaStepLease, SagaStepState,
 };
 use ticketrail_core::{Timestamp, limits};
 use ticketrail_proto::v1;
@@ -85,6 +85,8 @@ pub(crate) fn saga(info: SagaInfo) -> v1::Saga {
         failing,
         current,
         failure,
+        marked,
+        halted_by,
     } = info;
     v1::Saga {
         shadow: key.shadow,
@@ -109,6 +111,17 @@ pub(crate) fn saga(info: SagaInfo) -> v1::Saga {
         failing,
         current: current.into_iter().map(step).collect(),
         failure: failure.map(|SagaFailure { step, code, text }| v1::SagaFailure { step, code, text }),
+        marked,
+        halted_by: halted_by.map(cause_name).unwrap_or_default().to_owned(),
+    }
+}
+
+/// The names of causes are for programs, so they never change.
+fn cause_name(cause: HaltCause) -> &'static str {
+    match cause {
+        HaltCause::Deadline => "deadline",
+        HaltCause::Cancelled => "cancelled",
+        HaltCause::Failure => "failure",
     }
 }
 
@@ -128,6 +141,7 @@ fn step(step: SagaStepInfo) -> v1::SagaStepStatus {
         waits_for_undo,
         past,
         items,
+        restored,
     } = step;
     let SagaStepAttempts { failures, last_failure, due, lease, progress, key_hold } = attempts;
     v1::SagaStepStatus {
@@ -154,6 +168,7 @@ fn step(step: SagaStepInfo) -> v1::SagaStepStatus {
         items: items.map(self::items),
         progress,
         key_hold: key_hold.map(crate::convert::key::hold),
+        restored,
         // The state does not know these two. The service adds them.
         no_worker: false,
         held_by: String::new(),

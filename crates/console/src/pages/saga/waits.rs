@@ -23,11 +23,11 @@ pub(super) fn is_open(step: &StepStatus) -> bool {
 }
 
 /// Whether what is open of a step is its undo. While a saga runs, an optional step gets stuck only in its undo or at its condition.
-pub(crate) fn is_undo(saga: &SagaInfo, plan: &[Plan], step: &StepStatus) -> bool {
+pub(crate) fn is_undo(saga: &SagaInfo, plan: &[Plan], step: &StepDetails) -> bool {
     let is_optional = || plan_of(plan, &step.name).is_some_and(|plan| plan.is_optional);
     let is_at_condition = || stuck_event(saga, step).is_some_and(|event| event.code == "CONDITION");
     let is_stuck_undo = || saga.phase == Phase::Compensating || (is_optional() && !is_at_condition());
-    step.state == StepState::Undoing || (step.state == StepState::Stuck && is_stuck_undo())
+    step.state == StepState::Undoing || (step.state == StepState::Stuck && !step.restored && is_stuck_undo())
 }
 
 /// Who has to do what, so that the saga goes on.
@@ -38,7 +38,7 @@ pub(super) fn notices(look: &Look, saga: &SagaDetails, plan: &[Plan]) -> Markup 
                 div.notice.busy data-key=(step.name) {
                     p { strong { (step.name) } " waits for the undo of an optional step, because its condition reads that step." }
                 }
-            } @else if let Some(items) = step.items.as_ref().filter(|_| is_open(step)) {
+            } @else if let Some(items) = step.items.as_ref().filter(|_| is_open(step) && !step.restored) {
                 (of_items(look, saga, step, items))
                 @let stuck = items.open.iter().filter(|inner| inner.state == StepState::Stuck);
                 @let failed = items.open.iter().filter(|inner| inner.state != StepState::Stuck && inner.failures > 0);
@@ -167,8 +167,14 @@ fn who(look: &Look, saga: &SagaInfo, step: &StepStatus) -> Markup {
 }
 
 /// What an operator can do with an open step.
-pub(super) fn help(look: &Look, saga: &SagaInfo, plan: &[Plan], step: &StepStatus) -> Markup {
+pub(super) fn help(look: &Look, saga: &SagaInfo, plan: &[Plan], step: &StepDetails) -> Markup {
     let object = || object(saga, &step.name, is_undo(saga, plan, step));
+    if step.restored {
+        return html! {
+            (Verb::ContinueSaga.link(look, "Continue the saga", object()))
+            (Verb::UndoSaga.link(look, "Undo the saga", object()))
+        };
+    }
     let is_stuck = step.state == StepState::Stuck;
     let has_items = plan_of(plan, &step.name).is_some_and(|plan| !plan.each.is_empty());
     html! {

@@ -75,7 +75,7 @@ pub(crate) fn of(txn: &Txn<'_>, saga: SagaKey, event: Content, priority: u8) -> 
             priority: Some(priority.into()),
             ..StartSaga::default()
         }),
-        Meaning::Cancel => SagaVerb::Cancel(CancelSaga { reason }),
+        Meaning::Cancel => SagaVerb::Cancel(CancelSaga { reason, force: false }),
         Meaning::Done(step) => signal(step, StepResult::Done(event.body))?,
         Meaning::Failed(step) => signal(step, StepResult::Failed(Failure { code: event.r#type, text: String::new() }))?,
     };

@@ -56,6 +56,13 @@ pub(crate) fn of(rejection: &Rejection) -> Failure {
             let text = format!("expected step {:?} of saga {:?} to wait, but it has ended", at.step, at.saga.id);
             failure("TOO_LATE", text)
         }
+        Rejection::SagaStepNotWaiting(at) if at.obstacle() == StepObstacle::Restored => {
+            let text = format!(
+                "expected step {:?} of saga {:?} to wait, but it is stuck with the code RESTORED; redrive this once it is retried",
+                at.step, at.saga.id
+            );
+            failure("STEP_NOT_WAITING", text)
+        }
         Rejection::SagaStepNotWaiting(at) => {
             let text = format!(
                 "expected step {:?} of saga {:?} to wait, but it is not reached; redrive this once it is",

@@ -9,6 +9,9 @@ use super::{Now, Saga, Where};
 impl Saga {
     /// A call that ends a step or its undo.
     pub(crate) fn hear(&mut self, call: &CompleteStep, result: &StepResult, now: Now) -> Told {
+        if let Some(told) = self.refuse_halted(call, result) {
+            return told;
+        }
         let StepResult::Failed(failure) = result else { return self.complete(&call.step, call.undo, result, now) };
         let text = if call.reason.is_empty() { &failure.text } else { &call.reason };
         let report = Failure { code: failure.code.clone(), text: text.clone() };

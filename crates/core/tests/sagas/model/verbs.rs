@@ -2,7 +2,7 @@
 //! here.
 
 use ticketrail_core::command::StepResult;
-use ticketrail_core::query::SagaPhase;
+use ticketrail_core::query::{HaltCause, SagaPhase};
 
 use super::{Awaits, Now, Saga, Where, split};
 
@@ -59,7 +59,7 @@ impl Saga {
             (SagaPhase::Compensating, false) => self.repeat_step(name, result),
         };
         if told == (Told::Completed { duplicate: false }) {
-            if self.step(name).signal && !undo {
+            if self.step(name).signal && !undo && (self.reached.contains(name) || self.early.contains_key(name)) {
                 self.signals.entry(name.to_owned()).or_insert(result.clone());
             }
             self.go_on(now);
@@ -97,11 +97,15 @@ impl Saga {
                 Some(known) if is_same(known, result) => Told::Completed { duplicate: true },
                 Some(_) => Told::Refused(Refusal::TooLate),
                 None => {
-                    self.early.insert(name.to_owned(), result.clone());
                     let fails = matches!(result, StepResult::Failed(_));
+                    let fails_saga = fails && place == Where::BeforePivot && !self.step(name).optional;
+                    // A marked saga that is retried carries the step out after all.
+                    if !(fails_saga && self.needs_proof()) {
+                        self.early.insert(name.to_owned(), result.clone());
+                    }
                     // "An early failure before the pivot fails the saga at once."
-                    if fails && place == Where::BeforePivot && !self.step(name).optional {
-                        self.compensate(now);
+                    if fails_saga {
+                        self.turn_back(HaltCause::Failure, now);
                     }
                     told
                 }
@@ -111,10 +115,10 @@ impl Saga {
         match result {
             StepResult::Done(output) if is_live || is_stuck => self.is_done(name, output.clone(), now),
             // "Stuck: a failed pivot compensates, others are given up." A person's word about the pivot is certain.
-            StepResult::Failed(_) if (is_live || is_stuck) && place == Where::Pivot => {
+            StepResult::Failed(_) if (is_live || is_stuck) && place == Where::Pivot && !self.needs_proof() => {
                 self.stuck.remove(name);
                 self.unknown.remove(name);
-                self.fails(name, true, now);
+                self.has_failed(name, true, false, now);
             }
             StepResult::Failed(_) if is_stuck => {
                 self.stuck.remove(name);
@@ -174,6 +178,10 @@ impl Saga {
     }
 
     pub(crate) fn retry(&mut self, name: &str, now: Now) -> Told {
+        if self.halted_steps.contains_key(name) {
+            self.resume(now);
+            return Told::Retried;
+        }
         // "Sent again, same key", and "without asking again".
         let undo = self.is_at_undo(name);
         if self.step(name).each.is_empty() && self.stuck.remove(name) {
@@ -195,14 +203,17 @@ impl Saga {
         }
     }
 
-    pub(crate) fn cancel(&mut self, now: Now) -> Told {
-        let duplicate = self.phase != SagaPhase::Running;
+    pub(crate) fn cancel(&mut self, force: bool, now: Now) -> Told {
+        let duplicate = self.phase != SagaPhase::Running || (!force && self.halted == Some(HaltCause::Cancelled));
         match self.phase {
             SagaPhase::Completed => return Told::Refused(Refusal::TooLate),
             // "Cancel is TOO_LATE."
             SagaPhase::Running if self.pivot_has_begun => return Told::Refused(Refusal::TooLate),
             SagaPhase::Running => {
-                self.compensate(now);
+                match force {
+                    true => self.compensate(now),
+                    false => self.turn_back(HaltCause::Cancelled, now),
+                }
                 self.go_on(now);
             }
             SagaPhase::Compensating | SagaPhase::Compensated => {}

@@ -1,9 +1,9 @@
 //! What workers, queues and clocks do to a saga.
 
 use bytes::Bytes;
-use ticketrail_core::query::SagaPhase;
+use ticketrail_core::query::{HaltCause, SagaPhase};
 
-use super::{Awaits, Lease, Live, Message, Now, Saga, Where, split};
+use super::{Awaits, Lease, Message, Now, Saga, Where, split};
 
 /// The attempts that a message gets: those of its step, else those of its queue.
 #[derive(Debug, Clone, Copy)]
@@ -125,21 +125,19 @@ impl Saga {
             if how == Unacked::Vouched && !undo {
                 self.unknown.remove(name);
             }
-            self.ends(name, rejected_at_once || how == Unacked::Vouched, now);
+            self.ends(name, rejected_at_once, how == Unacked::Vouched, now);
         }
         ends
     }
 
     /// A step or an undo has ended without success. "Not done (never leased, or every attempt ended in nack permanent), else
     /// unknown."
-    fn ends(&mut self, name: &str, every_attempt_rejected: bool, now: Now) {
-        let Some(Live { undo, awaits, .. }) = self.live.remove(name) else { return };
-        let never_leased = match awaits {
-            Awaits::Worker(message) => message.leases == 0,
-            Awaits::Signal | Awaits::Time(_) => true,
-        };
+    fn ends(&mut self, name: &str, every_attempt_rejected: bool, is_vouched: bool, now: Now) {
+        let Some(undo) = self.live.get(name).map(|live| live.undo) else { return };
+        let never_leased = self.message(name).is_none_or(|message| message.leases == 0);
         match undo {
             true => self.is_stuck(name),
+            false if is_vouched => self.has_failed(name, true, true, now),
             false => self.fails(name, never_leased || every_attempt_rejected, now),
         }
         self.go_on(now);
@@ -147,7 +145,7 @@ impl Saga {
 
     /// The sweep of a purged or deleted queue has come to the message of a step: that is an outcome of the step.
     pub(crate) fn is_swept(&mut self, name: &str, now: Now) {
-        self.ends(name, false, now);
+        self.ends(name, false, false, now);
     }
 
     /// A purge takes what nobody holds; a deletion voids the leases too.
@@ -193,7 +191,7 @@ impl Saga {
             return;
         }
         match timer {
-            Timer::Deadline { .. } => self.compensate(now),
+            Timer::Deadline { .. } => self.turn_back(HaltCause::Deadline, now),
             Timer::Wait { step, .. } => self.is_done(step, Bytes::new(), now),
             Timer::Over { step, .. } => self.time_is_over(step, now),
         }
@@ -203,7 +201,7 @@ impl Saga {
     /// The window of a step, or the time for which an undo, the pivot or a later step is retried.
     fn time_is_over(&mut self, name: &str, now: Now) {
         if self.message(name).is_none_or(|message| message.lease.is_none()) {
-            return self.ends(name, false, now);
+            return self.ends(name, false, false, now);
         }
         // A worker still has it, for a minute at most.
         self.cut_lease(name, now);
@@ -213,7 +211,7 @@ impl Saga {
             && self.place(name) == Where::BeforePivot
             && !self.step(name).optional
         {
-            self.compensate(now);
+            self.turn_back(HaltCause::Failure, now);
         }
     }
 }

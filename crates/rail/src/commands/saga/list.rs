@@ -240,7 +240,21 @@ pub(super) async fn stuck(
 
 /// Prints the commands that help with stuck steps.
 fn suggest(client: &Client, lines: &[StuckLine]) {
-    let (lists, steps): (Vec<&StuckLine>, Vec<&StuckLine>) = lines.iter().partition(|line| line.mend.is_empty());
+    let (restored, lines): (Vec<&StuckLine>, Vec<&StuckLine>) = lines.iter().partition(|line| line.restored);
+    if let Some(first) = restored.first() {
+        let all = |verb, options| command_in(client.namespace(), verb, &[&first.definition], options);
+        output::say(
+            "RESTORED: the saga may have passed its pivot, or been undone, after the restored moment. Check, then decide the first one:",
+        );
+        output::say(format!("  {}  # it continues, with a full new deadline", first.mend));
+        output::say(format!("  {}  # the steps that it has reached are undone", first.give_up));
+        output::say(format!(
+            "`{}` and `{}` decide all of that definition; add --dry-run to see which",
+            all("saga retry", "--all --code RESTORED --reason WHY"),
+            all("saga cancel", "--all --force --reason WHY")
+        ));
+    }
+    let (lists, steps): (Vec<&StuckLine>, Vec<&StuckLine>) = lines.into_iter().partition(|line| line.mend.is_empty());
     if let Some(first) = steps.first() {
         let all = command_in(client.namespace(), "saga retry", &[&first.definition], "--all --reason WHY");
         output::say(format!("once the cause is fixed, retry them (`{all}` retries all of that definition):"));

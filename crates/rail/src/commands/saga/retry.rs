@@ -9,6 +9,7 @@ use ticketrail_client::{Client, Reason};
 
 use super::Which;
 use super::list::{AT_ONCE, each, sagas};
+use super::selection::{self, Selected, Selection};
 use crate::exit::Failure;
 use crate::output::{self, Card, Format};
 use crate::parse;
@@ -35,6 +36,8 @@ pub(super) struct Retry {
     /// With --all: only this step; the name of an inner step means it in every item
     #[arg(long = "step", value_name = "STEP", requires = "all")]
     only: Option<String>,
+    #[command(flatten)]
+    selection: Selection,
     /// The reason, shown in the timeline
     #[arg(long, value_parser = parse::reason)]
     reason: String,
@@ -65,7 +68,7 @@ fn can_be_retried(step: &StepStatus) -> bool {
 }
 
 pub(super) async fn run(client: &Client, args: Retry, format: Format) -> Result<(), Failure> {
-    let Retry { definition, id, step, shadow, all: _, only, reason } = args;
+    let Retry { definition, id, step, shadow, all: _, only, selection, reason } = args;
     if let (Some(id), Some(step)) = (id, step) {
         let which = Which { definition, id, shadow };
         which.of(client).retry(&which.id, &step, reason).await?;
@@ -84,21 +87,26 @@ pub(super) async fn run(client: &Client, args: Retry, format: Format) -> Result<
     }
     let lists = SagaTable::of(&info.definition).steps.into_iter().filter(|step| !step.each.is_empty());
     let lists: Vec<String> = lists.map(|step| step.name).collect();
-    let mut calls = Vec::new();
+    let mut selected = Vec::new();
     for phase in [Phase::Running, Phase::Compensating] {
-        let found = sagas(client.saga(&definition).list().phase(phase), usize::MAX).await?;
+        let list = client.saga(&definition).list().phase(phase);
+        let found = sagas(if selection.is_of_stuck() { list.stuck() } else { list }, usize::MAX).await?;
         for saga in each(client, &found).await? {
-            let sagas = client.saga(&definition);
-            let sagas = if saga.shadow { sagas.shadow() } else { sagas };
-            let steps = all_steps(&saga).filter(|step| can_be_retried(step));
-            // A stuck `each` can only be given up.
-            let steps = steps.filter(|step| !lists.contains(&step.name));
+            let steps = all_steps(&saga).filter(|step| can_be_retried(step) && selection.has(&saga, step));
+            // An `each` whose list cannot be read can only be given up.
+            let steps = steps.filter(|step| step.restored || !lists.contains(&step.name));
             let steps = steps.filter(|step| {
                 only.as_ref().is_none_or(|only| step.name == *only || without_index(&step.name) == only)
             });
-            calls.extend(steps.map(|step| sagas.retry(&saga.key.id, &step.name, &reason).into_future()));
+            // One retry continues all steps that are stuck after a restore.
+            let (restored, others): (Vec<_>, Vec<_>) = steps.partition(|step| step.restored);
+            selected.extend(restored.into_iter().take(1).chain(others).map(|step| Selected::step(&saga, step)));
         }
     }
+    if selection.dry_run {
+        return selection::show(&selected, "retried", format);
+    }
+    let calls = selected.iter().map(|it| it.sagas(client).retry(&it.id, &it.step, &reason).into_future());
     let mut retried = Retried { definition, steps: 0, changed_meanwhile: 0 };
     let mut answers = futures::stream::iter(calls).buffered(AT_ONCE);
     while let Some(answer) = answers.next().await {

@@ -1,0 +1,77 @@
+//! Marks the sagas of a restored state whose pivot has not begun: see [`marked`](crate::saga::marked).
+
+use bytes::Bytes;
+
+use crate::fault::Fault;
+use crate::keys::{self, Tag};
+use crate::query::SagaPhase;
+use crate::refs::SagaKey;
+use crate::saga::instance::Instance;
+use crate::saga::stalled::next_definition;
+use crate::state::Txn;
+use crate::state::header::Header;
+use crate::state::view::View;
+use crate::state::writes::WriteSet;
+use crate::time::Timestamp;
+use crate::{LogPosition, topic};
+
+/// A saga that a restore has marked.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct MarkedSaga {
+    /// Its identity.
+    pub key: SagaKey,
+    /// Its status, as the restore found it.
+    pub status: String,
+    /// Whether its deadline had passed, so that it is stuck from the start.
+    pub overdue: bool,
+}
+
+/// One part of the marking.
+#[derive(Debug, Clone, PartialEq)]
+pub struct MarkedSagas {
+    /// To be committed before the next part is asked for.
+    pub writes: WriteSet,
+    /// The sagas of this part.
+    pub sagas: Vec<MarkedSaga>,
+    /// Where the next part begins. `None`: there is none.
+    pub next: Option<Bytes>,
+}
+
+/// Marks up to `limit` sagas from `from` on; empty: from the first. Those that are overdue at `now` get stuck.
+pub fn mark_sagas(view: &dyn View, from: &[u8], limit: usize, now: Timestamp) -> Result<MarkedSagas, Fault> {
+    let Header { term, index, .. } = Header::read(view)?;
+    let mut txn = Txn::begin(view, LogPosition { term, index: index.saturating_add(1) })?;
+    // No log entry stands for this, so the state keeps its position.
+    txn.at.index = index;
+    let (first, end) = keys::space(Tag::SagaPhase);
+    let from = if from.is_empty() { first.as_slice() } else { from };
+    let (mut sagas, mut next) = (Vec::new(), None);
+    for (key, _) in view.scan(from, &end, limit)? {
+        let definition = keys::first_number(&key).unwrap_or(u64::MAX);
+        // The running sagas of a definition come before its others.
+        if key >= keys::saga_phase(definition, SagaPhase::Compensating.into(), 0, 0) {
+            next = Some(next_definition(definition));
+            break;
+        }
+        next = Some(keys::after(&key));
+        if let Some(saga) = Instance::load(&txn, keys::last_number(&key)?)?.filter(|saga| !saga.has_begun_pivot()) {
+            sagas.push(mark(&mut txn, saga, now)?);
+        }
+        if txn.is_nearly_full() {
+            break;
+        }
+    }
+    topic::waiting::wake_where_room(&mut txn)?;
+    Ok(MarkedSagas { writes: txn.finish().0, sagas, next: next.map(Bytes::from) })
+}
+
+fn mark(txn: &mut Txn<'_>, mut saga: Instance, now: Timestamp) -> Result<MarkedSaga, Fault> {
+    let (key, status) = (saga.record.key.clone(), saga.status()?);
+    saga.mark_restored();
+    let overdue = (1..=now.0.max(txn.header.cluster_ms)).contains(&saga.record.deadline_ms);
+    if overdue {
+        saga.pass_deadline(txn)?;
+    }
+    saga.save(txn)?;
+    Ok(MarkedSaga { key, status, overdue })
+}

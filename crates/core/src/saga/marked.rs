@@ -1,0 +1,179 @@
+//! Marked sagas: those that a restore found running, before their pivot. After the restored moment, the earlier cluster may have passed
+//! the pivot, or undone the saga. To compensate could void the payment of a shipped order, and to extend the deadline could ship a
+//! voided one.
+//!
+//! So a marked saga compensates only on proof, which is a worker's `no_effect`. Whatever else would compensate it *halts* it: its open
+//! steps are closed, and each step whose turn has come is stuck instead of starting, until an operator retries or cancels by force.
+
+use crate::fault::{Error, Fault};
+use crate::planted::{Bug, is_planted};
+use crate::query::{HaltCause, SagaPhase};
+use crate::rejection::{Rejection, SagaStepRef, StepObstacle};
+use crate::saga::at::At;
+use crate::saga::complete::{CompleteStep, StepResult, is_repeat};
+use crate::saga::definition::StepKind;
+use crate::saga::instance::{Instance, OpenStep, SagaRecord, remove};
+use crate::saga::message::{self, Withdrawn};
+use crate::saga::outcome::Effect;
+use crate::saga::steps::Steps;
+use crate::saga::timeline::Why;
+use crate::saga::{clock, give_up};
+use crate::state::Txn;
+
+/// The code of the steps at which a halted saga is stuck.
+const RESTORED: &str = "RESTORED";
+
+/// The mark of a restore. The saga keeps it to its end.
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+pub(crate) struct RestoredRecord {
+    /// How long a full deadline is, in milliseconds.
+    #[prost(uint64, tag = "1")]
+    pub full_deadline_ms: u64,
+    /// Why the saga is halted; absent: it is not.
+    #[prost(enumeration = "HaltCause", optional, tag = "2")]
+    pub halt: Option<i32>,
+}
+
+impl SagaRecord {
+    /// Why it is halted; `None`: it is not.
+    pub(crate) fn halt_cause(&self) -> Option<HaltCause> {
+        self.restored?.halt.and_then(|cause| HaltCause::try_from(cause).ok())
+    }
+
+    /// Whether a step is stuck because the saga is halted.
+    pub(crate) fn is_halted_at(&self, at: At) -> bool {
+        self.halt_cause().is_some() && self.open(at).is_some_and(|open| open.stuck && !open.undo)
+    }
+
+    fn set_halt(&mut self, cause: Option<HaltCause>) {
+        if let Some(restored) = &mut self.restored {
+            restored.halt = cause.map(i32::from);
+        }
+    }
+}
+
+impl Instance {
+    /// Marks it, unless an earlier restore has.
+    pub(crate) fn mark_restored(&mut self) {
+        let own_ms = self.record.deadline_ms.saturating_sub(self.record.started_ms);
+        let full_deadline_ms = own_ms.max(self.definition.deadline_ms);
+        self.record.restored.get_or_insert(RestoredRecord { full_deadline_ms, halt: None });
+    }
+
+    /// Whether it compensates only on proof: it is marked and running, and its pivot has not begun.
+    pub(crate) fn needs_proof(&self) -> bool {
+        self.record.restored.is_some() && self.record.phase == i32::from(SagaPhase::Running) && !self.has_begun_pivot()
+    }
+
+    /// Whether a worker of the earlier cluster may have had the message of an open step.
+    pub(crate) fn may_have_run_before(&self, at: At) -> bool {
+        self.record.restored.is_some() && self.record.open(at).is_some_and(|open| open.message.is_some())
+    }
+
+    /// Compensates, or halts if that needs proof.
+    pub(crate) fn compensate_or_halt(&mut self, txn: &mut Txn<'_>, cause: HaltCause) -> Result<(), Fault> {
+        if self.needs_proof() && !is_planted(Bug::MarkIgnored) { self.halt(txn, cause) } else { self.compensate(txn) }
+    }
+
+    /// Closes the open steps, so that `advance` finds them again and makes them stuck. A worker keeps its step for up to a minute, and
+    /// the undos of steps in doubt go on.
+    pub(crate) fn halt(&mut self, txn: &mut Txn<'_>, cause: HaltCause) -> Result<(), Fault> {
+        // An operator must hear of a cancel, whatever came before it.
+        if self.record.halt_cause().is_none() || cause == HaltCause::Cancelled {
+            self.record.set_halt(Some(cause));
+        }
+        self.end_deadline(txn);
+        self.end_deferrals(txn, None)?;
+        for open in self.record.open.clone().into_iter().filter(|open| !open.undo && !open.stuck) {
+            match open.message.map(|place| message::withdraw(txn, &place)).transpose()? {
+                Some(Withdrawn::Leased) => {
+                    clock::drop_timers(txn, self.number, &open);
+                    self.stop_clock(open.at());
+                }
+                Some(Withdrawn::Gone { .. }) => {
+                    self.settle_effect(txn, open.at(), Effect::Unknown)?;
+                    self.close(txn, open.at())?;
+                }
+                None => self.close(txn, open.at())?,
+            }
+        }
+        Ok(())
+    }
+
+    /// Makes a step of a halted saga stuck, with the cause and the advice.
+    pub(crate) fn stick_halted(&mut self, txn: &mut Txn<'_>, at: At, cause: HaltCause) -> Result<(), Fault> {
+        let cause = match cause {
+            HaltCause::Deadline => "the deadline has passed",
+            HaltCause::Cancelled => "the saga was cancelled",
+            HaltCause::Failure => "a step has failed",
+        };
+        let text = format!(
+            "{cause}, but it may have gone further or been undone before the restore; check, then retry it or cancel it by force"
+        );
+        self.stick(txn, at, Why { code: RESTORED, text: &text })
+    }
+
+    /// Continues a halted saga with a full deadline. Its stuck steps start at the next `advance`.
+    pub(crate) fn resume(&mut self, txn: &mut Txn<'_>) -> Result<(), Fault> {
+        for at in self.end_halt() {
+            self.close(txn, at)?;
+            if !self.marks(txn, at.item)?.done.has(at.step) {
+                self.mark(txn, at, |marks| marks.failed.remove(at.step))?;
+                remove(&mut self.record.unanswered, Steps::of(at.step));
+            }
+        }
+        let full_deadline_ms = self.record.restored.map_or(0, |restored| restored.full_deadline_ms);
+        self.record.deadline_ms = txn.header.cluster_ms.saturating_add(full_deadline_ms);
+        clock::set_deadline(txn, self);
+        Ok(())
+    }
+
+    /// Ends the halt of a saga that compensates. Its stuck steps keep the outcomes that they have.
+    pub(crate) fn close_halted(&mut self, txn: &mut Txn<'_>) -> Result<(), Fault> {
+        for at in self.end_halt() {
+            let marks = self.marks(txn, at.item)?;
+            if (marks.done | marks.failed | marks.unknown).has(at.step) {
+                self.close(txn, at)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the steps at which it was halted.
+    fn end_halt(&mut self) -> Vec<At> {
+        let halted = self.record.open.iter().map(OpenStep::at).filter(|at| self.record.is_halted_at(*at)).collect();
+        self.record.set_halt(None);
+        halted
+    }
+}
+
+/// Looks at a call that ends a step at which its saga is halted. Returns whether it is a duplicate.
+///
+/// A result is recorded, and the saga stays halted at the next step. But the pivot's result would pass the point of no return, and a
+/// failure would give the step up or compensate, so those are refused.
+pub(crate) fn screen(
+    txn: &Txn<'_>,
+    saga: &Instance,
+    at: At,
+    part: &CompleteStep,
+    result: &StepResult,
+    why: Why<'_>,
+) -> Result<bool, Error> {
+    if part.undo || !saga.record.is_halted_at(at) {
+        return Ok(false);
+    }
+    let is_repeated = match result {
+        StepResult::Done(_) if saga.marks(txn, at.item)?.done.has(at.step) => is_repeat(txn, saga, at, result)?,
+        StepResult::Done(_) if saga.graph.pivot.has(at.step) || saga.step(at.step)?.kind() == StepKind::Each => false,
+        StepResult::Done(_) => return Ok(false),
+        StepResult::Failed(_) => {
+            let reported = saga.record.open(at).and_then(|open| open.reported_failure);
+            !part.give_up && reported == Some(give_up::fingerprint(why))
+        }
+    };
+    if is_repeated {
+        return Ok(true);
+    }
+    let obstacle = StepObstacle::Restored.into();
+    Err(Rejection::SagaStepNotWaiting(SagaStepRef { obstacle, ..saga.reference(&part.step) }).into())
+}

@@ -1,0 +1,106 @@
+//! An operator decides the sagas that are stuck after a restore.
+
+use std::io::{Read as _, Write as _};
+use std::net::TcpStream;
+
+use crate::orders::{rail, settle, shows, states};
+use crate::server::Server;
+
+const ORDER: &str = "\
+saga: order
+deadline: 1h
+steps:
+  - { name: pay, queue: pay, undo: void }
+  - { name: reserve, queue: reserve, undo: release, after: [] }
+  - { name: ship, queue: ship, pivot: true, after: [pay, reserve] }
+";
+
+/// A restored server with four marked sagas. `failed` is stuck for a failure, `late-1` and `late-2` for a cancel, and `calm` runs.
+fn restored() -> Server {
+    let old = Server::start(&[]);
+    old.rail_with(&["saga", "apply", "-"], ORDER).ends(0);
+    for id in ["failed", "late-1", "late-2", "calm"] {
+        rail(&old, &format!("saga start order {id} x")).ends(0);
+    }
+    let backup = old.dir.path().join("backup").display().to_string();
+    old.rail(&["backup", "create", "--to", &backup]).ends(0);
+    let place = tempfile::tempdir().expect("a directory");
+    old.rail(&["backup", "restore", &backup, "--data-dir", &place.path().join("data").display().to_string()]).ends(0);
+    let server = Server::start_in(place, &["--console", "true"]);
+    settle(&server, "pay", "nack --permanent --code DECLINED");
+    for id in ["late-1", "late-2"] {
+        let told = rail(&server, &format!("saga cancel order {id} --reason resent")).ends(0).says("--force");
+        assert!(told.stdout.contains("not undone"), "{}", told.stdout);
+    }
+    server
+}
+
+/// The ids that a dry run lists.
+fn dry_run(server: &Server, command: &str) -> Vec<String> {
+    let found =
+        rail(server, &format!("{command} --dry-run --reason checked -o json")).ends(0).says("nothing was changed");
+    let id = |saga: &serde_json::Value| saga["id"].as_str().expect("an id").to_owned();
+    found.json().as_array().expect("a list").iter().map(id).collect()
+}
+
+#[test]
+fn sagas_that_are_stuck_after_a_restore_are_decided_all_at_once() {
+    let server = restored();
+    for command in ["saga retry order --all --code RESTORED", "saga cancel order --all --force --code RESTORED"] {
+        assert_eq!(dry_run(&server, command), ["failed", "late-1", "late-2"]);
+        assert_eq!(dry_run(&server, &format!("{command} --cause cancelled")), ["late-1", "late-2"]);
+    }
+    assert_eq!(dry_run(&server, "saga retry order --all --code OTHER"), [""; 0]);
+    rail(&server, "saga cancel order --all --reason checked").ends(2).says("--force");
+    rail(&server, "saga cancel order --all --force --code OTHER --reason checked").ends(2).says("RESTORED");
+    rail(&server, "saga cancel order late-1 --force --dry-run --reason checked").ends(2);
+    rail(&server, "saga retry order late-1 pay --dry-run --reason checked").ends(2);
+    assert_eq!(states(&server, "order late-1"), "running stuck stuck pending");
+
+    let undone = rail(&server, "saga cancel order --all --force --cause cancelled --reason checked -o json");
+    assert_eq!(undone.ends(0).json()["sagas"], 2);
+    let retried = rail(&server, "saga retry order --all --code RESTORED --reason checked -o json");
+    assert_eq!(retried.ends(0).json()["steps"], 1);
+    let (running, undoing) = ("running live live pending", "compensating undoing undoing pending");
+    for (id, expected) in [("failed", running), ("late-1", undoing), ("late-2", undoing), ("calm", running)] {
+        assert_eq!(states(&server, &format!("order {id}")), expected, "{id}");
+    }
+}
+
+/// Sends a request to the console. Returns the whole response.
+fn console(server: &Server, request: &str, form: &str) -> String {
+    let host = server.http().trim_start_matches("http://").to_owned();
+    let mut stream = TcpStream::connect(&host).expect("connected");
+    let kind = "application/x-www-form-urlencoded";
+    let head =
+        format!("host: {host}\r\norigin: http://{host}\r\ncontent-type: {kind}\r\ncontent-length: {}", form.len());
+    write!(stream, "{request} HTTP/1.0\r\n{head}\r\n\r\n{form}").expect("sent");
+    let mut response = String::new();
+    stream.read_to_string(&mut response).expect("a response");
+    response
+}
+
+#[test]
+fn the_command_line_and_the_console_advise_on_the_code_restored() {
+    let server = restored();
+    let advice = [
+        "marked by a restore",
+        "why RESTORED: a step has failed",
+        "continue it rail saga retry order failed pay --reason WHY",
+        "or undo it rail saga cancel order failed --force --reason WHY",
+    ];
+    shows(&server, "order failed", &advice);
+    shows(&server, "order calm", &["the saga needs attention"]);
+    let stuck = rail(&server, "saga stuck").ends(0).says("rail saga retry order --all --code RESTORED --reason WHY");
+    assert!(stuck.stdout.contains("RESTORED") && !stuck.stdout.contains("undo "), "{}", stuck.stdout);
+
+    let page = console(&server, "GET /saga?definition=order&id=failed", "");
+    for text in ["RESTORED", "a step has failed", "/do/continue-saga", "/do/undo-saga"] {
+        assert!(page.contains(text), "expected {text:?} in {page}");
+    }
+    assert!(!page.contains("/do/give-up-step") && !page.contains("/do/cancel-saga"), "{page}");
+    console(&server, "POST /do/continue-saga?name=order&id=failed&step=pay", "reason=checked");
+    console(&server, "POST /do/undo-saga?name=order&id=late-1", "reason=checked");
+    assert_eq!(states(&server, "order failed"), "running live live pending");
+    assert_eq!(states(&server, "order late-1"), "compensating undoing undoing pending");
+}
