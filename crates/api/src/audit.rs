@@ -49,6 +49,12 @@ impl Caller {
         Self { identity: extensions.get().cloned(), address: request.remote_addr(), reason }
     }
 
+    /// Its identity and its machine, which stay the same from one connection to the next.
+    pub(crate) fn name(&self) -> String {
+        let identity = self.identity.as_ref().map(|identity| identity.name.to_string());
+        format!("{identity:?} {:?}", self.address.map(|address| address.ip()))
+    }
+
     /// What the audit log is to know of a request with these changes. `None`: it has none.
     fn note(&self, changes: Vec<NotedChange>) -> Option<Box<AuditNote>> {
         if changes.is_empty() {
@@ -418,6 +424,11 @@ impl Deed {
     pub(crate) fn of_backup(backup: &Backup) -> Self {
         let details = format!("term={} index={}", backup.last.term, backup.last.index);
         Self::new("make backup", String::new(), String::new(), details)
+    }
+
+    /// The description of a read of the log.
+    pub(crate) fn of_log_read() -> Self {
+        Self::new("read log", String::new(), String::new(), String::new())
     }
 
     /// Writes the line once the result is known. A refused change writes none, because nothing happened.

@@ -13,6 +13,7 @@ use tonic::{Request, Response, Status};
 use crate::audit::{self, Asker, Caller, Deed};
 use crate::call;
 use crate::convert::field::{duration_ms, hex, timestamp_of_ms};
+use crate::convert::log;
 use crate::queue::Streams;
 use crate::status::{FieldError, Refusal};
 use crate::stream::{self, Outgoing};
@@ -95,6 +96,7 @@ impl ClusterService for ClusterApi {
                 .collect(),
             entry_format: status.entry_format.unwrap_or(0),
             newest_entry_format: Program::THIS.entry_format,
+            archive: self.handle.archive().map(log::reported),
         }))
     }
 
@@ -208,6 +210,39 @@ impl ClusterService for ClusterApi {
         let patience = patience.map_or(Ok(PATIENCE), |wire| read("patience", wire, limits::HOUR_MS))?;
         let now = self.handle.advance_clock(by, patience).await.map_err(Refusal::from)?;
         Ok(Response::new(v1::AdvanceClockResponse { now: Some(timestamp_of_ms(now.0)) }))
+    }
+
+    async fn read_log(&self, request: Request<v1::ReadLogRequest>) -> Result<Response<v1::ReadLogResponse>, Status> {
+        let Asker { caller, timeout } = Asker::of(&request);
+        let v1::ReadLogRequest { raft_group, from_index, stale_ok } = request.into_inner();
+        let read = self.handle.read_log(GroupId(raft_group), from_index, call::freshness(stale_ok));
+        let page = call::within(timeout, read).await?;
+        // The log has all messages. An archiver reads it each second, so only its first read of a day is recorded.
+        if self.handle.is_new_log_reader(caller.name()) {
+            let (handle, deed) = (self.handle.clone(), Deed::of_log_read());
+            // Without a majority the record is lost, and must not hold up the last entries.
+            tokio::spawn(async move {
+                audit::record(&handle, &deed, &caller).await;
+                deed.log(&caller, Ok(None));
+            });
+        }
+        let status = self.handle.status();
+        Ok(Response::new(v1::ReadLogResponse {
+            cluster_id: hex(&status.cluster_id),
+            version: env!("CARGO_PKG_VERSION").to_owned(),
+            entry_format: status.entry_format.unwrap_or(0),
+            raft_groups: u32::try_from(self.handle.raft_groups().len()).unwrap_or(u32::MAX),
+            ..log::page(page)
+        }))
+    }
+
+    async fn report_archive(
+        &self,
+        request: Request<v1::ReportArchiveRequest>,
+    ) -> Result<Response<v1::ReportArchiveResponse>, Status> {
+        let report = log::report(request.into_inner()).map_err(Refusal::from)?;
+        self.handle.report_archive(report).map_err(Refusal::from)?;
+        Ok(Response::new(v1::ReportArchiveResponse {}))
     }
 
     type BackupStream = Outgoing<v1::BackupResponse>;

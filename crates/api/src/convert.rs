@@ -21,6 +21,7 @@ pub(crate) mod dependency;
 pub(crate) mod field;
 pub(crate) mod find;
 pub(crate) mod key;
+pub(crate) mod log;
 pub(crate) mod message;
 pub(crate) mod node;
 pub(crate) mod receive;

@@ -10,7 +10,7 @@ use tonic::{Status, Streaming};
 
 use crate::call::service;
 use crate::retry::Ended;
-use crate::{Admin, Error, wire};
+use crate::{Admin, Error, LogId, wire};
 
 /// How long the server may take for one chunk. It keeps to a highest speed, so it may pause for less than a second.
 const IDLE: Duration = Duration::from_secs(30);
@@ -32,6 +32,7 @@ const SILENT: &str = "the server sent no more of the backup";
 #[derive(Debug)]
 pub struct Backup {
     info: BackupInfo,
+    raft_groups: Vec<BackupRaftGroup>,
     pieces: Streaming<v1::BackupResponse>,
     /// The file that comes now, and how many of its bytes have come.
     at: (usize, u64),
@@ -54,6 +55,18 @@ pub struct BackupInfo {
     pub cluster_time: SystemTime,
     /// The files, in the order in which they come.
     pub files: Vec<BackupFile>,
+}
+
+/// The position of a Raft group in a backup.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct BackupRaftGroup {
+    /// Its number, from 1.
+    pub number: u32,
+    /// The last log entry whose effects are in the backup.
+    pub last: LogId,
+    /// The cluster time of its state is no later than this.
+    pub cluster_time: SystemTime,
 }
 
 /// A file of a backup.
@@ -110,7 +123,12 @@ impl Admin {
         if let Some(file) = info.files.iter().find(|file| !file.has_plain_name()) {
             return Err(broken("plain names of files", &format!("{:?}", file.name)));
         }
-        Ok(Backup { info, pieces, at: (0, 0) })
+        let group = |group: v1::BackupRaftGroup| BackupRaftGroup {
+            number: group.number,
+            last: LogId::from_wire(group.last.unwrap_or_default()),
+            cluster_time: wire::some_time(group.cluster_time),
+        };
+        Ok(Backup { info, raft_groups: start.raft_groups.into_iter().map(group).collect(), pieces, at: (0, 0) })
     }
 }
 
@@ -128,6 +146,11 @@ impl Backup {
     /// What it is of.
     pub fn info(&self) -> &BackupInfo {
         &self.info
+    }
+
+    /// The position of each Raft group. Empty: the server is older than 0.3.0.
+    pub fn raft_groups(&self) -> &[BackupRaftGroup] {
+        &self.raft_groups
     }
 
     /// The next bytes, once their checksum is verified. `None`: all files are complete.

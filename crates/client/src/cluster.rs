@@ -125,7 +125,7 @@ impl Admin {
         Ok((ClusterInfo::from_wire(leaders), versions))
     }
 
-    async fn cluster_seen(&self) -> Result<v1::GetClusterResponse, Error> {
+    pub(crate) async fn cluster_seen(&self) -> Result<v1::GetClusterResponse, Error> {
         let make = || v1::GetClusterRequest {};
         let send = async |channel, request| service!(ClusterServiceClient, channel).get_cluster(request).await;
         self.client().reading().read(make, send).await

@@ -69,6 +69,7 @@ pub mod hook;
 mod json;
 mod key;
 mod lanes;
+mod log;
 mod message;
 mod namespace;
 mod outage;
@@ -109,7 +110,7 @@ mod worker;
 
 pub use admin::{Admin, DiskStatus, ListQueues, NodeStatus, Pause, Role};
 pub use audit::{AuditCall, AuditPage, AuditRecord};
-pub use backup::{Backup, BackupChunk, BackupFile, BackupInfo};
+pub use backup::{Backup, BackupChunk, BackupFile, BackupInfo, BackupRaftGroup};
 pub use cancel::{Cancelled, MessageRef, Rescheduled, When};
 pub use client::{Client, ClientBuilder};
 pub use cluster::{ClusterInfo, ClusterMember, ClusterRecovery};
@@ -123,6 +124,7 @@ pub use error::{Effect, Error, Reason, Refusal};
 pub use find::{FindCall, FindDetailsPage, Findings, FinishedMessage, FoundMessage};
 pub use gap::{Gap, GapCause};
 pub use key::{KeyHold, KeyHoldReason, KeyInfo, KeyPage, KeyRule, KeyStats, ListKeys, Listed};
+pub use log::{ArchiveReport, LogEntry, LogId, LogPage};
 pub use message::{
     DeadLetter, DeadLetterReason, FailureClass, FailureRecord, Found, HeldBy, LeaseRecord, Message, MessageInfo,
     MessageRetry, MessageState, NewMessage, Outcome,

@@ -1,5 +1,6 @@
 //! How callers reach a node.
 
+mod archive;
 pub(crate) mod progress;
 
 use std::future::pending;

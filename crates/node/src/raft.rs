@@ -9,12 +9,14 @@
 //! - `apply_hints`: what `apply` reports to the leader's tasks: leases, timers, queues with new messages. `singleton_watch`: what
 //!   it reports to callers that wait for a singleton. `watches`: the same for sagas and messages. `durations`: how long they took.
 //! - `replay`: applies the log again at a start, and refuses another result than before. `overlay`: its writes until then.
+//! - `archived`: the same for entries from an archive.
 //! - `digest`: samples by which replicas are compared.
 //! - `recover`: makes a group with a single voter from the stores of one node, or from a backup.
 //! - `codec`, `wire`: convert openraft's types for the disk and for the network. `types`, `leader_id`: the types that
 //!   openraft works with. `runtime`: what it runs on.
 
 pub(crate) mod apply_hints;
+pub(crate) mod archived;
 mod codec;
 mod commit_notices;
 mod confirmations;

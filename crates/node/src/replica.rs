@@ -102,7 +102,7 @@ impl Replica {
             snapshots: snapshots.clone(),
         };
         let raft::StartedRaft { consensus, membership, raft_status, service, initialized, watcher } =
-            raft::start::<R>(&RaftSettings::from(&config), log, state.clone(), dependencies).await?;
+            raft::start::<R>(&RaftSettings::from(&config), log.clone(), state.clone(), dependencies).await?;
         check(&group.borrow(), initialized)?;
         peering.attach(RunningNode {
             state: Arc::new(state.clone()),
@@ -148,6 +148,7 @@ impl Replica {
             started,
             consensus,
             state,
+            log,
             disk,
             broken,
             hints,

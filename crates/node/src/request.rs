@@ -7,7 +7,8 @@
 //! - `read`: queries, linearizable or stale. `large_reads`: the turns of those that take long.
 //! - `singleton`: waits for a singleton while another holder has it. `wait`: waits for a saga, or for the outcome of a message.
 //! - `workers`: asks the leader which workers it has seen.
-//! - `backup`: a copy of this node's state, read in chunks.
+//! - `backup`: a copy of this node's state, read in chunks. `read_log`: the entries that it has applied, in pages.
+//!   `archivers`: what their readers report.
 //! - `admission`: what the leader refuses without a log entry, such as an enqueue into a full queue.
 //! - `format`: refuses what needs a newer format than the cluster uses, and finalizes an upgrade.
 //! - `quota`: asks for the quotas of a client.
@@ -19,6 +20,7 @@
 //! - `status`: what the node reports about itself. `shared`: the state that all of these use.
 
 pub(crate) mod admission;
+pub(crate) mod archivers;
 pub(crate) mod attempt;
 pub(crate) mod backup;
 pub(crate) mod format;
@@ -30,6 +32,7 @@ pub(crate) mod propose;
 pub(crate) mod quota;
 pub(crate) mod raft_groups;
 pub(crate) mod read;
+pub(crate) mod read_log;
 pub(crate) mod receive;
 pub(crate) mod session_renewal;
 pub(crate) mod shared;

@@ -17,6 +17,7 @@ use tonic::Status;
 use super::{Closing, Outgoing};
 use crate::audit::{self, Caller, Deed};
 use crate::convert::field::{hex, timestamp_of_ms};
+use crate::convert::log::log_id;
 use crate::status::Refusal;
 
 /// Chunks that wait for the transport.
@@ -103,6 +104,11 @@ fn patience(sent: usize, waited: Duration) -> Duration {
 
 fn start(cluster: &[u8], backup: &Backup) -> v1::BackupStart {
     let files = backup.files.iter().map(|file| v1::BackupFile { name: file.name.clone(), size: file.size });
+    let groups = backup.groups.iter().map(|(group, last, time)| v1::BackupRaftGroup {
+        number: group.0,
+        last: Some(log_id(*last)),
+        cluster_time: Some(timestamp_of_ms(time.0)),
+    });
     v1::BackupStart {
         cluster_id: hex(cluster),
         node_id: backup.origin.node,
@@ -111,6 +117,7 @@ fn start(cluster: &[u8], backup: &Backup) -> v1::BackupStart {
         index: backup.last.index,
         cluster_time: Some(timestamp_of_ms(backup.time.0)),
         files: files.collect(),
+        raft_groups: groups.collect(),
     }
 }
 

@@ -41,6 +41,8 @@ cluster! {
     add_raft_group(AddRaftGroupRequest) -> AddRaftGroupResponse;
     finalize_upgrade(FinalizeUpgradeRequest) -> FinalizeUpgradeResponse;
     advance_clock(AdvanceClockRequest) -> AdvanceClockResponse;
+    read_log(ReadLogRequest) -> ReadLogResponse;
+    report_archive(ReportArchiveRequest) -> ReportArchiveResponse;
 }
 
 fn order(step: Step) -> Definition {

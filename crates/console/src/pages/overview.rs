@@ -1,5 +1,6 @@
 //! The first page: what needs a person, then the queues.
 
+mod archive;
 mod schedules;
 mod steps;
 
@@ -11,8 +12,8 @@ use maud::{Markup, html};
 use serde::Deserialize;
 use ticketrail_client::saga::{SagaCounts, SagaDetails, SagaInfo, SagaPage, StepState};
 use ticketrail_client::{
-    BreakerState, Cause, ClusterMember, DependencyInfo, Error, Pause, Redrive, RedriveState, ScheduleInfo,
-    ScheduleTarget,
+    ArchiveReport, BreakerState, Cause, ClusterMember, DependencyInfo, Error, Pause, Redrive, RedriveState,
+    ScheduleInfo, ScheduleTarget,
 };
 
 use crate::look::Look;
@@ -44,6 +45,8 @@ struct Seen {
     /// The names of the topics, if a schedule publishes and they could be read.
     topics: Option<Vec<String>>,
     redrives: Result<Vec<Redrive>, Error>,
+    /// What an archiver has reported, if one has.
+    archive: Option<ArchiveReport>,
     /// The causes of the largest dead-letter queues.
     causes: Vec<(String, u64, Result<Vec<Cause>, Error>)>,
 }
@@ -62,12 +65,13 @@ pub(crate) async fn show(look: Look, _: Asked) -> Result<Page, Problem> {
         (queue, dead, causes)
     });
     let admin = client.admin();
-    let (mut stuck, definitions, dependencies, schedules, redrives, causes) = futures::join!(
+    let (mut stuck, definitions, dependencies, schedules, redrives, archive, causes) = futures::join!(
         client.sagas().stuck().page_size(EACH as u32).into_future(),
         admin.saga_counts(),
         client.dependencies(),
         client.schedules(),
         client.redrives(),
+        admin.archive(),
         futures::future::join_all(causes),
     );
     if let Ok(page) = &mut stuck {
@@ -82,7 +86,9 @@ pub(crate) async fn show(look: Look, _: Asked) -> Result<Page, Problem> {
             true => admin.topics().await.ok().map(|topics| topics.into_iter().map(|topic| topic.name).collect()),
             false => None,
         };
-    let seen = Seen { reading, stuck, failing, definitions, dependencies, schedules, topics, redrives, causes };
+    let archive = archive.ok().flatten();
+    let seen =
+        Seen { reading, stuck, failing, definitions, dependencies, schedules, topics, redrives, archive, causes };
     Ok(Page { title: "Overview".to_owned(), tab: Tab::Overview, live: page(&look, &seen), ..Page::default() })
 }
 
@@ -125,7 +131,7 @@ fn page(look: &Look, seen: &Seen) -> Markup {
     // Dead letters stand above.
     let dead: BTreeSet<&str> = dead_letter_queues(look, &seen.reading).map(|(queue, _)| queue).collect();
     let mut fullest: Vec<&QueueRow> = rows.iter().copied().filter(|row| !dead.contains(row.name.as_str())).collect();
-    let figures = figures(seen, &fullest);
+    let figures = figures(look, seen, &fullest);
     fullest.sort_by(|one, other| (other.depth(), &one.name).cmp(&(one.depth(), &other.name)));
     fullest.truncate(QUEUES);
     html! {
@@ -176,7 +182,7 @@ fn page(look: &Look, seen: &Seen) -> Markup {
     }
 }
 
-fn figures(seen: &Seen, rows: &[&QueueRow]) -> Markup {
+fn figures(look: &Look, seen: &Seen, rows: &[&QueueRow]) -> Markup {
     let sum = |of: fn(&QueueRow) -> u64| rows.iter().map(|row| of(row)).fold(0, u64::saturating_add);
     let rates: Vec<_> = rows.iter().filter_map(|row| row.rates).collect();
     let each_second = |of: fn(&crate::pulse::Rates) -> f64| match rates.is_empty() {
@@ -191,6 +197,7 @@ fn figures(seen: &Seen, rows: &[&QueueRow]) -> Markup {
             (ui::figure("In per second", &each_second(|rates| rates.arrive), ""))
             (ui::figure("Out per second", &each_second(|rates| rates.finish), ""))
             @if let Ok(unfinished) = unfinished { (ui::figure("Sagas in progress", &number(unfinished), "")) }
+            @if let Some(report) = &seen.archive { (archive::figure(report, look.now)) }
         }
     }
 }
@@ -213,6 +220,7 @@ pub(super) fn first_steps() -> Markup {
 
 fn needs(look: &Look, seen: &Seen, rows: &[&QueueRow]) -> Vec<Need> {
     let mut needs = cluster(look, seen);
+    needs.extend(seen.archive.as_ref().and_then(|report| archive::troubled(report, look.now)));
     needs.extend(breakers(look, seen));
     needs.extend(sagas(look, seen));
     needs.extend(steps::without_worker(look, rows));
@@ -514,6 +522,7 @@ mod tests {
             dependencies: Ok(Vec::new()),
             schedules: Ok(Vec::new()),
             redrives: Ok(Vec::new()),
+            archive: None,
             causes: Vec::new(),
         }
     }

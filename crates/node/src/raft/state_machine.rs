@@ -56,7 +56,7 @@ struct ApplyError {
     "{0}. Nothing is lost. Keep the data directory: start this node with the newest version of Ticketrail that \
      has run in this cluster"
 )]
-struct Unreadable(EntryError);
+pub(super) struct Unreadable(pub(super) EntryError);
 
 impl<R: AsyncRuntime> StateMachine<R> {
     pub(crate) fn new(
@@ -94,7 +94,7 @@ impl<R: AsyncRuntime> StateMachine<R> {
 /// What an entry does to a state. Nothing of it is committed yet.
 pub(super) struct Evaluated {
     pub(super) writes: WriteSet,
-    applied: Applied,
+    pub(super) applied: Applied,
     /// `None`: the entry is one of Raft's own.
     proposed_at_ms: Option<u64>,
     effects: Vec<Effect>,

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ticketrail_core::{GroupId, LogPosition, Query, Timestamp};
+use ticketrail_storage::log::LogId;
 use ticketrail_storage::state::{AnyCheckpoint, StateError, StateFile};
 use tokio::sync::{OwnedSemaphorePermit, TryAcquireError};
 use tokio::time::sleep_until;
@@ -31,6 +32,8 @@ pub struct Backup {
     pub origin: Origin,
     /// Its files, by Raft group and name. Their chunks come in this order.
     pub files: Vec<StateFile>,
+    /// For each Raft group: its last entry, and a time that the cluster time of its state has not passed.
+    pub groups: Vec<(GroupId, LogId, Timestamp)>,
     /// For each file: its checkpoint, and its name there.
     sources: Vec<(AnyCheckpoint, String)>,
     shared: Arc<Shared>,
@@ -93,13 +96,15 @@ impl RaftGroups {
         let (mut checkpoint, origin) = first.checkpoint(freshness).await?;
         let time = first.state.clock().map_err(|fault| first.fault(&fault))?.cluster;
         let last = checkpoint.applied().last.unwrap_or_default();
-        let (mut files, mut sources) = (Vec::new(), Vec::new());
+        let (mut files, mut sources, mut groups) = (Vec::new(), Vec::new(), vec![(GroupId::FIRST, last, time)]);
         // The list is read after the first checkpoint, so it has all groups that this checkpoint knows.
         for group in self.known() {
             if group != GroupId::FIRST {
-                (checkpoint, _) = self.find(group).await?.checkpoint(freshness).await?;
+                let shared = self.find(group).await?;
+                (checkpoint, _) = shared.checkpoint(freshness).await?;
                 // A node that has got nothing of a group yet would give a backup that cannot be restored.
-                checkpoint.applied().last.ok_or(CallError::Unavailable(Unavailable::NoQuorum))?;
+                let last = checkpoint.applied().last.ok_or(CallError::Unavailable(Unavailable::NoQuorum))?;
+                groups.push((group, last, shared.state.clock().map_err(|fault| shared.fault(&fault))?.cluster));
             }
             for StateFile { name, size } in checkpoint.files()? {
                 files.push(StateFile { name: backup_prefix(group) + &name, size });
@@ -113,6 +118,7 @@ impl RaftGroups {
             time,
             origin,
             files,
+            groups,
             sources,
             shared: first.clone(),
             started: first.config.clock.now(),

@@ -14,6 +14,7 @@ use tokio::time::timeout;
 use crate::call::caller::Source;
 use crate::call::{Call, CallError, Done, Freshness, Origin, Unavailable};
 use crate::peer::members::{ClusterView, RaftGroupView};
+use crate::request::archivers::Archivers;
 use crate::request::shared::Shared;
 use crate::request::status::NodeStatus;
 
@@ -25,12 +26,13 @@ pub(crate) struct RaftGroups {
     pub(crate) first: Arc<Shared>,
     added: Vec<(GroupId, OnceLock<Arc<Shared>>)>,
     started: watch::Sender<()>,
+    pub(crate) archivers: Archivers,
 }
 
 impl RaftGroups {
     pub(crate) fn new(first: Arc<Shared>) -> Arc<Self> {
         let added = GroupId::added().map(|group| (group, OnceLock::new())).collect();
-        Arc::new(Self { first, added, started: watch::Sender::default() })
+        Arc::new(Self { first, added, started: watch::Sender::default(), archivers: Archivers::default() })
     }
 
     /// Lets requests reach a group that has started.

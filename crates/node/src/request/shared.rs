@@ -4,6 +4,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use ticketrail_core::Fault;
+use ticketrail_storage::log::RaftLog;
 use tokio::sync::{Semaphore, watch};
 
 use crate::call::refusals::Refusals;
@@ -44,6 +45,8 @@ pub(crate) struct Shared {
     pub(crate) first_entry: OnceLock<u64>,
     pub(crate) consensus: Arc<dyn Consensus>,
     pub(crate) state: Arc<dyn AppliedState>,
+    /// The log of all groups. Only `read_log` uses it: all else goes through `consensus`.
+    pub(crate) log: Arc<dyn RaftLog>,
     pub(crate) disk: Disk,
     pub(crate) broken: Arc<Broken>,
     pub(crate) hints: Arc<ApplyHints>,

@@ -1,6 +1,7 @@
 //! Tests of nodes with the real openraft and stores in memory: single nodes and clusters.
 
 mod addresses;
+mod archive;
 mod backup;
 mod cluster;
 mod commits;

@@ -2263,6 +2263,7 @@ type GetClusterResponse struct {
 	RaftGroups        []*RaftGroup           `protobuf:"bytes,8,rep,name=raft_groups,json=raftGroups,proto3" json:"raft_groups,omitempty"`
 	EntryFormat       uint32                 `protobuf:"varint,9,opt,name=entry_format,json=entryFormat,proto3" json:"entry_format,omitempty"`
 	NewestEntryFormat uint32                 `protobuf:"varint,10,opt,name=newest_entry_format,json=newestEntryFormat,proto3" json:"newest_entry_format,omitempty"`
+	Archive           *ArchiveReport         `protobuf:"bytes,11,opt,name=archive,proto3" json:"archive,omitempty"`
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
 }
@@ -2365,6 +2366,13 @@ func (x *GetClusterResponse) GetNewestEntryFormat() uint32 {
 		return x.NewestEntryFormat
 	}
 	return 0
+}
+
+func (x *GetClusterResponse) GetArchive() *ArchiveReport {
+	if x != nil {
+		return x.Archive
+	}
+	return nil
 }
 
 type ClusterMember struct {
@@ -2603,6 +2611,66 @@ func (x *RaftGroup) GetLeaderId() uint64 {
 	return 0
 }
 
+type ArchiveReport struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	ArchivedUntil *timestamppb.Timestamp `protobuf:"bytes,1,opt,name=archived_until,json=archivedUntil,proto3" json:"archived_until,omitempty"`
+	Problem       string                 `protobuf:"bytes,2,opt,name=problem,proto3" json:"problem,omitempty"`
+	Age           *durationpb.Duration   `protobuf:"bytes,3,opt,name=age,proto3" json:"age,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ArchiveReport) Reset() {
+	*x = ArchiveReport{}
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[19]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ArchiveReport) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ArchiveReport) ProtoMessage() {}
+
+func (x *ArchiveReport) ProtoReflect() protoreflect.Message {
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[19]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ArchiveReport.ProtoReflect.Descriptor instead.
+func (*ArchiveReport) Descriptor() ([]byte, []int) {
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{19}
+}
+
+func (x *ArchiveReport) GetArchivedUntil() *timestamppb.Timestamp {
+	if x != nil {
+		return x.ArchivedUntil
+	}
+	return nil
+}
+
+func (x *ArchiveReport) GetProblem() string {
+	if x != nil {
+		return x.Problem
+	}
+	return ""
+}
+
+func (x *ArchiveReport) GetAge() *durationpb.Duration {
+	if x != nil {
+		return x.Age
+	}
+	return nil
+}
+
 type CommitRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	RequestId     *RequestId             `protobuf:"bytes,1,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
@@ -2621,7 +2689,7 @@ type CommitRequest struct {
 
 func (x *CommitRequest) Reset() {
 	*x = CommitRequest{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[19]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2633,7 +2701,7 @@ func (x *CommitRequest) String() string {
 func (*CommitRequest) ProtoMessage() {}
 
 func (x *CommitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[19]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2646,7 +2714,7 @@ func (x *CommitRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommitRequest.ProtoReflect.Descriptor instead.
 func (*CommitRequest) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{19}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *CommitRequest) GetRequestId() *RequestId {
@@ -2732,7 +2800,7 @@ type RequestId struct {
 
 func (x *RequestId) Reset() {
 	*x = RequestId{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[20]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2744,7 +2812,7 @@ func (x *RequestId) String() string {
 func (*RequestId) ProtoMessage() {}
 
 func (x *RequestId) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[20]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2757,7 +2825,7 @@ func (x *RequestId) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestId.ProtoReflect.Descriptor instead.
 func (*RequestId) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{20}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *RequestId) GetSessionId() uint64 {
@@ -2813,7 +2881,7 @@ type Settlement struct {
 
 func (x *Settlement) Reset() {
 	*x = Settlement{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[21]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2825,7 +2893,7 @@ func (x *Settlement) String() string {
 func (*Settlement) ProtoMessage() {}
 
 func (x *Settlement) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[21]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2838,7 +2906,7 @@ func (x *Settlement) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Settlement.ProtoReflect.Descriptor instead.
 func (*Settlement) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{21}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Settlement) GetLeaseToken() []byte {
@@ -2958,7 +3026,7 @@ type Ack struct {
 
 func (x *Ack) Reset() {
 	*x = Ack{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[22]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2970,7 +3038,7 @@ func (x *Ack) String() string {
 func (*Ack) ProtoMessage() {}
 
 func (x *Ack) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[22]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2983,7 +3051,7 @@ func (x *Ack) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ack.ProtoReflect.Descriptor instead.
 func (*Ack) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{22}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Ack) GetOutput() []byte {
@@ -3006,7 +3074,7 @@ type Retry struct {
 
 func (x *Retry) Reset() {
 	*x = Retry{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[23]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3018,7 +3086,7 @@ func (x *Retry) String() string {
 func (*Retry) ProtoMessage() {}
 
 func (x *Retry) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[23]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3031,7 +3099,7 @@ func (x *Retry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Retry.ProtoReflect.Descriptor instead.
 func (*Retry) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{23}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Retry) GetCode() string {
@@ -3082,7 +3150,7 @@ type Reject struct {
 
 func (x *Reject) Reset() {
 	*x = Reject{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[24]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3094,7 +3162,7 @@ func (x *Reject) String() string {
 func (*Reject) ProtoMessage() {}
 
 func (x *Reject) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[24]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3107,7 +3175,7 @@ func (x *Reject) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reject.ProtoReflect.Descriptor instead.
 func (*Reject) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{24}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Reject) GetCode() string {
@@ -3154,7 +3222,7 @@ type Release struct {
 
 func (x *Release) Reset() {
 	*x = Release{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[25]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3166,7 +3234,7 @@ func (x *Release) String() string {
 func (*Release) ProtoMessage() {}
 
 func (x *Release) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[25]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3179,7 +3247,7 @@ func (x *Release) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Release.ProtoReflect.Descriptor instead.
 func (*Release) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{25}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Release) GetProgress() []byte {
@@ -3202,7 +3270,7 @@ type Unavailable struct {
 
 func (x *Unavailable) Reset() {
 	*x = Unavailable{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[26]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3214,7 +3282,7 @@ func (x *Unavailable) String() string {
 func (*Unavailable) ProtoMessage() {}
 
 func (x *Unavailable) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[26]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3227,7 +3295,7 @@ func (x *Unavailable) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Unavailable.ProtoReflect.Descriptor instead.
 func (*Unavailable) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{26}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Unavailable) GetDependency() string {
@@ -3274,7 +3342,7 @@ type Extend struct {
 
 func (x *Extend) Reset() {
 	*x = Extend{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[27]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3286,7 +3354,7 @@ func (x *Extend) String() string {
 func (*Extend) ProtoMessage() {}
 
 func (x *Extend) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[27]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3299,7 +3367,7 @@ func (x *Extend) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Extend.ProtoReflect.Descriptor instead.
 func (*Extend) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{27}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Extend) GetLease() *durationpb.Duration {
@@ -3319,7 +3387,7 @@ type Enqueue struct {
 
 func (x *Enqueue) Reset() {
 	*x = Enqueue{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[28]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3331,7 +3399,7 @@ func (x *Enqueue) String() string {
 func (*Enqueue) ProtoMessage() {}
 
 func (x *Enqueue) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[28]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3344,7 +3412,7 @@ func (x *Enqueue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Enqueue.ProtoReflect.Descriptor instead.
 func (*Enqueue) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{28}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Enqueue) GetQueue() string {
@@ -3389,7 +3457,7 @@ type NewMessage struct {
 
 func (x *NewMessage) Reset() {
 	*x = NewMessage{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[29]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3401,7 +3469,7 @@ func (x *NewMessage) String() string {
 func (*NewMessage) ProtoMessage() {}
 
 func (x *NewMessage) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[29]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3414,7 +3482,7 @@ func (x *NewMessage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NewMessage.ProtoReflect.Descriptor instead.
 func (*NewMessage) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{29}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *NewMessage) GetBody() []byte {
@@ -3574,7 +3642,7 @@ type RetryPolicy struct {
 
 func (x *RetryPolicy) Reset() {
 	*x = RetryPolicy{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[30]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3586,7 +3654,7 @@ func (x *RetryPolicy) String() string {
 func (*RetryPolicy) ProtoMessage() {}
 
 func (x *RetryPolicy) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[30]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3599,7 +3667,7 @@ func (x *RetryPolicy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetryPolicy.ProtoReflect.Descriptor instead.
 func (*RetryPolicy) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{30}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *RetryPolicy) GetMaxAttempts() uint32 {
@@ -3633,7 +3701,7 @@ type Publish struct {
 
 func (x *Publish) Reset() {
 	*x = Publish{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[31]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3645,7 +3713,7 @@ func (x *Publish) String() string {
 func (*Publish) ProtoMessage() {}
 
 func (x *Publish) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[31]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3658,7 +3726,7 @@ func (x *Publish) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Publish.ProtoReflect.Descriptor instead.
 func (*Publish) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{31}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *Publish) GetTopic() string {
@@ -3693,7 +3761,7 @@ type NewEvent struct {
 
 func (x *NewEvent) Reset() {
 	*x = NewEvent{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[32]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3705,7 +3773,7 @@ func (x *NewEvent) String() string {
 func (*NewEvent) ProtoMessage() {}
 
 func (x *NewEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[32]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3718,7 +3786,7 @@ func (x *NewEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NewEvent.ProtoReflect.Descriptor instead.
 func (*NewEvent) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{32}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *NewEvent) GetBody() []byte {
@@ -3804,7 +3872,7 @@ type MessageRef struct {
 
 func (x *MessageRef) Reset() {
 	*x = MessageRef{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[33]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3816,7 +3884,7 @@ func (x *MessageRef) String() string {
 func (*MessageRef) ProtoMessage() {}
 
 func (x *MessageRef) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[33]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3829,7 +3897,7 @@ func (x *MessageRef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MessageRef.ProtoReflect.Descriptor instead.
 func (*MessageRef) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{33}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *MessageRef) GetWhich() isMessageRef_Which {
@@ -3883,7 +3951,7 @@ type DedupRef struct {
 
 func (x *DedupRef) Reset() {
 	*x = DedupRef{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[34]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3895,7 +3963,7 @@ func (x *DedupRef) String() string {
 func (*DedupRef) ProtoMessage() {}
 
 func (x *DedupRef) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[34]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3908,7 +3976,7 @@ func (x *DedupRef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DedupRef.ProtoReflect.Descriptor instead.
 func (*DedupRef) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{34}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *DedupRef) GetQueue() string {
@@ -3939,7 +4007,7 @@ type Reschedule struct {
 
 func (x *Reschedule) Reset() {
 	*x = Reschedule{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[35]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3951,7 +4019,7 @@ func (x *Reschedule) String() string {
 func (*Reschedule) ProtoMessage() {}
 
 func (x *Reschedule) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[35]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3964,7 +4032,7 @@ func (x *Reschedule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reschedule.ProtoReflect.Descriptor instead.
 func (*Reschedule) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{35}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *Reschedule) GetMessage() *MessageRef {
@@ -4030,7 +4098,7 @@ type SagaPart struct {
 
 func (x *SagaPart) Reset() {
 	*x = SagaPart{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[36]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4042,7 +4110,7 @@ func (x *SagaPart) String() string {
 func (*SagaPart) ProtoMessage() {}
 
 func (x *SagaPart) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[36]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4055,7 +4123,7 @@ func (x *SagaPart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SagaPart.ProtoReflect.Descriptor instead.
 func (*SagaPart) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{36}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *SagaPart) GetChange() isSagaPart_Change {
@@ -4147,7 +4215,7 @@ type StartSagaRequest struct {
 
 func (x *StartSagaRequest) Reset() {
 	*x = StartSagaRequest{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[37]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4159,7 +4227,7 @@ func (x *StartSagaRequest) String() string {
 func (*StartSagaRequest) ProtoMessage() {}
 
 func (x *StartSagaRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[37]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4172,7 +4240,7 @@ func (x *StartSagaRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartSagaRequest.ProtoReflect.Descriptor instead.
 func (*StartSagaRequest) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{37}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *StartSagaRequest) GetRequestId() *RequestId {
@@ -4256,7 +4324,7 @@ type SagaKey struct {
 
 func (x *SagaKey) Reset() {
 	*x = SagaKey{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[38]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4268,7 +4336,7 @@ func (x *SagaKey) String() string {
 func (*SagaKey) ProtoMessage() {}
 
 func (x *SagaKey) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[38]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4281,7 +4349,7 @@ func (x *SagaKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SagaKey.ProtoReflect.Descriptor instead.
 func (*SagaKey) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{38}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *SagaKey) GetNamespace() string {
@@ -4317,7 +4385,7 @@ type Fence struct {
 
 func (x *Fence) Reset() {
 	*x = Fence{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[39]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4329,7 +4397,7 @@ func (x *Fence) String() string {
 func (*Fence) ProtoMessage() {}
 
 func (x *Fence) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[39]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4342,7 +4410,7 @@ func (x *Fence) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Fence.ProtoReflect.Descriptor instead.
 func (*Fence) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{39}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *Fence) GetNamespace() string {
@@ -4394,7 +4462,7 @@ type CompleteStepRequest struct {
 
 func (x *CompleteStepRequest) Reset() {
 	*x = CompleteStepRequest{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[40]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4406,7 +4474,7 @@ func (x *CompleteStepRequest) String() string {
 func (*CompleteStepRequest) ProtoMessage() {}
 
 func (x *CompleteStepRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[40]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4419,7 +4487,7 @@ func (x *CompleteStepRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CompleteStepRequest.ProtoReflect.Descriptor instead.
 func (*CompleteStepRequest) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{40}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *CompleteStepRequest) GetRequestId() *RequestId {
@@ -4529,7 +4597,7 @@ type StepFailure struct {
 
 func (x *StepFailure) Reset() {
 	*x = StepFailure{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[41]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4541,7 +4609,7 @@ func (x *StepFailure) String() string {
 func (*StepFailure) ProtoMessage() {}
 
 func (x *StepFailure) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[41]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4554,7 +4622,7 @@ func (x *StepFailure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StepFailure.ProtoReflect.Descriptor instead.
 func (*StepFailure) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{41}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *StepFailure) GetCode() string {
@@ -4585,7 +4653,7 @@ type RetryStepRequest struct {
 
 func (x *RetryStepRequest) Reset() {
 	*x = RetryStepRequest{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[42]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4597,7 +4665,7 @@ func (x *RetryStepRequest) String() string {
 func (*RetryStepRequest) ProtoMessage() {}
 
 func (x *RetryStepRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[42]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4610,7 +4678,7 @@ func (x *RetryStepRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetryStepRequest.ProtoReflect.Descriptor instead.
 func (*RetryStepRequest) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{42}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *RetryStepRequest) GetRequestId() *RequestId {
@@ -4661,6 +4729,7 @@ type CancelSagaRequest struct {
 	Saga          *SagaKey               `protobuf:"bytes,2,opt,name=saga,proto3" json:"saga,omitempty"`
 	Reason        string                 `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
 	Shadow        bool                   `protobuf:"varint,4,opt,name=shadow,proto3" json:"shadow,omitempty"`
+	Force         bool                   `protobuf:"varint,5,opt,name=force,proto3" json:"force,omitempty"`
 	Fences        []*Fence               `protobuf:"bytes,15,rep,name=fences,proto3" json:"fences,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4668,7 +4737,7 @@ type CancelSagaRequest struct {
 
 func (x *CancelSagaRequest) Reset() {
 	*x = CancelSagaRequest{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[43]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4680,7 +4749,7 @@ func (x *CancelSagaRequest) String() string {
 func (*CancelSagaRequest) ProtoMessage() {}
 
 func (x *CancelSagaRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[43]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4693,7 +4762,7 @@ func (x *CancelSagaRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelSagaRequest.ProtoReflect.Descriptor instead.
 func (*CancelSagaRequest) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{43}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *CancelSagaRequest) GetRequestId() *RequestId {
@@ -4724,6 +4793,13 @@ func (x *CancelSagaRequest) GetShadow() bool {
 	return false
 }
 
+func (x *CancelSagaRequest) GetForce() bool {
+	if x != nil {
+		return x.Force
+	}
+	return false
+}
+
 func (x *CancelSagaRequest) GetFences() []*Fence {
 	if x != nil {
 		return x.Fences
@@ -4746,7 +4822,7 @@ type CommitResponse struct {
 
 func (x *CommitResponse) Reset() {
 	*x = CommitResponse{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[44]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4758,7 +4834,7 @@ func (x *CommitResponse) String() string {
 func (*CommitResponse) ProtoMessage() {}
 
 func (x *CommitResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[44]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4771,7 +4847,7 @@ func (x *CommitResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommitResponse.ProtoReflect.Descriptor instead.
 func (*CommitResponse) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{44}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *CommitResponse) GetPosition() *Position {
@@ -4837,7 +4913,7 @@ type Position struct {
 
 func (x *Position) Reset() {
 	*x = Position{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[45]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4849,7 +4925,7 @@ func (x *Position) String() string {
 func (*Position) ProtoMessage() {}
 
 func (x *Position) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[45]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4862,7 +4938,7 @@ func (x *Position) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Position.ProtoReflect.Descriptor instead.
 func (*Position) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{45}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *Position) GetIndex() uint64 {
@@ -4927,7 +5003,7 @@ type SettleResult struct {
 
 func (x *SettleResult) Reset() {
 	*x = SettleResult{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[46]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4939,7 +5015,7 @@ func (x *SettleResult) String() string {
 func (*SettleResult) ProtoMessage() {}
 
 func (x *SettleResult) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[46]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4952,7 +5028,7 @@ func (x *SettleResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettleResult.ProtoReflect.Descriptor instead.
 func (*SettleResult) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{46}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *SettleResult) GetOutcome() isSettleResult_Outcome {
@@ -5109,7 +5185,7 @@ type Acked struct {
 
 func (x *Acked) Reset() {
 	*x = Acked{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[47]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5121,7 +5197,7 @@ func (x *Acked) String() string {
 func (*Acked) ProtoMessage() {}
 
 func (x *Acked) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[47]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5134,7 +5210,7 @@ func (x *Acked) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Acked.ProtoReflect.Descriptor instead.
 func (*Acked) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{47}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{48}
 }
 
 type DeadLettered struct {
@@ -5147,7 +5223,7 @@ type DeadLettered struct {
 
 func (x *DeadLettered) Reset() {
 	*x = DeadLettered{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[48]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5159,7 +5235,7 @@ func (x *DeadLettered) String() string {
 func (*DeadLettered) ProtoMessage() {}
 
 func (x *DeadLettered) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[48]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5172,7 +5248,7 @@ func (x *DeadLettered) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeadLettered.ProtoReflect.Descriptor instead.
 func (*DeadLettered) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{48}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *DeadLettered) GetSequence() uint64 {
@@ -5198,7 +5274,7 @@ type Delayed struct {
 
 func (x *Delayed) Reset() {
 	*x = Delayed{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[49]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5210,7 +5286,7 @@ func (x *Delayed) String() string {
 func (*Delayed) ProtoMessage() {}
 
 func (x *Delayed) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[49]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5223,7 +5299,7 @@ func (x *Delayed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Delayed.ProtoReflect.Descriptor instead.
 func (*Delayed) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{49}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *Delayed) GetAvailableAt() *timestamppb.Timestamp {
@@ -5241,7 +5317,7 @@ type Ready struct {
 
 func (x *Ready) Reset() {
 	*x = Ready{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[50]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5253,7 +5329,7 @@ func (x *Ready) String() string {
 func (*Ready) ProtoMessage() {}
 
 func (x *Ready) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[50]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5266,7 +5342,7 @@ func (x *Ready) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ready.ProtoReflect.Descriptor instead.
 func (*Ready) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{50}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{51}
 }
 
 type ItemError struct {
@@ -5282,7 +5358,7 @@ type ItemError struct {
 
 func (x *ItemError) Reset() {
 	*x = ItemError{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[51]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5294,7 +5370,7 @@ func (x *ItemError) String() string {
 func (*ItemError) ProtoMessage() {}
 
 func (x *ItemError) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[51]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5307,7 +5383,7 @@ func (x *ItemError) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ItemError.ProtoReflect.Descriptor instead.
 func (*ItemError) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{51}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *ItemError) GetCode() int32 {
@@ -5353,7 +5429,7 @@ type Purged struct {
 
 func (x *Purged) Reset() {
 	*x = Purged{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[52]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5365,7 +5441,7 @@ func (x *Purged) String() string {
 func (*Purged) ProtoMessage() {}
 
 func (x *Purged) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[52]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5378,7 +5454,7 @@ func (x *Purged) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Purged.ProtoReflect.Descriptor instead.
 func (*Purged) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{52}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{53}
 }
 
 type Expired struct {
@@ -5389,7 +5465,7 @@ type Expired struct {
 
 func (x *Expired) Reset() {
 	*x = Expired{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[53]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5401,7 +5477,7 @@ func (x *Expired) String() string {
 func (*Expired) ProtoMessage() {}
 
 func (x *Expired) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[53]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5414,7 +5490,7 @@ func (x *Expired) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Expired.ProtoReflect.Descriptor instead.
 func (*Expired) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{53}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{54}
 }
 
 type Dropped struct {
@@ -5425,7 +5501,7 @@ type Dropped struct {
 
 func (x *Dropped) Reset() {
 	*x = Dropped{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[54]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5437,7 +5513,7 @@ func (x *Dropped) String() string {
 func (*Dropped) ProtoMessage() {}
 
 func (x *Dropped) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[54]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5450,7 +5526,7 @@ func (x *Dropped) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Dropped.ProtoReflect.Descriptor instead.
 func (*Dropped) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{54}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{55}
 }
 
 type Extended struct {
@@ -5462,7 +5538,7 @@ type Extended struct {
 
 func (x *Extended) Reset() {
 	*x = Extended{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[55]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5474,7 +5550,7 @@ func (x *Extended) String() string {
 func (*Extended) ProtoMessage() {}
 
 func (x *Extended) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[55]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5487,7 +5563,7 @@ func (x *Extended) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Extended.ProtoReflect.Descriptor instead.
 func (*Extended) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{55}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *Extended) GetLeaseRemaining() *durationpb.Duration {
@@ -5510,7 +5586,7 @@ type EnqueueResult struct {
 
 func (x *EnqueueResult) Reset() {
 	*x = EnqueueResult{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[56]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5522,7 +5598,7 @@ func (x *EnqueueResult) String() string {
 func (*EnqueueResult) ProtoMessage() {}
 
 func (x *EnqueueResult) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[56]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5535,7 +5611,7 @@ func (x *EnqueueResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EnqueueResult.ProtoReflect.Descriptor instead.
 func (*EnqueueResult) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{56}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *EnqueueResult) GetOutcome() isEnqueueResult_Outcome {
@@ -5592,7 +5668,7 @@ type Enqueued struct {
 
 func (x *Enqueued) Reset() {
 	*x = Enqueued{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[57]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5604,7 +5680,7 @@ func (x *Enqueued) String() string {
 func (*Enqueued) ProtoMessage() {}
 
 func (x *Enqueued) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[57]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5617,7 +5693,7 @@ func (x *Enqueued) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Enqueued.ProtoReflect.Descriptor instead.
 func (*Enqueued) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{57}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *Enqueued) GetMessageId() string {
@@ -5666,7 +5742,7 @@ type FirstMessage struct {
 
 func (x *FirstMessage) Reset() {
 	*x = FirstMessage{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[58]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5678,7 +5754,7 @@ func (x *FirstMessage) String() string {
 func (*FirstMessage) ProtoMessage() {}
 
 func (x *FirstMessage) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[58]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5691,7 +5767,7 @@ func (x *FirstMessage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FirstMessage.ProtoReflect.Descriptor instead.
 func (*FirstMessage) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{58}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *FirstMessage) GetState() FirstState {
@@ -5728,7 +5804,7 @@ type PublishResult struct {
 
 func (x *PublishResult) Reset() {
 	*x = PublishResult{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[59]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5740,7 +5816,7 @@ func (x *PublishResult) String() string {
 func (*PublishResult) ProtoMessage() {}
 
 func (x *PublishResult) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[59]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5753,7 +5829,7 @@ func (x *PublishResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PublishResult.ProtoReflect.Descriptor instead.
 func (*PublishResult) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{59}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *PublishResult) GetOutcome() isPublishResult_Outcome {
@@ -5807,7 +5883,7 @@ type Published struct {
 
 func (x *Published) Reset() {
 	*x = Published{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[60]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5819,7 +5895,7 @@ func (x *Published) String() string {
 func (*Published) ProtoMessage() {}
 
 func (x *Published) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[60]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5832,7 +5908,7 @@ func (x *Published) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Published.ProtoReflect.Descriptor instead.
 func (*Published) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{60}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *Published) GetCopies() uint32 {
@@ -5863,7 +5939,7 @@ type CancelResult struct {
 
 func (x *CancelResult) Reset() {
 	*x = CancelResult{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[61]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5875,7 +5951,7 @@ func (x *CancelResult) String() string {
 func (*CancelResult) ProtoMessage() {}
 
 func (x *CancelResult) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[61]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5888,7 +5964,7 @@ func (x *CancelResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelResult.ProtoReflect.Descriptor instead.
 func (*CancelResult) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{61}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *CancelResult) GetOutcome() isCancelResult_Outcome {
@@ -5956,7 +6032,7 @@ type Cancelled struct {
 
 func (x *Cancelled) Reset() {
 	*x = Cancelled{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[62]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5968,7 +6044,7 @@ func (x *Cancelled) String() string {
 func (*Cancelled) ProtoMessage() {}
 
 func (x *Cancelled) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[62]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5981,7 +6057,7 @@ func (x *Cancelled) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cancelled.ProtoReflect.Descriptor instead.
 func (*Cancelled) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{62}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *Cancelled) GetMessageId() string {
@@ -5999,7 +6075,7 @@ type NotFound struct {
 
 func (x *NotFound) Reset() {
 	*x = NotFound{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[63]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6011,7 +6087,7 @@ func (x *NotFound) String() string {
 func (*NotFound) ProtoMessage() {}
 
 func (x *NotFound) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[63]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6024,7 +6100,7 @@ func (x *NotFound) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NotFound.ProtoReflect.Descriptor instead.
 func (*NotFound) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{63}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{64}
 }
 
 type RescheduleResult struct {
@@ -6040,7 +6116,7 @@ type RescheduleResult struct {
 
 func (x *RescheduleResult) Reset() {
 	*x = RescheduleResult{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[64]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6052,7 +6128,7 @@ func (x *RescheduleResult) String() string {
 func (*RescheduleResult) ProtoMessage() {}
 
 func (x *RescheduleResult) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[64]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6065,7 +6141,7 @@ func (x *RescheduleResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RescheduleResult.ProtoReflect.Descriptor instead.
 func (*RescheduleResult) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{64}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *RescheduleResult) GetOutcome() isRescheduleResult_Outcome {
@@ -6119,7 +6195,7 @@ type Rescheduled struct {
 
 func (x *Rescheduled) Reset() {
 	*x = Rescheduled{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[65]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6131,7 +6207,7 @@ func (x *Rescheduled) String() string {
 func (*Rescheduled) ProtoMessage() {}
 
 func (x *Rescheduled) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[65]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6144,7 +6220,7 @@ func (x *Rescheduled) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rescheduled.ProtoReflect.Descriptor instead.
 func (*Rescheduled) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{65}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *Rescheduled) GetMessageId() string {
@@ -6177,7 +6253,7 @@ type SagaPartResult struct {
 
 func (x *SagaPartResult) Reset() {
 	*x = SagaPartResult{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[66]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6189,7 +6265,7 @@ func (x *SagaPartResult) String() string {
 func (*SagaPartResult) ProtoMessage() {}
 
 func (x *SagaPartResult) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[66]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6202,7 +6278,7 @@ func (x *SagaPartResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SagaPartResult.ProtoReflect.Descriptor instead.
 func (*SagaPartResult) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{66}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *SagaPartResult) GetOutcome() isSagaPartResult_Outcome {
@@ -6303,7 +6379,7 @@ type StartSagaResponse struct {
 
 func (x *StartSagaResponse) Reset() {
 	*x = StartSagaResponse{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[67]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6315,7 +6391,7 @@ func (x *StartSagaResponse) String() string {
 func (*StartSagaResponse) ProtoMessage() {}
 
 func (x *StartSagaResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[67]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6328,7 +6404,7 @@ func (x *StartSagaResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartSagaResponse.ProtoReflect.Descriptor instead.
 func (*StartSagaResponse) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{67}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *StartSagaResponse) GetPosition() *Position {
@@ -6369,7 +6445,7 @@ type CompleteStepResponse struct {
 
 func (x *CompleteStepResponse) Reset() {
 	*x = CompleteStepResponse{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[68]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6381,7 +6457,7 @@ func (x *CompleteStepResponse) String() string {
 func (*CompleteStepResponse) ProtoMessage() {}
 
 func (x *CompleteStepResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[68]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6394,7 +6470,7 @@ func (x *CompleteStepResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CompleteStepResponse.ProtoReflect.Descriptor instead.
 func (*CompleteStepResponse) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{68}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *CompleteStepResponse) GetPosition() *Position {
@@ -6420,7 +6496,7 @@ type RetryStepResponse struct {
 
 func (x *RetryStepResponse) Reset() {
 	*x = RetryStepResponse{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[69]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6432,7 +6508,7 @@ func (x *RetryStepResponse) String() string {
 func (*RetryStepResponse) ProtoMessage() {}
 
 func (x *RetryStepResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[69]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6445,7 +6521,7 @@ func (x *RetryStepResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetryStepResponse.ProtoReflect.Descriptor instead.
 func (*RetryStepResponse) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{69}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *RetryStepResponse) GetPosition() *Position {
@@ -6467,7 +6543,7 @@ type CancelSagaResponse struct {
 
 func (x *CancelSagaResponse) Reset() {
 	*x = CancelSagaResponse{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[70]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6479,7 +6555,7 @@ func (x *CancelSagaResponse) String() string {
 func (*CancelSagaResponse) ProtoMessage() {}
 
 func (x *CancelSagaResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[70]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6492,7 +6568,7 @@ func (x *CancelSagaResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelSagaResponse.ProtoReflect.Descriptor instead.
 func (*CancelSagaResponse) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{70}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *CancelSagaResponse) GetPosition() *Position {
@@ -6537,7 +6613,7 @@ type EnqueueRequest struct {
 
 func (x *EnqueueRequest) Reset() {
 	*x = EnqueueRequest{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[71]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6549,7 +6625,7 @@ func (x *EnqueueRequest) String() string {
 func (*EnqueueRequest) ProtoMessage() {}
 
 func (x *EnqueueRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[71]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6562,7 +6638,7 @@ func (x *EnqueueRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EnqueueRequest.ProtoReflect.Descriptor instead.
 func (*EnqueueRequest) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{71}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *EnqueueRequest) GetRequestId() *RequestId {
@@ -6617,7 +6693,7 @@ type EnqueueResponse struct {
 
 func (x *EnqueueResponse) Reset() {
 	*x = EnqueueResponse{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[72]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6629,7 +6705,7 @@ func (x *EnqueueResponse) String() string {
 func (*EnqueueResponse) ProtoMessage() {}
 
 func (x *EnqueueResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[72]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6642,7 +6718,7 @@ func (x *EnqueueResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EnqueueResponse.ProtoReflect.Descriptor instead.
 func (*EnqueueResponse) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{72}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *EnqueueResponse) GetPosition() *Position {
@@ -6678,7 +6754,7 @@ type ReceiveRequest struct {
 
 func (x *ReceiveRequest) Reset() {
 	*x = ReceiveRequest{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[73]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6690,7 +6766,7 @@ func (x *ReceiveRequest) String() string {
 func (*ReceiveRequest) ProtoMessage() {}
 
 func (x *ReceiveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[73]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6703,7 +6779,7 @@ func (x *ReceiveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReceiveRequest.ProtoReflect.Descriptor instead.
 func (*ReceiveRequest) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{73}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *ReceiveRequest) GetRequestId() *RequestId {
@@ -6795,7 +6871,7 @@ type ReceiveResponse struct {
 
 func (x *ReceiveResponse) Reset() {
 	*x = ReceiveResponse{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[74]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6807,7 +6883,7 @@ func (x *ReceiveResponse) String() string {
 func (*ReceiveResponse) ProtoMessage() {}
 
 func (x *ReceiveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[74]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6820,7 +6896,7 @@ func (x *ReceiveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReceiveResponse.ProtoReflect.Descriptor instead.
 func (*ReceiveResponse) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{74}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *ReceiveResponse) GetDeliveries() []*Delivery {
@@ -6869,7 +6945,7 @@ type Delivery struct {
 
 func (x *Delivery) Reset() {
 	*x = Delivery{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[75]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6881,7 +6957,7 @@ func (x *Delivery) String() string {
 func (*Delivery) ProtoMessage() {}
 
 func (x *Delivery) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[75]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6894,7 +6970,7 @@ func (x *Delivery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Delivery.ProtoReflect.Descriptor instead.
 func (*Delivery) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{75}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *Delivery) GetMessage() *Message {
@@ -6990,7 +7066,7 @@ type Message struct {
 
 func (x *Message) Reset() {
 	*x = Message{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[76]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7002,7 +7078,7 @@ func (x *Message) String() string {
 func (*Message) ProtoMessage() {}
 
 func (x *Message) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[76]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7015,7 +7091,7 @@ func (x *Message) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Message.ProtoReflect.Descriptor instead.
 func (*Message) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{76}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *Message) GetId() string {
@@ -7138,7 +7214,7 @@ type DeadLetter struct {
 
 func (x *DeadLetter) Reset() {
 	*x = DeadLetter{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[77]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7150,7 +7226,7 @@ func (x *DeadLetter) String() string {
 func (*DeadLetter) ProtoMessage() {}
 
 func (x *DeadLetter) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[77]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7163,7 +7239,7 @@ func (x *DeadLetter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeadLetter.ProtoReflect.Descriptor instead.
 func (*DeadLetter) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{77}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *DeadLetter) GetSourceNamespace() string {
@@ -7228,7 +7304,7 @@ type EventHeader struct {
 
 func (x *EventHeader) Reset() {
 	*x = EventHeader{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[78]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7240,7 +7316,7 @@ func (x *EventHeader) String() string {
 func (*EventHeader) ProtoMessage() {}
 
 func (x *EventHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[78]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7253,7 +7329,7 @@ func (x *EventHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventHeader.ProtoReflect.Descriptor instead.
 func (*EventHeader) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{78}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *EventHeader) GetTopic() string {
@@ -7304,7 +7380,7 @@ type SagaDelivery struct {
 
 func (x *SagaDelivery) Reset() {
 	*x = SagaDelivery{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[79]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7316,7 +7392,7 @@ func (x *SagaDelivery) String() string {
 func (*SagaDelivery) ProtoMessage() {}
 
 func (x *SagaDelivery) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[79]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7329,7 +7405,7 @@ func (x *SagaDelivery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SagaDelivery.ProtoReflect.Descriptor instead.
 func (*SagaDelivery) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{79}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *SagaDelivery) GetSaga() *SagaKey {
@@ -7378,7 +7454,7 @@ type SettleRequest struct {
 
 func (x *SettleRequest) Reset() {
 	*x = SettleRequest{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[80]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7390,7 +7466,7 @@ func (x *SettleRequest) String() string {
 func (*SettleRequest) ProtoMessage() {}
 
 func (x *SettleRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[80]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7403,7 +7479,7 @@ func (x *SettleRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettleRequest.ProtoReflect.Descriptor instead.
 func (*SettleRequest) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{80}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *SettleRequest) GetRequestId() *RequestId {
@@ -7437,7 +7513,7 @@ type SettleResponse struct {
 
 func (x *SettleResponse) Reset() {
 	*x = SettleResponse{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[81]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7449,7 +7525,7 @@ func (x *SettleResponse) String() string {
 func (*SettleResponse) ProtoMessage() {}
 
 func (x *SettleResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[81]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7462,7 +7538,7 @@ func (x *SettleResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettleResponse.ProtoReflect.Descriptor instead.
 func (*SettleResponse) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{81}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *SettleResponse) GetPosition() *Position {
@@ -7490,7 +7566,7 @@ type ExtendRequest struct {
 
 func (x *ExtendRequest) Reset() {
 	*x = ExtendRequest{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[82]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7502,7 +7578,7 @@ func (x *ExtendRequest) String() string {
 func (*ExtendRequest) ProtoMessage() {}
 
 func (x *ExtendRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[82]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7515,7 +7591,7 @@ func (x *ExtendRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExtendRequest.ProtoReflect.Descriptor instead.
 func (*ExtendRequest) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{82}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *ExtendRequest) GetRequestId() *RequestId {
@@ -7550,7 +7626,7 @@ type Extension struct {
 
 func (x *Extension) Reset() {
 	*x = Extension{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[83]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7562,7 +7638,7 @@ func (x *Extension) String() string {
 func (*Extension) ProtoMessage() {}
 
 func (x *Extension) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[83]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7575,7 +7651,7 @@ func (x *Extension) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Extension.ProtoReflect.Descriptor instead.
 func (*Extension) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{83}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *Extension) GetLeaseToken() []byte {
@@ -7609,7 +7685,7 @@ type ExtendResponse struct {
 
 func (x *ExtendResponse) Reset() {
 	*x = ExtendResponse{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[84]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7621,7 +7697,7 @@ func (x *ExtendResponse) String() string {
 func (*ExtendResponse) ProtoMessage() {}
 
 func (x *ExtendResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[84]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7634,7 +7710,7 @@ func (x *ExtendResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExtendResponse.ProtoReflect.Descriptor instead.
 func (*ExtendResponse) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{84}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *ExtendResponse) GetPosition() *Position {
@@ -7664,7 +7740,7 @@ type ExtendResult struct {
 
 func (x *ExtendResult) Reset() {
 	*x = ExtendResult{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[85]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7676,7 +7752,7 @@ func (x *ExtendResult) String() string {
 func (*ExtendResult) ProtoMessage() {}
 
 func (x *ExtendResult) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[85]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7689,7 +7765,7 @@ func (x *ExtendResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExtendResult.ProtoReflect.Descriptor instead.
 func (*ExtendResult) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{85}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *ExtendResult) GetOutcome() isExtendResult_Outcome {
@@ -7747,7 +7823,7 @@ type GetRequest struct {
 
 func (x *GetRequest) Reset() {
 	*x = GetRequest{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[86]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7759,7 +7835,7 @@ func (x *GetRequest) String() string {
 func (*GetRequest) ProtoMessage() {}
 
 func (x *GetRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[86]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7772,7 +7848,7 @@ func (x *GetRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRequest.ProtoReflect.Descriptor instead.
 func (*GetRequest) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{86}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *GetRequest) GetMessageId() string {
@@ -7828,7 +7904,7 @@ type GetResponse struct {
 
 func (x *GetResponse) Reset() {
 	*x = GetResponse{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[87]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7840,7 +7916,7 @@ func (x *GetResponse) String() string {
 func (*GetResponse) ProtoMessage() {}
 
 func (x *GetResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[87]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7853,7 +7929,7 @@ func (x *GetResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetResponse.ProtoReflect.Descriptor instead.
 func (*GetResponse) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{87}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *GetResponse) GetMessage() *MessageInfo {
@@ -7907,7 +7983,7 @@ type MessageInfo struct {
 
 func (x *MessageInfo) Reset() {
 	*x = MessageInfo{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[88]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7919,7 +7995,7 @@ func (x *MessageInfo) String() string {
 func (*MessageInfo) ProtoMessage() {}
 
 func (x *MessageInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[88]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7932,7 +8008,7 @@ func (x *MessageInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MessageInfo.ProtoReflect.Descriptor instead.
 func (*MessageInfo) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{88}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *MessageInfo) GetMessage() *Message {
@@ -8100,7 +8176,7 @@ type Lease struct {
 
 func (x *Lease) Reset() {
 	*x = Lease{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[89]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8112,7 +8188,7 @@ func (x *Lease) String() string {
 func (*Lease) ProtoMessage() {}
 
 func (x *Lease) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[89]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8125,7 +8201,7 @@ func (x *Lease) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lease.ProtoReflect.Descriptor instead.
 func (*Lease) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{89}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *Lease) GetWorker() string {
@@ -8163,7 +8239,7 @@ type Failure struct {
 
 func (x *Failure) Reset() {
 	*x = Failure{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[90]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8175,7 +8251,7 @@ func (x *Failure) String() string {
 func (*Failure) ProtoMessage() {}
 
 func (x *Failure) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[90]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8188,7 +8264,7 @@ func (x *Failure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Failure.ProtoReflect.Descriptor instead.
 func (*Failure) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{90}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *Failure) GetWorker() string {
@@ -8248,7 +8324,7 @@ type HeldBy struct {
 
 func (x *HeldBy) Reset() {
 	*x = HeldBy{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[91]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8260,7 +8336,7 @@ func (x *HeldBy) String() string {
 func (*HeldBy) ProtoMessage() {}
 
 func (x *HeldBy) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[91]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8273,7 +8349,7 @@ func (x *HeldBy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeldBy.ProtoReflect.Descriptor instead.
 func (*HeldBy) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{91}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *HeldBy) GetReason() isHeldBy_Reason {
@@ -8356,7 +8432,7 @@ type EarlierMessage struct {
 
 func (x *EarlierMessage) Reset() {
 	*x = EarlierMessage{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[92]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8368,7 +8444,7 @@ func (x *EarlierMessage) String() string {
 func (*EarlierMessage) ProtoMessage() {}
 
 func (x *EarlierMessage) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[92]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8381,7 +8457,7 @@ func (x *EarlierMessage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EarlierMessage.ProtoReflect.Descriptor instead.
 func (*EarlierMessage) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{92}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *EarlierMessage) GetMessageId() string {
@@ -8402,7 +8478,7 @@ type KeyHold struct {
 
 func (x *KeyHold) Reset() {
 	*x = KeyHold{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[93]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8414,7 +8490,7 @@ func (x *KeyHold) String() string {
 func (*KeyHold) ProtoMessage() {}
 
 func (x *KeyHold) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[93]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8427,7 +8503,7 @@ func (x *KeyHold) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeyHold.ProtoReflect.Descriptor instead.
 func (*KeyHold) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{93}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *KeyHold) GetKey() string {
@@ -8467,7 +8543,7 @@ type Outcome struct {
 
 func (x *Outcome) Reset() {
 	*x = Outcome{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[94]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8479,7 +8555,7 @@ func (x *Outcome) String() string {
 func (*Outcome) ProtoMessage() {}
 
 func (x *Outcome) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[94]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8492,7 +8568,7 @@ func (x *Outcome) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Outcome.ProtoReflect.Descriptor instead.
 func (*Outcome) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{94}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *Outcome) GetMessageId() string {
@@ -8563,7 +8639,7 @@ type CancelRequest struct {
 
 func (x *CancelRequest) Reset() {
 	*x = CancelRequest{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[95]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8575,7 +8651,7 @@ func (x *CancelRequest) String() string {
 func (*CancelRequest) ProtoMessage() {}
 
 func (x *CancelRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[95]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8588,7 +8664,7 @@ func (x *CancelRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelRequest.ProtoReflect.Descriptor instead.
 func (*CancelRequest) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{95}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *CancelRequest) GetRequestId() *RequestId {
@@ -8629,7 +8705,7 @@ type CancelResponse struct {
 
 func (x *CancelResponse) Reset() {
 	*x = CancelResponse{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[96]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8641,7 +8717,7 @@ func (x *CancelResponse) String() string {
 func (*CancelResponse) ProtoMessage() {}
 
 func (x *CancelResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[96]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8654,7 +8730,7 @@ func (x *CancelResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelResponse.ProtoReflect.Descriptor instead.
 func (*CancelResponse) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{96}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *CancelResponse) GetPosition() *Position {
@@ -8683,7 +8759,7 @@ type RescheduleRequest struct {
 
 func (x *RescheduleRequest) Reset() {
 	*x = RescheduleRequest{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[97]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8695,7 +8771,7 @@ func (x *RescheduleRequest) String() string {
 func (*RescheduleRequest) ProtoMessage() {}
 
 func (x *RescheduleRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[97]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8708,7 +8784,7 @@ func (x *RescheduleRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RescheduleRequest.ProtoReflect.Descriptor instead.
 func (*RescheduleRequest) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{97}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *RescheduleRequest) GetRequestId() *RequestId {
@@ -8749,7 +8825,7 @@ type RescheduleResponse struct {
 
 func (x *RescheduleResponse) Reset() {
 	*x = RescheduleResponse{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[98]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8761,7 +8837,7 @@ func (x *RescheduleResponse) String() string {
 func (*RescheduleResponse) ProtoMessage() {}
 
 func (x *RescheduleResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[98]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8774,7 +8850,7 @@ func (x *RescheduleResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RescheduleResponse.ProtoReflect.Descriptor instead.
 func (*RescheduleResponse) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{98}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *RescheduleResponse) GetPosition() *Position {
@@ -8807,7 +8883,7 @@ type GetSagaRequest struct {
 
 func (x *GetSagaRequest) Reset() {
 	*x = GetSagaRequest{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[99]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8819,7 +8895,7 @@ func (x *GetSagaRequest) String() string {
 func (*GetSagaRequest) ProtoMessage() {}
 
 func (x *GetSagaRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[99]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8832,7 +8908,7 @@ func (x *GetSagaRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSagaRequest.ProtoReflect.Descriptor instead.
 func (*GetSagaRequest) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{99}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *GetSagaRequest) GetSaga() *SagaKey {
@@ -8903,7 +8979,7 @@ type GetSagaResponse struct {
 
 func (x *GetSagaResponse) Reset() {
 	*x = GetSagaResponse{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[100]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8915,7 +8991,7 @@ func (x *GetSagaResponse) String() string {
 func (*GetSagaResponse) ProtoMessage() {}
 
 func (x *GetSagaResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[100]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8928,7 +9004,7 @@ func (x *GetSagaResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSagaResponse.ProtoReflect.Descriptor instead.
 func (*GetSagaResponse) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{100}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *GetSagaResponse) GetSaga() *Saga {
@@ -8983,13 +9059,15 @@ type Saga struct {
 	Failing       bool                   `protobuf:"varint,20,opt,name=failing,proto3" json:"failing,omitempty"`
 	Current       []*SagaStepStatus      `protobuf:"bytes,21,rep,name=current,proto3" json:"current,omitempty"`
 	Failure       *SagaFailure           `protobuf:"bytes,22,opt,name=failure,proto3" json:"failure,omitempty"`
+	Marked        bool                   `protobuf:"varint,23,opt,name=marked,proto3" json:"marked,omitempty"`
+	HaltedBy      string                 `protobuf:"bytes,24,opt,name=halted_by,json=haltedBy,proto3" json:"halted_by,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Saga) Reset() {
 	*x = Saga{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[101]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9001,7 +9079,7 @@ func (x *Saga) String() string {
 func (*Saga) ProtoMessage() {}
 
 func (x *Saga) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[101]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9014,7 +9092,7 @@ func (x *Saga) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Saga.ProtoReflect.Descriptor instead.
 func (*Saga) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{101}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *Saga) GetKey() *SagaKey {
@@ -9171,6 +9249,20 @@ func (x *Saga) GetFailure() *SagaFailure {
 	return nil
 }
 
+func (x *Saga) GetMarked() bool {
+	if x != nil {
+		return x.Marked
+	}
+	return false
+}
+
+func (x *Saga) GetHaltedBy() string {
+	if x != nil {
+		return x.HaltedBy
+	}
+	return ""
+}
+
 type SagaStepStatus struct {
 	state           protoimpl.MessageState `protogen:"open.v1"`
 	Name            string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -9194,13 +9286,14 @@ type SagaStepStatus struct {
 	HeldBy          string                 `protobuf:"bytes,19,opt,name=held_by,json=heldBy,proto3" json:"held_by,omitempty"`
 	Progress        []byte                 `protobuf:"bytes,20,opt,name=progress,proto3" json:"progress,omitempty"`
 	KeyHold         *KeyHold               `protobuf:"bytes,21,opt,name=key_hold,json=keyHold,proto3" json:"key_hold,omitempty"`
+	Restored        bool                   `protobuf:"varint,22,opt,name=restored,proto3" json:"restored,omitempty"`
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
 
 func (x *SagaStepStatus) Reset() {
 	*x = SagaStepStatus{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[102]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9212,7 +9305,7 @@ func (x *SagaStepStatus) String() string {
 func (*SagaStepStatus) ProtoMessage() {}
 
 func (x *SagaStepStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[102]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9225,7 +9318,7 @@ func (x *SagaStepStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SagaStepStatus.ProtoReflect.Descriptor instead.
 func (*SagaStepStatus) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{102}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *SagaStepStatus) GetName() string {
@@ -9375,6 +9468,13 @@ func (x *SagaStepStatus) GetKeyHold() *KeyHold {
 	return nil
 }
 
+func (x *SagaStepStatus) GetRestored() bool {
+	if x != nil {
+		return x.Restored
+	}
+	return false
+}
+
 type SagaPastAttempts struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Undo          bool                   `protobuf:"varint,1,opt,name=undo,proto3" json:"undo,omitempty"`
@@ -9387,7 +9487,7 @@ type SagaPastAttempts struct {
 
 func (x *SagaPastAttempts) Reset() {
 	*x = SagaPastAttempts{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[103]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9399,7 +9499,7 @@ func (x *SagaPastAttempts) String() string {
 func (*SagaPastAttempts) ProtoMessage() {}
 
 func (x *SagaPastAttempts) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[103]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9412,7 +9512,7 @@ func (x *SagaPastAttempts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SagaPastAttempts.ProtoReflect.Descriptor instead.
 func (*SagaPastAttempts) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{103}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *SagaPastAttempts) GetUndo() bool {
@@ -9456,7 +9556,7 @@ type SagaItems struct {
 
 func (x *SagaItems) Reset() {
 	*x = SagaItems{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[104]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9468,7 +9568,7 @@ func (x *SagaItems) String() string {
 func (*SagaItems) ProtoMessage() {}
 
 func (x *SagaItems) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[104]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9481,7 +9581,7 @@ func (x *SagaItems) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SagaItems.ProtoReflect.Descriptor instead.
 func (*SagaItems) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{104}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *SagaItems) GetCount() uint32 {
@@ -9532,7 +9632,7 @@ type SagaEvent struct {
 
 func (x *SagaEvent) Reset() {
 	*x = SagaEvent{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[105]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9544,7 +9644,7 @@ func (x *SagaEvent) String() string {
 func (*SagaEvent) ProtoMessage() {}
 
 func (x *SagaEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[105]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9557,7 +9657,7 @@ func (x *SagaEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SagaEvent.ProtoReflect.Descriptor instead.
 func (*SagaEvent) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{105}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *SagaEvent) GetAt() *timestamppb.Timestamp {
@@ -9606,7 +9706,7 @@ type SagaFailure struct {
 
 func (x *SagaFailure) Reset() {
 	*x = SagaFailure{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[106]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9618,7 +9718,7 @@ func (x *SagaFailure) String() string {
 func (*SagaFailure) ProtoMessage() {}
 
 func (x *SagaFailure) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[106]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9631,7 +9731,7 @@ func (x *SagaFailure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SagaFailure.ProtoReflect.Descriptor instead.
 func (*SagaFailure) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{106}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *SagaFailure) GetStep() string {
@@ -9665,7 +9765,7 @@ type SagaItem struct {
 
 func (x *SagaItem) Reset() {
 	*x = SagaItem{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[107]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9677,7 +9777,7 @@ func (x *SagaItem) String() string {
 func (*SagaItem) ProtoMessage() {}
 
 func (x *SagaItem) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[107]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9690,7 +9790,7 @@ func (x *SagaItem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SagaItem.ProtoReflect.Descriptor instead.
 func (*SagaItem) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{107}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *SagaItem) GetIndex() uint32 {
@@ -9719,7 +9819,7 @@ type PutScheduleRequest struct {
 
 func (x *PutScheduleRequest) Reset() {
 	*x = PutScheduleRequest{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[108]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9731,7 +9831,7 @@ func (x *PutScheduleRequest) String() string {
 func (*PutScheduleRequest) ProtoMessage() {}
 
 func (x *PutScheduleRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[108]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9744,7 +9844,7 @@ func (x *PutScheduleRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutScheduleRequest.ProtoReflect.Descriptor instead.
 func (*PutScheduleRequest) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{108}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *PutScheduleRequest) GetRequestId() *RequestId {
@@ -9795,7 +9895,7 @@ type ScheduleSettings struct {
 
 func (x *ScheduleSettings) Reset() {
 	*x = ScheduleSettings{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[109]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9807,7 +9907,7 @@ func (x *ScheduleSettings) String() string {
 func (*ScheduleSettings) ProtoMessage() {}
 
 func (x *ScheduleSettings) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[109]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9820,7 +9920,7 @@ func (x *ScheduleSettings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScheduleSettings.ProtoReflect.Descriptor instead.
 func (*ScheduleSettings) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{109}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *ScheduleSettings) GetExpression() string {
@@ -9933,7 +10033,7 @@ type ScheduledSaga struct {
 
 func (x *ScheduledSaga) Reset() {
 	*x = ScheduledSaga{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[110]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9945,7 +10045,7 @@ func (x *ScheduledSaga) String() string {
 func (*ScheduledSaga) ProtoMessage() {}
 
 func (x *ScheduledSaga) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[110]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9958,7 +10058,7 @@ func (x *ScheduledSaga) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScheduledSaga.ProtoReflect.Descriptor instead.
 func (*ScheduledSaga) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{110}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *ScheduledSaga) GetDefinition() string {
@@ -10000,7 +10100,7 @@ type PutScheduleResponse struct {
 
 func (x *PutScheduleResponse) Reset() {
 	*x = PutScheduleResponse{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[111]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10012,7 +10112,7 @@ func (x *PutScheduleResponse) String() string {
 func (*PutScheduleResponse) ProtoMessage() {}
 
 func (x *PutScheduleResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[111]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10025,7 +10125,7 @@ func (x *PutScheduleResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutScheduleResponse.ProtoReflect.Descriptor instead.
 func (*PutScheduleResponse) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{111}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *PutScheduleResponse) GetPosition() *Position {
@@ -10061,7 +10161,7 @@ type GetScheduleRequest struct {
 
 func (x *GetScheduleRequest) Reset() {
 	*x = GetScheduleRequest{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[112]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10073,7 +10173,7 @@ func (x *GetScheduleRequest) String() string {
 func (*GetScheduleRequest) ProtoMessage() {}
 
 func (x *GetScheduleRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[112]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10086,7 +10186,7 @@ func (x *GetScheduleRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetScheduleRequest.ProtoReflect.Descriptor instead.
 func (*GetScheduleRequest) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{112}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *GetScheduleRequest) GetNamespace() string {
@@ -10127,7 +10227,7 @@ type GetScheduleResponse struct {
 
 func (x *GetScheduleResponse) Reset() {
 	*x = GetScheduleResponse{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[113]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10139,7 +10239,7 @@ func (x *GetScheduleResponse) String() string {
 func (*GetScheduleResponse) ProtoMessage() {}
 
 func (x *GetScheduleResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[113]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10152,7 +10252,7 @@ func (x *GetScheduleResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetScheduleResponse.ProtoReflect.Descriptor instead.
 func (*GetScheduleResponse) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{113}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *GetScheduleResponse) GetSchedule() *ScheduleInfo {
@@ -10187,7 +10287,7 @@ type ScheduleInfo struct {
 
 func (x *ScheduleInfo) Reset() {
 	*x = ScheduleInfo{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[114]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10199,7 +10299,7 @@ func (x *ScheduleInfo) String() string {
 func (*ScheduleInfo) ProtoMessage() {}
 
 func (x *ScheduleInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[114]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10212,7 +10312,7 @@ func (x *ScheduleInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScheduleInfo.ProtoReflect.Descriptor instead.
 func (*ScheduleInfo) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{114}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *ScheduleInfo) GetNamespace() string {
@@ -10301,7 +10401,7 @@ type ScheduleRun struct {
 
 func (x *ScheduleRun) Reset() {
 	*x = ScheduleRun{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[115]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10313,7 +10413,7 @@ func (x *ScheduleRun) String() string {
 func (*ScheduleRun) ProtoMessage() {}
 
 func (x *ScheduleRun) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[115]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10326,7 +10426,7 @@ func (x *ScheduleRun) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScheduleRun.ProtoReflect.Descriptor instead.
 func (*ScheduleRun) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{115}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *ScheduleRun) GetPlannedAt() *timestamppb.Timestamp {
@@ -10397,7 +10497,7 @@ type ListSchedulesRequest struct {
 
 func (x *ListSchedulesRequest) Reset() {
 	*x = ListSchedulesRequest{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[116]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10409,7 +10509,7 @@ func (x *ListSchedulesRequest) String() string {
 func (*ListSchedulesRequest) ProtoMessage() {}
 
 func (x *ListSchedulesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[116]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10422,7 +10522,7 @@ func (x *ListSchedulesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSchedulesRequest.ProtoReflect.Descriptor instead.
 func (*ListSchedulesRequest) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{116}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *ListSchedulesRequest) GetNamespace() string {
@@ -10464,7 +10564,7 @@ type ListSchedulesResponse struct {
 
 func (x *ListSchedulesResponse) Reset() {
 	*x = ListSchedulesResponse{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[117]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10476,7 +10576,7 @@ func (x *ListSchedulesResponse) String() string {
 func (*ListSchedulesResponse) ProtoMessage() {}
 
 func (x *ListSchedulesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[117]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10489,7 +10589,7 @@ func (x *ListSchedulesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSchedulesResponse.ProtoReflect.Descriptor instead.
 func (*ListSchedulesResponse) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{117}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{118}
 }
 
 func (x *ListSchedulesResponse) GetSchedules() []*ScheduleInfo {
@@ -10525,7 +10625,7 @@ type PauseScheduleRequest struct {
 
 func (x *PauseScheduleRequest) Reset() {
 	*x = PauseScheduleRequest{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[118]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10537,7 +10637,7 @@ func (x *PauseScheduleRequest) String() string {
 func (*PauseScheduleRequest) ProtoMessage() {}
 
 func (x *PauseScheduleRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[118]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10550,7 +10650,7 @@ func (x *PauseScheduleRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PauseScheduleRequest.ProtoReflect.Descriptor instead.
 func (*PauseScheduleRequest) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{118}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{119}
 }
 
 func (x *PauseScheduleRequest) GetRequestId() *RequestId {
@@ -10590,7 +10690,7 @@ type PauseScheduleResponse struct {
 
 func (x *PauseScheduleResponse) Reset() {
 	*x = PauseScheduleResponse{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[119]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10602,7 +10702,7 @@ func (x *PauseScheduleResponse) String() string {
 func (*PauseScheduleResponse) ProtoMessage() {}
 
 func (x *PauseScheduleResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[119]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10615,7 +10715,7 @@ func (x *PauseScheduleResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PauseScheduleResponse.ProtoReflect.Descriptor instead.
 func (*PauseScheduleResponse) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{119}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{120}
 }
 
 func (x *PauseScheduleResponse) GetPosition() *Position {
@@ -10636,7 +10736,7 @@ type ResumeScheduleRequest struct {
 
 func (x *ResumeScheduleRequest) Reset() {
 	*x = ResumeScheduleRequest{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[120]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10648,7 +10748,7 @@ func (x *ResumeScheduleRequest) String() string {
 func (*ResumeScheduleRequest) ProtoMessage() {}
 
 func (x *ResumeScheduleRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[120]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10661,7 +10761,7 @@ func (x *ResumeScheduleRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResumeScheduleRequest.ProtoReflect.Descriptor instead.
 func (*ResumeScheduleRequest) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{120}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{121}
 }
 
 func (x *ResumeScheduleRequest) GetRequestId() *RequestId {
@@ -10694,7 +10794,7 @@ type ResumeScheduleResponse struct {
 
 func (x *ResumeScheduleResponse) Reset() {
 	*x = ResumeScheduleResponse{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[121]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10706,7 +10806,7 @@ func (x *ResumeScheduleResponse) String() string {
 func (*ResumeScheduleResponse) ProtoMessage() {}
 
 func (x *ResumeScheduleResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[121]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10719,7 +10819,7 @@ func (x *ResumeScheduleResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResumeScheduleResponse.ProtoReflect.Descriptor instead.
 func (*ResumeScheduleResponse) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{121}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{122}
 }
 
 func (x *ResumeScheduleResponse) GetPosition() *Position {
@@ -10740,7 +10840,7 @@ type TriggerScheduleRequest struct {
 
 func (x *TriggerScheduleRequest) Reset() {
 	*x = TriggerScheduleRequest{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[122]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[123]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10752,7 +10852,7 @@ func (x *TriggerScheduleRequest) String() string {
 func (*TriggerScheduleRequest) ProtoMessage() {}
 
 func (x *TriggerScheduleRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[122]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[123]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10765,7 +10865,7 @@ func (x *TriggerScheduleRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TriggerScheduleRequest.ProtoReflect.Descriptor instead.
 func (*TriggerScheduleRequest) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{122}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{123}
 }
 
 func (x *TriggerScheduleRequest) GetRequestId() *RequestId {
@@ -10802,7 +10902,7 @@ type TriggerScheduleResponse struct {
 
 func (x *TriggerScheduleResponse) Reset() {
 	*x = TriggerScheduleResponse{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[123]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[124]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10814,7 +10914,7 @@ func (x *TriggerScheduleResponse) String() string {
 func (*TriggerScheduleResponse) ProtoMessage() {}
 
 func (x *TriggerScheduleResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[123]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[124]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10827,7 +10927,7 @@ func (x *TriggerScheduleResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TriggerScheduleResponse.ProtoReflect.Descriptor instead.
 func (*TriggerScheduleResponse) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{123}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{124}
 }
 
 func (x *TriggerScheduleResponse) GetPosition() *Position {
@@ -10876,7 +10976,7 @@ type DeleteScheduleRequest struct {
 
 func (x *DeleteScheduleRequest) Reset() {
 	*x = DeleteScheduleRequest{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[124]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[125]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10888,7 +10988,7 @@ func (x *DeleteScheduleRequest) String() string {
 func (*DeleteScheduleRequest) ProtoMessage() {}
 
 func (x *DeleteScheduleRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[124]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[125]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10901,7 +11001,7 @@ func (x *DeleteScheduleRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteScheduleRequest.ProtoReflect.Descriptor instead.
 func (*DeleteScheduleRequest) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{124}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{125}
 }
 
 func (x *DeleteScheduleRequest) GetRequestId() *RequestId {
@@ -10934,7 +11034,7 @@ type DeleteScheduleResponse struct {
 
 func (x *DeleteScheduleResponse) Reset() {
 	*x = DeleteScheduleResponse{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[125]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[126]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10946,7 +11046,7 @@ func (x *DeleteScheduleResponse) String() string {
 func (*DeleteScheduleResponse) ProtoMessage() {}
 
 func (x *DeleteScheduleResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[125]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[126]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10959,7 +11059,7 @@ func (x *DeleteScheduleResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteScheduleResponse.ProtoReflect.Descriptor instead.
 func (*DeleteScheduleResponse) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{125}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{126}
 }
 
 func (x *DeleteScheduleResponse) GetPosition() *Position {
@@ -10983,7 +11083,7 @@ type PublishRequest struct {
 
 func (x *PublishRequest) Reset() {
 	*x = PublishRequest{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[126]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[127]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10995,7 +11095,7 @@ func (x *PublishRequest) String() string {
 func (*PublishRequest) ProtoMessage() {}
 
 func (x *PublishRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[126]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[127]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11008,7 +11108,7 @@ func (x *PublishRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PublishRequest.ProtoReflect.Descriptor instead.
 func (*PublishRequest) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{126}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{127}
 }
 
 func (x *PublishRequest) GetRequestId() *RequestId {
@@ -11063,7 +11163,7 @@ type PublishResponse struct {
 
 func (x *PublishResponse) Reset() {
 	*x = PublishResponse{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[127]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[128]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11075,7 +11175,7 @@ func (x *PublishResponse) String() string {
 func (*PublishResponse) ProtoMessage() {}
 
 func (x *PublishResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[127]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[128]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11088,7 +11188,7 @@ func (x *PublishResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PublishResponse.ProtoReflect.Descriptor instead.
 func (*PublishResponse) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{127}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{128}
 }
 
 func (x *PublishResponse) GetPosition() *Position {
@@ -11270,7 +11370,7 @@ const file_ticketrail_gosdk_wire_proto_rawDesc = "" +
 	"\x06Origin\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12\x12\n" +
 	"\x04term\x18\x02 \x01(\x04R\x04term\"\x13\n" +
-	"\x11GetClusterRequest\"\xbb\x03\n" +
+	"\x11GetClusterRequest\"\xfb\x03\n" +
 	"\x12GetClusterResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x1b\n" +
@@ -11285,7 +11385,8 @@ const file_ticketrail_gosdk_wire_proto_rawDesc = "" +
 	"raftGroups\x12!\n" +
 	"\fentry_format\x18\t \x01(\rR\ventryFormat\x12.\n" +
 	"\x13newest_entry_format\x18\n" +
-	" \x01(\rR\x11newestEntryFormat\"\x8f\x03\n" +
+	" \x01(\rR\x11newestEntryFormat\x12>\n" +
+	"\aarchive\x18\v \x01(\v2$.ticketrail.gosdk.wire.ArchiveReportR\aarchive\"\x8f\x03\n" +
 	"\rClusterMember\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12!\n" +
@@ -11307,7 +11408,11 @@ const file_ticketrail_gosdk_wire_proto_rawDesc = "" +
 	"\frecovered_at\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\vrecoveredAt\"@\n" +
 	"\tRaftGroup\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\rR\x06number\x12\x1b\n" +
-	"\tleader_id\x18\x02 \x01(\x04R\bleaderId\"\xca\x04\n" +
+	"\tleader_id\x18\x02 \x01(\x04R\bleaderId\"\x99\x01\n" +
+	"\rArchiveReport\x12A\n" +
+	"\x0earchived_until\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\rarchivedUntil\x12\x18\n" +
+	"\aproblem\x18\x02 \x01(\tR\aproblem\x12+\n" +
+	"\x03age\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\x03age\"\xca\x04\n" +
 	"\rCommitRequest\x12?\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\v2 .ticketrail.gosdk.wire.RequestIdR\trequestId\x12\x1c\n" +
@@ -11503,13 +11608,14 @@ const file_ticketrail_gosdk_wire_proto_rawDesc = "" +
 	"\x04step\x18\x03 \x01(\tR\x04step\x12\x16\n" +
 	"\x06reason\x18\x04 \x01(\tR\x06reason\x12\x16\n" +
 	"\x06shadow\x18\x05 \x01(\bR\x06shadow\x124\n" +
-	"\x06fences\x18\x0f \x03(\v2\x1c.ticketrail.gosdk.wire.FenceR\x06fences\"\xee\x01\n" +
+	"\x06fences\x18\x0f \x03(\v2\x1c.ticketrail.gosdk.wire.FenceR\x06fences\"\x84\x02\n" +
 	"\x11CancelSagaRequest\x12?\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\v2 .ticketrail.gosdk.wire.RequestIdR\trequestId\x122\n" +
 	"\x04saga\x18\x02 \x01(\v2\x1e.ticketrail.gosdk.wire.SagaKeyR\x04saga\x12\x16\n" +
 	"\x06reason\x18\x03 \x01(\tR\x06reason\x12\x16\n" +
-	"\x06shadow\x18\x04 \x01(\bR\x06shadow\x124\n" +
+	"\x06shadow\x18\x04 \x01(\bR\x06shadow\x12\x14\n" +
+	"\x05force\x18\x05 \x01(\bR\x05force\x124\n" +
 	"\x06fences\x18\x0f \x03(\v2\x1c.ticketrail.gosdk.wire.FenceR\x06fences\"\xe7\x03\n" +
 	"\x0eCommitResponse\x12;\n" +
 	"\bposition\x18\x01 \x01(\v2\x1f.ticketrail.gosdk.wire.PositionR\bposition\x12=\n" +
@@ -11860,7 +11966,7 @@ const file_ticketrail_gosdk_wire_proto_rawDesc = "" +
 	"\x05items\x18\x03 \x03(\v2\x1f.ticketrail.gosdk.wire.SagaItemR\x05items\x12 \n" +
 	"\tnext_item\x18\x04 \x01(\rH\x00R\bnextItem\x88\x01\x01B\f\n" +
 	"\n" +
-	"_next_item\"\xfb\a\n" +
+	"_next_item\"\xb0\b\n" +
 	"\x04Saga\x120\n" +
 	"\x03key\x18\x01 \x01(\v2\x1e.ticketrail.gosdk.wire.SagaKeyR\x03key\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\rR\aversion\x126\n" +
@@ -11888,11 +11994,13 @@ const file_ticketrail_gosdk_wire_proto_rawDesc = "" +
 	"\aheaders\x18\x13 \x03(\v2(.ticketrail.gosdk.wire.Saga.HeadersEntryR\aheaders\x12\x18\n" +
 	"\afailing\x18\x14 \x01(\bR\afailing\x12?\n" +
 	"\acurrent\x18\x15 \x03(\v2%.ticketrail.gosdk.wire.SagaStepStatusR\acurrent\x12<\n" +
-	"\afailure\x18\x16 \x01(\v2\".ticketrail.gosdk.wire.SagaFailureR\afailure\x1a:\n" +
+	"\afailure\x18\x16 \x01(\v2\".ticketrail.gosdk.wire.SagaFailureR\afailure\x12\x16\n" +
+	"\x06marked\x18\x17 \x01(\bR\x06marked\x12\x1b\n" +
+	"\thalted_by\x18\x18 \x01(\tR\bhaltedBy\x1a:\n" +
 	"\fHeadersEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\v\n" +
-	"\t_priority\"\x9a\a\n" +
+	"\t_priority\"\xb6\a\n" +
 	"\x0eSagaStepStatus\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12:\n" +
 	"\x05state\x18\x02 \x01(\x0e2$.ticketrail.gosdk.wire.SagaStepStateR\x05state\x120\n" +
@@ -11917,7 +12025,8 @@ const file_ticketrail_gosdk_wire_proto_rawDesc = "" +
 	"\tno_worker\x18\x12 \x01(\bR\bnoWorker\x12\x17\n" +
 	"\aheld_by\x18\x13 \x01(\tR\x06heldBy\x12\x1a\n" +
 	"\bprogress\x18\x14 \x01(\fR\bprogress\x129\n" +
-	"\bkey_hold\x18\x15 \x01(\v2\x1e.ticketrail.gosdk.wire.KeyHoldR\akeyHold\"\xa6\x01\n" +
+	"\bkey_hold\x18\x15 \x01(\v2\x1e.ticketrail.gosdk.wire.KeyHoldR\akeyHold\x12\x1a\n" +
+	"\brestored\x18\x16 \x01(\bR\brestored\"\xa6\x01\n" +
 	"\x10SagaPastAttempts\x12\x12\n" +
 	"\x04undo\x18\x01 \x01(\bR\x04undo\x12\x1a\n" +
 	"\bfailures\x18\x02 \x01(\x04R\bfailures\x12A\n" +
@@ -12184,7 +12293,7 @@ func file_ticketrail_gosdk_wire_proto_rawDescGZIP() []byte {
 }
 
 var file_ticketrail_gosdk_wire_proto_enumTypes = make([]protoimpl.EnumInfo, 14)
-var file_ticketrail_gosdk_wire_proto_msgTypes = make([]protoimpl.MessageInfo, 138)
+var file_ticketrail_gosdk_wire_proto_msgTypes = make([]protoimpl.MessageInfo, 139)
 var file_ticketrail_gosdk_wire_proto_goTypes = []any{
 	(OnGroupFailure)(0),             // 0: ticketrail.gosdk.wire.OnGroupFailure
 	(OnExpired)(0),                  // 1: ticketrail.gosdk.wire.OnExpired
@@ -12219,419 +12328,423 @@ var file_ticketrail_gosdk_wire_proto_goTypes = []any{
 	(*ClusterMember)(nil),           // 30: ticketrail.gosdk.wire.ClusterMember
 	(*ClusterRecovery)(nil),         // 31: ticketrail.gosdk.wire.ClusterRecovery
 	(*RaftGroup)(nil),               // 32: ticketrail.gosdk.wire.RaftGroup
-	(*CommitRequest)(nil),           // 33: ticketrail.gosdk.wire.CommitRequest
-	(*RequestId)(nil),               // 34: ticketrail.gosdk.wire.RequestId
-	(*Settlement)(nil),              // 35: ticketrail.gosdk.wire.Settlement
-	(*Ack)(nil),                     // 36: ticketrail.gosdk.wire.Ack
-	(*Retry)(nil),                   // 37: ticketrail.gosdk.wire.Retry
-	(*Reject)(nil),                  // 38: ticketrail.gosdk.wire.Reject
-	(*Release)(nil),                 // 39: ticketrail.gosdk.wire.Release
-	(*Unavailable)(nil),             // 40: ticketrail.gosdk.wire.Unavailable
-	(*Extend)(nil),                  // 41: ticketrail.gosdk.wire.Extend
-	(*Enqueue)(nil),                 // 42: ticketrail.gosdk.wire.Enqueue
-	(*NewMessage)(nil),              // 43: ticketrail.gosdk.wire.NewMessage
-	(*RetryPolicy)(nil),             // 44: ticketrail.gosdk.wire.RetryPolicy
-	(*Publish)(nil),                 // 45: ticketrail.gosdk.wire.Publish
-	(*NewEvent)(nil),                // 46: ticketrail.gosdk.wire.NewEvent
-	(*MessageRef)(nil),              // 47: ticketrail.gosdk.wire.MessageRef
-	(*DedupRef)(nil),                // 48: ticketrail.gosdk.wire.DedupRef
-	(*Reschedule)(nil),              // 49: ticketrail.gosdk.wire.Reschedule
-	(*SagaPart)(nil),                // 50: ticketrail.gosdk.wire.SagaPart
-	(*StartSagaRequest)(nil),        // 51: ticketrail.gosdk.wire.StartSagaRequest
-	(*SagaKey)(nil),                 // 52: ticketrail.gosdk.wire.SagaKey
-	(*Fence)(nil),                   // 53: ticketrail.gosdk.wire.Fence
-	(*CompleteStepRequest)(nil),     // 54: ticketrail.gosdk.wire.CompleteStepRequest
-	(*StepFailure)(nil),             // 55: ticketrail.gosdk.wire.StepFailure
-	(*RetryStepRequest)(nil),        // 56: ticketrail.gosdk.wire.RetryStepRequest
-	(*CancelSagaRequest)(nil),       // 57: ticketrail.gosdk.wire.CancelSagaRequest
-	(*CommitResponse)(nil),          // 58: ticketrail.gosdk.wire.CommitResponse
-	(*Position)(nil),                // 59: ticketrail.gosdk.wire.Position
-	(*SettleResult)(nil),            // 60: ticketrail.gosdk.wire.SettleResult
-	(*Acked)(nil),                   // 61: ticketrail.gosdk.wire.Acked
-	(*DeadLettered)(nil),            // 62: ticketrail.gosdk.wire.DeadLettered
-	(*Delayed)(nil),                 // 63: ticketrail.gosdk.wire.Delayed
-	(*Ready)(nil),                   // 64: ticketrail.gosdk.wire.Ready
-	(*ItemError)(nil),               // 65: ticketrail.gosdk.wire.ItemError
-	(*Purged)(nil),                  // 66: ticketrail.gosdk.wire.Purged
-	(*Expired)(nil),                 // 67: ticketrail.gosdk.wire.Expired
-	(*Dropped)(nil),                 // 68: ticketrail.gosdk.wire.Dropped
-	(*Extended)(nil),                // 69: ticketrail.gosdk.wire.Extended
-	(*EnqueueResult)(nil),           // 70: ticketrail.gosdk.wire.EnqueueResult
-	(*Enqueued)(nil),                // 71: ticketrail.gosdk.wire.Enqueued
-	(*FirstMessage)(nil),            // 72: ticketrail.gosdk.wire.FirstMessage
-	(*PublishResult)(nil),           // 73: ticketrail.gosdk.wire.PublishResult
-	(*Published)(nil),               // 74: ticketrail.gosdk.wire.Published
-	(*CancelResult)(nil),            // 75: ticketrail.gosdk.wire.CancelResult
-	(*Cancelled)(nil),               // 76: ticketrail.gosdk.wire.Cancelled
-	(*NotFound)(nil),                // 77: ticketrail.gosdk.wire.NotFound
-	(*RescheduleResult)(nil),        // 78: ticketrail.gosdk.wire.RescheduleResult
-	(*Rescheduled)(nil),             // 79: ticketrail.gosdk.wire.Rescheduled
-	(*SagaPartResult)(nil),          // 80: ticketrail.gosdk.wire.SagaPartResult
-	(*StartSagaResponse)(nil),       // 81: ticketrail.gosdk.wire.StartSagaResponse
-	(*CompleteStepResponse)(nil),    // 82: ticketrail.gosdk.wire.CompleteStepResponse
-	(*RetryStepResponse)(nil),       // 83: ticketrail.gosdk.wire.RetryStepResponse
-	(*CancelSagaResponse)(nil),      // 84: ticketrail.gosdk.wire.CancelSagaResponse
-	(*EnqueueRequest)(nil),          // 85: ticketrail.gosdk.wire.EnqueueRequest
-	(*EnqueueResponse)(nil),         // 86: ticketrail.gosdk.wire.EnqueueResponse
-	(*ReceiveRequest)(nil),          // 87: ticketrail.gosdk.wire.ReceiveRequest
-	(*ReceiveResponse)(nil),         // 88: ticketrail.gosdk.wire.ReceiveResponse
-	(*Delivery)(nil),                // 89: ticketrail.gosdk.wire.Delivery
-	(*Message)(nil),                 // 90: ticketrail.gosdk.wire.Message
-	(*DeadLetter)(nil),              // 91: ticketrail.gosdk.wire.DeadLetter
-	(*EventHeader)(nil),             // 92: ticketrail.gosdk.wire.EventHeader
-	(*SagaDelivery)(nil),            // 93: ticketrail.gosdk.wire.SagaDelivery
-	(*SettleRequest)(nil),           // 94: ticketrail.gosdk.wire.SettleRequest
-	(*SettleResponse)(nil),          // 95: ticketrail.gosdk.wire.SettleResponse
-	(*ExtendRequest)(nil),           // 96: ticketrail.gosdk.wire.ExtendRequest
-	(*Extension)(nil),               // 97: ticketrail.gosdk.wire.Extension
-	(*ExtendResponse)(nil),          // 98: ticketrail.gosdk.wire.ExtendResponse
-	(*ExtendResult)(nil),            // 99: ticketrail.gosdk.wire.ExtendResult
-	(*GetRequest)(nil),              // 100: ticketrail.gosdk.wire.GetRequest
-	(*GetResponse)(nil),             // 101: ticketrail.gosdk.wire.GetResponse
-	(*MessageInfo)(nil),             // 102: ticketrail.gosdk.wire.MessageInfo
-	(*Lease)(nil),                   // 103: ticketrail.gosdk.wire.Lease
-	(*Failure)(nil),                 // 104: ticketrail.gosdk.wire.Failure
-	(*HeldBy)(nil),                  // 105: ticketrail.gosdk.wire.HeldBy
-	(*EarlierMessage)(nil),          // 106: ticketrail.gosdk.wire.EarlierMessage
-	(*KeyHold)(nil),                 // 107: ticketrail.gosdk.wire.KeyHold
-	(*Outcome)(nil),                 // 108: ticketrail.gosdk.wire.Outcome
-	(*CancelRequest)(nil),           // 109: ticketrail.gosdk.wire.CancelRequest
-	(*CancelResponse)(nil),          // 110: ticketrail.gosdk.wire.CancelResponse
-	(*RescheduleRequest)(nil),       // 111: ticketrail.gosdk.wire.RescheduleRequest
-	(*RescheduleResponse)(nil),      // 112: ticketrail.gosdk.wire.RescheduleResponse
-	(*GetSagaRequest)(nil),          // 113: ticketrail.gosdk.wire.GetSagaRequest
-	(*GetSagaResponse)(nil),         // 114: ticketrail.gosdk.wire.GetSagaResponse
-	(*Saga)(nil),                    // 115: ticketrail.gosdk.wire.Saga
-	(*SagaStepStatus)(nil),          // 116: ticketrail.gosdk.wire.SagaStepStatus
-	(*SagaPastAttempts)(nil),        // 117: ticketrail.gosdk.wire.SagaPastAttempts
-	(*SagaItems)(nil),               // 118: ticketrail.gosdk.wire.SagaItems
-	(*SagaEvent)(nil),               // 119: ticketrail.gosdk.wire.SagaEvent
-	(*SagaFailure)(nil),             // 120: ticketrail.gosdk.wire.SagaFailure
-	(*SagaItem)(nil),                // 121: ticketrail.gosdk.wire.SagaItem
-	(*PutScheduleRequest)(nil),      // 122: ticketrail.gosdk.wire.PutScheduleRequest
-	(*ScheduleSettings)(nil),        // 123: ticketrail.gosdk.wire.ScheduleSettings
-	(*ScheduledSaga)(nil),           // 124: ticketrail.gosdk.wire.ScheduledSaga
-	(*PutScheduleResponse)(nil),     // 125: ticketrail.gosdk.wire.PutScheduleResponse
-	(*GetScheduleRequest)(nil),      // 126: ticketrail.gosdk.wire.GetScheduleRequest
-	(*GetScheduleResponse)(nil),     // 127: ticketrail.gosdk.wire.GetScheduleResponse
-	(*ScheduleInfo)(nil),            // 128: ticketrail.gosdk.wire.ScheduleInfo
-	(*ScheduleRun)(nil),             // 129: ticketrail.gosdk.wire.ScheduleRun
-	(*ListSchedulesRequest)(nil),    // 130: ticketrail.gosdk.wire.ListSchedulesRequest
-	(*ListSchedulesResponse)(nil),   // 131: ticketrail.gosdk.wire.ListSchedulesResponse
-	(*PauseScheduleRequest)(nil),    // 132: ticketrail.gosdk.wire.PauseScheduleRequest
-	(*PauseScheduleResponse)(nil),   // 133: ticketrail.gosdk.wire.PauseScheduleResponse
-	(*ResumeScheduleRequest)(nil),   // 134: ticketrail.gosdk.wire.ResumeScheduleRequest
-	(*ResumeScheduleResponse)(nil),  // 135: ticketrail.gosdk.wire.ResumeScheduleResponse
-	(*TriggerScheduleRequest)(nil),  // 136: ticketrail.gosdk.wire.TriggerScheduleRequest
-	(*TriggerScheduleResponse)(nil), // 137: ticketrail.gosdk.wire.TriggerScheduleResponse
-	(*DeleteScheduleRequest)(nil),   // 138: ticketrail.gosdk.wire.DeleteScheduleRequest
-	(*DeleteScheduleResponse)(nil),  // 139: ticketrail.gosdk.wire.DeleteScheduleResponse
-	(*PublishRequest)(nil),          // 140: ticketrail.gosdk.wire.PublishRequest
-	(*PublishResponse)(nil),         // 141: ticketrail.gosdk.wire.PublishResponse
-	nil,                             // 142: ticketrail.gosdk.wire.NewMessage.TagsEntry
-	nil,                             // 143: ticketrail.gosdk.wire.NewMessage.HeadersEntry
-	nil,                             // 144: ticketrail.gosdk.wire.NewEvent.TagsEntry
-	nil,                             // 145: ticketrail.gosdk.wire.NewEvent.HeadersEntry
-	nil,                             // 146: ticketrail.gosdk.wire.StartSagaRequest.HeadersEntry
-	nil,                             // 147: ticketrail.gosdk.wire.ItemError.MetadataEntry
-	nil,                             // 148: ticketrail.gosdk.wire.Message.TagsEntry
-	nil,                             // 149: ticketrail.gosdk.wire.Message.HeadersEntry
-	nil,                             // 150: ticketrail.gosdk.wire.SagaDelivery.OutputsEntry
-	nil,                             // 151: ticketrail.gosdk.wire.Saga.HeadersEntry
-	(*timestamppb.Timestamp)(nil),   // 152: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),     // 153: google.protobuf.Duration
+	(*ArchiveReport)(nil),           // 33: ticketrail.gosdk.wire.ArchiveReport
+	(*CommitRequest)(nil),           // 34: ticketrail.gosdk.wire.CommitRequest
+	(*RequestId)(nil),               // 35: ticketrail.gosdk.wire.RequestId
+	(*Settlement)(nil),              // 36: ticketrail.gosdk.wire.Settlement
+	(*Ack)(nil),                     // 37: ticketrail.gosdk.wire.Ack
+	(*Retry)(nil),                   // 38: ticketrail.gosdk.wire.Retry
+	(*Reject)(nil),                  // 39: ticketrail.gosdk.wire.Reject
+	(*Release)(nil),                 // 40: ticketrail.gosdk.wire.Release
+	(*Unavailable)(nil),             // 41: ticketrail.gosdk.wire.Unavailable
+	(*Extend)(nil),                  // 42: ticketrail.gosdk.wire.Extend
+	(*Enqueue)(nil),                 // 43: ticketrail.gosdk.wire.Enqueue
+	(*NewMessage)(nil),              // 44: ticketrail.gosdk.wire.NewMessage
+	(*RetryPolicy)(nil),             // 45: ticketrail.gosdk.wire.RetryPolicy
+	(*Publish)(nil),                 // 46: ticketrail.gosdk.wire.Publish
+	(*NewEvent)(nil),                // 47: ticketrail.gosdk.wire.NewEvent
+	(*MessageRef)(nil),              // 48: ticketrail.gosdk.wire.MessageRef
+	(*DedupRef)(nil),                // 49: ticketrail.gosdk.wire.DedupRef
+	(*Reschedule)(nil),              // 50: ticketrail.gosdk.wire.Reschedule
+	(*SagaPart)(nil),                // 51: ticketrail.gosdk.wire.SagaPart
+	(*StartSagaRequest)(nil),        // 52: ticketrail.gosdk.wire.StartSagaRequest
+	(*SagaKey)(nil),                 // 53: ticketrail.gosdk.wire.SagaKey
+	(*Fence)(nil),                   // 54: ticketrail.gosdk.wire.Fence
+	(*CompleteStepRequest)(nil),     // 55: ticketrail.gosdk.wire.CompleteStepRequest
+	(*StepFailure)(nil),             // 56: ticketrail.gosdk.wire.StepFailure
+	(*RetryStepRequest)(nil),        // 57: ticketrail.gosdk.wire.RetryStepRequest
+	(*CancelSagaRequest)(nil),       // 58: ticketrail.gosdk.wire.CancelSagaRequest
+	(*CommitResponse)(nil),          // 59: ticketrail.gosdk.wire.CommitResponse
+	(*Position)(nil),                // 60: ticketrail.gosdk.wire.Position
+	(*SettleResult)(nil),            // 61: ticketrail.gosdk.wire.SettleResult
+	(*Acked)(nil),                   // 62: ticketrail.gosdk.wire.Acked
+	(*DeadLettered)(nil),            // 63: ticketrail.gosdk.wire.DeadLettered
+	(*Delayed)(nil),                 // 64: ticketrail.gosdk.wire.Delayed
+	(*Ready)(nil),                   // 65: ticketrail.gosdk.wire.Ready
+	(*ItemError)(nil),               // 66: ticketrail.gosdk.wire.ItemError
+	(*Purged)(nil),                  // 67: ticketrail.gosdk.wire.Purged
+	(*Expired)(nil),                 // 68: ticketrail.gosdk.wire.Expired
+	(*Dropped)(nil),                 // 69: ticketrail.gosdk.wire.Dropped
+	(*Extended)(nil),                // 70: ticketrail.gosdk.wire.Extended
+	(*EnqueueResult)(nil),           // 71: ticketrail.gosdk.wire.EnqueueResult
+	(*Enqueued)(nil),                // 72: ticketrail.gosdk.wire.Enqueued
+	(*FirstMessage)(nil),            // 73: ticketrail.gosdk.wire.FirstMessage
+	(*PublishResult)(nil),           // 74: ticketrail.gosdk.wire.PublishResult
+	(*Published)(nil),               // 75: ticketrail.gosdk.wire.Published
+	(*CancelResult)(nil),            // 76: ticketrail.gosdk.wire.CancelResult
+	(*Cancelled)(nil),               // 77: ticketrail.gosdk.wire.Cancelled
+	(*NotFound)(nil),                // 78: ticketrail.gosdk.wire.NotFound
+	(*RescheduleResult)(nil),        // 79: ticketrail.gosdk.wire.RescheduleResult
+	(*Rescheduled)(nil),             // 80: ticketrail.gosdk.wire.Rescheduled
+	(*SagaPartResult)(nil),          // 81: ticketrail.gosdk.wire.SagaPartResult
+	(*StartSagaResponse)(nil),       // 82: ticketrail.gosdk.wire.StartSagaResponse
+	(*CompleteStepResponse)(nil),    // 83: ticketrail.gosdk.wire.CompleteStepResponse
+	(*RetryStepResponse)(nil),       // 84: ticketrail.gosdk.wire.RetryStepResponse
+	(*CancelSagaResponse)(nil),      // 85: ticketrail.gosdk.wire.CancelSagaResponse
+	(*EnqueueRequest)(nil),          // 86: ticketrail.gosdk.wire.EnqueueRequest
+	(*EnqueueResponse)(nil),         // 87: ticketrail.gosdk.wire.EnqueueResponse
+	(*ReceiveRequest)(nil),          // 88: ticketrail.gosdk.wire.ReceiveRequest
+	(*ReceiveResponse)(nil),         // 89: ticketrail.gosdk.wire.ReceiveResponse
+	(*Delivery)(nil),                // 90: ticketrail.gosdk.wire.Delivery
+	(*Message)(nil),                 // 91: ticketrail.gosdk.wire.Message
+	(*DeadLetter)(nil),              // 92: ticketrail.gosdk.wire.DeadLetter
+	(*EventHeader)(nil),             // 93: ticketrail.gosdk.wire.EventHeader
+	(*SagaDelivery)(nil),            // 94: ticketrail.gosdk.wire.SagaDelivery
+	(*SettleRequest)(nil),           // 95: ticketrail.gosdk.wire.SettleRequest
+	(*SettleResponse)(nil),          // 96: ticketrail.gosdk.wire.SettleResponse
+	(*ExtendRequest)(nil),           // 97: ticketrail.gosdk.wire.ExtendRequest
+	(*Extension)(nil),               // 98: ticketrail.gosdk.wire.Extension
+	(*ExtendResponse)(nil),          // 99: ticketrail.gosdk.wire.ExtendResponse
+	(*ExtendResult)(nil),            // 100: ticketrail.gosdk.wire.ExtendResult
+	(*GetRequest)(nil),              // 101: ticketrail.gosdk.wire.GetRequest
+	(*GetResponse)(nil),             // 102: ticketrail.gosdk.wire.GetResponse
+	(*MessageInfo)(nil),             // 103: ticketrail.gosdk.wire.MessageInfo
+	(*Lease)(nil),                   // 104: ticketrail.gosdk.wire.Lease
+	(*Failure)(nil),                 // 105: ticketrail.gosdk.wire.Failure
+	(*HeldBy)(nil),                  // 106: ticketrail.gosdk.wire.HeldBy
+	(*EarlierMessage)(nil),          // 107: ticketrail.gosdk.wire.EarlierMessage
+	(*KeyHold)(nil),                 // 108: ticketrail.gosdk.wire.KeyHold
+	(*Outcome)(nil),                 // 109: ticketrail.gosdk.wire.Outcome
+	(*CancelRequest)(nil),           // 110: ticketrail.gosdk.wire.CancelRequest
+	(*CancelResponse)(nil),          // 111: ticketrail.gosdk.wire.CancelResponse
+	(*RescheduleRequest)(nil),       // 112: ticketrail.gosdk.wire.RescheduleRequest
+	(*RescheduleResponse)(nil),      // 113: ticketrail.gosdk.wire.RescheduleResponse
+	(*GetSagaRequest)(nil),          // 114: ticketrail.gosdk.wire.GetSagaRequest
+	(*GetSagaResponse)(nil),         // 115: ticketrail.gosdk.wire.GetSagaResponse
+	(*Saga)(nil),                    // 116: ticketrail.gosdk.wire.Saga
+	(*SagaStepStatus)(nil),          // 117: ticketrail.gosdk.wire.SagaStepStatus
+	(*SagaPastAttempts)(nil),        // 118: ticketrail.gosdk.wire.SagaPastAttempts
+	(*SagaItems)(nil),               // 119: ticketrail.gosdk.wire.SagaItems
+	(*SagaEvent)(nil),               // 120: ticketrail.gosdk.wire.SagaEvent
+	(*SagaFailure)(nil),             // 121: ticketrail.gosdk.wire.SagaFailure
+	(*SagaItem)(nil),                // 122: ticketrail.gosdk.wire.SagaItem
+	(*PutScheduleRequest)(nil),      // 123: ticketrail.gosdk.wire.PutScheduleRequest
+	(*ScheduleSettings)(nil),        // 124: ticketrail.gosdk.wire.ScheduleSettings
+	(*ScheduledSaga)(nil),           // 125: ticketrail.gosdk.wire.ScheduledSaga
+	(*PutScheduleResponse)(nil),     // 126: ticketrail.gosdk.wire.PutScheduleResponse
+	(*GetScheduleRequest)(nil),      // 127: ticketrail.gosdk.wire.GetScheduleRequest
+	(*GetScheduleResponse)(nil),     // 128: ticketrail.gosdk.wire.GetScheduleResponse
+	(*ScheduleInfo)(nil),            // 129: ticketrail.gosdk.wire.ScheduleInfo
+	(*ScheduleRun)(nil),             // 130: ticketrail.gosdk.wire.ScheduleRun
+	(*ListSchedulesRequest)(nil),    // 131: ticketrail.gosdk.wire.ListSchedulesRequest
+	(*ListSchedulesResponse)(nil),   // 132: ticketrail.gosdk.wire.ListSchedulesResponse
+	(*PauseScheduleRequest)(nil),    // 133: ticketrail.gosdk.wire.PauseScheduleRequest
+	(*PauseScheduleResponse)(nil),   // 134: ticketrail.gosdk.wire.PauseScheduleResponse
+	(*ResumeScheduleRequest)(nil),   // 135: ticketrail.gosdk.wire.ResumeScheduleRequest
+	(*ResumeScheduleResponse)(nil),  // 136: ticketrail.gosdk.wire.ResumeScheduleResponse
+	(*TriggerScheduleRequest)(nil),  // 137: ticketrail.gosdk.wire.TriggerScheduleRequest
+	(*TriggerScheduleResponse)(nil), // 138: ticketrail.gosdk.wire.TriggerScheduleResponse
+	(*DeleteScheduleRequest)(nil),   // 139: ticketrail.gosdk.wire.DeleteScheduleRequest
+	(*DeleteScheduleResponse)(nil),  // 140: ticketrail.gosdk.wire.DeleteScheduleResponse
+	(*PublishRequest)(nil),          // 141: ticketrail.gosdk.wire.PublishRequest
+	(*PublishResponse)(nil),         // 142: ticketrail.gosdk.wire.PublishResponse
+	nil,                             // 143: ticketrail.gosdk.wire.NewMessage.TagsEntry
+	nil,                             // 144: ticketrail.gosdk.wire.NewMessage.HeadersEntry
+	nil,                             // 145: ticketrail.gosdk.wire.NewEvent.TagsEntry
+	nil,                             // 146: ticketrail.gosdk.wire.NewEvent.HeadersEntry
+	nil,                             // 147: ticketrail.gosdk.wire.StartSagaRequest.HeadersEntry
+	nil,                             // 148: ticketrail.gosdk.wire.ItemError.MetadataEntry
+	nil,                             // 149: ticketrail.gosdk.wire.Message.TagsEntry
+	nil,                             // 150: ticketrail.gosdk.wire.Message.HeadersEntry
+	nil,                             // 151: ticketrail.gosdk.wire.SagaDelivery.OutputsEntry
+	nil,                             // 152: ticketrail.gosdk.wire.Saga.HeadersEntry
+	(*timestamppb.Timestamp)(nil),   // 153: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),     // 154: google.protobuf.Duration
 }
 var file_ticketrail_gosdk_wire_proto_depIdxs = []int32{
 	16,  // 0: ticketrail.gosdk.wire.GetQueueResponse.queue:type_name -> ticketrail.gosdk.wire.QueueInfo
 	27,  // 1: ticketrail.gosdk.wire.GetQueueResponse.origin:type_name -> ticketrail.gosdk.wire.Origin
-	152, // 2: ticketrail.gosdk.wire.QueueInfo.created_at:type_name -> google.protobuf.Timestamp
+	153, // 2: ticketrail.gosdk.wire.QueueInfo.created_at:type_name -> google.protobuf.Timestamp
 	17,  // 3: ticketrail.gosdk.wire.QueueInfo.settings:type_name -> ticketrail.gosdk.wire.QueueSettings
 	21,  // 4: ticketrail.gosdk.wire.QueueInfo.pause:type_name -> ticketrail.gosdk.wire.Pause
 	22,  // 5: ticketrail.gosdk.wire.QueueInfo.stats:type_name -> ticketrail.gosdk.wire.QueueStats
 	24,  // 6: ticketrail.gosdk.wire.QueueInfo.limits:type_name -> ticketrail.gosdk.wire.DeliveryLimit
 	25,  // 7: ticketrail.gosdk.wire.QueueInfo.workers:type_name -> ticketrail.gosdk.wire.QueueWorkers
-	153, // 8: ticketrail.gosdk.wire.QueueSettings.lease:type_name -> google.protobuf.Duration
-	153, // 9: ticketrail.gosdk.wire.QueueSettings.failure_window:type_name -> google.protobuf.Duration
-	153, // 10: ticketrail.gosdk.wire.QueueSettings.backoff_base:type_name -> google.protobuf.Duration
-	153, // 11: ticketrail.gosdk.wire.QueueSettings.backoff_cap:type_name -> google.protobuf.Duration
-	153, // 12: ticketrail.gosdk.wire.QueueSettings.max_wait:type_name -> google.protobuf.Duration
+	154, // 8: ticketrail.gosdk.wire.QueueSettings.lease:type_name -> google.protobuf.Duration
+	154, // 9: ticketrail.gosdk.wire.QueueSettings.failure_window:type_name -> google.protobuf.Duration
+	154, // 10: ticketrail.gosdk.wire.QueueSettings.backoff_base:type_name -> google.protobuf.Duration
+	154, // 11: ticketrail.gosdk.wire.QueueSettings.backoff_cap:type_name -> google.protobuf.Duration
+	154, // 12: ticketrail.gosdk.wire.QueueSettings.max_wait:type_name -> google.protobuf.Duration
 	0,   // 13: ticketrail.gosdk.wire.QueueSettings.on_group_failure:type_name -> ticketrail.gosdk.wire.OnGroupFailure
 	18,  // 14: ticketrail.gosdk.wire.QueueSettings.shed:type_name -> ticketrail.gosdk.wire.Shed
-	153, // 15: ticketrail.gosdk.wire.QueueSettings.ttl:type_name -> google.protobuf.Duration
-	153, // 16: ticketrail.gosdk.wire.QueueSettings.outcome_retention:type_name -> google.protobuf.Duration
-	153, // 17: ticketrail.gosdk.wire.QueueSettings.age_slo:type_name -> google.protobuf.Duration
-	153, // 18: ticketrail.gosdk.wire.QueueSettings.dedup_window:type_name -> google.protobuf.Duration
+	154, // 15: ticketrail.gosdk.wire.QueueSettings.ttl:type_name -> google.protobuf.Duration
+	154, // 16: ticketrail.gosdk.wire.QueueSettings.outcome_retention:type_name -> google.protobuf.Duration
+	154, // 17: ticketrail.gosdk.wire.QueueSettings.age_slo:type_name -> google.protobuf.Duration
+	154, // 18: ticketrail.gosdk.wire.QueueSettings.dedup_window:type_name -> google.protobuf.Duration
 	1,   // 19: ticketrail.gosdk.wire.QueueSettings.on_expired:type_name -> ticketrail.gosdk.wire.OnExpired
 	2,   // 20: ticketrail.gosdk.wire.QueueSettings.on_exhausted:type_name -> ticketrail.gosdk.wire.OnExhausted
 	20,  // 21: ticketrail.gosdk.wire.QueueSettings.dependencies:type_name -> ticketrail.gosdk.wire.DependencyNames
-	153, // 22: ticketrail.gosdk.wire.QueueSettings.max_hold:type_name -> google.protobuf.Duration
+	154, // 22: ticketrail.gosdk.wire.QueueSettings.max_hold:type_name -> google.protobuf.Duration
 	19,  // 23: ticketrail.gosdk.wire.Shed.rules:type_name -> ticketrail.gosdk.wire.ShedRule
-	152, // 24: ticketrail.gosdk.wire.Pause.until:type_name -> google.protobuf.Timestamp
-	152, // 25: ticketrail.gosdk.wire.QueueStats.oldest_ready_at:type_name -> google.protobuf.Timestamp
-	153, // 26: ticketrail.gosdk.wire.QueueStats.oldest_ready_age:type_name -> google.protobuf.Duration
-	152, // 27: ticketrail.gosdk.wire.QueueStats.oldest_delayed_head_at:type_name -> google.protobuf.Timestamp
-	153, // 28: ticketrail.gosdk.wire.QueueStats.oldest_delayed_head_age:type_name -> google.protobuf.Duration
+	153, // 24: ticketrail.gosdk.wire.Pause.until:type_name -> google.protobuf.Timestamp
+	153, // 25: ticketrail.gosdk.wire.QueueStats.oldest_ready_at:type_name -> google.protobuf.Timestamp
+	154, // 26: ticketrail.gosdk.wire.QueueStats.oldest_ready_age:type_name -> google.protobuf.Duration
+	153, // 27: ticketrail.gosdk.wire.QueueStats.oldest_delayed_head_at:type_name -> google.protobuf.Timestamp
+	154, // 28: ticketrail.gosdk.wire.QueueStats.oldest_delayed_head_age:type_name -> google.protobuf.Duration
 	23,  // 29: ticketrail.gosdk.wire.QueueStats.keys:type_name -> ticketrail.gosdk.wire.KeyStats
 	3,   // 30: ticketrail.gosdk.wire.DeliveryLimit.kind:type_name -> ticketrail.gosdk.wire.LimitKind
-	152, // 31: ticketrail.gosdk.wire.DeliveryLimit.since:type_name -> google.protobuf.Timestamp
-	152, // 32: ticketrail.gosdk.wire.DeliveryLimit.more_at:type_name -> google.protobuf.Timestamp
+	153, // 31: ticketrail.gosdk.wire.DeliveryLimit.since:type_name -> google.protobuf.Timestamp
+	153, // 32: ticketrail.gosdk.wire.DeliveryLimit.more_at:type_name -> google.protobuf.Timestamp
 	4,   // 33: ticketrail.gosdk.wire.DeliveryLimit.breaker_state:type_name -> ticketrail.gosdk.wire.BreakerState
-	152, // 34: ticketrail.gosdk.wire.QueueWorkers.last_seen_at:type_name -> google.protobuf.Timestamp
-	152, // 35: ticketrail.gosdk.wire.QueueWorkers.known_since:type_name -> google.protobuf.Timestamp
+	153, // 34: ticketrail.gosdk.wire.QueueWorkers.last_seen_at:type_name -> google.protobuf.Timestamp
+	153, // 35: ticketrail.gosdk.wire.QueueWorkers.known_since:type_name -> google.protobuf.Timestamp
 	26,  // 36: ticketrail.gosdk.wire.QueueWorkers.workers:type_name -> ticketrail.gosdk.wire.QueueWorker
-	152, // 37: ticketrail.gosdk.wire.QueueWorker.last_seen_at:type_name -> google.protobuf.Timestamp
+	153, // 37: ticketrail.gosdk.wire.QueueWorker.last_seen_at:type_name -> google.protobuf.Timestamp
 	30,  // 38: ticketrail.gosdk.wire.GetClusterResponse.members:type_name -> ticketrail.gosdk.wire.ClusterMember
 	31,  // 39: ticketrail.gosdk.wire.GetClusterResponse.recovery:type_name -> ticketrail.gosdk.wire.ClusterRecovery
 	32,  // 40: ticketrail.gosdk.wire.GetClusterResponse.raft_groups:type_name -> ticketrail.gosdk.wire.RaftGroup
-	152, // 41: ticketrail.gosdk.wire.ClusterRecovery.recovered_at:type_name -> google.protobuf.Timestamp
-	34,  // 42: ticketrail.gosdk.wire.CommitRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
-	35,  // 43: ticketrail.gosdk.wire.CommitRequest.settle:type_name -> ticketrail.gosdk.wire.Settlement
-	42,  // 44: ticketrail.gosdk.wire.CommitRequest.enqueue:type_name -> ticketrail.gosdk.wire.Enqueue
-	45,  // 45: ticketrail.gosdk.wire.CommitRequest.publish:type_name -> ticketrail.gosdk.wire.Publish
-	47,  // 46: ticketrail.gosdk.wire.CommitRequest.cancel:type_name -> ticketrail.gosdk.wire.MessageRef
-	49,  // 47: ticketrail.gosdk.wire.CommitRequest.reschedule:type_name -> ticketrail.gosdk.wire.Reschedule
-	50,  // 48: ticketrail.gosdk.wire.CommitRequest.saga:type_name -> ticketrail.gosdk.wire.SagaPart
-	53,  // 49: ticketrail.gosdk.wire.CommitRequest.fences:type_name -> ticketrail.gosdk.wire.Fence
-	36,  // 50: ticketrail.gosdk.wire.Settlement.ack:type_name -> ticketrail.gosdk.wire.Ack
-	37,  // 51: ticketrail.gosdk.wire.Settlement.retry:type_name -> ticketrail.gosdk.wire.Retry
-	38,  // 52: ticketrail.gosdk.wire.Settlement.reject:type_name -> ticketrail.gosdk.wire.Reject
-	39,  // 53: ticketrail.gosdk.wire.Settlement.release:type_name -> ticketrail.gosdk.wire.Release
-	40,  // 54: ticketrail.gosdk.wire.Settlement.unavailable:type_name -> ticketrail.gosdk.wire.Unavailable
-	41,  // 55: ticketrail.gosdk.wire.Settlement.extend:type_name -> ticketrail.gosdk.wire.Extend
-	153, // 56: ticketrail.gosdk.wire.Retry.delay:type_name -> google.protobuf.Duration
-	153, // 57: ticketrail.gosdk.wire.Unavailable.delay:type_name -> google.protobuf.Duration
-	153, // 58: ticketrail.gosdk.wire.Extend.lease:type_name -> google.protobuf.Duration
-	43,  // 59: ticketrail.gosdk.wire.Enqueue.message:type_name -> ticketrail.gosdk.wire.NewMessage
-	142, // 60: ticketrail.gosdk.wire.NewMessage.tags:type_name -> ticketrail.gosdk.wire.NewMessage.TagsEntry
-	143, // 61: ticketrail.gosdk.wire.NewMessage.headers:type_name -> ticketrail.gosdk.wire.NewMessage.HeadersEntry
-	153, // 62: ticketrail.gosdk.wire.NewMessage.delay:type_name -> google.protobuf.Duration
-	152, // 63: ticketrail.gosdk.wire.NewMessage.available_at:type_name -> google.protobuf.Timestamp
-	153, // 64: ticketrail.gosdk.wire.NewMessage.ttl:type_name -> google.protobuf.Duration
-	152, // 65: ticketrail.gosdk.wire.NewMessage.expires_at:type_name -> google.protobuf.Timestamp
-	44,  // 66: ticketrail.gosdk.wire.NewMessage.retry:type_name -> ticketrail.gosdk.wire.RetryPolicy
-	153, // 67: ticketrail.gosdk.wire.RetryPolicy.backoff_base:type_name -> google.protobuf.Duration
-	153, // 68: ticketrail.gosdk.wire.RetryPolicy.backoff_cap:type_name -> google.protobuf.Duration
-	46,  // 69: ticketrail.gosdk.wire.Publish.event:type_name -> ticketrail.gosdk.wire.NewEvent
-	144, // 70: ticketrail.gosdk.wire.NewEvent.tags:type_name -> ticketrail.gosdk.wire.NewEvent.TagsEntry
-	145, // 71: ticketrail.gosdk.wire.NewEvent.headers:type_name -> ticketrail.gosdk.wire.NewEvent.HeadersEntry
-	48,  // 72: ticketrail.gosdk.wire.MessageRef.dedup:type_name -> ticketrail.gosdk.wire.DedupRef
-	47,  // 73: ticketrail.gosdk.wire.Reschedule.message:type_name -> ticketrail.gosdk.wire.MessageRef
-	153, // 74: ticketrail.gosdk.wire.Reschedule.delay:type_name -> google.protobuf.Duration
-	152, // 75: ticketrail.gosdk.wire.Reschedule.available_at:type_name -> google.protobuf.Timestamp
-	51,  // 76: ticketrail.gosdk.wire.SagaPart.start:type_name -> ticketrail.gosdk.wire.StartSagaRequest
-	54,  // 77: ticketrail.gosdk.wire.SagaPart.complete:type_name -> ticketrail.gosdk.wire.CompleteStepRequest
-	56,  // 78: ticketrail.gosdk.wire.SagaPart.retry:type_name -> ticketrail.gosdk.wire.RetryStepRequest
-	57,  // 79: ticketrail.gosdk.wire.SagaPart.cancel:type_name -> ticketrail.gosdk.wire.CancelSagaRequest
-	34,  // 80: ticketrail.gosdk.wire.StartSagaRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
-	52,  // 81: ticketrail.gosdk.wire.StartSagaRequest.saga:type_name -> ticketrail.gosdk.wire.SagaKey
-	152, // 82: ticketrail.gosdk.wire.StartSagaRequest.deadline:type_name -> google.protobuf.Timestamp
-	146, // 83: ticketrail.gosdk.wire.StartSagaRequest.headers:type_name -> ticketrail.gosdk.wire.StartSagaRequest.HeadersEntry
-	53,  // 84: ticketrail.gosdk.wire.StartSagaRequest.fences:type_name -> ticketrail.gosdk.wire.Fence
-	34,  // 85: ticketrail.gosdk.wire.CompleteStepRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
-	52,  // 86: ticketrail.gosdk.wire.CompleteStepRequest.saga:type_name -> ticketrail.gosdk.wire.SagaKey
-	55,  // 87: ticketrail.gosdk.wire.CompleteStepRequest.failure:type_name -> ticketrail.gosdk.wire.StepFailure
-	53,  // 88: ticketrail.gosdk.wire.CompleteStepRequest.fences:type_name -> ticketrail.gosdk.wire.Fence
-	34,  // 89: ticketrail.gosdk.wire.RetryStepRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
-	52,  // 90: ticketrail.gosdk.wire.RetryStepRequest.saga:type_name -> ticketrail.gosdk.wire.SagaKey
-	53,  // 91: ticketrail.gosdk.wire.RetryStepRequest.fences:type_name -> ticketrail.gosdk.wire.Fence
-	34,  // 92: ticketrail.gosdk.wire.CancelSagaRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
-	52,  // 93: ticketrail.gosdk.wire.CancelSagaRequest.saga:type_name -> ticketrail.gosdk.wire.SagaKey
-	53,  // 94: ticketrail.gosdk.wire.CancelSagaRequest.fences:type_name -> ticketrail.gosdk.wire.Fence
-	59,  // 95: ticketrail.gosdk.wire.CommitResponse.position:type_name -> ticketrail.gosdk.wire.Position
-	60,  // 96: ticketrail.gosdk.wire.CommitResponse.settled:type_name -> ticketrail.gosdk.wire.SettleResult
-	70,  // 97: ticketrail.gosdk.wire.CommitResponse.enqueued:type_name -> ticketrail.gosdk.wire.EnqueueResult
-	73,  // 98: ticketrail.gosdk.wire.CommitResponse.published:type_name -> ticketrail.gosdk.wire.PublishResult
-	75,  // 99: ticketrail.gosdk.wire.CommitResponse.cancelled:type_name -> ticketrail.gosdk.wire.CancelResult
-	78,  // 100: ticketrail.gosdk.wire.CommitResponse.rescheduled:type_name -> ticketrail.gosdk.wire.RescheduleResult
-	80,  // 101: ticketrail.gosdk.wire.CommitResponse.saga:type_name -> ticketrail.gosdk.wire.SagaPartResult
-	152, // 102: ticketrail.gosdk.wire.Position.cluster_time:type_name -> google.protobuf.Timestamp
-	61,  // 103: ticketrail.gosdk.wire.SettleResult.acked:type_name -> ticketrail.gosdk.wire.Acked
-	62,  // 104: ticketrail.gosdk.wire.SettleResult.dead_lettered:type_name -> ticketrail.gosdk.wire.DeadLettered
-	63,  // 105: ticketrail.gosdk.wire.SettleResult.delayed:type_name -> ticketrail.gosdk.wire.Delayed
-	64,  // 106: ticketrail.gosdk.wire.SettleResult.ready:type_name -> ticketrail.gosdk.wire.Ready
-	65,  // 107: ticketrail.gosdk.wire.SettleResult.error:type_name -> ticketrail.gosdk.wire.ItemError
-	66,  // 108: ticketrail.gosdk.wire.SettleResult.purged:type_name -> ticketrail.gosdk.wire.Purged
-	67,  // 109: ticketrail.gosdk.wire.SettleResult.expired:type_name -> ticketrail.gosdk.wire.Expired
-	68,  // 110: ticketrail.gosdk.wire.SettleResult.dropped:type_name -> ticketrail.gosdk.wire.Dropped
-	69,  // 111: ticketrail.gosdk.wire.SettleResult.extended:type_name -> ticketrail.gosdk.wire.Extended
-	152, // 112: ticketrail.gosdk.wire.Delayed.available_at:type_name -> google.protobuf.Timestamp
-	147, // 113: ticketrail.gosdk.wire.ItemError.metadata:type_name -> ticketrail.gosdk.wire.ItemError.MetadataEntry
-	153, // 114: ticketrail.gosdk.wire.ItemError.retry_after:type_name -> google.protobuf.Duration
-	153, // 115: ticketrail.gosdk.wire.Extended.lease_remaining:type_name -> google.protobuf.Duration
-	71,  // 116: ticketrail.gosdk.wire.EnqueueResult.enqueued:type_name -> ticketrail.gosdk.wire.Enqueued
-	65,  // 117: ticketrail.gosdk.wire.EnqueueResult.error:type_name -> ticketrail.gosdk.wire.ItemError
-	152, // 118: ticketrail.gosdk.wire.Enqueued.available_at:type_name -> google.protobuf.Timestamp
-	72,  // 119: ticketrail.gosdk.wire.Enqueued.first:type_name -> ticketrail.gosdk.wire.FirstMessage
-	5,   // 120: ticketrail.gosdk.wire.FirstMessage.state:type_name -> ticketrail.gosdk.wire.FirstState
-	6,   // 121: ticketrail.gosdk.wire.FirstMessage.dead_letter_reason:type_name -> ticketrail.gosdk.wire.DeadLetterReason
-	74,  // 122: ticketrail.gosdk.wire.PublishResult.published:type_name -> ticketrail.gosdk.wire.Published
-	65,  // 123: ticketrail.gosdk.wire.PublishResult.error:type_name -> ticketrail.gosdk.wire.ItemError
-	76,  // 124: ticketrail.gosdk.wire.CancelResult.cancelled:type_name -> ticketrail.gosdk.wire.Cancelled
-	77,  // 125: ticketrail.gosdk.wire.CancelResult.not_found:type_name -> ticketrail.gosdk.wire.NotFound
-	65,  // 126: ticketrail.gosdk.wire.CancelResult.error:type_name -> ticketrail.gosdk.wire.ItemError
-	79,  // 127: ticketrail.gosdk.wire.RescheduleResult.rescheduled:type_name -> ticketrail.gosdk.wire.Rescheduled
-	65,  // 128: ticketrail.gosdk.wire.RescheduleResult.error:type_name -> ticketrail.gosdk.wire.ItemError
-	152, // 129: ticketrail.gosdk.wire.Rescheduled.available_at:type_name -> google.protobuf.Timestamp
-	81,  // 130: ticketrail.gosdk.wire.SagaPartResult.started:type_name -> ticketrail.gosdk.wire.StartSagaResponse
-	82,  // 131: ticketrail.gosdk.wire.SagaPartResult.completed:type_name -> ticketrail.gosdk.wire.CompleteStepResponse
-	83,  // 132: ticketrail.gosdk.wire.SagaPartResult.retried:type_name -> ticketrail.gosdk.wire.RetryStepResponse
-	84,  // 133: ticketrail.gosdk.wire.SagaPartResult.cancelled:type_name -> ticketrail.gosdk.wire.CancelSagaResponse
-	65,  // 134: ticketrail.gosdk.wire.SagaPartResult.error:type_name -> ticketrail.gosdk.wire.ItemError
-	59,  // 135: ticketrail.gosdk.wire.StartSagaResponse.position:type_name -> ticketrail.gosdk.wire.Position
-	7,   // 136: ticketrail.gosdk.wire.StartSagaResponse.phase:type_name -> ticketrail.gosdk.wire.SagaPhase
-	59,  // 137: ticketrail.gosdk.wire.CompleteStepResponse.position:type_name -> ticketrail.gosdk.wire.Position
-	59,  // 138: ticketrail.gosdk.wire.RetryStepResponse.position:type_name -> ticketrail.gosdk.wire.Position
-	59,  // 139: ticketrail.gosdk.wire.CancelSagaResponse.position:type_name -> ticketrail.gosdk.wire.Position
-	7,   // 140: ticketrail.gosdk.wire.CancelSagaResponse.phase:type_name -> ticketrail.gosdk.wire.SagaPhase
-	34,  // 141: ticketrail.gosdk.wire.EnqueueRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
-	43,  // 142: ticketrail.gosdk.wire.EnqueueRequest.messages:type_name -> ticketrail.gosdk.wire.NewMessage
-	53,  // 143: ticketrail.gosdk.wire.EnqueueRequest.fences:type_name -> ticketrail.gosdk.wire.Fence
-	59,  // 144: ticketrail.gosdk.wire.EnqueueResponse.position:type_name -> ticketrail.gosdk.wire.Position
-	70,  // 145: ticketrail.gosdk.wire.EnqueueResponse.results:type_name -> ticketrail.gosdk.wire.EnqueueResult
-	34,  // 146: ticketrail.gosdk.wire.ReceiveRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
-	153, // 147: ticketrail.gosdk.wire.ReceiveRequest.wait:type_name -> google.protobuf.Duration
-	153, // 148: ticketrail.gosdk.wire.ReceiveRequest.lease:type_name -> google.protobuf.Duration
-	53,  // 149: ticketrail.gosdk.wire.ReceiveRequest.fences:type_name -> ticketrail.gosdk.wire.Fence
-	89,  // 150: ticketrail.gosdk.wire.ReceiveResponse.deliveries:type_name -> ticketrail.gosdk.wire.Delivery
-	59,  // 151: ticketrail.gosdk.wire.ReceiveResponse.position:type_name -> ticketrail.gosdk.wire.Position
-	27,  // 152: ticketrail.gosdk.wire.ReceiveResponse.origin:type_name -> ticketrail.gosdk.wire.Origin
-	153, // 153: ticketrail.gosdk.wire.ReceiveResponse.waited:type_name -> google.protobuf.Duration
-	90,  // 154: ticketrail.gosdk.wire.Delivery.message:type_name -> ticketrail.gosdk.wire.Message
-	153, // 155: ticketrail.gosdk.wire.Delivery.lease_remaining:type_name -> google.protobuf.Duration
-	93,  // 156: ticketrail.gosdk.wire.Delivery.saga:type_name -> ticketrail.gosdk.wire.SagaDelivery
-	152, // 157: ticketrail.gosdk.wire.Delivery.first_enqueued_at:type_name -> google.protobuf.Timestamp
-	152, // 158: ticketrail.gosdk.wire.Message.enqueued_at:type_name -> google.protobuf.Timestamp
-	148, // 159: ticketrail.gosdk.wire.Message.tags:type_name -> ticketrail.gosdk.wire.Message.TagsEntry
-	149, // 160: ticketrail.gosdk.wire.Message.headers:type_name -> ticketrail.gosdk.wire.Message.HeadersEntry
-	91,  // 161: ticketrail.gosdk.wire.Message.dead_letter:type_name -> ticketrail.gosdk.wire.DeadLetter
-	92,  // 162: ticketrail.gosdk.wire.Message.event:type_name -> ticketrail.gosdk.wire.EventHeader
-	6,   // 163: ticketrail.gosdk.wire.DeadLetter.reason:type_name -> ticketrail.gosdk.wire.DeadLetterReason
-	152, // 164: ticketrail.gosdk.wire.DeadLetter.dead_lettered_at:type_name -> google.protobuf.Timestamp
-	52,  // 165: ticketrail.gosdk.wire.SagaDelivery.saga:type_name -> ticketrail.gosdk.wire.SagaKey
-	150, // 166: ticketrail.gosdk.wire.SagaDelivery.outputs:type_name -> ticketrail.gosdk.wire.SagaDelivery.OutputsEntry
-	34,  // 167: ticketrail.gosdk.wire.SettleRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
-	35,  // 168: ticketrail.gosdk.wire.SettleRequest.settlements:type_name -> ticketrail.gosdk.wire.Settlement
-	53,  // 169: ticketrail.gosdk.wire.SettleRequest.fences:type_name -> ticketrail.gosdk.wire.Fence
-	59,  // 170: ticketrail.gosdk.wire.SettleResponse.position:type_name -> ticketrail.gosdk.wire.Position
-	60,  // 171: ticketrail.gosdk.wire.SettleResponse.results:type_name -> ticketrail.gosdk.wire.SettleResult
-	34,  // 172: ticketrail.gosdk.wire.ExtendRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
-	97,  // 173: ticketrail.gosdk.wire.ExtendRequest.extensions:type_name -> ticketrail.gosdk.wire.Extension
-	53,  // 174: ticketrail.gosdk.wire.ExtendRequest.fences:type_name -> ticketrail.gosdk.wire.Fence
-	153, // 175: ticketrail.gosdk.wire.Extension.lease:type_name -> google.protobuf.Duration
-	59,  // 176: ticketrail.gosdk.wire.ExtendResponse.position:type_name -> ticketrail.gosdk.wire.Position
-	99,  // 177: ticketrail.gosdk.wire.ExtendResponse.results:type_name -> ticketrail.gosdk.wire.ExtendResult
-	69,  // 178: ticketrail.gosdk.wire.ExtendResult.extended:type_name -> ticketrail.gosdk.wire.Extended
-	65,  // 179: ticketrail.gosdk.wire.ExtendResult.error:type_name -> ticketrail.gosdk.wire.ItemError
-	153, // 180: ticketrail.gosdk.wire.GetRequest.wait:type_name -> google.protobuf.Duration
-	102, // 181: ticketrail.gosdk.wire.GetResponse.message:type_name -> ticketrail.gosdk.wire.MessageInfo
-	27,  // 182: ticketrail.gosdk.wire.GetResponse.origin:type_name -> ticketrail.gosdk.wire.Origin
-	108, // 183: ticketrail.gosdk.wire.GetResponse.outcome:type_name -> ticketrail.gosdk.wire.Outcome
-	90,  // 184: ticketrail.gosdk.wire.MessageInfo.message:type_name -> ticketrail.gosdk.wire.Message
-	8,   // 185: ticketrail.gosdk.wire.MessageInfo.state:type_name -> ticketrail.gosdk.wire.MessageState
-	152, // 186: ticketrail.gosdk.wire.MessageInfo.available_at:type_name -> google.protobuf.Timestamp
-	103, // 187: ticketrail.gosdk.wire.MessageInfo.lease:type_name -> ticketrail.gosdk.wire.Lease
-	104, // 188: ticketrail.gosdk.wire.MessageInfo.history:type_name -> ticketrail.gosdk.wire.Failure
-	152, // 189: ticketrail.gosdk.wire.MessageInfo.expires_at:type_name -> google.protobuf.Timestamp
-	44,  // 190: ticketrail.gosdk.wire.MessageInfo.retry:type_name -> ticketrail.gosdk.wire.RetryPolicy
-	93,  // 191: ticketrail.gosdk.wire.MessageInfo.saga:type_name -> ticketrail.gosdk.wire.SagaDelivery
-	105, // 192: ticketrail.gosdk.wire.MessageInfo.held_by:type_name -> ticketrail.gosdk.wire.HeldBy
-	152, // 193: ticketrail.gosdk.wire.MessageInfo.not_before:type_name -> google.protobuf.Timestamp
-	152, // 194: ticketrail.gosdk.wire.Lease.granted_at:type_name -> google.protobuf.Timestamp
-	153, // 195: ticketrail.gosdk.wire.Lease.remaining:type_name -> google.protobuf.Duration
-	152, // 196: ticketrail.gosdk.wire.Failure.started_at:type_name -> google.protobuf.Timestamp
-	152, // 197: ticketrail.gosdk.wire.Failure.failed_at:type_name -> google.protobuf.Timestamp
-	9,   // 198: ticketrail.gosdk.wire.Failure.class:type_name -> ticketrail.gosdk.wire.FailureClass
-	21,  // 199: ticketrail.gosdk.wire.HeldBy.pause:type_name -> ticketrail.gosdk.wire.Pause
-	24,  // 200: ticketrail.gosdk.wire.HeldBy.limit:type_name -> ticketrail.gosdk.wire.DeliveryLimit
-	106, // 201: ticketrail.gosdk.wire.HeldBy.group:type_name -> ticketrail.gosdk.wire.EarlierMessage
-	107, // 202: ticketrail.gosdk.wire.HeldBy.key:type_name -> ticketrail.gosdk.wire.KeyHold
-	10,  // 203: ticketrail.gosdk.wire.KeyHold.reason:type_name -> ticketrail.gosdk.wire.KeyHoldReason
-	152, // 204: ticketrail.gosdk.wire.KeyHold.more_at:type_name -> google.protobuf.Timestamp
-	152, // 205: ticketrail.gosdk.wire.Outcome.finished_at:type_name -> google.protobuf.Timestamp
-	152, // 206: ticketrail.gosdk.wire.Outcome.kept_until:type_name -> google.protobuf.Timestamp
-	34,  // 207: ticketrail.gosdk.wire.CancelRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
-	47,  // 208: ticketrail.gosdk.wire.CancelRequest.messages:type_name -> ticketrail.gosdk.wire.MessageRef
-	53,  // 209: ticketrail.gosdk.wire.CancelRequest.fences:type_name -> ticketrail.gosdk.wire.Fence
-	59,  // 210: ticketrail.gosdk.wire.CancelResponse.position:type_name -> ticketrail.gosdk.wire.Position
-	75,  // 211: ticketrail.gosdk.wire.CancelResponse.results:type_name -> ticketrail.gosdk.wire.CancelResult
-	34,  // 212: ticketrail.gosdk.wire.RescheduleRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
-	49,  // 213: ticketrail.gosdk.wire.RescheduleRequest.reschedules:type_name -> ticketrail.gosdk.wire.Reschedule
-	53,  // 214: ticketrail.gosdk.wire.RescheduleRequest.fences:type_name -> ticketrail.gosdk.wire.Fence
-	59,  // 215: ticketrail.gosdk.wire.RescheduleResponse.position:type_name -> ticketrail.gosdk.wire.Position
-	78,  // 216: ticketrail.gosdk.wire.RescheduleResponse.results:type_name -> ticketrail.gosdk.wire.RescheduleResult
-	52,  // 217: ticketrail.gosdk.wire.GetSagaRequest.saga:type_name -> ticketrail.gosdk.wire.SagaKey
-	153, // 218: ticketrail.gosdk.wire.GetSagaRequest.wait:type_name -> google.protobuf.Duration
-	115, // 219: ticketrail.gosdk.wire.GetSagaResponse.saga:type_name -> ticketrail.gosdk.wire.Saga
-	27,  // 220: ticketrail.gosdk.wire.GetSagaResponse.origin:type_name -> ticketrail.gosdk.wire.Origin
-	121, // 221: ticketrail.gosdk.wire.GetSagaResponse.items:type_name -> ticketrail.gosdk.wire.SagaItem
-	52,  // 222: ticketrail.gosdk.wire.Saga.key:type_name -> ticketrail.gosdk.wire.SagaKey
-	7,   // 223: ticketrail.gosdk.wire.Saga.phase:type_name -> ticketrail.gosdk.wire.SagaPhase
-	152, // 224: ticketrail.gosdk.wire.Saga.started_at:type_name -> google.protobuf.Timestamp
-	152, // 225: ticketrail.gosdk.wire.Saga.phase_since:type_name -> google.protobuf.Timestamp
-	152, // 226: ticketrail.gosdk.wire.Saga.deadline:type_name -> google.protobuf.Timestamp
-	116, // 227: ticketrail.gosdk.wire.Saga.steps:type_name -> ticketrail.gosdk.wire.SagaStepStatus
-	119, // 228: ticketrail.gosdk.wire.Saga.events:type_name -> ticketrail.gosdk.wire.SagaEvent
-	151, // 229: ticketrail.gosdk.wire.Saga.headers:type_name -> ticketrail.gosdk.wire.Saga.HeadersEntry
-	116, // 230: ticketrail.gosdk.wire.Saga.current:type_name -> ticketrail.gosdk.wire.SagaStepStatus
-	120, // 231: ticketrail.gosdk.wire.Saga.failure:type_name -> ticketrail.gosdk.wire.SagaFailure
-	11,  // 232: ticketrail.gosdk.wire.SagaStepStatus.state:type_name -> ticketrail.gosdk.wire.SagaStepState
-	152, // 233: ticketrail.gosdk.wire.SagaStepStatus.since:type_name -> google.protobuf.Timestamp
-	153, // 234: ticketrail.gosdk.wire.SagaStepStatus.window_remaining:type_name -> google.protobuf.Duration
-	152, // 235: ticketrail.gosdk.wire.SagaStepStatus.wait_until:type_name -> google.protobuf.Timestamp
-	104, // 236: ticketrail.gosdk.wire.SagaStepStatus.last_failure:type_name -> ticketrail.gosdk.wire.Failure
-	152, // 237: ticketrail.gosdk.wire.SagaStepStatus.next_attempt_at:type_name -> google.protobuf.Timestamp
-	103, // 238: ticketrail.gosdk.wire.SagaStepStatus.lease:type_name -> ticketrail.gosdk.wire.Lease
-	117, // 239: ticketrail.gosdk.wire.SagaStepStatus.past:type_name -> ticketrail.gosdk.wire.SagaPastAttempts
-	118, // 240: ticketrail.gosdk.wire.SagaStepStatus.items:type_name -> ticketrail.gosdk.wire.SagaItems
-	107, // 241: ticketrail.gosdk.wire.SagaStepStatus.key_hold:type_name -> ticketrail.gosdk.wire.KeyHold
-	104, // 242: ticketrail.gosdk.wire.SagaPastAttempts.last_failure:type_name -> ticketrail.gosdk.wire.Failure
-	116, // 243: ticketrail.gosdk.wire.SagaItems.open:type_name -> ticketrail.gosdk.wire.SagaStepStatus
-	152, // 244: ticketrail.gosdk.wire.SagaEvent.at:type_name -> google.protobuf.Timestamp
-	116, // 245: ticketrail.gosdk.wire.SagaItem.steps:type_name -> ticketrail.gosdk.wire.SagaStepStatus
-	34,  // 246: ticketrail.gosdk.wire.PutScheduleRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
-	123, // 247: ticketrail.gosdk.wire.PutScheduleRequest.settings:type_name -> ticketrail.gosdk.wire.ScheduleSettings
-	12,  // 248: ticketrail.gosdk.wire.ScheduleSettings.overlap:type_name -> ticketrail.gosdk.wire.Overlap
-	152, // 249: ticketrail.gosdk.wire.ScheduleSettings.start:type_name -> google.protobuf.Timestamp
-	152, // 250: ticketrail.gosdk.wire.ScheduleSettings.end:type_name -> google.protobuf.Timestamp
-	42,  // 251: ticketrail.gosdk.wire.ScheduleSettings.enqueue:type_name -> ticketrail.gosdk.wire.Enqueue
-	45,  // 252: ticketrail.gosdk.wire.ScheduleSettings.publish:type_name -> ticketrail.gosdk.wire.Publish
-	124, // 253: ticketrail.gosdk.wire.ScheduleSettings.saga:type_name -> ticketrail.gosdk.wire.ScheduledSaga
-	59,  // 254: ticketrail.gosdk.wire.PutScheduleResponse.position:type_name -> ticketrail.gosdk.wire.Position
-	152, // 255: ticketrail.gosdk.wire.PutScheduleResponse.next_runs:type_name -> google.protobuf.Timestamp
-	128, // 256: ticketrail.gosdk.wire.GetScheduleResponse.schedule:type_name -> ticketrail.gosdk.wire.ScheduleInfo
-	27,  // 257: ticketrail.gosdk.wire.GetScheduleResponse.origin:type_name -> ticketrail.gosdk.wire.Origin
-	123, // 258: ticketrail.gosdk.wire.ScheduleInfo.settings:type_name -> ticketrail.gosdk.wire.ScheduleSettings
-	152, // 259: ticketrail.gosdk.wire.ScheduleInfo.created_at:type_name -> google.protobuf.Timestamp
-	21,  // 260: ticketrail.gosdk.wire.ScheduleInfo.pause:type_name -> ticketrail.gosdk.wire.Pause
-	152, // 261: ticketrail.gosdk.wire.ScheduleInfo.next_runs:type_name -> google.protobuf.Timestamp
-	129, // 262: ticketrail.gosdk.wire.ScheduleInfo.runs:type_name -> ticketrail.gosdk.wire.ScheduleRun
-	152, // 263: ticketrail.gosdk.wire.ScheduleRun.planned_at:type_name -> google.protobuf.Timestamp
-	13,  // 264: ticketrail.gosdk.wire.ScheduleRun.outcome:type_name -> ticketrail.gosdk.wire.RunOutcome
-	152, // 265: ticketrail.gosdk.wire.ScheduleRun.at:type_name -> google.protobuf.Timestamp
-	52,  // 266: ticketrail.gosdk.wire.ScheduleRun.saga:type_name -> ticketrail.gosdk.wire.SagaKey
-	128, // 267: ticketrail.gosdk.wire.ListSchedulesResponse.schedules:type_name -> ticketrail.gosdk.wire.ScheduleInfo
-	27,  // 268: ticketrail.gosdk.wire.ListSchedulesResponse.origin:type_name -> ticketrail.gosdk.wire.Origin
-	34,  // 269: ticketrail.gosdk.wire.PauseScheduleRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
-	21,  // 270: ticketrail.gosdk.wire.PauseScheduleRequest.pause:type_name -> ticketrail.gosdk.wire.Pause
-	59,  // 271: ticketrail.gosdk.wire.PauseScheduleResponse.position:type_name -> ticketrail.gosdk.wire.Position
-	34,  // 272: ticketrail.gosdk.wire.ResumeScheduleRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
-	59,  // 273: ticketrail.gosdk.wire.ResumeScheduleResponse.position:type_name -> ticketrail.gosdk.wire.Position
-	34,  // 274: ticketrail.gosdk.wire.TriggerScheduleRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
-	59,  // 275: ticketrail.gosdk.wire.TriggerScheduleResponse.position:type_name -> ticketrail.gosdk.wire.Position
-	152, // 276: ticketrail.gosdk.wire.TriggerScheduleResponse.planned_at:type_name -> google.protobuf.Timestamp
-	52,  // 277: ticketrail.gosdk.wire.TriggerScheduleResponse.saga:type_name -> ticketrail.gosdk.wire.SagaKey
-	34,  // 278: ticketrail.gosdk.wire.DeleteScheduleRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
-	59,  // 279: ticketrail.gosdk.wire.DeleteScheduleResponse.position:type_name -> ticketrail.gosdk.wire.Position
-	34,  // 280: ticketrail.gosdk.wire.PublishRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
-	46,  // 281: ticketrail.gosdk.wire.PublishRequest.events:type_name -> ticketrail.gosdk.wire.NewEvent
-	53,  // 282: ticketrail.gosdk.wire.PublishRequest.fences:type_name -> ticketrail.gosdk.wire.Fence
-	59,  // 283: ticketrail.gosdk.wire.PublishResponse.position:type_name -> ticketrail.gosdk.wire.Position
-	73,  // 284: ticketrail.gosdk.wire.PublishResponse.results:type_name -> ticketrail.gosdk.wire.PublishResult
-	285, // [285:285] is the sub-list for method output_type
-	285, // [285:285] is the sub-list for method input_type
-	285, // [285:285] is the sub-list for extension type_name
-	285, // [285:285] is the sub-list for extension extendee
-	0,   // [0:285] is the sub-list for field type_name
+	33,  // 41: ticketrail.gosdk.wire.GetClusterResponse.archive:type_name -> ticketrail.gosdk.wire.ArchiveReport
+	153, // 42: ticketrail.gosdk.wire.ClusterRecovery.recovered_at:type_name -> google.protobuf.Timestamp
+	153, // 43: ticketrail.gosdk.wire.ArchiveReport.archived_until:type_name -> google.protobuf.Timestamp
+	154, // 44: ticketrail.gosdk.wire.ArchiveReport.age:type_name -> google.protobuf.Duration
+	35,  // 45: ticketrail.gosdk.wire.CommitRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
+	36,  // 46: ticketrail.gosdk.wire.CommitRequest.settle:type_name -> ticketrail.gosdk.wire.Settlement
+	43,  // 47: ticketrail.gosdk.wire.CommitRequest.enqueue:type_name -> ticketrail.gosdk.wire.Enqueue
+	46,  // 48: ticketrail.gosdk.wire.CommitRequest.publish:type_name -> ticketrail.gosdk.wire.Publish
+	48,  // 49: ticketrail.gosdk.wire.CommitRequest.cancel:type_name -> ticketrail.gosdk.wire.MessageRef
+	50,  // 50: ticketrail.gosdk.wire.CommitRequest.reschedule:type_name -> ticketrail.gosdk.wire.Reschedule
+	51,  // 51: ticketrail.gosdk.wire.CommitRequest.saga:type_name -> ticketrail.gosdk.wire.SagaPart
+	54,  // 52: ticketrail.gosdk.wire.CommitRequest.fences:type_name -> ticketrail.gosdk.wire.Fence
+	37,  // 53: ticketrail.gosdk.wire.Settlement.ack:type_name -> ticketrail.gosdk.wire.Ack
+	38,  // 54: ticketrail.gosdk.wire.Settlement.retry:type_name -> ticketrail.gosdk.wire.Retry
+	39,  // 55: ticketrail.gosdk.wire.Settlement.reject:type_name -> ticketrail.gosdk.wire.Reject
+	40,  // 56: ticketrail.gosdk.wire.Settlement.release:type_name -> ticketrail.gosdk.wire.Release
+	41,  // 57: ticketrail.gosdk.wire.Settlement.unavailable:type_name -> ticketrail.gosdk.wire.Unavailable
+	42,  // 58: ticketrail.gosdk.wire.Settlement.extend:type_name -> ticketrail.gosdk.wire.Extend
+	154, // 59: ticketrail.gosdk.wire.Retry.delay:type_name -> google.protobuf.Duration
+	154, // 60: ticketrail.gosdk.wire.Unavailable.delay:type_name -> google.protobuf.Duration
+	154, // 61: ticketrail.gosdk.wire.Extend.lease:type_name -> google.protobuf.Duration
+	44,  // 62: ticketrail.gosdk.wire.Enqueue.message:type_name -> ticketrail.gosdk.wire.NewMessage
+	143, // 63: ticketrail.gosdk.wire.NewMessage.tags:type_name -> ticketrail.gosdk.wire.NewMessage.TagsEntry
+	144, // 64: ticketrail.gosdk.wire.NewMessage.headers:type_name -> ticketrail.gosdk.wire.NewMessage.HeadersEntry
+	154, // 65: ticketrail.gosdk.wire.NewMessage.delay:type_name -> google.protobuf.Duration
+	153, // 66: ticketrail.gosdk.wire.NewMessage.available_at:type_name -> google.protobuf.Timestamp
+	154, // 67: ticketrail.gosdk.wire.NewMessage.ttl:type_name -> google.protobuf.Duration
+	153, // 68: ticketrail.gosdk.wire.NewMessage.expires_at:type_name -> google.protobuf.Timestamp
+	45,  // 69: ticketrail.gosdk.wire.NewMessage.retry:type_name -> ticketrail.gosdk.wire.RetryPolicy
+	154, // 70: ticketrail.gosdk.wire.RetryPolicy.backoff_base:type_name -> google.protobuf.Duration
+	154, // 71: ticketrail.gosdk.wire.RetryPolicy.backoff_cap:type_name -> google.protobuf.Duration
+	47,  // 72: ticketrail.gosdk.wire.Publish.event:type_name -> ticketrail.gosdk.wire.NewEvent
+	145, // 73: ticketrail.gosdk.wire.NewEvent.tags:type_name -> ticketrail.gosdk.wire.NewEvent.TagsEntry
+	146, // 74: ticketrail.gosdk.wire.NewEvent.headers:type_name -> ticketrail.gosdk.wire.NewEvent.HeadersEntry
+	49,  // 75: ticketrail.gosdk.wire.MessageRef.dedup:type_name -> ticketrail.gosdk.wire.DedupRef
+	48,  // 76: ticketrail.gosdk.wire.Reschedule.message:type_name -> ticketrail.gosdk.wire.MessageRef
+	154, // 77: ticketrail.gosdk.wire.Reschedule.delay:type_name -> google.protobuf.Duration
+	153, // 78: ticketrail.gosdk.wire.Reschedule.available_at:type_name -> google.protobuf.Timestamp
+	52,  // 79: ticketrail.gosdk.wire.SagaPart.start:type_name -> ticketrail.gosdk.wire.StartSagaRequest
+	55,  // 80: ticketrail.gosdk.wire.SagaPart.complete:type_name -> ticketrail.gosdk.wire.CompleteStepRequest
+	57,  // 81: ticketrail.gosdk.wire.SagaPart.retry:type_name -> ticketrail.gosdk.wire.RetryStepRequest
+	58,  // 82: ticketrail.gosdk.wire.SagaPart.cancel:type_name -> ticketrail.gosdk.wire.CancelSagaRequest
+	35,  // 83: ticketrail.gosdk.wire.StartSagaRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
+	53,  // 84: ticketrail.gosdk.wire.StartSagaRequest.saga:type_name -> ticketrail.gosdk.wire.SagaKey
+	153, // 85: ticketrail.gosdk.wire.StartSagaRequest.deadline:type_name -> google.protobuf.Timestamp
+	147, // 86: ticketrail.gosdk.wire.StartSagaRequest.headers:type_name -> ticketrail.gosdk.wire.StartSagaRequest.HeadersEntry
+	54,  // 87: ticketrail.gosdk.wire.StartSagaRequest.fences:type_name -> ticketrail.gosdk.wire.Fence
+	35,  // 88: ticketrail.gosdk.wire.CompleteStepRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
+	53,  // 89: ticketrail.gosdk.wire.CompleteStepRequest.saga:type_name -> ticketrail.gosdk.wire.SagaKey
+	56,  // 90: ticketrail.gosdk.wire.CompleteStepRequest.failure:type_name -> ticketrail.gosdk.wire.StepFailure
+	54,  // 91: ticketrail.gosdk.wire.CompleteStepRequest.fences:type_name -> ticketrail.gosdk.wire.Fence
+	35,  // 92: ticketrail.gosdk.wire.RetryStepRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
+	53,  // 93: ticketrail.gosdk.wire.RetryStepRequest.saga:type_name -> ticketrail.gosdk.wire.SagaKey
+	54,  // 94: ticketrail.gosdk.wire.RetryStepRequest.fences:type_name -> ticketrail.gosdk.wire.Fence
+	35,  // 95: ticketrail.gosdk.wire.CancelSagaRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
+	53,  // 96: ticketrail.gosdk.wire.CancelSagaRequest.saga:type_name -> ticketrail.gosdk.wire.SagaKey
+	54,  // 97: ticketrail.gosdk.wire.CancelSagaRequest.fences:type_name -> ticketrail.gosdk.wire.Fence
+	60,  // 98: ticketrail.gosdk.wire.CommitResponse.position:type_name -> ticketrail.gosdk.wire.Position
+	61,  // 99: ticketrail.gosdk.wire.CommitResponse.settled:type_name -> ticketrail.gosdk.wire.SettleResult
+	71,  // 100: ticketrail.gosdk.wire.CommitResponse.enqueued:type_name -> ticketrail.gosdk.wire.EnqueueResult
+	74,  // 101: ticketrail.gosdk.wire.CommitResponse.published:type_name -> ticketrail.gosdk.wire.PublishResult
+	76,  // 102: ticketrail.gosdk.wire.CommitResponse.cancelled:type_name -> ticketrail.gosdk.wire.CancelResult
+	79,  // 103: ticketrail.gosdk.wire.CommitResponse.rescheduled:type_name -> ticketrail.gosdk.wire.RescheduleResult
+	81,  // 104: ticketrail.gosdk.wire.CommitResponse.saga:type_name -> ticketrail.gosdk.wire.SagaPartResult
+	153, // 105: ticketrail.gosdk.wire.Position.cluster_time:type_name -> google.protobuf.Timestamp
+	62,  // 106: ticketrail.gosdk.wire.SettleResult.acked:type_name -> ticketrail.gosdk.wire.Acked
+	63,  // 107: ticketrail.gosdk.wire.SettleResult.dead_lettered:type_name -> ticketrail.gosdk.wire.DeadLettered
+	64,  // 108: ticketrail.gosdk.wire.SettleResult.delayed:type_name -> ticketrail.gosdk.wire.Delayed
+	65,  // 109: ticketrail.gosdk.wire.SettleResult.ready:type_name -> ticketrail.gosdk.wire.Ready
+	66,  // 110: ticketrail.gosdk.wire.SettleResult.error:type_name -> ticketrail.gosdk.wire.ItemError
+	67,  // 111: ticketrail.gosdk.wire.SettleResult.purged:type_name -> ticketrail.gosdk.wire.Purged
+	68,  // 112: ticketrail.gosdk.wire.SettleResult.expired:type_name -> ticketrail.gosdk.wire.Expired
+	69,  // 113: ticketrail.gosdk.wire.SettleResult.dropped:type_name -> ticketrail.gosdk.wire.Dropped
+	70,  // 114: ticketrail.gosdk.wire.SettleResult.extended:type_name -> ticketrail.gosdk.wire.Extended
+	153, // 115: ticketrail.gosdk.wire.Delayed.available_at:type_name -> google.protobuf.Timestamp
+	148, // 116: ticketrail.gosdk.wire.ItemError.metadata:type_name -> ticketrail.gosdk.wire.ItemError.MetadataEntry
+	154, // 117: ticketrail.gosdk.wire.ItemError.retry_after:type_name -> google.protobuf.Duration
+	154, // 118: ticketrail.gosdk.wire.Extended.lease_remaining:type_name -> google.protobuf.Duration
+	72,  // 119: ticketrail.gosdk.wire.EnqueueResult.enqueued:type_name -> ticketrail.gosdk.wire.Enqueued
+	66,  // 120: ticketrail.gosdk.wire.EnqueueResult.error:type_name -> ticketrail.gosdk.wire.ItemError
+	153, // 121: ticketrail.gosdk.wire.Enqueued.available_at:type_name -> google.protobuf.Timestamp
+	73,  // 122: ticketrail.gosdk.wire.Enqueued.first:type_name -> ticketrail.gosdk.wire.FirstMessage
+	5,   // 123: ticketrail.gosdk.wire.FirstMessage.state:type_name -> ticketrail.gosdk.wire.FirstState
+	6,   // 124: ticketrail.gosdk.wire.FirstMessage.dead_letter_reason:type_name -> ticketrail.gosdk.wire.DeadLetterReason
+	75,  // 125: ticketrail.gosdk.wire.PublishResult.published:type_name -> ticketrail.gosdk.wire.Published
+	66,  // 126: ticketrail.gosdk.wire.PublishResult.error:type_name -> ticketrail.gosdk.wire.ItemError
+	77,  // 127: ticketrail.gosdk.wire.CancelResult.cancelled:type_name -> ticketrail.gosdk.wire.Cancelled
+	78,  // 128: ticketrail.gosdk.wire.CancelResult.not_found:type_name -> ticketrail.gosdk.wire.NotFound
+	66,  // 129: ticketrail.gosdk.wire.CancelResult.error:type_name -> ticketrail.gosdk.wire.ItemError
+	80,  // 130: ticketrail.gosdk.wire.RescheduleResult.rescheduled:type_name -> ticketrail.gosdk.wire.Rescheduled
+	66,  // 131: ticketrail.gosdk.wire.RescheduleResult.error:type_name -> ticketrail.gosdk.wire.ItemError
+	153, // 132: ticketrail.gosdk.wire.Rescheduled.available_at:type_name -> google.protobuf.Timestamp
+	82,  // 133: ticketrail.gosdk.wire.SagaPartResult.started:type_name -> ticketrail.gosdk.wire.StartSagaResponse
+	83,  // 134: ticketrail.gosdk.wire.SagaPartResult.completed:type_name -> ticketrail.gosdk.wire.CompleteStepResponse
+	84,  // 135: ticketrail.gosdk.wire.SagaPartResult.retried:type_name -> ticketrail.gosdk.wire.RetryStepResponse
+	85,  // 136: ticketrail.gosdk.wire.SagaPartResult.cancelled:type_name -> ticketrail.gosdk.wire.CancelSagaResponse
+	66,  // 137: ticketrail.gosdk.wire.SagaPartResult.error:type_name -> ticketrail.gosdk.wire.ItemError
+	60,  // 138: ticketrail.gosdk.wire.StartSagaResponse.position:type_name -> ticketrail.gosdk.wire.Position
+	7,   // 139: ticketrail.gosdk.wire.StartSagaResponse.phase:type_name -> ticketrail.gosdk.wire.SagaPhase
+	60,  // 140: ticketrail.gosdk.wire.CompleteStepResponse.position:type_name -> ticketrail.gosdk.wire.Position
+	60,  // 141: ticketrail.gosdk.wire.RetryStepResponse.position:type_name -> ticketrail.gosdk.wire.Position
+	60,  // 142: ticketrail.gosdk.wire.CancelSagaResponse.position:type_name -> ticketrail.gosdk.wire.Position
+	7,   // 143: ticketrail.gosdk.wire.CancelSagaResponse.phase:type_name -> ticketrail.gosdk.wire.SagaPhase
+	35,  // 144: ticketrail.gosdk.wire.EnqueueRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
+	44,  // 145: ticketrail.gosdk.wire.EnqueueRequest.messages:type_name -> ticketrail.gosdk.wire.NewMessage
+	54,  // 146: ticketrail.gosdk.wire.EnqueueRequest.fences:type_name -> ticketrail.gosdk.wire.Fence
+	60,  // 147: ticketrail.gosdk.wire.EnqueueResponse.position:type_name -> ticketrail.gosdk.wire.Position
+	71,  // 148: ticketrail.gosdk.wire.EnqueueResponse.results:type_name -> ticketrail.gosdk.wire.EnqueueResult
+	35,  // 149: ticketrail.gosdk.wire.ReceiveRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
+	154, // 150: ticketrail.gosdk.wire.ReceiveRequest.wait:type_name -> google.protobuf.Duration
+	154, // 151: ticketrail.gosdk.wire.ReceiveRequest.lease:type_name -> google.protobuf.Duration
+	54,  // 152: ticketrail.gosdk.wire.ReceiveRequest.fences:type_name -> ticketrail.gosdk.wire.Fence
+	90,  // 153: ticketrail.gosdk.wire.ReceiveResponse.deliveries:type_name -> ticketrail.gosdk.wire.Delivery
+	60,  // 154: ticketrail.gosdk.wire.ReceiveResponse.position:type_name -> ticketrail.gosdk.wire.Position
+	27,  // 155: ticketrail.gosdk.wire.ReceiveResponse.origin:type_name -> ticketrail.gosdk.wire.Origin
+	154, // 156: ticketrail.gosdk.wire.ReceiveResponse.waited:type_name -> google.protobuf.Duration
+	91,  // 157: ticketrail.gosdk.wire.Delivery.message:type_name -> ticketrail.gosdk.wire.Message
+	154, // 158: ticketrail.gosdk.wire.Delivery.lease_remaining:type_name -> google.protobuf.Duration
+	94,  // 159: ticketrail.gosdk.wire.Delivery.saga:type_name -> ticketrail.gosdk.wire.SagaDelivery
+	153, // 160: ticketrail.gosdk.wire.Delivery.first_enqueued_at:type_name -> google.protobuf.Timestamp
+	153, // 161: ticketrail.gosdk.wire.Message.enqueued_at:type_name -> google.protobuf.Timestamp
+	149, // 162: ticketrail.gosdk.wire.Message.tags:type_name -> ticketrail.gosdk.wire.Message.TagsEntry
+	150, // 163: ticketrail.gosdk.wire.Message.headers:type_name -> ticketrail.gosdk.wire.Message.HeadersEntry
+	92,  // 164: ticketrail.gosdk.wire.Message.dead_letter:type_name -> ticketrail.gosdk.wire.DeadLetter
+	93,  // 165: ticketrail.gosdk.wire.Message.event:type_name -> ticketrail.gosdk.wire.EventHeader
+	6,   // 166: ticketrail.gosdk.wire.DeadLetter.reason:type_name -> ticketrail.gosdk.wire.DeadLetterReason
+	153, // 167: ticketrail.gosdk.wire.DeadLetter.dead_lettered_at:type_name -> google.protobuf.Timestamp
+	53,  // 168: ticketrail.gosdk.wire.SagaDelivery.saga:type_name -> ticketrail.gosdk.wire.SagaKey
+	151, // 169: ticketrail.gosdk.wire.SagaDelivery.outputs:type_name -> ticketrail.gosdk.wire.SagaDelivery.OutputsEntry
+	35,  // 170: ticketrail.gosdk.wire.SettleRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
+	36,  // 171: ticketrail.gosdk.wire.SettleRequest.settlements:type_name -> ticketrail.gosdk.wire.Settlement
+	54,  // 172: ticketrail.gosdk.wire.SettleRequest.fences:type_name -> ticketrail.gosdk.wire.Fence
+	60,  // 173: ticketrail.gosdk.wire.SettleResponse.position:type_name -> ticketrail.gosdk.wire.Position
+	61,  // 174: ticketrail.gosdk.wire.SettleResponse.results:type_name -> ticketrail.gosdk.wire.SettleResult
+	35,  // 175: ticketrail.gosdk.wire.ExtendRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
+	98,  // 176: ticketrail.gosdk.wire.ExtendRequest.extensions:type_name -> ticketrail.gosdk.wire.Extension
+	54,  // 177: ticketrail.gosdk.wire.ExtendRequest.fences:type_name -> ticketrail.gosdk.wire.Fence
+	154, // 178: ticketrail.gosdk.wire.Extension.lease:type_name -> google.protobuf.Duration
+	60,  // 179: ticketrail.gosdk.wire.ExtendResponse.position:type_name -> ticketrail.gosdk.wire.Position
+	100, // 180: ticketrail.gosdk.wire.ExtendResponse.results:type_name -> ticketrail.gosdk.wire.ExtendResult
+	70,  // 181: ticketrail.gosdk.wire.ExtendResult.extended:type_name -> ticketrail.gosdk.wire.Extended
+	66,  // 182: ticketrail.gosdk.wire.ExtendResult.error:type_name -> ticketrail.gosdk.wire.ItemError
+	154, // 183: ticketrail.gosdk.wire.GetRequest.wait:type_name -> google.protobuf.Duration
+	103, // 184: ticketrail.gosdk.wire.GetResponse.message:type_name -> ticketrail.gosdk.wire.MessageInfo
+	27,  // 185: ticketrail.gosdk.wire.GetResponse.origin:type_name -> ticketrail.gosdk.wire.Origin
+	109, // 186: ticketrail.gosdk.wire.GetResponse.outcome:type_name -> ticketrail.gosdk.wire.Outcome
+	91,  // 187: ticketrail.gosdk.wire.MessageInfo.message:type_name -> ticketrail.gosdk.wire.Message
+	8,   // 188: ticketrail.gosdk.wire.MessageInfo.state:type_name -> ticketrail.gosdk.wire.MessageState
+	153, // 189: ticketrail.gosdk.wire.MessageInfo.available_at:type_name -> google.protobuf.Timestamp
+	104, // 190: ticketrail.gosdk.wire.MessageInfo.lease:type_name -> ticketrail.gosdk.wire.Lease
+	105, // 191: ticketrail.gosdk.wire.MessageInfo.history:type_name -> ticketrail.gosdk.wire.Failure
+	153, // 192: ticketrail.gosdk.wire.MessageInfo.expires_at:type_name -> google.protobuf.Timestamp
+	45,  // 193: ticketrail.gosdk.wire.MessageInfo.retry:type_name -> ticketrail.gosdk.wire.RetryPolicy
+	94,  // 194: ticketrail.gosdk.wire.MessageInfo.saga:type_name -> ticketrail.gosdk.wire.SagaDelivery
+	106, // 195: ticketrail.gosdk.wire.MessageInfo.held_by:type_name -> ticketrail.gosdk.wire.HeldBy
+	153, // 196: ticketrail.gosdk.wire.MessageInfo.not_before:type_name -> google.protobuf.Timestamp
+	153, // 197: ticketrail.gosdk.wire.Lease.granted_at:type_name -> google.protobuf.Timestamp
+	154, // 198: ticketrail.gosdk.wire.Lease.remaining:type_name -> google.protobuf.Duration
+	153, // 199: ticketrail.gosdk.wire.Failure.started_at:type_name -> google.protobuf.Timestamp
+	153, // 200: ticketrail.gosdk.wire.Failure.failed_at:type_name -> google.protobuf.Timestamp
+	9,   // 201: ticketrail.gosdk.wire.Failure.class:type_name -> ticketrail.gosdk.wire.FailureClass
+	21,  // 202: ticketrail.gosdk.wire.HeldBy.pause:type_name -> ticketrail.gosdk.wire.Pause
+	24,  // 203: ticketrail.gosdk.wire.HeldBy.limit:type_name -> ticketrail.gosdk.wire.DeliveryLimit
+	107, // 204: ticketrail.gosdk.wire.HeldBy.group:type_name -> ticketrail.gosdk.wire.EarlierMessage
+	108, // 205: ticketrail.gosdk.wire.HeldBy.key:type_name -> ticketrail.gosdk.wire.KeyHold
+	10,  // 206: ticketrail.gosdk.wire.KeyHold.reason:type_name -> ticketrail.gosdk.wire.KeyHoldReason
+	153, // 207: ticketrail.gosdk.wire.KeyHold.more_at:type_name -> google.protobuf.Timestamp
+	153, // 208: ticketrail.gosdk.wire.Outcome.finished_at:type_name -> google.protobuf.Timestamp
+	153, // 209: ticketrail.gosdk.wire.Outcome.kept_until:type_name -> google.protobuf.Timestamp
+	35,  // 210: ticketrail.gosdk.wire.CancelRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
+	48,  // 211: ticketrail.gosdk.wire.CancelRequest.messages:type_name -> ticketrail.gosdk.wire.MessageRef
+	54,  // 212: ticketrail.gosdk.wire.CancelRequest.fences:type_name -> ticketrail.gosdk.wire.Fence
+	60,  // 213: ticketrail.gosdk.wire.CancelResponse.position:type_name -> ticketrail.gosdk.wire.Position
+	76,  // 214: ticketrail.gosdk.wire.CancelResponse.results:type_name -> ticketrail.gosdk.wire.CancelResult
+	35,  // 215: ticketrail.gosdk.wire.RescheduleRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
+	50,  // 216: ticketrail.gosdk.wire.RescheduleRequest.reschedules:type_name -> ticketrail.gosdk.wire.Reschedule
+	54,  // 217: ticketrail.gosdk.wire.RescheduleRequest.fences:type_name -> ticketrail.gosdk.wire.Fence
+	60,  // 218: ticketrail.gosdk.wire.RescheduleResponse.position:type_name -> ticketrail.gosdk.wire.Position
+	79,  // 219: ticketrail.gosdk.wire.RescheduleResponse.results:type_name -> ticketrail.gosdk.wire.RescheduleResult
+	53,  // 220: ticketrail.gosdk.wire.GetSagaRequest.saga:type_name -> ticketrail.gosdk.wire.SagaKey
+	154, // 221: ticketrail.gosdk.wire.GetSagaRequest.wait:type_name -> google.protobuf.Duration
+	116, // 222: ticketrail.gosdk.wire.GetSagaResponse.saga:type_name -> ticketrail.gosdk.wire.Saga
+	27,  // 223: ticketrail.gosdk.wire.GetSagaResponse.origin:type_name -> ticketrail.gosdk.wire.Origin
+	122, // 224: ticketrail.gosdk.wire.GetSagaResponse.items:type_name -> ticketrail.gosdk.wire.SagaItem
+	53,  // 225: ticketrail.gosdk.wire.Saga.key:type_name -> ticketrail.gosdk.wire.SagaKey
+	7,   // 226: ticketrail.gosdk.wire.Saga.phase:type_name -> ticketrail.gosdk.wire.SagaPhase
+	153, // 227: ticketrail.gosdk.wire.Saga.started_at:type_name -> google.protobuf.Timestamp
+	153, // 228: ticketrail.gosdk.wire.Saga.phase_since:type_name -> google.protobuf.Timestamp
+	153, // 229: ticketrail.gosdk.wire.Saga.deadline:type_name -> google.protobuf.Timestamp
+	117, // 230: ticketrail.gosdk.wire.Saga.steps:type_name -> ticketrail.gosdk.wire.SagaStepStatus
+	120, // 231: ticketrail.gosdk.wire.Saga.events:type_name -> ticketrail.gosdk.wire.SagaEvent
+	152, // 232: ticketrail.gosdk.wire.Saga.headers:type_name -> ticketrail.gosdk.wire.Saga.HeadersEntry
+	117, // 233: ticketrail.gosdk.wire.Saga.current:type_name -> ticketrail.gosdk.wire.SagaStepStatus
+	121, // 234: ticketrail.gosdk.wire.Saga.failure:type_name -> ticketrail.gosdk.wire.SagaFailure
+	11,  // 235: ticketrail.gosdk.wire.SagaStepStatus.state:type_name -> ticketrail.gosdk.wire.SagaStepState
+	153, // 236: ticketrail.gosdk.wire.SagaStepStatus.since:type_name -> google.protobuf.Timestamp
+	154, // 237: ticketrail.gosdk.wire.SagaStepStatus.window_remaining:type_name -> google.protobuf.Duration
+	153, // 238: ticketrail.gosdk.wire.SagaStepStatus.wait_until:type_name -> google.protobuf.Timestamp
+	105, // 239: ticketrail.gosdk.wire.SagaStepStatus.last_failure:type_name -> ticketrail.gosdk.wire.Failure
+	153, // 240: ticketrail.gosdk.wire.SagaStepStatus.next_attempt_at:type_name -> google.protobuf.Timestamp
+	104, // 241: ticketrail.gosdk.wire.SagaStepStatus.lease:type_name -> ticketrail.gosdk.wire.Lease
+	118, // 242: ticketrail.gosdk.wire.SagaStepStatus.past:type_name -> ticketrail.gosdk.wire.SagaPastAttempts
+	119, // 243: ticketrail.gosdk.wire.SagaStepStatus.items:type_name -> ticketrail.gosdk.wire.SagaItems
+	108, // 244: ticketrail.gosdk.wire.SagaStepStatus.key_hold:type_name -> ticketrail.gosdk.wire.KeyHold
+	105, // 245: ticketrail.gosdk.wire.SagaPastAttempts.last_failure:type_name -> ticketrail.gosdk.wire.Failure
+	117, // 246: ticketrail.gosdk.wire.SagaItems.open:type_name -> ticketrail.gosdk.wire.SagaStepStatus
+	153, // 247: ticketrail.gosdk.wire.SagaEvent.at:type_name -> google.protobuf.Timestamp
+	117, // 248: ticketrail.gosdk.wire.SagaItem.steps:type_name -> ticketrail.gosdk.wire.SagaStepStatus
+	35,  // 249: ticketrail.gosdk.wire.PutScheduleRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
+	124, // 250: ticketrail.gosdk.wire.PutScheduleRequest.settings:type_name -> ticketrail.gosdk.wire.ScheduleSettings
+	12,  // 251: ticketrail.gosdk.wire.ScheduleSettings.overlap:type_name -> ticketrail.gosdk.wire.Overlap
+	153, // 252: ticketrail.gosdk.wire.ScheduleSettings.start:type_name -> google.protobuf.Timestamp
+	153, // 253: ticketrail.gosdk.wire.ScheduleSettings.end:type_name -> google.protobuf.Timestamp
+	43,  // 254: ticketrail.gosdk.wire.ScheduleSettings.enqueue:type_name -> ticketrail.gosdk.wire.Enqueue
+	46,  // 255: ticketrail.gosdk.wire.ScheduleSettings.publish:type_name -> ticketrail.gosdk.wire.Publish
+	125, // 256: ticketrail.gosdk.wire.ScheduleSettings.saga:type_name -> ticketrail.gosdk.wire.ScheduledSaga
+	60,  // 257: ticketrail.gosdk.wire.PutScheduleResponse.position:type_name -> ticketrail.gosdk.wire.Position
+	153, // 258: ticketrail.gosdk.wire.PutScheduleResponse.next_runs:type_name -> google.protobuf.Timestamp
+	129, // 259: ticketrail.gosdk.wire.GetScheduleResponse.schedule:type_name -> ticketrail.gosdk.wire.ScheduleInfo
+	27,  // 260: ticketrail.gosdk.wire.GetScheduleResponse.origin:type_name -> ticketrail.gosdk.wire.Origin
+	124, // 261: ticketrail.gosdk.wire.ScheduleInfo.settings:type_name -> ticketrail.gosdk.wire.ScheduleSettings
+	153, // 262: ticketrail.gosdk.wire.ScheduleInfo.created_at:type_name -> google.protobuf.Timestamp
+	21,  // 263: ticketrail.gosdk.wire.ScheduleInfo.pause:type_name -> ticketrail.gosdk.wire.Pause
+	153, // 264: ticketrail.gosdk.wire.ScheduleInfo.next_runs:type_name -> google.protobuf.Timestamp
+	130, // 265: ticketrail.gosdk.wire.ScheduleInfo.runs:type_name -> ticketrail.gosdk.wire.ScheduleRun
+	153, // 266: ticketrail.gosdk.wire.ScheduleRun.planned_at:type_name -> google.protobuf.Timestamp
+	13,  // 267: ticketrail.gosdk.wire.ScheduleRun.outcome:type_name -> ticketrail.gosdk.wire.RunOutcome
+	153, // 268: ticketrail.gosdk.wire.ScheduleRun.at:type_name -> google.protobuf.Timestamp
+	53,  // 269: ticketrail.gosdk.wire.ScheduleRun.saga:type_name -> ticketrail.gosdk.wire.SagaKey
+	129, // 270: ticketrail.gosdk.wire.ListSchedulesResponse.schedules:type_name -> ticketrail.gosdk.wire.ScheduleInfo
+	27,  // 271: ticketrail.gosdk.wire.ListSchedulesResponse.origin:type_name -> ticketrail.gosdk.wire.Origin
+	35,  // 272: ticketrail.gosdk.wire.PauseScheduleRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
+	21,  // 273: ticketrail.gosdk.wire.PauseScheduleRequest.pause:type_name -> ticketrail.gosdk.wire.Pause
+	60,  // 274: ticketrail.gosdk.wire.PauseScheduleResponse.position:type_name -> ticketrail.gosdk.wire.Position
+	35,  // 275: ticketrail.gosdk.wire.ResumeScheduleRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
+	60,  // 276: ticketrail.gosdk.wire.ResumeScheduleResponse.position:type_name -> ticketrail.gosdk.wire.Position
+	35,  // 277: ticketrail.gosdk.wire.TriggerScheduleRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
+	60,  // 278: ticketrail.gosdk.wire.TriggerScheduleResponse.position:type_name -> ticketrail.gosdk.wire.Position
+	153, // 279: ticketrail.gosdk.wire.TriggerScheduleResponse.planned_at:type_name -> google.protobuf.Timestamp
+	53,  // 280: ticketrail.gosdk.wire.TriggerScheduleResponse.saga:type_name -> ticketrail.gosdk.wire.SagaKey
+	35,  // 281: ticketrail.gosdk.wire.DeleteScheduleRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
+	60,  // 282: ticketrail.gosdk.wire.DeleteScheduleResponse.position:type_name -> ticketrail.gosdk.wire.Position
+	35,  // 283: ticketrail.gosdk.wire.PublishRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
+	47,  // 284: ticketrail.gosdk.wire.PublishRequest.events:type_name -> ticketrail.gosdk.wire.NewEvent
+	54,  // 285: ticketrail.gosdk.wire.PublishRequest.fences:type_name -> ticketrail.gosdk.wire.Fence
+	60,  // 286: ticketrail.gosdk.wire.PublishResponse.position:type_name -> ticketrail.gosdk.wire.Position
+	74,  // 287: ticketrail.gosdk.wire.PublishResponse.results:type_name -> ticketrail.gosdk.wire.PublishResult
+	288, // [288:288] is the sub-list for method output_type
+	288, // [288:288] is the sub-list for method input_type
+	288, // [288:288] is the sub-list for extension type_name
+	288, // [288:288] is the sub-list for extension extendee
+	0,   // [0:288] is the sub-list for field type_name
 }
 
 func init() { file_ticketrail_gosdk_wire_proto_init() }
@@ -12642,8 +12755,8 @@ func file_ticketrail_gosdk_wire_proto_init() {
 	file_ticketrail_gosdk_wire_proto_msgTypes[3].OneofWrappers = []any{}
 	file_ticketrail_gosdk_wire_proto_msgTypes[8].OneofWrappers = []any{}
 	file_ticketrail_gosdk_wire_proto_msgTypes[16].OneofWrappers = []any{}
-	file_ticketrail_gosdk_wire_proto_msgTypes[19].OneofWrappers = []any{}
-	file_ticketrail_gosdk_wire_proto_msgTypes[21].OneofWrappers = []any{
+	file_ticketrail_gosdk_wire_proto_msgTypes[20].OneofWrappers = []any{}
+	file_ticketrail_gosdk_wire_proto_msgTypes[22].OneofWrappers = []any{
 		(*Settlement_Ack)(nil),
 		(*Settlement_Retry)(nil),
 		(*Settlement_Reject)(nil),
@@ -12651,32 +12764,32 @@ func file_ticketrail_gosdk_wire_proto_init() {
 		(*Settlement_Unavailable)(nil),
 		(*Settlement_Extend)(nil),
 	}
-	file_ticketrail_gosdk_wire_proto_msgTypes[29].OneofWrappers = []any{
+	file_ticketrail_gosdk_wire_proto_msgTypes[30].OneofWrappers = []any{
 		(*NewMessage_Delay)(nil),
 		(*NewMessage_AvailableAt)(nil),
 	}
-	file_ticketrail_gosdk_wire_proto_msgTypes[30].OneofWrappers = []any{}
-	file_ticketrail_gosdk_wire_proto_msgTypes[33].OneofWrappers = []any{
+	file_ticketrail_gosdk_wire_proto_msgTypes[31].OneofWrappers = []any{}
+	file_ticketrail_gosdk_wire_proto_msgTypes[34].OneofWrappers = []any{
 		(*MessageRef_MessageId)(nil),
 		(*MessageRef_Dedup)(nil),
 	}
-	file_ticketrail_gosdk_wire_proto_msgTypes[35].OneofWrappers = []any{
+	file_ticketrail_gosdk_wire_proto_msgTypes[36].OneofWrappers = []any{
 		(*Reschedule_Delay)(nil),
 		(*Reschedule_AvailableAt)(nil),
 	}
-	file_ticketrail_gosdk_wire_proto_msgTypes[36].OneofWrappers = []any{
+	file_ticketrail_gosdk_wire_proto_msgTypes[37].OneofWrappers = []any{
 		(*SagaPart_Start)(nil),
 		(*SagaPart_Complete)(nil),
 		(*SagaPart_Retry)(nil),
 		(*SagaPart_Cancel)(nil),
 	}
-	file_ticketrail_gosdk_wire_proto_msgTypes[37].OneofWrappers = []any{}
-	file_ticketrail_gosdk_wire_proto_msgTypes[39].OneofWrappers = []any{}
-	file_ticketrail_gosdk_wire_proto_msgTypes[40].OneofWrappers = []any{
+	file_ticketrail_gosdk_wire_proto_msgTypes[38].OneofWrappers = []any{}
+	file_ticketrail_gosdk_wire_proto_msgTypes[40].OneofWrappers = []any{}
+	file_ticketrail_gosdk_wire_proto_msgTypes[41].OneofWrappers = []any{
 		(*CompleteStepRequest_Output)(nil),
 		(*CompleteStepRequest_Failure)(nil),
 	}
-	file_ticketrail_gosdk_wire_proto_msgTypes[46].OneofWrappers = []any{
+	file_ticketrail_gosdk_wire_proto_msgTypes[47].OneofWrappers = []any{
 		(*SettleResult_Acked)(nil),
 		(*SettleResult_DeadLettered)(nil),
 		(*SettleResult_Delayed)(nil),
@@ -12687,45 +12800,45 @@ func file_ticketrail_gosdk_wire_proto_init() {
 		(*SettleResult_Dropped)(nil),
 		(*SettleResult_Extended)(nil),
 	}
-	file_ticketrail_gosdk_wire_proto_msgTypes[56].OneofWrappers = []any{
+	file_ticketrail_gosdk_wire_proto_msgTypes[57].OneofWrappers = []any{
 		(*EnqueueResult_Enqueued)(nil),
 		(*EnqueueResult_Error)(nil),
 	}
-	file_ticketrail_gosdk_wire_proto_msgTypes[59].OneofWrappers = []any{
+	file_ticketrail_gosdk_wire_proto_msgTypes[60].OneofWrappers = []any{
 		(*PublishResult_Published)(nil),
 		(*PublishResult_Error)(nil),
 	}
-	file_ticketrail_gosdk_wire_proto_msgTypes[61].OneofWrappers = []any{
+	file_ticketrail_gosdk_wire_proto_msgTypes[62].OneofWrappers = []any{
 		(*CancelResult_Cancelled)(nil),
 		(*CancelResult_NotFound)(nil),
 		(*CancelResult_Error)(nil),
 	}
-	file_ticketrail_gosdk_wire_proto_msgTypes[64].OneofWrappers = []any{
+	file_ticketrail_gosdk_wire_proto_msgTypes[65].OneofWrappers = []any{
 		(*RescheduleResult_Rescheduled)(nil),
 		(*RescheduleResult_Error)(nil),
 	}
-	file_ticketrail_gosdk_wire_proto_msgTypes[66].OneofWrappers = []any{
+	file_ticketrail_gosdk_wire_proto_msgTypes[67].OneofWrappers = []any{
 		(*SagaPartResult_Started)(nil),
 		(*SagaPartResult_Completed)(nil),
 		(*SagaPartResult_Retried)(nil),
 		(*SagaPartResult_Cancelled)(nil),
 		(*SagaPartResult_Error)(nil),
 	}
-	file_ticketrail_gosdk_wire_proto_msgTypes[85].OneofWrappers = []any{
+	file_ticketrail_gosdk_wire_proto_msgTypes[86].OneofWrappers = []any{
 		(*ExtendResult_Extended)(nil),
 		(*ExtendResult_Error)(nil),
 	}
-	file_ticketrail_gosdk_wire_proto_msgTypes[88].OneofWrappers = []any{}
-	file_ticketrail_gosdk_wire_proto_msgTypes[91].OneofWrappers = []any{
+	file_ticketrail_gosdk_wire_proto_msgTypes[89].OneofWrappers = []any{}
+	file_ticketrail_gosdk_wire_proto_msgTypes[92].OneofWrappers = []any{
 		(*HeldBy_Pause)(nil),
 		(*HeldBy_Limit)(nil),
 		(*HeldBy_Group)(nil),
 		(*HeldBy_Key)(nil),
 	}
-	file_ticketrail_gosdk_wire_proto_msgTypes[99].OneofWrappers = []any{}
 	file_ticketrail_gosdk_wire_proto_msgTypes[100].OneofWrappers = []any{}
 	file_ticketrail_gosdk_wire_proto_msgTypes[101].OneofWrappers = []any{}
-	file_ticketrail_gosdk_wire_proto_msgTypes[109].OneofWrappers = []any{
+	file_ticketrail_gosdk_wire_proto_msgTypes[102].OneofWrappers = []any{}
+	file_ticketrail_gosdk_wire_proto_msgTypes[110].OneofWrappers = []any{
 		(*ScheduleSettings_Enqueue)(nil),
 		(*ScheduleSettings_Publish)(nil),
 		(*ScheduleSettings_Saga)(nil),
@@ -12736,7 +12849,7 @@ func file_ticketrail_gosdk_wire_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_ticketrail_gosdk_wire_proto_rawDesc), len(file_ticketrail_gosdk_wire_proto_rawDesc)),
 			NumEnums:      14,
-			NumMessages:   138,
+			NumMessages:   139,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -1095,6 +1095,7 @@ class CancelSagaRequest(_Message):
     saga: SagaKey
     reason: str
     shadow: bool
+    force: bool
     fences: MutableSequence[Fence]
     def __init__(
         self,
@@ -1103,6 +1104,7 @@ class CancelSagaRequest(_Message):
         saga: SagaKey | None = ...,
         reason: str | None = ...,
         shadow: bool | None = ...,
+        force: bool | None = ...,
         fences: Iterable[Fence] | None = ...,
     ) -> None: ...
 
@@ -1184,6 +1186,8 @@ class Saga(_Message):
     failing: bool
     current: MutableSequence[SagaStepStatus]
     failure: SagaFailure
+    marked: bool
+    halted_by: str
     def __init__(
         self,
         *,
@@ -1209,6 +1213,8 @@ class Saga(_Message):
         failing: bool | None = ...,
         current: Iterable[SagaStepStatus] | None = ...,
         failure: SagaFailure | None = ...,
+        marked: bool | None = ...,
+        halted_by: str | None = ...,
     ) -> None: ...
 
 class SagaFailure(_Message):
@@ -1239,6 +1245,7 @@ class SagaStepStatus(_Message):
     held_by: str
     progress: bytes
     key_hold: KeyHold
+    restored: bool
     def __init__(
         self,
         *,
@@ -1263,6 +1270,7 @@ class SagaStepStatus(_Message):
         held_by: str | None = ...,
         progress: bytes | None = ...,
         key_hold: KeyHold | None = ...,
+        restored: bool | None = ...,
     ) -> None: ...
 
 class SagaPastAttempts(_Message):
@@ -1699,6 +1707,7 @@ class GetClusterResponse(_Message):
     raft_groups: MutableSequence[RaftGroup]
     entry_format: int
     newest_entry_format: int
+    archive: ArchiveReport
     def __init__(
         self,
         *,
@@ -1712,6 +1721,7 @@ class GetClusterResponse(_Message):
         raft_groups: Iterable[RaftGroup] | None = ...,
         entry_format: int | None = ...,
         newest_entry_format: int | None = ...,
+        archive: ArchiveReport | None = ...,
     ) -> None: ...
 
 class RaftGroup(_Message):
@@ -1753,6 +1763,14 @@ class ClusterMember(_Message):
         applied_index: int | None = ...,
         version: str | None = ...,
         newest_entry_format: int | None = ...,
+    ) -> None: ...
+
+class ArchiveReport(_Message):
+    archived_until: Timestamp
+    problem: str
+    age: Duration
+    def __init__(
+        self, *, archived_until: Timestamp | None = ..., problem: str | None = ..., age: Duration | None = ...
     ) -> None: ...
 
 class RpcDetail(_Message):

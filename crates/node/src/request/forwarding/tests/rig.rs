@@ -221,6 +221,7 @@ fn shared(
         started,
         consensus: Arc::new(Follows),
         state,
+        log: Arc::new(MemLog::new()),
         disk: Disk::endless(),
         broken,
         hints,
