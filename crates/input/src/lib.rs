@@ -22,4 +22,4 @@ pub use lines::{Line, Lines};
 pub use mistake::{Mistake, distance, nearest, quoted};
 pub use read::{ReadError, read, read_file, secret_file_name};
 pub use size::{size, size_text};
-pub use time::time;
+pub use time::{time, zoned_time};

@@ -19,6 +19,21 @@ pub fn time(text: &str) -> Result<SystemTime, String> {
     })
 }
 
+/// As [`time`], but refuses a time without a zone: for a moment that was read off another machine, whose zone may differ.
+pub fn zoned_time(text: &str) -> Result<SystemTime, String> {
+    let mut is_local = false;
+    let at = in_zone(text, || {
+        is_local = true;
+        Ok(TimeZone::UTC)
+    });
+    at.ok().filter(|_| !is_local).ok_or_else(|| {
+        format!(
+            "expected a time with a zone, such as 2026-12-24T18:00:00Z or 2026-12-24T18:00[Europe/Berlin], but got {}",
+            quoted(text)
+        )
+    })
+}
+
 /// `local` gives the zone of this machine, or its unknown name.
 fn in_zone(text: &str, local: impl FnOnce() -> Result<TimeZone, String>) -> Result<SystemTime, String> {
     let wrong = || {
@@ -73,6 +88,15 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
+
+    #[test]
+    fn a_time_that_needs_a_zone_is_refused_without_one() {
+        assert_eq!(zoned_time("2026-12-24T19:00[Europe/Berlin]"), time("2026-12-24T18:00:00Z"));
+        assert_eq!(zoned_time("2026-12-24 19:00:00+01:00"), time("2026-12-24T18:00:00Z"));
+        for text in ["2026-12-24T18:00:00", "2026-12-24", "yesterday"] {
+            assert!(zoned_time(text).is_err_and(|error| error.contains("with a zone")), "{text}");
+        }
+    }
 
     fn in_berlin(text: &str) -> Result<SystemTime, String> {
         in_zone(text, || Ok(TimeZone::get("Europe/Berlin").expect("a zone")))

@@ -7,8 +7,8 @@ use clap::{Args, Command, CommandFactory as _, FromArgMatches as _, Parser, Subc
 use clap_complete::Shell;
 
 use crate::commands::{
-    apply, audit, backup, bench, check, clock, cluster, dependency, dlq, find, msg, namespace, outbox, queue, saga,
-    schedule, singleton, token, top, topic, work,
+    apply, archive, audit, backup, bench, check, clock, cluster, dependency, dlq, find, msg, namespace, outbox, queue,
+    saga, schedule, singleton, token, top, topic, work,
 };
 #[cfg(feature = "server")]
 use crate::commands::{dev, serve};
@@ -88,6 +88,8 @@ enum Verb {
     Cluster(cluster::ClusterArgs),
     /// Backups: copy the state of the cluster, verify a copy, restore a new cluster from it
     Backup(backup::BackupArgs),
+    /// The archive: copy the log to object storage, restore any moment, keep and promote a standby
+    Archive(archive::ArchiveArgs),
     /// The clock of a node for tests: skip time
     Clock(clock::ClockArgs),
     /// Measure the throughput and latency of enqueue, receive and ack
@@ -166,6 +168,7 @@ pub(crate) fn run() -> Result<Exit, Failure> {
         Verb::Check(args) => wait(check::run(args, format)),
         Verb::Cluster(args) => wait(cluster::run(args, format)),
         Verb::Backup(args) => wait(backup::run(args, format)),
+        Verb::Archive(args) => wait(archive::run(args, format)),
         Verb::Clock(args) => wait(clock::run(args, format)),
         Verb::Bench(args) => wait(bench::run(args, format)),
         Verb::Completions { shell } => {

@@ -1,6 +1,7 @@
 //! The commands, one file for each.
 
 pub(crate) mod apply;
+pub(crate) mod archive;
 pub(crate) mod audit;
 pub(crate) mod backup;
 pub(crate) mod bench;

@@ -4,6 +4,7 @@
 //! - `demo`: `rail demo`;
 //! - [`exit`]: exit codes, and errors that say what to do next; [`output`] and [`view`]: printing; [`parse`],
 //!   [`connect`], [`input`]: parsing and reading; [`settings`]: a queue's settings on the command line, in files and in output;
+//! - [`store`]: object storage; [`metrics`]: serves those of a relay, an archiver or a standby;
 //! - [`old_names`]: deprecated flags and keys;
 //! - [`process_group`]: the commands that `rail` starts for its user;
 //! - [`topology`]: queues and namespaces in a file, and how they differ from those of the server; [`saga_file`]: definitions of
@@ -18,6 +19,7 @@ mod connect;
 mod demo;
 mod exit;
 mod input;
+mod metrics;
 mod old_names;
 mod output;
 mod parse;
@@ -26,6 +28,7 @@ mod process_group;
 mod reference;
 mod saga_file;
 mod settings;
+mod store;
 mod topology;
 mod view;
 

@@ -3,7 +3,7 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use bytes::Bytes;
-pub(crate) use ticketrail_input::{duration, size, time};
+pub(crate) use ticketrail_input::{duration, size, time, zoned_time};
 
 /// Parses the reason that an operator gives: the timeline shows it.
 pub(crate) fn reason(text: &str) -> Result<String, String> {

@@ -8,7 +8,7 @@
 //!   encrypted connections; `reload`: reads files again that have changed; `local`: connections within this
 //!   process;
 //! - [`recover`]: recovers a cluster that has lost its majority, from the disk of a stopped node; [`backup`]: makes a new cluster
-//!   from a backup;
+//!   from a backup; [`standby`]: the same from an archive;
 //! - `http`: the port for probes and metrics; `phase`: what the server is doing; `probes`: liveness and readiness;
 //!   `metrics`: the metrics; `traces`: spans for a collector;
 //! - `old_names`: deprecated names of settings and metrics.
@@ -33,6 +33,7 @@ pub mod recover;
 mod reload;
 mod run;
 mod signals;
+pub mod standby;
 mod storage;
 mod telemetry;
 mod tls;

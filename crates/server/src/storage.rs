@@ -17,7 +17,9 @@ const LOOK_EVERY: Duration = Duration::from_millis(500);
 
 /// Opens the data directory and locks it for this process. Blocks.
 pub(crate) fn lock(config: &Config) -> anyhow::Result<DataDir> {
-    Ok(DataDir::open(&config.data_dir)?)
+    let dir = DataDir::open(&config.data_dir)?;
+    crate::standby::refuse_unfinished(&dir)?;
+    Ok(dir)
 }
 
 /// Opens the stores in a directory that has an identity. Blocks.

@@ -1,19 +1,21 @@
-//! `rail backup`: copies the state of a cluster into a directory, checks such a copy, and makes a new cluster from it.
+//! `rail backup`: copies the state of a cluster into a directory or to object storage, checks such a copy, and makes a new cluster from it.
 
+mod checked;
 mod create;
-mod manifest;
+mod directory;
 #[cfg(feature = "server")]
-mod restore;
+pub(super) mod restore;
 
 use std::io::{self, IsTerminal as _, Write as _};
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
 use serde::Serialize;
+use ticketrail_archive::manifest::Manifest;
 
-use self::manifest::Manifest;
 use crate::exit::{Exit, Failure};
 use crate::output::{self, Card, Format};
+use crate::store::Access;
 
 const HELP: &str = "\
 A backup has all messages, queues, schedules, sagas and settings of all namespaces, at one moment. Keep it as safe as the data itself. \
@@ -32,8 +34,10 @@ enum Verb {
     Create(Box<create::CreateArgs>),
     /// Check that a backup is complete and undamaged
     Verify {
-        /// The directory of the backup
+        /// The directory of the backup, or s3://BUCKET/PREFIX
         dir: PathBuf,
+        #[command(flatten)]
+        access: Access,
         /// Also read all records and check that they are consistent; needs memory for the whole state
         #[cfg(feature = "server")]
         #[arg(long)]
@@ -71,7 +75,7 @@ struct Contents {
 
 impl BackupCard {
     fn new(dir: &Path, manifest: &Manifest, contents: Option<Contents>) -> Self {
-        let Manifest { cluster_id, node_id, version, term, index, cluster_time, files } = manifest.clone();
+        let Manifest { cluster_id, node_id, version, term, index, cluster_time, files, .. } = manifest.clone();
         let (files, bytes) = (files.len(), manifest.bytes());
         let directory = dir.to_path_buf();
         Self { directory, cluster_id, node_id, version, term, index, cluster_time, files, bytes, contents }
@@ -99,18 +103,19 @@ pub(crate) async fn run(args: BackupArgs, format: Format) -> Result<Exit, Failur
     match args.verb {
         Verb::Create(args) => create::run(*args, format).await,
         #[cfg(feature = "server")]
-        Verb::Verify { dir, records } => {
-            let (manifest, saved) = restore::verified(&dir)?;
+        Verb::Verify { dir, access, records } => {
+            let checked = checked::check(&dir, access).await?;
+            let saved = ticketrail_server::backup::SavedCluster::open(&checked.state)?;
             if records {
                 saved.check_records()?;
             }
-            let contents = restore::contents(&manifest, &dir, &saved)?;
-            told_whole(format, &dir, &manifest, Some(contents))
+            let contents = restore::contents(&checked.manifest, &dir, &saved)?;
+            told_whole(format, &dir, &checked.manifest, Some(contents))
         }
         #[cfg(not(feature = "server"))]
-        Verb::Verify { dir } => told_whole(format, &dir, &verified(&dir)?, None),
+        Verb::Verify { dir, access } => told_whole(format, &dir, &checked::check(&dir, access).await?.manifest, None),
         #[cfg(feature = "server")]
-        Verb::Restore(args) => restore::run(args, format),
+        Verb::Restore(args) => restore::run(args, format).await,
     }
 }
 
@@ -118,14 +123,6 @@ fn told_whole(format: Format, dir: &Path, manifest: &Manifest, contents: Option<
     output::card(format, &BackupCard::new(dir, manifest, contents))?;
     output::say("the backup is complete and undamaged");
     Ok(Exit::Ok)
-}
-
-/// The manifest of the backup in `dir`, once all its files were compared with it.
-fn verified(dir: &Path) -> Result<Manifest, Failure> {
-    let manifest = Manifest::read(dir)?;
-    let mut progress = Progress::new("checked", manifest.bytes());
-    manifest.verify(dir, |bytes| progress.add(bytes))?;
-    Ok(manifest)
 }
 
 /// How far a copy is, as a line on stderr, if that is a terminal.

@@ -1,5 +1,6 @@
 //! `rail` against a server of its own: what commands print, and how they end.
 
+mod archive;
 mod background;
 mod backups;
 mod copies;

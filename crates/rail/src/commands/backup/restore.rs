@@ -1,20 +1,25 @@
 //! `rail backup restore`, and what `rail backup verify` can say of the state in a backup.
 
 use std::path::{Path, PathBuf};
+use std::time::SystemTime;
 
 use clap::Args;
 use serde::Serialize;
-use ticketrail_server::backup::{self, BackupError, PauseAll, SavedCluster, SavedFile};
+use ticketrail_archive::manifest::Manifest;
+use ticketrail_server::backup::{self, BackupError, MARKED_SAGAS, PauseAll, RestoreOptions, SavedCluster, SavedFile};
 
-use super::manifest::{Manifest, state_dir};
-use super::{Contents, verified as undamaged};
+use super::{Contents, checked};
 use crate::exit::{Exit, Failure};
 use crate::output::{self, Card, Format};
+use crate::parse;
+use crate::store::Access;
 
 #[derive(Debug, Args)]
 pub(crate) struct RestoreArgs {
-    /// The directory of the backup; it is not modified
+    /// The directory of the backup, or s3://BUCKET/PREFIX; it is not modified
     dir: PathBuf,
+    #[command(flatten)]
+    access: Access,
     /// The data directory to restore into; must be new or empty
     #[arg(long, env = "TICKETRAIL_DATA_DIR", value_name = "DIR")]
     data_dir: PathBuf,
@@ -22,6 +27,9 @@ pub(crate) struct RestoreArgs {
     /// original cluster is still running
     #[arg(long)]
     paused: bool,
+    /// The current time, if this machine's clock is wrong; new message ids and epochs are derived from it
+    #[arg(long, value_parser = parse::time, value_name = "TIME")]
+    now: Option<SystemTime>,
 }
 
 /// The result of a restore.
@@ -34,6 +42,7 @@ struct RestoredCard {
     queues: u64,
     messages: u64,
     paused: bool,
+    marked_sagas: u64,
 }
 
 impl Card for RestoredCard {
@@ -45,8 +54,14 @@ impl Card for RestoredCard {
             ("data directory", self.data_dir.display().to_string()),
             ("queues", if self.paused { format!("{}, all paused", self.queues) } else { self.queues.to_string() }),
             ("messages", self.messages.to_string()),
+            ("marked sagas", marked(self.marked_sagas, &self.data_dir)),
         ]
     }
+}
+
+/// How many sagas a restore has marked, and where their list is.
+pub(crate) fn marked(count: u64, data_dir: &Path) -> String {
+    if count == 0 { count.to_string() } else { format!("{count}, listed in {}", data_dir.join(MARKED_SAGAS).display()) }
 }
 
 impl From<BackupError> for Failure {
@@ -64,39 +79,35 @@ impl From<BackupError> for Failure {
     }
 }
 
-pub(super) fn run(args: RestoreArgs, format: Format) -> Result<Exit, Failure> {
-    let RestoreArgs { dir, data_dir, paused } = args;
-    let (manifest, saved) = verified(&dir)?;
-    let Contents { queues, messages } = contents(&manifest, &dir, &saved)?;
-    drop(saved);
+pub(super) async fn run(args: RestoreArgs, format: Format) -> Result<Exit, Failure> {
+    let RestoreArgs { dir, access, data_dir, paused, now } = args;
+    let checked = checked::check(&dir, access).await?;
+    let manifest = &checked.manifest;
+    let Contents { queues, messages } = contents(manifest, &dir, &SavedCluster::open(&checked.state)?)?;
     let files: Vec<_> =
         manifest.files.iter().map(|file| SavedFile { name: file.name.clone(), size: file.size }).collect();
     let pause = paused.then(|| PauseAll {
         reason: format!("restored from a backup of {}", manifest.cluster_time),
         author: "rail backup restore".to_owned(),
     });
-    let restored = backup::restore(&state_dir(&dir), &files, &data_dir, pause)?;
+    let mut options = RestoreOptions::default();
+    (options.pause, options.now) = (pause, now);
+    let restored = backup::restore_with(&checked.state, &files, &data_dir, &options)?;
     output::say(
         "start a node with this data directory, and wait until it serves; then start the others with empty data directories",
     );
     let card = RestoredCard {
         cluster_id: restored.cluster_id,
-        restored_from: manifest.cluster_id,
+        restored_from: manifest.cluster_id.clone(),
         node_id: restored.node,
         data_dir,
         queues,
         messages,
         paused,
+        marked_sagas: restored.marked_sagas,
     };
     output::card(format, &card)?;
     Ok(Exit::Ok)
-}
-
-/// The manifest of a backup whose files are undamaged, and its state.
-pub(super) fn verified(dir: &Path) -> Result<(Manifest, SavedCluster), Failure> {
-    let manifest = undamaged(dir)?;
-    let saved = SavedCluster::open(&state_dir(dir))?;
-    Ok((manifest, saved))
 }
 
 /// What the state holds, if it is the one that the manifest describes.

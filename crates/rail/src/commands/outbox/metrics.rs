@@ -1,41 +1,15 @@
 //! The metrics of the relay, for Prometheus.
 
 use std::convert::Infallible;
-use std::time::Duration;
 
-use hyper::server::conn::http1;
-use hyper::service::service_fn;
-use hyper::{Response, StatusCode};
-use hyper_util::rt::TokioIo;
 use ticketrail_outbox::{Counts, Outbox, Status};
 use tokio::net::TcpListener;
-use tokio::time::{sleep, timeout};
 
-/// How long one reader may take.
-const READER: Duration = Duration::from_secs(10);
-/// The pause after a connection could not be accepted, since there may be too many open files.
-const PAUSE: Duration = Duration::from_secs(1);
-
-/// Answers one reader after the other. Each gets what the table says now, so nothing can be out of date: if PostgreSQL
-/// does not answer, neither does this.
+/// Each reader gets what the table says now, so nothing can be out of date: if PostgreSQL does not answer, neither does this.
 pub(super) async fn serve(listener: &TcpListener, outbox: &Outbox, counts: &Counts) -> Infallible {
-    loop {
-        let Ok((stream, _)) = listener.accept().await else {
-            sleep(PAUSE).await;
-            continue;
-        };
-        let answer = service_fn(async |_| {
-            let (status, text) = match outbox.status().await {
-                Ok(status) => (StatusCode::OK, text(&status, counts)),
-                Err(error) => (StatusCode::SERVICE_UNAVAILABLE, format!("{error}\n")),
-            };
-            let answer = Response::builder().status(status).header("content-type", "text/plain; version=0.0.4");
-            answer.body(text)
-        });
-        // A reader that has gone away is no concern of the relay.
-        let _ = timeout(READER, http1::Builder::new().keep_alive(false).serve_connection(TokioIo::new(stream), answer))
-            .await;
-    }
+    let page =
+        || async { outbox.status().await.map(|status| text(&status, counts)).map_err(|error| error.to_string()) };
+    crate::metrics::serve(listener, page).await
 }
 
 /// The metrics: the end of the name, the type, and what it says.

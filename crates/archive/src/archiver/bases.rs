@@ -1,0 +1,119 @@
+//! When a base is due, and taking it.
+
+use super::{Archiver, Seen};
+use crate::base::{self, Base, BaseGroup, Link};
+use crate::chain::Tip;
+use crate::source::Source;
+use crate::{Catalog, Error, Store, backup, text};
+
+pub(super) const DAY_MS: u64 = 24 * 3_600 * 1_000;
+/// A base is due when the log since the last one exceeds this, and also that base's size.
+const LOG_BYTES: u64 = 4 << 30;
+
+/// Why a base is due. `None`: it is not, or a chain is not ready for one.
+fn due(catalog: &Catalog, seen: &Seen) -> Option<&'static str> {
+    if seen.time_ms == 0 || catalog.tips.values().any(|tip| !tip.has_begun() || tip.damage.is_some()) {
+        return None;
+    }
+    let Some(base) = catalog.bases().last() else { return Some("it is the first") };
+    let since = |(group, tip): (&u32, &Tip)| {
+        tip.header.chain_bytes.saturating_sub(base.link(*group).map_or(0, |link| link.chain_bytes))
+    };
+    let numbers = |version: &str| version.split('.').map(|part| part.parse().unwrap_or(0)).collect::<Vec<u64>>();
+    let reasons = [
+        (!catalog.reach(base).1, "a chain has a gap"),
+        (
+            seen.entry_format > base.entry_format || numbers(&seen.version) > numbers(&base.version),
+            "the cluster was upgraded",
+        ),
+        (seen.time_ms >= base.time_ms.saturating_add(DAY_MS), "the last one is a day old"),
+        (
+            catalog.tips.iter().map(since).sum::<u64>() > LOG_BYTES.max(base.bytes),
+            "the log since the last one is large",
+        ),
+    ];
+    reasons.into_iter().find_map(|(holds, reason)| holds.then_some(reason))
+}
+
+impl<S: Source> Archiver<'_, S> {
+    fn base_due(&self) -> Option<&'static str> {
+        due(&self.catalog.lock(), &self.seen.lock())
+    }
+
+    /// Learns what other archivers have taken or pruned.
+    pub(super) async fn reread_bases(&self) -> Result<(), Error> {
+        let bases = self.archive.read_bases().await?;
+        self.catalog.lock().bases = bases;
+        self.publish();
+        Ok(())
+    }
+
+    pub(crate) async fn take_base_if_due(&self) -> Result<(), Error> {
+        if self.base_due().is_none() {
+            return Ok(());
+        }
+        self.reread_bases().await?;
+        let Some(reason) = self.base_due() else { return Ok(()) };
+        let name = format!("{}-{}", base::stamp(self.seen.lock().time_ms), text::unique());
+        let store = self.archive.bases().below(&name);
+        // The store is asked first: while it is down, no node makes a checkpoint in vain.
+        backup::claim(&store).await?;
+        let base = match self.upload_base(name, &store).await {
+            Ok(base) => base,
+            Err(error) => {
+                // What stays is pruned after a day.
+                let _ = store.remove().await;
+                return Err(error);
+            }
+        };
+        store.create(base::NAME, base.encode().into()).await?;
+        self.monitor.log(&format!("took the base {} of {} bytes: {reason}", base.name, base.bytes));
+        self.reread_bases().await
+    }
+
+    async fn upload_base(&self, name: String, store: &Store) -> Result<Base, Error> {
+        // Both are from before the backup, which has all that was acknowledged. So it has reached them.
+        let (tips, Seen { time_ms: until_ms, version, entry_format }) =
+            (self.catalog.lock().tips.clone(), self.seen.lock().clone());
+        let incoming = self.source.back_up().await?;
+        if incoming.manifest.cluster_id != self.archive.cluster_id() {
+            return Err(Error::OtherCluster(incoming.manifest.cluster_id));
+        }
+        let Some(time_ms) = incoming.groups.iter().map(|(_, _, time_ms)| *time_ms).max() else {
+            let found = format!("a node of version {} has sent none", incoming.manifest.version);
+            return Err(ticketrail_client::Error::Config { expected: "the positions of a backup", got: found }.into());
+        };
+        let link =
+            |tip: &Tip| Link { number: tip.number, sha256: tip.hash.clone(), chain_bytes: tip.header.chain_bytes };
+        let groups = incoming.groups.iter();
+        let groups =
+            groups.map(|&(number, last, _)| BaseGroup { number, last, after: tips.get(&number).map(link) }).collect();
+        let count = |bytes, _| self.monitor.update(|health| health.uploaded_bytes += bytes);
+        let bytes = backup::upload(store, incoming, count).await?.bytes();
+        Ok(Base { name, time_ms, until_ms, bytes, version, entry_format, groups })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::chunk::{EntryId, Header};
+
+    #[test]
+    fn a_base_is_due_when_the_log_has_outgrown_both_its_limit_and_the_last_base() {
+        let due_at = |log_bytes: u64, bytes| {
+            let (mut catalog, last) = (Catalog::default(), EntryId::default());
+            let header = Header { last: Some(last), chain_bytes: 5 + log_bytes, ..Header::default() };
+            catalog.set_tip(1, Tip::whole(header, String::new()));
+            let after = Some(Link { number: 0, sha256: String::new(), chain_bytes: 5 });
+            let (name, version, groups) = (String::new(), String::new(), vec![BaseGroup { number: 1, last, after }]);
+            catalog.bases.complete =
+                vec![Base { name, time_ms: 1, until_ms: 1, bytes, version, entry_format: 0, groups }];
+            due(&catalog, &Seen { time_ms: 2, ..Seen::default() }).is_some()
+        };
+        assert_eq!(
+            [due_at(LOG_BYTES, 1), due_at(LOG_BYTES + 1, 1), due_at(LOG_BYTES + 1, 2 * LOG_BYTES)],
+            [false, true, false]
+        );
+    }
+}

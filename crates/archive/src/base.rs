@@ -1,0 +1,88 @@
+//! A base: a backup in the archive, and where each chain goes on from it.
+
+use serde::{Deserialize, Serialize};
+
+use crate::chunk::EntryId;
+use crate::manifest::{Format, check_seal, checksum, pretty};
+use crate::{Error, text};
+
+/// The object that completes a base. It is written after the backup's manifest.
+pub(crate) const NAME: &str = "BASE.json";
+/// The newest format that this program knows. A new field needs a new format: the checksum covers all fields.
+const FORMAT: u32 = 1;
+
+/// A complete base.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Base {
+    /// The name of its folder.
+    pub name: String,
+    /// No Raft group's state has passed this cluster time, in milliseconds since the Unix epoch.
+    pub time_ms: u64,
+    /// It has all that was acknowledged before this cluster time.
+    pub until_ms: u64,
+    /// The size of its files.
+    pub bytes: u64,
+    /// The cluster's version when it was begun.
+    pub version: String,
+    /// The cluster's entry format then.
+    pub entry_format: u32,
+    pub(crate) groups: Vec<BaseGroup>,
+}
+
+/// One Raft group in a base.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct BaseGroup {
+    pub(crate) number: u32,
+    /// The last entry whose effects are in the base.
+    pub(crate) last: EntryId,
+    /// The newest chunk when the base was begun. A replay goes on after it. `None`: the group had no chain yet.
+    pub(crate) after: Option<Link>,
+}
+
+/// A chunk that a base follows.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Link {
+    pub(crate) number: u64,
+    pub(crate) sha256: String,
+    pub(crate) chain_bytes: u64,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Sealed {
+    format: u32,
+    /// The SHA-256 of `base` as JSON without spaces.
+    sha256: String,
+    base: Base,
+}
+
+/// What the name of a base begins with. Names sort by this time.
+pub(crate) fn stamp(ms: u64) -> String {
+    let time = text::time(ms).replace(['-', ':'], "");
+    format!("{}Z", time.split('.').next().unwrap_or_default())
+}
+
+impl Base {
+    pub(crate) fn link(&self, group: u32) -> Option<&Link> {
+        self.groups.iter().find(|found| found.number == group)?.after.as_ref()
+    }
+
+    pub(crate) fn encode(&self) -> String {
+        pretty(&Sealed { format: FORMAT, sha256: checksum(self), base: self.clone() })
+    }
+
+    /// Reads the object of the base `name`, which people know as `shown`.
+    pub(crate) fn decode(name: &str, shown: &str, bytes: &[u8]) -> Result<Self, Error> {
+        let Format { format } = serde_json::from_slice(bytes).map_err(|error| Error::damaged(shown, error))?;
+        if format > FORMAT {
+            return Err(Error::too_new(shown, FORMAT, format));
+        }
+        let Sealed { sha256, base, .. } =
+            serde_json::from_slice(bytes).map_err(|error| Error::damaged(shown, error))?;
+        check_seal(shown, &base, &sha256)?;
+        if base.name != name {
+            return Err(Error::damaged(shown, format!("it belongs to the base {:?}", base.name)));
+        }
+        Ok(base)
+    }
+}

@@ -1,0 +1,41 @@
+//! Copies a cluster's log to object storage as it grows, and replays it. A backup and the entries after it give any later state.
+//!
+//! ```text
+//! CLUSTER/base/TIME-RANDOM/   a backup, and BASE.json with the place of each Raft group in its chain
+//! CLUSTER/log/GROUP/NUMBER    the chunks of a Raft group: its chain
+//! CLUSTER/PROMOTED            says that a standby has taken over
+//! ```
+//!
+//! No object is ever overwritten. Whoever finds a name taken continues after it, so two archivers need no lock.
+//!
+//! - [`Store`]: a folder in S3 or on a disk; [`backup`] and [`manifest`]: a backup in it;
+//! - `chunk`, `chain`, `base`: the objects; [`Archive`]: those of one cluster; [`Catalog`]: which times they can restore;
+//! - [`archiver`]: writes them, from a `source`; [`Monitor`]: its figures and problems;
+//! - [`replay`]: applies them to a [`Replica`](replay::Replica); [`standby`]: does so for ever; [`promotion`]: ends that.
+
+mod archive;
+pub mod archiver;
+pub mod backup;
+mod base;
+mod catalog;
+mod chain;
+mod chunk;
+mod error;
+pub mod manifest;
+mod monitor;
+pub mod promotion;
+pub mod replay;
+mod source;
+pub mod standby;
+mod store;
+#[cfg(test)]
+mod tests;
+mod text;
+
+pub use archive::Archive;
+pub use base::Base;
+pub use catalog::{Catalog, ChainEnd, Window};
+pub use chunk::{Entry, EntryId};
+pub use error::Error;
+pub use monitor::{Health, Monitor};
+pub use store::{Credentials, Location, Store};

@@ -1,0 +1,281 @@
+//! A folder in object storage. Its errors name the object and the cause.
+
+mod location;
+mod s3;
+mod upload;
+
+use std::fmt;
+use std::os::unix::fs::DirBuilderExt as _;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures::stream::BoxStream;
+use futures::{Stream, StreamExt as _, TryStreamExt as _};
+use object_store::local::LocalFileSystem;
+use object_store::path::Path;
+use object_store::{GetResult, ObjectStore, ObjectStoreExt as _, PutMode};
+
+pub use self::location::Location;
+pub use self::s3::Credentials;
+use crate::{Error, text};
+
+/// A folder in S3 or on a disk. Clones share their connections.
+#[derive(Debug, Clone)]
+pub struct Store {
+    objects: Arc<dyn ObjectStore>,
+    prefix: Path,
+    shown: String,
+    /// The folder, if it is on a disk.
+    folder: Option<PathBuf>,
+}
+
+impl Store {
+    /// Prepares the connection. Nothing is sent or created yet.
+    pub fn open(location: &Location, credentials: Credentials) -> Result<Self, Error> {
+        let shown = location.to_string();
+        let wrong = |error: &dyn fmt::Display| Error::Config(format!("expected a usable path in {shown}, but {error}"));
+        match location {
+            Location::S3 { bucket, prefix } => {
+                let prefix = Path::parse(prefix).map_err(|error| wrong(&error))?;
+                let objects = Arc::new(s3::connect(bucket, credentials, s3::variables())?);
+                Ok(Self { objects, prefix, shown, folder: None })
+            }
+            Location::Folder(path) => {
+                let folder = resolved(path).map_err(|error| wrong(&error))?;
+                let prefix = Path::from_absolute_path(&folder).map_err(|error| wrong(&error))?;
+                Ok(Self {
+                    objects: Arc::new(LocalFileSystem::new().with_fsync(true)),
+                    prefix,
+                    shown,
+                    folder: Some(folder),
+                })
+            }
+        }
+    }
+
+    #[cfg(test)]
+    pub(crate) fn over(objects: Arc<dyn ObjectStore>) -> Self {
+        Self { objects, prefix: Path::from("archive"), shown: "s3://orders/archive".to_owned(), folder: None }
+    }
+
+    /// A folder in this one.
+    pub(crate) fn below(&self, name: &str) -> Self {
+        let folder = self.folder.as_ref().map(|folder| folder.join(name));
+        Self { objects: self.objects.clone(), prefix: self.path(name), shown: self.url(name), folder }
+    }
+
+    fn path(&self, name: &str) -> Path {
+        name.split('/').fold(self.prefix.clone(), |path, part| path.join(part))
+    }
+
+    /// An object's name, for people.
+    pub(crate) fn url(&self, name: &str) -> String {
+        if name.is_empty() { self.shown.clone() } else { format!("{}/{name}", self.shown) }
+    }
+
+    fn failed(&self, action: &str, name: &str) -> impl Fn(object_store::Error) -> Error + use<> {
+        let expected = format!("expected to {action} {}", self.url(name));
+        move |error| {
+            let text = format!("{expected}, but {}", cause(&error));
+            let is_denied =
+                ["403 Forbidden", "401 Unauthorized"].iter().any(|status| error.to_string().contains(status));
+            if is_denied { Error::Denied(text) } else { Error::Store(text) }
+        }
+    }
+
+    /// Makes sure that a folder on a disk exists. Only this user can read one that is new.
+    pub(crate) fn prepare(&self) -> Result<(), Error> {
+        let Some(folder) = &self.folder else { return Ok(()) };
+        let made = std::fs::DirBuilder::new().recursive(true).mode(0o700).create(folder);
+        made.map_err(|error| Error::Store(format!("expected to create {self}, but {error}")))
+    }
+
+    /// Refuses a store that lets an object be created twice. Two archivers would overwrite each other there.
+    pub(crate) async fn probe(&self) -> Result<(), Error> {
+        self.prepare()?;
+        let name = format!("probe-{}", text::unique());
+        self.create(&name, Bytes::from_static(b"1")).await?;
+        let is_overwritten = self.create(&name, Bytes::from_static(b"2")).await?;
+        // A store that allows no deletion can still hold an archive. Pruning reports it.
+        let _ = self.delete(&name).await;
+        if is_overwritten {
+            let text = format!(
+                "expected {self} to honour conditional writes (If-None-Match), but it has overwritten an object"
+            );
+            return Err(Error::Config(text));
+        }
+        Ok(())
+    }
+
+    /// Creates an object. `false`: the name is taken, perhaps by an attempt of this call whose reply was lost.
+    pub(crate) async fn create(&self, name: &str, bytes: Bytes) -> Result<bool, Error> {
+        match self.objects.put_opts(&self.path(name), bytes.into(), PutMode::Create.into()).await {
+            Ok(_) => Ok(true),
+            Err(object_store::Error::AlreadyExists { .. }) => Ok(false),
+            Err(error) => Err(self.failed("write", name)(error)),
+        }
+    }
+
+    /// Creates an object unless it exists, and returns what it holds then.
+    pub(crate) async fn claim(&self, name: &str, bytes: Bytes) -> Result<Bytes, Error> {
+        if self.create(name, bytes.clone()).await? {
+            return Ok(bytes);
+        }
+        let gone = || Error::Store(format!("expected to write {}, but it is neither free nor there", self.url(name)));
+        self.get(name).await?.ok_or_else(gone)
+    }
+
+    fn found<T>(&self, name: &str, result: object_store::Result<T>) -> Result<Option<T>, Error> {
+        match result {
+            Ok(found) => Ok(Some(found)),
+            Err(error @ object_store::Error::NotFound { .. }) if !error.to_string().contains("NoSuchBucket") => {
+                Ok(None)
+            }
+            Err(error) => Err(self.failed("read", name)(error)),
+        }
+    }
+
+    async fn begin_get(&self, name: &str) -> Result<Option<GetResult>, Error> {
+        self.found(name, self.objects.get(&self.path(name)).await)
+    }
+
+    pub(crate) async fn get(&self, name: &str) -> Result<Option<Bytes>, Error> {
+        self.get_up_to(name, u64::MAX).await
+    }
+
+    /// `None`: there is no such object, or it is larger.
+    pub(crate) async fn get_up_to(&self, name: &str, bytes: u64) -> Result<Option<Bytes>, Error> {
+        let Some(begun) = self.begin_get(name).await?.filter(|begun| begun.meta.size <= bytes) else { return Ok(None) };
+        begun.bytes().await.map(Some).map_err(self.failed("read", name))
+    }
+
+    /// The bytes of a large object.
+    pub(crate) async fn download(&self, name: &str) -> Result<Option<BoxStream<'static, Result<Bytes, Error>>>, Error> {
+        Ok(self.begin_get(name).await?.map(|begun| begun.into_stream().map_err(self.failed("read", name)).boxed()))
+    }
+
+    pub(crate) async fn exists(&self, name: &str) -> Result<bool, Error> {
+        Ok(self.found(name, self.objects.head(&self.path(name)).await)?.is_some())
+    }
+
+    /// The names of the objects below this folder that sort after `after`, in any order.
+    pub(crate) fn list(&self, after: Option<&str>) -> BoxStream<'static, Result<String, Error>> {
+        let all = match after {
+            Some(after) => self.objects.list_with_offset(Some(&self.prefix), &self.path(after)),
+            None => self.objects.list(Some(&self.prefix)),
+        };
+        let depth = self.prefix.parts_count();
+        let name = move |path: Path| {
+            path.parts().skip(depth).map(|part| part.as_ref().to_owned()).collect::<Vec<_>>().join("/")
+        };
+        all.map_ok(move |object| name(object.location)).map_err(self.failed("list", "")).boxed()
+    }
+
+    /// The names of the folders in this one, sorted.
+    pub(crate) async fn folders(&self) -> Result<Vec<String>, Error> {
+        let found = self.objects.list_with_delimiter(Some(&self.prefix)).await.map_err(self.failed("list", ""))?;
+        let mut names: Vec<_> = found.common_prefixes.iter().filter_map(Path::filename).map(str::to_owned).collect();
+        names.sort();
+        Ok(names)
+    }
+
+    pub(crate) async fn delete(&self, name: &str) -> Result<(), Error> {
+        self.delete_all(futures::stream::iter([Ok(name.to_owned())])).await
+    }
+
+    /// Deletes objects, many in one request. Another process may have deleted them already.
+    pub(crate) async fn delete_all(&self, names: impl Stream<Item = Result<String, Error>>) -> Result<(), Error> {
+        let mut batches = std::pin::pin!(names.try_chunks(1_000));
+        while let Some(batch) = batches.try_next().await.map_err(|error| error.1)? {
+            let paths: Vec<_> = batch.iter().map(|name| Ok(self.path(name))).collect();
+            let mut deleted = self.objects.delete_stream(futures::stream::iter(paths).boxed());
+            while let Some(result) = deleted.next().await {
+                match result {
+                    Ok(_) | Err(object_store::Error::NotFound { .. }) => {}
+                    Err(error) => return Err(self.failed("delete objects in", "")(error)),
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Deletes this folder with all that is in it.
+    pub(crate) async fn remove(&self) -> Result<(), Error> {
+        let Some(folder) = &self.folder else { return self.delete_all(self.list(None)).await };
+        match tokio::fs::remove_dir_all(folder).await {
+            Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
+                Err(Error::Store(format!("expected to delete {self}, but {error}")))
+            }
+            Ok(()) | Err(_) => Ok(()),
+        }
+    }
+}
+
+impl fmt::Display for Store {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.shown)
+    }
+}
+
+/// An absolute path without `..`, of which the end need not exist.
+fn resolved(path: &std::path::Path) -> std::io::Result<PathBuf> {
+    let path = std::path::absolute(path)?;
+    match (path.canonicalize(), path.parent(), path.file_name()) {
+        (Err(error), Some(parent), Some(name)) if error.kind() == std::io::ErrorKind::NotFound => {
+            Ok(resolved(parent)?.join(name))
+        }
+        (result, _, _) => result,
+    }
+}
+
+/// An error with all its causes. Of an answer from S3 it keeps the code and the message: the rest can repeat the request's credentials.
+fn cause(error: &(dyn std::error::Error + 'static)) -> String {
+    let mut text = String::new();
+    for part in std::iter::successors(Some(error), |error| error.source()).map(ToString::to_string) {
+        if !text.contains(&part) {
+            text = if text.is_empty() { part } else { format!("{text}: {part}") };
+        }
+    }
+    let field = |name: &str| Some(text.split_once(&format!("<{name}>"))?.1.split_once('<')?.0);
+    let said = [field("Code"), field("Message")].into_iter().flatten().collect::<Vec<_>>().join(": ");
+    let markup = ["<?xml", "<Error", "<html", "<!DOCTYPE"].iter().filter_map(|start| text.find(start)).min();
+    // The library's own preamble says nothing that the request does not.
+    let request = text[..markup.unwrap_or(text.len())].rsplit("Error performing ").next().unwrap_or_default();
+    format!("{request}{said}").trim_end_matches([':', ' ', '\n']).to_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_answer_of_s3_is_cut_to_its_code_and_message() {
+        let answer = "Generic S3 error: Error performing PUT http://store/a in 2ms - Server returned non-2xx status code: 403 \
+            Forbidden: <?xml version=\"1.0\"?>\n<Error><Code>SignatureDoesNotMatch</Code><Message>Check your key.</Message>\
+            <CanonicalRequest>x-amz-security-token:hush</CanonicalRequest></Error>";
+        assert_eq!(
+            cause(&std::io::Error::other(answer)),
+            "PUT http://store/a in 2ms - Server returned non-2xx status code: 403 Forbidden: SignatureDoesNotMatch: Check your key."
+        );
+    }
+
+    #[tokio::test]
+    async fn a_folder_with_any_name_is_private_and_keeps_what_was_created_first() {
+        use std::os::unix::fs::PermissionsExt as _;
+        let dir = tempfile::tempdir().unwrap();
+        std::fs::create_dir(dir.path().join("a")).unwrap();
+        let store = Store::open(&Location::Folder(dir.path().join("a/../caf\u{e9} 100% #a")), Credentials::Environment)
+            .unwrap();
+        assert_eq!(store.folders().await.unwrap(), [""; 0]);
+        store.probe().await.unwrap();
+        let folder = dir.path().join("caf\u{e9} 100% #a");
+        assert_eq!(folder.metadata().unwrap().permissions().mode() & 0o777, 0o700);
+        assert_eq!(store.claim("b/c", "1".into()).await.unwrap(), "1");
+        assert_eq!(store.claim("b/c", "2".into()).await.unwrap(), "1");
+        assert_eq!(std::fs::read(folder.join("b/c")).unwrap(), b"1");
+        assert_eq!(store.list(None).try_collect::<Vec<_>>().await.unwrap(), ["b/c"]);
+        store.below("b").remove().await.unwrap();
+        assert_eq!(std::fs::read_dir(folder).unwrap().count(), 0);
+    }
+}

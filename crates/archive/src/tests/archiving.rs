@@ -1,0 +1,256 @@
+//! What an archiver writes.
+
+use bytes::Bytes;
+use futures::TryStreamExt as _;
+
+use super::*;
+use crate::archiver::{Archiver, Pruned};
+
+/// Starts an archiver again whenever it cannot begin, as a service manager does.
+async fn restarted(world: &World, monitor: &Monitor) -> Result<Infallible, Error> {
+    loop {
+        match archiver::run_from(&world.store, &world.cluster, OPTIONS, monitor).await {
+            Err(Error::Store(_)) => pass_async(SECOND).await,
+            ended => return ended,
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn whatever_fails_each_time_that_is_called_restorable_gives_the_live_state() {
+    let (mut gaps, mut restores) = (0, 0);
+    for seed in 0..40 {
+        let (world, other, mut rng) = (World::new(), Watched::new(), fastrand::Rng::with_seed(seed));
+        world.objects.faults.lock().chance = Some(rng.fork());
+        let story = async {
+            for _ in 0..200 {
+                match rng.u8(..100) {
+                    0 if world.cluster.states().len() < 3 => world.cluster.add_group(),
+                    1..4 => world.cluster.purge(&[0, 1]),
+                    4..10 => world.cluster.purge(&[0]),
+                    10..18 => world.objects.faults.lock().is_down = rng.u8(..3) == 0,
+                    18..24 => world.cluster.facts().has_majority = rng.u8(..3) > 0,
+                    24..27 => world.cluster.facts().term += 1,
+                    _ => (0..rng.u8(..6)).for_each(|_| world.cluster.write_to_all()),
+                }
+                pass_async(Duration::from_millis(rng.u64(1..900))).await;
+                for watched in [&world.archiver, &other] {
+                    let Some(claimed_ms) = watched.monitor.health().until_ms.filter(|_| rng.u8(..20) == 0) else {
+                        continue;
+                    };
+                    // What an archiver reports must be in the store at that moment.
+                    let faults = std::mem::take(&mut *world.objects.faults.lock());
+                    let (states, until_ms) = world.restore(None).await.unwrap();
+                    assert!(until_ms >= claimed_ms && world.cluster.is_covered(&states, until_ms), "seed {seed}");
+                    *world.objects.faults.lock() = faults;
+                }
+            }
+            (*world.objects.faults.lock(), world.cluster.facts().has_majority) = (Default::default(), true);
+            pass_async(320 * SECOND).await;
+        };
+        beside(restarted(&world, &world.archiver.monitor), beside(restarted(&world, &other.monitor), story)).await;
+        assert_eq!([world.archiver.problems(), other.problems()], [[""; 0]; 2], "seed {seed}");
+        assert_eq!(world.restore(None).await.unwrap().0, world.cluster.states(), "seed {seed}");
+        let windows = world.catalog().await.windows();
+        gaps += windows.len() - 1;
+        for window in windows {
+            let inside = rng.u64(window.from_ms..=window.until_ms.min(window.from_ms + 90_000));
+            for until_ms in [window.from_ms, inside, window.until_ms] {
+                let restored =
+                    world.restore(Some(until_ms)).await.unwrap_or_else(|error| panic!("seed {seed}: {error}"));
+                assert_eq!(restored, (world.cluster.states_before(until_ms), until_ms), "seed {seed}");
+                restores += 1;
+            }
+        }
+    }
+    assert!(gaps > 20 && restores > 200, "the stories are too tame: {gaps} gaps, {restores} restores");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_store_that_lets_an_object_be_created_twice_is_refused() {
+    let world = World::new();
+    world.objects.faults.lock().ignores_conditions = true;
+    says(&world.run_archiver().await.unwrap_err(), &["s3://orders/archive", "If-None-Match"]);
+    assert_eq!(world.store.list(None).try_collect::<Vec<_>>().await.unwrap(), [""; 0]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_store_that_is_down_is_named_costs_the_cluster_nothing_and_leaves_no_gap() {
+    let world = World::new();
+    let story = async {
+        world.objects.faults.lock().is_down = true;
+        world.work(2).await;
+        let (reads, until_ms) = (world.cluster.facts().reads, world.archiver.monitor.health().until_ms);
+        world.work(30).await;
+        assert_eq!(world.cluster.facts().reads, reads);
+        assert_eq!(world.cluster.facts().report, Some((until_ms, Some("store".to_owned()))));
+        world.objects.faults.lock().is_down = false;
+        world.work(6).await;
+    };
+    world.archived(story).await;
+    world.archiver.has_said(&format!("expected to write s3://orders/archive/{ID}/log/1/"));
+    assert_eq!((world.archiver.problems(), world.catalog().await.windows().len()), (vec![], 1));
+    assert_eq!(world.restore(None).await.unwrap().0, world.cluster.states());
+    assert_eq!(world.cluster.facts().backups, 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_base_that_keeps_failing_is_tried_ever_more_rarely_and_leaves_nothing() {
+    let world = World::new();
+    world.objects.faults.lock().refuses_bases = true;
+    world.archived(pass_async(600 * SECOND)).await;
+    assert!((2..=11).contains(&world.cluster.facts().backups));
+    assert_eq!((world.archiver.monitor.health().until_ms, world.archiver.problems()), (None, vec!["store"]));
+    assert_eq!(world.archive().bases().folders().await.unwrap(), [""; 0]);
+    says(&world.restore(None).await.unwrap_err(), &["expected a complete base"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_other_nodes_are_asked_before_a_gap_is_written() {
+    for (nodes, gaps) in [(&[0][..], 0), (&[0, 1], 1)] {
+        let world = World::new();
+        world.archived(world.work(2)).await;
+        world.work(2).await;
+        world.cluster.purge(nodes);
+        world.archived(world.work(2)).await;
+        assert_eq!(
+            (world.archiver.monitor.health().gaps, world.catalog().await.bases().len() as u64),
+            (gaps, gaps + 1)
+        );
+        assert_eq!(world.restore(None).await.unwrap().0, world.cluster.states());
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_last_entries_before_a_majority_is_lost_are_archived_and_the_lag_grows() {
+    let world = World::new();
+    let story = async {
+        world.cluster.write(1, 7);
+        world.cluster.facts().has_majority = false;
+        let lost_ms = world.cluster.now_ms();
+        pass_async(60 * SECOND).await;
+        lost_ms
+    };
+    let lost_ms = world.archived(story).await;
+    assert_eq!(world.restore(None).await.unwrap(), (world.cluster.states(), lost_ms));
+    assert_eq!((world.archiver.problems(), world.archiver.monitor.health().until_ms), (vec!["cluster"], Some(lost_ms)));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_cluster_that_was_rolled_back_stops_the_archiver() {
+    for (terms, writes, found) in [(1, 0, "its log ends earlier"), (1, 9, "of term 2"), (0, 9, "another content")] {
+        let world = World::new();
+        world.archived(world.work(3)).await;
+        let (before, tip) = (world.cluster.states(), world.tip().await);
+        world.cluster.facts().logs.get_mut(&1).unwrap().truncate(2);
+        world.cluster.facts().term += terms;
+        (0..writes).for_each(|_| world.cluster.write(1, 5));
+        says(&world.run_archiver().await.unwrap_err(), &[found, "rolled back", "new URL"]);
+        assert_eq!((world.restore(None).await.unwrap().0, world.tip().await), (before, tip));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_idle_group_keeps_its_time_moving_and_cuts_no_other_back() {
+    let world = World::new();
+    let story = async {
+        world.cluster.add_group();
+        for _ in 0..600 {
+            world.cluster.write(1, 1);
+            pass_async(SECOND).await;
+        }
+    };
+    world.archived(story).await;
+    let (states, until_ms) = world.restore(None).await.unwrap();
+    assert_eq!(states, world.cluster.states());
+    assert!(world.cluster.now_ms() - until_ms <= 11_000);
+    let catalog = world.catalog().await;
+    assert_eq!(
+        (catalog.bases().len(), catalog.bases()[0].groups.len()),
+        (1, 1),
+        "the group replays from an empty state"
+    );
+    assert!((60..=63).contains(&catalog.chains()[1].chunks), "{:?}", catalog.chains());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_base_is_taken_after_an_upgrade_and_after_a_day() {
+    let world = World::new();
+    let story = async {
+        world.cluster.facts().version = "0.10.0".into();
+        world.work(3).await;
+        // The next answer comes from a node that is not upgraded yet.
+        world.cluster.facts().version = "0.9.0".into();
+        world.work(3).await;
+        world.cluster.facts().skipped += DAY;
+    };
+    world.archived(story).await;
+    world.archiver.has_said("the cluster was upgraded");
+    world.archiver.has_said("a day old");
+    assert_eq!(world.catalog().await.bases().len(), 3);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_damaged_last_chunk_becomes_a_gap() {
+    let world = World::new();
+    world.archived(world.work(3)).await;
+    world.damage(&World::chunk(world.tip().await)).await;
+    assert_eq!(world.catalog().await.problems().len(), 1);
+    world.archived(world.work(3)).await;
+    world.archiver.has_said("does not match its checksum");
+    assert_eq!(
+        (world.restore(None).await.unwrap().0, world.catalog().await.windows().len()),
+        (world.cluster.states(), 2)
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn pruning_keeps_what_a_restore_needs_and_touches_nothing_else() {
+    let world = World::new();
+    let foreign =
+        ["0123456789abcdef0123456789abcdef/base/20200101T000000Z-1/STARTED".to_owned(), format!("{ID}/base/mine/a")];
+    let abandoned = format!("{ID}/base/20200101T000000Z-1/STARTED");
+    for name in foreign.iter().chain([&abandoned]) {
+        world.store.create(name, Bytes::new()).await.unwrap();
+    }
+    let prune = async || {
+        let archiver = Archiver::begin(&world.store, &world.cluster, OPTIONS, &world.archiver.monitor).await.unwrap();
+        archiver.prune(&mut Pruned::default()).await.unwrap();
+        world.catalog().await
+    };
+    let days = async {
+        for _ in 0..6 {
+            world.cluster.facts().skipped += DAY;
+            world.work(3).await;
+        }
+    };
+    world.archived(days).await;
+    // Time that passes without an archiver ages nothing.
+    let oldest_ms = world.catalog().await.until_ms().unwrap() - 2 * crate::text::millis(DAY);
+    world.cluster.facts().skipped += 30 * DAY;
+    assert_eq!(prune().await.bases().len(), 3);
+    assert_eq!(world.restore(Some(oldest_ms)).await.unwrap().0, world.cluster.states_before(oldest_ms));
+    assert!(world.archive().chain(1).read(5).await.unwrap().is_none());
+    assert!(!world.store.exists(&abandoned).await.unwrap());
+    for name in &foreign {
+        assert!(world.store.exists(name).await.unwrap(), "{name}");
+    }
+    world.archived(world.work(3)).await;
+    assert_eq!(prune().await.bases().len(), 2, "all but the newest are too old");
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_end_of_a_long_chain_is_found_in_few_requests_and_beyond_a_hole() {
+    let world = World::new();
+    let chain = world.archive().chain(1);
+    for number in (70..3_000).chain(3_001..5_432) {
+        chain.create(number, Bytes::new()).await.unwrap();
+    }
+    world.objects.faults.lock().requests = 0;
+    assert_eq!(
+        [chain.last_number(None).await.unwrap(), chain.last_number(Some(5_431)).await.unwrap()],
+        [Some(5_431), None]
+    );
+    assert!(world.objects.faults.lock().requests < 60);
+    assert_eq!(chain.last_number(Some(2_999)).await.unwrap(), Some(5_431));
+}

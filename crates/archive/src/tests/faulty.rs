@@ -1,0 +1,103 @@
+//! A store in memory that is slow, loses replies, or is down.
+
+use std::time::Duration;
+
+use futures::StreamExt as _;
+use futures::stream::BoxStream;
+use object_store::memory::InMemory;
+use object_store::path::Path;
+use object_store::{
+    CopyOptions, GetOptions, GetResult, ListResult, MultipartUpload, ObjectMeta, ObjectStore, PutMode,
+    PutMultipartOptions, PutOptions, PutPayload, PutResult, Result,
+};
+use parking_lot::Mutex;
+use ticketrail_poll::pass_async;
+
+#[derive(Debug, Default)]
+pub(super) struct Faults {
+    pub(super) is_down: bool,
+    /// Whether it takes no base's files, as a store that is nearly full.
+    pub(super) refuses_bases: bool,
+    pub(super) ignores_conditions: bool,
+    /// Draws delays, failed requests and lost replies.
+    pub(super) chance: Option<fastrand::Rng>,
+    pub(super) requests: usize,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Faulty {
+    objects: InMemory,
+    pub(super) faults: Mutex<Faults>,
+}
+
+fn failure(text: &str) -> object_store::Error {
+    object_store::Error::Generic { store: "S3", source: text.into() }
+}
+
+impl Faulty {
+    /// One way of a request.
+    async fn travel(&self) -> Result<()> {
+        let (delay_ms, fails) = {
+            let mut faults = self.faults.lock();
+            faults.requests += 1;
+            let (delay_ms, is_lost) =
+                faults.chance.as_mut().map_or((0, false), |rng| (rng.u64(..200), rng.u8(..25) == 0));
+            (delay_ms, is_lost || faults.is_down)
+        };
+        if delay_ms > 0 {
+            pass_async(Duration::from_millis(delay_ms)).await;
+        }
+        if fails { Err(failure("the connection was reset")) } else { Ok(()) }
+    }
+}
+
+impl std::fmt::Display for Faulty {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("Faulty")
+    }
+}
+
+#[async_trait::async_trait]
+impl ObjectStore for Faulty {
+    async fn put_opts(&self, path: &Path, payload: PutPayload, mut options: PutOptions) -> Result<PutResult> {
+        self.travel().await?;
+        if self.faults.lock().refuses_bases && path.as_ref().contains("/state/") {
+            return Err(failure("the quota is used up"));
+        }
+        if self.faults.lock().ignores_conditions {
+            options.mode = PutMode::Overwrite;
+        }
+        let result = self.objects.put_opts(path, payload, options).await;
+        self.travel().await.and(result)
+    }
+
+    async fn put_multipart_opts(&self, path: &Path, options: PutMultipartOptions) -> Result<Box<dyn MultipartUpload>> {
+        self.travel().await?;
+        self.objects.put_multipart_opts(path, options).await
+    }
+
+    async fn get_opts(&self, path: &Path, options: GetOptions) -> Result<GetResult> {
+        self.travel().await?;
+        self.objects.get_opts(path, options).await
+    }
+
+    fn delete_stream(&self, paths: BoxStream<'static, Result<Path>>) -> BoxStream<'static, Result<Path>> {
+        self.objects.delete_stream(paths)
+    }
+
+    fn list(&self, prefix: Option<&Path>) -> BoxStream<'static, Result<ObjectMeta>> {
+        if self.faults.lock().is_down {
+            return futures::stream::iter([Err(failure("the connection was reset"))]).boxed();
+        }
+        self.objects.list(prefix)
+    }
+
+    async fn list_with_delimiter(&self, prefix: Option<&Path>) -> Result<ListResult> {
+        self.travel().await?;
+        self.objects.list_with_delimiter(prefix).await
+    }
+
+    async fn copy_opts(&self, from: &Path, to: &Path, options: CopyOptions) -> Result<()> {
+        self.objects.copy_opts(from, to, options).await
+    }
+}

@@ -1,0 +1,211 @@
+//! `rail archive`, with a folder as its store.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use nix::sys::signal::Signal;
+use serde_json::Value;
+use ticketrail_poll::{DEADLINE, poll};
+
+use crate::background::{Background, RAIL, path};
+use crate::server::Server;
+
+fn text(path: &Path) -> &str {
+    path.to_str().expect("UTF-8")
+}
+
+fn archiver(server: &Server, url: &str) -> Background {
+    let archiver = Background::rail(server, &["archive", "run", url, "--every", "20ms"]);
+    archiver.until_it_says("took the base");
+    archiver
+}
+
+/// Waits until all that was acknowledged so far is archived in these namespaces' Raft groups, and returns the status.
+fn until_archived(server: &Server, url: &str, namespaces: &[&str]) -> Value {
+    let status = || server.rail(&["archive", "status", url, "-o", "json"]).ends(0).json();
+    // An entry moves a group's time on at once.
+    let touch = |namespace: &&str| drop(server.rail(&["namespace", "set", namespace, "--lease", "30s"]).ends(0));
+    namespaces.iter().for_each(touch);
+    let now = server.rail(&["audit", "ls", "-n", namespaces[0], "-o", "json"]).ends(0).json()[0]["at"].clone();
+    assert!(now.is_string(), "{now}");
+    let reached = poll(DEADLINE, || {
+        namespaces.iter().for_each(touch);
+        Ok(Some(status()).filter(|status| status["archived_until"].as_str() > now.as_str()))
+    });
+    reached.unwrap_or_else(|_| panic!("expected {now} in {}", status()))
+}
+
+fn bodies(server: &Server, namespace: &str) -> Vec<String> {
+    let found = server.rail(&["msg", "peek", "orders", "-n", namespace, "-o", "json"]).ends(0).json();
+    found
+        .as_array()
+        .expect("a list")
+        .iter()
+        .map(|message| message["body"].as_str().expect("a body").to_owned())
+        .collect()
+}
+
+fn place() -> (tempfile::TempDir, PathBuf) {
+    let place = tempfile::tempdir().expect("a directory");
+    let data = place.path().join("data");
+    (place, data)
+}
+
+#[test]
+fn a_purge_is_undone_by_a_restore_until_its_time() {
+    let server = Server::start(&["--console", "true"]);
+    server.until_it_keeps_an_audit_log();
+    server.rail(&["msg", "send", "orders", "in the base"]).ends(0);
+    let folder = path(&server, "the archive");
+    let url = text(&folder);
+    server.rail(&["archive", "status", url]).ends(4).says("expected an archive in");
+    let mut archiver = archiver(&server, url);
+    server.rail(&["msg", "send", "orders", "in the log"]).ends(0);
+    server.rail(&["queue", "purge", "orders", "--yes"]).ends(0);
+    let audit = server.rail(&["audit", "ls", "-o", "json"]).ends(0).json();
+    let purge =
+        audit.as_array().expect("a list").iter().find(|record| record["action"] == "purge queue").expect("a purge");
+    server.rail(&["msg", "send", "orders", "after the purge"]).ends(0);
+    let status = until_archived(&server, url, &["default"]);
+    let all = server.rail(&["audit", "ls", "-A", "-o", "json"]).ends(0).json();
+    assert_eq!(
+        all.as_array().expect("a list").iter().filter(|record| record["action"] == "read log").count(),
+        1,
+        "{all}"
+    );
+    let overview = poll(DEADLINE, || {
+        let page =
+            server.command("curl").args(["--silent", "--location", &format!("http://{}/", server.http())]).output()?;
+        Ok(String::from_utf8_lossy(&page.stdout).contains("Archive lag").then_some(()))
+    });
+    overview.expect("the console shows the lag");
+    archiver.signal(Signal::SIGTERM);
+    archiver.ends(0);
+
+    let (before, data) = place();
+    let restore = |until: &str| {
+        server.rail(&["archive", "restore", url, "--data-dir", text(&data), "--until", until, "-o", "json"])
+    };
+    restore("2026-12-24T18:00:00").ends(2).says("with a zone");
+    restore("2020-01-01T00:00:00Z").ends(4).says(status["restorable"][0]["from"].as_str().expect("a time"));
+    restore("2999-01-01T00:00:00Z").ends(4).says("after its end");
+    assert!(!data.exists());
+    let at = purge["at"].as_str().expect("a time");
+    let restored = restore(at).ends(0).json();
+    assert_eq!((&restored["restored_from"], &restored["restored_until"]), (&status["cluster_id"], &purge["at"]));
+    assert_eq!((restored["messages"].as_u64(), restored["paused"].as_bool()), (Some(2), Some(true)));
+    restore(at).ends(5).says("expected an empty data directory");
+    let before = Server::start_in(before, &[]);
+    assert_eq!(bodies(&before, "default"), ["in the base", "in the log"]);
+    assert_eq!(
+        before.rail(&["msg", "receive", "orders", "-o", "json"]).json(),
+        Value::Array(Vec::new()),
+        "it is paused"
+    );
+
+    // A base is an ordinary backup.
+    let (cluster, base) =
+        (status["cluster_id"].as_str().expect("an id"), status["bases"][0]["name"].as_str().expect("a name"));
+    server.rail(&["backup", "verify", &format!("file://{url}/{cluster}/base/{base}"), "--records"]).ends(0);
+
+    // Nothing is restored past a chunk that has lost a byte.
+    let chunks =
+        fs::read_dir(folder.join(cluster).join("log/1")).expect("a chain").map(|entry| entry.expect("a chunk").path());
+    let last = chunks.filter(|chunk| !text(chunk).contains('#')).max().expect("a chunk");
+    fs::write(&last, &fs::read(&last).expect("a chunk")[1..]).expect("a chunk");
+    server.rail(&["archive", "status", url]).ends(1);
+    let (_place, data) = place();
+    server.rail(&["archive", "restore", url, "--data-dir", text(&data)]).ends(1).says(text(&last)).says("--until");
+    assert!(!data.join("standby").exists() && !data.join("IDENTITY").exists());
+}
+
+#[test]
+fn a_standby_survives_a_kill_and_is_promoted_with_a_raft_group_that_its_base_lacks() {
+    let server = Server::start(&[]);
+    server.until_it_keeps_an_audit_log();
+    let (folder, (new, data)) = (path(&server, "archive"), place());
+    let (url, data_dir) = (text(&folder), text(&data));
+    let follow = || Background::rail(&server, &["archive", "standby", url, "--data-dir", data_dir]);
+    let standby = follow();
+    standby.until_it_says("waits for the first base");
+    let archiver = archiver(&server, url);
+    standby.until_it_says("follows cluster");
+    server.rail(&["cluster", "add-raft-group", "2", "--yes"]).ends(0);
+    server.rail(&["msg", "send", "orders", "espresso"]).ends(0);
+    server.rail(&["msg", "send", "orders", "flat white", "-n", "shop@2"]).ends(0);
+    let held = server.rail(&["msg", "receive", "orders", "--lease", "1h", "-o", "json"]).ends(0).json();
+    let id = until_archived(&server, url, &["default", "shop@2"])["cluster_id"].as_str().expect("an id").to_owned();
+
+    let promote = |flags: &[&str]| {
+        server.rail(&[&["archive", "promote", url, "--data-dir", data_dir, "-o", "json"], flags].concat())
+    };
+    promote(&["--yes"]).ends(5).says("stop it first");
+    drop(standby);
+    let mut node = Background::start(
+        &server,
+        server.command(RAIL).args([
+            "serve",
+            "--listen",
+            "127.0.0.1:0",
+            "--http-listen",
+            "127.0.0.1:0",
+            "--data-dir",
+            data_dir,
+        ]),
+    );
+    node.ends(1);
+    node.until_it_says("holds a standby");
+    server.rail(&["archive", "restore", url, "--data-dir", data_dir]).ends(5).says("holds a standby");
+    promote(&[]).ends(2).says(&format!("--cluster-id {id}"));
+    promote(&["--cluster-id", "another"]).ends(5).says(&id);
+    let mut early =
+        Background::rail(&server, &["archive", "promote", url, "--data-dir", data_dir, "--yes", "--watch", "1h"]);
+    let refused = poll(DEADLINE, || {
+        server.rail(&["namespace", "set", "default", "--lease", "30s"]).ends(0);
+        Ok(early.has_ended())
+    });
+    assert_eq!(refused.expect("a refusal").code(), Some(5));
+    early.until_it_says("still growing");
+
+    drop(archiver);
+    let promoted = promote(&["--cluster-id", &id, "--watch", "100ms"]).ends(0).json();
+    assert_eq!((promoted["messages"].as_u64(), promoted["paused"].as_bool()), (Some(2), Some(false)));
+    assert_eq!(promote(&[]).ends(0).says("already promoted").json(), promoted);
+    follow().ends(5);
+    let (_place, other) = place();
+    server
+        .rail(&["archive", "promote", url, "--data-dir", text(&other), "--yes"])
+        .ends(5)
+        .says("another data directory");
+
+    let new = Server::start_in(new, &[]);
+    assert_eq!(bodies(&new, "shop@2"), ["flat white"]);
+    let again = new.rail(&["msg", "receive", "orders", "-o", "json"]).ends(0).json();
+    assert_eq!(again[0]["id"], held[0]["id"], "what was leased is delivered again");
+    assert_eq!(promote(&[]).ends(0).json(), promoted);
+}
+
+/// Its cluster had entry format 10, and got a second Raft group after the base.
+#[test]
+fn the_recorded_archive_of_format_1_is_restored() {
+    let server = Server::start(&[]);
+    let fixture = concat!(env!("CARGO_MANIFEST_DIR"), "/../../cluster-tests/fixtures/archives/1.tar.gz");
+    assert!(
+        server.command("tar").args(["-xzf", fixture]).current_dir(server.dir.path()).status().expect("tar").success()
+    );
+    let folder = path(&server, "archive");
+    let status = server.rail(&["archive", "status", text(&folder), "-o", "json"]).ends(0).json();
+    assert_eq!(status["archived_until"], "2026-12-30T09:02:10.753Z");
+    assert!(status["promoted_at"].as_str().is_some_and(|at| at.starts_with("2026-12-30T09:02")), "{status}");
+    for (until, expected) in [
+        ("2026-12-30T09:02:07.847Z", &["in the base", "in the log"][..]),
+        ("2026-12-30T09:02:10.753Z", &["after the purge"]),
+    ] {
+        let (restored, data) = place();
+        let flags = ["--data-dir", text(&data), "--until", until, "--now", "2026-12-30T09:03:00Z"];
+        server.rail(&[&["archive", "restore", text(&folder)], &flags[..]].concat()).ends(0);
+        let restored = Server::start_in(restored, &[]);
+        assert_eq!(bodies(&restored, "default"), expected);
+        assert_eq!(bodies(&restored, "shop@2"), ["in an added group"]);
+    }
+}
