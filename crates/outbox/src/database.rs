@@ -2,6 +2,7 @@
 
 mod home;
 mod install;
+mod resend;
 mod status;
 mod waiting;
 

@@ -39,7 +39,7 @@ mod relay;
 mod row;
 mod session;
 
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use serde::Serialize;
 use ticketrail_client::Client;
@@ -132,6 +132,16 @@ impl Outbox {
         Database::open(&self.conninfo).await?.leave_home().await
     }
 
+    /// As [`Outbox::leave_home`], and has the next relay send the rows again that were published since `since`, on PostgreSQL's
+    /// clock. It is for a cluster that was restored to an earlier time, which drops those that it has by their dedup ids. All
+    /// of this happens, or nothing. `lost`: the id of the cluster that is gone; if the rows go to another one, nothing is changed.
+    ///
+    /// # Errors
+    /// [`Error::Config`] if `since` is in the future, or the rows go to another cluster; otherwise as for [`Outbox::leave_home`].
+    pub async fn leave_home_and_resend(&self, since: SystemTime, lost: Option<&str>) -> Result<Resent, Error> {
+        Database::open(&self.conninfo).await?.resend(since, lost).await
+    }
+
     /// As [`Outbox::leave_home`], but only if relays with this singleton have decided the place, and even if one still works. It is
     /// for test nodes, which follow each other on one database.
     ///
@@ -214,6 +224,22 @@ pub struct Home {
     pub namespace: String,
     /// The singleton that the relays share, without the number of a shard.
     pub singleton: String,
+}
+
+/// What [`Outbox::leave_home_and_resend`] has done.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Resent {
+    /// Where the rows went until now.
+    pub home: Option<Home>,
+    /// The rows that wait again.
+    pub rows: u64,
+    /// Rows that were refused for good, and stay so; 100,000 stands for as many or more.
+    pub refused: u64,
+    /// Whether a purge may have deleted rows that were published since the time.
+    pub may_be_purged: bool,
+    /// How long ago the time is.
+    pub age: Duration,
 }
 
 /// Where a status stops to count: this number stands for as many rows or more.

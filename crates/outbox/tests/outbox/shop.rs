@@ -180,6 +180,25 @@ impl Shop {
         self.server.process = Server::serve(self.server.dir.path(), &self.server.address).await.0;
     }
 
+    /// Takes the backup that [`Shop::restore`] returns to.
+    pub(crate) fn back_up(&self) {
+        self.run(&["backup", "create", "--to", "backup", "--address", &self.server.address]);
+    }
+
+    /// Replaces Ticketrail with a new cluster from the backup, at the same address.
+    pub(crate) async fn restore(&mut self) {
+        self.stop_ticketrail();
+        fs::remove_dir_all(self.server.dir.path().join("data")).expect("removed");
+        self.run(&["backup", "restore", "backup", "--data-dir", "data"]);
+        self.server.process = Server::serve(self.server.dir.path(), &self.server.address).await.0;
+        self.client = Client::builder().address(&self.server.address).connect().expect("a client");
+    }
+
+    fn run(&self, args: &[&str]) {
+        let output = rail(args).current_dir(self.server.dir.path()).output().expect("ran");
+        assert!(output.status.success(), "{args:?}: {}", String::from_utf8_lossy(&output.stderr));
+    }
+
     pub(crate) fn stop_ticketrail(&mut self) {
         self.server.process.signal(Signal::SIGKILL);
         self.server.process.child.wait().expect("ended");

@@ -1,14 +1,14 @@
 //! `rail outbox`: brings rows from a PostgreSQL table to queues and topics.
 
 mod metrics;
+mod resend;
 
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use clap::error::{ContextKind, ContextValue};
 use clap::{Args, Subcommand};
 use ticketrail_client::{RetryPolicy, stop_signal};
 use ticketrail_outbox::{Error, Installed, Outbox, schema, variable};
-use tokio::net::TcpListener;
 
 use crate::connect::Connection;
 use crate::exit::{Exit, Failure};
@@ -73,7 +73,15 @@ enum Verb {
         ids: Vec<i64>,
     },
     /// Let the next relay forward the rows to another cluster or namespace, or use another singleton; stop all relays first
-    Move,
+    Move {
+        /// After a restore: also send the rows again that were published since this time, which needs a zone. The cluster drops
+        /// those that it has, by their dedup ids
+        #[arg(long, value_parser = parse::zoned_time, value_name = "TIME")]
+        resend_since: Option<SystemTime>,
+        /// With --resend-since: the id of the lost cluster. If the rows already go to another one, change nothing
+        #[arg(long, requires = "resend_since", value_name = "ID")]
+        cluster_id: Option<String>,
+    },
     /// Delete old published rows; the relay also does this
     Purge {
         /// Only rows that were published longer ago than this
@@ -152,7 +160,10 @@ pub(crate) async fn run(args: OutboxArgs, format: Format) -> Result<Exit, Failur
                 return Ok(Exit::Partly);
             }
         }
-        Verb::Move => {
+        Verb::Move { resend_since: Some(since), cluster_id } => {
+            return resend::run(&outbox, since, cluster_id.as_deref(), format).await;
+        }
+        Verb::Move { resend_since: None, cluster_id: _ } => {
             let was = outbox.leave_home().await?.map_or_else(|| "nowhere yet".to_owned(), |home| format!("to {home}"));
             output::say(format!("the rows went {was}; the next relay decides where they go"));
         }
@@ -177,10 +188,7 @@ async fn relay(outbox: &Outbox, args: Run) -> Result<(), Failure> {
     let counts = relay.counts();
     let done = match metrics {
         Some(address) => {
-            let listener = TcpListener::bind(&address).await.map_err(|error| {
-                let what = format!("expected to serve metrics on {address}, but {error}");
-                Failure::new(Exit::Failed, what, "give a free address of this machine: --metrics 0.0.0.0:9187")
-            })?;
+            let listener = crate::metrics::listen(&address).await?;
             log(&format!("serves metrics on http://{}/metrics", listener.local_addr()?));
             tokio::select! {
                 done = relay.run(stop_signal()) => done,
