@@ -2,6 +2,7 @@
 //!
 //! - [`server`]: starts, kills and stops a `rail serve` process;
 //! - [`cluster`]: several of them that belong together;
+//! - [`archive`]: an archive, its archiver and its standby;
 //! - [`load`]: producers and consumers with a ledger of what they were told, and the audit of it;
 //! - [`charges`]: load with a dependency, redrives and a singleton;
 //! - [`faults`]: kills a process, fills a disk, copies one;
@@ -13,6 +14,7 @@
 //! - [`sagas`]: the same for sagas, with their workers;
 //! - [`size`]: how large a test is.
 
+pub mod archive;
 pub mod charges;
 pub mod cluster;
 pub mod deployment;

@@ -2,6 +2,7 @@
 //!
 //! How large each test is, variables say: see [`ticketrail_cluster_tests::size`].
 
+mod archive_s3;
 mod backlog;
 mod bad_luck;
 mod certificates;

@@ -2,8 +2,8 @@
 //! contain everything they need, so the tests use no network:
 //!
 //! - [`python`]: programs that check the files in `deploy/`, and KubeMQ's SDK for Python;
-//! - [`conda`]: Helm and Docker Compose, which check the files in `deploy/`, too; mdBook, which builds the site; and buf,
-//!   which compares the protos with those of the releases;
+//! - [`conda`]: Helm and Docker Compose, which check the files in `deploy/`, too; mdBook, which builds the site; buf,
+//!   which compares the protos with those of the releases; and SeaweedFS, the S3 server of tests;
 //! - [`debian`]: Debian's packages, unpacked, for `cargo xtask kubernetes`;
 //! - [`node`]: KubeMQ's SDK for Node, and Connect's client;
 //! - [`kubemq_rust`]: KubeMQ's SDK for Rust;
@@ -83,6 +83,12 @@ pub(crate) fn program(workspace: &Workspace, name: &str) -> Result<PathBuf, Stri
     }
     let python = python::DEPLOY_TOOLS.ensure(workspace)?;
     Ok(conda::ensure(workspace, &python)?.join(name))
+}
+
+/// The variable that tells a test where the programs of `deploy/programs.txt` are. Those that are not on PATH are installed.
+pub(crate) fn programs(workspace: &Workspace) -> Result<(&'static str, PathBuf), String> {
+    let python = python::DEPLOY_TOOLS.ensure(workspace)?;
+    Ok((conda::VARIABLE, conda::ensure(workspace, &python)?))
 }
 
 /// The folders with the programs of Kubernetes, from conda-forge and from Debian.

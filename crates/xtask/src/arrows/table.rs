@@ -26,10 +26,11 @@ pub(super) struct Row {
 /// server ──► console ──► client: the console is a client like any other (ADR 0028)
 /// rail ──► cron: it names the ambiguous expressions of stored schedules (ADR 0055)
 /// rail ──► outbox ──► client;  rail, peers ──► bench ──► client (ADR 0035)
+/// rail, server ──► archive ──► client (ADR 0071)
 /// outbox, client ──► conninfo: connections to PostgreSQL (ADR 0050)
 /// quickcart ──► client: the example is a client like any other;  rail, quickcart ──► demo
 /// cluster-tests ──► client, audit, disk, demo; and storage, core, node to open the directory of a stopped node;  peers ──► client
-/// chaos ──► cluster-tests, client, history, load;  kubernetes ──► client;  rust-driver ──► client, proto
+/// chaos ──► cluster-tests, client, history, load, postgres, s3;  kubernetes ──► client;  rust-driver ──► client, proto
 /// audit ──► history; and storage, core, without RocksDB
 /// sim ──► api, node, storage, core, proto, without RocksDB
 /// the tests of proto, server and rail ──► pages: they write docs/reference
@@ -90,6 +91,7 @@ pub(super) const CRATES: &[Row] = &[
         package: "ticketrail-server",
         uses: &[
             "ticketrail-api",
+            "ticketrail-archive",
             "ticketrail-console",
             "ticketrail-input",
             "ticketrail-node",
@@ -130,6 +132,13 @@ pub(super) const CRATES: &[Row] = &[
         never_reaches: &["ticketrail-core", "librocksdb-sys", "openraft", "clap"],
     },
     Row {
+        package: "ticketrail-archive",
+        uses: &["ticketrail-client"],
+        outside: None,
+        outside_in_tests: &[],
+        never_reaches: &["ticketrail-core", "librocksdb-sys", "openraft", "clap"],
+    },
+    Row {
         package: "ticketrail-outbox",
         uses: &["ticketrail-client", "ticketrail-conninfo"],
         outside: Some(&["serde", "serde_json", "thiserror", "tokio", "tokio-postgres", "tokio-stream"]),
@@ -141,6 +150,7 @@ pub(super) const CRATES: &[Row] = &[
         uses: &[
             "ticketrail-server",
             "ticketrail-client",
+            "ticketrail-archive",
             "ticketrail-outbox",
             "ticketrail-demo",
             "ticketrail-bench",
@@ -216,6 +226,13 @@ pub(super) const CRATES: &[Row] = &[
         never_reaches: &["librocksdb-sys", "openraft", "tonic"],
     },
     Row {
+        package: "ticketrail-s3",
+        uses: &["ticketrail-demo", "ticketrail-poll"],
+        outside: Some(&["anyhow", "tempfile", "tokio"]),
+        outside_in_tests: &[],
+        never_reaches: &["librocksdb-sys", "openraft", "tonic"],
+    },
+    Row {
         package: "ticketrail-disk",
         uses: &[],
         outside: Some(&["anyhow", "clap", "fuser", "nix", "parking_lot", "regex"]),
@@ -269,6 +286,8 @@ pub(super) const CRATES: &[Row] = &[
             "ticketrail-history",
             "ticketrail-load",
             "ticketrail-poll",
+            "ticketrail-postgres",
+            "ticketrail-s3",
         ],
         outside: None,
         outside_in_tests: &[],
@@ -329,6 +348,7 @@ pub(super) const IN_TESTS: &[(&str, &[&str])] = &[
             "ticketrail-node",
             "ticketrail-server",
             "ticketrail-client",
+            "ticketrail-archive",
             "ticketrail-conninfo",
             "ticketrail-outbox",
             "ticketrail-console",
@@ -339,6 +359,7 @@ pub(super) const IN_TESTS: &[(&str, &[&str])] = &[
     ("ticketrail-certificates", &["ticketrail-node", "ticketrail-server", "ticketrail"]),
     ("ticketrail-pages", &["ticketrail-proto", "ticketrail-server", "ticketrail"]),
     ("ticketrail-baselines", &["ticketrail"]),
+    ("ticketrail-s3", &["ticketrail-cluster-tests"]),
     // Whether each new field of a request raises its format.
     ("ticketrail-core", &["ticketrail-baselines"]),
     // The page of errors: each reason has its meaning there, and `rail` says what to do.
@@ -356,6 +377,8 @@ pub(super) const IN_TESTS: &[(&str, &[&str])] = &[
 /// Packages from outside that only some crates may name in their Cargo.toml.
 pub(super) const ONLY: &[(&str, &[&str])] = &[
     ("rocksdb", &["ticketrail-storage"]),
+    ("object_store", &["ticketrail-archive"]),
+    ("reqwest", &["ticketrail-archive"]),
     ("croner", &["ticketrail-cron"]),
     ("openraft", &["ticketrail-node"]),
     ("openraft-rt", &["ticketrail-node"]),

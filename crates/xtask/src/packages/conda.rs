@@ -1,4 +1,4 @@
-//! Programs from conda-forge for the files in `deploy/`, the site and the protos: neither Debian nor PyPI has them from their
+//! Programs from conda-forge for the files in `deploy/`, the site, the protos and S3: neither Debian nor PyPI has them from their
 //! makers. A Python package of conda's own makers installs them, so conda itself is not needed. If that fails, micromamba is asked,
 //! if it is on PATH: it may know a mirror.
 
