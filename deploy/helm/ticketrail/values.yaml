@@ -96,12 +96,54 @@ backup:
     # The name of your own claim, to use instead.
     existingClaim: ""
 
-# While `from` is set, no pods run, and a Job restores that backup into the volume of the first pod, which must be empty.
+# The archive of the log in object storage, for point-in-time restores and for a standby in another region.
+archive:
+  # s3://bucket/prefix
+  url: ""
+  # The cluster that a standby follows, or that is restored. Required to promote, and if the archive holds several clusters.
+  clusterId: ""
+  # The credentials, in one of three ways. The name of a Secret with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY:
+  secret: ""
+  # The name of your own service account, for which the platform provides them (IRSA, EKS Pod Identity):
+  serviceAccountName: ""
+  # Those of the machine, from its metadata service:
+  instanceCredentials: false
+  # AWS_* variables that are not secret, such as AWS_REGION and AWS_ENDPOINT_URL.
+  env: {}
+  # A Deployment of `rail archive run`.
+  archiver:
+    enabled: false
+    # With two, the archive keeps growing while one is replaced.
+    replicas: 1
+    # How often it uploads, and how far back a restore can go.
+    every: 1s
+    keep: 7d
+    # Required with access.secret: the name of a Secret with a token that has `admin` in all namespaces.
+    token:
+      secret: ""
+      key: token
+  # Makes this release a standby: no servers run, and `rail archive standby` fills the volume of the first one.
+  standby:
+    enabled: false
+  # Of each archiver's pod, and of the standby's.
+  resources:
+    requests:
+      cpu: 100m
+      memory: 128Mi
+    limits:
+      memory: 512Mi
+
+# While `from` is set, no pods run, and a Job restores into the volume of the first pod, which must be empty or the standby's.
 restore:
-  # The name of a backup on the volume above, such as 20261224T130000Z, or `latest`.
+  # The name of a backup on the backup volume, such as 20261224T130000Z, or `latest`. `archive`: restore archive.url.
+  # `standby`: promote the standby.
   from: ""
-  # Pause all queues and schedules in the restored cluster.
+  # Pause all queues and schedules in the restored cluster. `from: archive` always does.
   paused: false
+  # With `from: archive`: restore the state just before this time, such as "2026-12-24T13:00:00Z". Empty: the end of the archive.
+  until: ""
+  # With `from: standby`: promote even if the archive still grows, or another standby was promoted.
+  force: false
 
 # Outbox relays (`rail outbox run`): a Deployment for each PostgreSQL database.
 outbox:
@@ -148,7 +190,8 @@ networkPolicy:
   enabled: true
   # Who may reach the port for clients (gRPC), as the `from` of a NetworkPolicy. Empty: everybody.
   clients: []
-  # Who may reach the HTTP port (metrics, the console, calls in JSON) and the relays' metrics. Probes always may. Empty: everybody.
+  # Who may reach the HTTP port (metrics, the console, calls in JSON) and the metrics of relays, archivers and the standby.
+  # Probes always may. Empty: everybody.
   http: []
 
 # For the Prometheus operator, which must be there first.
@@ -171,7 +214,7 @@ dashboards:
   labels:
     grafana_dashboard: "1"
 
-# For the pods of servers and relays. Jobs get only nodeSelector and tolerations.
+# For the pods of servers, relays, archivers and the standby. Jobs get only nodeSelector and tolerations.
 pod:
   annotations: {}
   labels: {}

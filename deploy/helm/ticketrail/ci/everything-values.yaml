@@ -1,4 +1,4 @@
-# Every value differs from its default, except for `insecure` and those in outbox-values.yaml and restore-values.yaml.
+# Every value differs from its default, except for `insecure` and those in the other files here.
 image:
   repository: registry.example.com:5000/queues/ticketrail
   digest: sha256:9f86d081884c7d659a2feaa0c55ad015a3bf4f1b2b0b822cd15d6c15b0f00a08

@@ -37,8 +37,8 @@ spec:
   schedule: {{ .Values.backup.schedule | quote }}
   timeZone: Etc/UTC
   concurrencyPolicy: Forbid
-  # There is nothing to back up during a restore.
-  suspend: {{ not (empty (.Values.restore).from) }}
+  # There is nothing to back up during a restore, or in a standby.
+  suspend: {{ not (empty (include "ticketrail.isStopped" .)) }}
   jobTemplate:
     metadata:
       labels:

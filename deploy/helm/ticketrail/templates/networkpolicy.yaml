@@ -41,6 +41,11 @@ spec:
             matchLabels:
               {{- include "ticketrail.relayPods" $ | nindent 14 }}
         {{- end }}
+        {{- if (($.Values.archive).archiver).enabled }}
+        - podSelector:
+            matchLabels:
+              app.kubernetes.io/name: {{ include "ticketrail.name" $ }}-archiver
+        {{- end }}
         {{- end }}
       {{- end }}
     {{- end }}

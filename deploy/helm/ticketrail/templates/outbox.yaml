@@ -9,8 +9,8 @@ kind: Deployment
 metadata:
   {{- toYaml $metadata | nindent 2 }}
 spec:
-  {{- if ($.Values.restore).from }}
-  # There is no cluster to send to during a restore.
+  {{- if include "ticketrail.isStopped" $ }}
+  # There is no cluster to send to during a restore, or in a standby.
   replicas: 0
   {{- else }}
   replicas: {{ int $relay.replicas }}

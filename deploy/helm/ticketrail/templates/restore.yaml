@@ -1,7 +1,6 @@
-{{- if (.Values.restore).from }}
 {{- $name := include "ticketrail.name" . }}
-{{- $labels := include "ticketrail.jobLabels" (list . "restore") }}
-# The claim that the StatefulSet would create for its first pod. It stays when `restore` is removed from the values.
+{{- if include "ticketrail.isStopped" . }}
+# The claim that the StatefulSet would create for its first pod. It stays when `restore` or the standby is removed from the values.
 apiVersion: v1
 kind: PersistentVolumeClaim
 metadata:
@@ -19,6 +18,10 @@ spec:
   resources:
     requests:
       storage: {{ .Values.storage.size }}
+{{- end }}
+{{- if (.Values.restore).from }}
+{{- $restore := .Values.restore }}
+{{- $labels := include "ticketrail.jobLabels" (list . "restore") }}
 ---
 apiVersion: batch/v1
 kind: Job
@@ -35,6 +38,22 @@ spec:
       labels:
         {{- $labels | nindent 8 }}
     spec:
+      {{- if has $restore.from (list "archive" "standby") }}
+      {{- $flags := list "--data-dir=/data" }}
+      {{- with $restore.until }}{{ $flags = append $flags (printf "--until=%s" .) }}{{ end }}
+      {{- if $restore.force }}{{ $flags = append $flags "--force" }}{{ end }}
+      restartPolicy: Never
+      {{- include "ticketrail.archivePod" . | nindent 6 }}
+      containers:
+        - name: restore
+          {{- include "ticketrail.archiveContainer" (list . (eq $restore.from "standby" | ternary "promote" "restore") $flags list) | nindent 10 }}
+          resources:
+            {{- toYaml .Values.resources | nindent 12 }}
+          volumeMounts:
+            - name: data
+              mountPath: /data
+      volumes:
+      {{- else }}
       {{- include "ticketrail.jobPod" . | nindent 6 }}
       containers:
         - {{ include "ticketrail.jobContainer" (list . "restore") | indent 10 | trim }}
@@ -55,6 +74,7 @@ spec:
         - name: backups
           persistentVolumeClaim:
             claimName: {{ include "ticketrail.backupClaim" . }}
+      {{- end }}
         - name: data
           persistentVolumeClaim:
             claimName: data-{{ $name }}-0

@@ -7,8 +7,8 @@ metadata:
   labels:
     {{- include "ticketrail.labels" . | nindent 4 }}
 spec:
-  {{- if (.Values.restore).from }}
-  # No pod may run while the restore job fills the first volume.
+  {{- if include "ticketrail.isStopped" . }}
+  # No pod may run while the restore job or the standby fills the first volume.
   replicas: 0
   {{- else }}
   replicas: {{ int .Values.replicas }}
