@@ -300,3 +300,82 @@ groups:
           summary: "rows of the outbox {{ $labels.job }} that were permanently refused: {{ $value }}"
           description: Ticketrail cannot accept them as they are, so their events never arrive.
           runbook_url: https://github.com/ticketrail/ticketrail/blob/main/docs/runbooks/outbox-refused.md
+
+  # From `rail archive run --metrics` and `rail archive standby --metrics`.
+  - name: ticketrail-archive
+    rules:
+      # One archiver that keeps up is enough. An idle cluster has a lag of up to 11 s.
+      - alert: TicketrailArchiveLate
+        expr: min by (job) (ticketrail_archive_lag_seconds) > 60
+        for: 2m
+        labels: { severity: page, owner: platform }
+        annotations:
+          summary: "the archive of {{ $labels.job }} ends {{ $value | humanizeDuration }} ago"
+          description: The cluster keeps serving. If it were lost now, so would be all work since then.
+          runbook_url: https://github.com/ticketrail/ticketrail/blob/main/docs/runbooks/archive-late.md
+
+      - alert: TicketrailArchiverFails
+        expr: max by (job, kind) (ticketrail_archive_problem{kind!="promoted"}) > 0
+        for: 2m
+        labels: { severity: ticket, owner: platform }
+        annotations:
+          summary: "an archiver of {{ $labels.job }} has a problem with the {{ $labels.kind }}"
+          description: It keeps trying, and its log names the cause. The cluster keeps serving.
+          runbook_url: https://github.com/ticketrail/ticketrail/blob/main/docs/runbooks/archive-late.md
+
+      - alert: TicketrailArchiverGone
+        expr: group by (job) (last_over_time(ticketrail_archive_lag_seconds[1d])) unless group by (job) (ticketrail_archive_lag_seconds)
+        for: 2m
+        labels: { severity: page, owner: platform }
+        annotations:
+          summary: "no archiver of {{ $labels.job }} is running"
+          description: The archive does not grow. By default, the cluster keeps the log for it for 10 minutes.
+          runbook_url: https://github.com/ticketrail/ticketrail/blob/main/docs/runbooks/archive-late.md
+
+      # An archiver often finds a gap as it starts, so its counter may never be seen at 0.
+      - alert: TicketrailArchiveGap
+        expr: |
+          group by (job) (
+            increase(ticketrail_archive_gaps_total[1h]) > 0
+            or ticketrail_archive_gaps_total > 0 unless ticketrail_archive_gaps_total offset 1h
+          )
+        labels: { severity: ticket, owner: platform }
+        annotations:
+          summary: "the archive of {{ $labels.job }} has a new gap"
+          description: The cluster dropped log entries before they were archived. No time between them and the next base can be restored.
+          runbook_url: https://github.com/ticketrail/ticketrail/blob/main/docs/runbooks/archive-late.md
+
+      - alert: TicketrailTwoClusters
+        expr: max by (job) (ticketrail_archive_problem{kind="promoted"}) > 0
+        labels: { severity: page, owner: platform }
+        annotations:
+          summary: "a standby has replaced the cluster of {{ $labels.job }}, whose archiver is still running"
+          description: If both clusters have workers, they deliver the same messages.
+          runbook_url: https://github.com/ticketrail/ticketrail/blob/main/docs/runbooks/two-clusters.md
+
+      - alert: TicketrailStandbyLate
+        expr: max by (job) (ticketrail_standby_lag_seconds) > 120
+        for: 10m
+        labels: { severity: ticket, owner: platform }
+        annotations:
+          summary: "the standby {{ $labels.job }} is {{ $value | humanizeDuration }} behind"
+          description: A promotion would have to catch up first, and take longer.
+          runbook_url: https://github.com/ticketrail/ticketrail/blob/main/docs/runbooks/standby-late.md
+
+      - alert: TicketrailStandbyFails
+        expr: max by (job, kind) (ticketrail_standby_problem) > 0
+        for: 2m
+        labels: { severity: ticket, owner: platform }
+        annotations:
+          summary: "the standby {{ $labels.job }} has a problem: {{ $labels.kind }}"
+          description: It keeps its state, but may not be following the cluster. Its log names the cause.
+          runbook_url: https://github.com/ticketrail/ticketrail/blob/main/docs/runbooks/standby-late.md
+
+      - alert: TicketrailStandbyGone
+        expr: group by (job) (last_over_time(ticketrail_standby_lag_seconds[1d])) unless group by (job) (ticketrail_standby_lag_seconds)
+        for: 10m
+        labels: { severity: ticket, owner: platform }
+        annotations:
+          summary: "the standby {{ $labels.job }} is not running"
+          description: A promotion would have to catch up first, and take longer.
+          runbook_url: https://github.com/ticketrail/ticketrail/blob/main/docs/runbooks/standby-late.md

@@ -124,6 +124,8 @@ fn the_chart_makes_good_manifests_from_other_values() -> anyhow::Result<()> {
     for (name, breaches) in [
         ("tls-and-access", vec![]),
         ("outbox", vec!["NetworkPolicy ticketrail, /spec/ingress"]),
+        ("archive", vec!["NetworkPolicy ticketrail, /spec/ingress"]),
+        ("standby", vec!["replicas: expected an odd number from 3 on", "TICKETRAIL_PEERS: expected"]),
         ("tiny", vec!["replicas: expected an odd number from 3 on"]),
         ("restore", vec!["replicas: expected an odd number from 3 on", "TICKETRAIL_PEERS: expected"]),
         (

@@ -1,5 +1,6 @@
 //! The files in `deploy/`: well formed, within the rules, and what the server understands. No cluster is needed.
 
+mod archive;
 mod backups;
 mod chart;
 mod compose;

@@ -124,13 +124,20 @@ async fn bring_traffic(address: &str) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Those of `rail outbox` are checked where its own tests run it.
-#[test]
-fn alerts_and_dashboards_ask_for_metrics_that_a_server_has() -> anyhow::Result<()> {
+/// What the alerts and the dashboards ask Prometheus.
+pub(crate) fn all_queries() -> anyhow::Result<Vec<String>> {
     let mut asked: Vec<String> = alerts(&folder())?.into_iter().map(|alert| alert.query).collect();
     asked.extend(dashboards(&folder())?.iter().flat_map(|(_, dashboard)| panels(dashboard).flat_map(queries)));
+    Ok(asked)
+}
+
+/// Those of `rail outbox` are checked where its own tests run it, and those of `rail archive` in [`crate::archive`].
+#[test]
+fn alerts_and_dashboards_ask_for_metrics_that_a_server_has() -> anyhow::Result<()> {
+    let asked = all_queries()?;
     let mut names: BTreeSet<&str> = asked.iter().flat_map(|query| metrics(query)).collect();
-    names.retain(|name| !name.starts_with("ticketrail_outbox_"));
+    let of_others = ["ticketrail_outbox_", "ticketrail_archive_", "ticketrail_standby_"];
+    names.retain(|name| !of_others.iter().any(|prefix| name.starts_with(prefix)));
     ensure!(names.len() > 20 && names.remove(LATE), "expected many metrics, but got {names:?}");
     let source = fs::read_to_string(folder().join("../crates/server/src/metrics/raft.rs"))?;
     ensure!(source.contains(&format!("\"{LATE}\"")), "expected the server to have {LATE}");

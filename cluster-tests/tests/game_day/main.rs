@@ -2,6 +2,7 @@
 //!
 //! With `--nocapture` the tests print each command and its output, from which the pages are written.
 
+mod archive;
 mod other_pages;
 mod outbox;
 mod prometheus;

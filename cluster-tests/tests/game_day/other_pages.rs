@@ -1,4 +1,4 @@
-//! The pages beside those of the six faults, one after the other on one cluster. The rules' own tests check their alerts.
+//! The pages beside those of the six faults and of the archive, one after the other on one cluster. The rules' own tests check their alerts.
 
 use std::fs;
 
@@ -8,7 +8,7 @@ use ticketrail_cluster_tests::cluster::Cluster;
 
 use crate::outbox::Outbox;
 use crate::runbook::{Shell, pages};
-use crate::{CALM, six_faults};
+use crate::{CALM, archive, six_faults};
 
 /// The place of node c, to which the faults of one node happen.
 const C: usize = 2;
@@ -68,8 +68,8 @@ fn each_other_runbook_leads_to_the_cause() -> anyhow::Result<()> {
     one_node(&mut shell, &mut cluster)?;
     all_nodes(&mut shell, &mut cluster)?;
 
-    let mut left = pages()?;
-    left.retain(|page| !shell.drilled.contains(page) && !six_faults::PAGES.contains(&page.as_str()));
+    let (mut left, elsewhere) = (pages()?, [six_faults::PAGES.as_slice(), &archive::PAGES].concat());
+    left.retain(|page| !shell.drilled.contains(page) && !elsewhere.contains(&page.as_str()));
     ensure!(left.is_empty(), "expected a drill for each runbook, but there is none for {left:?}");
     Ok(())
 }

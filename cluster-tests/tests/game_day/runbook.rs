@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use anyhow::{Context as _, ensure};
+use anyhow::{Context as _, anyhow, ensure};
 use ticketrail_cluster_tests::cluster::{Cluster, Node};
 use ticketrail_cluster_tests::deployment::folder;
 use ticketrail_cluster_tests::server::rail;
@@ -24,7 +24,7 @@ pub(crate) struct Shell {
     pub(crate) dir: PathBuf,
     /// The pages whose commands have shown what they should.
     pub(crate) drilled: BTreeSet<String>,
-    variables: BTreeMap<&'static str, String>,
+    variables: BTreeMap<String, String>,
     /// The real port for each port in the pages.
     ports: BTreeMap<String, String>,
 }
@@ -35,7 +35,8 @@ impl Shell {
         fs::create_dir(&dir)?;
         symlink(fs::canonicalize(rail()?)?, dir.join("rail"))?;
         let path = format!("{}:{}", dir.display(), std::env::var("PATH")?);
-        let variables = [("PATH", path), ("TICKETRAIL_ADDR", cluster.addresses().join(","))].into();
+        let variables = [("PATH", path), ("TICKETRAIL_ADDR", cluster.addresses().join(","))];
+        let variables = variables.map(|(name, value)| (name.to_owned(), value)).into();
         let mut ports = BTreeMap::new();
         for (node, port) in cluster.nodes.iter().zip([8410, 8420, 8430]) {
             for (port, address) in [(port, node.server.url()), (port + 1, node.http_address())] {
@@ -45,8 +46,13 @@ impl Shell {
         Ok(Self { dir, drilled: BTreeSet::new(), variables, ports })
     }
 
-    pub(crate) fn export(&mut self, name: &'static str, value: &str) {
-        self.variables.insert(name, value.to_owned());
+    pub(crate) fn export(&mut self, name: &str, value: &str) {
+        self.variables.insert(name.to_owned(), value.to_owned());
+    }
+
+    /// Puts a real port in place of one that the pages have.
+    pub(crate) fn map_port(&mut self, in_pages: u16, real: u16) {
+        self.ports.insert(in_pages.to_string(), real.to_string());
     }
 
     /// Makes `ticketrail.log` the log of this node.
@@ -78,6 +84,13 @@ impl Shell {
         Ok(text)
     }
 
+    /// Runs a command of a page once. It must succeed, and [`shows`] each of `lines`. Returns its output.
+    pub(crate) fn run(&self, command: &str, lines: &[&str]) -> anyhow::Result<String> {
+        let text = self.stage(command)?;
+        println!("$ {command}\n{text}");
+        shows(&text, lines).map(|()| text)
+    }
+
     /// Runs a script until it [`shows`] each of `lines`.
     pub(crate) fn until(&self, script: &str, lines: &[&str]) -> anyhow::Result<()> {
         retry(DEADLINE, || shows(&self.stage(script)?, lines))
@@ -85,7 +98,7 @@ impl Shell {
 
     /// Runs the commands that a page has under "Look", until their output [`shows`] each of `causes`. Returns that output.
     pub(crate) fn look(&mut self, page: &str, causes: &[&str]) -> anyhow::Result<String> {
-        let steps = steps(&fs::read_to_string(runbooks().join(page))?);
+        let steps = steps(&fs::read_to_string(runbooks().join(page))?, "Look\n");
         ensure!(!steps.is_empty(), "expected commands after `$` under \"Look\" in {page}");
         let seen = retry(DEADLINE, || {
             let (mut seen, mut transcript) = (String::new(), format!("== {page}\n"));
@@ -113,10 +126,17 @@ struct Step {
     may_fail: bool,
 }
 
-/// The commands under "Look". Each begins with `$`, and goes on in lines that begin with `>`.
-fn steps(page: &str) -> Vec<Step> {
-    let look = page.split("\n## ").find(|part| part.starts_with("Look\n")).unwrap_or_default();
-    let blocks = look.split("```").skip(1).step_by(2);
+/// The commands that a page has under "Fix". The caller runs each of them, so a new one fails its test.
+pub(crate) fn fix<const N: usize>(page: &str) -> anyhow::Result<[String; N]> {
+    let steps = steps(&fs::read_to_string(runbooks().join(page))?, "Fix\n");
+    let commands: Vec<String> = steps.into_iter().map(|step| step.command).collect();
+    commands.try_into().map_err(|found| anyhow!("expected {N} commands under \"Fix\" in {page}, but got {found:?}"))
+}
+
+/// The commands under a heading. Each begins with `$`, and goes on in lines that begin with `>`.
+fn steps(page: &str, heading: &str) -> Vec<Step> {
+    let section = page.split("\n## ").find(|part| part.starts_with(heading)).unwrap_or_default();
+    let blocks = section.split("```").skip(1).step_by(2);
     let step = |text: &str| {
         let end = text.match_indices('\n').map(|(at, _)| at).find(|at| !text[*at..].starts_with("\n> "));
         let (command, output) = text.split_at(end.unwrap_or(text.len()));

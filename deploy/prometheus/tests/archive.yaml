@@ -1,0 +1,96 @@
+# How to read this: see cluster.yaml.
+rule_files: [../rules.yaml]
+evaluation_interval: 1m
+tests:
+  - name: the shop's archive falls behind for a while; at the bank, one of two archivers keeps up; the kitchen is idle
+    interval: 1m
+    input_series:
+      - { series: 'ticketrail_archive_lag_seconds{job="shop", instance="a"}', values: 1 1+60x5 1x5 }
+      - { series: 'ticketrail_archive_lag_seconds{job="bank", instance="a"}', values: 1+60x12 }
+      - { series: 'ticketrail_archive_lag_seconds{job="bank", instance="b"}', values: 1x12 }
+      - { series: 'ticketrail_archive_lag_seconds{job="kitchen", instance="a"}', values: 11x12 }
+    promql_expr_test:
+      - { expr: &firing 'sum without (alertstate, owner, severity) (ALERTS{alertstate="firing"})', eval_time: 3m }
+      - { expr: *firing, eval_time: 4m, exp_samples: [{ labels: '{alertname="TicketrailArchiveLate", job="shop"}', value: 1 }] }
+      - { expr: ALERTS, eval_time: 7m }
+
+  - name: each problem of an archiver, and one that passes within a minute
+    interval: 1m
+    input_series:
+      - { series: 'ticketrail_archive_problem{job="shop", kind="store"}', values: 0 1x5 }
+      - { series: 'ticketrail_archive_problem{job="shop", kind="promoted"}', values: 0x6 }
+      - { series: 'ticketrail_archive_problem{job="bank", kind="cluster"}', values: 0 1x5 }
+      - { series: 'ticketrail_archive_problem{job="kitchen", kind="promoted"}', values: 0 0 1x4 }
+      - { series: 'ticketrail_archive_problem{job="kitchen", kind="store"}', values: 0 1 0x4 }
+    promql_expr_test:
+      - { expr: *firing, eval_time: 1m }
+      - { expr: *firing, eval_time: 2m, exp_samples: [{ labels: '{alertname="TicketrailTwoClusters", job="kitchen"}', value: 1 }] }
+      - expr: *firing
+        eval_time: 3m
+        exp_samples:
+          - { labels: '{alertname="TicketrailArchiverFails", job="shop", kind="store"}', value: 1 }
+          - { labels: '{alertname="TicketrailArchiverFails", job="bank", kind="cluster"}', value: 1 }
+          - { labels: '{alertname="TicketrailTwoClusters", job="kitchen"}', value: 1 }
+
+  - name: the log was gone before it was archived; at the bank, that happened before the first scrape
+    interval: 1m
+    input_series:
+      - { series: 'ticketrail_archive_gaps_total{job="shop"}', values: 0 0 1x70 }
+      - { series: 'ticketrail_archive_gaps_total{job="bank"}', values: _ 1x71 }
+      - { series: 'ticketrail_archive_gaps_total{job="kitchen"}', values: 0x72 }
+    promql_expr_test:
+      - { expr: *firing, eval_time: 0m }
+      - expr: *firing
+        eval_time: 2m
+        exp_samples:
+          - { labels: '{alertname="TicketrailArchiveGap", job="shop"}', value: 1 }
+          - { labels: '{alertname="TicketrailArchiveGap", job="bank"}', value: 1 }
+      - { expr: ALERTS, eval_time: 65m }
+
+  - name: the shop's archiver and standby are gone; the bank still has one of two archivers
+    interval: 1m
+    input_series:
+      - { series: 'ticketrail_archive_lag_seconds{job="shop", instance="a"}', values: 1 stale }
+      - { series: 'ticketrail_standby_lag_seconds{job="shop-standby"}', values: 2 stale }
+      - { series: 'ticketrail_archive_lag_seconds{job="bank", instance="a"}', values: 1 stale }
+      - { series: 'ticketrail_archive_lag_seconds{job="bank", instance="b"}', values: 1x12 }
+    promql_expr_test:
+      - { expr: *firing, eval_time: 2m }
+      - { expr: *firing, eval_time: 3m, exp_samples: [{ labels: '{alertname="TicketrailArchiverGone", job="shop"}', value: 1 }] }
+      - expr: *firing
+        eval_time: 11m
+        exp_samples:
+          - { labels: '{alertname="TicketrailArchiverGone", job="shop"}', value: 1 }
+          - { labels: '{alertname="TicketrailStandbyGone", job="shop-standby"}', value: 1 }
+
+  - name: a standby falls behind
+    interval: 1m
+    input_series:
+      - { series: 'ticketrail_standby_lag_seconds{job="shop"}', values: 2+60x15 2 }
+      - { series: 'ticketrail_standby_lag_seconds{job="kitchen"}', values: 12x16 }
+    promql_expr_test:
+      - { expr: *firing, eval_time: 11m }
+      - { expr: *firing, eval_time: 12m, exp_samples: [{ labels: '{alertname="TicketrailStandbyLate", job="shop"}', value: 1 }] }
+      - { expr: ALERTS, eval_time: 16m }
+
+  - name: each problem of a standby
+    interval: 1m
+    input_series:
+      - { series: 'ticketrail_standby_problem{job="a", kind="store"}', values: 1x5 }
+      - { series: 'ticketrail_standby_problem{job="a", kind="gap"}', values: 0x5 }
+      - { series: 'ticketrail_standby_problem{job="b", kind="gap"}', values: 1x5 }
+      - { series: 'ticketrail_standby_problem{job="c", kind="damaged"}', values: 1x5 }
+      - { series: 'ticketrail_standby_problem{job="d", kind="too_old"}', values: 1x5 }
+      - { series: 'ticketrail_standby_problem{job="e", kind="other_cluster"}', values: 1x5 }
+      - { series: 'ticketrail_standby_problem{job="f", kind="promoted"}', values: 1x5 }
+    promql_expr_test:
+      - { expr: *firing, eval_time: 1m }
+      - expr: *firing
+        eval_time: 2m
+        exp_samples:
+          - { labels: '{alertname="TicketrailStandbyFails", job="a", kind="store"}', value: 1 }
+          - { labels: '{alertname="TicketrailStandbyFails", job="b", kind="gap"}', value: 1 }
+          - { labels: '{alertname="TicketrailStandbyFails", job="c", kind="damaged"}', value: 1 }
+          - { labels: '{alertname="TicketrailStandbyFails", job="d", kind="too_old"}', value: 1 }
+          - { labels: '{alertname="TicketrailStandbyFails", job="e", kind="other_cluster"}', value: 1 }
+          - { labels: '{alertname="TicketrailStandbyFails", job="f", kind="promoted"}', value: 1 }
