@@ -21,6 +21,7 @@ mod membership;
 mod partners;
 mod power_in_turn;
 mod proxies;
+mod region;
 mod rolling_restart;
 mod saga_steps;
 mod saga_workers;
@@ -59,7 +60,7 @@ pub struct Drill {
     pub run: fn(&mut Scene) -> anyhow::Result<()>,
 }
 
-/// What must hold in every drill.
+/// What must hold in every drill whose cluster keeps a disk.
 const ALWAYS: &str = "No message that was acknowledged is lost or doubled, none is finished twice or delivered after its ack, each \
                       replica holds the same, and each log replays to the state beside it. A partner never gets more calls at once than \
                       it takes, dead letters come back once, and no holder of a singleton writes after a later one.";
@@ -106,6 +107,7 @@ pub static ALL: &[Drill] = &[
     many_sagas::DRILL,
     events::DRILL,
     keys::DRILL,
+    region::DRILL,
 ];
 
 /// The drills that need the programs of a release. They run only if they are named.
@@ -122,14 +124,15 @@ pub fn list() -> String {
     for drill in ALL {
         text.push_str(&format!("{:>3}  {:<18} {}\n", drill.number, drill.name, drill.broken));
     }
-    text.push_str(&format!("\nIn each: {ALWAYS}\n"));
+    text.push_str(&format!("\nIn each but `region`: {ALWAYS}\n"));
     text
 }
 
 impl Drill {
     /// The text that is printed when the drill starts.
     pub fn introduction(&self) -> String {
-        format!("drill {}, {}\n  broken: {}\n  must hold: {} {ALWAYS}", self.number, self.name, self.broken, self.holds)
+        let always = if self.name == region::DRILL.name { "" } else { ALWAYS };
+        format!("drill {}, {}\n  broken: {}\n  must hold: {} {always}", self.number, self.name, self.broken, self.holds)
     }
 }
 

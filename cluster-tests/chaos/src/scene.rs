@@ -83,6 +83,8 @@ pub struct Scene {
     /// The longest time between two writes, for clients of the SDK.
     by_sdk: Duration,
     notes: Vec<String>,
+    /// The operations of a drill that brings its own load, and has judged it.
+    own_operations: Option<u64>,
     finished: bool,
 }
 
@@ -112,6 +114,7 @@ impl Scene {
             outages: Vec::new(),
             by_sdk: Duration::ZERO,
             notes: Vec::new(),
+            own_operations: None,
             finished: false,
         })
     }
@@ -375,6 +378,14 @@ impl Scene {
         Ok(())
     }
 
+    /// Ends a drill that has run and judged a load of its own, of so many operations, and has compared the replicas.
+    pub fn finish_own(&mut self, operations: u64, outage: Duration) {
+        self.own_operations = Some(operations);
+        self.outages.push(outage);
+        self.by_sdk = outage;
+        self.finished = true;
+    }
+
     /// Checks that the drill has run to its end, under load, and that its fault had an effect.
     ///
     /// # Errors
@@ -383,6 +394,9 @@ impl Scene {
         ensure!(self.finished, "expected the drill to end with a check of the replicas, but it did not");
         if self.nemesis.is_empty() {
             bail!(Vacuous("expected a fault, but none took effect".to_owned()));
+        }
+        if self.own_operations.is_some() {
+            return Ok(());
         }
         if let Some(Sagas { done, undone, .. }) = self.sagas {
             if done.min(undone) < LEAST_SAGAS {
@@ -405,7 +419,10 @@ impl Scene {
     fn operations(&self) -> u64 {
         let running = self.load.as_ref().map_or(0, Load::operations);
         let sagas = self.sagas.map_or(0, |sagas| sagas.done + sagas.undone + sagas.never);
-        running + sagas + self.sum.as_ref().map_or(0, |sum| sum.ok + sum.sdk.acknowledged())
+        running
+            + sagas
+            + self.own_operations.unwrap_or(0)
+            + self.sum.as_ref().map_or(0, |sum| sum.ok + sum.sdk.acknowledged())
     }
 
     /// The longest time without an acknowledged write.

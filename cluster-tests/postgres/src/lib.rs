@@ -38,7 +38,15 @@ impl Database {
     /// # Panics
     /// If PostgreSQL is not installed, or does not start.
     pub async fn start() -> Self {
-        let folder = tempfile::tempdir().expect("a folder");
+        Self::start_in(&std::env::temp_dir()).await
+    }
+
+    /// The same, with its folder in `parent`, which the user `postgres` must be able to reach.
+    ///
+    /// # Panics
+    /// As for [`Database::start`].
+    pub async fn start_in(parent: &Path) -> Self {
+        let folder = tempfile::tempdir_in(parent).expect("a folder");
         if is_root() {
             let owner = Command::new("chown").arg(USER).arg(folder.path()).status().expect("chown runs");
             assert!(owner.success(), "expected a user {USER}; install the package postgresql");

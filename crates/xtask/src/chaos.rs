@@ -2,6 +2,7 @@
 
 use std::process::{Command, ExitCode};
 
+use crate::packages;
 use crate::workspace::{Profile, Workspace, help_or_become};
 
 /// The help text of the program, so that showing it needs no build.
@@ -19,6 +20,9 @@ pub(crate) fn drills(workspace: &Workspace) -> Result<Command, String> {
     let rail = workspace.build_rail(Profile::Dev)?;
     let chaos = workspace.build_as_for_tests("chaos", &[])?;
     let mut command = Command::new(chaos);
+    // Only the drill `region` needs these two. It finds QuickCart beside `rail`, and fails by itself without an S3 server.
+    workspace.build_as_for_tests("quickcart", &[])?;
+    command.envs(packages::programs(workspace).inspect_err(|problem| eprintln!("{problem}")));
     command.arg("--rail").arg(rail).arg("--dir").arg(dir);
     Ok(command)
 }
