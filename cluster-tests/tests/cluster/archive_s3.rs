@@ -106,9 +106,11 @@ fn a_failing_store_costs_nothing(s3: &S3, cluster: &Cluster) -> anyhow::Result<(
         s3.set(Behaviour::Pass)?;
         archiver.until_metric(STORE_PROBLEM, |problem| problem == 0.0).context(cause)?;
     }
-    // A request times out only after 30 s, for which the drill `region` waits.
+    // The archiver's requests time out only after 30 s, for which the drill `region` waits.
     s3.set(Behaviour::Silent)?;
     send("orders", "in silence")?;
+    let said = refused(archive.command("status")?.env("AWS_READ_TIMEOUT", "100ms"))?;
+    ensure!(said.contains(&archive.url) && said.contains("timed out"), "{said}");
     archiver.until_metric("ticketrail_archive_lag_seconds", |lag| lag > 2.0)?;
     send("orders", "still in silence")?;
     sent.extend(["in silence", "still in silence"].map(str::to_owned));
