@@ -119,7 +119,7 @@ impl Limits {
 /// Checks the journal: each entry once, all that were answered, epochs in order. Returns the number of entries.
 fn journal(written: &BTreeSet<String>, view: &dyn View, breaches: &mut Vec<String>) -> anyhow::Result<u64> {
     let mut entries: BTreeMap<String, u64> = BTreeMap::new();
-    let (mut newest, mut after) = (0, bytes::Bytes::new());
+    let (mut newest, mut after) = (0u64, bytes::Bytes::new());
     loop {
         let (queue, state, filter) = (name(JOURNAL), MessageState::Ready, Filter::default());
         let answered = answer(view, &Query::Peek { queue, state, after, limit: limits::PAGE, filter })?;
