@@ -14,7 +14,7 @@ use crate::chunk::EntryId;
 use crate::manifest::{self, Manifest, STATE};
 use crate::{Error, Store, text};
 
-/// The first object of a backup. Whoever creates it owns the folder.
+/// The first object of a backup. The process that creates this object owns the folder.
 const STARTED: &str = "STARTED";
 
 /// A backup on its way from a node.

@@ -87,7 +87,7 @@ impl Chain {
         Ok((chunk, hash))
     }
 
-    /// The objects of these chunks, fetched ahead. `None`: that one has to be read by itself.
+    /// The objects of these chunks, fetched ahead. `None`: the chunk is absent, too large or unreadable, and the caller reads it itself.
     pub(crate) fn fetch_ahead(&self, numbers: Range<u64>) -> impl Stream<Item = Option<Bytes>> + Unpin + use<> {
         let store = self.store.clone();
         let fetch = move |number| {

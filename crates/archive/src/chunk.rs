@@ -87,10 +87,10 @@ pub(crate) struct Header {
     /// Its place in the chain, from 0.
     #[prost(uint64, tag = "3")]
     pub(crate) number: u64,
-    /// The SHA-256 of the chunk before it. Empty: it is the first, or that one is damaged.
+    /// The SHA-256 of the previous chunk. Empty if this is the first chunk, or if the previous chunk is damaged.
     #[prost(string, tag = "4")]
     pub(crate) previous: String,
-    /// The entry after which the next chunk begins. `None`: that one begins with the first entry.
+    /// The entry after which the next chunk begins. `None`: the next chunk begins with the log's first entry.
     #[prost(message, optional, tag = "5")]
     pub(crate) last: Option<EntryId>,
     /// The CRC-32 of that entry's data, if an archiver has read it.

@@ -6,7 +6,7 @@
 //! CLUSTER/PROMOTED            says that a standby has taken over
 //! ```
 //!
-//! No object is ever overwritten. Whoever finds a name taken continues after it, so two archivers need no lock.
+//! No object is ever overwritten. An archiver that finds a chunk's name taken continues after that chunk, so two archivers need no lock.
 //!
 //! - [`Store`]: a folder in S3 or on a disk; [`backup`] and [`manifest`]: a backup in it;
 //! - `chunk`, `chain`, `base`: the objects; [`Archive`]: those of one cluster; [`Catalog`]: which times they can restore;

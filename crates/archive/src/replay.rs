@@ -168,7 +168,7 @@ impl<'a, R: Replica> Replay<'a, R> {
         }
     }
 
-    /// Replays some chunks of each chain. With `list`, a missing chunk is told from the end of its chain.
+    /// Replays some chunks of each chain. With `list`, lists the chain to find out whether an absent chunk is a gap or the end.
     pub(crate) async fn pass(&mut self, until_ms: Option<u64>, list: bool) -> Result<Pass, Error> {
         let mut pass = Pass::default();
         let mut next = Some(1);

@@ -292,10 +292,10 @@ pub const AUDIT_DETAILS_BYTES: usize = 1 << 10;
 
 /// Keys that one scan in `apply` visits: an entry must take milliseconds, never seconds.
 pub const SCAN_KEYS: usize = 1_000;
-/// The range of entry numbers that one scan covers in a queue with keys. Its line of turns and its returned lanes can hold long runs
-/// of deleted entries, and this bounds the cost of skipping them.
+/// In a queue with keys, a scan covers at most this many entry numbers. The queue's line of turns and its returned lanes can hold long
+/// runs of deleted entries, and this limit bounds the cost of skipping them.
 pub const SCAN_NUMBERS: u64 = 1_000;
-/// The most turns that one receive skips because their keys are held or have left the line. The next receive continues from there.
+/// A receive skips at most this many turns whose keys are held or have left the line. The next receive continues at the next turn.
 pub const RECEIVE_TURNS: usize = 200;
 /// Expired messages that one receive ends. With each, up to [`HISTORY`] records of failures are deleted or moved.
 pub const RECEIVE_EXPIRED: usize = 200;

@@ -16,7 +16,7 @@ const BYTES: u64 = 3_584 << 10;
 const AROUND: u64 = 2 << 10;
 /// Expired messages that one receive ends.
 const SCAN: usize = 200;
-/// The most held keys that one receive skips.
+/// A receive skips at most this many keys that are held.
 const HELD_KEYS: usize = 200;
 /// So many parts, leases and timers may fill an entry, so that a receive from a queue with keys ends early.
 const FILLS: usize = 250;

@@ -7,7 +7,7 @@ use super::bases::DAY_MS;
 use crate::source::Source;
 use crate::{Error, base, text};
 
-/// The fewest bases that are kept, so that one damaged base loses nothing.
+/// Pruning keeps at least this many bases, so that a restore can use another base if one is damaged.
 const BASES: usize = 2;
 
 /// For each Raft group, the chunk before which this process has deleted all. Listing a chain is not free.
@@ -50,7 +50,7 @@ impl<S: Source> Archiver<'_, S> {
     }
 }
 
-/// Whether an archiver has named this folder, before `stamp`. Any other folder is somebody else's.
+/// Whether the folder has the name of a base from before `stamp`. Pruning leaves a folder with any other name alone.
 fn is_before(name: &str, stamp: &str) -> bool {
     name.split_once('-').is_some_and(|(time, _)| time.len() == stamp.len() && time.starts_with('2') && time < stamp)
 }

@@ -17,7 +17,7 @@ use super::{ANY_FIELD, Answer, Model, invalid};
 /// Expired messages that one receive ends.
 const LOOKS: u32 = 200;
 
-/// The most held keys that one receive skips.
+/// A receive skips at most this many keys that are held.
 const TURNS: u32 = 200;
 
 /// What an answer holds beside its messages.

@@ -9,7 +9,7 @@ use ticketrail_cluster_tests::archive::now;
 use ticketrail_poll::pass_async;
 use tokio::sync::oneshot;
 
-/// Nobody receives from it until the end.
+/// The probe's queue. No consumer receives from it until the drill ends.
 pub(super) const QUEUE: &str = "probe";
 const PAUSE: Duration = Duration::from_millis(50);
 
