@@ -49,7 +49,7 @@ impl NewMessage {
         self
     }
 
-    /// Adds a header, such as `traceparent`, which connects the spans of traces. No other header is interpreted. At most 16 KiB of names
+    /// Adds a header, such as `traceparent`, which connects the spans of traces. At most 16 KiB of names
     /// and values together.
     pub fn header(mut self, name: impl Into<String>, value: impl Into<String>) -> Self {
         self.wire.headers.insert(name.into(), value.into());

@@ -91,6 +91,8 @@ bugs! {
     // In `core`, in a restore: see `OF_RESTORES`.
     NumberReused "number-reused" "a restore derives its numbers from the backup alone, so a second one issues them again",
     MarkIgnored "mark-ignored" "a marked saga compensates like any other",
+    // In `core`, where a saga starts.
+    ResentUnmarked "resent-unmarked" "the saga of a start that is resent after a restore is not marked",
     // In `core`, where an event is copied.
     SagaEventShed "saga-event-shed" "a full queue that feeds a saga drops events to make room",
     // In `node`, between Raft and its log.
@@ -105,6 +107,9 @@ bugs! {
     RunsForgotten "runs-forgotten" "a run that starts late reckons the next one from now, so runs in between are left out",
     WallClockLeads "wall-clock-leads" "a new leader begins its time with its own wall clock alone",
     OutageCounts "outage-counts" "the lease clock runs on while a leader keeps its term and can commit nothing",
+    UnappliedArchived "unapplied-archived" "an archiver also gets the entries that the node has not applied",
+    // In `archive`, which has a switch of its own.
+    GapCrossed "gap-crossed" "an archive counts the times after a gap as restorable from the base before it",
     // In the participants of the simulation.
     UndoUnrecorded "undo-unrecorded" "an undo that finds nothing to undo records nothing, so the step can still come",
 }

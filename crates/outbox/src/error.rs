@@ -52,7 +52,8 @@ pub enum Error {
     /// The rows of this database go elsewhere.
     #[error(
         "expected rows that go to {here}, but those of this database go to {home}; if they are to go elsewhere from now \
-         on, stop all relays of this database, and run `rail outbox move`"
+         on, stop all relays of this database, and run `rail outbox move`. If the new cluster was restored or \
+         promoted, add `--resend-since TIME`, or it will lack the last rows"
     )]
     Elsewhere {
         /// Where the rows go.

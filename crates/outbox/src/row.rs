@@ -13,6 +13,9 @@ use crate::encoding::shown;
 /// The header in which a receiver finds the event id.
 const EVENT_ID: &str = "event-id";
 
+/// The header of a row that a lost cluster may have had. A saga that it starts is marked.
+pub(crate) const RESENT: &str = "ticketrail-resent";
+
 /// The largest body that is read, in bytes: a request to the server has no room for more.
 const LARGEST: usize = 16 << 20;
 
@@ -138,18 +141,6 @@ impl Row {
         }
         let bytes = body_bytes + tags.len() + headers.len() + names;
         let key = RowKey { id: row.try_get(0)?, event_id };
-        if let Some(to) = queue.as_deref().and_then(Destination::of_change) {
-            let age = Duration::try_from_secs_f64(row.try_get(13)?).unwrap_or_default();
-            let change = Change::decode(body.into()).and_then(|change| match change.destination() == to.as_change() {
-                true => Ok(change.aged(age).with_default_id(&uuid(event_id))),
-                false => Err(format!("expected a change for {to}, but it is for {}", change.destination())),
-            });
-            let (content, wrong) = match change {
-                Ok(change) => (Content::Change(Box::new(change)), None),
-                Err(wrong) => (Content::Message(NewMessage::default()), Some(format!("body_bytes: {wrong}"))),
-            };
-            return Ok(Self { key, to, aggregate, bytes, flaw: flaw.or(wrong), content });
-        }
         // PostgreSQL has made numbers and all else to texts.
         let [tags, mut headers] = [("tags", tags), ("headers", headers)].map(|(column, json)| {
             serde_json::from_str(&json).unwrap_or_else(|_| {
@@ -157,6 +148,21 @@ impl Row {
                 BTreeMap::<String, String>::new()
             })
         });
+        if let Some(to) = queue.as_deref().and_then(Destination::of_change) {
+            let age = Duration::try_from_secs_f64(row.try_get(13)?).unwrap_or_default();
+            let change = Change::decode(body.into()).and_then(|change| match change.destination() == to.as_change() {
+                true => Ok(change.aged(age).with_default_id(&uuid(event_id))),
+                false => Err(format!("expected a change for {to}, but it is for {}", change.destination())),
+            });
+            let resent = headers.get(RESENT);
+            let change =
+                change.map(|change| resent.into_iter().fold(change, |change, value| change.with_header(RESENT, value)));
+            let (content, wrong) = match change {
+                Ok(change) => (Content::Change(Box::new(change)), None),
+                Err(wrong) => (Content::Message(NewMessage::default()), Some(format!("body_bytes: {wrong}"))),
+            };
+            return Ok(Self { key, to, aggregate, bytes, flaw: flaw.or(wrong), content });
+        }
         headers.insert(EVENT_ID.to_owned(), uuid(event_id));
         let (priority, available_at): (Option<i16>, Option<SystemTime>) = (row.try_get(10)?, row.try_get(11)?);
         let (to, content) = match topic {

@@ -90,6 +90,21 @@ impl Change {
         self
     }
 
+    /// Sets a header of a message, an event or a start. A signal and a cancel have none.
+    #[must_use]
+    pub fn with_header(mut self, name: &str, value: &str) -> Self {
+        let messages = self.0.enqueue.iter_mut().filter_map(|part| Some(&mut part.message.as_mut()?.headers));
+        let events = self.0.publish.iter_mut().filter_map(|part| Some(&mut part.event.as_mut()?.headers));
+        let starts = self.0.saga.iter_mut().filter_map(|part| match part.change.as_mut()? {
+            SagaChange::Start(start) => Some(&mut start.headers),
+            SagaChange::Complete(_) | SagaChange::Cancel(_) | SagaChange::Retry(_) => None,
+        });
+        for headers in messages.chain(events).chain(starts) {
+            headers.insert(name.to_owned(), value.to_owned());
+        }
+        self
+    }
+
     /// Adds it to a commit.
     pub fn add_to(&self, commit: Commit) -> Commit {
         commit.with_parts_of(self.0.clone())

@@ -37,12 +37,14 @@ pub struct MarkedSagas {
     pub next: Option<Bytes>,
 }
 
-/// Marks up to `limit` sagas from `from` on; empty: from the first. Those that are overdue at `now` get stuck.
+/// Marks up to `limit` sagas from `from` on; empty: from the first. Those that are overdue at `now` get stuck. Events and runs of
+/// schedules that are due by then will start marked sagas.
 pub fn mark_sagas(view: &dyn View, from: &[u8], limit: usize, now: Timestamp) -> Result<MarkedSagas, Fault> {
     let Header { term, index, .. } = Header::read(view)?;
     let mut txn = Txn::begin(view, LogPosition { term, index: index.saturating_add(1) })?;
     // No log entry stands for this, so the state keeps its position.
     txn.at.index = index;
+    txn.header.doubt_until_ms = now.0.max(txn.header.cluster_ms);
     let (first, end) = keys::space(Tag::SagaPhase);
     let from = if from.is_empty() { first.as_slice() } else { from };
     let (mut sagas, mut next) = (Vec::new(), None);
@@ -55,7 +57,7 @@ pub fn mark_sagas(view: &dyn View, from: &[u8], limit: usize, now: Timestamp) ->
         }
         next = Some(keys::after(&key));
         if let Some(saga) = Instance::load(&txn, keys::last_number(&key)?)?.filter(|saga| !saga.has_begun_pivot()) {
-            sagas.push(mark(&mut txn, saga, now)?);
+            sagas.push(mark(&mut txn, saga)?);
         }
         if txn.is_nearly_full() {
             break;
@@ -65,10 +67,10 @@ pub fn mark_sagas(view: &dyn View, from: &[u8], limit: usize, now: Timestamp) ->
     Ok(MarkedSagas { writes: txn.finish().0, sagas, next: next.map(Bytes::from) })
 }
 
-fn mark(txn: &mut Txn<'_>, mut saga: Instance, now: Timestamp) -> Result<MarkedSaga, Fault> {
+fn mark(txn: &mut Txn<'_>, mut saga: Instance) -> Result<MarkedSaga, Fault> {
     let (key, status) = (saga.record.key.clone(), saga.status()?);
     saga.mark_restored();
-    let overdue = (1..=now.0.max(txn.header.cluster_ms)).contains(&saga.record.deadline_ms);
+    let overdue = (1..=txn.header.doubt_until_ms).contains(&saga.record.deadline_ms);
     if overdue {
         saga.pass_deadline(txn)?;
     }

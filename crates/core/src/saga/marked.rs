@@ -1,6 +1,6 @@
-//! Marked sagas: those that a restore found running, before their pivot. After the restored moment, the earlier cluster may have passed
-//! the pivot, or undone the saga. To compensate could void the payment of a shipped order, and to extend the deadline could ship a
-//! voided one.
+//! Marked sagas: those that a restore found running before their pivot, and those whose start is resent. After the restored moment, the
+//! earlier cluster may have passed the pivot, or undone the saga. To compensate could void the payment of a shipped order, and to extend
+//! the deadline could ship a voided one.
 //!
 //! So a marked saga compensates only on proof, which is a worker's `no_effect`. Whatever else would compensate it *halts* it: its open
 //! steps are closed, and each step whose turn has come is stuck instead of starting, until an operator retries or cancels by force.
@@ -15,6 +15,7 @@ use crate::saga::definition::StepKind;
 use crate::saga::instance::{Instance, OpenStep, SagaRecord, remove};
 use crate::saga::message::{self, Withdrawn};
 use crate::saga::outcome::Effect;
+use crate::saga::start::StartSaga;
 use crate::saga::steps::Steps;
 use crate::saga::timeline::Why;
 use crate::saga::{clock, give_up};
@@ -22,6 +23,23 @@ use crate::state::Txn;
 
 /// The code of the steps at which a halted saga is stuck.
 const RESTORED: &str = "RESTORED";
+
+/// A start with this header, whatever its value, may have been carried out by an earlier cluster. Its saga is marked.
+pub const RESENT_HEADER: &str = "ticketrail-resent";
+
+impl StartSaga {
+    /// Makes the start count as resent if it was due before the last restore.
+    pub(crate) fn due_at(mut self, txn: &Txn<'_>, due_ms: u64) -> Self {
+        if (1..=txn.header.doubt_until_ms).contains(&due_ms) {
+            self.headers.insert(RESENT_HEADER.to_owned(), "true".to_owned());
+        }
+        self
+    }
+
+    pub(crate) fn is_resent(&self, txn: &Txn<'_>) -> bool {
+        txn.header.notes_restores() && self.headers.contains_key(RESENT_HEADER) && !is_planted(Bug::ResentUnmarked)
+    }
+}
 
 /// The mark of a restore. The saga keeps it to its end.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]

@@ -7,10 +7,10 @@ use prost::Message as _;
 
 use crate::condition::TimeSyntax;
 use crate::fault::{Error, Fault, broken};
-use crate::query::{SagaEventKind, SagaPhase};
+use crate::query::{HaltCause, SagaEventKind, SagaPhase};
 use crate::queue::bounds::{self, IncomingMessage};
 use crate::queue::message::Content;
-use crate::queue::{enqueue, key};
+use crate::queue::{enqueue, index, key};
 use crate::refs::{QueueRef, SagaKey};
 use crate::rejection::{Rejection, invalid};
 use crate::saga::change::find;
@@ -21,8 +21,9 @@ use crate::saga::instance::{Instance, SagaRecord};
 use crate::saga::parts::Part;
 use crate::saga::preview::Preview;
 use crate::saga::timeline::Why;
-use crate::saga::{check, clock, input};
+use crate::saga::{check, clock, forget, input};
 use crate::state::Txn;
+use crate::time::timer::Timer;
 use crate::{keys, limits};
 
 /// Starts a saga.
@@ -31,6 +32,8 @@ use crate::{keys, limits};
 /// same, or if it was cancelled before it could start; else the rejection is `SagaExists`. Refused with `Full` if one more
 /// message would pass a bound of the queue of any of its steps; queues of undos do not count. Refused as
 /// invalid if a condition, a list, a time or a key that reads only the input is in error.
+///
+/// A start that is resent after a restore does replace a cancel that has come since then. Its saga is halted from the beginning.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct StartSaga {
     /// The body of each of its messages, at most 1 MiB.
@@ -45,7 +48,7 @@ pub struct StartSaga {
     /// Its deadline, on cluster time, in place of the definition's; 0: the definition's. At most 366 days from now.
     #[prost(uint64, tag = "4")]
     pub deadline_at_ms: u64,
-    /// The headers of each of its messages. A repeated start may have others.
+    /// The headers of each of its messages. A repeated start may have others. [`RESENT_HEADER`](crate::RESENT_HEADER) marks the saga.
     #[prost(btree_map = "string, string", tag = "5")]
     pub headers: BTreeMap<String, String>,
     /// The priority of its messages, 0 to 9; absent: 4. No undo has less than 4.
@@ -89,9 +92,16 @@ pub(crate) fn run(
     replaces_acked: bool,
 ) -> Result<SagaStarted, Error> {
     check_part(part)?;
-    let (number, known) = find(txn, key)?;
+    let (number, mut known) = find(txn, key)?;
+    let mut early_cancel = None;
     if let Some(number) = number {
-        return repeat(txn, number, part);
+        let record: SagaRecord = txn.existing("a saga", &keys::saga(number))?;
+        // A cancel since the restore has overtaken this start, but the earlier cluster may have carried the start out.
+        let is_overtaken = record.input == 0 && part.is_resent(txn) && record.started_ms >= txn.header.doubt_until_ms;
+        if !is_overtaken {
+            return repeat(txn, number, record, part);
+        }
+        early_cancel = Some((number, record));
     }
     // Only now: a start that is sent again after its deadline must hear that the saga has started.
     check_deadline(txn.header.cluster_ms, part.deadline_at_ms)?;
@@ -99,6 +109,11 @@ pub(crate) fn run(
     let (texts, own_keys) = check_input(txn, &plan, part)?;
     if !key.shadow && !replaces_acked {
         check_bounds(txn, &key.namespace, &plan.definition, part, &own_keys)?;
+    }
+    if let Some((number, record)) = &early_cancel {
+        index::drop_timer(txn, Timer::SagaRetention { due: record.forget_ms, saga: *number });
+        forget::run(txn, *number, record)?;
+        (_, known) = find(txn, key)?;
     }
     let mut saga = create(txn, key, known, plan)?;
     saga.texts = texts;
@@ -108,6 +123,9 @@ pub(crate) fn run(
         deadline => deadline,
     };
     clock::set_deadline(txn, &saga);
+    if part.is_resent(txn) {
+        saga.mark_restored();
+    }
     saga.put_input(txn, &part.input);
     saga.record.content_type.clone_from(&part.content_type);
     saga.record.search_keys.clone_from(&part.search_keys);
@@ -118,6 +136,10 @@ pub(crate) fn run(
         saga.add_part(txn, Part::Headers, headers.encode_to_vec());
     }
     saga.note(txn, SagaEventKind::Started, None, Why::default());
+    if early_cancel.is_some() {
+        saga.note(txn, SagaEventKind::Cancelled, None, Why::reason("before its start was resent"));
+        saga.halt(txn, HaltCause::Cancelled)?;
+    }
     saga.advance(txn)?;
     let (phase, version) = (saga.record.phase, saga.record.version);
     saga.save(txn)?;
@@ -178,8 +200,7 @@ fn check_deadline(now: u64, deadline: u64) -> Result<(), Rejection> {
 }
 
 /// Answers a start for a saga that is there already.
-fn repeat(txn: &Txn<'_>, number: u64, part: &StartSaga) -> Result<SagaStarted, Error> {
-    let record: SagaRecord = txn.existing("a saga", &keys::saga(number))?;
+fn repeat(txn: &Txn<'_>, number: u64, record: SagaRecord, part: &StartSaga) -> Result<SagaStarted, Error> {
     let (phase, version) = (record.phase, record.version);
     if record.input == 0 {
         return Ok(SagaStarted { already_started: false, phase, version });

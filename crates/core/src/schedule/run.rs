@@ -179,7 +179,7 @@ fn start_saga(
         return Err(Rejection::RunUnfinished(schedule.name.clone()).into());
     }
     let key = target.key_of(&schedule.name, planned_ms);
-    let start = SagaVerb::Start(target.start_of(&schedule.name));
+    let start = SagaVerb::Start(target.start_of(&schedule.name).due_at(txn, planned_ms));
     let started = change::run(txn, &SagaChange { saga: Some(key.clone()), verb: Some(start) }, false)?;
     let is_another = matches!(started, SagaOutcome::Started(SagaStarted { already_started: true, .. }));
     if is_another && txn.header.is_fair() {

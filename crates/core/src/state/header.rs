@@ -91,6 +91,9 @@ pub(crate) struct Header {
     /// The time of the last restore or recovery, from which its numbers come; 0: there was none in a format that notes this.
     #[prost(uint64, tag = "27")]
     pub restored_ms: u64,
+    /// What was due by this cluster time may have been done by the cluster that this one was restored from; 0: it was not restored.
+    #[prost(uint64, tag = "28")]
+    pub doubt_until_ms: u64,
     /// Topics now.
     #[prost(uint64, tag = "40")]
     pub topics: u64,
@@ -270,7 +273,7 @@ impl Header {
         self.format >= state_format(BACKLOG_FORMAT)
     }
 
-    /// Whether all replicas keep [`Header::restored_ms`].
+    /// Whether all replicas keep [`Header::restored_ms`], and mark the saga of a start that is resent.
     pub(crate) fn notes_restores(&self) -> bool {
         self.format >= state_format(RESTORE_FORMAT)
     }

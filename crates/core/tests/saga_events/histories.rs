@@ -133,3 +133,43 @@ fn history_starts_no_saga() {
     assert_eq!(shop.dead(), ["o-1 Placed REPLAYED"]);
     assert_eq!((shop.phase("o-1"), shop.phase("o-2")), (None, Some(SagaPhase::Completed)));
 }
+
+/// The earlier cluster may have taken the event just after the restored moment, and completed its saga.
+#[test]
+fn an_event_that_waits_at_a_restore_starts_a_marked_saga() {
+    let mut shop = Shop::new(QueueSettings::default());
+    shop.sends(vec![event("before", "Placed", "mug")]);
+    let marked = ticketrail_core::mark_sagas(&shop.view, &[], 10, ticketrail_core::Timestamp(0)).expect("no fault");
+    shop.view.commit(&marked.writes);
+    shop.waits(1);
+    shop.sends(vec![event("after", "Placed", "mug")]);
+    assert_eq!(shop.takes(), taken(2, 0, 0));
+    assert_eq!(["before", "after"].map(|id| shop.saga(id).expect("a saga").marked), [true, false]);
+}
+
+/// The earlier cluster may have charged the order, so the cancel alone must not end it.
+#[test]
+fn a_resent_start_that_a_cancel_has_overtaken_is_stuck() {
+    let mut shop = Shop::new(QueueSettings::default());
+    let resent = |id| {
+        let mut start = event(id, "Placed", "mug");
+        start.message.as_mut().expect("a message").headers.insert(ticketrail_core::RESENT_HEADER.into(), "true".into());
+        start
+    };
+    shop.sends(vec![event("never", "Cancelled", "")]);
+    shop.takes();
+    shop.waits(1);
+    let marked = ticketrail_core::mark_sagas(&shop.view, &[], 10, ticketrail_core::Timestamp(0)).expect("no fault");
+    shop.view.commit(&marked.writes);
+    shop.sends(vec![event("overtaken", "Cancelled", ""), resent("overtaken"), resent("overtaken"), resent("never")]);
+    assert_eq!(shop.takes(), taken(4, 0, 0));
+
+    assert_eq!(shop.phase("never"), Some(SagaPhase::Compensated), "the earlier cluster had this cancel too");
+    let saga = shop.saga("overtaken").expect("a saga");
+    let cancelled = Some(ticketrail_core::query::HaltCause::Cancelled);
+    assert_eq!(
+        (saga.phase, saga.halted_by, saga.steps[0].state),
+        (SagaPhase::Running, cancelled, SagaStepState::Stuck)
+    );
+    assert!(shop.works("pay").is_empty());
+}

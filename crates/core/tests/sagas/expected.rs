@@ -1,6 +1,7 @@
 //! What the model expects of a change of a saga.
 
 use bytes::Bytes;
+use ticketrail_core::RESENT_HEADER;
 use ticketrail_core::Rejection;
 use ticketrail_core::command::{SagaChange, SagaDefinition, SagaKey, SagaVerb, StartSaga, StepResult};
 use ticketrail_core::query::SagaPhase;
@@ -36,6 +37,9 @@ impl World {
             && !matches!(outcome, SagaOutcome::Rejected(_))
         {
             self.ledger.handled(saga, verb);
+            if self.saga_index(saga).is_some_and(|known| self.sagas[known].marked.is_some()) {
+                self.ledger.marked(saga);
+            }
         }
         // "A signal that really is too late says the saga's phase and status."
         if let SagaOutcome::Rejected(RejectionRecord { rejection: Some(Rejection::SagaTooLate(late)) }) = outcome {
@@ -173,6 +177,9 @@ fn start_saga(saga: &mut Saga, start: &StartSaga, now: Now) {
     saga.search_keys = start.search_keys.clone();
     if start.deadline_at_ms > 0 {
         saga.deadline = Some(start.deadline_at_ms);
+    }
+    if start.headers.contains_key(RESENT_HEADER) && now.gives_up_explicitly {
+        saga.mark();
     }
     saga.go_on(now);
 }

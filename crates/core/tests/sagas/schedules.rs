@@ -103,6 +103,23 @@ fn runs(world: &World, schedule: &str) -> Result<Vec<(u64, u64, RunOutcome)>, St
 }
 
 #[test]
+fn a_run_that_was_due_before_a_restore_is_marked() -> Done {
+    let mut world = World::new()?;
+    define(&mut world, vec![count_stock()])?;
+    let put = hourly(&world, "nightly", Overlap::Allow);
+    play(&mut world, Command::PutSchedule(put))?;
+    world.restore(HOUR)?;
+    for marked in [true, false] {
+        run(&mut world)?;
+        let runs = info(&world, "nightly")?.runs;
+        let saga = runs.into_iter().max_by_key(|run| run.planned).and_then(|run| run.saga).ok_or("expected a run")?;
+        let found = world.ask(&Query::Saga { saga, with_payloads: false })?;
+        assert!(matches!(&found, Answer::Saga(Some(saga)) if saga.marked == marked), "{found:?}");
+    }
+    Ok(())
+}
+
+#[test]
 fn a_run_is_unfinished_until_its_saga_has_ended() -> Done {
     let mut world = World::new()?;
     define(&mut world, vec![count_stock()])?;

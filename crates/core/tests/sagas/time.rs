@@ -78,7 +78,7 @@ impl World {
             &marked.iter().map(|saga| (saga.key.clone(), saga.overdue)).collect(),
         )?;
         marked.iter().for_each(|saga| self.ledger.marked(&saga.key));
-        self.restored = (self.view.clone(), self.log.len());
+        (self.restored, self.restored_at) = ((self.view.clone(), self.log.len()), at);
         compare::all(self)?;
         let leases =
             RestoreStep::EndLeases.commands(&self.view, &Bytes::new(), 1_000).map_err(|fault| fault.to_string())?;

@@ -62,6 +62,8 @@ pub(crate) struct World {
     pub(crate) queues: BTreeMap<String, QueueFacts>,
     /// The state after the last restore, which no log explains, and how many entries came before it.
     pub(crate) restored: (MemView, usize),
+    /// The time of the last restore; 0: there was none.
+    pub(crate) restored_at: u64,
 }
 
 pub(crate) type Answers = Result<Answered, Rejection>;
@@ -96,6 +98,7 @@ impl World {
             is_watched: true,
             queues: BTreeMap::new(),
             restored: (MemView::new(), 0),
+            restored_at: 0,
         };
         let secret = vec![7; 32].into();
         world
@@ -297,9 +300,14 @@ impl World {
         for ScheduleInfo { name, settings, runs, .. } in found {
             let Some(ScheduleTarget::Saga(target)) = settings.target else { continue };
             let now = Timestamp(self.now.cluster);
-            for key in runs.into_iter().filter(|run| run.at == now).filter_map(|run| run.saga) {
+            for (key, planned) in
+                runs.into_iter().filter(|run| run.at == now).filter_map(|run| Some((run.saga?, run.planned)))
+            {
                 if self.saga_index(&key).is_none() {
-                    let start = StartSaga { search_keys: vec![name.name.clone()], ..target.start.clone() };
+                    let mut start = StartSaga { search_keys: vec![name.name.clone()], ..target.start.clone() };
+                    if planned.0 <= self.restored_at {
+                        start.headers.insert(ticketrail_core::RESENT_HEADER.into(), "true".into());
+                    }
                     self.change_unheard(&SagaChange { saga: Some(key), verb: Some(SagaVerb::Start(start)) })?;
                 }
             }

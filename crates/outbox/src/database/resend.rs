@@ -5,7 +5,8 @@ use std::time::{Duration, SystemTime};
 use tokio_postgres::types::Type;
 
 use super::home::{home, nobody_works};
-use super::{COUNTED, Database, check, shard_among};
+use super::{COUNTED, Database, WAITS, check, shard_among};
+use crate::row::RESENT;
 use crate::session::Transaction;
 use crate::{Error, Resent};
 
@@ -22,11 +23,14 @@ impl Database {
         nobody_works(&transaction).await?;
         let home = home(&transaction).await?;
         if let Some(home) = home.as_ref().filter(|home| lost.is_some_and(|lost| lost != home.cluster)) {
-            let got = format!("rows that go to {home}; nothing was changed");
+            let got = format!(
+                "rows that go to {home}; nothing was changed. If they were moved there without a resend, leave out the cluster's id"
+            );
             return Err(Error::Config { expected: "rows that go to the cluster that was named", got });
         }
         transaction.be_patient();
         let may_be_purged = may_be_purged(&transaction, since).await?;
+        flag_waiting(&transaction).await?;
         let rows = unpublish(&transaction, since).await?;
         let sql = format!(
             "SELECT count(*) FROM (SELECT FROM ticketrail_outbox WHERE error IS NOT NULL LIMIT {COUNTED}) AS refused"
@@ -58,14 +62,36 @@ async fn may_be_purged(transaction: &Transaction<'_>, since: SystemTime) -> Resu
     Ok(transaction.one(sql, &[(&since, Type::TIMESTAMPTZ)]).await?.try_get(0)?)
 }
 
+/// The SQL that gives a row the header [`RESENT`].
+fn flag() -> String {
+    format!("headers = headers || jsonb_build_object('{RESENT}', 'true')")
+}
+
+/// The lost cluster may also have had a row that still waits: a relay sends a row before it marks it as published.
+async fn flag_waiting(transaction: &Transaction<'_>) -> Result<(), Error> {
+    let sql = format!(
+        "WITH step AS (SELECT shard, id FROM ticketrail_outbox WHERE {WAITS} AND (shard, id) > ($1, $2) \
+         ORDER BY shard, id LIMIT {STEP}), \
+         changed AS (UPDATE ticketrail_outbox SET {} WHERE id = ANY (ARRAY(SELECT id FROM step))) \
+         SELECT shard, id FROM step ORDER BY shard, id OFFSET {STEP} - 1",
+        flag()
+    );
+    let (mut shard, mut id) = (i16::MIN, i64::MIN);
+    // A step that is not full is the last, however many rows are inserted meanwhile.
+    while let Some(last) = transaction.query(&sql, &[(&shard, Type::INT2), (&id, Type::INT8)]).await?.pop() {
+        (shard, id) = (last.try_get(0)?, last.try_get(1)?);
+    }
+    Ok(())
+}
+
 /// Returns the number of rows. Each goes to the shard that its aggregate has today, where its later rows wait.
 async fn unpublish(transaction: &Transaction<'_>, since: SystemTime) -> Result<u64, Error> {
-    let shard = shard_among(super::shards(transaction).await?);
+    let (shard, flag) = (shard_among(super::shards(transaction).await?), flag());
     // A locked row is waited for: to skip it would lose it.
     let sql = format!(
         "WITH step AS (SELECT id, published_at FROM ticketrail_outbox WHERE published_at >= $1 \
          ORDER BY published_at LIMIT {STEP}), \
-         changed AS (UPDATE ticketrail_outbox SET published_at = NULL, shard = {shard} \
+         changed AS (UPDATE ticketrail_outbox SET published_at = NULL, shard = {shard}, {flag} \
          WHERE id = ANY (ARRAY(SELECT id FROM step)) RETURNING id) \
          SELECT (SELECT count(*) FROM changed), max(published_at) FROM step"
     );

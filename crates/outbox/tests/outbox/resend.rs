@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use ticketrail_client::saga::{Definition, Phase, Step};
+use ticketrail_client::saga::{Definition, Events, Phase, Step};
 use ticketrail_client::{EventFilter, OnFull};
 use ticketrail_poll::until_async;
 
@@ -157,4 +157,41 @@ async fn a_resend_changes_all_rows_or_none_and_says_what_it_cannot_bring_back() 
     let (code, said) = shop.refused(&["move", "--resend-since", &since]);
     assert!(code == Some(5) && said.contains("stop all of them first"), "{said}");
     relay.stop();
+}
+
+#[tokio::test]
+async fn a_saga_that_a_lost_row_starts_is_marked() {
+    let mut shop = Shop::open("1").await;
+    let order = Definition::new("order").deadline(Duration::from_secs(3_600)).step(Step::signal("paid"));
+    shop.client.admin().put_saga_definition(order.events(Events::new("placed").start("Placed"))).await.expect("stored");
+    shop.client.admin().subscribe("news", "placed", EventFilter::default(), OnFull::Grow).await.expect("subscribed");
+    let start = async |shop: &Shop, id: &str| {
+        let mut connection = shop.database.connect().await;
+        let transaction = connection.transaction().await.expect("begun");
+        shop.client.outbox(&transaction).saga(shop.client.saga("order").start(id, "mug")).await.expect("a row");
+        let event = "INSERT INTO ticketrail_outbox (topic, type, aggregate, body) VALUES ('news', 'Placed', $1, 'mug')";
+        transaction.execute(event, &[&format!("{id}-event")]).await.expect("a row");
+        transaction.commit().await.expect("committed");
+    };
+    let since = time(&shop, "0").await;
+    shop.back_up();
+    start(&shop, "published").await;
+    relay_all(&shop).await;
+    // The relay may have sent these just before it died. They come after more rows than one statement takes.
+    shop.change("INSERT INTO ticketrail_outbox (queue, body) SELECT 'bulk', 'x' FROM generate_series(1, 10000)").await;
+    start(&shop, "waiting").await;
+    shop.restore().await;
+    assert_eq!(resend(&shop, &since).1["resent"], 2);
+    shop.change("DELETE FROM ticketrail_outbox WHERE queue = 'bulk' AND headers ? 'ticketrail-resent'").await;
+    assert_eq!(shop.number("SELECT count(*) FROM ticketrail_outbox").await, 4);
+    start(&shop, "new").await;
+    relay_all(&shop).await;
+
+    let sagas = shop.client.saga("order");
+    for (id, phase) in [("published", Phase::Running), ("waiting", Phase::Running), ("new", Phase::Compensated)] {
+        for id in [id.to_owned(), format!("{id}-event")] {
+            until_async("the saga starts", async || sagas.get(&id).await.is_ok()).await;
+            assert_eq!(sagas.cancel(&id, "too late").await.expect("a cancel").phase, phase, "{id}");
+        }
+    }
 }

@@ -39,7 +39,13 @@ impl<'d> Meaning<'d> {
 
 /// The call that an event for this saga stands for. The saga's own version decides, or else the newest. `None`: neither names
 /// the event's type.
-pub(crate) fn of(txn: &Txn<'_>, saga: SagaKey, event: Content, priority: u8) -> Result<Option<SagaChange>, Error> {
+pub(crate) fn of(
+    txn: &Txn<'_>,
+    saga: SagaKey,
+    event: Content,
+    priority: u8,
+    enqueued_ms: u64,
+) -> Result<Option<SagaChange>, Error> {
     let (number, known) = change::find(txn, &saga)?;
     let own = number.map(|number| Instance::load(txn, number)).transpose()?.flatten().map(|saga| saga.definition);
     let newest = definitions::plan(txn, known.number, known.newest)?.map(|plan| plan.definition);
@@ -68,13 +74,16 @@ pub(crate) fn of(txn: &Txn<'_>, saga: SagaKey, event: Content, priority: u8) -> 
         }))
     };
     let verb = match meaning {
-        Meaning::Start => SagaVerb::Start(StartSaga {
-            input: event.body,
-            content_type: event.content_type,
-            headers: event.headers,
-            priority: Some(priority.into()),
-            ..StartSaga::default()
-        }),
+        Meaning::Start => {
+            let start = StartSaga {
+                input: event.body,
+                content_type: event.content_type,
+                headers: event.headers,
+                priority: Some(priority.into()),
+                ..StartSaga::default()
+            };
+            SagaVerb::Start(start.due_at(txn, enqueued_ms))
+        }
         Meaning::Cancel => SagaVerb::Cancel(CancelSaga { reason, force: false }),
         Meaning::Done(step) => signal(step, StepResult::Done(event.body))?,
         Meaning::Failed(step) => signal(step, StepResult::Failed(Failure { code: event.r#type, text: String::new() }))?,

@@ -134,7 +134,7 @@ fn decide(txn: &mut Txn<'_>, feed: &Feed<'_>, message: &MessageRecord, priority:
         id: message.group.clone(),
         shadow: false,
     };
-    let called = match call::of(txn, saga, event, priority) {
+    let called = match call::of(txn, saga, event, priority, message.enqueued_at_ms) {
         Ok(Some(call)) => change::check_new(txn, &call).and_then(|()| change::run(txn, &call, false)),
         Ok(None) => return Ok(Fate::Rejected(refusal::unknown_type(&feed.definition, &event_type))),
         Err(error) => Err(error),

@@ -12,8 +12,7 @@ impl Saga {
         if self.phase != SagaPhase::Running || self.pivot_has_begun {
             return None;
         }
-        let own = self.deadline.map_or(0, |deadline| deadline - self.started_at);
-        self.marked.get_or_insert(own.max(self.definition.deadline_ms));
+        self.mark();
         // "A saga that is already overdue is stuck before anything is delivered."
         let is_overdue = self.deadline.is_some_and(|deadline| deadline <= at);
         if is_overdue {
@@ -21,6 +20,11 @@ impl Saga {
             self.go_on(now);
         }
         Some(is_overdue)
+    }
+
+    pub(crate) fn mark(&mut self) {
+        let own = self.deadline.map_or(0, |deadline| deadline - self.started_at);
+        self.marked.get_or_insert(own.max(self.definition.deadline_ms));
     }
 
     /// "Once the pivot is leased, today's rules apply."

@@ -1,6 +1,7 @@
 //! Sagas after a restore. The earlier cluster went on for a while, and nobody knows what it did with them.
 
-use ticketrail_core::command::{CancelSaga, CompleteStep};
+use ticketrail_core::RESENT_HEADER;
+use ticketrail_core::command::{CancelSaga, CompleteStep, SagaChange};
 use ticketrail_core::query::HaltCause;
 use ticketrail_core::query::SagaPhase::{Compensated, Compensating, Completed, Running};
 use ticketrail_core::query::SagaStepState::{self, Cancelled, Live, Pending, Stuck, Undoing, Undone, Unknown};
@@ -115,6 +116,26 @@ fn a_late_cancel_that_is_sent_again_makes_a_marked_saga_stuck() -> Done {
     is_refused(&change(&mut world, SagaVerb::Complete(give_up))?, "SagaStepNotWaiting");
     is_halted(&world, "ship", HaltCause::Cancelled)?;
     end(&world)
+}
+
+/// The earlier cluster started this saga after the restored moment, and may have completed it.
+#[test]
+fn a_saga_whose_start_is_resent_is_marked() -> Done {
+    let mut world = paid(vec![ship()])?;
+    restore(&mut world, 1_000)?;
+    for (id, header, phase) in [("o-2", RESENT_HEADER, Running), ("o-3", "tenant", Compensated)] {
+        let headers = [(header.to_owned(), "true".to_owned())].into();
+        let start = SagaVerb::Start(StartSaga { input: ORDER.into(), headers, ..StartSaga::default() });
+        for verb in [start, SagaVerb::Cancel(CancelSaga::default())] {
+            let change = SagaChange { saga: Some(key(id)), verb: Some(verb) };
+            world.play(commit(vec![change], vec![], true))?.map_err(|refusal| format!("{refusal:?}"))?;
+        }
+        let Answer::Saga(Some(info)) = world.ask(&Query::Saga { saga: key(id), with_payloads: false })? else {
+            return Err("expected a saga".into());
+        };
+        assert_eq!((info.phase, info.marked), (phase, phase == Running), "{id}");
+    }
+    Ok(())
 }
 
 /// Nothing tells this cluster that the earlier one has undone the payment, so the list is all that an operator has.
