@@ -72,6 +72,14 @@ type Cancel struct {
 	Reason string
 }
 
+// Cancelled is the result of a [Cancel].
+type Cancelled struct {
+	// NeverStarted reports that no saga with this id has started. A later start does nothing.
+	NeverStarted bool
+	// Phase is [Running] if the saga is marked after a restore. It is then stuck, and nothing is undone until an operator decides.
+	Phase Phase
+}
+
 // A Saga is the state of one saga.
 type Saga struct {
 	// Definition and ID name the saga.
@@ -139,13 +147,25 @@ func (c *Client) SignalSaga(ctx context.Context, signal Signal) error {
 	})
 }
 
-// CancelSaga cancels a saga. Once its pivot has begun, that is refused with TOO_LATE.
+// CancelSaga cancels a saga. Once its pivot has begun, that is refused with TOO_LATE. After a restore, a marked saga becomes stuck
+// instead of being undone; [Client.CancelSagaWithResult] tells the two apart.
 func (c *Client) CancelSaga(ctx context.Context, cancel Cancel) error {
-	return c.hooks.aroundSend(ctx, direct(OperationCancel, cancel.Definition, 1), func(ctx context.Context, _ headers) error {
+	_, err := c.CancelSagaWithResult(ctx, cancel)
+	return err
+}
+
+// CancelSagaWithResult is like [Client.CancelSaga], and returns the saga's phase after the cancel.
+func (c *Client) CancelSagaWithResult(ctx context.Context, cancel Cancel) (Cancelled, error) {
+	out := &wire.CancelSagaResponse{}
+	err := c.hooks.aroundSend(ctx, direct(OperationCancel, cancel.Definition, 1), func(ctx context.Context, _ headers) error {
 		in := cancel.toWire(c.namespace)
 		in.RequestId = newRequestID()
-		return c.do(ctx, &request{method: wire.MethodCancelSaga, in: in, out: &wire.CancelSagaResponse{}, id: in.RequestId})
+		return c.do(ctx, &request{method: wire.MethodCancelSaga, in: in, out: out, id: in.RequestId})
 	})
+	if err != nil {
+		return Cancelled{}, err
+	}
+	return Cancelled{NeverStarted: out.GetNeverStarted(), Phase: phase(out.GetPhase())}, nil
 }
 
 // GetSaga returns the state of a saga. Its outputs need the permission read.

@@ -102,6 +102,7 @@ pub(crate) const ALL: &[Case] = &[
     case("client-certificate", calls::client_certificate),
     case("sends", calls::sends),
     case("sagas", calls::sagas),
+    case("cancel-result", calls::cancel_result),
     case("traces", calls::traces),
     Case { name: "leader-lost", play: losses::leader, disturbs: true },
 ];

@@ -246,7 +246,8 @@ func (d *driver) run(line json.RawMessage) (object, error) {
 	case "signal":
 		err = d.client.SignalSaga(ctx, c.signal())
 	case "cancel":
-		err = d.client.CancelSaga(ctx, c.cancel())
+		cancelled, err := d.client.CancelSagaWithResult(ctx, c.cancel())
+		return object{"phase": cancelled.Phase, "never_started": cancelled.NeverStarted}, err
 	case "wait":
 		return d.wait(ctx, c)
 	case "wait_many":

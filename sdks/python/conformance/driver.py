@@ -354,8 +354,9 @@ class Driver:
     async def signal(self, c: Json) -> None:
         await result(self.client.saga(c["definition"]).signal(c["id"], c["step"], c.get("output")))
 
-    async def cancel(self, c: Json) -> None:
-        await result(self.client.saga(c["definition"]).cancel(c["id"], c["reason"]))
+    async def cancel(self, c: Json) -> Json:
+        cancelled = await result(self.client.saga(c["definition"]).cancel(c["id"], c["reason"]))
+        return {"phase": cancelled.phase, "never_started": cancelled.never_started}
 
     async def wait(self, c: Json) -> Json:
         saga = await result(self.client.saga(c["definition"]).wait(c["id"], **pick(c, "timeout_ms")))

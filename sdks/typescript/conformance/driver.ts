@@ -57,9 +57,10 @@ async function obey(command: Command): Promise<object> {
     case "signal":
       await client.saga(command.definition).signal(command.id, command.step, { output: command.output });
       return {};
-    case "cancel":
-      await client.saga(command.definition).cancel(command.id, { reason: command.reason });
-      return {};
+    case "cancel": {
+      const cancelled = await client.saga(command.definition).cancelWithResult(command.id, { reason: command.reason });
+      return { phase: cancelled.phase, never_started: cancelled.neverStarted };
+    }
     case "wait": {
       const saga = await client.saga(command.definition).wait(command.id, { timeoutMs: command.timeout_ms });
       if (!saga) return {};

@@ -8,7 +8,7 @@ export { installSchema, Outbox, type OutboxOptions, type OutboxQueue, type Outbo
 export type { Database, Queryable } from "./outbox/adapters.js";
 export type { MarkedHandler, MessageOptions, NewMessage, Queue, QueueCounts, Sent, WorkOptions } from "./queue.js";
 export type { CancelOptions, LookOptions, SignalOptions, StartOptions, WaitOptions } from "./saga.js";
-export type { Saga, SagaFailure, SagaInfo, SagaPhase, Started } from "./saga.js";
+export type { Cancelled, Saga, SagaFailure, SagaInfo, SagaPhase, Started } from "./saga.js";
 export type { Call } from "./saga/call.js";
 export { MemoryInbox } from "./saga/memory.js";
 export { Participant } from "./saga/participant.js";

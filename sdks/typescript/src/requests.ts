@@ -9,7 +9,7 @@ import { distinct } from "./id.js";
 import type { MessageOptions, Sent } from "./queue.js";
 import type { Options } from "./rpc/rpc.js";
 import { itemRefusal } from "./rpc/status.js";
-import type { CancelOptions, SagaPhase, SignalOptions, Started, StartOptions } from "./saga.js";
+import type { Cancelled, CancelOptions, SagaPhase, SignalOptions, Started, StartOptions } from "./saga.js";
 import type { CallOptions } from "./settings.js";
 import { DAY_MS, DELAY_MAX_MS, inRange, toDuration, toTimestamp, wholeInRange } from "./time.js";
 import type { EventOptions, Published } from "./topic.js";
@@ -147,6 +147,10 @@ export function publishedOf(result: wire.PublishResult | undefined): Published |
 
 export function startedOf({ alreadyStarted, phase }: wire.StartSagaResponse): Started {
   return { alreadyStarted, phase: phaseOf(phase) };
+}
+
+export function cancelledOf({ neverStarted, phase }: wire.CancelSagaResponse): Cancelled {
+  return { neverStarted, phase: phaseOf(phase) };
 }
 
 export function orThrow<T>(result: T | RefusedError): T {

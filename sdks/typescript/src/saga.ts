@@ -4,6 +4,7 @@ import { pollUntil } from "./poll.js";
 import {
   addHeaders,
   callOptions,
+  cancelledOf,
   cancelRequest,
   phaseOf,
   signalRequest,
@@ -71,6 +72,14 @@ export interface Started {
   readonly phase: SagaPhase;
 }
 
+/** The result of a saga's cancel. */
+export interface Cancelled {
+  /** Whether no saga with this id has started. A later start does nothing. */
+  readonly neverStarted: boolean;
+  /** `running` if the saga is marked after a restore. It is then stuck, and nothing is undone until an operator decides. */
+  readonly phase: SagaPhase;
+}
+
 /** What has made a saga compensate. */
 export interface SagaFailure {
   /** The step that failed; empty if the saga was cancelled, or its deadline passed. */
@@ -130,11 +139,19 @@ export class Saga<Input = unknown> {
     );
   }
 
-  /** Cancels a saga, even one that has not started yet. Refused with `TOO_LATE` once its pivot has begun. */
+  /**
+   * Cancels a saga, even one that has not started yet. Refused with `TOO_LATE` once its pivot has begun. After a restore, a marked saga
+   * becomes stuck instead of being undone; {@link Saga.cancelWithResult} tells the two apart.
+   */
   async cancel(id: string, options: CancelOptions & CallOptions = {}): Promise<void> {
+    await this.cancelWithResult(id, options);
+  }
+
+  /** As {@link Saga.cancel}, and resolves to the saga's phase after the cancel. */
+  async cancelWithResult(id: string, options: CancelOptions & CallOptions = {}): Promise<Cancelled> {
     const request = cancelRequest(this.#key(id), options);
-    await this.#core.send("cancel", this.definition, 1, () =>
-      this.#rpc.write(SagaService.method.cancelSaga, request, () => undefined, callOptions(options)),
+    return this.#core.send("cancel", this.definition, 1, () =>
+      this.#rpc.write(SagaService.method.cancelSaga, request, cancelledOf, callOptions(options)),
     );
   }
 

@@ -59,8 +59,8 @@ pub(crate) async fn signal(client: &Client, signal: Signal) -> anyhow::Result<Va
 }
 
 pub(crate) async fn cancel(client: &Client, cancel: Cancel) -> anyhow::Result<Value> {
-    client.saga(cancel.definition).cancel(cancel.id, cancel.reason).await?;
-    Ok(json!({}))
+    let cancelled = client.saga(cancel.definition).cancel(cancel.id, cancel.reason).await?;
+    Ok(json!({ "phase": cancelled.phase.as_str(), "never_started": cancelled.never_started }))
 }
 
 pub(crate) async fn wait(client: &Client, wait: Wait) -> anyhow::Result<Value> {

@@ -65,6 +65,26 @@ pub(super) fn sends(stage: &Stage<'_>) -> anyhow::Result<()> {
     same("the saga's input", judge::json(&judge.saga(("order", "o-1"))?.input), json!({"key": "o-1"}))
 }
 
+/// The caller of a cancel can tell a saga that is undone from a marked one, which is only stuck.
+pub(super) fn cancel_result(stage: &Stage<'_>) -> anyhow::Result<()> {
+    let (judge, driver) = (&stage.judge, stage.driver()?);
+    judge.define("order", vec![signal("paid")])?;
+    let on = |command: &str, id: &str, more| with(json!({"do": command, "definition": "order", "id": id}), more);
+    driver.ask(on("start", "plain", json!({"input": {}})))?;
+    driver.ask(on("start", "marked", json!({"input": {}, "headers": {"ticketrail-resent": "true"}})))?;
+    for (id, phase, never_started) in
+        [("plain", "compensated", false), ("marked", "running", false), ("unknown", "compensated", true)]
+    {
+        let result = json!({"phase": phase, "never_started": never_started});
+        same(
+            &format!("the cancel of the {id} saga"),
+            driver.ask(on("cancel", id, json!({"reason": "sold out"})))?,
+            result,
+        )?;
+    }
+    Ok(())
+}
+
 pub(super) fn sagas(stage: &Stage<'_>) -> anyhow::Result<()> {
     let (judge, driver) = (&stage.judge, stage.driver()?);
     judge.define("order", vec![v1::SagaStep { status: "PAID".to_owned(), ..signal("paid") }])?;

@@ -53,12 +53,12 @@ class Started:
 
 @dataclass(frozen=True, kw_only=True)
 class Cancelled:
-    """A saga that is being undone, or is undone."""
+    """The result of a saga's cancel."""
 
     never_started: bool
     """Whether no saga with this id has started. A later start does nothing."""
     phase: Phase
-    """Its phase after the cancel."""
+    """`running` if the saga is marked after a restore. It is then stuck, and nothing is undone until an operator decides."""
 
 
 @dataclass(frozen=True, kw_only=True)

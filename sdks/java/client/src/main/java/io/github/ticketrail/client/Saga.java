@@ -1,6 +1,7 @@
 package io.github.ticketrail.client;
 
 import io.github.ticketrail.client.Outgoing.Operation;
+import io.github.ticketrail.v1.CancelSagaResponse;
 import io.github.ticketrail.v1.StartSagaResponse;
 import java.time.Duration;
 import java.util.Optional;
@@ -55,10 +56,17 @@ public final class Saga {
 
     /**
      * Cancels a saga: its steps are undone. If it has not started yet, it never will. Once its pivot has begun, this is refused
-     * with {@code TOO_LATE}.
+     * with {@code TOO_LATE}. After a restore, a marked saga becomes stuck instead; {@link #cancelWithResult} tells the two apart.
      */
     public void cancel(String id, String reason) {
-        hooked(Operation.CANCEL, headers -> client.calls.cancel(client.wire.cancel(definition, id, reason)));
+        cancelWithResult(id, reason);
+    }
+
+    /** As {@link #cancel}, and returns the saga's phase after the cancel. */
+    public Cancelled cancelWithResult(String id, String reason) {
+        record Result(boolean isNeverStarted, SagaInfo.Phase phase) implements Cancelled {}
+        CancelSagaResponse cancelled = hooked(Operation.CANCEL, headers -> client.calls.cancel(client.wire.cancel(definition, id, reason)));
+        return new Result(cancelled.getNeverStarted(), SagaInfo.Phase.of(cancelled.getPhase()));
     }
 
     /** Returns where a saga is now. If there is none with this id, it is refused with {@code SAGA_NOT_FOUND}. */

@@ -3,6 +3,7 @@ package io.github.ticketrail.conformance;
 import com.fasterxml.jackson.databind.JsonNode;
 import com.fasterxml.jackson.databind.node.ArrayNode;
 import com.fasterxml.jackson.databind.node.ObjectNode;
+import io.github.ticketrail.client.Cancelled;
 import io.github.ticketrail.client.Event;
 import io.github.ticketrail.client.Inbox;
 import io.github.ticketrail.client.Message;
@@ -65,7 +66,7 @@ public final class Driver {
             case "send_many" -> sendMany(command, reply.putArray("results"));
             case "commit" -> client.commit(Json.commit(command));
             case "signal" -> saga(command).signal(id, command.get("step").asText(), Json.value(command, "output"));
-            case "cancel" -> saga(command).cancel(id, command.get("reason").asText());
+            case "cancel" -> cancelled(reply, saga(command).cancelWithResult(id, command.get("reason").asText()));
             case "wait" -> saga(command).await(id, Json.millis(command.get("timeout_ms"))).ifPresent(saga -> ended(reply, saga));
             case "work" -> work(command);
             case "participate" -> participate(command);
@@ -130,6 +131,10 @@ public final class Driver {
 
     private static ObjectNode sent(ObjectNode reply, Sent sent) {
         return reply.put("id", sent.id()).put("duplicate", sent.isDuplicate());
+    }
+
+    private static void cancelled(ObjectNode reply, Cancelled cancelled) {
+        reply.put("phase", cancelled.phase().name().toLowerCase(Locale.ROOT)).put("never_started", cancelled.isNeverStarted());
     }
 
     private static void ended(ObjectNode reply, SagaInfo saga) {
