@@ -409,8 +409,8 @@ impl Verb {
                 is_final: true,
                 ..ask(
                     format!("Undo {name} {id}?"),
-                    "The steps that it has reached are undone. Make sure that it did not pass its point of no return after the \
-                     restored moment.",
+                    "Only the steps that it has reached are undone. Make sure that it did not pass its point of no return after the \
+                     restored moment, and first complete each later step that the lost cluster has done.",
                     "Undo the saga",
                     &[Reason],
                     ("saga cancel", &[name, id], "--force --reason WHY"),

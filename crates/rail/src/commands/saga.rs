@@ -10,6 +10,7 @@ mod retry;
 mod selection;
 mod show;
 mod start;
+mod unreached;
 
 use std::path::PathBuf;
 

@@ -67,6 +67,35 @@ fn sagas_that_are_stuck_after_a_restore_are_decided_all_at_once() {
     }
 }
 
+/// The lost cluster had reserved and charged this order, and its resent start begins with the first step again.
+#[test]
+fn a_cancel_by_force_names_the_steps_that_it_would_not_undo() {
+    let server = Server::start(&[]);
+    let steps = "[{ name: reserve, queue: reserve, undo: release }, { name: pay, queue: pay, undo: void }, { name: ship, queue: ship }]";
+    server.rail_with(&["saga", "apply", "-"], &format!("saga: order\ndeadline: 1h\nsteps: {steps}")).ends(0);
+    for id in ["paid", "unpaid"] {
+        rail(&server, &format!("saga start order {id} x --header ticketrail-resent=true")).ends(0);
+        rail(&server, &format!("saga cancel order {id} --reason asked")).ends(0);
+    }
+    rail(&server, "saga cancel order --all --force --dry-run --reason asked").ends(0).says("in 2 sagas");
+    for which in ["paid", "--all"] {
+        rail(&server, &format!("saga cancel order {which} --force --reason asked"))
+            .ends(2)
+            .says("will not be undone: pay.");
+    }
+    rail(&server, "saga complete order paid reserve --reason ledger").ends(0);
+    rail(&server, "saga cancel order paid --force --reason asked").ends(2).says("will not be undone: pay.");
+    rail(&server, "saga complete order paid pay --reason ledger").ends(0);
+    rail(&server, "saga cancel order paid --force --reason asked").ends(0);
+    assert!(
+        states(&server, "order paid").starts_with("compensating done undoing"),
+        "{}",
+        states(&server, "order paid")
+    );
+    rail(&server, "saga cancel order unpaid --force --yes --reason asked").ends(0);
+    assert_eq!(states(&server, "order unpaid"), "compensating undoing pending pending");
+}
+
 /// Sends a request to the console. Returns the whole response.
 fn console(server: &Server, request: &str, form: &str) -> String {
     let host = server.http().trim_start_matches("http://").to_owned();

@@ -216,6 +216,11 @@ impl Shop {
         self.start_relay()?;
         let waiting = "SELECT id::text FROM ticketrail_outbox WHERE published_at IS NULL LIMIT 1";
         Self::until("the outbox is empty", || Ok(self.select(waiting)?.is_empty()))?;
+        // The resent rows have started the orders of the lost seconds again. Some of those have shipped too.
+        Self::until("the events are taken", || {
+            self.ask(async |client| Ok(client.admin().describe_queue(EVENTS).await?.stats.depth() == 0))
+        })?;
+        self.expire_running()?;
         self.retry_all()?;
         self.start_workers()?;
         let mut decided = 0;
@@ -249,7 +254,7 @@ impl Shop {
         let stuck = self.sagas(|all| all.phase(Phase::Running).stuck())?;
         let shipped = self.shipped();
         for order in stuck.difference(&shipped) {
-            self.rail(&["saga", "cancel", SAGA, order, "--force", "--reason", "it has not shipped"])?;
+            self.rail(&["saga", "cancel", SAGA, order, "--force", "--yes", "--reason", "it has not shipped"])?;
         }
         if !stuck.is_disjoint(&shipped) {
             self.retry_all()?;

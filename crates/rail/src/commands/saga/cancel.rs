@@ -10,6 +10,8 @@ use ticketrail_client::{Client, Reason};
 use super::Which;
 use super::list::{AT_ONCE, sagas};
 use super::selection::{self, Selected, Selection};
+use super::unreached::Unreached;
+use crate::confirm::Sure;
 use crate::exit::Failure;
 use crate::output::{self, Card, Format};
 use crate::parse;
@@ -26,7 +28,8 @@ pub(super) struct Cancel {
     /// Use the shadow saga with this id, which sends no messages, instead of the real one
     #[arg(long, conflicts_with = "all")]
     shadow: bool,
-    /// Undo the saga even if a restore has marked it; check first that its pivot did not run after the restored moment
+    /// Undo the saga even if a restore has marked it; check first that its pivot did not run after the restored moment. Only the steps
+    /// that it has reached are undone, so it asks for confirmation if others have an undo
     #[arg(long)]
     force: bool,
     /// Every saga of the definition that is stuck with the code RESTORED; needs --force
@@ -37,6 +40,8 @@ pub(super) struct Cancel {
     /// The reason, shown in the timeline
     #[arg(long, value_parser = parse::reason)]
     reason: String,
+    #[command(flatten)]
+    sure: Sure,
 }
 
 /// How many sagas are cancelled.
@@ -59,9 +64,19 @@ impl Card for CancelledCard {
 }
 
 pub(super) async fn run(client: &Client, args: Cancel, format: Format) -> Result<(), Failure> {
-    let Cancel { definition, id, shadow, force, all: _, selection, reason } = args;
-    let Some(id) = id else { return all(client, definition, &selection, &reason, format).await };
+    let Cancel { definition, id, shadow, force, all: _, selection, reason, sure } = args;
+    let Some(id) = id else { return all(client, definition, &selection, &reason, &sure, format).await };
     let which = Which { definition, id, shadow };
+    if force {
+        let mut unreached = Unreached::default();
+        match which.of(client).get(&which.id).details().await {
+            Ok(saga) => unreached.add(client, &saga).await?,
+            // The cancel is remembered.
+            Err(error) if error.reason() == Some(&Reason::SagaNotFound) => {}
+            Err(error) => return Err(error.into()),
+        }
+        unreached.confirm(&sure)?;
+    }
     let call = which.of(client).cancel(&which.id, reason);
     let cancelled = if force { call.force() } else { call }.await?;
     if cancelled.phase == Phase::Running {
@@ -81,6 +96,7 @@ async fn all(
     definition: String,
     selection: &Selection,
     reason: &str,
+    sure: &Sure,
     format: Format,
 ) -> Result<(), Failure> {
     if let Some(code) = selection.code.as_deref().filter(|code| *code != RESTORED) {
@@ -91,9 +107,17 @@ async fn all(
     // Not only those that are listed as stuck: a saga is so only once its workers have given back its steps.
     let found = sagas(client.saga(&definition).list().phase(Phase::Running), usize::MAX).await?.sagas;
     let selected: Vec<_> = found.iter().filter(|saga| selection.has_cause_of(saga)).map(Selected::halted).collect();
+    let mut unreached = Unreached::default();
+    let mut details =
+        futures::stream::iter(selected.iter().map(|saga| saga.sagas(client).get(&saga.id).details())).buffered(AT_ONCE);
+    while let Some(saga) = details.next().await {
+        unreached.add(client, &saga?).await?;
+    }
     if selection.dry_run {
+        unreached.warn();
         return selection::show(&selected, "undone", format);
     }
+    unreached.confirm(sure)?;
     let calls = selected.iter().map(|saga| saga.sagas(client).cancel(&saga.id, reason).force().into_future());
     let mut answers = futures::stream::iter(calls).buffered(AT_ONCE);
     let mut card = CancelledCard { definition, sagas: 0, changed_meanwhile: 0 };

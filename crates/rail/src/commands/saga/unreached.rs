@@ -1,0 +1,68 @@
+//! The steps that a cancel by force leaves as they are. The lost cluster may have done them, but this one has not reached them.
+
+use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
+
+use ticketrail_client::Client;
+use ticketrail_client::saga::{SagaDetails, StepState};
+
+use crate::confirm::{Sure, confirm};
+use crate::exit::Failure;
+use crate::output;
+
+/// The type of the event with which a step begins.
+const STARTED: &str = "step_started";
+
+/// Those of one definition's sagas.
+#[derive(Default)]
+pub(super) struct Unreached {
+    /// For each version, the steps that have an undo.
+    with_undo: BTreeMap<u32, Vec<String>>,
+    steps: BTreeSet<String>,
+    sagas: usize,
+}
+
+impl Unreached {
+    /// Adds the steps of a saga, if it is marked.
+    pub(super) async fn add(&mut self, client: &Client, saga: &SagaDetails) -> Result<(), Failure> {
+        if !saga.marked {
+            return Ok(());
+        }
+        if let Entry::Vacant(unknown) = self.with_undo.entry(saga.version) {
+            let stored = client.admin().saga_definition_version(&saga.key.definition, saga.version).await?;
+            let steps = stored.definition.into_proto().steps.into_iter();
+            let steps = steps.filter(|step| step.steps.iter().chain([step]).any(|step| !step.undo.is_empty()));
+            unknown.insert(steps.map(|step| step.name).collect());
+        }
+        let has_undo = |name: &String| self.with_undo.get(&saga.version).is_some_and(|names| names.contains(name));
+        // A step at which the saga has halted may never have had a message.
+        let is_unreached = |name: &str, state| {
+            state == StepState::Pending
+                || (state == StepState::Stuck
+                    && !saga.events.iter().any(|event| event.step == name && event.event_type == STARTED))
+        };
+        let found = saga.steps.iter().filter(|step| has_undo(&step.name) && is_unreached(&step.name, step.state));
+        let found: Vec<String> = found.map(|step| step.name.clone()).collect();
+        self.sagas += usize::from(!found.is_empty());
+        self.steps.extend(found);
+        Ok(())
+    }
+
+    /// Names the steps, if there are any.
+    pub(super) fn warn(&self) {
+        if self.sagas > 0 {
+            let steps = self.steps.iter().map(String::as_str).collect::<Vec<_>>().join(", ");
+            let of = if self.sagas == 1 { "one saga".to_owned() } else { format!("{} sagas", self.sagas) };
+            output::say(format!(
+                "warning: in {of}, these steps are not reached, and will not be undone: {steps}. If the lost cluster has done one, \
+                 first record that with `rail saga complete`, step by step"
+            ));
+        }
+    }
+
+    /// Names the steps, and asks whether to go on without their undos.
+    pub(super) fn confirm(&self, sure: &Sure) -> Result<(), Failure> {
+        self.warn();
+        if self.sagas == 0 { Ok(()) } else { confirm(sure, "Cancel without undoing them?") }
+    }
+}
