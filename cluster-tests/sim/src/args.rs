@@ -26,6 +26,8 @@ pub struct Args {
     pub sagas: bool,
     /// Whether to run only seeds with keys.
     pub keys: bool,
+    /// Whether to run only seeds that lose the region.
+    pub region: bool,
     /// Whether to leave out the seeds that once found a bug.
     pub no_regressions: bool,
     /// Whether a program reads the result.
@@ -46,6 +48,7 @@ impl Args {
                 "--quiet" => args.quiet = true,
                 "--sagas" => args.sagas = true,
                 "--keys" => args.keys = true,
+                "--region" => args.region = true,
                 "--no-regressions" => args.no_regressions = true,
                 "--seeds" => args.seeds = Some(number(&word, &value()?)?),
                 "--seed" => args.seed = Some(number(&word, &value()?)?),

@@ -144,7 +144,11 @@ impl Disk {
 
     /// Replaces the disk with an empty one.
     pub fn wipe(&self) {
-        let contents = Contents::default();
+        self.replace(Contents::default());
+    }
+
+    /// Replaces the disk with one that has these contents.
+    pub fn replace(&self, contents: Contents) {
         contents.log.hold_syncs();
         *self.contents.lock() = contents;
         self.set_full(false);

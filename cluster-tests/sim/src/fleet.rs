@@ -54,6 +54,10 @@ const EFFECTS: &[&str] = &[
     "checked: last credits taken",
     "checked: paused keys passed over",
     "checked: messages of full keys refused",
+    "region: gaps",
+    "region: digests compared",
+    "region: writes lost",
+    "region: orders started and shipped in the lost time",
 ];
 
 /// A seed to run.
@@ -87,7 +91,7 @@ fn run_in(args: &Args, program: &Path, dir: &Path) -> Result<ExitCode, String> {
     let regressions = if args.no_regressions { Vec::new() } else { regressions(REGRESSIONS)? };
     let chosen = |seed: &u64| {
         let options = Options::of(*seed);
-        (!args.sagas || options.sagas.is_some()) && (!args.keys || options.keys)
+        (!args.sagas || options.sagas.is_some()) && (!args.keys || options.keys) && (!args.region || options.region)
     };
     let seeds_to_run: Vec<u64> = (first..).filter(chosen).take(usize::try_from(seeds).unwrap_or(usize::MAX)).collect();
     let tasks = tasks(&regressions, &seeds_to_run);

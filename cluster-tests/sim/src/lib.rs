@@ -9,6 +9,7 @@
 //! - [`events`]: catch-ups, replays, and sagas that events drive;
 //! - [`outages`]: whether the lease clock stands still while a leader can commit nothing;
 //! - [`raft_groups`]: a second Raft group through all faults, and what two groups carry;
+//! - [`region`]: archivers and a standby through all faults, and the loss of the whole cluster;
 //! - [`truth`]: the committed entries, and whether the replicas agree; [`checks`]: what must hold at the end;
 //!   [`trace`]: all events with their times;
 //! - [`mod@run`]: runs one seed; [`report`]: prints its result; [`fleet`]: runs many seeds; [`args`]: the command line;
@@ -33,6 +34,7 @@ pub mod outages;
 pub mod place;
 pub mod planted;
 pub mod raft_groups;
+pub mod region;
 pub mod report;
 pub mod rng;
 pub mod run;

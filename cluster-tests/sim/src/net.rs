@@ -32,6 +32,9 @@ use ticketrail_poll::pass_async;
 /// packet was lost.
 const SYN_LOST: Duration = Duration::from_millis(900);
 
+/// h2 forgets a reset stream after a second of real time, which changes the order in which a broken connection ends its other calls.
+const RESET_STREAMS_KEPT: Duration = Duration::from_secs(3_600);
+
 /// The host name in every request. It has no meaning, because the dialer knows the address.
 const ANY: &str = "http://ticketrail";
 /// The call with which a worker settles.
@@ -119,10 +122,12 @@ impl Dialer {
 
     fn channel(&self, endpoint: Endpoint, address: &str) -> Channel {
         let (dialer, address) = (self.clone(), address.to_owned());
-        endpoint.connect_with_connector_lazy(service_fn(move |_: Uri| {
-            let (dialer, address) = (dialer.clone(), address.clone());
-            async move { dialer.dial(&address).await.map(TokioIo::new) }
-        }))
+        endpoint.http2_reset_stream_duration(RESET_STREAMS_KEPT).connect_with_connector_lazy(service_fn(
+            move |_: Uri| {
+                let (dialer, address) = (dialer.clone(), address.clone());
+                async move { dialer.dial(&address).await.map(TokioIo::new) }
+            },
+        ))
     }
 
     async fn dial(&self, address: &str) -> io::Result<Wire> {

@@ -56,6 +56,8 @@ pub struct Options {
     pub races: bool,
     /// Whether messages have keys, whose limits and rules keep changing.
     pub keys: bool,
+    /// Whether the cluster is archived, and then lost. Such a run has a load of its own: see [`region`](crate::region).
+    pub region: bool,
     /// The lease for receives, in milliseconds.
     pub lease_ms: u64,
     /// How long there are faults, in milliseconds.
@@ -93,7 +95,7 @@ impl Options {
         }
         // One seed in thirteen. None of `seeds/` is among them.
         let choices = seed % 13 == 10;
-        Self {
+        let options = Self {
             seed,
             latency_from_us,
             latency_to_us,
@@ -126,12 +128,25 @@ impl Options {
             races: seed % 16 == 12,
             // Two seeds in seventeen. None of `seeds/` is among them.
             keys: matches!(seed % 17, 0 | 6),
+            region: false,
             lease_ms: rng.between(1_000, 2_000),
             safety_ms: rng.between(5_000, 10_000),
             calm_ms: rng.between(200, 1_500),
             kinds,
             plain: false,
-        }
+        };
+        // Another seed in thirteen. None of `seeds/regressions.txt` is among them.
+        if seed % 13 == 11 { options.of_region() } else { options }
+    }
+
+    /// All clocks are right, so that the time of an acknowledgement can be compared with the archive's. The state is flushed often, so that
+    /// the log is purged during an outage of the store.
+    fn of_region(mut self) -> Self {
+        self.kinds.retain(|kind| !matches!(kind, Kind::Jump | Kind::Drift));
+        let (events, sagas, charges, cursors, races, keys) = (None, None, None, false, false, false);
+        self.flush_age_ms /= 5;
+        let second_group = self.seed.is_multiple_of(3);
+        Self { region: true, skews_ms: [0; 3], second_group, events, sagas, charges, cursors, races, keys, ..self }
     }
 }
 
@@ -179,6 +194,9 @@ impl fmt::Display for Options {
         if self.keys {
             writeln!(f, "  keys with limits and rules that change")?;
         }
+        if self.region {
+            writeln!(f, "  in place of that load: sagas, two archivers, a standby, and the loss of the region")?;
+        }
         if self.second_group {
             writeln!(f, "  a second Raft group")?;
         }
@@ -201,10 +219,13 @@ mod tests {
     }
 
     #[test]
-    fn no_recorded_regression_gets_the_load_of_cursors() {
+    fn no_recorded_regression_gets_the_load_of_cursors_or_of_a_region() {
         let lines = include_str!("../seeds/regressions.txt").lines();
         let seeds: Vec<u64> = lines.filter_map(|line| line.split(' ').next()?.parse().ok()).collect();
-        assert!(!seeds.is_empty() && seeds.iter().all(|seed| !Options::of(*seed).cursors), "{seeds:?}");
+        assert!(
+            !seeds.is_empty() && seeds.iter().all(|seed| !Options::of(*seed).cursors && !Options::of(*seed).region),
+            "{seeds:?}"
+        );
     }
 
     #[test]

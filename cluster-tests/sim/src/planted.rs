@@ -49,6 +49,7 @@ pub fn begin() -> Option<ExitCode> {
 #[cfg(feature = "planted")]
 fn plant(bug: Bug) -> Result<(), String> {
     ticketrail_core::planted::plant(bug);
+    ticketrail_archive::simulation::GAP_CROSSED.store(bug == Bug::GapCrossed, Ordering::SeqCst);
     Ok(())
 }
 

@@ -30,7 +30,7 @@ use crate::world::World;
 
 const HOST: &str = "orders";
 const NAMESPACE: &str = "shop@2";
-const QUEUE: &str = "orders";
+pub(crate) const QUEUE: &str = "orders";
 /// The pause between two calls. With it, all orders of a run fit into one page.
 const PAUSE: Duration = Duration::from_millis(40);
 
@@ -93,7 +93,7 @@ impl Orders {
 }
 
 /// Asks until the cluster has a second group.
-async fn add_group(nodes: &Nodes, rng: &mut Rng) {
+pub(crate) async fn add_group(nodes: &Nodes, rng: &mut Rng) {
     let request = v1::AddRaftGroupRequest { raft_group: 2 };
     let add = |channel| async move { ClusterServiceClient::new(channel).add_raft_group(request).await };
     while nodes.insist(rng, add).await.is_err() {
@@ -102,7 +102,7 @@ async fn add_group(nodes: &Nodes, rng: &mut Rng) {
 }
 
 /// Sends one request until it is answered.
-async fn enqueue(nodes: &Nodes, rng: &mut Rng, namespace: &str, bodies: Vec<Bytes>) -> Result<(), Status> {
+pub(crate) async fn enqueue(nodes: &Nodes, rng: &mut Rng, namespace: &str, bodies: Vec<Bytes>) -> Result<(), Status> {
     let request = &v1::EnqueueRequest {
         request_id: request_id(rng),
         namespace: namespace.to_owned(),

@@ -18,6 +18,7 @@ use crate::events;
 use crate::nemesis::Nemesis;
 use crate::options::Options;
 use crate::raft_groups::Orders;
+use crate::region;
 use crate::sagas::Sagas;
 use crate::schedules;
 use crate::trace::{Digest, Trace};
@@ -50,6 +51,9 @@ pub struct Verdict {
 pub fn run(options: &Options, trace: &Trace, dir: &Path) -> Result<Verdict, String> {
     let clock = trace.clone();
     let recorder = Recorder::create(dir, move || clock.now()).map_err(|error| error.to_string())?;
+    if options.region {
+        return region::run(options, trace, &recorder);
+    }
     let mut world = World::new(options.clone(), trace.clone(), recorder.clone());
     let mut breaches = Vec::new();
     let mut counts: BTreeMap<String, u64> = BTreeMap::new();

@@ -3,6 +3,7 @@
 //! - [`definitions`]: their steps; `order`: the inputs of those that choose their steps;
 //! - `customer`: starts, cancels and looks after one saga;
 //! - `participant`: workers that carry out the steps, and undo them; [`ledger`]: what they remember;
+//! - `resend`: what happens to the orders in a cluster that has taken over;
 //! - `judge`: what must hold of each saga in the end; `steps`: of each step; `timeline`: of its events.
 
 mod customer;
@@ -11,6 +12,7 @@ mod judge;
 pub mod ledger;
 mod order;
 mod participant;
+mod resend;
 mod steps;
 mod timeline;
 
@@ -128,9 +130,13 @@ pub struct Sagas {
 impl Sagas {
     /// Starts the workers.
     pub fn start(world: &mut World<'_>) -> Self {
+        Self::start_with(world, Ledger::default())
+    }
+
+    fn start_with(world: &mut World<'_>, ledger: Ledger) -> Self {
         let shared = Shared {
             nodes: Nodes::of(world, HOST),
-            ledger: Ledger::default(),
+            ledger,
             trace: world.trace.clone(),
             calm: Arc::default(),
             orders: Arc::default(),

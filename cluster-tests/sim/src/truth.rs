@@ -105,6 +105,16 @@ impl Truth {
         self.0.lock().clocks.clone()
     }
 
+    /// The clocks after an entry of requests.
+    pub fn clock(&self, index: u64) -> Option<Clock> {
+        self.0.lock().clocks.get(&index).copied()
+    }
+
+    /// The id of the committed entry at this index.
+    pub fn id(&self, index: u64) -> Option<LogId> {
+        self.0.lock().entries.get(&index).map(|committed| committed.record.id)
+    }
+
     /// All committed entries, in order.
     pub fn records(&self) -> Vec<LogRecord> {
         self.0.lock().entries.values().map(|committed| committed.record.clone()).collect()

@@ -23,6 +23,17 @@ fn thirty_seeds_break_nothing() {
     assert!(KeyLimit::ALL.iter().all(|limit| told.contains(limit.name())), "keys reach each of their limits: {told}");
 }
 
+/// The archive through faults, a promotion, and the orders after it. Each bug of these is caught by such a seed.
+#[test]
+fn the_loss_of_a_region_breaks_nothing() {
+    let told = sim(&["--region", "--seeds", "6", "--no-regressions"]);
+    for met in ["gaps", "digests compared", "writes lost", "orders started and shipped in the lost time"] {
+        assert!(told.contains(&format!("region: {met}: ")), "{told}");
+    }
+    let told = sim(&["planted", "--bug", "unapplied-archived", "--bug", "gap-crossed", "--bug", "resent-unmarked"]);
+    assert!(told.ends_with("3 passed, 0 failed"), "{told}");
+}
+
 /// The short form of the crash matrix: every node reaches its point, and every saga ends as it must.
 #[test]
 fn a_crash_at_any_point_harms_no_saga() {

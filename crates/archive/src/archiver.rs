@@ -79,7 +79,8 @@ pub async fn run(store: &Store, client: &Client, options: Options, monitor: &Mon
     run_from(store, &Nodes::new(client.clone()), options, monitor).await
 }
 
-pub(crate) async fn run_from(
+/// As [`run`], from any source.
+pub async fn run_from(
     store: &Store,
     source: &impl Source,
     options: Options,

@@ -18,12 +18,23 @@ use crate::{Error, Store, text};
 const STARTED: &str = "STARTED";
 
 /// A backup on its way from a node.
-pub(crate) struct Incoming {
+pub struct Incoming {
     pub(crate) manifest: Manifest,
     /// For each Raft group: its number, its last entry, and a time that its state has not passed.
     pub(crate) groups: Vec<(u32, EntryId, u64)>,
     /// The bytes of the files in their order, each with the position of its file.
     pub(crate) pieces: BoxStream<'static, Result<(usize, Bytes), Error>>,
+}
+
+impl Incoming {
+    /// A backup with these fields.
+    pub fn new(
+        manifest: Manifest,
+        groups: Vec<(u32, EntryId, u64)>,
+        pieces: BoxStream<'static, Result<(usize, Bytes), Error>>,
+    ) -> Self {
+        Self { manifest, groups, pieces }
+    }
 }
 
 impl From<Backup> for Incoming {
@@ -35,7 +46,7 @@ impl From<Backup> for Incoming {
             let chunk = backup.next().await?;
             Ok::<_, Error>(chunk.map(|chunk| ((chunk.file, chunk.data), backup)))
         };
-        Self { manifest, groups, pieces: futures::stream::try_unfold(backup, next).boxed() }
+        Self::new(manifest, groups, futures::stream::try_unfold(backup, next).boxed())
     }
 }
 
@@ -96,7 +107,8 @@ pub(crate) async fn upload(
         upload.finish().await?;
         file.sha256 = text::hex(&hasher.finalize());
     }
-    store.create(manifest::NAME, manifest.encode().into()).await?;
+    // Not `create`: S3 also reports a conflict if no attempt has created the object.
+    store.claim(manifest::NAME, manifest.encode().into()).await?;
     Ok(manifest)
 }
 

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::chunk::EntryId;
-use crate::manifest::{Format, check_seal, checksum, pretty};
+use crate::manifest::{check_seal, checksum, from_json, pretty};
 use crate::{Error, text};
 
 /// The object that completes a base. It is written after the backup's manifest.
@@ -73,12 +73,7 @@ impl Base {
 
     /// Reads the object of the base `name`, which people know as `shown`.
     pub(crate) fn decode(name: &str, shown: &str, bytes: &[u8]) -> Result<Self, Error> {
-        let Format { format } = serde_json::from_slice(bytes).map_err(|error| Error::damaged(shown, error))?;
-        if format > FORMAT {
-            return Err(Error::too_new(shown, FORMAT, format));
-        }
-        let Sealed { sha256, base, .. } =
-            serde_json::from_slice(bytes).map_err(|error| Error::damaged(shown, error))?;
+        let Sealed { sha256, base, .. } = from_json(shown, bytes, FORMAT)?;
         check_seal(shown, &base, &sha256)?;
         if base.name != name {
             return Err(Error::damaged(shown, format!("it belongs to the base {:?}", base.name)));

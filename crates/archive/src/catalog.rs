@@ -7,7 +7,7 @@ use futures::{StreamExt as _, TryStreamExt as _};
 use crate::base::{self, Base};
 use crate::chain::Tip;
 use crate::chunk::Header;
-use crate::{Archive, Error, text};
+use crate::{Archive, Error, simulation, text};
 
 /// Bases that are read at one time.
 const AT_ONCE: usize = 8;
@@ -175,7 +175,7 @@ impl Catalog {
             return (0, false);
         }
         let (mut reach, mut gap) = ((tip.header.until_ms, tip.damage.is_none()), tip.header.newest_gap());
-        while let Some(number) = gap.filter(|number| Some(*number) > after) {
+        while let Some(number) = gap.filter(|number| Some(*number) > after && !simulation::crosses_gaps()) {
             let Some(header) = self.gaps.get(&(group, number)) else { return (0, false) };
             (reach, gap) = ((header.until_ms, false), header.earlier_gap.filter(|earlier| *earlier < number));
         }

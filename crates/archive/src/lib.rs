@@ -11,7 +11,8 @@
 //! - [`Store`]: a folder in S3 or on a disk; [`backup`] and [`manifest`]: a backup in it;
 //! - `chunk`, `chain`, `base`: the objects; [`Archive`]: those of one cluster; [`Catalog`]: which times they can restore;
 //! - [`archiver`]: writes them, from a `source`; [`Monitor`]: its figures and problems;
-//! - [`replay`]: applies them to a [`Replica`](replay::Replica); [`standby`]: does so for ever; [`promotion`]: ends that.
+//! - [`replay`]: applies them to a [`Replica`](replay::Replica); [`standby`]: does so for ever; [`promotion`]: ends that;
+//! - [`simulation`]: stands in for the store and the cluster in tests.
 
 mod archive;
 pub mod archiver;
@@ -25,6 +26,7 @@ pub mod manifest;
 mod monitor;
 pub mod promotion;
 pub mod replay;
+pub mod simulation;
 mod source;
 pub mod standby;
 mod store;

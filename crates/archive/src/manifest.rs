@@ -8,6 +8,7 @@
 use std::collections::BTreeSet;
 use std::path::{Component, Path};
 
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use ticketrail_client::BackupInfo;
 
@@ -79,10 +80,17 @@ struct Sealed {
     backup: Manifest,
 }
 
-/// What every format has.
-#[derive(Deserialize)]
-pub(crate) struct Format {
-    pub(crate) format: u32,
+/// Reads a JSON object whose field `format` is at most `known`. The format comes first: a newer one may have another shape.
+pub fn from_json<T: DeserializeOwned>(shown: &str, bytes: &[u8], known: u32) -> Result<T, Error> {
+    #[derive(Deserialize)]
+    struct Format {
+        format: u32,
+    }
+    let damaged = |error| Error::damaged(shown, error);
+    match serde_json::from_slice(bytes).map_err(damaged)? {
+        Format { format } if format > known => Err(Error::too_new(shown, known, format)),
+        Format { .. } => serde_json::from_slice(bytes).map_err(damaged),
+    }
 }
 
 /// The SHA-256 of a value as JSON without spaces.
@@ -122,12 +130,7 @@ impl Manifest {
 
     /// Reads the content of a file that people know as `shown`.
     pub fn decode(shown: &str, bytes: &[u8]) -> Result<Self, Error> {
-        let Format { format } = serde_json::from_slice(bytes).map_err(|error| Error::damaged(shown, error))?;
-        if format > FORMAT {
-            return Err(Error::too_new(shown, FORMAT, format));
-        }
-        let Sealed { sha256, backup, .. } =
-            serde_json::from_slice(bytes).map_err(|error| Error::damaged(shown, error))?;
+        let Sealed { sha256, backup, .. } = from_json(shown, bytes, FORMAT)?;
         check_seal(shown, &backup, &sha256)?;
         backup.check().map_err(|reason| Error::damaged(shown, reason))?;
         Ok(backup)

@@ -17,19 +17,21 @@ const PATIENCE: Duration = Duration::from_secs(3);
 
 /// As [`LogPage`], with times in milliseconds.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Page {
-    pub(crate) cluster_id: String,
-    pub(crate) version: String,
-    pub(crate) entry_format: u32,
-    pub(crate) groups: u32,
-    pub(crate) applied: Option<EntryId>,
-    pub(crate) previous: Option<EntryId>,
-    pub(crate) previous_crc32: Option<u32>,
-    pub(crate) is_purged: bool,
-    pub(crate) entries: Vec<Entry>,
-    pub(crate) has_more: bool,
-    pub(crate) until_ms: Option<u64>,
-    pub(crate) confirmed_ms: Option<u64>,
+#[non_exhaustive]
+#[expect(missing_docs, reason = "the fields are those of `LogPage`")]
+pub struct Page {
+    pub cluster_id: String,
+    pub version: String,
+    pub entry_format: u32,
+    pub groups: u32,
+    pub applied: Option<EntryId>,
+    pub previous: Option<EntryId>,
+    pub previous_crc32: Option<u32>,
+    pub is_purged: bool,
+    pub entries: Vec<Entry>,
+    pub has_more: bool,
+    pub until_ms: Option<u64>,
+    pub confirmed_ms: Option<u64>,
 }
 
 impl From<LogPage> for Page {
@@ -54,7 +56,8 @@ impl From<LogPage> for Page {
 }
 
 /// What an archiver asks of a cluster.
-pub(crate) trait Source {
+#[expect(async_fn_in_trait, reason = "an archiver runs on one thread")]
+pub trait Source {
     /// Reads from a node that a majority has confirmed as current.
     async fn read(&self, group: u32, from: u64) -> Result<Page, Error>;
 

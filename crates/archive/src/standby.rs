@@ -16,6 +16,8 @@ const ROUND: Duration = Duration::from_secs(1);
 const LIST_ROUNDS: u64 = 30;
 /// How often it syncs its state. After a crash it replays the rest again.
 const SAVE_ROUNDS: u64 = 60;
+/// How often it looks for a newer base while a gap or damage stops it. Each look reads all bases.
+const STUCK_ROUNDS: u64 = 5;
 /// How long it waits before it downloads a base again that it could not install.
 const BASE_ROUNDS: u64 = 600;
 
@@ -77,7 +79,9 @@ pub async fn run(
             Err(error) => monitor.problem(REPLAYING, kind(&error), &error),
         }
         let has_failed = |name: &str| failed.as_ref().is_some_and(|(old, at)| old == name && round < at + BASE_ROUNDS);
-        if is_stuck && let Some(base) = replay.newer_base().await.ok().flatten().filter(|base| !has_failed(&base.name))
+        if is_stuck
+            && round % STUCK_ROUNDS == 0
+            && let Some(base) = replay.newer_base().await.ok().flatten().filter(|base| !has_failed(&base.name))
         {
             match replay.rebase(&base).await {
                 Ok(()) => monitor.log(&format!("installed the base {}", base.name)),

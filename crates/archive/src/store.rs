@@ -54,7 +54,6 @@ impl Store {
         }
     }
 
-    #[cfg(test)]
     pub(crate) fn over(objects: Arc<dyn ObjectStore>) -> Self {
         Self { objects, prefix: Path::from("archive"), shown: "s3://orders/archive".to_owned(), folder: None }
     }
@@ -108,7 +107,8 @@ impl Store {
         Ok(())
     }
 
-    /// Creates an object. `false`: the name is taken, perhaps by an attempt of this call whose reply was lost.
+    /// Creates an object. `false`: the name is taken, perhaps by an attempt of this call whose reply was lost; or S3 has answered 409,
+    /// because another write of it was under way.
     pub(crate) async fn create(&self, name: &str, bytes: Bytes) -> Result<bool, Error> {
         match self.objects.put_opts(&self.path(name), bytes.into(), PutMode::Create.into()).await {
             Ok(_) => Ok(true),

@@ -11,7 +11,7 @@ use std::time::SystemTime;
 use tempfile::TempDir;
 use ticketrail_core::command::Pause;
 use ticketrail_core::{Answer, Fault, GroupId, MemView, Query, View, Write, answer, invariants, limits};
-use ticketrail_node::{backup_prefix, recovery};
+use ticketrail_node::{Random, backup_prefix, recovery};
 use ticketrail_storage::OpenError;
 use ticketrail_storage::dir::DataDir;
 use ticketrail_storage::rocks::{RocksState, SavedState};
@@ -138,15 +138,7 @@ impl SavedCluster {
     /// Describes what it holds.
     pub fn contents(&self) -> Result<Contents, BackupError> {
         let last = self.first.applied().last.map(|id| EntryId { term: id.leader.term, index: id.index });
-        let (mut queues, mut messages, mut after) = (0, 0, None);
-        for state in self.states() {
-            while let Answer::Queues(page) = ask(state, &Query::AllQueues { after, limit: limits::PAGE })? {
-                let Some(newest) = page.last() else { break };
-                after = Some(newest.id);
-                queues += page.len() as u64;
-                messages += page.iter().map(|queue| queue.stats.depth()).sum::<u64>();
-            }
-        }
+        let (queues, messages) = count(self.states(), |state, query| ask(state, query))?;
         let Answer::Clock(clock) = ask(&self.first, &Query::Clock)? else {
             return Err(BackupError::Unreadable("expected the clocks of the state, but it has none".to_owned()));
         };
@@ -162,6 +154,24 @@ impl SavedCluster {
                 .map_err(|reason| BackupError::Unreadable(format!("expected consistent records, but {reason}")))
         })
     }
+}
+
+/// The queues and the unfinished messages in the states of all Raft groups.
+pub(crate) fn count<S, E>(
+    states: impl Iterator<Item = S>,
+    ask: impl Fn(&S, &Query) -> Result<Answer, E>,
+) -> Result<(u64, u64), E> {
+    let (mut queues, mut messages, mut after) = (0, 0, None);
+    for state in states {
+        while let Answer::Queues(page) = ask(&state, &Query::AllQueues { after, limit: limits::PAGE })?
+            && let Some(newest) = page.last()
+        {
+            after = Some(newest.id);
+            queues += page.len() as u64;
+            messages += page.iter().map(|queue| queue.stats.depth()).sum::<u64>();
+        }
+    }
+    Ok((queues, messages))
 }
 
 fn ask(state: &SavedState, query: &Query) -> Result<Answer, BackupError> {
@@ -244,7 +254,7 @@ pub(crate) fn make_cluster(
     }
     let pause = options.pause.clone().map(|PauseAll { reason, author }| Pause { reason, author, until_ms: 0 });
     let new = live.begin_exchange()?;
-    let identity = recovery::name_restored(&mut new.metadata()).map_err(failed)?;
+    let identity = recovery::name_restored(&mut new.metadata(), &Random::system()).map_err(failed)?;
     let cannot_list = |error: io::Error| {
         BackupError::Failed(anyhow::anyhow!("expected to write the list of marked sagas, but {error}"))
     };
@@ -254,7 +264,7 @@ pub(crate) fn make_cluster(
         fill(group, state)?;
         // A copy can take minutes, and the earlier cluster may still be running.
         let now = read_clock(options.now);
-        recovery::restore(group, &*new.log, state, pause.clone(), now, |saga| marked.add(&saga))
+        recovery::restore(group, &*new.log, state, pause.clone(), now, &Random::system(), |saga| marked.add(&saga))
             .map_err(|error| BackupError::Failed(explain(error, now)))
     };
     restore(GroupId::FIRST, &new.state)?;

@@ -20,7 +20,7 @@ use serde::{Deserialize, Serialize};
 use ticketrail_archive::backup::FileWriter;
 use ticketrail_archive::replay::{Progress, Replica};
 use ticketrail_archive::{Entry, EntryId, Error, promotion};
-use ticketrail_core::{Answer, Query, answer, limits};
+use ticketrail_core::answer;
 use ticketrail_storage::dir::DataDir;
 use ticketrail_storage::state::StateStore as _;
 
@@ -185,17 +185,8 @@ impl Standby {
         let states = self.states()?;
         let all = states.groups()?.into_iter().map(|group| Ok((group, states.get(group)?)));
         let all: BTreeMap<_, _> = all.collect::<Result<_, Error>>()?;
-        let (mut queues, mut messages, mut after) = (0, 0, None);
-        for state in all.values() {
-            let page = |after| state.read(|view| answer(view, &Query::AllQueues { after, limit: limits::PAGE }));
-            while let Answer::Queues(page) = page(after).map_err(failed)?
-                && let Some(newest) = page.last()
-            {
-                after = Some(newest.id);
-                queues += page.len() as u64;
-                messages += page.iter().map(|queue| queue.stats.depth()).sum::<u64>();
-            }
-        }
+        let (queues, messages) =
+            backup::count(all.values(), |state, query| state.read(|view| answer(view, query))).map_err(failed)?;
         self.marker.counts = Some((queues, messages));
         self.save(progress)?;
         let Self { states, marker, dir, live, incoming: _ } = self;

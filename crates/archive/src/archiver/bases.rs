@@ -66,7 +66,7 @@ impl<S: Source> Archiver<'_, S> {
                 return Err(error);
             }
         };
-        store.create(base::NAME, base.encode().into()).await?;
+        store.claim(base::NAME, base.encode().into()).await?;
         self.monitor.log(&format!("took the base {} of {} bytes: {reason}", base.name, base.bytes));
         self.reread_bases().await
     }

@@ -30,7 +30,14 @@ impl Location {
         let is_scheme = |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_alphanumeric());
         let url = text.to_str().and_then(|text| text.split_once("://")).filter(|(scheme, _)| is_scheme(scheme));
         let Some((scheme, rest)) = url else {
-            return if text.as_os_str().is_empty() { Err(wrong("it is empty")) } else { Ok(Self::Folder(text.into())) };
+            return match text.as_os_str().as_encoded_bytes() {
+                [] => Err(wrong("it is empty")),
+                // As a folder, it would look healthy, and be lost with the machine.
+                [b's' | b'S', b'3', b':', ..] => {
+                    Err(wrong("s3: is not followed by two slashes; for a folder, put ./ in front"))
+                }
+                _ => Ok(Self::Folder(text.into())),
+            };
         };
         match scheme.to_ascii_lowercase().as_str() {
             // The text is not repeated: a secret key may have slashes.
@@ -96,6 +103,7 @@ mod tests {
     fn a_wrong_url_is_refused_with_its_cause_and_without_its_secret() {
         for (text, cause) in [
             ("", "it is empty"),
+            ("s3:/orders/prod", "two slashes"),
             ("s3://", "is not a bucket"),
             ("s3://minio:9000/orders", "AWS_ENDPOINT_URL"),
             ("s3://key:hush/hush@orders", "it has credentials"),

@@ -21,14 +21,14 @@ async fn whatever_fails_each_time_that_is_called_restorable_gives_the_live_state
     let (mut gaps, mut restores) = (0, 0);
     for seed in 0..40 {
         let (world, other, mut rng) = (World::new(), Watched::new(), fastrand::Rng::with_seed(seed));
-        world.objects.faults.lock().chance = Some(rng.fork());
+        world.objects.faults().chance = Some(rng.fork());
         let story = async {
             for _ in 0..200 {
                 match rng.u8(..100) {
                     0 if world.cluster.states().len() < 3 => world.cluster.add_group(),
                     1..4 => world.cluster.purge(&[0, 1]),
                     4..10 => world.cluster.purge(&[0]),
-                    10..18 => world.objects.faults.lock().is_down = rng.u8(..3) == 0,
+                    10..18 => world.objects.faults().is_down = rng.u8(..3) == 0,
                     18..24 => world.cluster.facts().has_majority = rng.u8(..3) > 0,
                     24..27 => world.cluster.facts().term += 1,
                     _ => (0..rng.u8(..6)).for_each(|_| world.cluster.write_to_all()),
@@ -39,13 +39,13 @@ async fn whatever_fails_each_time_that_is_called_restorable_gives_the_live_state
                         continue;
                     };
                     // What an archiver reports must be in the store at that moment.
-                    let faults = std::mem::take(&mut *world.objects.faults.lock());
+                    let faults = std::mem::take(&mut *world.objects.faults());
                     let (states, until_ms) = world.restore(None).await.unwrap();
                     assert!(until_ms >= claimed_ms && world.cluster.is_covered(&states, until_ms), "seed {seed}");
-                    *world.objects.faults.lock() = faults;
+                    *world.objects.faults() = faults;
                 }
             }
-            (*world.objects.faults.lock(), world.cluster.facts().has_majority) = (Default::default(), true);
+            (*world.objects.faults(), world.cluster.facts().has_majority) = (Default::default(), true);
             pass_async(320 * SECOND).await;
         };
         beside(restarted(&world, &world.archiver.monitor), beside(restarted(&world, &other.monitor), story)).await;
@@ -69,7 +69,7 @@ async fn whatever_fails_each_time_that_is_called_restorable_gives_the_live_state
 #[tokio::test(start_paused = true)]
 async fn a_store_that_lets_an_object_be_created_twice_is_refused() {
     let world = World::new();
-    world.objects.faults.lock().ignores_conditions = true;
+    world.objects.faults().ignores_conditions = true;
     says(&world.run_archiver().await.unwrap_err(), &["s3://orders/archive", "If-None-Match"]);
     assert_eq!(world.store.list(None).try_collect::<Vec<_>>().await.unwrap(), [""; 0]);
 }
@@ -78,13 +78,13 @@ async fn a_store_that_lets_an_object_be_created_twice_is_refused() {
 async fn a_store_that_is_down_is_named_costs_the_cluster_nothing_and_leaves_no_gap() {
     let world = World::new();
     let story = async {
-        world.objects.faults.lock().is_down = true;
+        world.objects.faults().is_down = true;
         world.work(2).await;
         let (reads, until_ms) = (world.cluster.facts().reads, world.archiver.monitor.health().until_ms);
         world.work(30).await;
         assert_eq!(world.cluster.facts().reads, reads);
         assert_eq!(world.cluster.facts().report, Some((until_ms, Some("store".to_owned()))));
-        world.objects.faults.lock().is_down = false;
+        world.objects.faults().is_down = false;
         world.work(6).await;
     };
     world.archived(story).await;
@@ -97,7 +97,7 @@ async fn a_store_that_is_down_is_named_costs_the_cluster_nothing_and_leaves_no_g
 #[tokio::test(start_paused = true)]
 async fn a_base_that_keeps_failing_is_tried_ever_more_rarely_and_leaves_nothing() {
     let world = World::new();
-    world.objects.faults.lock().refuses_bases = true;
+    world.objects.faults().refuses_bases = true;
     world.archived(pass_async(600 * SECOND)).await;
     assert!((2..=11).contains(&world.cluster.facts().backups));
     assert_eq!((world.archiver.monitor.health().until_ms, world.archiver.problems()), (None, vec!["store"]));
@@ -246,11 +246,11 @@ async fn the_end_of_a_long_chain_is_found_in_few_requests_and_beyond_a_hole() {
     for number in (70..3_000).chain(3_001..5_432) {
         chain.create(number, Bytes::new()).await.unwrap();
     }
-    world.objects.faults.lock().requests = 0;
+    world.objects.faults().requests = 0;
     assert_eq!(
         [chain.last_number(None).await.unwrap(), chain.last_number(Some(5_431)).await.unwrap()],
         [Some(5_431), None]
     );
-    assert!(world.objects.faults.lock().requests < 60);
+    assert!(world.objects.faults().requests < 60);
     assert_eq!(chain.last_number(Some(2_999)).await.unwrap(), Some(5_431));
 }

@@ -2,7 +2,6 @@
 
 mod archiving;
 mod cluster;
-mod faulty;
 mod promoting;
 mod restoring;
 
@@ -16,9 +15,9 @@ use parking_lot::Mutex;
 use ticketrail_poll::pass_async;
 
 use self::cluster::{Cluster, ID, Model, States};
-use self::faulty::Faulty;
 use crate::archiver::{self, Options};
 use crate::replay::Replay;
+use crate::simulation::Faulty;
 use crate::{Archive, Catalog, Error, Monitor, Store};
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -71,7 +70,7 @@ async fn beside<T>(task: impl Future<Output = Result<Infallible, Error>>, story:
 impl World {
     fn new() -> Self {
         let objects = Arc::new(Faulty::default());
-        Self { cluster: Cluster::new(), store: Store::over(objects.clone()), objects, archiver: Watched::new() }
+        Self { cluster: Cluster::new(), store: objects.store(), objects, archiver: Watched::new() }
     }
 
     fn archive(&self) -> Archive {

@@ -58,7 +58,7 @@ async fn damage_or_a_store_that_is_down_needs_force_and_the_time_is_the_one_reac
         let (before, next) = (replica.states(), world.tip().await + 1);
         world.archived(world.work(3)).await;
         world.damage(&World::chunk(next)).await;
-        world.objects.faults.lock().is_down = is_down;
+        world.objects.faults().is_down = is_down;
         world.promote(&mut replica, "a", false).await.unwrap_err();
         let until_ms = world.promote(&mut replica, "a", true).await.unwrap();
         assert_eq!(replica.states(), before);

@@ -39,11 +39,11 @@ async fn after_a_gap_nothing_newer_counts_until_a_base_is_complete_and_the_stand
     world.archived(world.work(3)).await;
     let before = world.restore(None).await.unwrap();
     world.lose_entries().await;
-    world.objects.faults.lock().refuses_bases = true;
+    world.objects.faults().refuses_bases = true;
     world.standby(&mut replica, &watched, world.archived(world.work(20))).await;
     assert_eq!((world.archiver.monitor.health().until_ms, watched.problems()), (Some(before.1), vec!["gap"]));
     assert_eq!((world.restore(None).await.unwrap(), replica.states()), (before.clone(), before.0));
-    world.objects.faults.lock().refuses_bases = false;
+    world.objects.faults().refuses_bases = false;
     world.standby(&mut replica, &watched, world.archived(world.work(3))).await;
     assert_eq!((watched.problems(), replica.states()), (vec![], world.cluster.states()));
 }
@@ -106,10 +106,10 @@ async fn a_standby_waits_for_the_archive_and_outlasts_its_store_and_its_own_rest
     let story = async {
         pass_async(5 * SECOND).await;
         world.archived(world.work(5)).await;
-        world.objects.faults.lock().is_down = true;
+        world.objects.faults().is_down = true;
         pass_async(2 * SECOND).await;
         assert_eq!(watched.problems(), ["store"]);
-        world.objects.faults.lock().is_down = false;
+        world.objects.faults().is_down = false;
     };
     world.standby(&mut replica, &watched, story).await;
     watched.has_said("waits for the first base");

@@ -73,8 +73,8 @@ pub fn name(
 
 /// Draws an identity for the first node of a cluster that is restored from a backup, and stores it in the empty metadata
 /// `new`. Call this before [`restore`].
-pub fn name_restored(new: &mut dyn NodeMetadata) -> Result<Identity, NotRecovered> {
-    let cluster = ClusterId(Random::system().bytes()?);
+pub fn name_restored(new: &mut dyn NodeMetadata, random: &Random) -> Result<Identity, NotRecovered> {
+    let cluster = ClusterId(random.bytes()?);
     let identity = Identity { cluster, node: RESTORED, incarnation: 0, was_member: true };
     new.set_identity(identity)?;
     new.set_recoveries(&[])?;
@@ -85,16 +85,17 @@ pub fn name_restored(new: &mut dyn NodeMetadata) -> Result<Identity, NotRecovere
 /// Makes one Raft group of a restored node. `state` holds what the backup holds, and `log` is empty. With `pause`, nothing
 /// is delivered and no schedule runs before each queue and schedule is resumed.
 ///
-/// The group takes its ids from the time `now`. `marked` gets each saga that the restore marks.
+/// The group takes its ids from the time `now`, and its secret from `random`. `marked` gets each saga that the restore marks.
 pub fn restore(
     group: GroupId,
     log: &dyn RaftLog,
     state: &Arc<impl StateStore>,
     pause: Option<Pause>,
     now: Timestamp,
+    random: &Random,
     mut marked: impl FnMut(MarkedSaga) -> io::Result<()>,
 ) -> Result<(), NotRecovered> {
-    let (secret, state) = (Random::system().bytes()?, AnyState::new(state.clone()));
+    let (secret, state) = (random.bytes()?, AnyState::new(state.clone()));
     let begin = raft::restore((group, RESTORED), (secret, pause), (log, &state), now, &mut marked)?;
     tracing::info!(%group, node = RESTORED, index = begin.index, term = begin.leader.term, "made a cluster from a backup");
     Ok(())

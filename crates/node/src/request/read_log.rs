@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use ticketrail_core::planted::{Bug, is_planted};
 use ticketrail_core::{Answer, Entry, GroupId, Query, Timestamp};
 use ticketrail_storage::log::{LogError, LogId, LogRecord, Payload, RaftLog};
 
@@ -73,7 +74,8 @@ fn page(
     }
     // A reader can verify only what ends at a checksum. An entry gets one only once it is applied, and then within moments.
     let checksums = log.checksums(group);
-    let end = after(checksums.last().map(|checksum| checksum.at));
+    let end =
+        if is_planted(Bug::UnappliedArchived) { u64::MAX } else { after(checksums.last().map(|checksum| checksum.at)) };
     let records = log.read(group, from..end.clamp(from, from.saturating_add(PAGE_ENTRIES)), PAGE_BYTES)?;
     // Read last, because the log may have been purged meanwhile.
     let purged = log.state(group).purged;
@@ -90,7 +92,9 @@ fn page(
         (record, checksum)
     };
     page.entries = records.into_iter().map(with_checksum).collect();
-    if let Some(last) = page.entries.iter().rposition(|(_, checksum)| checksum.is_some()) {
+    if let Some(last) = page.entries.iter().rposition(|(_, checksum)| checksum.is_some())
+        && !is_planted(Bug::UnappliedArchived)
+    {
         page.entries.truncate(last + 1);
     }
     let next = from + page.entries.len() as u64;

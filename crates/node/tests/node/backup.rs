@@ -15,7 +15,7 @@ use crate::rig::{call, enqueue, enqueued, receive, settle};
 /// The disk of the first node of a new cluster, made from a backup that `handle` gives.
 async fn restored(handle: &Handle) -> Contents {
     let mut new = Contents::default();
-    recovery::name_restored(&mut new.metadata).expect("an identity");
+    recovery::name_restored(&mut new.metadata, &ticketrail_node::Random::system()).expect("an identity");
     let mut backup = handle.back_up(Freshness::Linearizable).await.expect("a backup");
     assert!(matches!(handle.back_up(Freshness::StaleOk).await, Err(BackupError::Busy)), "one at a time");
     let mut incoming = new.state.begin_incoming(&backup.files).expect("a place for it");
@@ -26,7 +26,10 @@ async fn restored(handle: &Handle) -> Contents {
     let last = new.state.checkpoint_applied(&checkpoint).last.expect("an entry");
     assert_eq!((last.leader.term, last.index), (backup.last.term, backup.last.index));
     new.state.install(&checkpoint).expect("installed");
-    recovery::restore(GroupId::FIRST, &*new.log, &new.state, None, now(), |_| Ok(())).expect("a cluster of one");
+    recovery::restore(GroupId::FIRST, &*new.log, &new.state, None, now(), &ticketrail_node::Random::system(), |_| {
+        Ok(())
+    })
+    .expect("a cluster of one");
     new
 }
 

@@ -6,6 +6,7 @@ use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 use ticketrail_archive::Error;
+use ticketrail_archive::manifest::from_json;
 use ticketrail_archive::replay::Progress;
 
 use super::{Purpose, disk};
@@ -28,11 +29,6 @@ pub(super) struct Marker {
     pub(super) counts: Option<(u64, u64)>,
 }
 
-#[derive(Deserialize)]
-struct Format {
-    format: u32,
-}
-
 impl Marker {
     pub(super) fn new(id: String, purpose: Purpose) -> Self {
         Self { format: FORMAT, id, purpose, generation: 0, progress: None, counts: None }
@@ -45,20 +41,10 @@ impl Marker {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
             Err(error) => return Err(disk("read", &path)(error)),
         };
-        let damaged = |error| {
-            Error::Disk(format!(
-                "expected {} as it was written, but {error}; use an empty data directory",
-                path.display()
-            ))
-        };
-        let Format { format } = serde_json::from_slice(&bytes).map_err(damaged)?;
-        if format > FORMAT {
-            let path = path.display();
-            return Err(Error::TooNew(format!(
-                "expected {path} to have format {FORMAT} or older, but it has format {format}"
-            )));
+        match from_json(&path.display().to_string(), &bytes, FORMAT) {
+            Err(Error::Damaged(text)) => Err(Error::Disk(format!("{text}; use an empty data directory"))),
+            read => read.map(Some),
         }
-        serde_json::from_slice(&bytes).map(Some).map_err(damaged)
     }
 
     /// After a crash, the file is either the old or the new one.

@@ -30,9 +30,9 @@ pub(super) struct Row {
 /// outbox, client ──► conninfo: connections to PostgreSQL (ADR 0050)
 /// quickcart ──► client: the example is a client like any other;  rail, quickcart ──► demo
 /// cluster-tests ──► client, audit, disk, demo; and storage, core, node to open the directory of a stopped node;  peers ──► client
-/// chaos ──► cluster-tests, client, history, load, postgres, s3;  kubernetes ──► client;  rust-driver ──► client, proto
+/// chaos ──► cluster-tests, client, history, load, postgres, s3;  kubernetes ──► client, s3;  rust-driver ──► client, proto
 /// audit ──► history; and storage, core, without RocksDB
-/// sim ──► api, node, storage, core, proto, without RocksDB
+/// sim ──► api, node, storage, core, proto, archive, client, without RocksDB
 /// the tests of proto, server and rail ──► pages: they write docs/reference
 /// all of cluster-tests, and the tests of the others ──► poll;  tests with PostgreSQL ──► postgres ──► poll
 /// tests with TLS ──► certificates
@@ -268,6 +268,8 @@ pub(super) const CRATES: &[Row] = &[
             "ticketrail-storage",
             "ticketrail-core",
             "ticketrail-proto",
+            "ticketrail-archive",
+            "ticketrail-client",
             "ticketrail-load",
             "ticketrail-history",
             "ticketrail-audit",
@@ -315,7 +317,7 @@ pub(super) const CRATES: &[Row] = &[
     },
     Row {
         package: "ticketrail-kubernetes",
-        uses: &["ticketrail-client", "ticketrail-poll"],
+        uses: &["ticketrail-client", "ticketrail-poll", "ticketrail-s3"],
         outside: None,
         outside_in_tests: &[],
         never_reaches: &["librocksdb-sys", "openraft", "ticketrail-core"],

@@ -117,7 +117,7 @@ impl Card for RestoredCard {
 fn show(format: Format, finished: Finished, data_dir: &Path, paused: bool) -> Result<Exit, Failure> {
     let Finished { cluster, progress, queues, messages, .. } = finished;
     output::say(
-        "start a node with this data directory, and wait until it serves; then start the others with empty data directories",
+        "start a node with this data directory, and wait until it serves; any others then join with empty data directories",
     );
     let card = RestoredCard {
         cluster_id: cluster.cluster_id,
@@ -241,16 +241,12 @@ pub(super) async fn promote(args: PromoteArgs, format: Format) -> Result<Exit, F
 
 /// Why a promotion was refused, and what --force would do about it.
 fn refused(error: Error) -> Failure {
-    let next = match &error {
-        Error::Conflict(_) => {
-            "two clusters would deliver the same messages; once the other is stopped, try again or pass --force"
-        }
-        Error::Damaged(_) | Error::Store(_) | Error::Denied(_) => {
-            "repair the cause, or pass --force to promote the state as far as it goes"
-        }
-        Error::Config(_) | Error::Cluster(_) | Error::OtherCluster(_) | Error::Diverged(_) => return error.into(),
-        Error::NotFound(_) | Error::Gap(_) | Error::TooNew(_) | Error::Disk(_) => return error.into(),
-        _ => return error.into(),
+    let next = if matches!(error, Error::Conflict(_)) {
+        "two clusters would deliver the same messages; once the other is stopped, try again or pass --force"
+    } else if matches!(error, Error::Damaged(_) | Error::Store(_) | Error::Denied(_)) {
+        "repair the cause, or pass --force to promote the state as far as it goes"
+    } else {
+        return error.into();
     };
     Failure { next: Some(next.to_owned()), ..Failure::from(error) }
 }

@@ -1,5 +1,6 @@
-//! A store in memory that is slow, loses replies, or is down.
+//! For tests and simulations: a store in memory that is slow, loses replies or is down, and the [`Source`] that stands in for a cluster.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::StreamExt as _;
@@ -10,24 +11,49 @@ use object_store::{
     CopyOptions, GetOptions, GetResult, ListResult, MultipartUpload, ObjectMeta, ObjectStore, PutMode,
     PutMultipartOptions, PutOptions, PutPayload, PutResult, Result,
 };
-use parking_lot::Mutex;
-use ticketrail_poll::pass_async;
+use parking_lot::{Mutex, MutexGuard};
 
+use crate::Store;
+pub use crate::source::{Page, Source};
+
+/// What is wrong with a [`Faulty`] store.
 #[derive(Debug, Default)]
-pub(super) struct Faults {
-    pub(super) is_down: bool,
+#[non_exhaustive]
+pub struct Faults {
+    /// Whether each request fails.
+    pub is_down: bool,
     /// Whether it takes no base's files, as a store that is nearly full.
-    pub(super) refuses_bases: bool,
-    pub(super) ignores_conditions: bool,
+    pub refuses_bases: bool,
+    /// Whether it lets an object be created twice.
+    pub ignores_conditions: bool,
     /// Draws delays, failed requests and lost replies.
-    pub(super) chance: Option<fastrand::Rng>,
-    pub(super) requests: usize,
+    pub chance: Option<fastrand::Rng>,
+    /// The requests and replies so far.
+    pub requests: usize,
 }
 
+/// A store in memory.
 #[derive(Debug, Default)]
-pub(super) struct Faulty {
+pub struct Faulty {
     objects: InMemory,
-    pub(super) faults: Mutex<Faults>,
+    faults: Mutex<Faults>,
+}
+
+#[cfg(all(feature = "planted", not(debug_assertions)))]
+compile_error!("expected debug assertions with the feature `planted`: it is for tests, never for a release");
+
+/// The planted bug `gap-crossed`. The other planted bugs are in ticketrail-core, which this crate must not use.
+#[cfg(feature = "planted")]
+pub static GAP_CROSSED: std::sync::atomic::AtomicBool = std::sync::atomic::AtomicBool::new(false);
+
+#[cfg(feature = "planted")]
+pub(crate) fn crosses_gaps() -> bool {
+    GAP_CROSSED.load(std::sync::atomic::Ordering::SeqCst)
+}
+
+#[cfg(not(feature = "planted"))]
+pub(crate) const fn crosses_gaps() -> bool {
+    false
 }
 
 fn failure(text: &str) -> object_store::Error {
@@ -35,6 +61,16 @@ fn failure(text: &str) -> object_store::Error {
 }
 
 impl Faulty {
+    /// A folder in it.
+    pub fn store(self: &Arc<Self>) -> Store {
+        Store::over(self.clone())
+    }
+
+    /// Its faults, to change them.
+    pub fn faults(&self) -> MutexGuard<'_, Faults> {
+        self.faults.lock()
+    }
+
     /// One way of a request.
     async fn travel(&self) -> Result<()> {
         let (delay_ms, fails) = {
@@ -45,7 +81,7 @@ impl Faulty {
             (delay_ms, is_lost || faults.is_down)
         };
         if delay_ms > 0 {
-            pass_async(Duration::from_millis(delay_ms)).await;
+            tokio::time::sleep(Duration::from_millis(delay_ms)).await;
         }
         if fails { Err(failure("the connection was reset")) } else { Ok(()) }
     }
