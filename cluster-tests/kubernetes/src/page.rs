@@ -19,10 +19,11 @@ mod tests {
     use super::*;
 
     const PAGE: &str = include_str!("../../../docs/how-to/deploy-on-kubernetes.md");
-    const CODE: [&str; 4] = [
+    const CODE: [&str; 5] = [
         include_str!("operator.rs"),
         include_str!("steps/data.rs"),
         include_str!("steps/pods.rs"),
+        include_str!("steps/region.rs"),
         include_str!("steps/release.rs"),
     ];
 

@@ -2,6 +2,7 @@
 
 mod data;
 mod pods;
+mod region;
 mod release;
 
 use anyhow::bail;
@@ -26,7 +27,7 @@ pub(crate) struct Step {
 pub(crate) static INSTALL: Step =
     Step { name: "install", is_seamless: true, dns_seconds: LONG_CACHE, run: release::install };
 
-static STEPS: [Step; 10] = [
+static STEPS: [Step; 11] = [
     Step { name: "leader", is_seamless: true, dns_seconds: SHORT_CACHE, run: pods::delete_leader },
     Step { name: "drain", is_seamless: true, dns_seconds: LONG_CACHE, run: pods::drain },
     Step { name: "restart", is_seamless: true, dns_seconds: SHORT_CACHE, run: pods::restart },
@@ -36,6 +37,7 @@ static STEPS: [Step; 10] = [
     Step { name: "all-pods", is_seamless: false, dns_seconds: SHORT_CACHE, run: pods::delete_all },
     Step { name: "backup", is_seamless: false, dns_seconds: SHORT_CACHE, run: data::back_up },
     Step { name: "restore", is_seamless: false, dns_seconds: SHORT_CACHE, run: data::restore },
+    Step { name: "region", is_seamless: false, dns_seconds: SHORT_CACHE, run: region::lose },
     Step { name: "tls", is_seamless: false, dns_seconds: SHORT_CACHE, run: release::turn_on_tls },
 ];
 
@@ -63,7 +65,7 @@ mod tests {
         };
         assert_eq!(names(&["volume", "leader"]), Ok(vec!["volume", "leader"]));
         assert_eq!(names(&[]).map(|all| all.len()), Ok(STEPS.len()));
-        assert!(names(&["drains"]).is_err_and(|error| error.ends_with("restore, tls, but got `drains`")));
+        assert!(names(&["drains"]).is_err_and(|error| error.ends_with("region, tls, but got `drains`")));
         for Step { name, is_seamless, .. } in &STEPS {
             let line = format!("\n  {name} {} ", if *is_seamless { '*' } else { ' ' });
             assert!(include_str!("usage.txt").contains(&line), "{name}");

@@ -27,7 +27,7 @@ const USER: [&str; 2] = ["tests", "a-secret-that-is-in-the-source-code"];
 /// Those that create the bucket.
 const ADMIN: [&str; 2] = ["admin", "another-secret-that-is-in-the-source-code"];
 
-/// A running server with an empty bucket. It listens only on 127.0.0.1. Dropping this ends it.
+/// A running server with an empty bucket. Dropping this ends it.
 #[derive(Debug)]
 pub struct S3 {
     server: Child,
@@ -39,11 +39,19 @@ pub struct S3 {
 }
 
 impl S3 {
-    /// Starts a server. `None`: it is not installed, and the test is reported as skipped.
+    /// Starts a server on 127.0.0.1. `None`: it is not installed, and the test is reported as skipped.
     ///
     /// # Errors
     /// If it does not start, or does not honour conditional writes. With `CI=true`, also if it is not installed.
     pub fn start() -> anyhow::Result<Option<Self>> {
+        Self::start_on(Ipv4Addr::LOCALHOST)
+    }
+
+    /// The same for clients that reach it at `ip`, an address in a network namespace that the test has made.
+    ///
+    /// # Errors
+    /// As for [`S3::start`].
+    pub fn start_on(ip: Ipv4Addr) -> anyhow::Result<Option<Self>> {
         let Some(program) = program() else {
             let missing = "needs weed, which `cargo xtask test` installs from conda-forge";
             ensure!(std::env::var_os("CI").is_none_or(|value| value != "true"), "{missing}");
@@ -51,7 +59,7 @@ impl S3 {
             return Ok(None);
         };
         let (folder, address) = (tempfile::tempdir()?, SocketAddr::from((Ipv4Addr::LOCALHOST, ports::free()?)));
-        let proxy = Proxy::start(address)?;
+        let proxy = Proxy::start(ip, address)?;
         let parts = PARTS.into_iter().map(|part| Ok((part, ports::free()?))).collect::<anyhow::Result<Vec<_>>>()?;
         let server = serve(&program, folder.path(), address.port(), &parts)?;
         let mut s3 = Self { server, address, parts, proxy, folder };

@@ -44,9 +44,9 @@ pub(crate) struct Proxy {
 }
 
 impl Proxy {
-    pub(crate) fn start(server: SocketAddr) -> anyhow::Result<Self> {
+    pub(crate) fn start(ip: Ipv4Addr, server: SocketAddr) -> anyhow::Result<Self> {
         let proxy = Self {
-            address: (Ipv4Addr::LOCALHOST, ports::free()?).into(),
+            address: (ip, ports::free()?).into(),
             server,
             behaviour: watch::Sender::new(Behaviour::Down),
             requests: watch::Sender::default(),
