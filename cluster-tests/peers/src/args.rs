@@ -9,12 +9,14 @@ use ticketrail_bench::Load;
 use crate::broker::NODES;
 use crate::keys::Part;
 use crate::table::Side;
-use crate::{flash_sale, keys};
+use crate::{archive, flash_sale, keys};
 
 /// The options that only `keys` has, and those that it shares with the others.
 const ONLY_FOR_KEYS: [&str; 4] = ["--parts", "--keys", "--concurrency", "--drain"];
 const ALSO_FOR_KEYS: [&str; 8] =
     ["--before", "--pairs", "--seconds", "--backlog", "--size", "--rate", "--rail", "--dir"];
+
+const FOR_ARCHIVE: [&str; 5] = ["--pairs", "--seconds", "--size", "--rail", "--dir"];
 
 /// What the program runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -22,6 +24,7 @@ pub(crate) enum Benchmark {
     Peers,
     FlashSale,
     Keys,
+    Archive,
 }
 
 impl Benchmark {
@@ -30,6 +33,7 @@ impl Benchmark {
         match word {
             Some("flash-sale") => Benchmark::FlashSale,
             Some("keys") => Benchmark::Keys,
+            Some("archive") => Benchmark::Archive,
             Some(_) | None => Benchmark::Peers,
         }
     }
@@ -40,6 +44,7 @@ impl Benchmark {
             Benchmark::Peers => include_str!("usage.txt"),
             Benchmark::FlashSale => flash_sale::USAGE,
             Benchmark::Keys => keys::USAGE,
+            Benchmark::Archive => archive::USAGE,
         }
     }
 
@@ -47,6 +52,7 @@ impl Benchmark {
         match self {
             Benchmark::Peers | Benchmark::FlashSale => ONLY_FOR_KEYS.contains(&option),
             Benchmark::Keys => !ONLY_FOR_KEYS.contains(&option) && !ALSO_FOR_KEYS.contains(&option),
+            Benchmark::Archive => !FOR_ARCHIVE.contains(&option),
         }
     }
 }
@@ -142,7 +148,7 @@ impl Args {
             help: false,
         };
         args = match args.benchmark {
-            Benchmark::Peers => args,
+            Benchmark::Peers | Benchmark::Archive => args,
             Benchmark::FlashSale => Args { seconds: 600, size: 256, rate: 20_000, ..args },
             Benchmark::Keys => Args { seconds: 6, rate: 50, ..args },
         };
@@ -306,6 +312,7 @@ mod tests {
             ("--sides mine", "mine"),
             ("--sides before", "--before"),
             ("--keys 5", "--keys"),
+            ("archive --keys 5", "--keys"),
             ("keys --kills 1", "--kills"),
             ("keys --backlog 0", "from 1"),
             ("keys --parts wait,all", "all"),

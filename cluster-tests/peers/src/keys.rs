@@ -1,17 +1,15 @@
 //! What keys give, and what they cost. `keys/usage.txt` says what is measured.
 //!
-//! [`wait`], [`rate`] and [`plain`] are the parts. Each side is a [`cluster`], and each part returns its [`goal`]s.
+//! [`wait`], [`rate`] and [`plain`] are the parts. Each returns its goals.
 
-mod cluster;
-mod goal;
 mod plain;
 mod rate;
 mod wait;
 
 use anyhow::{Context as _, ensure};
 
-use self::goal::{Goal, Goals};
 use crate::args::Args;
+use crate::goal::{Goal, Goals};
 
 /// The text of `--help`.
 pub(crate) const USAGE: &str = include_str!("keys/usage.txt");

@@ -7,15 +7,19 @@
 //! - [`deadline`]: the limits on all waits;
 //! - [`measure`]: what is measured of each broker; [`growth`] and [`neighbours`]: what is measured of Ticketrail alone;
 //! - [`flash_sale`]: ten minutes of overload, with a check of each order;
-//! - [`keys`]: the wait of a small key beside a large one, and what keys cost;
+//! - [`keys`]: the wait of a small key beside a large one, and what keys cost; [`archive`]: what an archive costs;
+//! - [`cluster`]: one side of those two; [`goal`]: what their figures must or should be;
 //! - [`one_node`]: single calls and sagas, beside [`restate`];
 //! - [`table`] and [`plot`]: the results of all runs side by side.
 
+mod archive;
 mod args;
 mod broker;
+mod cluster;
 mod deadline;
 mod disk;
 mod flash_sale;
+mod goal;
 mod growth;
 mod keys;
 mod measure;
@@ -73,6 +77,7 @@ fn run(args: &Args) -> anyhow::Result<()> {
 async fn measure_and_plot(args: &Args) -> anyhow::Result<()> {
     let panels = match args.benchmark {
         Benchmark::FlashSale => return flash_sale::run(args).await,
+        Benchmark::Archive => return archive::run(args).await,
         Benchmark::Keys => return keys::run(args).await,
         Benchmark::Peers if args.growth => growth::all(args).await?,
         Benchmark::Peers => tables(args).await?,

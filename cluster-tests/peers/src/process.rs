@@ -41,6 +41,12 @@ impl Process {
         Ok(())
     }
 
+    /// The most memory that it has had so far, in MiB. `None`: it has ended.
+    pub(crate) fn peak_mib(&self) -> Option<f64> {
+        let status = std::fs::read_to_string(format!("/proc/{}/status", self.child.id())).ok()?;
+        Some(status.split_once("VmHWM:")?.1.split_whitespace().next()?.parse::<f64>().ok()? / 1_024.0)
+    }
+
     /// Returns an error if the process has ended, with the end of its log.
     pub(crate) fn check(&mut self) -> anyhow::Result<()> {
         let Some(status) = self.child.try_wait()? else { return Ok(()) };

@@ -1,5 +1,5 @@
 //! `cargo xtask bench`: builds an optimised `rail` and runs `rail bench`, compares Ticketrail with another broker, runs the flash
-//! sale, or measures keys or the SDKs.
+//! sale, or measures keys, the archive or the SDKs.
 
 use std::process::{Command, ExitCode};
 
@@ -12,6 +12,7 @@ pub(crate) fn run(workspace: &Workspace, args: &[String]) -> Result<ExitCode, St
         Some((first, rest)) if first == "peers" => peers::run(workspace, rest),
         Some((first, rest)) if first == "flash-sale" => peers::flash_sale(workspace, rest),
         Some((first, rest)) if first == "keys" => peers::keys(workspace, rest),
+        Some((first, rest)) if first == "archive" => peers::archive(workspace, rest),
         Some((first, rest)) if first == "sdks" => sdks::bench(workspace, rest),
         Some(_) | None => become_program(Command::new(workspace.build_rail(Profile::Release)?).arg("bench").args(args)),
     }

@@ -141,7 +141,7 @@ impl Command {
     fn usage(self) -> &'static str {
         match self {
             Command::Demo => "demo [args] | demo queues [args]",
-            Command::Bench => "bench [peers | keys | sdks | ARGS]",
+            Command::Bench => "bench [peers | keys | archive | sdks | ARGS]",
             Command::Screenshot => "screenshot [--rail PROGRAM]",
             Command::Dist => "dist [--rail PROGRAM]",
             Command::Soak => "soak [CAMPAIGN]...",
@@ -240,6 +240,7 @@ impl Command {
                  `cargo xtask bench peers --help` shows what can be set.\n\
                  `cargo xtask bench flash-sale` sends 20,000 orders a second for ten minutes, and accounts for each.\n\
                  `cargo xtask bench keys` measures a small key's wait behind a large one's backlog, and what keys cost.\n\
+                 `cargo xtask bench archive` measures what an archiver costs the cluster, and the speed of a restore.\n\
                  `cargo xtask bench sdks [LANG]...` prints each SDK's messages a second, processor time and time to fail over.\n"
             }
             Command::CheckHistory => {

@@ -1,5 +1,5 @@
 //! `cargo xtask bench peers`: compares Ticketrail with NATS JetStream, RabbitMQ and Restate. All run on this machine, one after
-//! the other. The same program runs `cargo xtask bench flash-sale` and `cargo xtask bench keys`.
+//! the other. The same program runs `cargo xtask bench flash-sale`, `keys` and `archive`.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode, Stdio};
@@ -21,6 +21,8 @@ const FLASH_SALE_USAGE: &str = include_str!("../../../cluster-tests/peers/src/fl
 
 const KEYS_USAGE: &str = include_str!("../../../cluster-tests/peers/src/keys/usage.txt");
 
+const ARCHIVE_USAGE: &str = include_str!("../../../cluster-tests/peers/src/archive/usage.txt");
+
 /// The arguments for cargo that build the benchmark.
 const OPTIMISED: [&str; 5] = ["--package", "ticketrail-peers", "--features", "others", "--release"];
 
@@ -33,10 +35,19 @@ pub(crate) fn flash_sale(workspace: &Workspace, args: &[String]) -> Result<ExitC
 
 /// Builds the programs, then replaces this process with the benchmark of keys. Returns only if that fails.
 pub(crate) fn keys(workspace: &Workspace, args: &[String]) -> Result<ExitCode, String> {
-    help_or_become(args, KEYS_USAGE, || {
-        // It needs no client of another broker.
+    alone(workspace, ("keys", KEYS_USAGE), args)
+}
+
+/// The same for the benchmark of the archive.
+pub(crate) fn archive(workspace: &Workspace, args: &[String]) -> Result<ExitCode, String> {
+    alone(workspace, ("archive", ARCHIVE_USAGE), args)
+}
+
+/// Runs a benchmark that needs no client of another broker.
+fn alone(workspace: &Workspace, (name, usage): (&str, &str), args: &[String]) -> Result<ExitCode, String> {
+    help_or_become(args, usage, || {
         let mut command = Command::new(workspace.build("peers", &["--package", "ticketrail-peers", "--release"])?);
-        command.args(["keys", "--dir"]).arg(folder(workspace)?);
+        command.args([name, "--dir"]).arg(folder(workspace)?);
         if !args.iter().any(|arg| arg == "--rail") {
             command.arg("--rail").arg(workspace.build_rail(Profile::Release)?);
         }

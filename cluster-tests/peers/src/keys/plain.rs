@@ -1,10 +1,10 @@
 //! Whether a queue without keys is as fast as in an earlier build.
 
-use super::cluster::Cluster;
-use super::goal::{Goal, Kind};
 use crate::args::Args;
 use crate::broker::{CLIENTS, through};
+use crate::cluster::Cluster;
 use crate::compare;
+use crate::goal::{Goal, Kind};
 use crate::table::{Run, Side};
 
 /// Measures both builds in turn, each time on a new cluster.

@@ -5,10 +5,10 @@
 
 use anyhow::Context as _;
 
-use super::cluster::Cluster;
-use super::goal::{Goal, Kind};
 use crate::args::Args;
 use crate::broker::{CLIENTS, through};
+use crate::cluster::Cluster;
+use crate::goal::{Goal, Kind};
 use crate::table::{median, number};
 use crate::{disk, turns};
 

@@ -11,11 +11,11 @@ use ticketrail_poll::pass_async;
 use tokio::sync::{oneshot, watch};
 use tokio::time::Instant;
 
-use super::cluster::Cluster;
-use super::goal::Goal;
 use crate::args::Args;
 use crate::broker::{CALLS, without_errors};
+use crate::cluster::Cluster;
 use crate::deadline::{self, OVERRUN, within};
+use crate::goal::Goal;
 use crate::{disk, turns};
 
 /// How long a handler takes.

@@ -23,20 +23,20 @@ const IDLE: f64 = 0.2;
 const PATIENCE: Duration = Duration::from_secs(30);
 
 /// A cluster, and what its clients were told.
-pub(super) struct Cluster {
-    pub(super) name: String,
-    pub(super) rail: Rail,
+pub(crate) struct Cluster {
+    pub(crate) name: String,
+    pub(crate) rail: Rail,
     client: Client,
     size: usize,
     sent: u64,
     acked: u64,
     /// The most anonymous memory that a node had under a load, in MiB.
-    pub(super) peak_mib: f64,
+    pub(crate) peak_mib: f64,
 }
 
 impl Cluster {
     /// Starts `program` with a queue without keys. Its messages have the header too, so that all sides carry the same bytes.
-    pub(super) async fn plain(name: &str, program: &Path, args: &Args) -> anyhow::Result<Self> {
+    pub(crate) async fn plain(name: &str, program: &Path, args: &Args) -> anyhow::Result<Self> {
         let mut rail = Rail::start(args.new_dir()?, program, NODES).await?;
         rail.keys = Some(Keys::new(args.keys));
         let client = rail.connect(0).await?;
@@ -44,7 +44,7 @@ impl Cluster {
     }
 
     /// Starts a cluster whose queue has keys, and whose producers use so many of them in turn.
-    pub(super) async fn keyed(name: &str, keys: u64, args: &Args) -> anyhow::Result<Self> {
+    pub(crate) async fn keyed(name: &str, keys: u64, args: &Args) -> anyhow::Result<Self> {
         let mut cluster = Self::plain(name, &args.rail, args).await?;
         cluster.rail.keys = Some(Keys::new(keys));
         let keyed = QueueConfig::default().key_by(format!("header:{KEY_HEADER}"));
@@ -53,17 +53,17 @@ impl Cluster {
     }
 
     /// Its queue, on a new connection.
-    pub(super) async fn queue(&self) -> anyhow::Result<Queue> {
+    pub(crate) async fn queue(&self) -> anyhow::Result<Queue> {
         Ok(self.rail.connect(0).await?.queue(QUEUE))
     }
 
     /// How many messages were confirmed and not acked.
-    pub(super) fn depth(&self) -> u64 {
+    pub(crate) fn depth(&self) -> u64 {
         self.sent.saturating_sub(self.acked)
     }
 
     /// Sends messages until the queue has `depth` of them. Returns how many it sent in a second.
-    pub(super) async fn fill(&mut self, depth: u64) -> anyhow::Result<f64> {
+    pub(crate) async fn fill(&mut self, depth: u64) -> anyhow::Result<f64> {
         let missing = depth.saturating_sub(self.depth());
         if missing == 0 {
             return Ok(f64::NAN);
@@ -73,14 +73,14 @@ impl Cluster {
     }
 
     /// Receives and acks all messages. Returns how many in a second.
-    pub(super) async fn drain(&mut self) -> anyhow::Result<f64> {
+    pub(crate) async fn drain(&mut self) -> anyhow::Result<f64> {
         let acked = self.run(Load::of_messages(self.size, self.depth()), 0, CLIENTS).await?.ack;
         ensure!(self.depth() == 0, "expected to drain {}, but {} messages are left", self.name, self.depth());
         Ok(acked.per_second())
     }
 
     /// Runs a load, accounts for its messages, and waits until the nodes are idle.
-    pub(super) async fn run(&mut self, load: Load, producers: usize, consumers: usize) -> anyhow::Result<Figures> {
+    pub(crate) async fn run(&mut self, load: Load, producers: usize, consumers: usize) -> anyhow::Result<Figures> {
         let figures = {
             let mut running = pin!(self.rail.run(load, producers, consumers));
             loop {
@@ -97,7 +97,7 @@ impl Cluster {
     }
 
     /// Adds confirmed sends and acks to the account. Fails unless the queue has exactly the rest.
-    pub(super) async fn account(&mut self, sent: u64, acked: u64) -> anyhow::Result<()> {
+    pub(crate) async fn account(&mut self, sent: u64, acked: u64) -> anyhow::Result<()> {
         (self.sent, self.acked) = (self.sent + sent, self.acked + acked);
         let counters = self.counters().await?;
         let (told, counted) =
@@ -111,7 +111,7 @@ impl Cluster {
     }
 
     /// Fails unless so many keys have messages. `None`: unless the queue is a plain one.
-    pub(super) async fn expect_keys(&self, expected: Option<u64>) -> anyhow::Result<()> {
+    pub(crate) async fn expect_keys(&self, expected: Option<u64>) -> anyhow::Result<()> {
         let keys = self.counters().await?.keys.map(|stats| stats.keys);
         ensure!(keys == expected, "expected {expected:?} keys with messages in {}, but it has {keys:?}", self.name);
         Ok(())

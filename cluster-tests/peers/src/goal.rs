@@ -6,14 +6,14 @@ use crate::table::median;
 
 /// Whether a goal has to be met.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Kind {
+pub(crate) enum Kind {
     Must,
     Aim,
 }
 
 /// What the figures say of a goal.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Verdict {
+pub(crate) enum Verdict {
     Met,
     /// The median of the pairs misses it, but one of them meets it. More pairs may tell.
     Unclear,
@@ -22,7 +22,7 @@ pub(super) enum Verdict {
 
 /// A goal, and what was measured for it.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Goal {
+pub(crate) struct Goal {
     kind: Kind,
     text: String,
     measured: String,
@@ -31,12 +31,17 @@ pub(super) struct Goal {
 
 impl Goal {
     /// A required goal, which one figure decides.
-    pub(super) fn must(text: String, measured: String, is_met: bool) -> Self {
+    pub(crate) fn must(text: String, measured: String, is_met: bool) -> Self {
         Self { kind: Kind::Must, text, measured, verdict: if is_met { Verdict::Met } else { Verdict::Missed } }
     }
 
+    /// An aim, which one figure decides.
+    pub(crate) fn aim(text: String, measured: String, is_met: bool) -> Self {
+        Self { kind: Kind::Aim, ..Self::must(text, measured, is_met) }
+    }
+
     /// The goal that one rate is at least `percent` of another. `pairs` has both rates for each round.
-    pub(super) fn share(kind: Kind, what: &str, percent: f64, pairs: impl Iterator<Item = (f64, f64)>) -> Self {
+    pub(crate) fn share(kind: Kind, what: &str, percent: f64, pairs: impl Iterator<Item = (f64, f64)>) -> Self {
         let shares: Vec<f64> = pairs.map(|(rate, other)| 100.0 * rate / other).collect();
         let middle = median(shares.clone()).unwrap_or(f64::NAN);
         let verdict = if !shares.iter().all(|share| share.is_finite()) {
@@ -56,10 +61,10 @@ impl Goal {
 
 /// The goals of a run. They print as a table in Markdown.
 #[derive(Debug)]
-pub(super) struct Goals(pub(super) Vec<Goal>);
+pub(crate) struct Goals(pub(crate) Vec<Goal>);
 
 impl Goals {
-    pub(super) fn missed_musts(&self) -> usize {
+    pub(crate) fn missed_musts(&self) -> usize {
         self.0.iter().filter(|goal| (goal.kind, goal.verdict) == (Kind::Must, Verdict::Missed)).count()
     }
 }
