@@ -23,6 +23,8 @@ ln -s /run $top/var/run
 mount --bind $top/var /var
 mount --bind $top/opt /opt
 mount -t tmpfs tmpfs /dev/shm
+# The S3 server puts its sockets there, whatever TMPDIR says.
+mount -t tmpfs tmpfs /tmp
 mount -t overlay overlay -o lowerdir=/etc,upperdir=/run/etc/changes,workdir=/run/etc/scratch /etc
 cp --remove-destination $top/node/{hosts,resolv.conf,nsswitch.conf} /etc/
 mount -o remount,bind,ro /
