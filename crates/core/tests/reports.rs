@@ -131,6 +131,22 @@ fn a_saga_says_why_it_compensates_and_shows_a_stack_trace_only_with_payloads() {
 }
 
 #[test]
+fn a_step_remembers_the_attempt_that_may_have_had_an_effect() {
+    let mut machine = Machine::fair();
+    machine.define(order("payment", 60_000));
+    machine.change("9001", start());
+    let failure = |code: &str| Failure { code: code.into(), text: String::new() };
+    let retry = |code| Verdict::Retry(Retry { failure: Some(failure(code)), delay_ms: Some(0) });
+    for verdict in [retry("HTTP_500"), retry("HTTP_503"), Verdict::Reject(failure("DECLINED"))] {
+        let delivery = receive(&mut machine, "payment").expect("a delivery");
+        assert!(settle(&mut machine, &delivery, verdict, "", ""));
+    }
+    let past = show(&machine, "9001", false).steps.remove(0).past.remove(0);
+    assert_eq!((past.failures, past.last_failure.code.as_str()), (3, "DECLINED"));
+    assert_eq!(past.in_doubt.map(|failure| failure.code).as_deref(), Some("HTTP_503"));
+}
+
+#[test]
 fn skipped_time_ends_no_lease_and_no_session() {
     let mut machine = Machine::fair();
     send(&mut machine, "");

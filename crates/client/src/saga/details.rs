@@ -263,12 +263,15 @@ pub struct PastAttempts {
     pub last_failure: Option<FailureRecord>,
     /// Its stack trace; empty without [`GetCall::with_payloads`].
     pub stack_trace: String,
+    /// The latest earlier attempt of the step that was not rejected, and so may have had an effect. It needs format 11.
+    pub in_doubt: Option<FailureRecord>,
 }
 
 impl PastAttempts {
     fn from_wire(past: v1::SagaPastAttempts) -> Self {
-        let v1::SagaPastAttempts { undo, failures, last_failure, stack_trace } = past;
-        Self { undo, failures, last_failure: last_failure.map(FailureRecord::from_wire), stack_trace }
+        let v1::SagaPastAttempts { undo, failures, last_failure, stack_trace, in_doubt } = past;
+        let [last_failure, in_doubt] = [last_failure, in_doubt].map(|failure| failure.map(FailureRecord::from_wire));
+        Self { undo, failures, last_failure, stack_trace, in_doubt }
     }
 }
 

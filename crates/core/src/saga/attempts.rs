@@ -1,9 +1,10 @@
-//! The failed attempts of steps. A message takes its history along when it ends, so the saga keeps their number, and the last.
+//! The failed attempts of steps. A message takes its history along when it ends, so the saga keeps their number, the last, and
+//! the latest earlier one that may have had an effect.
 
 use prost::Message as _;
 
 use crate::fault::Fault;
-use crate::query::{SagaPastAttempts, answer};
+use crate::query::{FailureClass, SagaPastAttempts, answer};
 use crate::queue::retry::FailureRecord;
 use crate::saga::at::At;
 use crate::saga::instance::Instance;
@@ -22,6 +23,9 @@ pub(crate) struct AttemptsRecord {
     /// Its stack trace; empty: it had none.
     #[prost(string, tag = "3")]
     stack_trace: String,
+    /// The latest before `last` that was no rejection. An undo keeps none.
+    #[prost(message, optional, tag = "4")]
+    in_doubt: Option<FailureRecord>,
 }
 
 impl Instance {
@@ -41,9 +45,19 @@ impl Instance {
         let key = part.key(self.number);
         match txn.record::<AttemptsRecord>("the attempts of a step", &key)? {
             Some(before) => {
-                txn.put(key, &AttemptsRecord { failures: before.failures.saturating_add(1), last, stack_trace })
+                let is_rejected = before.last.class == i32::from(FailureClass::Permanent);
+                let in_doubt = if is_rejected { before.in_doubt } else { Some(before.last) };
+                let in_doubt = in_doubt.filter(|_| !undo && txn.header.keeps_reports());
+                txn.put(
+                    key,
+                    &AttemptsRecord { failures: before.failures.saturating_add(1), last, stack_trace, in_doubt },
+                )
             }
-            None => self.add_part(txn, part, AttemptsRecord { failures: 1, last, stack_trace }.encode_to_vec()),
+            None => self.add_part(
+                txn,
+                part,
+                AttemptsRecord { failures: 1, last, stack_trace, in_doubt: None }.encode_to_vec(),
+            ),
         }
         Ok(())
     }
@@ -58,9 +72,13 @@ impl Instance {
         let mut past = Vec::new();
         for undo in [false, true].into_iter().filter(|_| self.record.parts > 0) {
             let key = Part::Attempts { at, undo }.key(self.number);
-            if let Some(AttemptsRecord { failures, last, stack_trace }) = txn.record("the attempts of a step", &key)? {
+            if let Some(AttemptsRecord { failures, last, stack_trace, in_doubt }) =
+                txn.record("the attempts of a step", &key)?
+            {
                 let stack_trace = if with_payloads { stack_trace } else { String::new() };
-                past.push(SagaPastAttempts { undo, failures, last_failure: answer::failure_info(last)?, stack_trace });
+                let (last_failure, in_doubt) =
+                    (answer::failure_info(last)?, in_doubt.map(answer::failure_info).transpose()?);
+                past.push(SagaPastAttempts { undo, failures, last_failure, stack_trace, in_doubt });
             }
         }
         Ok(past)

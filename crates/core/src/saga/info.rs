@@ -178,6 +178,8 @@ pub struct SagaPastAttempts {
     pub last_failure: FailureInfo,
     /// The stack trace of that failure, if payloads were asked for.
     pub stack_trace: String,
+    /// The latest earlier attempt of the step that was not rejected, and so may have had an effect.
+    pub in_doubt: Option<FailureInfo>,
 }
 
 /// How far the items of a step are.

@@ -19,8 +19,8 @@ use crate::state::Txn;
 use crate::time::Timestamp;
 use crate::{keys, limits};
 
-/// The most that a step takes in an answer, without its output: its names, and three failures.
-const STEP_BYTES: usize = 4 << 10;
+/// The most that a step takes in an answer, without its output: its names, and four failures.
+const STEP_BYTES: usize = 5 << 10;
 
 impl Instance {
     /// Where a step is.

@@ -263,7 +263,8 @@ impl Header {
         self.format >= state_format(CURSOR_FORMAT)
     }
 
-    /// Whether all replicas keep the reports of workers, why a saga compensates, and when a dead letter was first enqueued.
+    /// Whether all replicas keep the reports of workers, why a saga compensates, the attempt of a step that is in doubt, and when a dead
+    /// letter was first enqueued.
     pub(crate) fn keeps_reports(&self) -> bool {
         self.format >= state_format(REPORT_FORMAT)
     }

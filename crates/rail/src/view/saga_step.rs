@@ -57,6 +57,7 @@ impl StepLine {
             failures: past.failures,
             last_failure: past.last_failure.clone().map(FailureView::new),
             stack_trace: past.stack_trace.clone(),
+            in_doubt: past.in_doubt.clone().map(FailureView::new),
         });
         let items = step.items.as_ref().map(|items| ItemsView {
             count: items.count,
@@ -149,6 +150,8 @@ struct PastView {
     last_failure: Option<FailureView>,
     #[serde(skip_serializing_if = "String::is_empty")]
     stack_trace: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    in_doubt: Option<FailureView>,
 }
 
 /// The items of a step with `each`.

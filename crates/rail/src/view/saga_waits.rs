@@ -174,6 +174,10 @@ fn wait(saga: &SagaDetails, step: &StepDetails, around: &Around) -> Option<Wait>
     }
     if step.state == StepState::Stuck {
         details.extend(help(saga, step, around));
+        let in_doubt = step.past.iter().find_map(|past| past.in_doubt.as_ref()).filter(|_| !is_undo);
+        details.extend(
+            in_doubt.map(|it| ("  in doubt", format!("an earlier attempt may have had an effect: {}", failure(it)))),
+        );
     } else {
         details.extend(held_back);
         details.extend(overdue(saga, step));

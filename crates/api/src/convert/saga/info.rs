@@ -176,8 +176,9 @@ fn step(step: SagaStepInfo) -> v1::SagaStepStatus {
 }
 
 fn past(past: SagaPastAttempts) -> v1::SagaPastAttempts {
-    let SagaPastAttempts { undo, failures, last_failure, stack_trace } = past;
-    v1::SagaPastAttempts { undo, failures, last_failure: Some(message::failure(last_failure)), stack_trace }
+    let SagaPastAttempts { undo, failures, last_failure, stack_trace, in_doubt } = past;
+    let (last_failure, in_doubt) = (Some(message::failure(last_failure)), in_doubt.map(message::failure));
+    v1::SagaPastAttempts { undo, failures, last_failure, stack_trace, in_doubt }
 }
 
 fn items(items: SagaItems) -> v1::SagaItems {
