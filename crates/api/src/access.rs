@@ -1,18 +1,23 @@
 //! Who may do what, and how much.
 //!
 //! - `rules`: the identities, with their tokens, certificates, permissions and quotas, as a file gives them;
+//! - `jwt`: the tokens of identity providers; `claims`: which of their claims give an identity;
 //! - `needs`: which permissions a command or a query needs;
 //! - `quota`: rates and numbers, and what each identity has taken of them; `creates`: what a command creates;
 //! - this file: finds the identity of a caller, and asks the newest rules each time.
 
+mod claims;
 mod creates;
+mod jwt;
 mod needs;
 mod quota;
 mod rules;
 
 use std::collections::BTreeMap;
 use std::future::pending;
+use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
@@ -20,11 +25,13 @@ use sha2::{Digest as _, Sha256};
 use ticketrail_core::command::QueueRef;
 use ticketrail_core::{Command, Query};
 use ticketrail_node::call::{Creation, Denied, Guard, OverQuota};
+use ticketrail_oidc::{Issuer, is_jwt};
 use tokio::sync::watch;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 use tonic::Status;
 use tonic::codegen::http::{HeaderMap, header};
 
+use self::jwt::{Jwt, Jwts};
 use self::needs::Need;
 use self::quota::{Account, OpenCall, Taken};
 pub use self::quota::{Quota, Quotas};
@@ -44,6 +51,9 @@ pub struct Access {
     rules: watch::Receiver<Arc<Rules>>,
     /// What each identity has taken of its quotas, by its name. It outlasts a change of the rules.
     taken: Arc<Mutex<BTreeMap<String, Arc<Taken>>>>,
+    jwts: Arc<Jwts>,
+    /// The token of the console's sampler, which is in no file, and its identity.
+    sampler: Option<Arc<(TokenHash, Arc<Identity>)>>,
 }
 
 /// How often a quota has refused something since the start.
@@ -60,7 +70,34 @@ pub struct QuotaRefusals {
 impl Access {
     /// Goes by the newest rules that `rules` has.
     pub fn new(rules: watch::Receiver<Arc<Rules>>) -> Self {
-        Self { rules, taken: Arc::default() }
+        Self { rules, taken: Arc::default(), jwts: Arc::default(), sampler: None }
+    }
+
+    /// Also accepts `token`, with which the server's own console may view all namespaces.
+    pub fn with_sampler(self, token: &str) -> Self {
+        Self { sampler: Some(Arc::new((hash(token.as_bytes()), Arc::new(Identity::of_sampler())))), ..self }
+    }
+
+    /// Accepts the tokens of the issuers that the rules name, and keeps their keys in `folder`. The future follows later changes of the
+    /// rules, and never ends. Must be called within a Tokio runtime.
+    pub fn follow_issuers(&self, folder: PathBuf) -> impl Future<Output = ()> + use<> {
+        let (mut rules, jwts) = (self.rules.clone(), self.jwts.clone());
+        let trust = move |rules: &mut watch::Receiver<Arc<Rules>>| {
+            let newest = rules.borrow_and_update().clone();
+            jwts.keyring.trust(&newest.issuers, &folder);
+        };
+        trust(&mut rules);
+        async move {
+            while rules.changed().await.is_ok() {
+                trust(&mut rules);
+            }
+            pending().await
+        }
+    }
+
+    /// The issuers that the newest rules name.
+    pub fn issuers(&self) -> BTreeMap<String, Issuer> {
+        self.rules.borrow().issuers.clone()
     }
 
     /// The refusals by quotas since the start. There is one entry at most for each identity and quota of the access file.
@@ -78,9 +115,9 @@ impl Access {
             return None;
         }
         let mut all = self.taken.lock();
-        let taken = match all.get(&identity.name) {
+        let taken = match all.get(&identity.account) {
             Some(taken) => taken.clone(),
-            None => all.entry(identity.name.clone()).or_default().clone(),
+            None => all.entry(identity.account.clone()).or_default().clone(),
         };
         drop(all);
         Some(Account { identity, taken })
@@ -90,7 +127,8 @@ impl Access {
     ///
     /// # Errors
     /// `UNAUTHENTICATED`, with what is missing.
-    pub fn check(&self, headers: &HeaderMap, certificate: Option<&CertificateNames>) -> Result<String, Status> {
+    pub async fn check(&self, headers: &HeaderMap, certificate: Option<&CertificateNames>) -> Result<String, Status> {
+        self.await_key(headers).await;
         let (_, identity) = self.client(headers, certificate)?;
         Ok(identity.name.clone())
     }
@@ -99,31 +137,69 @@ impl Access {
     ///
     /// # Errors
     /// `UNAUTHENTICATED` or `PERMISSION_DENIED`, with what is missing.
-    pub fn check_metrics(&self, headers: &HeaderMap, certificate: Option<&CertificateNames>) -> Result<(), Status> {
+    pub async fn check_metrics(
+        &self,
+        headers: &HeaderMap,
+        certificate: Option<&CertificateNames>,
+    ) -> Result<(), Status> {
         if self.rules.borrow().open_metrics {
             return Ok(());
         }
+        self.await_key(headers).await;
         let (client, _) = self.client(headers, certificate)?;
         client.check([Need::everywhere(Verb::View)]).map_err(|denied| Refusal::from(denied).into())
     }
 
-    /// Finds a caller and its identity by its token, or else by its certificate.
+    async fn await_key(&self, headers: &HeaderMap) {
+        if let Some(caller) = self.caller(headers, None) {
+            caller.await_key().await;
+        }
+    }
+
+    /// A caller with its token, or else with its certificate. Nothing is checked yet.
+    pub(crate) fn caller(&self, headers: &HeaderMap, certificate: Option<&CertificateNames>) -> Option<Authenticated> {
+        let token = headers.get(header::AUTHORIZATION).map(|value| token_in(value.as_bytes()));
+        let proof = match token.filter(|token| !token.is_empty()) {
+            Some(token) => self.proof(token),
+            None => Proof::Certificate(certificate?.0.clone()),
+        };
+        Some(Authenticated { access: self.clone(), proof, call: None })
+    }
+
+    fn proof(&self, token: &[u8]) -> Proof {
+        let hash = hash(token);
+        // A fixed token may have the form of a JWT.
+        let rules = is_jwt(token).then(|| self.rules.borrow().clone());
+        match rules.filter(|rules| !rules.issuers.is_empty() && rules.of_token(&hash).is_none()) {
+            Some(rules) => Proof::Jwt(self.jwts.get(hash, token, &rules)),
+            None => Proof::Token(hash),
+        }
+    }
+
+    /// Finds a caller and its identity.
     pub(crate) fn client(
         &self,
         headers: &HeaderMap,
         certificate: Option<&CertificateNames>,
     ) -> Result<(Authenticated, Arc<Identity>), Refusal> {
-        let token = headers.get(header::AUTHORIZATION).map(|value| token_in(value.as_bytes()));
-        let proof = match (token.filter(|token| !token.is_empty()), certificate) {
-            (Some(token), _) => Proof::Token(hash(token)),
-            (None, Some(CertificateNames(names))) => Proof::Certificate(names.clone()),
-            (None, None) => return Err(Refusal::unauthenticated(NO_TOKEN)),
-        };
-        let client = Authenticated { access: self.clone(), proof, call: None };
-        match client.identity() {
-            Some(identity) => Ok((client, identity)),
-            None => Err(Refusal::unauthenticated(client.proof.unknown())),
+        let client = self.caller(headers, certificate).ok_or_else(|| self.refusal(NO_TOKEN.to_owned()))?;
+        let identity = client.identity().ok_or_else(|| self.refusal(client.why_unknown()))?;
+        Ok((client, identity))
+    }
+
+    /// The refusal of a stranger. Its details tell `rail login` where to sign in.
+    fn refusal(&self, text: String) -> Refusal {
+        let (mut refusal, rules) = (Refusal::unauthenticated(text), self.rules.borrow());
+        if let Some((issuer, cli)) = rules.issuers.values().find_map(|issuer| Some((issuer, issuer.cli.as_ref()?))) {
+            let details = [
+                ("issuer", issuer.url.clone()),
+                ("client_id", cli.client_id.clone()),
+                ("scopes", issuer.scopes.join(" ")),
+                ("name_claim", issuer.name_claim.clone()),
+            ];
+            refusal.metadata.extend(details.map(|(key, value)| (key.to_owned(), value)));
         }
+        refusal
     }
 }
 
@@ -143,21 +219,8 @@ fn hash(token: &[u8]) -> TokenHash {
 #[derive(Debug, Clone)]
 enum Proof {
     Token(TokenHash),
+    Jwt(Arc<Jwt>),
     Certificate(Arc<[String]>),
-}
-
-impl Proof {
-    /// What to say if no identity has it. It must not repeat the token.
-    fn unknown(&self) -> String {
-        match self {
-            Proof::Token(_) => {
-                "expected a token that the server knows, but this one is unknown or was revoked".to_owned()
-            }
-            Proof::Certificate(names) => {
-                format!("expected a token, or a certificate for a name that the server knows, but yours has {names:?}")
-            }
-        }
-    }
 }
 
 /// An authenticated client. What it may do is looked up for each request, so a token that is taken back is worth nothing at
@@ -173,11 +236,50 @@ pub(crate) struct Authenticated {
 impl Authenticated {
     /// The client's identity, if the newest rules still have it.
     pub(crate) fn identity(&self) -> Option<Arc<Identity>> {
-        let rules = self.access.rules.borrow();
+        let Access { rules, jwts, sampler, .. } = &self.access;
         match &self.proof {
-            Proof::Token(hash) => rules.of_token(hash),
-            Proof::Certificate(names) => names.iter().find_map(|name| rules.of_certificate(name)),
+            Proof::Token(hash) => {
+                let sampler =
+                    || sampler.as_deref().filter(|(own, _)| own == hash).map(|(_, identity)| identity.clone());
+                rules.borrow().of_token(hash).or_else(sampler)
+            }
+            Proof::Jwt(jwt) => jwt.identity(&self.rules(), &jwts.keyring).ok(),
+            Proof::Certificate(names) => names.iter().find_map(|name| rules.borrow().of_certificate(name)),
         }
+    }
+
+    fn rules(&self) -> Arc<Rules> {
+        self.access.rules.borrow().clone()
+    }
+
+    /// What to say if it has no identity. It must not repeat the token. For a JWT, the log is told too.
+    fn why_unknown(&self) -> String {
+        let unknown = || "expected a token that the server knows, but this one is unknown or was revoked".to_owned();
+        match &self.proof {
+            Proof::Token(_) => unknown(),
+            Proof::Jwt(jwt) => {
+                let cause = jwt.identity(&self.rules(), &self.access.jwts.keyring).err();
+                cause.inspect(|cause| self.access.jwts.log(cause)).map_or_else(unknown, |cause| cause.to_string())
+            }
+            Proof::Certificate(names) => {
+                format!("expected a token, or a certificate for a name that the server knows, but yours has {names:?}")
+            }
+        }
+    }
+
+    /// Waits a few seconds if its token has a key that is not fetched yet.
+    pub(crate) async fn await_key(&self) {
+        if let Proof::Jwt(jwt) = &self.proof {
+            jwt.await_key(&self.access.jwts.keyring).await;
+        }
+    }
+
+    /// How long its token is still valid. `None`: it does not expire, or is not valid.
+    pub(crate) fn lifetime(&self) -> Option<Duration> {
+        let Proof::Jwt(jwt) = &self.proof else { return None };
+        // The verdict may be from before its key was fetched.
+        self.identity();
+        jwt.lifetime()
     }
 
     /// The same client for the time of one call, which counts against its quota.
@@ -193,7 +295,7 @@ impl Authenticated {
     }
 
     fn check<'a>(&self, needs: impl IntoIterator<Item = Need<'a>>) -> Result<(), Denied> {
-        let identity = self.identity().ok_or_else(|| Denied(self.proof.unknown()))?;
+        let identity = self.identity().ok_or_else(|| Denied(self.why_unknown()))?;
         for need in needs {
             if !identity.may(need.verb, need.namespace, need.name) {
                 return Err(Denied(format!(
@@ -237,10 +339,14 @@ impl Guard for Authenticated {
     fn rules_changed(&self) -> BoxFuture<'static, ()> {
         let mut rules = self.access.rules.clone();
         rules.mark_unchanged();
+        let (mut keys, lifetime) = (self.access.jwts.keyring.changes(), self.lifetime());
         Box::pin(async move {
-            // Without a sender, the rules never change.
-            if rules.changed().await.is_err() {
-                pending().await
+            tokio::select! {
+                Ok(()) = rules.changed() => {}
+                Ok(()) = keys.changed(), if lifetime.is_some() => {}
+                () = async { sleep(lifetime.unwrap_or_default()).await }, if lifetime.is_some() => {}
+                // Without a sender, the rules never change.
+                else => pending().await,
             }
         })
     }

@@ -3,6 +3,7 @@
 //! - `incoming`: passes each message of a request on once it has arrived completely. So a client that announces a large
 //!   message and does not send it takes up only the memory of what it has sent;
 //! - `decoded_size`: estimates the memory of a request once it is decoded, so that few bytes cannot take up much;
+//! - `expiry`: a stream ends when its token does;
 //! - `inflate`: decompresses requests, so that these limits hold for all;
 //! - `memory`: limits for each connection: unfinished requests, unread answers, and reads at one time;
 //! - `requests`: the requests of streams count for their connection until they are answered;
@@ -10,6 +11,7 @@
 //! - this file: a call ends at its client's deadline, and a request that cannot be decoded is refused like any other invalid one.
 
 mod decoded_size;
+mod expiry;
 mod incoming;
 mod inflate;
 mod memory;
@@ -34,10 +36,12 @@ use tonic::body::Body;
 use tonic::codegen::{Service, http};
 use tower::Layer;
 
+use crate::access::Authenticated;
 use crate::status::Refusal;
 use crate::{Access, leases, parse_timeout, status};
 
 use self::decoded_size::{DecodedSize, Types};
+use self::expiry::Expiring;
 use self::incoming::WholeMessages;
 use self::inflate::{Inflated, Inflater};
 pub(crate) use self::memory::{Held, Outbox, Receiving};
@@ -53,6 +57,8 @@ struct Methods {
     streaming: BTreeSet<String>,
     /// Those among them whose first request may come late.
     patient: BTreeSet<String>,
+    /// Methods with one request and a stream of answers.
+    watching: BTreeSet<String>,
     /// Methods that only read. They may take long, so each connection runs a limited number at one time.
     reading: BTreeSet<String>,
     /// The type of each method's request.
@@ -90,6 +96,9 @@ impl TransportLayer {
                         let path = format!("/{}.{}/{}", file.package(), service.name(), method.name());
                         let request = numbers.get(method.input_type()).map(|number| (path.clone(), *number));
                         methods.requests.extend(request);
+                        if method.server_streaming() && !method.client_streaming() {
+                            methods.watching.insert(path.clone());
+                        }
                         if method.client_streaming() {
                             if file.package() == PATIENT {
                                 methods.patient.insert(path.clone());
@@ -142,10 +151,10 @@ where
 
     fn call(&mut self, mut request: http::Request<Body>) -> Self::Future {
         let mut share = request.extensions_mut().remove::<Share>().unwrap_or_else(|| self.layer.memory.share(None));
+        let access = self.layer.access.as_ref();
+        let caller = access.and_then(|access| access.caller(request.headers(), request.extensions().get()));
         // A stranger counts for its address, until its service refuses it.
-        if let Some(access) = &self.layer.access
-            && let Ok((_, identity)) = access.client(request.headers(), request.extensions().get())
-        {
+        if let Some(identity) = caller.as_ref().and_then(Authenticated::identity) {
             share = share.for_identity(&identity.name);
         }
         request.extensions_mut().insert(share.clone());
@@ -153,13 +162,14 @@ where
         if !request.headers().contains_key("grpc-encoding") {
             request.headers_mut().remove("grpc-accept-encoding");
         }
-        let Methods { streaming, patient, reading, requests, types } = &*self.layer.methods;
+        let Methods { streaming, patient, watching, reading, requests, types } = &*self.layer.methods;
         let path = request.uri().path();
         if !requests.contains_key(path) {
             let text = "expected a method that this version of the server has: compare its name with the .proto files";
             return Box::pin(async move { Ok(Status::unimplemented(text).into_http()) });
         }
         let (streams, reads, is_patient) = (streaming.contains(path), reading.contains(path), patient.contains(path));
+        let watches = watching.contains(path);
         let size = || requests.get(path).map(|number| DecodedSize::new(types.clone(), *number));
         let is_compressed = request.headers().get("grpc-encoding").is_some_and(|encoding| encoding == "gzip");
         let (size, inflated) = (size(), is_compressed.then(|| (size(), self.layer.inflater.clone())));
@@ -168,6 +178,11 @@ where
         let mut inner = std::mem::replace(&mut self.inner, next);
         let most = request.headers().get("grpc-timeout").and_then(|text| parse_timeout(text.to_str().ok()?));
         let answer = async move {
+            if let Some(caller) = &caller {
+                caller.await_key().await;
+            }
+            let mut expiry =
+                caller.filter(|_| streams || watches).and_then(|caller| caller.lifetime()).map(expiry::timer);
             // This comes before the request is read, so that a waiting call uses no memory.
             let turn = reads.then(ReadTurn::default);
             if let Some(turn) = &turn {
@@ -185,7 +200,14 @@ where
                 Some((size, inflater)) => Body::new(Inflated::new(messages, size, inflater, share)),
                 None => Body::new(messages),
             };
+            let body = match expiry.take_if(|_| streams) {
+                Some(expiry) => Expiring::requests(body, expiry),
+                None => body,
+            };
             let mut response = inner.call(http::Request::from_parts(head, body)).await?;
+            if let Some(expiry) = expiry {
+                response = response.map(|body| Expiring::answers(body, expiry));
+            }
             if let Some(refused) = response.extensions().get::<Status>().and_then(status::unreadable) {
                 // Other headers of the response stay. This cannot fail: all values come from a valid status.
                 let _ = refused.add_header(response.headers_mut());

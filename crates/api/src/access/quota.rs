@@ -314,7 +314,7 @@ impl Account {
 
     fn take(&self, Load { bytes, is_urgent, is_session }: Load, now: Instant) -> Result<(), OverQuota> {
         let burst = if is_urgent { BURST * 2 } else { BURST };
-        let Identity { name, quotas, .. } = &*self.identity;
+        let Identity { account: name, quotas, .. } = &*self.identity;
         let mut counters = self.taken.counters.lock();
         let requests = quotas.get(Quota::Requests);
         let of_kind = if is_session { counters.sessions } else { counters.requests };
@@ -343,7 +343,7 @@ impl Account {
 
     /// Begins a call. It counts until the result is dropped.
     pub(super) fn open_call(&self, now: Instant) -> Result<Option<OpenCall>, OverQuota> {
-        let Identity { name, quotas, .. } = &*self.identity;
+        let Identity { account: name, quotas, .. } = &*self.identity;
         let Some(limit) = quotas.get(Quota::Calls) else { return Ok(None) };
         let mut counters = self.taken.counters.lock();
         if counters.calls >= limit {
@@ -368,7 +368,7 @@ impl Account {
     }
 
     fn too_many(&self, quota: Quota, limit: u64, counted: Counted, now: Instant) -> OverQuota {
-        let Identity { name, quotas, .. } = &*self.identity;
+        let Identity { account: name, quotas, .. } = &*self.identity;
         let things = quota.name().replace('_', " ");
         let what = format!(
             "at most {limit} {things} with names that {name:?} may use, but there are {}, and this would add {}",

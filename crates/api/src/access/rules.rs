@@ -7,7 +7,9 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 use ticketrail_core::query::{Kind, Names};
+use ticketrail_oidc::{Issuer, Verified};
 
+use super::claims::ClaimRule;
 use super::quota::Quotas;
 use crate::convert::field::DEFAULT_NAMESPACE;
 
@@ -132,9 +134,17 @@ pub struct Identity {
     pub allow: Vec<Permission>,
     /// How much it may take.
     pub quotas: Arc<Quotas>,
+    /// The identity in the file whose quotas those are. All who have it by their claims share them.
+    pub(super) account: String,
 }
 
 impl Identity {
+    /// The server's own console, when it samples the queues for its charts.
+    pub(super) fn of_sampler() -> Self {
+        let allow = vec![Permission { verbs: vec![Verb::View], namespace: all(), names: all() }];
+        Self { name: "console".to_owned(), allow, quotas: Arc::default(), account: String::new() }
+    }
+
     /// The names under which it may create things of this kind. A message creates its queue.
     pub(super) fn may_create(&self, kind: Kind) -> Vec<Names> {
         let verbs: &[Verb] = match kind {
@@ -164,6 +174,9 @@ impl Identity {
 pub struct Rules {
     tokens: HashMap<TokenHash, Arc<Identity>>,
     certificates: HashMap<String, Arc<Identity>>,
+    /// In the order of the identities' names.
+    by_claims: Vec<(Vec<ClaimRule>, Arc<Identity>)>,
+    pub(super) issuers: BTreeMap<String, Issuer>,
     /// Whether everybody may read the metrics, which have the names of all queues.
     pub(super) open_metrics: bool,
 }
@@ -178,6 +191,8 @@ struct File {
     #[serde(default)]
     quotas: Quotas,
     #[serde(default)]
+    issuers: BTreeMap<String, Issuer>,
+    #[serde(default)]
     identities: BTreeMap<String, Entry>,
 }
 
@@ -190,6 +205,9 @@ struct Entry {
     /// DNS names and URIs of client certificates.
     #[serde(default)]
     certificates: Vec<String>,
+    /// A token of an issuer must meet one of them.
+    #[serde(default)]
+    claims: Vec<ClaimRule>,
     #[serde(default)]
     allow: Vec<Permission>,
     quotas: Option<Quotas>,
@@ -204,9 +222,16 @@ impl TryFrom<File> for Rules {
                 "expected an identity, as [identities.NAME], but there is none: nobody could do anything".to_owned()
             );
         }
-        let mut rules = Rules { open_metrics: file.open_metrics, ..Rules::default() };
+        check_issuers(&file.issuers)?;
+        let mut rules = Rules { open_metrics: file.open_metrics, issuers: file.issuers, ..Rules::default() };
         let for_others = Arc::new(file.quotas.stated_in("quotas".to_owned()));
-        for (name, Entry { tokens, certificates, allow, quotas }) in file.identities {
+        for (name, Entry { tokens, certificates, claims, allow, quotas }) in file.identities {
+            if let Some(ClaimRule { issuer, .. }) = claims.iter().find(|rule| !rules.issuers.contains_key(&rule.issuer))
+            {
+                return Err(format!(
+                    "identities.{name}.claims: expected [issuers.{issuer}] in this file, but there is none"
+                ));
+            }
             for Permission { namespace, names, .. } in &allow {
                 if names.strip_suffix('*').unwrap_or(names).contains('*') || names.is_empty() {
                     return Err(format!(
@@ -223,7 +248,10 @@ impl TryFrom<File> for Rules {
                 Some(own) => Arc::new(own.stated_in(format!("identities.{name}.quotas"))),
                 None => for_others.clone(),
             };
-            let identity = Arc::new(Identity { name, allow, quotas });
+            let identity = Arc::new(Identity { account: name.clone(), name, allow, quotas });
+            if !claims.is_empty() {
+                rules.by_claims.push((claims, identity.clone()));
+            }
             let shared = |other: Arc<Identity>| {
                 Err(format!(
                     "expected each token and each certificate once, but {:?} and {:?} share one",
@@ -241,7 +269,40 @@ impl TryFrom<File> for Rules {
     }
 }
 
+fn check_issuers(issuers: &BTreeMap<String, Issuer>) -> Result<(), String> {
+    for (name, issuer) in issuers {
+        // The name is that of a file, and comes before the colon in a caller's name.
+        if !(1..=64).contains(&name.len())
+            || !name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_-".contains(&byte))
+        {
+            return Err(format!("issuers: expected a name of 1 to 64 of A-Z a-z 0-9 _ -, but got {name:?}"));
+        }
+        issuer.check().map_err(|wrong| format!("issuers.{name}.{wrong}"))?;
+        for (other_name, other) in issuers.iter().take_while(|(other, _)| *other != name) {
+            if other.url == issuer.url {
+                return Err(format!("issuers.{name}.url: expected each URL once, but issuers.{other_name} has it too"));
+            }
+            if other.cli.is_some() && issuer.cli.is_some() {
+                return Err(format!(
+                    "issuers.{name}.cli: expected one issuer for `rail login`, but issuers.{other_name} is one too"
+                ));
+            }
+        }
+    }
+    Ok(())
+}
+
 impl Rules {
+    /// The caller that a valid token names. It may do what any identity with its claims may, and has the quotas of the first.
+    pub(super) fn of_claims(&self, token: &Verified) -> Option<Arc<Identity>> {
+        let matching = self.by_claims.iter().filter(|(rules, _)| rules.iter().any(|rule| rule.matches(token)));
+        let mut matching = matching.map(|(_, identity)| identity);
+        let mut caller = Identity::clone(matching.next()?);
+        caller.name = format!("{}:{}", token.issuer, token.name);
+        caller.allow.extend(matching.flat_map(|identity| identity.allow.iter().cloned()));
+        Some(Arc::new(caller))
+    }
+
     /// The identity that has a token with this hash.
     pub(super) fn of_token(&self, token: &TokenHash) -> Option<Arc<Identity>> {
         self.tokens.get(token).cloned()

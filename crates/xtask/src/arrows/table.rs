@@ -27,6 +27,7 @@ pub(super) struct Row {
 /// rail ──► cron: it names the ambiguous expressions of stored schedules (ADR 0055)
 /// rail ──► outbox ──► client;  rail, peers ──► bench ──► client (ADR 0035)
 /// rail, server ──► archive ──► client (ADR 0071)
+/// rail, server, api, console ──► oidc ──► input (ADR 0072)
 /// outbox, client ──► conninfo: connections to PostgreSQL (ADR 0050)
 /// quickcart ──► client: the example is a client like any other;  rail, quickcart ──► demo
 /// cluster-tests ──► client, audit, disk, demo; and storage, core, node to open the directory of a stopped node;  peers ──► client
@@ -35,7 +36,7 @@ pub(super) struct Row {
 /// sim ──► api, node, storage, core, proto, archive, client, without RocksDB
 /// the tests of proto, server and rail ──► pages: they write docs/reference
 /// all of cluster-tests, and the tests of the others ──► poll;  tests with PostgreSQL ──► postgres ──► poll
-/// tests with TLS ──► certificates
+/// tests with TLS ──► certificates;  tests with Chromium ──► browser ──► poll
 /// ```
 pub(super) const CRATES: &[Row] = &[
     Row {
@@ -82,7 +83,14 @@ pub(super) const CRATES: &[Row] = &[
     },
     Row {
         package: "ticketrail-api",
-        uses: &["ticketrail-node", "ticketrail-core", "ticketrail-cron", "ticketrail-input", "ticketrail-proto"],
+        uses: &[
+            "ticketrail-node",
+            "ticketrail-core",
+            "ticketrail-cron",
+            "ticketrail-input",
+            "ticketrail-oidc",
+            "ticketrail-proto",
+        ],
         outside: None,
         outside_in_tests: &[],
         never_reaches: &["clap", "figment"],
@@ -95,6 +103,7 @@ pub(super) const CRATES: &[Row] = &[
             "ticketrail-console",
             "ticketrail-input",
             "ticketrail-node",
+            "ticketrail-oidc",
             "ticketrail-storage",
             "ticketrail-core",
             "ticketrail-proto",
@@ -104,8 +113,15 @@ pub(super) const CRATES: &[Row] = &[
         never_reaches: &["clap"],
     },
     Row {
+        package: "ticketrail-oidc",
+        uses: &["ticketrail-input"],
+        outside: None,
+        outside_in_tests: &[],
+        never_reaches: &["ticketrail-core", "librocksdb-sys", "openraft", "tonic", "clap"],
+    },
+    Row {
         package: "ticketrail-console",
-        uses: &["ticketrail-client"],
+        uses: &["ticketrail-client", "ticketrail-oidc"],
         outside: None,
         outside_in_tests: &[],
         never_reaches: &["ticketrail-core", "librocksdb-sys", "openraft", "clap"],
@@ -151,6 +167,7 @@ pub(super) const CRATES: &[Row] = &[
             "ticketrail-server",
             "ticketrail-client",
             "ticketrail-archive",
+            "ticketrail-oidc",
             "ticketrail-outbox",
             "ticketrail-demo",
             "ticketrail-bench",
@@ -210,6 +227,13 @@ pub(super) const CRATES: &[Row] = &[
         outside: Some(&["anyhow", "tokio"]),
         outside_in_tests: &[],
         never_reaches: &["librocksdb-sys", "openraft", "tonic"],
+    },
+    Row {
+        package: "ticketrail-browser",
+        uses: &["ticketrail-poll"],
+        outside: Some(&["serde_json", "tempfile"]),
+        outside_in_tests: &[],
+        never_reaches: &[],
     },
     Row {
         package: "ticketrail-certificates",
@@ -361,6 +385,7 @@ pub(super) const IN_TESTS: &[(&str, &[&str])] = &[
     ("ticketrail-certificates", &["ticketrail-node", "ticketrail-server", "ticketrail"]),
     ("ticketrail-pages", &["ticketrail-proto", "ticketrail-server", "ticketrail"]),
     ("ticketrail-baselines", &["ticketrail"]),
+    ("ticketrail-browser", &["ticketrail-console", "ticketrail-cluster-tests"]),
     ("ticketrail-s3", &["ticketrail-cluster-tests"]),
     // Whether each new field of a request raises its format.
     ("ticketrail-core", &["ticketrail-baselines"]),
@@ -380,7 +405,9 @@ pub(super) const IN_TESTS: &[(&str, &[&str])] = &[
 pub(super) const ONLY: &[(&str, &[&str])] = &[
     ("rocksdb", &["ticketrail-storage"]),
     ("object_store", &["ticketrail-archive"]),
-    ("reqwest", &["ticketrail-archive"]),
+    ("reqwest", &["ticketrail-archive", "ticketrail-oidc"]),
+    ("jsonwebtoken", &["ticketrail-oidc"]),
+    ("oauth2", &["ticketrail-oidc"]),
     ("croner", &["ticketrail-cron"]),
     ("openraft", &["ticketrail-node"]),
     ("openraft-rt", &["ticketrail-node"]),

@@ -1,0 +1,139 @@
+//! The tokens of identity providers. Each is verified once, and again after the rules or the keys have changed.
+
+use std::collections::HashMap;
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use ticketrail_node::Clock;
+use ticketrail_oidc::{Expiry, Invalid, Keyring};
+use tokio::time::Instant;
+
+use super::rules::{Identity, Rules, TokenHash};
+
+/// How many valid tokens are remembered. Any other costs one check of a signature for each call.
+const REMEMBERED: usize = 4_096;
+/// How often the log names one cause of refusals.
+const LOG_AGAIN: Duration = Duration::from_secs(60);
+
+/// Why a token gives no identity.
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+pub(super) enum Cause {
+    Invalid(Invalid),
+    /// No identity has its claims. With the name of its issuer.
+    Unmatched(String),
+}
+
+impl fmt::Display for Cause {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Cause::Invalid(invalid) => invalid.fmt(f),
+            Cause::Unmatched(issuer) => write!(
+                f,
+                "expected claims that an identity in the access file lists, but this valid token of the issuer {issuer:?} has none \
+                 of them; an administrator can add them"
+            ),
+        }
+    }
+}
+
+/// The keys of the issuers, and the tokens that were seen.
+#[derive(Debug, Default)]
+pub(super) struct Jwts {
+    pub(super) keyring: Keyring,
+    valid: Mutex<HashMap<TokenHash, Arc<Jwt>>>,
+    logged_at: Mutex<HashMap<Cause, Instant>>,
+}
+
+impl Jwts {
+    /// The token with this hash.
+    pub(super) fn get(&self, hash: TokenHash, token: &[u8], rules: &Arc<Rules>) -> Arc<Jwt> {
+        if let Some(known) = self.valid.lock().get(&hash) {
+            return known.clone();
+        }
+        let token = String::from_utf8_lossy(token).into_owned();
+        let verdict = Verdict::of(&token, rules, &self.keyring);
+        let is_valid = verdict.outcome.is_ok();
+        let jwt = Arc::new(Jwt { token, verdict: Mutex::new(verdict) });
+        if is_valid {
+            let mut valid = self.valid.lock();
+            if valid.len() >= REMEMBERED {
+                valid.clear();
+            }
+            valid.insert(hash, jwt.clone());
+        }
+        jwt
+    }
+
+    /// Tells the operator why tokens are refused.
+    pub(super) fn log(&self, cause: &Cause) {
+        let (now, mut logged_at) = (Clock::system().now(), self.logged_at.lock());
+        logged_at.retain(|_, at| now.saturating_duration_since(*at) < LOG_AGAIN);
+        if !logged_at.contains_key(cause) {
+            logged_at.insert(cause.clone(), now);
+            tracing::warn!("a token was refused: {cause}");
+        }
+    }
+}
+
+/// A token, and the latest verdict on it.
+pub(super) struct Jwt {
+    token: String,
+    verdict: Mutex<Verdict>,
+}
+
+struct Verdict {
+    /// The rules and the version of the keys that it holds for.
+    rules: Arc<Rules>,
+    keys: u64,
+    outcome: Result<(Arc<Identity>, Expiry), Cause>,
+}
+
+impl Verdict {
+    fn of(token: &str, rules: &Arc<Rules>, keyring: &Keyring) -> Self {
+        // Read first, so that a change during the verification makes the verdict stale.
+        let keys = keyring.version();
+        let outcome =
+            keyring.verify(token).map_err(Cause::Invalid).and_then(|verified| match rules.of_claims(&verified) {
+                Some(identity) => Ok((identity, verified.expiry)),
+                None => Err(Cause::Unmatched(verified.issuer)),
+            });
+        Self { rules: rules.clone(), keys, outcome }
+    }
+}
+
+impl Jwt {
+    /// The identity that it gives now.
+    pub(super) fn identity(&self, rules: &Arc<Rules>, keyring: &Keyring) -> Result<Arc<Identity>, Cause> {
+        let mut verdict = self.verdict.lock();
+        if !Arc::ptr_eq(&verdict.rules, rules) || verdict.keys != keyring.version() {
+            *verdict = Verdict::of(&self.token, rules, keyring);
+        }
+        match &verdict.outcome {
+            Ok((_, expiry)) if expiry.remaining().is_zero() => Err(Cause::Invalid(Invalid::Expired)),
+            Ok((identity, _)) => Ok(identity.clone()),
+            Err(cause) => Err(cause.clone()),
+        }
+    }
+
+    /// How long it is still valid. `None`: the latest verdict is against it.
+    pub(super) fn lifetime(&self) -> Option<Duration> {
+        self.verdict.lock().outcome.as_ref().ok().map(|(_, expiry)| expiry.remaining())
+    }
+
+    /// Waits a few seconds for its key, if that is unknown.
+    pub(super) async fn await_key(&self, keyring: &Keyring) {
+        let lacks_key =
+            matches!(self.verdict.lock().outcome, Err(Cause::Invalid(Invalid::UnknownKey(_) | Invalid::NoKeys(_))));
+        if lacks_key {
+            keyring.await_key(&self.token).await;
+        }
+    }
+}
+
+impl fmt::Debug for Jwt {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Jwt(hidden)")
+    }
+}

@@ -1,0 +1,56 @@
+//! The public keys of a provider (RFC 7517).
+
+use jsonwebtoken::jwk::Jwk;
+use jsonwebtoken::{Algorithm, AlgorithmFamily, DecodingKey};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+/// A set of keys as the provider has written it. One key of an unknown kind must not spoil the others.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+pub(crate) struct KeySet {
+    keys: Vec<Value>,
+}
+
+/// The keys for signatures in a set.
+#[derive(Debug, Default)]
+pub(crate) struct Keys {
+    pub(crate) set: KeySet,
+    usable: Vec<Key>,
+}
+
+#[derive(Debug)]
+pub(crate) struct Key {
+    id: Option<String>,
+    /// The only algorithm that it is for.
+    algorithm: Option<String>,
+    pub(crate) public: DecodingKey,
+}
+
+impl Key {
+    fn read(value: &Value) -> Option<Self> {
+        let text = |name: &str| value.get(name).and_then(Value::as_str).map(str::to_owned);
+        let public = DecodingKey::from_jwk(&Jwk::deserialize(value).ok()?).ok()?;
+        let signs = text("use").is_none_or(|purpose| purpose == "sig") && public.family() != AlgorithmFamily::Hmac;
+        signs.then(|| Self { id: text("kid"), algorithm: text("alg"), public })
+    }
+
+    pub(crate) fn is_for(&self, algorithm: Algorithm) -> bool {
+        self.public.family() == algorithm.family()
+            && self.algorithm.as_ref().is_none_or(|only| only.parse().is_ok_and(|only: Algorithm| only == algorithm))
+    }
+}
+
+impl Keys {
+    pub(crate) fn new(set: KeySet) -> Self {
+        Self { usable: set.keys.iter().filter_map(Key::read).collect(), set }
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.usable.len()
+    }
+
+    /// The keys with this id; all, for a token that names none.
+    pub(crate) fn named<'k>(&'k self, id: Option<&'k str>) -> impl Iterator<Item = &'k Key> {
+        self.usable.iter().filter(move |key| id.is_none() || key.id.as_deref() == id)
+    }
+}

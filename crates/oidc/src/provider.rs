@@ -1,0 +1,168 @@
+//! The keys of one provider, and the task that keeps them up to date.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use ticketrail_input::{limits, read_file};
+use tokio::sync::{Notify, watch};
+use tokio::time::{sleep, timeout};
+
+use crate::discovery::Metadata;
+use crate::http::{self, Http};
+use crate::keys::{KeySet, Keys};
+use crate::token::Unverified;
+use crate::{Error, Invalid, Issuer, Verified};
+
+/// How often the keys are fetched. A key that the provider has withdrawn is accepted for at most this long.
+const REFETCH: Duration = Duration::from_secs(300);
+/// The same after a failure.
+const RETRY: Duration = Duration::from_secs(15);
+/// The least time between two fetches. Anybody can cause one, with a token that names an unknown key.
+const COOLDOWN: Duration = Duration::from_secs(2);
+
+pub(crate) struct Provider {
+    pub(crate) name: String,
+    pub(crate) issuer: Issuer,
+    /// Where its keys outlast a restart.
+    file: PathBuf,
+    state: watch::Sender<State>,
+    wanted: Notify,
+}
+
+#[derive(Default)]
+struct State {
+    keys: Arc<Keys>,
+    /// How many fetches have begun, and how many have ended.
+    begun: u64,
+    ended: u64,
+    /// Why the last one has failed.
+    problem: Option<Error>,
+}
+
+/// The content of a provider's file.
+#[derive(Serialize, Deserialize)]
+struct Stored {
+    url: String,
+    keys_url: Option<String>,
+    jwks: KeySet,
+}
+
+impl Provider {
+    /// Starts with the keys of `before` or of its file in `folder`, if they came from the same place.
+    pub(crate) fn new(name: &str, issuer: &Issuer, folder: &Path, before: Option<&Self>) -> Self {
+        let file = folder.join(format!("{name}.json"));
+        let stored = || serde_json::from_slice(&read_file(&file, limits::DOCUMENT).ok()?).ok();
+        let known = before.map(Self::stored).or_else(stored);
+        let known = known.filter(|known| known.url == issuer.url && known.keys_url == issuer.keys_url);
+        let keys = Arc::new(Keys::new(known.map(|known| known.jwks).unwrap_or_default()));
+        let state = watch::Sender::new(State { keys, ..State::default() });
+        Self { name: name.to_owned(), issuer: issuer.clone(), file, state, wanted: Notify::new() }
+    }
+
+    fn stored(&self) -> Stored {
+        let Issuer { url, keys_url, .. } = self.issuer.clone();
+        Stored { url, keys_url, jwks: self.state.borrow().keys.set.clone() }
+    }
+
+    /// Verifies a token with the keys that are known. An unknown key causes a fetch.
+    pub(crate) fn verify(&self, token: &Unverified<'_>) -> Result<Verified, Invalid> {
+        let keys = self.state.borrow().keys.clone();
+        match token.verify(&self.name, &self.issuer, &keys) {
+            Err(Invalid::UnknownKey(url)) => {
+                self.wanted.notify_one();
+                let has_failed = self.state.borrow().problem.is_some();
+                Err(if has_failed { Invalid::NoKeys(url) } else { Invalid::UnknownKey(url) })
+            }
+            verified => verified,
+        }
+    }
+
+    /// Waits until the keys have changed, or a fetch that begins after this call has ended.
+    pub(crate) async fn refetched(&self) {
+        let mut state = self.state.subscribe();
+        let (begun, keys) = {
+            let now = state.borrow();
+            (now.begun, now.keys.clone())
+        };
+        self.wanted.notify_one();
+        // The sender lives as long as `self`.
+        let _ = state.wait_for(|state| state.ended > begun || !Arc::ptr_eq(&state.keys, &keys)).await;
+    }
+
+    /// Keeps the keys up to date, and counts each change of them in `version`.
+    pub(crate) async fn follow(self: Arc<Self>, version: watch::Sender<u64>) {
+        loop {
+            self.state.send_modify(|state| state.begun += 1);
+            let fetched = self.fetch().await;
+            let pause = if fetched.is_ok() { REFETCH } else { RETRY };
+            if self.record(fetched, &version) {
+                self.save().await;
+            }
+            sleep(COOLDOWN).await;
+            let _ = timeout(pause, self.wanted.notified()).await;
+        }
+    }
+
+    async fn fetch(&self) -> Result<Keys, Error> {
+        let Issuer { url, keys_url, ca_file, token_file, .. } = &self.issuer;
+        // Both files may have been renewed.
+        let http = Http::new(keys_url.as_ref().unwrap_or(url), ca_file.as_deref())?;
+        let token = token_file.as_deref().map(|path| http::secret(path, "token_file")).transpose()?;
+        let at = match keys_url {
+            Some(at) => at.clone(),
+            None => Metadata::fetch(&http, url, token.as_deref()).await?.jwks_uri,
+        };
+        let keys = Keys::new(http.get(&at, token.as_deref()).await?);
+        if keys.len() == 0 {
+            return Err(Error::Unavailable(format!("expected a public key for signatures at {at}, but there is none")));
+        }
+        Ok(keys)
+    }
+
+    /// Ends a fetch. Returns whether the keys have changed.
+    fn record(&self, fetched: Result<Keys, Error>, version: &watch::Sender<u64>) -> bool {
+        let (issuer, mut has_changed) = (&self.name, false);
+        self.state.send_modify(|state| {
+            state.ended += 1;
+            match fetched {
+                Ok(keys) => {
+                    has_changed = keys.set != state.keys.set;
+                    if state.problem.take().is_some() || has_changed {
+                        tracing::info!(issuer, keys = keys.len(), "fetched the keys of an issuer");
+                    }
+                    if has_changed {
+                        state.keys = Arc::new(keys);
+                    }
+                }
+                Err(error) => {
+                    if state.problem.as_ref() != Some(&error) {
+                        let keys = state.keys.len();
+                        tracing::warn!(issuer, keys, %error, "cannot fetch the keys of an issuer; keeping those that are known");
+                    }
+                    state.problem = Some(error);
+                }
+            }
+        });
+        if has_changed {
+            version.send_modify(|version| *version += 1);
+        }
+        has_changed
+    }
+
+    /// A file that is torn by a crash counts as missing, and the next fetch writes it again.
+    async fn save(&self) {
+        let write = async {
+            tokio::fs::create_dir_all(self.file.parent().unwrap_or(Path::new("."))).await?;
+            let partial = self.file.with_extension("partial");
+            tokio::fs::write(&partial, serde_json::to_vec(&self.stored())?).await?;
+            tokio::fs::File::open(&partial).await?.sync_all().await?;
+            tokio::fs::rename(&partial, &self.file).await
+        };
+        if let Err(error) = write.await {
+            let file = self.file.display();
+            tracing::warn!(issuer = self.name, %file, %error, "cannot store the keys of an issuer; a restart will need the provider");
+        }
+    }
+}

@@ -1,0 +1,197 @@
+//! What makes a token valid.
+
+use std::time::Duration;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use jsonwebtoken::errors::ErrorKind;
+use jsonwebtoken::{Validation, get_current_timestamp};
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+
+use crate::keys::Keys;
+use crate::{Issuer, signature};
+
+/// How far the provider's clock may be ahead, in seconds. It does not extend a token's life.
+const CLOCK_SKEW_S: u64 = 60;
+/// The longest name of a caller, in bytes. An email address and a `sub` both fit.
+const NAME_BYTES: usize = 255;
+
+/// What a token says.
+pub type Claims = serde_json::Map<String, Value>;
+
+/// A valid token.
+#[derive(Debug, Clone, PartialEq)]
+#[non_exhaustive]
+pub struct Verified {
+    /// The name that its issuer has in the access file.
+    pub issuer: String,
+    /// The value of the issuer's `name_claim`.
+    pub name: String,
+    /// All claims, but no email address that the provider calls unverified.
+    pub claims: Claims,
+    /// When it ends.
+    pub expiry: Expiry,
+}
+
+/// The end of a token's life, on the wall clock.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Expiry(u64);
+
+impl Expiry {
+    /// What a token says of it. Nothing is verified; a token that says nothing has expired.
+    pub fn claimed_by(token: &str) -> Self {
+        part(token, 1).map(|claims| Self::of(&claims)).unwrap_or_default()
+    }
+
+    fn of(claims: &Claims) -> Self {
+        Self(claims.get("exp").and_then(Value::as_f64).unwrap_or_default() as u64)
+    }
+
+    /// The time until then, rounded up to a second.
+    pub fn remaining(self) -> Duration {
+        // The cap keeps sums of times from overflowing.
+        Duration::from_secs(self.0.saturating_sub(get_current_timestamp()).min(u32::MAX.into()))
+    }
+}
+
+/// Why a token is not valid. The texts have only what the access file says, and nothing of the token.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, thiserror::Error)]
+#[non_exhaustive]
+pub enum Invalid {
+    /// It is no JWT.
+    #[error("expected a JWT, but this token is malformed")]
+    Malformed,
+    /// Its algorithm is `none`.
+    #[error("expected a signed token, but this one is unsigned")]
+    Unsigned,
+    /// Its issuer is not in the access file.
+    #[error("expected a token of an issuer in the access file ({0}), but this one has another issuer")]
+    Issuer(String),
+    /// Its algorithm is not allowed, or is not that of its key.
+    #[error("expected a token that is signed with its key's algorithm, one of {0}, but this one has another algorithm")]
+    Algorithm(String),
+    /// The provider does not list its key.
+    #[error("expected a token that is signed with a key of {0}, but this one has an unknown key")]
+    UnknownKey(String),
+    /// Its key is unknown, and the provider cannot be asked.
+    #[error("expected to know the token's key, but the keys of {0} cannot be fetched; the server's log has the cause")]
+    NoKeys(String),
+    /// It was changed, or signed by somebody else.
+    #[error("expected a token that {0} has signed, but this one has a wrong signature")]
+    Signature(String),
+    /// It is for another service.
+    #[error("expected a token for one of the audiences {0}, but this one has another audience")]
+    Audience(String),
+    /// Its time is over.
+    #[error("expected a token that is still valid, but this one has expired")]
+    Expired,
+    /// Its time has not begun.
+    #[error("expected a token that is valid now, but this one is not valid yet; check the clocks")]
+    Early,
+    /// A claim is missing, or has the wrong form.
+    #[error("expected a token with a usable claim {0:?}, but this one has none")]
+    Claim(String),
+    /// Anybody could have given that address.
+    #[error("expected a verified email address as the caller's name, but the provider has not verified this one")]
+    UnverifiedEmail,
+}
+
+/// Whether a token has the form of a JWT: three parts, of which the first is a JSON object.
+pub fn is_jwt(token: &[u8]) -> bool {
+    token.starts_with(b"ey") && token.iter().filter(|byte| **byte == b'.').count() == 2
+}
+
+/// What a token says in one claim, if that is a text. Nothing is verified.
+pub fn claimed(token: &str, claim: &str) -> Option<String> {
+    Some(part::<Claims>(token, 1).ok()?.get(claim)?.as_str()?.to_owned())
+}
+
+fn part<T: DeserializeOwned>(token: &str, index: usize) -> Result<T, Invalid> {
+    let bytes = token.split('.').nth(index).and_then(|part| URL_SAFE_NO_PAD.decode(part).ok());
+    bytes.and_then(|bytes| serde_json::from_slice(&bytes).ok()).ok_or(Invalid::Malformed)
+}
+
+#[derive(Deserialize)]
+struct Header {
+    alg: String,
+    kid: Option<String>,
+}
+
+/// A token, read just far enough to choose its issuer and its key.
+pub(crate) struct Unverified<'t> {
+    token: &'t str,
+    header: Header,
+    pub(crate) issuer: String,
+}
+
+impl<'t> Unverified<'t> {
+    pub(crate) fn read(token: &'t str) -> Result<Self, Invalid> {
+        let (header, claims): (Header, Claims) = (part(token, 0)?, part(token, 1)?);
+        if header.alg.eq_ignore_ascii_case("none") || token.ends_with('.') {
+            return Err(Invalid::Unsigned);
+        }
+        let issuer = claims.get("iss").and_then(Value::as_str).ok_or_else(|| Invalid::Claim("iss".to_owned()))?;
+        Ok(Self { token, header, issuer: issuer.to_owned() })
+    }
+
+    /// Verifies it as a token of the issuer `name`.
+    pub(crate) fn verify(&self, name: &str, issuer: &Issuer, keys: &Keys) -> Result<Verified, Invalid> {
+        let mut claims = self.signed_claims(issuer, keys)?;
+        let expiry = Expiry::of(&claims);
+        if expiry.remaining().is_zero() {
+            return Err(Invalid::Expired);
+        }
+        // Cognito writes it as a text.
+        if claims.get("email_verified").is_some_and(|verified| verified != true && verified != "true") {
+            if issuer.name_claim == "email" {
+                return Err(Invalid::UnverifiedEmail);
+            }
+            claims.remove("email");
+        }
+        let is_name = |text: &&str| (1..=NAME_BYTES).contains(&text.len()) && !text.contains(char::is_control);
+        let caller = claims.get(&issuer.name_claim).and_then(Value::as_str).filter(is_name);
+        let caller = caller.ok_or_else(|| Invalid::Claim(issuer.name_claim.clone()))?.to_owned();
+        Ok(Verified { issuer: name.to_owned(), name: caller, claims, expiry })
+    }
+
+    fn signed_claims(&self, issuer: &Issuer, keys: &Keys) -> Result<Claims, Invalid> {
+        signature::install();
+        let other_algorithm = || Invalid::Algorithm(issuer.algorithms.join(", "));
+        let algorithm = issuer.algorithm(&self.header.alg).ok_or_else(other_algorithm)?;
+        let mut validation = Validation::new(algorithm);
+        validation.set_issuer(&[&issuer.url]);
+        validation.set_audience(&issuer.all_audiences());
+        validation.set_required_spec_claims(&["exp", "iss", "aud"]);
+        (validation.validate_nbf, validation.leeway) = (true, CLOCK_SKEW_S);
+        let mut invalid = Invalid::UnknownKey(issuer.url.clone());
+        for key in keys.named(self.header.kid.as_deref()) {
+            let refused =
+                match key.is_for(algorithm).then(|| jsonwebtoken::decode(self.token, &key.public, &validation)) {
+                    Some(Ok(decoded)) => return Ok(decoded.claims),
+                    Some(Err(error)) if matches!(error.kind(), ErrorKind::InvalidSignature) => {
+                        Invalid::Signature(issuer.url.clone())
+                    }
+                    Some(Err(error)) => return Err(cause(error.into_kind(), issuer)),
+                    None => other_algorithm(),
+                };
+            // A token that names no key may have a new one.
+            if self.header.kid.is_some() {
+                invalid = refused;
+            }
+        }
+        Err(invalid)
+    }
+}
+
+#[expect(clippy::wildcard_enum_match_arm, reason = "the other kinds are about encodings, and may quote the token")]
+fn cause(kind: ErrorKind, issuer: &Issuer) -> Invalid {
+    match kind {
+        ErrorKind::ExpiredSignature => Invalid::Expired,
+        ErrorKind::ImmatureSignature => Invalid::Early,
+        ErrorKind::InvalidAudience => Invalid::Audience(issuer.all_audiences().join(", ")),
+        ErrorKind::MissingRequiredClaim(claim) | ErrorKind::InvalidClaimFormat(claim) => Invalid::Claim(claim),
+        _ => Invalid::Malformed,
+    }
+}
