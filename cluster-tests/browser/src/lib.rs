@@ -29,7 +29,7 @@ const STOP: &str = "(() => {
 })()";
 
 /// A browser with one page. Dropping it ends it.
-pub(crate) struct Browser {
+pub struct Browser {
     child: Child,
     to: ChildStdin,
     from: BufReader<ChildStdout>,
@@ -41,7 +41,7 @@ pub(crate) struct Browser {
 
 impl Browser {
     /// Starts Chromium with a profile of its own.
-    pub(crate) fn start() -> Self {
+    pub fn start() -> Self {
         let dir = tempfile::tempdir().expect("a directory");
         let mut command = Command::new("sh");
         command.args(["-c", SCRIPT]).arg(dir.path()).stdin(Stdio::piped()).stdout(Stdio::piped());
@@ -92,12 +92,12 @@ impl Browser {
     }
 
     /// Goes to a page.
-    pub(crate) fn open(&mut self, url: &str) {
+    pub fn open(&mut self, url: &str) {
         self.call("Page.navigate", json!({ "url": url }));
     }
 
     /// Waits until an expression of JavaScript is true.
-    pub(crate) fn until(&mut self, expression: &str) {
+    pub fn until(&mut self, expression: &str) {
         let begun = Instant::now();
         let look = format!("new Promise(look => setTimeout(look, 20)).then(() => {expression})");
         loop {
@@ -118,25 +118,25 @@ impl Browser {
     }
 
     /// The value of an expression of JavaScript.
-    pub(crate) fn value(&mut self, expression: &str) -> Value {
+    pub fn value(&mut self, expression: &str) -> Value {
         self.call("Runtime.evaluate", json!({ "expression": expression, "returnByValue": true }))["result"]["value"]
             .take()
     }
 
     /// From now on, the screen is as narrow as that of a phone.
-    pub(crate) fn be_a_phone(&mut self) {
+    pub fn be_a_phone(&mut self) {
         let phone = json!({ "width": 390, "height": 844, "deviceScaleFactor": 1, "mobile": true });
         self.call("Emulation.setDeviceMetricsOverride", phone);
     }
 
     /// From now on, the screen is 1,280 pixels wide.
-    pub(crate) fn be_a_laptop(&mut self) {
+    pub fn be_a_laptop(&mut self) {
         let laptop = json!({ "width": 1280, "height": 800, "deviceScaleFactor": 1, "mobile": false });
         self.call("Emulation.setDeviceMetricsOverride", laptop);
     }
 
     /// Presses a key: a letter, `Tab` or `Enter`.
-    pub(crate) fn press(&mut self, key: &str) {
+    pub fn press(&mut self, key: &str) {
         let mut event = match key {
             "Tab" => json!({ "key": key, "code": key, "windowsVirtualKeyCode": 9 }),
             "Enter" => json!({ "key": key, "code": key, "windowsVirtualKeyCode": 13, "text": "\r" }),
@@ -149,12 +149,12 @@ impl Browser {
     }
 
     /// Types a text.
-    pub(crate) fn keys(&mut self, text: &str) {
+    pub fn keys(&mut self, text: &str) {
         text.chars().for_each(|letter| self.press(letter.encode_utf8(&mut [0; 4])));
     }
 
     /// Presses Tab until the focus is on what a reader of the screen calls `name`. On its way, the focus must always be in sight.
-    pub(crate) fn tab_to(&mut self, name: &str) {
+    pub fn tab_to(&mut self, name: &str) {
         let mut stops = Vec::new();
         while stops.last().is_none_or(|stop| stop != name) {
             assert!(stops.len() < MOST_STOPS, "expected to reach {name:?} with Tab, but the focus went to {stops:#?}");
@@ -166,7 +166,7 @@ impl Browser {
     }
 
     /// What the browser did not like so far.
-    pub(crate) fn complaints(&mut self) -> Vec<String> {
+    pub fn complaints(&mut self) -> Vec<String> {
         std::mem::take(&mut self.complaints)
     }
 }

@@ -8,7 +8,7 @@
 use std::error::Error;
 
 use ticketrail_client::transport::Endpoint;
-use ticketrail_console::Login;
+use ticketrail_console::{Hosting, Login};
 use tokio::net::TcpListener;
 
 #[tokio::main]
@@ -19,6 +19,6 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let listener = TcpListener::bind(&listen).await?;
     println!("http://{}", listener.local_addr()?);
     let node = Endpoint::from_shared(format!("http://{node}"))?.connect_lazy();
-    axum::serve(listener, ticketrail_console::router(node, [], Login::None)?).await?;
+    axum::serve(listener, ticketrail_console::router(node, Hosting::default(), Login::None)?).await?;
     Ok(())
 }

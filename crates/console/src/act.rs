@@ -1,5 +1,7 @@
 //! Actions: each asks on a page of its own, says what follows, and shows the command that does the same.
 
+pub(crate) mod warnings;
+
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
@@ -60,17 +62,17 @@ pub(crate) enum Verb {
 #[serde(default)]
 pub(crate) struct Object {
     /// The queue, schedule, dependency, singleton or definition.
-    name: String,
+    pub(crate) name: String,
     /// The message, saga or member.
-    id: String,
+    pub(crate) id: String,
     /// The key in the queue. The empty key is one like any other.
-    key: String,
+    pub(crate) key: String,
     /// The step of the saga.
-    step: String,
+    pub(crate) step: String,
     /// Not empty: the undo of the step.
-    undo: String,
+    pub(crate) undo: String,
     /// Not empty: the shadow with this id.
-    shadow: String,
+    pub(crate) shadow: String,
 }
 
 /// What a person has said.
@@ -78,25 +80,25 @@ pub(crate) struct Object {
 #[serde(default)]
 pub(crate) struct Said {
     /// Why.
-    reason: String,
+    pub(crate) reason: String,
     /// Who.
-    author: String,
+    pub(crate) author: String,
     /// For how many minutes; empty: until it is ended by hand.
-    minutes: String,
+    pub(crate) minutes: String,
     /// The output of a step, or the code of its failure.
-    output: String,
+    pub(crate) output: String,
 }
 
 /// What a page asks before it acts.
-struct Question {
+pub(crate) struct Question {
     /// What is to be done, as a question.
     title: String,
     /// What follows from it.
-    follows: &'static str,
+    pub(crate) follows: &'static str,
     /// What the button says.
-    button: &'static str,
+    pub(crate) button: &'static str,
     /// Whether it cannot be taken back.
-    is_final: bool,
+    pub(crate) is_final: bool,
     /// What the person is asked for.
     asks: &'static [Asks],
     /// The command that does the same.
@@ -152,7 +154,7 @@ impl Verb {
     }
 
     /// The name in addresses.
-    fn path(self) -> &'static str {
+    pub(crate) fn path(self) -> &'static str {
         match self {
             Verb::PauseQueue => "pause-queue",
             Verb::ResumeQueue => "resume-queue",
@@ -205,7 +207,7 @@ impl Verb {
         }
     }
 
-    fn question(self, look: &Look, object: &Object) -> Question {
+    pub(crate) fn question(self, look: &Look, object: &Object) -> Question {
         use Asks::{Author, Code, Minutes, Output, Reason, Why};
         let Object { name, id, key, step, .. } = object;
         let queue = look.queue(name);
@@ -362,7 +364,8 @@ impl Verb {
                 ..ask(
                     format!("Mark {undo}{step} as failed?"),
                     "A step before the point of no return fails, and the saga is undone. A step after it, or an undo, gets \
-                     stuck; if it is stuck already, it is given up.",
+                     stuck; if it is stuck already, it is given up. If that is the point of no return, the saga is undone, but \
+                     this step is not: make sure that it had no effect.",
                     "Mark as failed",
                     &[Reason, Code],
                     ("saga complete", &[name, id, step], "--fail CODE --reason WHY"),
@@ -491,11 +494,11 @@ impl Verb {
     }
 
     /// Does it, in the words of the person.
-    async fn run(self, look: &Look, object: &Object, said: Said) -> Result<(), Problem> {
+    pub(crate) async fn run(self, look: &Look, object: &Object, said: Said) -> Result<(), Problem> {
         let client = look.changer().because(&said.reason);
         let (admin, Object { name, id, key, step, .. }) = (client.admin(), object);
         let Said { reason, author, minutes, output } = said;
-        let author = if author.is_empty() { "console".to_owned() } else { author };
+        let author = self::author(look, &author).to_owned();
         let saga = || if object.shadow.is_empty() { client.saga(name) } else { client.saga(name).shadow() };
         match self {
             Verb::PauseQueue => {
@@ -584,8 +587,16 @@ pub(crate) fn reason_field(value: &str, is_required: bool) -> Markup {
     }
 }
 
-/// A field for the name of the person.
-pub(crate) fn author_field(value: &str) -> Markup {
+/// Who is named as the author of a change. `typed` is the content of the field for it.
+pub(crate) fn author<'a>(look: &'a Look, typed: &'a str) -> &'a str {
+    look.author().unwrap_or(if typed.is_empty() { "console" } else { typed })
+}
+
+/// A field for the name of the person, unless that is known.
+pub(crate) fn author_field(look: &Look, value: &str) -> Markup {
+    if look.author().is_some() {
+        return html! {};
+    }
     html! {
         label {
             span {
@@ -598,11 +609,11 @@ pub(crate) fn author_field(value: &str) -> Markup {
 }
 
 impl Question {
-    fn page(&self, said: &Said, problem: Option<&Problem>) -> Page {
+    fn page(&self, look: &Look, said: &Said, notice: &Markup) -> Page {
         let field = |asks: Asks| match asks {
             Asks::Reason => reason_field(&said.reason, true),
             Asks::Why => reason_field(&said.reason, false),
-            Asks::Author => author_field(&said.author),
+            Asks::Author => author_field(look, &said.author),
             Asks::Minutes => html! {
                 label {
                     "Duration"
@@ -644,7 +655,7 @@ impl Question {
             },
         };
         let head = html! {
-            @if let Some(problem) = problem { (problem.shown()) }
+            (notice)
             form.question method="post" {
                 p { (self.follows) }
                 @for asks in self.asks { (field(*asks)) }
@@ -669,7 +680,9 @@ pub(crate) fn acts() -> MethodRouter<Arc<Console>> {
     get(async |State(console): State<Arc<Console>>, Path(verb): Path<Verb>, uri: Uri| {
         let (place, object) = place(&uri);
         let look = Look::new(&console, &place, false);
-        look.answer(StatusCode::OK, &verb.question(&look, &object).page(&Said::default(), None), None, "").await
+        let warnings = warnings::before(&look, verb, &object).await;
+        look.answer(StatusCode::OK, &verb.question(&look, &object).page(&look, &Said::default(), &warnings), None, "")
+            .await
     })
     .post(
         async |State(console): State<Arc<Console>>,
@@ -681,14 +694,18 @@ pub(crate) fn acts() -> MethodRouter<Arc<Console>> {
             let look = Look::new(&console, &place, false);
             let question = verb.question(&look, &object);
             let is_silent = question.asks.contains(&Asks::Reason) && said.reason.trim().is_empty();
-            let done = if is_silent {
-                Err(Problem::Asked("expected a reason, but it is empty; it is recorded in the audit log".to_owned()))
-            } else {
-                verb.run(&look, &object, said.clone()).await
-            };
+            let done = if is_silent { Err(Problem::no_reason()) } else { verb.run(&look, &object, said.clone()).await };
             match done {
                 Ok(()) => Redirect::to(&verb.did(&question.back)).into_response(),
-                Err(problem) => look.answer(problem.status(), &question.page(&said, Some(&problem)), None, "").await,
+                Err(problem) => {
+                    let warnings = if is_silent {
+                        warnings::before(&look, verb, &object).await
+                    } else {
+                        html! {}
+                    };
+                    let notices = html! { (problem.shown(&look)) (warnings) };
+                    look.answer(problem.status(), &question.page(&look, &said, &notices), None, "").await
+                }
             }
         },
     )

@@ -1,112 +1,114 @@
-//! Charts of the last ten minutes, as small pictures without a script.
+//! Charts of a queue's past, as small pictures without a script.
 
 use std::fmt::Write as _;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use maud::{Markup, html};
 
-use crate::pulse::Point;
-use crate::text::{number, rate};
+use crate::history::{Sample, Span};
+use crate::text::{number, rate, short};
 
-/// The time that a chart shows.
-const SPAN: Duration = Duration::from_secs(600);
+/// One value of a sample.
+type Value = fn(&Sample) -> f32;
+/// The class of a line, its name, and what it shows.
+type Line = (&'static str, &'static str, Value);
 
-/// A small line of the depth, for a row of a table. The numbers stand beside it, so readers of the screen skip it.
-pub(crate) fn spark(points: &[Point]) -> Markup {
-    let Some(last) = points.last() else { return html! {} };
-    let values: Vec<_> = points.iter().map(|point| (point.at, point.depth as f64)).collect();
+/// A small line of the depth in the last ten minutes, for a row of a table. The numbers stand beside it, so readers of the screen
+/// skip it.
+pub(crate) fn spark(samples: &[Sample]) -> Markup {
+    let depth: Value = |sample| sample.depth;
+    let plot = Plot { samples, span: Span::TenMinutes, width: 100.0, height: 24.0, most: highest(samples, depth) };
     html! {
-        @if points.len() > 1 {
-            svg.spark viewBox="0 0 100 24" preserveAspectRatio="none" aria-hidden="true" {
-                (line(&values, last.at, 100.0, 24.0, highest(&values), "a"))
-            }
+        @if samples.len() > 1 {
+            svg.spark viewBox="0 0 100 24" preserveAspectRatio="none" aria-hidden="true" { (plot.line("a", depth)) }
         }
     }
 }
 
-/// Two charts of a queue: its depth, and the messages that arrive and finish each second.
-pub(crate) fn charts(points: &[Point]) -> Markup {
-    let depths: Vec<_> = points.iter().map(|point| (point.at, point.depth as f64)).collect();
-    let each = |of: fn(&Point) -> u64| -> Vec<(Instant, f64)> {
-        let rate = |pair: &[Point]| {
-            let time = pair[1].at.saturating_duration_since(pair[0].at).as_secs_f64().max(0.001);
-            (pair[1].at, of(&pair[1]).saturating_sub(of(&pair[0])) as f64 / time)
-        };
-        points.windows(2).map(rate).collect()
-    };
-    let (arrive, finish) = (each(|point| point.arrived), each(|point| point.finished));
-    let most = highest(&arrive).max(highest(&finish));
+/// The charts of a queue: its depth, its rates, its failures, and how long its messages wait.
+pub(crate) fn charts(samples: &[Sample], span: Span) -> Markup {
+    let chart = |title: &str, top: fn(f64) -> String, lines: &[Line]| chart(samples, span, title, top, lines);
     html! {
         div.charts {
+            (chart("Messages in the queue", |most| number(most as u64), &[("a", "", |sample| sample.depth)]))
             (chart(
-                "Messages in the queue",
-                &number(highest(&depths) as u64),
-                &[("a", "in the queue", &depths)],
-                highest(&depths)
+                "Messages per second",
+                rate,
+                &[("b", "come", |sample| sample.arrive), ("c", "leave", |sample| sample.finish)]
             ))
-            (chart("Messages per second", &rate(most), &[("b", "come", &arrive), ("c", "leave", &finish)], most))
+            (chart("Failed attempts per minute", rate, &[("d", "", |sample| sample.fail * 60.0)]))
+            (chart("Longest wait", |most| short(Duration::from_secs_f64(most)), &[("a", "", |sample| sample.wait)]))
         }
     }
 }
 
-/// The class of a line, its name, and its values by their times.
-type Line<'a> = (&'static str, &'a str, &'a [(Instant, f64)]);
-
-fn chart(title: &str, top: &str, lines: &[Line<'_>], most: f64) -> Markup {
-    let last = lines.iter().filter_map(|(_, _, values)| values.last()).map(|(at, _)| *at).max();
+fn chart(samples: &[Sample], span: Span, title: &str, top: fn(f64) -> String, lines: &[Line]) -> Markup {
+    let most = lines.iter().map(|(_, _, value)| highest(samples, *value)).fold(0.0, f32::max);
+    let (top, plot) = (top(most.into()), Plot { samples, span, width: 600.0, height: 120.0, most });
+    let (period, start) = match span {
+        Span::TenMinutes => ("ten minutes", "10 min ago"),
+        Span::Day => ("24 hours", "24 h ago"),
+    };
     html! {
         figure.chart {
             figcaption {
                 span { (title) }
                 @if lines.len() > 1 {
-                    @for (class, name, _) in lines {
-                        span.key.(class) { (name) }
-                    }
+                    @for (class, name, _) in lines { span.key.(class) { (name) } }
                 }
             }
-            @if let Some(last) = last {
+            @if samples.is_empty() {
+                p.none { "The chart starts with the next sample, in a few seconds." }
+            } @else {
                 div.plot {
                     span.top { (top) }
                     svg viewBox="0 0 600 120"
                         preserveAspectRatio="none"
                         role="img"
-                        aria-label=(format!("{title}, at most {top} in the last ten minutes"))
+                        aria-label=(format!("{title}, at most {top} in the last {period}"))
                     {
                         line.grid x1="0" y1="1" x2="600" y2="1" {}
                         line.grid x1="0" y1="60" x2="600" y2="60" {}
-                        @for (class, _, values) in lines { (line(values, last, 600.0, 120.0, most, class)) }
+                        @for (class, _, value) in lines { (plot.line(class, *value)) }
                     }
                 }
                 div.axis {
-                    span { "10 min ago" }
+                    span { (start) }
                     span { "now" }
                 }
-            } @else {
-                p.none { "The chart starts with the next sample, in a few seconds." }
             }
         }
     }
 }
 
-fn highest(values: &[(Instant, f64)]) -> f64 {
-    values.iter().map(|(_, value)| *value).fold(0.0, f64::max)
+fn highest(samples: &[Sample], value: Value) -> f32 {
+    samples.iter().map(value).fold(0.0, f32::max)
 }
 
-/// A line, and the area below it. `now` is at the right end.
-fn line(values: &[(Instant, f64)], now: Instant, width: f64, height: f64, most: f64, class: &str) -> Markup {
-    let mut path = String::new();
-    let x = |at: Instant| width * (1.0 - now.saturating_duration_since(at).as_secs_f64() / SPAN.as_secs_f64()).max(0.0);
-    let y = |value: f64| if most > 0.0 { height - 1.0 - (height - 3.0) * value / most } else { height - 1.0 };
-    for (at, value) in values {
-        // Writing to a `String` cannot fail.
-        let _ = write!(path, "{}{:.1} {:.1}", if path.is_empty() { "M" } else { "L" }, x(*at), y(*value));
-    }
-    let first = values.first().map(|(at, _)| x(*at)).unwrap_or_default();
-    let area = format!("{path}L{width:.1} {height:.1}L{first:.1} {height:.1}Z");
-    html! {
-        @if values.len() > 1 {
+/// The room for lines. The last sample is at its right end, and the value `most` at its top.
+struct Plot<'s> {
+    samples: &'s [Sample],
+    span: Span,
+    width: f32,
+    height: f32,
+    most: f32,
+}
+
+impl Plot<'_> {
+    /// A line, and for the class `a` the area below it.
+    fn line(&self, class: &str, value: Value) -> Markup {
+        let Self { samples, span, width, height, most } = *self;
+        let [first, .., last] = samples else { return html! {} };
+        let x = |sample: &Sample| width * (1.0 - (last.second - sample.second) as f32 / span.seconds() as f32).max(0.0);
+        let y = |value: f32| if most > 0.0 { height - 1.0 - (height - 3.0) * value / most } else { height - 1.0 };
+        let mut path = String::new();
+        for sample in samples {
+            // Writing to a `String` cannot fail.
+            let _ = write!(path, "{}{:.1} {:.1}", if path.is_empty() { "M" } else { "L" }, x(sample), y(value(sample)));
+        }
+        html! {
             @if class == "a" {
-                path.area d=(area) {}
+                path.area d=(format!("{path}L{width:.1} {height:.1}L{:.1} {height:.1}Z", x(first))) {}
             }
             path.line.(class) d=(path) {}
         }
@@ -119,16 +121,14 @@ mod tests {
 
     #[test]
     fn a_chart_says_its_highest_value_and_needs_two_readings() {
-        let begun = crate::clock::tick();
-        let point = |second: u64, depth: u64| Point {
-            at: begun + Duration::from_secs(second),
-            depth,
-            arrived: depth,
-            finished: 0,
-        };
-        assert!(!spark(&[point(0, 5)]).into_string().contains("path"));
-        let page = charts(&[point(0, 0), point(10, 1_500)]).into_string();
+        let busy = Sample { second: 43_200, depth: 1_500.0, arrive: 150.0, fail: 0.5, wait: 250.0, finish: 0.0 };
+        assert!(!spark(&[busy]).into_string().contains("path"));
+        let page = charts(&[busy], Span::TenMinutes).into_string();
         assert!(page.contains("at most 1,500 in the last ten minutes") && page.contains("at most 150"), "{page}");
-        assert!(charts(&[]).into_string().contains("starts with the next sample"));
+        let page = charts(&[Sample::default(), busy], Span::Day).into_string();
+        for text in ["per minute, at most 30", "wait, at most 4m 10s in the last 24 hours", "M300.0 119.0L600.0 2.0"] {
+            assert!(page.contains(text), "{text}: {page}");
+        }
+        assert!(charts(&[], Span::Day).into_string().contains("starts with the next sample"));
     }
 }

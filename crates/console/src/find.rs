@@ -1,15 +1,22 @@
 //! What the search box finds. This is the only place that knows how things are found.
 
 use ticketrail_client::saga::SagaInfo;
-use ticketrail_client::{Error, FinishedMessage, FoundMessage};
+use ticketrail_client::{Error, FinishedMessage, FoundMessage, Reason};
 
 use crate::look::Look;
 
-/// How many things are shown, and how many queues by their names.
+/// How many things are shown, and how many of a kind by their names.
 const MOST: usize = 100;
-const QUEUES: usize = 20;
+const NAMED: usize = 20;
 /// How many pages of a search are read: each looks at a part of the queues.
 const PAGES: usize = 20;
+
+/// A kind of things that are found by their names: its heading, and the path of the page for one.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Kind {
+    pub(crate) heading: &'static str,
+    pub(crate) path: &'static str,
+}
 
 /// What a text leads to.
 #[derive(Debug, Default)]
@@ -20,13 +27,13 @@ pub(crate) struct Hits {
     pub(crate) messages: Vec<FoundMessage>,
     /// Finished messages with this id or dedup id.
     pub(crate) finished: Vec<FinishedMessage>,
-    /// Queues with this text in their name.
-    pub(crate) queues: Vec<String>,
+    /// What has this text in its name, by kind. No list is empty.
+    pub(crate) named: Vec<(Kind, Vec<String>)>,
     /// Whether there may be more.
     pub(crate) more: bool,
 }
 
-/// Finds what belongs to a text: an order number, an id, a part of the name of a queue.
+/// Finds what belongs to a text: an order number, an id, a part of a name.
 pub(crate) async fn find(look: &Look, text: &str) -> Result<Hits, Error> {
     let (mut hits, mut next) = (Hits::default(), None);
     for _ in 0..PAGES {
@@ -44,9 +51,32 @@ pub(crate) async fn find(look: &Look, text: &str) -> Result<Hits, Error> {
         }
     }
     hits.more = next.is_some();
-    let (reading, small) = (look.reading().await, text.to_lowercase());
-    let rows = reading.queues.iter().flatten().filter(|row| row.namespace == look.namespace);
-    let names = rows.map(|row| row.name.clone()).filter(|name| name.to_lowercase().contains(&small));
-    hits.queues = names.take(QUEUES).collect();
+    hits.named = named(look, &text.to_lowercase()).await?;
     Ok(hits)
+}
+
+async fn named(look: &Look, small: &str) -> Result<Vec<(Kind, Vec<String>)>, Error> {
+    let (client, admin) = (&look.client, look.client.admin());
+    let (reading, schedules, dependencies, topics) =
+        futures::join!(look.reading(), client.schedules(), client.dependencies(), admin.topics());
+    let queues = reading.queues.iter().flatten().filter(|row| row.namespace == look.namespace);
+    let all: [(&str, &str, Vec<String>); 4] = [
+        ("Queues", "/queue", queues.map(|row| row.name.clone()).collect()),
+        ("Schedules", "/schedule", visible(schedules)?.into_iter().map(|info| info.name).collect()),
+        ("Dependencies", "/dependency", visible(dependencies)?.into_iter().map(|info| info.name).collect()),
+        ("Topics", "/topic", visible(topics)?.into_iter().map(|info| info.name).collect()),
+    ];
+    let found = all.into_iter().map(|(heading, path, names)| {
+        let names = names.into_iter().filter(|name| name.to_lowercase().contains(small));
+        (Kind { heading, path }, names.take(NAMED).collect::<Vec<_>>())
+    });
+    Ok(found.filter(|(_, names)| !names.is_empty()).collect())
+}
+
+/// A list that the person may not view has nothing to find.
+fn visible<T>(list: Result<Vec<T>, Error>) -> Result<Vec<T>, Error> {
+    match list {
+        Err(error) if error.reason() == Some(&Reason::PermissionDenied) => Ok(Vec::new()),
+        list => list,
+    }
 }

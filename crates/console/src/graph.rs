@@ -20,6 +20,9 @@ const BELOW: usize = 30;
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Plan {
     pub(crate) name: String,
+    /// The queue of its message, and that of its undo; empty: none.
+    pub(crate) queue: String,
+    pub(crate) undo: String,
     after: Vec<String>,
     is_pivot: bool,
     pub(crate) is_optional: bool,
@@ -35,13 +38,20 @@ pub(crate) fn plan(definition: Definition) -> Vec<Plan> {
     let mut plan: Vec<Plan> = Vec::new();
     for step in definition.into_proto().steps {
         let above = plan.last().map(|last| last.name.clone());
-        let inner = step.steps.into_iter();
-        let inner =
-            inner.map(|step| Plan { name: step.name, is_optional: step.optional, when: step.when, ..Plan::default() });
+        let inner = step.steps.into_iter().map(|step| Plan {
+            name: step.name,
+            queue: step.queue,
+            undo: step.undo,
+            is_optional: step.optional,
+            when: step.when,
+            ..Plan::default()
+        });
         plan.push(Plan {
             // Without a list, a step comes after the one above it.
             after: step.after.map_or_else(|| above.into_iter().collect(), |after| after.steps),
             name: step.name,
+            queue: step.queue,
+            undo: step.undo,
             is_pivot: step.pivot,
             is_optional: step.optional,
             when: step.when,
@@ -93,8 +103,13 @@ impl Drawn<'_> {
             () if state == StepState::Stuck && self.is_undo => "undo stuck",
             () if is_live && self.is(|step| step.held_by.is_some()) => "held back",
             () if is_live && self.is(|step| step.no_worker) => "no worker",
+            () if is_live && self.step.lease.is_none() && self.step.next_attempt_at.is_some() => "will retry",
             () => words(state),
         }
+    }
+
+    fn sign(&self) -> &'static str {
+        if self.is_left_out() { "–" } else { sign(self.step.state) }
     }
 
     fn class(&self) -> &'static str {
@@ -185,6 +200,35 @@ pub(crate) fn picture(steps: &[Drawn<'_>], plan: &[Plan], now: SystemTime) -> Ma
     }
 }
 
+/// The same as a list that wraps, for a screen that is too narrow for the picture. Each line of the picture is a stage.
+pub(crate) fn stages(steps: &[Drawn<'_>], plan: &[Plan]) -> Markup {
+    let all = placed(steps, plan);
+    html! {
+        ol.stages {
+            @for line in 0..all.iter().map(|one| one.line + 1).max().unwrap_or(0) {
+                li {
+                    @for Placed { drawn, plan, .. } in all.iter().filter(|one| one.line == line) {
+                        div.tile.(drawn.class()) {
+                            strong { (drawn.step.name) }
+                            span { (drawn.sign()) " " (drawn.words()) @if let Some(mark) = mark(*plan) { ", " (mark) } }
+                        }
+                    }
+                }
+            }
+        }
+    }
+}
+
+/// What is special about a step, in a word.
+fn mark(plan: Option<&Plan>) -> Option<&'static str> {
+    match plan {
+        Some(plan) if plan.is_pivot => Some("no return"),
+        Some(plan) if plan.is_optional => Some("optional"),
+        Some(plan) if !plan.when.is_empty() => Some("if"),
+        Some(_) | None => None,
+    }
+}
+
 fn boxed(one: &Placed<'_>, (x, y): (usize, usize), Size { width, height }: Size, now: SystemTime) -> Markup {
     let (drawn, plan, step) = (one.drawn, one.plan, one.drawn.step);
     let is_open = matches!(step.state, StepState::Live | StepState::Undoing | StepState::Stuck);
@@ -196,14 +240,8 @@ fn boxed(one: &Placed<'_>, (x, y): (usize, usize), Size { width, height }: Size,
         (None, Some(time)) => format!("{time} ago"),
         (None, None) => String::new(),
     };
-    let (state, sign) = (drawn.words(), if drawn.is_left_out() { "–" } else { sign(step.state) });
+    let (state, sign) = (drawn.words(), drawn.sign());
     let text = format!("{state}{}{more}", if drawn.is(|step| step.items.is_some()) { ", " } else { " " });
-    let mark = match plan {
-        Some(plan) if plan.is_pivot => Some("no return"),
-        Some(plan) if plan.is_optional => Some("optional"),
-        Some(plan) if !plan.when.is_empty() => Some("if"),
-        Some(_) | None => None,
-    };
     let inside = html! {
         rect x=(x) y=(y) width=(width) height=(height) rx="8" {}
         @if width == WIDEST {
@@ -218,7 +256,7 @@ fn boxed(one: &Placed<'_>, (x, y): (usize, usize), Size { width, height }: Size,
             text.state x=(x + 28) y=(y + 40) { (state) }
             text.state x=(x + 7) y=(y + 60) { (more) }
         }
-        @if let Some(mark) = mark {
+        @if let Some(mark) = mark(plan) {
             text.mark x=(x + width - 4) y=(y + height + 13) text-anchor="end" { (mark) }
         }
         title {

@@ -1,7 +1,7 @@
 //! What keeps other sites out: a page that a person visits must not act here in that person's name, nor read what is here.
 //!
-//! - Only names that are known answer. Otherwise another site could point its own name to this address, and its scripts would
-//!   count as ours (DNS rebinding).
+//! - Without a login, only names that are known answer. Otherwise another site could point its own name to this address, and its
+//!   scripts would count as ours (DNS rebinding). With a login they gain nothing: a browser keeps passwords and cookies by name.
 //! - Changes come from our own pages alone.
 //! - Pages load nothing from elsewhere, run no script but ours, and stand in no frame.
 
@@ -13,12 +13,20 @@ use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 
+use crate::Hosting;
+
 const RULES: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; \
                      form-action 'self'; base-uri 'none'; frame-ancestors 'none'";
 
+/// Where the console is, and whether it asks for a login.
+pub(crate) struct Guard {
+    pub(crate) hosting: Hosting,
+    pub(crate) has_login: bool,
+}
+
 /// Refuses what other sites send, and tells browsers what our pages may do.
-pub(crate) async fn guard(State(names): State<Arc<[String]>>, request: Request, next: Next) -> Response {
-    let mut response = match check(&names, request.method(), request.headers()) {
+pub(crate) async fn guard(State(guard): State<Arc<Guard>>, request: Request, next: Next) -> Response {
+    let mut response = match check(&guard.hosting, guard.has_login, request.method(), request.headers()) {
         Ok(()) => next.run(request).await,
         Err(why) => (StatusCode::FORBIDDEN, why + "\n").into_response(),
     };
@@ -43,18 +51,18 @@ pub(crate) async fn guard(State(names): State<Arc<[String]>>, request: Request, 
 ///
 /// # Errors
 /// What is wrong, for the answer.
-pub fn check_call(names: &[String], headers: &HeaderMap) -> Result<(), String> {
+pub fn check_call(hosting: &Hosting, headers: &HeaderMap) -> Result<(), String> {
     let is_browser = headers.contains_key(header::ORIGIN) || headers.contains_key("sec-fetch-site");
-    if is_browser { check(names, &Method::POST, headers) } else { Ok(()) }
+    if is_browser { check(hosting, false, &Method::POST, headers) } else { Ok(()) }
 }
 
-fn check(names: &[String], method: &Method, headers: &HeaderMap) -> Result<(), String> {
+fn check(hosting: &Hosting, has_login: bool, method: &Method, headers: &HeaderMap) -> Result<(), String> {
     let text = |name: header::HeaderName| headers.get(name).map(|value| value.to_str().unwrap_or("?"));
     let host = text(header::HOST).unwrap_or_default();
-    if !is_known(names, host) {
+    if !has_login && !is_known(hosting, host) {
         return Err(format!(
             "expected this server under an IP address, localhost or one of its configured names, but got {host:?}; \
-             add this name to the configuration of the server if it is right"
+             if this name is right, set console_url"
         ));
     }
     if matches!(*method, Method::GET | Method::HEAD) {
@@ -63,7 +71,10 @@ fn check(names: &[String], method: &Method, headers: &HeaderMap) -> Result<(), S
     let is_ours = match text(header::HeaderName::from_static("sec-fetch-site")) {
         Some(site) => site == "same-origin",
         // Browsers leave it out where a page came without TLS.
-        None => text(header::ORIGIN).and_then(|origin| origin.split_once("://")).is_some_and(|(_, from)| from == host),
+        None => text(header::ORIGIN).is_some_and(|origin| {
+            origin.split_once("://").is_some_and(|(_, from)| from == host)
+                || hosting.url.as_ref().is_some_and(|url| url.origin == origin)
+        }),
     };
     if is_ours {
         Ok(())
@@ -73,7 +84,7 @@ fn check(names: &[String], method: &Method, headers: &HeaderMap) -> Result<(), S
 }
 
 /// Whether the console answers under `host`, which may have a port.
-fn is_known(names: &[String], host: &str) -> bool {
+fn is_known(hosting: &Hosting, host: &str) -> bool {
     let name = match host.strip_prefix('[') {
         Some(rest) => rest.split(']').next().unwrap_or_default(),
         None => host.split(':').next().unwrap_or_default(),
@@ -82,7 +93,11 @@ fn is_known(names: &[String], host: &str) -> bool {
     name.parse::<IpAddr>().is_ok()
         || name == "localhost"
         || name.ends_with(".localhost")
-        || names.iter().any(|known| known.eq_ignore_ascii_case(&name))
+        || hosting
+            .names
+            .iter()
+            .chain(hosting.url.as_ref().map(|url| &url.host))
+            .any(|known| known.eq_ignore_ascii_case(&name))
 }
 
 #[cfg(test)]
@@ -92,7 +107,9 @@ mod tests {
     fn checked(method: Method, headers: &[(&'static str, &'static str)]) -> bool {
         let headers =
             headers.iter().map(|(name, value)| (name.parse().expect("a name"), HeaderValue::from_static(value)));
-        check(&["rail.example.com".to_owned()], &method, &headers.collect()).is_ok()
+        let url = "https://ops.example.com/rail".parse().ok();
+        let hosting = Hosting { names: vec!["rail.example.com".to_owned()], url, ..Hosting::default() };
+        check(&hosting, false, &method, &headers.collect()).is_ok()
     }
 
     #[test]
@@ -105,6 +122,14 @@ mod tests {
             assert!(!checked(Method::GET, &[("host", host)]), "{host}");
         }
         assert!(!checked(Method::GET, &[]));
+        assert!(checked(Method::GET, &[("host", "ops.example.com")]));
+    }
+
+    #[test]
+    fn with_a_login_every_name_answers() {
+        let headers = HeaderMap::from_iter([(header::HOST, HeaderValue::from_static("queues.shop.example"))]);
+        assert_eq!(check(&Hosting::default(), true, &Method::GET, &headers), Ok(()));
+        assert!(check(&Hosting::default(), true, &Method::POST, &headers).is_err());
     }
 
     #[test]
@@ -112,6 +137,7 @@ mod tests {
         let host = ("host", "localhost:8080");
         assert!(checked(Method::POST, &[host, ("sec-fetch-site", "same-origin")]));
         assert!(checked(Method::POST, &[host, ("origin", "http://localhost:8080")]));
+        assert!(checked(Method::POST, &[host, ("origin", "https://ops.example.com")]), "a proxy may change the host");
         for other in [
             ("sec-fetch-site", "cross-site"),
             ("sec-fetch-site", "same-site"),

@@ -6,14 +6,15 @@
 //! - `pages/`: a file for each page; `act`: what a person can do, each after a question; `find`: the search box;
 //! - `look`: how a request becomes a page or a stream; `page`: the frame of all pages; `ui`, `text`, `chart`, `body`, `graph`:
 //!   what pages are made of;
-//! - `pulse`: the readings of all queues that pages share; `guard`: what keeps other sites out; `login`: who may use it.
+//! - `pulse`: the readings of all queues that pages share; `history`: their past;
+//! - `hosting`: where the console is; `guard`: what keeps other sites out; `login`: who may use it.
 //!
 //! ```no_run
 //! # use ticketrail_client::transport::Endpoint;
-//! # use ticketrail_console::Login;
+//! # use ticketrail_console::{Hosting, Login};
 //! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
 //! let node = Endpoint::from_static("http://127.0.0.1:50000").connect_lazy();
-//! let console = ticketrail_console::router(node, ["rail.example.com".to_owned()], Login::None)?;
+//! let console = ticketrail_console::router(node, Hosting::default(), Login::None)?;
 //! let listener = tokio::net::TcpListener::bind("127.0.0.1:8080").await?;
 //! axum::serve(listener, console).await?;
 //! # Ok(())
@@ -28,6 +29,8 @@ mod clock;
 mod find;
 mod graph;
 mod guard;
+mod history;
+mod hosting;
 mod link;
 mod login;
 mod look;
@@ -45,16 +48,22 @@ use std::time::Duration;
 use axum::Router;
 use axum::extract::DefaultBodyLimit;
 use axum::middleware::from_fn_with_state;
+use axum::response::Html;
 use axum::routing::get;
+use maud::html;
+use parking_lot::Mutex;
 use ticketrail_client::{Client, ClientBuilder, Error, RetryPolicy};
 use tokio::sync::Semaphore;
-use tokio::task::AbortHandle;
 
+use crate::guard::Guard;
 pub use crate::guard::check_call;
-use crate::login::Logins;
+use crate::history::History;
+pub use crate::hosting::{ConsoleUrl, Hosting};
+pub use crate::login::Accounts;
+use crate::login::Person;
 use crate::look::shows;
 use crate::page::Tab;
-use crate::pulse::Pulse;
+use crate::pulse::{Pulse, Sampler};
 
 /// How long a page waits for an answer. A cluster that has just lost its leader has a new one by then.
 const READ: Duration = Duration::from_secs(3);
@@ -68,65 +77,94 @@ const FORM: usize = 256 << 10;
 /// The node that a console shows.
 pub type Node = ticketrail_client::transport::Channel;
 
-/// What all pages share.
+/// What the consoles of all people share.
+#[derive(Debug)]
+struct Shared {
+    node: Node,
+    hosting: Hosting,
+    history: Arc<Mutex<History>>,
+    streams: Arc<Semaphore>,
+}
+
+impl Shared {
+    fn new(node: Node, hosting: Hosting) -> Arc<Self> {
+        Arc::new(Self { node, hosting, history: Arc::default(), streams: Arc::new(Semaphore::new(STREAMS)) })
+    }
+}
+
+/// What the pages of one person share.
 #[derive(Debug)]
 struct Console {
+    shared: Arc<Shared>,
+    person: Option<Person>,
     reader: Client,
     changer: Client,
     pulse: Arc<Pulse>,
-    streams: Arc<Semaphore>,
-    keeper: AbortHandle,
+    /// Only a console without a login has one.
+    _sampler: Option<Sampler>,
 }
 
 impl Console {
     /// With `token`, the console may do what that token may. Must be called within a Tokio runtime.
-    fn new(node: &Node, token: Option<&str>) -> Result<Self, Error> {
+    fn new(shared: &Arc<Shared>, token: Option<&str>, person: Option<Person>) -> Result<Self, Error> {
         let client = |timeout| {
             let policy = RetryPolicy { timeout, wait_for_room: false, ..RetryPolicy::default() };
-            let builder = Client::builder().channel(node.clone()).retry(policy);
+            let builder = Client::builder().channel(shared.node.clone()).retry(policy);
             token.into_iter().fold(builder, ClientBuilder::token).connect()
         };
-        let (reader, changer, pulse) = (client(READ)?, client(CHANGE)?, Arc::new(Pulse::default()));
-        let keeper = tokio::spawn(pulse::keep(Arc::downgrade(&pulse), reader.clone())).abort_handle();
-        Ok(Self { reader, changer, pulse, streams: Arc::new(Semaphore::new(STREAMS)), keeper })
+        let (reader, changer, pulse) = (client(READ)?, client(CHANGE)?, Arc::new(Pulse::new(shared.history.clone())));
+        Ok(Self { shared: shared.clone(), person, reader, changer, pulse, _sampler: None })
     }
-}
 
-impl Drop for Console {
-    fn drop(&mut self) {
-        self.keeper.abort();
+    /// Reads the queues for the history, also while no page is open.
+    fn sample(&self) -> Sampler {
+        Sampler::start(self.pulse.clone(), self.reader.clone())
     }
 }
 
 /// Who may use a console.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Clone)]
+#[non_exhaustive]
 pub enum Login {
     /// Everybody who reaches it.
     None,
     /// Those with a token that the cluster knows. They see and do what their token allows.
-    Token,
+    Token(Arc<dyn Accounts>),
 }
 
-/// The console of the cluster that `node` belongs to. The node need not run yet: until then, pages say so. `names` are the host names
-/// under which browsers may reach the console, beside IP addresses and `localhost`.
+/// The console of the cluster that `node` belongs to. The node need not run yet: until then, pages say so.
 ///
-/// The routes are `/`, `/assets/…`, `/do/…` and one for each page. There is no fallback, so the router can be merged with others.
-/// Must be called within a Tokio runtime. Dropping the router ends what it does in the background.
+/// The routes are `/`, `/assets/…`, `/do/…` and one for each page, all below the path of the console's URL. There is no fallback, so the
+/// router can be merged with others. Must be called within a Tokio runtime. Dropping the router ends what it does in the background.
 ///
 /// # Errors
 /// [`Error::Config`] if no client can be made.
-pub fn router(node: Node, names: impl IntoIterator<Item = String>, login: Login) -> Result<Router, Error> {
-    let names: Arc<[String]> = names.into_iter().collect();
-    let console = Console::new(&node, None)?;
+pub fn router(node: Node, hosting: Hosting, login: Login) -> Result<Router, Error> {
+    let guard = Arc::new(Guard { hosting: hosting.clone(), has_login: matches!(login, Login::Token(_)) });
+    let shared = Shared::new(node, hosting);
     let pages = match login {
-        Login::None => pages_of(console),
-        Login::Token => {
-            // It is never asked: these pages are only the list of routes.
-            console.keeper.abort();
-            pages_of(console).route_layer(from_fn_with_state(Arc::new(Logins::new(node)), login::login))
+        Login::None => {
+            let console = Console::new(&shared, None, None)?;
+            pages_of(Console { _sampler: Some(console.sample()), ..console })
         }
+        Login::Token(accounts) => login::pages(shared.clone(), accounts)?,
     };
-    Ok(pages.route_layer(from_fn_with_state(names, guard::guard)))
+    Ok(below(shared.hosting.prefix(), pages.merge(assets::routes()))
+        .route_layer(from_fn_with_state(guard, guard::guard)))
+}
+
+/// The same pages below a path.
+fn below(prefix: &str, pages: Router) -> Router {
+    if prefix.is_empty() {
+        return pages;
+    }
+    // A redirect would never end behind a proxy that takes the prefix away.
+    let signpost = html! {
+        p { "The console is at " a href={ (prefix) "/" } { (prefix) "/" } "." }
+        p.text { "If that link leads to this page again, configure the proxy to pass the path on unchanged." }
+    };
+    let signpost = Html(page::bare(prefix, "Ticketrail", &signpost).into_string());
+    Router::new().route("/", get(signpost)).nest_service(prefix, pages)
 }
 
 /// The pages of one console.
@@ -140,6 +178,8 @@ fn pages_of(console: Console) -> Router {
         .route("/dead-letters", shows(Tab::DeadLetters, pages::dead_letters::show))
         .route("/dead-letters/redrive", pages::redrive::route())
         .route("/sagas", shows(Tab::Sagas, pages::sagas::show))
+        .route("/sagas/stuck", shows(Tab::Sagas, pages::stuck::show))
+        .route("/sagas/stuck/{verb}", pages::stuck::act::route())
         .route("/saga", shows(Tab::Sagas, pages::saga::show))
         .route("/schedules", shows(Tab::Schedules, pages::schedules::list))
         .route("/schedule", shows(Tab::Schedules, pages::schedules::one))
@@ -152,7 +192,6 @@ fn pages_of(console: Console) -> Router {
         .route("/audit", shows(Tab::Audit, pages::audit::show))
         .route("/search", get(pages::search::show))
         .route("/do/{verb}", act::acts())
-        .merge(assets::routes())
         .layer(DefaultBodyLimit::max(FORM))
         .with_state(Arc::new(console))
 }

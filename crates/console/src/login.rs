@@ -1,82 +1,156 @@
-//! Logins. The browser asks for a name and a password. The password is the token of an identity, and the name does not matter.
+//! Logins: with a token as the password, or through an identity provider.
 //!
 //! Each token has a console of its own, whose client sends this token. So a person sees and does just what the rules of the cluster
 //! allow, and no page has to know them.
+//!
+//! - `session`: the cookies of a person who has signed in; `renewal`: replaces their token before it expires;
+//! - `sign_in`: the pages that sign people in and out.
 
+mod renewal;
+mod session;
+mod sign_in;
+
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use axum::Router;
 use axum::extract::{Request, State};
-use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
-use axum::middleware::Next;
+use axum::http::{HeaderMap, HeaderValue, StatusCode, Uri, header};
+use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse as _, Response};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use futures::future::BoxFuture;
 use parking_lot::Mutex;
-use ticketrail_client::{Error, Reason};
+use ticketrail_client::Error;
+use ticketrail_oidc::{Flow, Issuer};
 use tower::ServiceExt as _;
 
-use crate::{Console, Node};
+use self::renewal::Renewals;
+use self::session::{Cookies, Session};
+use crate::pulse::Sampler;
+use crate::{Console, Shared};
 
 /// How many consoles are kept. The one that was used last stays longest.
-const CONSOLES: usize = 16;
+const CONSOLES: usize = 64;
+
+/// What the server knows of those who may use its console.
+pub trait Accounts: Send + Sync {
+    /// The name of the caller with this token, or why the token is refused.
+    fn name<'a>(&'a self, token: &'a str) -> BoxFuture<'a, Result<String, String>>;
+
+    /// The identity providers, by their names.
+    fn issuers(&self) -> BTreeMap<String, Issuer>;
+
+    /// A token that may view all queues, so that charts are recorded while nobody is signed in.
+    fn sampler_token(&self) -> &str;
+}
+
+/// Who uses a console.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Person {
+    /// The name in the audit log.
+    pub(crate) name: String,
+    /// Whether the person came through a provider, and so can sign out.
+    pub(crate) has_session: bool,
+}
 
 /// The consoles of all people who are logged in.
-pub(crate) struct Logins {
-    node: Node,
-    /// Tokens and their consoles; the one that was used last comes first.
-    consoles: Mutex<Vec<(String, Router)>>,
+struct Logins {
+    shared: Arc<Shared>,
+    accounts: Arc<dyn Accounts>,
+    /// Tokens, their people and their consoles; the one that was used last comes first.
+    consoles: Mutex<Vec<(String, Person, Router)>>,
+    renewals: Renewals,
+    _sampler: Sampler,
+}
+
+/// All pages behind a login, and the pages of the login itself.
+pub(crate) fn pages(shared: Arc<Shared>, accounts: Arc<dyn Accounts>) -> Result<Router, Error> {
+    let sampler = Console::new(&shared, Some(accounts.sampler_token()), None)?.sample();
+    // It is never asked: these pages are only the list of routes.
+    let routes = crate::pages_of(Console::new(&shared, None, None)?);
+    let logins = Arc::new(Logins {
+        shared,
+        accounts,
+        consoles: Mutex::default(),
+        renewals: Renewals::default(),
+        _sampler: sampler,
+    });
+    Ok(routes.route_layer(from_fn_with_state(logins.clone(), login)).merge(sign_in::routes().with_state(logins)))
 }
 
 impl Logins {
-    pub(crate) fn new(node: Node) -> Self {
-        Self { node, consoles: Mutex::default() }
+    /// Lets the console of a token answer. The error says why the token is refused.
+    async fn answer(&self, token: &str, has_session: bool, request: Request) -> Result<Response, String> {
+        let person = Person { name: self.accounts.name(token).await?, has_session };
+        let response = match self.console(token, person) {
+            Ok(router) => router.oneshot(untouched(request)).await.into_response(),
+            Err(error) => (StatusCode::BAD_REQUEST, format!("{error}\n")).into_response(),
+        };
+        if response.status() == StatusCode::UNAUTHORIZED {
+            return Err("expected a valid token, but this one has just expired or been revoked".to_owned());
+        }
+        Ok(response)
     }
 
-    /// The console of a token. `None`: the cluster does not know the token.
-    async fn console(&self, token: String) -> Result<Option<Router>, Error> {
-        {
-            let mut consoles = self.consoles.lock();
-            if let Some(at) = consoles.iter().position(|(known, _)| *known == token) {
-                let found = consoles.remove(at);
-                consoles.insert(0, found);
-                return Ok(consoles.first().map(|(_, router)| router.clone()));
-            }
-        }
-        let console = Console::new(&self.node, Some(&token))?;
-        match console.reader.admin().status().await {
-            Err(error) if error.reason() == Some(&Reason::Unauthenticated) => return Ok(None),
-            // The pages say it better.
-            Err(_) => return Ok(Some(crate::pages_of(console))),
-            Ok(_) => {}
-        }
-        let router = crate::pages_of(console);
+    fn console(&self, token: &str, person: Person) -> Result<Router, Error> {
         let mut consoles = self.consoles.lock();
-        consoles.insert(0, (token, router.clone()));
+        let router = match consoles.iter().position(|(known, of, _)| known == token && *of == person) {
+            Some(at) => consoles.remove(at).2,
+            None => crate::pages_of(Console::new(&self.shared, Some(token), Some(person.clone()))?),
+        };
+        consoles.insert(0, (token.to_owned(), person, router.clone()));
         consoles.truncate(CONSOLES);
-        Ok(Some(router))
+        Ok(router)
     }
 
-    /// Forgets a token that the cluster has taken back.
-    fn forget(&self, token: &str) {
-        self.consoles.lock().retain(|(known, _)| known != token);
+    /// The providers through which people can sign in.
+    fn providers(&self) -> BTreeMap<String, Issuer> {
+        self.accounts.issuers().into_iter().filter(|(_, issuer)| issuer.console.is_some()).collect()
+    }
+
+    /// The provider of this name, and the console as its client.
+    async fn flow(&self, name: &str) -> Result<(Issuer, Flow), ticketrail_oidc::Error> {
+        let unknown =
+            || ticketrail_oidc::Error::Config(format!("expected a provider for the console, but {name:?} is none"));
+        let issuer = self.accounts.issuers().remove(name).ok_or_else(unknown)?;
+        let flow = Flow::of_console(&issuer, issuer.console.as_ref().ok_or_else(unknown)?).await?;
+        Ok((issuer, flow))
+    }
+
+    /// Answers a person who has signed in. The token is renewed first if it is about to expire.
+    async fn answer_in(&self, session: Session, cookies: &Cookies, request: Request) -> Response {
+        let uri = request.uri().clone();
+        let renewed = self.renewals.renew(self, &session).await;
+        let newest = renewed.as_ref().ok().and_then(Option::as_ref);
+        let mut response = match self.answer(&newest.unwrap_or(&session).id_token, true, request).await {
+            Ok(response) => response,
+            Err(why) => self.ask(&uri, Some(&renewed.as_ref().err().map_or(why, ToString::to_string))),
+        };
+        if let Some(newest) = newest {
+            cookies.store(newest, &mut response);
+        }
+        response
+    }
+
+    /// Asks for a login, after which the person returns to `uri`.
+    fn ask(&self, uri: &Uri, why: Option<&str>) -> Response {
+        let next = uri.path_and_query().map_or("/", |path| path.as_str());
+        if self.providers().is_empty() { ask_for_token() } else { sign_in::offer(self, next, why) }
     }
 }
 
-/// Lets the console of the caller answer. The pages behind this have no node, and are never asked.
-pub(crate) async fn login(State(logins): State<Arc<Logins>>, request: Request, _: Next) -> Response {
-    let Some(token) = token_in(request.headers()) else { return ask() };
-    let router = match logins.console(token.clone()).await {
-        Ok(Some(router)) => router,
-        Ok(None) => return ask(),
-        Err(error) => return (StatusCode::BAD_REQUEST, format!("{error}\n")).into_response(),
-    };
-    let response = router.oneshot(untouched(request)).await.into_response();
-    if response.status() == StatusCode::UNAUTHORIZED {
-        logins.forget(&token);
-        return ask();
+/// Lets the console of the caller answer. The pages behind this have no token, and are never asked.
+async fn login(State(logins): State<Arc<Logins>>, request: Request, _: Next) -> Response {
+    let (uri, cookies) = (request.uri().clone(), Cookies::of(&logins.shared.hosting, request.headers()));
+    match (cookies.session(), token_in(request.headers())) {
+        (Some(session), _) if !logins.providers().is_empty() => logins.answer_in(session, &cookies, request).await,
+        (_, Some(token)) => {
+            logins.answer(&token, false, request).await.unwrap_or_else(|why| logins.ask(&uri, Some(&why)))
+        }
+        (_, None) => logins.ask(&uri, None),
     }
-    response
 }
 
 /// The request as it came. The outer routes have noted the parameters of its path, and the same routes would add theirs to them.
@@ -90,7 +164,7 @@ fn untouched(request: Request) -> Request {
 }
 
 /// Makes the browser ask for a name and a password.
-fn ask() -> Response {
+fn ask_for_token() -> Response {
     let text = "expected a login: any name, and the token of an identity as the password; `rail token` makes tokens\n";
     let mut response = (StatusCode::UNAUTHORIZED, text).into_response();
     let scheme = HeaderValue::from_static("Basic realm=\"Ticketrail\", charset=\"UTF-8\"");
@@ -98,15 +172,15 @@ fn ask() -> Response {
     response
 }
 
-/// The password that a browser sends.
+/// The password that a browser sends, or the token that a proxy adds.
 fn token_in(headers: &HeaderMap) -> Option<String> {
     let (scheme, login) = headers.get(header::AUTHORIZATION)?.to_str().ok()?.split_once(' ')?;
-    if !scheme.eq_ignore_ascii_case("basic") {
-        return None;
-    }
-    let login = String::from_utf8(STANDARD.decode(login.trim()).ok()?).ok()?;
-    let (_, token) = login.split_once(':')?;
-    (!token.is_empty()).then(|| token.to_owned())
+    let token = match scheme.to_ascii_lowercase().as_str() {
+        "basic" => String::from_utf8(STANDARD.decode(login.trim()).ok()?).ok()?.split_once(':')?.1.to_owned(),
+        "bearer" => login.trim().to_owned(),
+        _ => return None,
+    };
+    (!token.is_empty()).then_some(token)
 }
 
 #[cfg(test)]
@@ -120,9 +194,10 @@ mod tests {
         };
         // `ann:a:b`
         assert_eq!(token("Basic YW5uOmE6Yg==").as_deref(), Some("a:b"));
+        assert_eq!(token("Bearer YW5uOmE6Yg==").as_deref(), Some("YW5uOmE6Yg=="));
         // `ann:`
         assert_eq!(token("basic YW5uOg=="), None);
-        for wrong in ["", "Basic", "Basic ?", "Bearer YW5uOmE6Yg==", "Basic YW5u"] {
+        for wrong in ["", "Basic", "Basic ?", "Digest YW5uOmE6Yg==", "Basic YW5u"] {
             assert_eq!(token(wrong), None, "{wrong}");
         }
     }

@@ -21,7 +21,9 @@ use tokio::sync::OwnedSemaphorePermit;
 use crate::Console;
 use crate::act::Verb;
 use crate::clock;
+use crate::history::{Sample, Span};
 use crate::link;
+use crate::login::Person;
 use crate::page::{self, Page, Tab};
 use crate::problem::Problem;
 use crate::pulse::Reading;
@@ -31,6 +33,8 @@ use crate::text::finished;
 const REFRESH: Duration = Duration::from_secs(2);
 /// The longest time between them, for pages that take long.
 const REFRESH_AT_LEAST: Duration = Duration::from_secs(10);
+/// A stream is never silent for longer, so that the script can tell a quiet node from one that has lost power.
+const HEARTBEAT: Duration = Duration::from_secs(3);
 /// Of the time, how much the refreshes of one page may take: one part of so many.
 const SHARE: u32 = 10;
 /// A stream ends after this many refreshes, and the browser opens a new one. So the stream of a browser that is gone ends, too.
@@ -82,15 +86,35 @@ impl Look {
         self.console.pulse.read(&self.console.reader).await
     }
 
-    /// The earlier readings of these queues.
-    pub(crate) fn points(&self, queues: impl IntoIterator<Item = u64>) -> Vec<Vec<crate::pulse::Point>> {
-        self.console.pulse.points(queues)
+    /// The past of a queue.
+    pub(crate) fn samples(&self, queue: u64, span: Span) -> Vec<Sample> {
+        self.console.shared.history.lock().samples(queue, span)
+    }
+
+    /// Who looks. `None`: the console has no login.
+    pub(crate) fn person(&self) -> Option<&Person> {
+        self.console.person.as_ref()
+    }
+
+    /// The name of a person who has signed in. A fixed token may be shared, so it names nobody.
+    pub(crate) fn author(&self) -> Option<&str> {
+        self.person().filter(|person| person.has_session).map(|person| person.name.as_str())
+    }
+
+    /// What each path of the console begins with.
+    pub(crate) fn prefix(&self) -> &str {
+        self.console.shared.hosting.prefix()
+    }
+
+    /// The path of a page, without a namespace.
+    pub(crate) fn path(&self, path: &str) -> String {
+        format!("{}{path}", self.prefix())
     }
 
     /// The address of a page in the same namespace.
     pub(crate) fn url<'a>(&self, path: &str, pairs: impl IntoIterator<Item = (&'a str, &'a str)>) -> String {
         let namespace = if self.namespace == "default" { "" } else { &self.namespace };
-        link::with(&link::url(path, pairs), "namespace", namespace)
+        link::with(&link::url(&self.path(path), pairs), "namespace", namespace)
     }
 
     /// The page of a queue.
@@ -121,7 +145,7 @@ impl Look {
 
     /// A problem, as a page with its frame.
     pub(crate) async fn refuse(&self, problem: &Problem, tab: Tab) -> Response {
-        let page = Page { title: tab.name().to_owned(), tab, trouble: problem.shown(), ..Page::default() };
+        let page = Page { title: tab.name().to_owned(), tab, trouble: problem.shown(self), ..Page::default() };
         self.answer(problem.status(), &page, None, "").await
     }
 }
@@ -145,7 +169,7 @@ where
         };
         let accepts = headers.get(header::ACCEPT).map(HeaderValue::as_bytes);
         if accepts == Some(b"text/event-stream") {
-            return match Arc::clone(&console.streams).try_acquire_owned() {
+            return match Arc::clone(&console.shared.streams).try_acquire_owned() {
                 Ok(permit) => streamed(console, permit, place, move |look| show(look, asked.clone())),
                 Err(_) => (StatusCode::SERVICE_UNAVAILABLE, "expected fewer live pages, but there are too many\n")
                     .into_response(),
@@ -184,8 +208,10 @@ where
             let look = Look::new(&state.console, &state.place, true);
             let (live, trouble) = match (state.show)(look.clone()).await {
                 Ok(page) => (Some(page.live), html! {}),
+                // The browser opens a new stream, and its token is renewed then.
+                Err(problem) if problem.status() == StatusCode::UNAUTHORIZED => return None,
                 // The page stays as it was, with the reason above it.
-                Err(problem) => (None, problem.shown()),
+                Err(problem) => (None, problem.shown(&look)),
             };
             let reading = look.reading().await;
             let (health, dead) = (page::health(&look, &reading.cluster), page::dead(&look, &reading));
@@ -210,7 +236,7 @@ where
         }
         None
     });
-    let keep_alive = KeepAlive::new().interval(Duration::from_secs(15));
+    let keep_alive = KeepAlive::new().interval(HEARTBEAT).event(Event::default().data("{}"));
     // Proxies must not collect the events.
     ([("x-accel-buffering", "no")], Sse::new(events).keep_alive(keep_alive)).into_response()
 }

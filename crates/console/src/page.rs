@@ -66,21 +66,41 @@ impl Tab {
     ];
 }
 
+fn head(prefix: &str, title: &str, has_script: bool) -> Markup {
+    html! {
+        head {
+            meta charset="utf-8";
+            meta name="viewport" content="width=device-width, initial-scale=1";
+            meta name="color-scheme" content="light dark";
+            title { (title) " · Ticketrail" }
+            link rel="icon" type="image/svg+xml" href={ (prefix) (assets::ICON) };
+            link rel="stylesheet" href={ (prefix) (assets::style()) };
+            @if has_script { script src={ (prefix) (assets::script()) } defer {} }
+        }
+    }
+}
+
+/// A document for a stranger. It shows nothing of the cluster.
+pub(crate) fn bare(prefix: &str, title: &str, content: &Markup) -> Markup {
+    html! {
+        (DOCTYPE)
+        html lang="en" {
+            (head(prefix, title, false))
+            body.bare {
+                header.top { span.brand { (LOGO) span { "Ticketrail" } } }
+                main { h1 { (title) } (content) }
+            }
+        }
+    }
+}
+
 /// The whole document. `notice` says what has just been done.
 pub(crate) fn document(look: &Look, reading: &Reading, page: &Page, notice: Option<&str>, asked: &str) -> Markup {
     let is_live = !page.live.0.is_empty() || !page.trouble.0.is_empty();
     html! {
         (DOCTYPE)
         html lang="en" {
-            head {
-                meta charset="utf-8";
-                meta name="viewport" content="width=device-width, initial-scale=1";
-                meta name="color-scheme" content="light dark";
-                title { (page.title) " · Ticketrail" }
-                link rel="icon" type="image/svg+xml" href=(assets::ICON);
-                link rel="stylesheet" href=(assets::style());
-                script src=(assets::script()) defer {}
-            }
+            (head(look.prefix(), &page.title, true))
             body {
                 a.skip href="#main" { "Skip to content" }
                 header.top {
@@ -88,7 +108,7 @@ pub(crate) fn document(look: &Look, reading: &Reading, page: &Page, notice: Opti
                         (LOGO)
                         span { "Ticketrail" }
                     }
-                    form.search action="/search" role="search" {
+                    form.search action=(look.path("/search")) role="search" {
                         (look.hidden_namespace())
                         input
                             type="search"
@@ -104,8 +124,15 @@ pub(crate) fn document(look: &Look, reading: &Reading, page: &Page, notice: Opti
                             aria-keyshortcuts="/";
                         button { "Find" }
                     }
-                    div #health { (health(look, &reading.cluster)) }
+                    div #health .still[!is_live] { (health(look, &reading.cluster)) }
+                    @if let Some(person) = look.person() {
+                        form.person method="post" action=(look.path("/sign-out")) {
+                            span title="You are signed in under this name" { (person.name) }
+                            @if person.has_session { button { "Sign out" } }
+                        }
+                    }
                 }
+                p #offline role="alert" hidden {}
                 nav.tabs aria-label="Pages" {
                     ul {
                         @for (tab, name, path, key) in Tab::ALL {
@@ -217,7 +244,7 @@ fn namespaces(look: &Look, reading: &Reading) -> Markup {
                 ul {
                     @for name in names {
                         li {
-                            a   href=(crate::link::url("/", [("namespace", name)]))
+                            a   href=(crate::link::url(&look.path("/"), [("namespace", name)]))
                                 aria-current=[(name == look.namespace).then_some("true")]
                             { (name) }
                         }

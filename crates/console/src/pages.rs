@@ -14,6 +14,7 @@ pub(crate) mod sagas;
 pub(crate) mod schedules;
 pub(crate) mod search;
 pub(crate) mod singletons;
+pub(crate) mod stuck;
 pub(crate) mod topics;
 
 #[cfg(test)]
@@ -28,13 +29,14 @@ pub(crate) mod tests {
     use ticketrail_client::transport::Endpoint;
     use ticketrail_client::{ClusterInfo, ClusterMember};
 
-    use crate::Console;
     use crate::look::{Look, Place};
+    use crate::{Console, Hosting, Shared};
 
     /// A look at a page. Its client never finds a node.
     pub(crate) fn look() -> Look {
         let node = Endpoint::from_static("http://127.0.0.1:1").connect_lazy();
-        Look::new(&Arc::new(Console::new(&node, None).expect("a client")), &Place::default(), false)
+        let console = Console::new(&Shared::new(node, Hosting::default()), None, None).expect("a client");
+        Look::new(&Arc::new(console), &Place::default(), false)
     }
 
     /// A cluster with a leader. `alive` says which nodes answer.

@@ -4,6 +4,8 @@ use axum::http::StatusCode;
 use maud::{Markup, html};
 use ticketrail_client::{Code, Effect, Error, Reason};
 
+use crate::look::Look;
+
 /// Why there is no page, or no change.
 #[derive(Debug, Clone)]
 pub(crate) enum Problem {
@@ -20,6 +22,11 @@ impl From<Error> for Problem {
 }
 
 impl Problem {
+    /// A form lacks its reason.
+    pub(crate) fn no_reason() -> Self {
+        Problem::Asked("expected a reason, but it is empty; it is recorded in the audit log".to_owned())
+    }
+
     /// The status of the response.
     pub(crate) fn status(&self) -> StatusCode {
         match self {
@@ -43,7 +50,7 @@ impl Problem {
     }
 
     /// The problem, in the words of the API.
-    pub(crate) fn shown(&self) -> Markup {
+    pub(crate) fn shown(&self, look: &Look) -> Markup {
         let (text, effect) = match self {
             Problem::Api(error) => (error.to_string(), Some(error.effect())),
             Problem::Asked(text) => (text.clone(), None),
@@ -58,7 +65,7 @@ impl Problem {
                 @if self.status() == StatusCode::SERVICE_UNAVAILABLE {
                     p {
                         "Messages that were acknowledged are safe on disk. "
-                        a href="/cluster" { "See which nodes are alive" }
+                        a href=(look.url("/cluster", [])) { "See which nodes are alive" }
                     }
                 }
             }
@@ -86,8 +93,8 @@ fn status(code: Code) -> StatusCode {
 mod tests {
     use super::*;
 
-    #[test]
-    fn a_cluster_without_a_leader_gives_a_page_that_says_so() {
+    #[tokio::test]
+    async fn a_cluster_without_a_leader_gives_a_page_that_says_so() {
         let error = Error::Unavailable {
             last: "expected a leader, but there is none".to_owned(),
             waited: std::time::Duration::from_secs(3),
@@ -95,7 +102,7 @@ mod tests {
         };
         let problem = Problem::from(error);
         assert_eq!(problem.status(), StatusCode::SERVICE_UNAVAILABLE);
-        let page = problem.shown().into_string();
+        let page = problem.shown(&crate::pages::tests::look()).into_string();
         assert!(
             page.contains("There is no leader now") && page.contains("expected a leader, but there is none"),
             "{page}"

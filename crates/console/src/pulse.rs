@@ -2,28 +2,21 @@
 //!
 //! However many pages are open, the queues are listed at most once a second. If that takes long, because there are many, a list
 //! is used for up to ten seconds.
-//! Rates and charts come from a few earlier readings, kept here in a bounded memory. A task takes one every ten seconds, so
-//! that the first page after a quiet night has a chart.
+//! Rates and charts come from earlier readings. A task takes one every ten seconds, so that the first page after a quiet night has a
+//! chart.
 
-use std::collections::{HashMap, VecDeque};
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use ticketrail_client::{Client, ClusterInfo, ClusterVersions, Error, LimitKind, Pause, QueueDetails};
+use tokio::task::AbortHandle;
 
 use crate::clock;
+use crate::history::{History, STEP};
 
 /// A reading is fresh for this long.
 const FRESH: Duration = Duration::from_secs(1);
-/// The time between two readings that are kept.
-const STEP: Duration = Duration::from_secs(10);
-/// How many readings of a queue are kept: ten minutes.
-const KEPT: usize = 60;
-/// How many queues have a chart, the oldest ones. A reading has 40 bytes, so all of them take 5 MB.
-const CHARTS: usize = 2_000;
-/// A rate is measured over at most this time.
-const RATE_OVER: Duration = Duration::from_secs(30);
 /// Of the time, how much the readings may take: one part of so many.
 const SHARE: u32 = 10;
 
@@ -82,6 +75,8 @@ pub(crate) struct QueueRow {
     pub(crate) arrived: u64,
     /// Messages that have ever left by themselves.
     pub(crate) finished: u64,
+    /// Attempts that have ever failed.
+    pub(crate) failed: u64,
     /// The longest wait: of a ready message, or of a group whose first message waits for its next attempt.
     pub(crate) oldest: Option<Duration>,
     /// Groups that wait for a dead letter now.
@@ -124,6 +119,7 @@ impl QueueRow {
             leased: stats.leased,
             arrived: stats.enqueued.saturating_add(stats.moved_in),
             finished: stats.finished(),
+            failed: stats.failed,
             oldest: stats.oldest_ready_age.max(stats.oldest_delayed_head_age),
             stuck_groups: stats.groups_blocked,
             goal: settings.age_slo.unwrap_or_default(),
@@ -156,68 +152,20 @@ pub(crate) struct Rates {
     pub(crate) finish: f64,
 }
 
-/// An earlier reading of a queue.
-#[derive(Debug, Clone, Copy, PartialEq)]
-pub(crate) struct Point {
-    /// When.
-    pub(crate) at: Instant,
-    /// Messages in the queue.
-    pub(crate) depth: u64,
-    /// Messages that had ever come.
-    pub(crate) arrived: u64,
-    /// Messages that had ever left by themselves.
-    pub(crate) finished: u64,
-}
-
-/// The earlier readings of the queues, by their ids.
-#[derive(Debug, Default)]
-struct History {
-    last: Option<Instant>,
-    queues: HashMap<u64, VecDeque<Point>>,
-}
-
-impl History {
-    /// Sets the rates of the queues, and keeps the reading if it is time for one.
-    fn add(&mut self, rows: &mut [QueueRow], at: Instant) {
-        let is_due = self.last.is_none_or(|last| at.saturating_duration_since(last) >= STEP);
-        for (place, row) in rows.iter_mut().enumerate() {
-            let point = Point { at, depth: row.depth(), arrived: row.arrived, finished: row.finished };
-            row.rates = self.queues.get(&row.id).and_then(|points| rates(points, &point));
-            if is_due && place < CHARTS {
-                let points = self.queues.entry(row.id).or_default();
-                if points.len() == KEPT {
-                    points.pop_front();
-                }
-                points.push_back(point);
-            }
-        }
-        if is_due {
-            self.last = Some(at);
-            // Queues that are gone.
-            self.queues.retain(|_, points| points.back().is_some_and(|point| point.at == at));
-        }
-    }
-}
-
-/// Messages that arrived and finished each second, since the first of `points` that is not too old.
-fn rates(points: &VecDeque<Point>, now: &Point) -> Option<Rates> {
-    let then = points.iter().find(|then| now.at.saturating_duration_since(then.at) <= RATE_OVER)?;
-    let time = now.at.saturating_duration_since(then.at);
-    let rate = |new: u64, old: u64| new.saturating_sub(old) as f64 / time.as_secs_f64();
-    (time >= FRESH)
-        .then(|| Rates { arrive: rate(now.arrived, then.arrived), finish: rate(now.finished, then.finished) })
-}
-
-/// The shared readings.
-#[derive(Debug, Default)]
+/// The readings that the pages of one person share.
+#[derive(Debug)]
 pub(crate) struct Pulse {
     latest: Mutex<Option<Arc<Reading>>>,
-    history: Mutex<History>,
+    history: Arc<Mutex<History>>,
     /// One page reads, the others wait for what it finds.
     reading: tokio::sync::Mutex<()>,
 }
 
 impl Pulse {
+    pub(crate) fn new(history: Arc<Mutex<History>>) -> Self {
+        Self { latest: Mutex::default(), history, reading: tokio::sync::Mutex::default() }
+    }
+
     /// A reading that is fresh.
     pub(crate) async fn read(&self, client: &Client) -> Arc<Reading> {
         if let Some(reading) = self.fresh() {
@@ -245,22 +193,27 @@ impl Pulse {
     fn fresh(&self) -> Option<Arc<Reading>> {
         self.latest.lock().clone().filter(|reading| reading.is_fresh(clock::tick()))
     }
+}
 
-    /// The earlier readings of these queues, in their order, oldest first.
-    pub(crate) fn points(&self, queues: impl IntoIterator<Item = u64>) -> Vec<Vec<Point>> {
-        let history = self.history.lock();
-        let points = |id| history.queues.get(&id).map(|points| points.iter().copied().collect()).unwrap_or_default();
-        queues.into_iter().map(points).collect()
+/// A task that takes readings until this is dropped.
+#[derive(Debug)]
+pub(crate) struct Sampler(AbortHandle);
+
+impl Sampler {
+    pub(crate) fn start(pulse: Arc<Pulse>, client: Client) -> Self {
+        let task = tokio::spawn(async move {
+            loop {
+                let took = pulse.read(&client).await.took;
+                tokio::time::sleep(STEP.max(took * SHARE)).await;
+            }
+        });
+        Self(task.abort_handle())
     }
 }
 
-/// Takes readings until the console is gone.
-pub(crate) async fn keep(pulse: Weak<Pulse>, client: Client) {
-    loop {
-        let Some(alive) = pulse.upgrade() else { return };
-        let took = alive.read(&client).await.took;
-        drop(alive);
-        tokio::time::sleep(STEP.max(took * SHARE)).await;
+impl Drop for Sampler {
+    fn drop(&mut self) {
+        self.0.abort();
     }
 }
 
@@ -282,35 +235,6 @@ async fn all_queues(client: &Client) -> Result<Vec<QueueRow>, Error> {
 mod tests {
     use super::*;
 
-    fn row(id: u64, arrived: u64, finished: u64) -> QueueRow {
-        QueueRow { id, arrived, finished, ready: arrived - finished, ..QueueRow::default() }
-    }
-
-    #[test]
-    fn rates_need_an_earlier_reading_and_count_each_queue_by_itself() {
-        let (mut history, begun) = (History::default(), clock::tick());
-        let mut rows = [row(1, 10, 0), row(2, 0, 0)];
-        history.add(&mut rows, begun);
-        assert_eq!(rows[0].rates, None);
-        let mut rows = [row(1, 30, 5), row(2, 0, 0)];
-        history.add(&mut rows, begun + Duration::from_secs(5));
-        assert_eq!(rows[0].rates, Some(Rates { arrive: 4.0, finish: 1.0 }));
-        assert_eq!(rows[1].rates, Some(Rates::default()));
-        assert_eq!(history.queues[&1].len(), 1, "the second reading came too early to be kept");
-    }
-
-    #[test]
-    fn the_memory_is_bounded_and_forgets_queues_that_are_gone() {
-        let (mut history, begun) = (History::default(), clock::tick());
-        for step in 0..100 {
-            let mut rows: Vec<_> = (0..2_500).map(|id| row(id, u64::from(step), 0)).collect();
-            history.add(&mut rows, begun + STEP * step);
-        }
-        assert_eq!((history.queues.len(), history.queues[&7].len()), (CHARTS, KEPT));
-        history.add(&mut [row(7, 100, 0)], begun + STEP * 100);
-        assert_eq!(history.queues.len(), 1);
-    }
-
     #[test]
     fn a_reading_that_took_long_is_used_for_longer_but_a_failed_one_is_not() {
         let mut reading = Reading::made_up(crate::pages::tests::cluster(&[true]), Vec::new());
@@ -320,14 +244,5 @@ mod tests {
         assert!(after(&reading, 9) && !after(&reading, 10));
         reading.queues = Err(Error::Config { expected: "a leader", got: "none".to_owned() });
         assert!(!after(&reading, 1));
-    }
-
-    #[test]
-    fn after_a_long_silence_there_is_no_rate() {
-        let (mut history, begun) = (History::default(), clock::tick());
-        history.add(&mut [row(1, 10, 0)], begun);
-        let mut later = [row(1, 1_000, 0)];
-        history.add(&mut later, begun + Duration::from_secs(600));
-        assert_eq!(later[0].rates, None);
     }
 }

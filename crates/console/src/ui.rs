@@ -3,6 +3,7 @@
 use maud::{Markup, html};
 use ticketrail_client::command_line::key_text;
 
+use crate::history::Span;
 use crate::look::Look;
 use crate::pulse::QueueRow;
 use crate::text::{clip, name, number, rate, short};
@@ -142,7 +143,6 @@ const COLUMNS: [(&str, &str, &str); 9] = [
 
 /// A list of queues. With `sort`, the address of the list, its heads are links.
 pub(crate) fn queues(look: &Look, rows: &[&QueueRow], sort: Option<(&str, &str)>) -> Markup {
-    let charts = look.points(rows.iter().map(|row| row.id));
     let zero = |value: u64| if value == 0 { "zero" } else { "" };
     let head = html! {
         @for (name, key, class) in COLUMNS {
@@ -161,7 +161,7 @@ pub(crate) fn queues(look: &Look, rows: &[&QueueRow], sort: Option<(&str, &str)>
         }
     };
     let body = html! {
-        @for (row, points) in rows.iter().zip(&charts) {
+        @for row in rows {
             tr data-key=(row.id) {
                 th scope="row" {
                     a href=(look.queue(&row.name)) { (name(&row.name)) }
@@ -173,7 +173,7 @@ pub(crate) fn queues(look: &Look, rows: &[&QueueRow], sort: Option<(&str, &str)>
                 td.n.late[is_late(row)] { (row.oldest.map(short).unwrap_or_default()) }
                 td.n { (row.rates.map(|rates| rate(rates.arrive)).unwrap_or_default()) }
                 td.n { (row.rates.map(|rates| rate(rates.finish)).unwrap_or_default()) }
-                td { (chart::spark(points)) }
+                td { (chart::spark(&look.samples(row.id, Span::TenMinutes))) }
                 td.n.(zero(row.dead_letters)) {
                     @if row.dead_letters > 0 {
                         a.dead href=(

@@ -1,20 +1,73 @@
 //! The access file: who may do what.
 
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use anyhow::anyhow;
+use axum::http::{HeaderMap, HeaderValue, header};
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use futures::future::BoxFuture;
 use ticketrail_api::{Access, Rules};
+use ticketrail_console::Accounts;
 use ticketrail_input::document::Node;
 use ticketrail_input::text;
+use ticketrail_oidc::Issuer;
+use tokio::task::AbortHandle;
 
 use crate::config::Config;
 use crate::reload::Files;
 
-/// The rules of the access file. `None`: there is none, and every client may do everything.
-pub(crate) async fn open(config: &Config, files: &Files) -> anyhow::Result<Option<Access>> {
+/// The folder in the data directory with the public keys of the issuers.
+const ISSUER_KEYS: &str = "issuer-keys";
+
+/// The rules of the access file, and the keys of its issuers. Both are kept up to date.
+pub(crate) struct AccessFile {
+    pub(crate) access: Access,
+    /// It never leaves this process.
+    sampler_token: String,
+    follower: AbortHandle,
+}
+
+/// Reads the access file. `None`: there is none, and every client may do everything.
+pub(crate) async fn open(config: &Config, files: &Files) -> anyhow::Result<Option<Arc<AccessFile>>> {
     if config.access_file.as_os_str().is_empty() {
         return Ok(None);
     }
     let what = "the access file (access_file)";
     let rules = files.follow("access_file", what, vec![config.access_file.clone()], |files| parse(&files.concat()));
-    Ok(Some(Access::new(rules.await?)))
+    let mut random = [0; 32];
+    getrandom::fill(&mut random)
+        .map_err(|error| anyhow!("expected random bytes from the operating system, but {error}"))?;
+    let sampler_token = URL_SAFE_NO_PAD.encode(random);
+    let access = Access::new(rules.await?).with_sampler(&sampler_token);
+    let follower = tokio::spawn(access.follow_issuers(config.data_dir.join(ISSUER_KEYS))).abort_handle();
+    Ok(Some(Arc::new(AccessFile { access, sampler_token, follower })))
+}
+
+impl Drop for AccessFile {
+    fn drop(&mut self) {
+        self.follower.abort();
+    }
+}
+
+impl Accounts for AccessFile {
+    fn name<'a>(&'a self, token: &'a str) -> BoxFuture<'a, Result<String, String>> {
+        Box::pin(async move {
+            let value = HeaderValue::try_from(format!("Bearer {token}"));
+            let value = value.map_err(|_| "expected a token, but this one has control characters".to_owned())?;
+            let headers = HeaderMap::from_iter([(header::AUTHORIZATION, value)]);
+            self.access.check(&headers, None).await.map_err(|refused| refused.message().to_owned())
+        })
+    }
+
+    fn issuers(&self) -> BTreeMap<String, Issuer> {
+        self.access.issuers()
+    }
+
+    fn sampler_token(&self) -> &str {
+        &self.sampler_token
+    }
 }
 
 /// No error quotes a text in the place of a hash or a list: it may be a token.

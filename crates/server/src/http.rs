@@ -12,11 +12,12 @@ use std::time::Duration;
 use anyhow::{Context as _, anyhow};
 use axum::Router;
 use axum::extract::{RawQuery, Request, State};
+use axum::http::request::Parts;
 use axum::http::{Method, StatusCode, Uri, header};
 use axum::response::{IntoResponse, Redirect, Response};
 use axum::routing::get;
 use ticketrail_api::Access;
-use ticketrail_console::Login;
+use ticketrail_console::{Hosting, Login};
 use ticketrail_node::Credentials;
 use tokio::sync::{oneshot, watch};
 use tokio::task::JoinHandle;
@@ -72,8 +73,8 @@ struct Seen {
     metrics: Arc<Metrics>,
     access: Option<Access>,
     json: Arc<Json>,
-    /// The host names under which browsers may reach this node.
-    names: Arc<[String]>,
+    /// The names under which browsers may reach this node.
+    hosting: Arc<Hosting>,
 }
 
 impl Http {
@@ -99,12 +100,13 @@ impl Http {
         let certificates = Certificates { clients: guards.tls.clone(), peers: credentials.clone() };
         let (dir, low) = (config.data_dir.clone(), config.disk_low_bytes.0);
         let metrics = Arc::new(Metrics::new(calls.clone(), ports.clone(), guards, certificates, dir, low));
-        let names = names(config);
+        let hosting = hosting(config)?;
         let access = guards.access.clone();
-        let seen = Seen { phase: board.subscribe(), metrics, access, json: json.clone(), names: names.clone() };
+        let seen =
+            Seen { phase: board.subscribe(), metrics, access, json: json.clone(), hosting: Arc::new(hosting.clone()) };
         let mut all = probes(seen.clone()).merge(calls_in_json(seen.clone()));
         if config.console {
-            all = all.merge(console(config, &names, &local)?);
+            all = all.merge(console(hosting, guards, &local)?);
         }
         let pages = match guards.tls.clone() {
             None => Pages::Plain(all),
@@ -226,15 +228,19 @@ async fn wants_encryption(request: Request) -> Response {
     }
 }
 
-/// The host names under which this node is known, besides addresses and `localhost`.
-fn names(config: &Config) -> Arc<[String]> {
+/// Where browsers find this node.
+fn hosting(config: &Config) -> anyhow::Result<Hosting> {
     let host = |address: &String| address.rsplit_once(':').map(|(host, _)| host.to_owned());
-    [&config.advertise_client, &config.advertise_peer].into_iter().filter_map(host).collect()
+    let mut hosting = Hosting::default();
+    hosting.names = [&config.advertise_client, &config.advertise_peer].into_iter().filter_map(host).collect();
+    hosting.url = config.console_url()?;
+    hosting.has_tls = !config.tls_cert_file.as_os_str().is_empty();
+    Ok(hosting)
 }
 
-fn console(config: &Config, names: &[String], local: &Local) -> anyhow::Result<Router> {
-    let login = if config.access_file.as_os_str().is_empty() { Login::None } else { Login::Token };
-    ticketrail_console::router(local.channel(), names.iter().cloned(), login).context("make the console")
+fn console(hosting: Hosting, guards: &Guards, local: &Local) -> anyhow::Result<Router> {
+    let login = guards.access_file.clone().map_or(Login::None, |file| Login::Token(file));
+    ticketrail_console::router(local.channel(), hosting, login).context("make the console")
 }
 
 async fn livez(State(seen): State<Seen>, query: RawQuery) -> Response {
@@ -253,10 +259,10 @@ fn answer(verdict: &Verdict, word: &str, RawQuery(query): &RawQuery) -> Response
     (status, [(header::CACHE_CONTROL, "no-store")], verdict.text(word, verbose)).into_response()
 }
 
-async fn page(State(seen): State<Seen>, request: Request) -> Response {
+async fn page(State(seen): State<Seen>, head: Parts) -> Response {
     if let Some(access) = &seen.access {
-        let certificate = request.extensions().get::<Whence>().and_then(|whence| whence.certificate.as_ref());
-        if let Err(refused) = access.check_metrics(request.headers(), certificate) {
+        let certificate = head.extensions.get::<Whence>().and_then(|whence| whence.certificate.as_ref());
+        if let Err(refused) = access.check_metrics(&head.headers, certificate).await {
             return no_metrics(&refused);
         }
     }
@@ -284,7 +290,7 @@ async fn openapi(State(seen): State<Seen>) -> Response {
 
 /// All other paths are calls.
 async fn call(State(seen): State<Seen>, request: Request) -> Response {
-    if let Err(why) = ticketrail_console::check_call(&seen.names, request.headers()) {
+    if let Err(why) = ticketrail_console::check_call(&seen.hosting, request.headers()) {
         return Failure::new(Code::PermissionDenied, why).into_response();
     }
     match seen.json.method(request.uri().path()) {

@@ -19,6 +19,7 @@ use tokio::sync::{oneshot, watch};
 use tokio::task::{AbortHandle, JoinHandle, JoinSet};
 use tokio::time::timeout;
 
+use crate::access::AccessFile;
 use crate::config::Config;
 use crate::connections::{self, Incoming, Overflow, Ports};
 use crate::health::Health;
@@ -39,6 +40,8 @@ const HANG_UP: Duration = Duration::from_secs(3);
 /// What stands between clients and the services.
 pub(crate) struct Guards {
     pub(crate) access: Option<Access>,
+    /// Where `access` comes from.
+    pub(crate) access_file: Option<Arc<AccessFile>>,
     pub(crate) tls: Option<Tls>,
     /// The files that all this comes from.
     pub(crate) files: Files,
@@ -102,7 +105,10 @@ async fn run_with(
 ) -> anyhow::Result<()> {
     let files = Files::default();
     let credentials = peers::credentials(&config, &files).await?;
-    let guards = Guards { access: access::open(&config, &files).await?, tls: tls::open(&config, &files).await?, files };
+    // This must outlive the server: it follows the issuers.
+    let access_file = access::open(&config, &files).await?;
+    let access = access_file.as_ref().map(|file| file.access.clone());
+    let guards = Guards { access, access_file: access_file.clone(), tls: tls::open(&config, &files).await?, files };
     let ports = Ports::open(&config)?;
     let file = ReadyFile::prepare(&config.ready_file);
     let listener = listen::listen(config.listen, Port::Clients).await?;
@@ -264,7 +270,7 @@ struct Serving {
 
 async fn serve(
     config: &Config,
-    Guards { access, tls, files: _ }: Guards,
+    Guards { access, tls, access_file: _, files: _ }: Guards,
     node: &Node,
     (incoming, overflow): (Incoming, &Overflow),
     http: &Http,

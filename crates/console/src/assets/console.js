@@ -3,23 +3,66 @@
 
 // Fresh numbers. While nobody sees the page, there is no stream.
 const state = document.getElementById("state");
+const offline = document.getElementById("offline");
+// The server sends an event every 3 s, and a browser waits 3 s before it opens a stream again.
+const SILENCE_MS = 8_000;
+const RECONNECT_MS = 5_000;
 let events = null;
+let watchdog = null;
+
+function disconnect() {
+  clearTimeout(watchdog);
+  events?.close();
+  events = null;
+}
+
+function expectEvent(withinMs) {
+  clearTimeout(watchdog);
+  watchdog = setTimeout(lost, withinMs);
+}
+
+function heard() {
+  offline.hidden = true;
+  document.body.classList.remove("offline");
+  state.textContent = "Live. The numbers are at most a few seconds old.";
+  expectEvent(SILENCE_MS);
+}
+
+// The node is dead, silent or refusing. Nothing on the page may look current.
+function lost() {
+  if (offline.hidden) {
+    offline.textContent = `No connection to the console since ${new Date().toLocaleTimeString()}. These numbers are old. Retrying…`;
+    offline.hidden = false;
+  }
+  document.body.classList.add("offline");
+  state.textContent = "Not live.";
+  disconnect();
+  live();
+}
+
+// A stream does not say why it was refused. If the session has ended, the page itself asks for a sign-in.
+async function refused() {
+  const answer = await fetch(location.href, { method: "HEAD" }).catch(() => null);
+  if (answer?.status === 401 && !answer.headers.has("www-authenticate")) location.reload();
+}
 
 function live() {
-  if (document.hidden) {
-    events?.close();
-    events = null;
-    return;
-  }
-  if (events && events.readyState !== EventSource.CLOSED) return;
-  events = new EventSource(location.pathname + location.search);
-  events.onopen = () => (state.textContent = "Live. The numbers are at most a few seconds old.");
-  events.onerror = () => {
-    state.textContent = "No connection to the console. Retrying automatically.";
-    // The browser gives up if it was refused, such as when too many pages are live.
-    if (events?.readyState === EventSource.CLOSED) setTimeout(live, 30_000);
+  if (document.hidden) return disconnect();
+  if (events) return;
+  const stream = (events = new EventSource(location.pathname + location.search));
+  expectEvent(SILENCE_MS);
+  let isOpen = false;
+  stream.onopen = () => {
+    isOpen = true;
+    heard();
   };
-  events.onmessage = (event) => {
+  stream.onerror = () => {
+    if (isOpen) expectEvent(RECONNECT_MS);
+    isOpen = false;
+    if (stream.readyState === EventSource.CLOSED) refused();
+  };
+  stream.onmessage = (event) => {
+    heard();
     for (const [id, html] of Object.entries(JSON.parse(event.data))) {
       const fresh = new DOMParser().parseFromString(html, "text/html").body;
       merge(document.getElementById(id), fresh);
@@ -69,7 +112,7 @@ function update(old, fresh) {
 // Pages with a question have nothing that changes by itself.
 if (document.getElementById("live").hasAttribute("data-stream")) {
   document.addEventListener("visibilitychange", live);
-  addEventListener("pagehide", () => events?.close());
+  addEventListener("pagehide", disconnect);
   addEventListener("pageshow", live);
 }
 

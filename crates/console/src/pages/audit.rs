@@ -38,7 +38,7 @@ pub(crate) async fn show(look: Look, asked: Asked) -> Result<Page, Problem> {
     }
     let page = call.await?;
     let head = html! {
-        form.filter action="/audit" {
+        form.filter action=(look.path("/audit")) {
             (look.hidden_namespace())
             label { "Who" input type="search" name="who" value=(asked.who) maxlength="200"; }
             label {

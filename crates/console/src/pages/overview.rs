@@ -361,7 +361,10 @@ fn sagas(look: &Look, seen: &Seen) -> Option<Need> {
         (are(usize::try_from(all).unwrap_or(usize::MAX), "saga"))
         " stuck"
     };
-    let help = button(&look.url("/sagas", [("stuck", "1")]), "See the sagas");
+    let help = html! {
+        (button(&look.url("/sagas/stuck", []), "Group by cause"))
+        (button(&look.url("/sagas", [("stuck", "1")]), "See the sagas"))
+    };
     let need = Need::new("bad", what, stuck, line, help);
     (!stuck.is_empty()).then(|| Need { more: all - need.each.len() as u64, ..need })
 }

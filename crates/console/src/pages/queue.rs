@@ -11,11 +11,11 @@ use ticketrail_client::{DeliveryLimit, LimitKind, MessageInfo, MessageState, Pee
 use crate::act::Verb;
 use crate::body;
 use crate::chart;
+use crate::history::Span;
 use crate::link;
 use crate::look::Look;
 use crate::page::{Page, Tab};
 use crate::problem::Problem;
-use crate::pulse::Point;
 use crate::text::{ago, clip, count, number, short, size, stamp, when, why};
 use crate::ui::{self, chip, facts};
 
@@ -37,16 +37,18 @@ pub(crate) struct Asked {
     tag: String,
     /// Where the page starts.
     after: String,
+    /// `day`: the charts show 24 hours.
+    span: String,
 }
 
 /// Shows the page.
 pub(crate) async fn show(look: Look, asked: Asked) -> Result<Page, Problem> {
     let info = &look.client.admin().queue_details(&asked.name).await?;
-    let points = look.points([info.id]).pop().unwrap_or_default();
+    let span = if asked.span == "day" { Span::Day } else { Span::TenMinutes };
     let keys = keys::section(&look, info).await?;
     let live = html! {
         (workers::missing(&look, info))
-        (live(&look, info, &points))
+        (live(&look, info, span))
         (keys)
         (workers::section(&look, info))
     };
@@ -95,7 +97,7 @@ fn actions(look: &Look, info: &QueueDetails) -> Markup {
     }
 }
 
-fn live(look: &Look, info: &QueueDetails, points: &[Point]) -> Markup {
+fn live(look: &Look, info: &QueueDetails, span: Span) -> Markup {
     let stats = &info.stats;
     let goal = info.settings.age_slo.unwrap_or_default();
     let is_late = !goal.is_zero() && stats.oldest_ready_age > Some(goal);
@@ -126,7 +128,12 @@ fn live(look: &Look, info: &QueueDetails, points: &[Point]) -> Markup {
                 }
             }
         }
-        (chart::charts(points))
+        nav.choices aria-label="The time that the charts show" {
+            @for (one, value, text) in [(Span::TenMinutes, "", "10 minutes"), (Span::Day, "day", "24 hours")] {
+                a href=(link::with(&look.queue(&info.name), "span", value)) aria-current=[(one == span).then_some("true")] { (text) }
+            }
+        }
+        (chart::charts(&look.samples(info.id, span), span))
         (facts([
             ("Since it was created", Some(html! {
                 (number(stats.enqueued)) " enqueued, " (number(stats.acked)) " acked, "
@@ -250,7 +257,7 @@ fn messages(look: &Look, info: &QueueDetails, state: MessageState, asked: &Asked
             }
             details.only open[is_filtered] {
                 summary { "Filter" }
-                form.filter action="/queue#messages" {
+                form.filter action=(look.path("/queue#messages")) {
                     (look.hidden_namespace())
                     input type="hidden" name="name" value=(info.name);
                     input type="hidden" name="state" value=(state.as_str());

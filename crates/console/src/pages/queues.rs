@@ -34,7 +34,7 @@ pub(crate) async fn show(look: Look, asked: Asked) -> Result<Page, Problem> {
     let url = look.url("/queues", [("find", asked.find.as_str()), ("only", asked.only.as_str())]);
     let sort = if asked.sort.is_empty() { "name" } else { &asked.sort };
     let head = html! {
-        form.filter action="/queues" {
+        form.filter action=(look.path("/queues")) {
             (look.hidden_namespace())
             label {
                 "Name"

@@ -12,7 +12,7 @@ use ticketrail_client::command_line::option;
 use ticketrail_client::{RedriveCall, RedriveCount, Stayed};
 
 use crate::Console;
-use crate::act::{Verb, author_field, reason_field};
+use crate::act::{Verb, author, author_field, reason_field};
 use crate::look::{Look, Place};
 use crate::page::{Page, Tab};
 use crate::problem::Problem;
@@ -97,7 +97,7 @@ impl Asked {
         let is_discard = self.is_discard();
         let back = look.url("/dead-letters", [("queue", self.queue.as_str())]);
         let head = html! {
-            @if let Some(problem) = problem { (problem.shown()) }
+            @if let Some(problem) = problem { (problem.shown(look)) }
             // The first button counts again, the second one does it.
             form.question method="get" {
                 @for (name, value, option) in [
@@ -162,7 +162,7 @@ impl Asked {
                     }
                 }
                 (reason_field(&self.reason, false))
-                (author_field(&self.author))
+                (author_field(look, &self.author))
                 div.buttons {
                     button { "Count again" }
                     @if count.is_some_and(|count| count.messages > 0) {
@@ -239,7 +239,7 @@ pub(crate) fn route() -> MethodRouter<Arc<Console>> {
         let place = Query::<Place>::try_from_uri(&uri).map(|Query(place)| place).unwrap_or_default();
         let look = Look::new(&console, &place, false);
         let started = async {
-            let author = if asked.author.is_empty() { "console" } else { &asked.author };
+            let author = author(&look, &asked.author);
             let mut call = asked.call(&look.changer())?.because(&asked.reason, author);
             // Exactly those that were counted.
             if let Some(last) = figure("the last message", &asked.last)? {

@@ -1,5 +1,6 @@
 //! One saga: where it is, as a picture; what it waits for; what has happened.
 
+pub(crate) mod doubt;
 mod steps;
 pub(super) mod waits;
 
@@ -39,9 +40,19 @@ pub(crate) fn url(look: &Look, saga: &SagaInfo) -> String {
     look.url("/saga", [("definition", saga.key.definition.as_str()), ("id", &saga.key.id), ("shadow", shadow)])
 }
 
-fn of_definition(look: &Look, definition: &str, is_shadow: bool) -> Saga {
+/// The sagas of a definition, or their shadows.
+pub(crate) fn of_definition(look: &Look, definition: &str, is_shadow: bool) -> Saga {
     let sagas = look.client.saga(definition);
     if is_shadow { sagas.shadow() } else { sagas }
+}
+
+/// The steps of a saga's version of its definition; none if that is deleted.
+pub(crate) async fn read_plan(look: &Look, saga: &SagaInfo) -> Result<Vec<Plan>, Error> {
+    match look.client.admin().saga_definition_version(&saga.key.definition, saga.version).await {
+        Ok(info) => Ok(graph::plan(info.definition)),
+        Err(Error::Refused(refusal)) if refusal.reason == Reason::SagaDefinitionNotFound => Ok(Vec::new()),
+        Err(error) => Err(error),
+    }
 }
 
 /// Adds their current steps and their events to sagas of a list. A saga that cannot be read stays as it is.
@@ -68,11 +79,7 @@ pub(crate) async fn show(look: Look, asked: Asked) -> Result<Page, Problem> {
             whole => (whole?, None),
         }
     };
-    let plan = match look.client.admin().saga_definition_version(&asked.definition, saga.version).await {
-        Ok(info) => graph::plan(info.definition),
-        Err(Error::Refused(refusal)) if refusal.reason == Reason::SagaDefinitionNotFound => Vec::new(),
-        Err(error) => return Err(error.into()),
-    };
+    let plan = read_plan(&look, &saga).await?;
     let head = html! {
         @if saga.marked {
             div.buttons.actions { (Verb::UndoSaga.link(&look, "Undo the saga", object(&saga, "", false))) }
@@ -144,6 +151,7 @@ fn live(look: &Look, saga: &SagaDetails, plan: &[Plan]) -> Markup {
                 div.graph tabindex="0" role="region" aria-label="Diagram of the steps" {
                     (graph::picture(&drawn, plan, look.now))
                 }
+                @if !graph::is_narrow(&drawn, plan) { (graph::stages(&drawn, plan)) }
             }
             section {
                 h2 { "Timeline" }

@@ -89,7 +89,7 @@ pub(crate) async fn show(look: Look, asked: Asked) -> Result<Page, Problem> {
     let admin = look.client.admin();
     let (page, definitions) = futures::try_join!(call.details(), admin.saga_counts())?;
     let head = html! {
-        form.filter action="/sagas" {
+        form.filter action=(look.path("/sagas")) {
             (look.hidden_namespace())
             label { "Definition" select name="definition" {
                 option value="" { "all" }
@@ -176,6 +176,12 @@ fn troubles(look: &Look, info: &SagaCounts) -> Markup {
                     @if place > 0 { "," }
                     " " a href=(look.queue(queue)) { (queue) }
                 }
+            }
+        }
+        @if info.stuck > 0 {
+            div.notice.bad {
+                "Stuck: " (crate::text::count(info.stuck, "saga")) " of " (name) ". "
+                a href=(look.url("/sagas/stuck", [("definition", name)])) { "Group them by cause" }
             }
         }
         @if info.failing > 0 {

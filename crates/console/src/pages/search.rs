@@ -50,19 +50,19 @@ pub(crate) async fn show(State(console): State<Arc<Console>>, uri: Uri) -> Respo
 
 /// The page of the only thing that was found.
 fn only(look: &Look, hits: &Hits) -> Option<String> {
-    match (&hits.sagas[..], &hits.messages[..], &hits.finished[..], &hits.queues[..]) {
+    match (&hits.sagas[..], &hits.messages[..], &hits.finished[..], &hits.named[..]) {
         ([saga], [], [], []) => Some(super::saga::url(look, saga)),
         ([], [message], [], []) => Some(look.message(&message.message_id)),
         ([], [], [finished], []) if finished.finished_at.is_some() => Some(look.message(&finished.message_id)),
-        ([], [], [], [queue]) => Some(look.queue(queue)),
+        ([], [], [], [(kind, names)]) if names.len() == 1 => Some(look.url(kind.path, [("name", names[0].as_str())])),
         _ => None,
     }
 }
 
 fn page(look: &Look, text: &str, hits: &Hits) -> Markup {
-    let Hits { sagas, messages, finished, queues, more } = hits;
+    let Hits { sagas, messages, finished, named, more } = hits;
     html! {
-        @if sagas.is_empty() && messages.is_empty() && finished.is_empty() && queues.is_empty() {
+        @if sagas.is_empty() && messages.is_empty() && finished.is_empty() && named.is_empty() {
             p.none { "Nothing has this id, dedup id, group, search key or name: " code { (clip(text, 256)) } }
             p {
                 "Ids must be complete. You can also browse "
@@ -95,13 +95,13 @@ fn page(look: &Look, text: &str, hits: &Hits) -> Markup {
             p { "There may be more." }
             (crate::rail::same(look, "find", &[text]))
         }
-        @if !queues.is_empty() {
+        @for (kind, names) in named {
             section {
-                h2 { "Queues" }
+                h2 { (kind.heading) }
                 ul.cards {
-                    @for queue in queues {
+                    @for name in names {
                         li {
-                            a href=(look.queue(queue)) { (queue) }
+                            a href=(look.url(kind.path, [("name", name.as_str())])) { (name) }
                         }
                     }
                 }

@@ -1,9 +1,9 @@
 //! The console before a real node, as HTTP requests and in a browser.
 
-mod browser;
 mod keys;
 mod sagas;
 mod site;
+mod stuck;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -12,11 +12,11 @@ use axum::Router;
 use axum::http::StatusCode;
 use axum::routing::get;
 use futures::StreamExt as _;
+use ticketrail_browser::Browser;
 use ticketrail_client::saga::{Definition, Step};
 use ticketrail_client::{Client, DependencySettings, EventFilter, NewMessage, OnFull, QueueConfig, Settlement};
 use ticketrail_poll::until_async;
 
-use crate::browser::Browser;
 use crate::site::Site;
 
 /// Text that would run as a script if any page forgot to escape it.
@@ -165,6 +165,61 @@ async fn an_order_number_leads_to_its_message_or_to_all_that_has_it() {
     assert!(text.contains(&format!("/message?id={id}")) && text.contains(saga), "{text}");
     let (_, text) = site.get("/search?q=9002").await;
     assert!(text.contains("Nothing has this id"), "{text}");
+}
+
+#[tokio::test]
+async fn search_finds_schedules_dependencies_and_topics_by_a_part_of_their_names() {
+    let site = Site::open().await;
+    fill(&site.client).await;
+    let (_, text) = site.get("/search?q=T").await;
+    for link in ["/schedule?name=nightly", "/dependency?name=gateway", "/topic?name=order-events"] {
+        assert!(text.contains(link), "{link}: {text}");
+    }
+    assert_eq!(site.get("/search?q=night").await.0, StatusCode::SEE_OTHER);
+}
+
+#[tokio::test]
+async fn below_a_path_every_link_and_form_stays_below_it() {
+    let site = Site::open().await;
+    fill(&site.client).await;
+    until_async("all is listed", async || site.get("/dead-letters").await.1.contains("payments.dlq")).await;
+    // The name of a page is a likely prefix.
+    let below = site.router_at("https://ops.example.com/queues");
+    for url in pages(&site, 2).await.keys() {
+        let (status, text) = site::get(below.clone(), &format!("/queues{url}")).await;
+        assert!(status.is_success() || status.is_redirection(), "{url}: {status}");
+        for target in ["href=\"/", "src=\"/", "action=\"/"].into_iter().flat_map(|start| text.split(start).skip(1)) {
+            assert!(target.starts_with("queues/"), "{url}: {}", target.split('"').next().unwrap_or_default());
+        }
+    }
+    assert!(site::get(below.clone(), "/queues").await.1.contains("<h1>Overview"));
+    assert!(site::get(below, "/").await.1.contains("pass the path on unchanged"));
+}
+
+#[tokio::test]
+async fn an_open_page_says_that_its_node_is_gone_and_recovers() {
+    let site = Site::open().await;
+    let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
+    let address = listener.local_addr().expect("an address");
+    let looked = tokio::task::spawn_blocking(move || {
+        let (mut browser, serving) = (Browser::start(), site.serve_apart(&listener));
+        browser.open(&format!("http://{address}/"));
+        browser.until("document.getElementById('state').textContent.startsWith('Live')");
+        let light = "getComputedStyle(document.querySelector('.dot')).backgroundColor";
+        let green = browser.value(light);
+        // The port stays open and silent, as that of a frozen node does.
+        drop(serving);
+        browser.until("document.getElementById('offline').checkVisibility()");
+        assert_ne!(browser.value(light), green);
+        assert_eq!(
+            browser.value("document.getElementById('offline').getBoundingClientRect().bottom <= innerHeight"),
+            true
+        );
+        let _serving = site.serve_apart(&listener);
+        browser.until("!document.getElementById('offline').checkVisibility()");
+        assert_eq!(browser.value(light), green);
+    });
+    looked.await.expect("the browser saw it");
 }
 
 #[tokio::test]

@@ -3,29 +3,29 @@
 use std::time::Duration;
 
 use axum::http::StatusCode;
+use ticketrail_browser::Browser;
 use ticketrail_client::saga::{Definition, Step};
 use ticketrail_client::{Delivery, Settlement};
 use ticketrail_poll::until_async;
 
-use crate::browser::Browser;
 use crate::site::{ORIGIN, Site};
 
-async fn define(site: &Site, steps: impl IntoIterator<Item = Step>) {
+pub(crate) async fn define(site: &Site, steps: impl IntoIterator<Item = Step>) {
     let order = steps.into_iter().fold(Definition::new("order").deadline(Duration::from_secs(900)), Definition::step);
     site.client.admin().put_saga_definition(order).await.expect("stored");
 }
 
-async fn next(site: &Site, queue: &str) -> Delivery {
+pub(crate) async fn next(site: &Site, queue: &str) -> Delivery {
     site.client.queue(queue).receive().await.expect("received").deliveries.remove(0)
 }
 
-async fn fail(site: &Site, queue: &str) {
+pub(crate) async fn fail(site: &Site, queue: &str) {
     let failed = Settlement::retry(&next(site, queue).await, "BANK_500", "<b>down", Some(Duration::ZERO));
     assert_eq!(site.client.settle([failed]).await.expect("settled").refused(), 0);
 }
 
 #[track_caller]
-fn says(page: &str, texts: &[&str]) {
+pub(crate) fn says(page: &str, texts: &[&str]) {
     for text in texts {
         assert!(page.contains(text), "expected {text:?} in {page}");
     }
@@ -97,7 +97,7 @@ async fn the_first_page_warns_of_schedules_as_the_check_does() {
 }
 
 #[tokio::test]
-async fn eight_parallel_steps_fit_on_a_screen_of_1280_pixels() {
+async fn eight_parallel_steps_fit_on_a_screen_of_1280_pixels_and_on_a_phone() {
     let site = Site::open().await;
     define(&site, (0..8).map(|number| Step::queue(format!("reserve-the-hotel-{number}"), "q").after([]))).await;
     site.client.saga("order").start("o-1", "x").await.expect("started");
@@ -114,6 +114,10 @@ async fn eight_parallel_steps_fit_on_a_screen_of_1280_pixels() {
         let overflowing = "[...document.querySelectorAll('.step text')].filter(text => text.getBoundingClientRect().right \
                            > text.parentNode.querySelector('rect').getBoundingClientRect().right).length";
         assert_eq!(browser.value(overflowing), 0);
+        browser.be_a_phone();
+        let in_sight = "[...document.querySelectorAll('.step, .tile')].map(step => step.getBoundingClientRect())\
+                        .filter(place => place.width > 0).map(place => place.right <= 390)";
+        browser.until(&format!("{in_sight}.length === 8 && {in_sight}.every(Boolean)"));
     });
     looked.await.expect("the browser saw it");
 }

@@ -8,7 +8,7 @@ use axum::http::{Request, StatusCode};
 use ticketrail_client::Client;
 use ticketrail_client::testing::Server;
 use ticketrail_client::transport::Endpoint;
-use ticketrail_console::Login;
+use ticketrail_console::{Hosting, Login};
 use tower::ServiceExt as _;
 
 /// What our own pages say of themselves.
@@ -24,8 +24,12 @@ pub(crate) struct Site {
 
 /// The console of the node at this address.
 pub(crate) fn router(address: &str) -> Router {
+    router_with(address, Hosting::default())
+}
+
+fn router_with(address: &str, hosting: Hosting) -> Router {
     let node = Endpoint::from_shared(format!("http://{address}")).expect("an address").connect_lazy();
-    ticketrail_console::router(node, [], Login::None).expect("a client")
+    ticketrail_console::router(node, hosting, Login::None).expect("a client")
 }
 
 /// The status and the text of a page.
@@ -69,6 +73,22 @@ impl Site {
         shell.args(["-c", &script]).arg(program).env("TICKETRAIL_ADDR", self.server.address()).stdin(Stdio::null());
         let output = shell.output().expect("a shell");
         String::from_utf8_lossy(&output.stderr).into_owned()
+    }
+
+    /// Another console of the same node, with this address.
+    pub(crate) fn router_at(&self, url: &str) -> Router {
+        let mut hosting = Hosting::default();
+        hosting.url = Some(url.parse().expect("a URL"));
+        router_with(self.server.address(), hosting)
+    }
+
+    /// Serves the console in a runtime of its own. Dropping that cuts all connections.
+    pub(crate) fn serve_apart(&self, listener: &std::net::TcpListener) -> tokio::runtime::Runtime {
+        let (listener, router) = (listener.try_clone().expect("a socket"), self.router.clone());
+        listener.set_nonblocking(true).expect("a socket");
+        let runtime = tokio::runtime::Runtime::new().expect("a runtime");
+        runtime.spawn(async move { axum::serve(tokio::net::TcpListener::from_std(listener)?, router).await });
+        runtime
     }
 
     /// Serves the console on a free port, and returns its address.

@@ -1,5 +1,6 @@
 //! Checks of the values, alone and together.
 
+use ticketrail_console::ConsoleUrl;
 use ticketrail_core::limits;
 
 use super::load::ConfigError;
@@ -71,6 +72,7 @@ impl Config {
         require(cert == key, "tls_key_file", || "a key exactly if there is a tls_cert_file".to_owned())?;
         require(cert || !clients, "tls_client_ca_file", || "a tls_cert_file with it, but there is none".to_owned())?;
         self.check_protection()?;
+        self.console_url()?;
         require(self.snapshot_rate >= Size::mib(1), "snapshot_rate", || {
             format!("at least 1 MiB per second, but it is {}", self.snapshot_rate)
         })?;
@@ -107,6 +109,18 @@ impl Config {
             origin: "the configuration".to_owned(),
             reason,
         })
+    }
+
+    /// The console's address, if it is set.
+    pub(crate) fn console_url(&self) -> Result<Option<ConsoleUrl>, ConfigError> {
+        let url =
+            Some(&self.console_url).filter(|url| !url.is_empty()).map(|url| url.parse::<ConsoleUrl>()).transpose();
+        let url = url.or_else(|expected| require(false, "console_url", || expected).map(|()| None))?;
+        let prefix = url.as_ref().map_or("", ConsoleUrl::prefix);
+        require(!["/livez", "/readyz", "/metrics", "/openapi.json"].contains(&prefix), "console_url", || {
+            format!("a path that the server does not use itself, but it is {prefix}")
+        })?;
+        Ok(url)
     }
 
     /// Refuses ports that other machines reach without protection, unless the operator says that this is meant.
@@ -222,6 +236,8 @@ mod tests {
             (Config { peer_secret_file: "f".into(), peer_secret: secret(), ..base() }, "peer_secret_file"),
             (Config { peer_tls_ca_file: "a".into(), ..base() }, "peer_tls_cert_file"),
             (Config { peer_tls_cert_file: "c".into(), peer_tls_key_file: "k".into(), ..base() }, "peer_tls_ca_file"),
+            (Config { console_url: "ops.example.com".into(), ..base() }, "console_url"),
+            (Config { console_url: "https://ops.example.com/metrics".into(), ..base() }, "console_url"),
             (Config { snapshot_rate: Size(0), ..base() }, "snapshot_rate"),
             (Config { trace_endpoint: "localhost:4317".into(), ..base() }, "trace_endpoint"),
             (Config { trace_endpoint: "http://localhost".into(), ..base() }, "trace_endpoint"),

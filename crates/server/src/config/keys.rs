@@ -115,9 +115,12 @@ keys! {
     /// Whether other machines may reach the client ports without an access_file, which gives everyone full access, or without a
     /// certificate, which leaves traffic unencrypted. Required in these two cases only.
     insecure: bool,
-    /// Whether the HTTP port also serves the web console. With an access_file, it asks for a token. Without one, anybody who
+    /// Whether the HTTP port also serves the web console. With an access_file, it asks for a login. Without one, anybody who
     /// reaches the port can change everything, so it is off by default in `rail serve`. It is on in `rail dev`.
     console: bool,
+    /// The console's address in a browser, such as `https://ops.example.com/ticketrail`. The console answers under this host name, and
+    /// below this path, which a proxy must pass on unchanged. Empty: the address of each request, without a path.
+    console_url: String,
     /// A file for the actual HTTP address, written as soon as probes are answered. Empty: no file.
     http_ready_file: PathBuf,
     /// A file for the actual client address, written as soon as the node serves clients. Empty: no file.
@@ -243,6 +246,7 @@ impl Config {
             access_file: PathBuf::new(),
             insecure: false,
             console: false,
+            console_url: String::new(),
             http_ready_file: PathBuf::new(),
             ready_file: PathBuf::new(),
             auto_create: true,

@@ -197,6 +197,7 @@ async fn the_console_asks_for_a_token_and_allows_what_it_allows() {
     assert!(worker.status == 403 && worker.body.contains("may view"), "{worker:?}");
     let chief = page("YW5uOmNoaWVm").await;
     assert!(chief.status == 200 && chief.body.contains("orders"), "{chief:?}");
+    assert!(chief.body.contains(">chief</span>") && !chief.body.contains("Sign out"), "{chief:?}");
     let head = "authorization: Basic YW5uOmNoaWVm\r\n";
     let question = http::ask_with(&server.http(), "GET", "/do/pause-queue?name=orders", head, "").await;
     assert!(question.status == 200 && question.body.contains("rail queue pause"), "{question:?}");

@@ -8,7 +8,7 @@ use ticketrail_client::saga::{
     ItemProgress, Phase, SagaDetails, SagaEvent, SagaInfo, StepDetails, StepState, StepStatus,
 };
 
-use super::{anchor, object};
+use super::{anchor, doubt, object};
 use crate::act::Verb;
 use crate::graph::{Plan, plan_of};
 use crate::look::Look;
@@ -90,6 +90,7 @@ fn of_step(look: &Look, saga: &SagaInfo, plan: &[Plan], step: &StepDetails) -> M
                 }
                 @if is_stuck {
                     p { (why_stuck(saga, step)) }
+                    @if let Some(doubt) = doubt::of_open(look, saga, step).filter(|_| !undo) { p { (doubt) } }
                 }
                 (undelivered(look, step))
                 @if step.last_failure.is_some() {
@@ -136,6 +137,9 @@ pub(crate) fn in_short(look: &Look, step: &StepDetails) -> Markup {
         @else if step.queue.is_empty() { "waits for a signal" }
         @else { "ready in " (step.queue) }
         @if step.last_failure.is_some() { "; " (failures(look, step.failures, step.last_failure.as_ref())) }
+        @else if let Some(past) = step.past.last().filter(|_| step.state == StepState::Stuck && !step.restored) {
+            "; " (failures(look, past.failures, past.last_failure.as_ref()))
+        }
     }
 }
 
@@ -159,6 +163,8 @@ fn who(look: &Look, saga: &SagaInfo, step: &StepStatus) -> Markup {
             "the end of the pause " (when(at, look.now)) ": "
         } @else if step.queue.is_empty() {
             "a signal"
+        } @else if step.lease.is_none() && step.next_attempt_at.is_some() {
+            "the next attempt"
         } @else {
             "a worker of "
             a href=(look.queue(&step.queue)) { (step.queue) }
@@ -189,7 +195,8 @@ pub(super) fn help(look: &Look, saga: &SagaInfo, plan: &[Plan], step: &StepDetai
     }
 }
 
-fn stuck_event<'s>(saga: &'s SagaInfo, step: &StepStatus) -> Option<&'s SagaEvent> {
+/// The event with which a step got stuck, if that is still kept.
+pub(crate) fn stuck_event<'s>(saga: &'s SagaInfo, step: &StepStatus) -> Option<&'s SagaEvent> {
     saga.events.iter().rfind(|event| event.event_type == "stuck" && event.step == step.name)
 }
 

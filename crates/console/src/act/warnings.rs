@@ -1,0 +1,78 @@
+//! What a person must know of this very queue or saga before an action, as `rail` says it too.
+
+use maud::{Markup, html};
+use ticketrail_client::Error;
+use ticketrail_client::saga::{SagaDetails, StepState};
+
+use super::{Object, Verb};
+use crate::graph::{Plan, plan};
+use crate::look::Look;
+use crate::pages::saga::{self, doubt};
+use crate::text::count;
+
+/// The warnings before an action. If they cannot be read, the page says so: the person may be allowed to act, but not to view.
+pub(super) async fn before(look: &Look, verb: Verb, object: &Object) -> Markup {
+    let warnings = if verb == Verb::PurgeQueue {
+        of_purge(look, &object.name).await
+    } else if matches!(verb, Verb::FailStep | Verb::GiveUpStep | Verb::UndoSaga) {
+        of_saga(look, verb, object).await
+    } else {
+        Ok(html! {})
+    };
+    warnings.unwrap_or_else(|error| html! { div.notice.warn { "The consequences cannot be checked: " (error) } })
+}
+
+async fn of_purge(look: &Look, queue: &str) -> Result<Markup, Error> {
+    let admin = look.client.admin();
+    let (details, definitions) = futures::try_join!(admin.describe_queue(queue), admin.saga_definitions())?;
+    let in_use = definitions.into_iter().filter(|info| info.unfinished > 0).filter_map(|info| {
+        let (name, steps) = (info.definition.name().to_owned(), plan(info.definition));
+        let mut all = steps.iter().chain(steps.iter().flat_map(|outer| &outer.inner));
+        let step = all.find(|step| step.queue == queue || step.undo == queue)?;
+        Some(html! {
+            "It has the messages for " @if step.queue != queue { "the undo of " } strong { (step.name) } " of " (name)
+            ", which has " (count(info.unfinished, "unfinished saga")) ". Those whose message is deleted are undone, or get stuck."
+        })
+    });
+    let stats = details.stats;
+    Ok(html! {
+        div.notice.warn {
+            strong { (count(stats.depth() - stats.leased, "message")) } " would be deleted; "
+            (count(stats.leased, "leased message")) " may still finish."
+            @for text in in_use { p { (text) } }
+        }
+    })
+}
+
+async fn of_saga(look: &Look, verb: Verb, object: &Object) -> Result<Markup, Error> {
+    let saga = saga::of_definition(look, &object.name, !object.shadow.is_empty()).get(&object.id).details().await?;
+    let warning = if verb == Verb::UndoSaga {
+        let steps = unreached(&saga, &saga::read_plan(look, &saga).await?);
+        (!steps.is_empty()).then(|| not_undone(&steps))
+    } else {
+        saga.step(&object.step).filter(|_| object.undo.is_empty()).and_then(|step| doubt::of_open(look, &saga, step))
+    };
+    Ok(html! { @if let Some(warning) = warning { div.notice.bad role="alert" { (warning) } } })
+}
+
+/// The steps with an undo that a marked saga has not reached. The lost cluster may have done them.
+pub(crate) fn unreached(saga: &SagaDetails, plan: &[Plan]) -> Vec<String> {
+    let has_undo = |name: &str| {
+        let known = plan.iter().filter(|step| step.name == name);
+        known.flat_map(|step| step.inner.iter().chain([step])).any(|step| !step.undo.is_empty())
+    };
+    // A step at which the saga has halted may never have had a message.
+    let has_begun =
+        |name: &str| saga.events.iter().any(|event| event.step == name && event.event_type == "step_started");
+    let steps = saga.steps.iter().filter(|step| saga.marked && has_undo(&step.name));
+    let steps = steps
+        .filter(|step| step.state == StepState::Pending || (step.state == StepState::Stuck && !has_begun(&step.name)));
+    steps.map(|step| step.name.clone()).collect()
+}
+
+pub(crate) fn not_undone(steps: &[String]) -> Markup {
+    html! {
+        "These steps are not reached, and will not be undone: " strong { (steps.join(", ")) }
+        ". If the lost cluster has done one, first mark it as done, step by step."
+    }
+}

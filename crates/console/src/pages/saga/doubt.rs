@@ -1,0 +1,39 @@
+//! Steps that may have had an effect, although no worker has reported their success.
+
+use maud::{Markup, html};
+use ticketrail_client::saga::{SagaInfo, StepDetails, StepState};
+use ticketrail_client::{FailureClass, FailureRecord};
+
+use crate::look::Look;
+use crate::text::{ago, why};
+
+/// Whether an open step may have had an effect. It says nothing about an undo.
+pub(crate) fn is_in_doubt(saga: &SagaInfo, step: &StepDetails) -> bool {
+    let ends = ["step_unknown", "step_failed", "step_done"];
+    let end = saga.events.iter().rfind(|event| event.step == step.name && ends.contains(&event.event_type.as_str()));
+    let has_ended_unknown = end.is_some_and(|event| event.event_type == "step_unknown");
+    // Without its events, a step that has failed counts as being in doubt.
+    let may_have_run = end.is_none() && (step.lease.is_some() || step.failures > 0 || !step.past.is_empty());
+    matches!(step.state, StepState::Live | StepState::Stuck) && (has_ended_unknown || may_have_run || step.failures > 0)
+}
+
+/// The latest attempt of a step that ended without a rejection.
+fn attempt(step: &StepDetails) -> Option<&FailureRecord> {
+    let past = step.past.iter().filter(|past| !past.undo);
+    let failures = step.last_failure.iter().chain(past.flat_map(|past| past.last_failure.iter().chain(&past.in_doubt)));
+    failures.into_iter().find(|failure| failure.class != FailureClass::Permanent)
+}
+
+/// Says that an open step may have had an effect, and through which attempt.
+pub(crate) fn of_open(look: &Look, saga: &SagaInfo, step: &StepDetails) -> Option<Markup> {
+    is_in_doubt(saga, step).then(|| {
+        html! {
+            strong { (step.name) " may have had an effect" } ", such as charging a card. "
+            @if let Some(attempt) = attempt(step) {
+                "An attempt " (ago(attempt.failed_at, look.now)) " left its outcome in doubt: "
+                (why(if attempt.code.is_empty() { attempt.class.as_str() } else { &attempt.code }, &attempt.text)) " "
+            }
+            "Check with the system that it calls."
+        }
+    })
+}
