@@ -7,8 +7,8 @@ use clap::{Args, Command, CommandFactory as _, FromArgMatches as _, Parser, Subc
 use clap_complete::Shell;
 
 use crate::commands::{
-    apply, archive, audit, backup, bench, check, clock, cluster, dependency, dlq, find, msg, namespace, outbox, queue,
-    saga, schedule, singleton, token, top, topic, work,
+    apply, archive, audit, backup, bench, check, clock, cluster, dependency, dlq, find, login, msg, namespace, outbox,
+    queue, saga, schedule, singleton, token, top, topic, work,
 };
 #[cfg(feature = "server")]
 use crate::commands::{dev, serve};
@@ -78,6 +78,10 @@ enum Verb {
     Export(apply::ExportArgs),
     /// The audit log: who has changed what, and why
     Audit(audit::AuditArgs),
+    /// Sign in through the cluster's identity provider; later commands for these servers need no token
+    Login(login::LoginArgs),
+    /// Forget the sign-in for these servers
+    Logout(login::LogoutArgs),
     /// Generate an access token, and its hash for the servers' access file
     Token(token::TokenArgs),
     /// Watch the queues: their backlog, and the rates in and out
@@ -163,6 +167,8 @@ pub(crate) fn run() -> Result<Exit, Failure> {
         Verb::Diff(args) => wait(apply::diff(args, format)),
         Verb::Export(args) => wait(apply::export(args, format)),
         Verb::Audit(args) => wait(audit::run(args, format)),
+        Verb::Login(args) => wait(login::run(args, format)),
+        Verb::Logout(args) => login::logout(args),
         Verb::Token(args) => token::run(args, format),
         Verb::Top(args) => wait(top::run(args, format)),
         Verb::Check(args) => wait(check::run(args, format)),

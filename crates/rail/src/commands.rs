@@ -13,6 +13,7 @@ pub(crate) mod dependency;
 pub(crate) mod dev;
 pub(crate) mod dlq;
 pub(crate) mod find;
+pub(crate) mod login;
 pub(crate) mod msg;
 pub(crate) mod namespace;
 pub(crate) mod outbox;

@@ -13,7 +13,7 @@ use ticketrail_client::{Admin, Client, ClientBuilder, Error, Fence, ListQueues, 
 use ticketrail_input::pem::{self, Content};
 use ticketrail_input::{Mistake, limits, read_file, secret_file_name, text};
 
-use crate::{output, parse};
+use crate::{login, output, parse};
 
 /// The server, the namespace and the timeout.
 #[derive(Debug, Clone, Args)]
@@ -277,14 +277,39 @@ impl Connection {
         })
     }
 
+    /// A client with this token, or with none, whatever the flags and a sign-in give.
+    pub(crate) fn client_with(&self, token: Option<&str>) -> Result<Client, Error> {
+        let policy = RetryPolicy { timeout: self.timeout, ..RetryPolicy::default() };
+        token.into_iter().fold(self.builder_without_token()?, ClientBuilder::token).retry(policy).connect()
+    }
+
     /// A client for these servers, with the token.
     pub(crate) fn builder(&self) -> Result<ClientBuilder, Error> {
+        let builder = self.builder_without_token()?;
+        if !self.has_own_credentials()
+            && let Some(signed_in) = login::token_source(&self.addresses)
+        {
+            return Ok(builder.token_from(signed_in));
+        }
+        Ok(match self.credentials()?.token {
+            Some(token) => builder.token_from(renewed(token, &self.token_file, read_token)),
+            None => builder,
+        })
+    }
+
+    /// Whether a flag or a variable says who the caller is.
+    pub(crate) fn has_own_credentials(&self) -> bool {
+        self.credentials().is_ok_and(|own| own.identity.is_some() || own.token.is_some_and(|token| !token.is_empty()))
+    }
+
+    fn credentials(&self) -> Result<Credentials, Error> {
+        self.credentials.get_or_init(|| self.read()).clone()
+    }
+
+    fn builder_without_token(&self) -> Result<ClientBuilder, Error> {
         let builder = Client::builder().addresses(&self.addresses).follow_hints(self.follow_hints);
         let mut builder = builder.on_wrong_cluster(|text| output::say(format_args!("warning: {text}")));
-        let Credentials { token, authority, identity } = self.credentials.get_or_init(|| self.read()).clone()?;
-        if let Some(token) = token {
-            builder = builder.token_from(renewed(token, &self.token_file, read_token));
-        }
+        let Credentials { token: _, authority, identity } = self.credentials()?;
         if let Some(authority) = authority {
             let authority = renewed(authority, &self.tls_ca, read_authority);
             builder = builder.tls_authority_from(move || Ok(authority()?.into()));

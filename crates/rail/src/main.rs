@@ -19,6 +19,7 @@ mod connect;
 mod demo;
 mod exit;
 mod input;
+mod login;
 mod metrics;
 mod old_names;
 mod output;

@@ -72,6 +72,7 @@ fn hints(config: &Config, address: SocketAddr, http: Option<SocketAddr>) -> Stri
         _ => format!("\n  export TICKETRAIL_ADDR={scheme}://{address}"),
     };
     let console = match http {
+        Some(_) if config.console && !config.console_url.is_empty() => format!("The console: {}\n", config.console_url),
         Some(address) if config.console => format!("The console: {scheme}://{address}/\n"),
         Some(_) | None => String::new(),
     };

@@ -53,6 +53,7 @@ flags! {
     access_file: PathBuf = "FILE",
     insecure: bool = "BOOL",
     console: bool = "BOOL",
+    console_url: String = "URL",
     http_ready_file: PathBuf = "FILE",
     ready_file: PathBuf = "FILE",
     auto_create: bool = "BOOL",
