@@ -1,0 +1,59 @@
+//! `rail login`, by the device flow.
+
+use std::fs;
+use std::io::{BufRead as _, BufReader, Read as _};
+use std::os::unix::fs::PermissionsExt as _;
+use std::process::Stdio;
+
+use anyhow::{Context as _, ensure};
+use serde_json::Value;
+use ticketrail_browser::Browser;
+use ticketrail_poll::{DEADLINE, poll};
+
+use crate::scene::{FIXED, Running, Scene, is_refused, printed, sign_in_as};
+
+/// Runs `rail login`, and confirms it in a browser.
+fn log_in(scene: &Scene, login: &str) -> anyhow::Result<Value> {
+    let mut command = Running(scene.command("login -o json")?.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn()?);
+    let (mut said, mut line) = (BufReader::new(command.0.stderr.take().context("expected a pipe")?), String::new());
+    said.read_line(&mut line)?;
+    let mut browser = Browser::start();
+    browser.open(line.strip_prefix("open ").and_then(|rest| rest.split(' ').next()).context(line.clone())?);
+    browser.until("document.readyState === 'complete' && document.getElementById('op.deviceConfirmForm') !== null");
+    browser.value("document.querySelector('button').click()");
+    sign_in_as(&mut browser, login);
+    let status = poll(DEADLINE, || Ok(command.0.try_wait()?))?;
+    said.read_to_string(&mut line)?;
+    ensure!(status.success(), "{status}: {line}");
+    Ok(serde_json::from_reader(command.0.stdout.take().context("expected a pipe")?)?)
+}
+
+#[test]
+fn a_person_signs_in_once_and_commands_renew_the_token_by_turns() -> anyhow::Result<()> {
+    // Each token is due for renewal as soon as it is issued.
+    let Some(scene) = Scene::start_with(1, "http://127.0.0.1/unused", 10)? else { return Ok(()) };
+    let rail = |line: &str| printed(scene.command(line)?.output()?);
+    is_refused(rail("queue ls"), "sign in with `rail login`");
+    is_refused(log_in(&scene, "bob").map(|card| card.to_string()), "has none of them");
+    let card = log_in(&scene, "ann")?;
+    ensure!(card["name"] == "ann@shop.example" && card["renewable"] == true, "{card}");
+    let file = card["file"].as_str().context("expected a file")?;
+    let first = fs::read_to_string(file)?;
+
+    std::thread::scope(|scope| {
+        let commands: Vec<_> = (0..4).map(|_| scope.spawn(|| rail("msg send orders espresso"))).collect();
+        commands.into_iter().try_for_each(|command| command.join().expect("no panic").map(drop))
+    })?;
+    let paused = scene.command("queue pause orders --reason INC-42")?.output()?;
+    ensure!(paused.status.success() && !String::from_utf8_lossy(&paused.stderr).contains("warning"), "{paused:?}");
+    ensure!(scene.rail(FIXED, "audit ls")?.contains("company:ann@shop.example"));
+    ensure!(fs::read_to_string(file)? != first, "expected renewed tokens");
+    ensure!(fs::metadata(file)?.permissions().mode() & 0o077 == 0, "expected a private file");
+
+    // The token goes only to the addresses of the sign-in, as they were written.
+    let elsewhere = scene.address().replace("http://", "");
+    is_refused(rail(&format!("queue ls --address {elsewhere}")), "there is none");
+    rail("logout")?;
+    is_refused(rail("queue ls"), "there is none");
+    Ok(())
+}

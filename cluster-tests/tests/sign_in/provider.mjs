@@ -1,0 +1,113 @@
+// An OpenID provider on loopback: the certified oidc-provider, with plain pages that load nothing from elsewhere.
+// Its first line of output is its URL. Below /test/, a test mints tokens, rotates the keys, and takes the provider down.
+import { constants, createHmac, generateKeyPairSync, randomUUID, sign } from "node:crypto";
+import { createServer } from "node:http";
+import { createRequire } from "node:module";
+import { text } from "node:stream/consumers";
+
+const [packages, redirectUri, tokenSeconds] = process.argv.slice(2);
+const { default: Provider } = await import(createRequire(`${packages}/`).resolve("oidc-provider"));
+
+const GROUPS = { ann: ["staff", "on-call"], bob: ["sales"] };
+// Enough to need more than one cookie.
+const MORE_GROUPS = Array.from({ length: 120 }, (_, number) => `a-department-with-a-long-name-${number}`);
+const KINDS = { RS256: ["rsa", { modulusLength: 2048 }], ES256: ["ec", { namedCurve: "P-256" }], EdDSA: ["ed25519"] };
+
+const page = (body) => `<!doctype html><title>Provider</title><link rel="icon" href="data:,">${body}`;
+const submit = (id) => `<button form="${id}">Confirm</button>`;
+const newKeys = () => Object.entries(KINDS).map(([alg, kind]) => ({ alg, kid: randomUUID(), ...generateKeyPairSync(...kind) }));
+
+function newProvider() {
+  const shared = { grant_types: ["authorization_code", "refresh_token"], redirect_uris: [redirectUri] };
+  const provider = new Provider(url, {
+    jwks: { keys: keys.map(({ kid, privateKey }) => ({ ...privateKey.export({ format: "jwk" }), kid })) },
+    clients: [
+      { ...shared, client_id: "ticketrail-console", client_secret: "a secret: with+signs" },
+      {
+        client_id: "ticketrail-cli",
+        token_endpoint_auth_method: "none",
+        grant_types: ["urn:ietf:params:oauth:grant-type:device_code", "refresh_token"],
+        response_types: [],
+      },
+    ],
+    claims: { email: ["email", "email_verified"], groups: ["groups"] },
+    conformIdTokenClaims: false,
+    cookies: { keys: ["only-for-tests"] },
+    findAccount: (_, sub) => ({
+      accountId: sub,
+      claims: () => ({ sub, email: `${sub}@shop.example`, email_verified: true, groups: [...GROUPS[sub], ...MORE_GROUPS] }),
+    }),
+    issueRefreshToken: () => true,
+    // A refresh token that is used twice ends its session.
+    rotateRefreshToken: true,
+    pkce: { required: () => true },
+    ttl: { IdToken: Number(tokenSeconds) },
+    renderError: (context, out) => void (context.body = page(JSON.stringify(out))),
+    features: {
+      devInteractions: { enabled: false },
+      deviceFlow: {
+        enabled: true,
+        userCodeInputSource: (context, form) => void (context.body = page(form + submit("op.deviceInputForm"))),
+        userCodeConfirmSource: (context, form) => void (context.body = page(form + submit("op.deviceConfirmForm"))),
+        successSource: (context) => void (context.body = page("Signed in")),
+      },
+    },
+  });
+  return { provider, serve: provider.callback() };
+}
+
+async function interact(request, response) {
+  const { params } = await current.provider.interactionDetails(request, response);
+  if (request.method === "GET") {
+    return response.setHeader("content-type", "text/html").end(page('<form method="post"><input name="login"></form>'));
+  }
+  const accountId = new URLSearchParams(await text(request)).get("login");
+  const grant = new current.provider.Grant({ accountId, clientId: params.client_id });
+  grant.addOIDCScope(params.scope);
+  await current.provider.interactionFinished(request, response, { login: { accountId }, consent: { grantId: await grant.save() } });
+}
+
+function mint({ header, claims }) {
+  const { alg } = header;
+  const { kid, privateKey, publicKey } = keys.find((key) => key.alg === alg) ?? keys[0];
+  const now = Math.floor(Date.now() / 1000);
+  const { seconds = 3600, ...rest } = claims;
+  const parts = [{ kid, ...header }, { iss: url, iat: now, exp: now + seconds, ...rest }];
+  const signed = parts.map((part) => Buffer.from(JSON.stringify(part)).toString("base64url")).join(".");
+  const padding = alg === "PS256" ? constants.RSA_PKCS1_PSS_PADDING : undefined;
+  const options = { key: privateKey, dsaEncoding: "ieee-p1363", padding, saltLength: constants.RSA_PSS_SALTLEN_DIGEST };
+  const signatures = {
+    none: () => Buffer.alloc(0),
+    // With the public key as the secret, which anybody could do.
+    HS256: () => createHmac("sha256", publicKey.export({ type: "spki", format: "pem" })).update(signed).digest(),
+  };
+  const signature = signatures[alg]?.() ?? sign(alg === "EdDSA" ? null : "sha256", Buffer.from(signed), options);
+  return `${signed}.${signature.toString("base64url")}`;
+}
+
+const controls = {
+  "/test/mint": (body) => mint(JSON.parse(body)),
+  "/test/rotate": () => {
+    keys = newKeys();
+    current = newProvider();
+  },
+  "/test/down": () => void (isDown = true),
+};
+
+const server = createServer(async (request, response) => {
+  if (request.url in controls) return response.end(controls[request.url](await text(request)));
+  if (isDown) return response.writeHead(503).end();
+  if (request.url.startsWith("/interaction/")) return interact(request, response);
+  current.serve(request, response);
+});
+await new Promise((listening) => server.listen(0, "127.0.0.1", listening));
+// For a browser this is another site than the console's 127.0.0.1, as a real provider is.
+const url = `http://localhost:${server.address().port}`;
+let keys = newKeys();
+let current = newProvider();
+let isDown = false;
+process.stdout.write(`${url}\n`);
+// Its notices about defaults would go to a pipe that nobody reads.
+console.info = () => {};
+// It ends with its test.
+process.stdin.on("end", () => process.exit()).resume();

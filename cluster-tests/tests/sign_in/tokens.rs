@@ -1,0 +1,106 @@
+//! Which tokens the API takes.
+
+use std::fs;
+use std::process::Command;
+
+use anyhow::ensure;
+use serde_json::{Value, json};
+use ticketrail_poll::{DEADLINE, poll};
+
+use crate::scene::{FIXED, Scene, is_refused, printed};
+
+#[test]
+fn claims_give_permissions_and_the_audit_log_names_the_person() -> anyhow::Result<()> {
+    let Some(scene) = Scene::start()? else { return Ok(()) };
+    for header in [
+        json!({ "alg": "RS256" }),
+        json!({ "alg": "PS256" }),
+        json!({ "alg": "ES256", "kid": null }),
+        json!({ "alg": "EdDSA" }),
+    ] {
+        scene.rail(&scene.mint(&header, &json!({ "aud": ["other", "ticketrail"] }))?, "msg send orders espresso")?;
+    }
+    let ann = scene.token(3_600)?;
+    scene.rail(&ann, "queue pause orders --reason INC-42")?;
+    ensure!(scene.rail(FIXED, "audit ls")?.contains("company:ann@shop.example"));
+    is_refused(scene.rail(&ann, "queue create other"), "\"company:ann@shop.example\" may not");
+    let viewer = scene.mint(&json!({ "alg": "RS256" }), &json!({ "groups": "staff" }))?;
+    ensure!(scene.rail(&viewer, "queue ls")?.contains("orders"));
+    is_refused(scene.rail(&viewer, "queue resume orders"), "may operate");
+
+    let url = format!("http://{}/ticketrail.v1.AdminService/ListQueues", scene.cluster.node(0)?.http_address());
+    let mut curl = Command::new("curl");
+    curl.args(["--silent", "--fail-with-body", "--noproxy", "*", "--json", "{}", "--oauth2-bearer", &viewer, &url]);
+    ensure!(printed(curl.output()?)?.contains("orders"));
+
+    let rules = fs::read_to_string(scene.path("access.toml"))?;
+    scene.replace("access.toml", &rules.replace("groups = \"staff\"", "groups = \"auditors\""))?;
+    poll(DEADLINE, || Ok(scene.rail(&viewer, "queue ls").is_err().then_some(())))?;
+    is_refused(scene.rail(&viewer, "queue ls"), "has none of them");
+    Ok(())
+}
+
+#[test]
+fn each_wrong_token_is_refused_with_its_cause_and_no_part_of_it_is_logged() -> anyhow::Result<()> {
+    let Some(scene) = Scene::start()? else { return Ok(()) };
+    let with = |changes: Value| scene.mint(&json!({ "alg": "RS256" }), &changes);
+    let signed = |header: Value| scene.mint(&header, &json!({}));
+    let (valid, other) = (scene.token(3_600)?, with(json!({ "email": "planted@shop.example" }))?);
+    let forged =
+        format!("{}.{}", other.rsplit_once('.').unwrap_or_default().0, valid.rsplit('.').next().unwrap_or_default());
+    let cases = [
+        (scene.token(-1)?, "has expired"),
+        (with(json!({ "exp": null }))?, "a usable claim \"exp\""),
+        (with(json!({ "nbf": 99_999_999_999_u64 }))?, "not valid yet"),
+        (with(json!({ "iss": "https://planted.example" }))?, "has another issuer"),
+        (with(json!({ "aud": "planted" }))?, "has another audience"),
+        (with(json!({ "aud": null }))?, "a usable claim \"aud\""),
+        (with(json!({ "email": null }))?, "a usable claim \"email\""),
+        (with(json!({ "email_verified": false }))?, "has not verified"),
+        (with(json!({ "groups": ["planted"] }))?, "has none of them"),
+        (signed(json!({ "alg": "none" }))?, "is unsigned"),
+        (signed(json!({ "alg": "HS256" }))?, "has another algorithm"),
+        (signed(json!({ "alg": "RS256", "kid": "planted" }))?, "has an unknown key"),
+        (forged, "has a wrong signature"),
+        ("eyplanted.planted.planted".to_owned(), "is malformed"),
+    ];
+    scene.rail(&valid, "queue ls")?;
+    for (token, cause) in &cases {
+        is_refused(scene.rail(token, "queue ls"), cause);
+    }
+    // The log is JSON.
+    let log = scene.cluster.node(0)?.server.log().replace("\\\"", "\"");
+    for (token, cause) in &cases {
+        ensure!(
+            log.lines().any(|line| line.contains("a token was refused") && line.contains(cause)),
+            "{cause}:\n{log}"
+        );
+        let parts = token.split('.').chain(valid.split('.')).chain(["planted"]).filter(|part| !part.is_empty());
+        for part in parts {
+            ensure!(!log.contains(part), "expected no {part} in:\n{log}");
+        }
+    }
+    Ok(())
+}
+
+#[test]
+fn keys_rotate_and_outlast_an_outage_of_the_provider_and_a_restart() -> anyhow::Result<()> {
+    let Some(mut scene) = Scene::start()? else { return Ok(()) };
+    let old = scene.token(3_600)?;
+    scene.rail(&old, "queue ls")?;
+    scene.control("rotate", &json!({}))?;
+    let new = scene.token(3_600)?;
+    // The very first call with the new key works.
+    scene.rail(&new, "queue ls")?;
+    is_refused(scene.rail(&old, "queue ls"), "has an unknown key");
+
+    scene.control("down", &json!({}))?;
+    is_refused(scene.rail(&old, "queue ls"), "cannot be fetched");
+    scene.rail(&new, "queue ls")?;
+    scene.cluster.kill_all()?;
+    scene.cluster.start_all()?;
+    scene.rail(&new, "queue ls")?;
+    scene.cluster.until("the cause in the log", |cluster| {
+        Ok(cluster.node(0)?.server.log_of_this_life().contains("503 Service Unavailable").then_some(()))
+    })
+}
