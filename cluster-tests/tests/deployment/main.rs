@@ -5,6 +5,7 @@ mod backups;
 mod chart;
 mod compose;
 mod monitoring;
+mod platform;
 mod relays;
 
 use std::collections::BTreeSet;

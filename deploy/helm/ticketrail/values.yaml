@@ -77,6 +77,8 @@ access:
   # The name of a Secret with an access file. Without one, anyone who can reach the pods has full access.
   secret: ""
   key: access.toml
+  # Gives the servers a token and the CA of Kubernetes in /run/secrets/kubernetes, so that the file can name Kubernetes as an issuer.
+  kubernetes: false
 
 # A CronJob that writes backups to a volume, verifies them, and deletes the oldest.
 backup:
@@ -185,6 +187,18 @@ service:
   type: ClusterIP
   annotations: {}
 
+# An Ingress for the console. It needs access.secret, and sets settings.console and settings.console_url (with https://) unless you do.
+ingress:
+  enabled: false
+  host: ""
+  # The controller must pass it on unchanged.
+  path: /
+  className: ""
+  # The name of a Secret with the host's certificate. Empty: the controller has one.
+  tlsSecret: ""
+  # With tls.secret, the controller must speak HTTPS to the pods. Some need an annotation for that.
+  annotations: {}
+
 # Closes the port for peers to all other pods.
 networkPolicy:
   enabled: true
@@ -214,10 +228,33 @@ dashboards:
   labels:
     grafana_dashboard: "1"
 
-# For the pods of servers, relays, archivers and the standby. Jobs get only nodeSelector and tolerations.
+# For the pods of servers, relays, archivers and the standby. Jobs get only nodeSelector, tolerations and the security contexts.
 pod:
   annotations: {}
   labels: {}
   nodeSelector: {}
   tolerations: []
   priorityClassName: ""
+  # On OpenShift, set runAsUser, runAsGroup and fsGroup to null: the platform assigns them.
+  securityContext:
+    runAsNonRoot: true
+    runAsUser: 65532
+    runAsGroup: 65532
+    fsGroup: 65532
+    fsGroupChangePolicy: OnRootMismatch
+    seccompProfile:
+      type: RuntimeDefault
+  containerSecurityContext:
+    allowPrivilegeEscalation: false
+    readOnlyRootFilesystem: true
+    capabilities:
+      drop: [ALL]
+
+# Additions to the servers' pods alone, in the form that Kubernetes has for them.
+server:
+  env: []
+  volumes: []
+  volumeMounts: []
+
+# Labels for the chart's objects, except for the data volumes. Pods get pod.labels.
+commonLabels: {}

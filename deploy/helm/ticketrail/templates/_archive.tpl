@@ -78,5 +78,5 @@ envFrom:
   - secretRef:
       name: {{ quote . }}
 {{- end }}
-{{ include "ticketrail.clientSecurity" $top }}
+{{ include "ticketrail.containerSecurity" $top }}
 {{- end }}

@@ -18,6 +18,9 @@ app.kubernetes.io/instance: {{ .Release.Name }}
 app.kubernetes.io/version: {{ .Chart.AppVersion | quote }}
 app.kubernetes.io/managed-by: {{ .Release.Service }}
 helm.sh/chart: {{ .Chart.Name }}-{{ .Chart.Version | replace "+" "_" }}
+{{- with .Values.commonLabels }}
+{{ toYaml . }}
+{{- end }}
 {{- end }}
 
 {{/* The members that create the cluster. More pods do not change the list, so the first ones need not restart. */}}
@@ -38,7 +41,27 @@ the same name in another one. Servers before 0.3.0 would refuse the key. */}}
 {{- if and (ne .Values.service.type "ClusterIP") (not (hasKey $settings "leader_hints")) (not $isOld) }}
 {{- $_ := set $settings "leader_hints" false }}
 {{- end }}
+{{- if (.Values.ingress).enabled }}
+{{- $url := printf "https://%s%s" .Values.ingress.host (trimSuffix "/" .Values.ingress.path) }}
+{{- range $key, $value := dict "console" true "console_url" $url }}
+{{- if not (hasKey $settings $key) }}{{ $_ := set $settings $key $value }}{{ end }}
+{{- end }}
+{{- end }}
 {{- toJson $settings }}
+{{- end }}
+
+{{/* The security contexts of all pods and of all containers. Values that Helm has reused from 0.2.0 lack them, and get the defaults. */}}
+{{- define "ticketrail.podSecurity" -}}
+{{- $user := dict "runAsNonRoot" true "runAsUser" 65532 "runAsGroup" 65532 "fsGroup" 65532 "fsGroupChangePolicy" "OnRootMismatch" }}
+{{- $default := set $user "seccompProfile" (dict "type" "RuntimeDefault") -}}
+securityContext:
+  {{- .Values.pod.securityContext | default $default | toYaml | nindent 2 }}
+{{- end }}
+
+{{- define "ticketrail.containerSecurity" -}}
+{{- $default := dict "allowPrivilegeEscalation" false "readOnlyRootFilesystem" true "capabilities" (dict "drop" (list "ALL")) -}}
+securityContext:
+  {{- .Values.pod.containerSecurityContext | default $default | toYaml | nindent 2 }}
 {{- end }}
 
 {{- define "ticketrail.image" -}}

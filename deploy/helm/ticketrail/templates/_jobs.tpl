@@ -38,5 +38,5 @@ resources:
     memory: 128Mi
   limits:
     memory: {{ $top.Values.resources.limits.memory }}
-{{ include "ticketrail.clientSecurity" . }}
+{{ include "ticketrail.containerSecurity" $top }}
 {{- end }}

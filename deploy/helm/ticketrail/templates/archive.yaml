@@ -106,6 +106,7 @@ spec:
     - name: metrics
       port: 9187
       targetPort: metrics
+      appProtocol: http
 {{- if $.Values.networkPolicy.enabled }}
 ---
 # Only the metrics can be reached. What goes out is not limited, since the bucket may be anywhere.

@@ -84,7 +84,7 @@ spec:
             timeoutSeconds: 5
           resources:
             {{- toYaml $.Values.outbox.resources | nindent 12 }}
-          {{- include "ticketrail.clientSecurity" $ | nindent 10 }}
+          {{- include "ticketrail.containerSecurity" $ | nindent 10 }}
           {{- if or $relay.database.filesSecret (include "ticketrail.clientMounts" $client) }}
           volumeMounts:
             {{- with include "ticketrail.clientMounts" $client }}
@@ -122,6 +122,7 @@ spec:
     - name: metrics
       port: 9187
       targetPort: metrics
+      appProtocol: http
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget

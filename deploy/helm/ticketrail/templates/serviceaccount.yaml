@@ -1,4 +1,4 @@
-# Ticketrail never talks to the Kubernetes API.
+# It needs no role. With access.kubernetes, the servers read the public keys of Kubernetes under it.
 apiVersion: v1
 kind: ServiceAccount
 metadata:

@@ -16,12 +16,16 @@ spec:
     - name: peers
       port: 50001
       targetPort: peers
+      appProtocol: tcp
     - name: grpc
       port: 50000
       targetPort: grpc
+      appProtocol: {{ empty .Values.tls.secret | ternary "grpc" "tls" }}
     - name: http
       port: 8080
       targetPort: http
+      # With TLS, probes and metrics on this port are still plaintext.
+      appProtocol: {{ empty .Values.tls.secret | ternary "http" "tcp" }}
 ---
 # For clients. It contains only ready pods; each of them serves every call.
 apiVersion: v1
@@ -44,6 +48,8 @@ spec:
     - name: grpc
       port: 50000
       targetPort: grpc
+      appProtocol: {{ empty .Values.tls.secret | ternary "grpc" "tls" }}
     - name: http
       port: 8080
       targetPort: http
+      appProtocol: {{ empty .Values.tls.secret | ternary "http" "https" }}

@@ -67,14 +67,7 @@ spec:
       tolerations:
         {{- toYaml . | nindent 8 }}
       {{- end }}
-      securityContext:
-        runAsNonRoot: true
-        runAsUser: 65532
-        runAsGroup: 65532
-        fsGroup: 65532
-        fsGroupChangePolicy: OnRootMismatch
-        seccompProfile:
-          type: RuntimeDefault
+      {{- include "ticketrail.podSecurity" . | nindent 6 }}
       affinity:
         podAntiAffinity:
           {{- if eq .Values.spread.machines "required" }}
@@ -158,6 +151,9 @@ spec:
             - name: TICKETRAIL_ACCESS_FILE
               value: /run/secrets/access/{{ .Values.access.key }}
             {{- end }}
+            {{- with (.Values.server).env }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
           ports:
             - name: grpc
               containerPort: 50000
@@ -190,11 +186,7 @@ spec:
             failureThreshold: 2
           resources:
             {{- toYaml .Values.resources | nindent 12 }}
-          securityContext:
-            allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
-            capabilities:
-              drop: [ALL]
+          {{- include "ticketrail.containerSecurity" . | nindent 10 }}
           volumeMounts:
             - name: data
               mountPath: /data
@@ -221,6 +213,14 @@ spec:
             - name: access
               mountPath: /run/secrets/access
               readOnly: true
+            {{- end }}
+            {{- if .Values.access.kubernetes }}
+            - name: kubernetes
+              mountPath: /run/secrets/kubernetes
+              readOnly: true
+            {{- end }}
+            {{- with (.Values.server).volumeMounts }}
+            {{- toYaml . | nindent 12 }}
             {{- end }}
       volumes:
         - name: config
@@ -250,6 +250,19 @@ spec:
           secret:
             secretName: {{ . }}
             defaultMode: 0440
+        {{- end }}
+        {{- if .Values.access.kubernetes }}
+        # Every service account may read the keys with which Kubernetes signs its tokens. This one may do nothing else.
+        - name: kubernetes
+          projected:
+            sources:
+              - serviceAccountToken:
+                  path: token
+              - configMap:
+                  name: kube-root-ca.crt
+        {{- end }}
+        {{- with (.Values.server).volumes }}
+        {{- toYaml . | nindent 8 }}
         {{- end }}
   # Kubernetes lets none of this change, so it has no label that does.
   volumeClaimTemplates:
