@@ -9481,6 +9481,7 @@ type SagaPastAttempts struct {
 	Failures      uint64                 `protobuf:"varint,2,opt,name=failures,proto3" json:"failures,omitempty"`
 	LastFailure   *Failure               `protobuf:"bytes,3,opt,name=last_failure,json=lastFailure,proto3" json:"last_failure,omitempty"`
 	StackTrace    string                 `protobuf:"bytes,4,opt,name=stack_trace,json=stackTrace,proto3" json:"stack_trace,omitempty"`
+	InDoubt       *Failure               `protobuf:"bytes,5,opt,name=in_doubt,json=inDoubt,proto3" json:"in_doubt,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -9541,6 +9542,13 @@ func (x *SagaPastAttempts) GetStackTrace() string {
 		return x.StackTrace
 	}
 	return ""
+}
+
+func (x *SagaPastAttempts) GetInDoubt() *Failure {
+	if x != nil {
+		return x.InDoubt
+	}
+	return nil
 }
 
 type SagaItems struct {
@@ -12026,13 +12034,14 @@ const file_ticketrail_gosdk_wire_proto_rawDesc = "" +
 	"\aheld_by\x18\x13 \x01(\tR\x06heldBy\x12\x1a\n" +
 	"\bprogress\x18\x14 \x01(\fR\bprogress\x129\n" +
 	"\bkey_hold\x18\x15 \x01(\v2\x1e.ticketrail.gosdk.wire.KeyHoldR\akeyHold\x12\x1a\n" +
-	"\brestored\x18\x16 \x01(\bR\brestored\"\xa6\x01\n" +
+	"\brestored\x18\x16 \x01(\bR\brestored\"\xe1\x01\n" +
 	"\x10SagaPastAttempts\x12\x12\n" +
 	"\x04undo\x18\x01 \x01(\bR\x04undo\x12\x1a\n" +
 	"\bfailures\x18\x02 \x01(\x04R\bfailures\x12A\n" +
 	"\flast_failure\x18\x03 \x01(\v2\x1e.ticketrail.gosdk.wire.FailureR\vlastFailure\x12\x1f\n" +
 	"\vstack_trace\x18\x04 \x01(\tR\n" +
-	"stackTrace\"\x9e\x01\n" +
+	"stackTrace\x129\n" +
+	"\bin_doubt\x18\x05 \x01(\v2\x1e.ticketrail.gosdk.wire.FailureR\ainDoubt\"\x9e\x01\n" +
 	"\tSagaItems\x12\x14\n" +
 	"\x05count\x18\x01 \x01(\rR\x05count\x12\x14\n" +
 	"\x05begun\x18\x02 \x01(\rR\x05begun\x12\x12\n" +
@@ -12698,53 +12707,54 @@ var file_ticketrail_gosdk_wire_proto_depIdxs = []int32{
 	119, // 243: ticketrail.gosdk.wire.SagaStepStatus.items:type_name -> ticketrail.gosdk.wire.SagaItems
 	108, // 244: ticketrail.gosdk.wire.SagaStepStatus.key_hold:type_name -> ticketrail.gosdk.wire.KeyHold
 	105, // 245: ticketrail.gosdk.wire.SagaPastAttempts.last_failure:type_name -> ticketrail.gosdk.wire.Failure
-	117, // 246: ticketrail.gosdk.wire.SagaItems.open:type_name -> ticketrail.gosdk.wire.SagaStepStatus
-	153, // 247: ticketrail.gosdk.wire.SagaEvent.at:type_name -> google.protobuf.Timestamp
-	117, // 248: ticketrail.gosdk.wire.SagaItem.steps:type_name -> ticketrail.gosdk.wire.SagaStepStatus
-	35,  // 249: ticketrail.gosdk.wire.PutScheduleRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
-	124, // 250: ticketrail.gosdk.wire.PutScheduleRequest.settings:type_name -> ticketrail.gosdk.wire.ScheduleSettings
-	12,  // 251: ticketrail.gosdk.wire.ScheduleSettings.overlap:type_name -> ticketrail.gosdk.wire.Overlap
-	153, // 252: ticketrail.gosdk.wire.ScheduleSettings.start:type_name -> google.protobuf.Timestamp
-	153, // 253: ticketrail.gosdk.wire.ScheduleSettings.end:type_name -> google.protobuf.Timestamp
-	43,  // 254: ticketrail.gosdk.wire.ScheduleSettings.enqueue:type_name -> ticketrail.gosdk.wire.Enqueue
-	46,  // 255: ticketrail.gosdk.wire.ScheduleSettings.publish:type_name -> ticketrail.gosdk.wire.Publish
-	125, // 256: ticketrail.gosdk.wire.ScheduleSettings.saga:type_name -> ticketrail.gosdk.wire.ScheduledSaga
-	60,  // 257: ticketrail.gosdk.wire.PutScheduleResponse.position:type_name -> ticketrail.gosdk.wire.Position
-	153, // 258: ticketrail.gosdk.wire.PutScheduleResponse.next_runs:type_name -> google.protobuf.Timestamp
-	129, // 259: ticketrail.gosdk.wire.GetScheduleResponse.schedule:type_name -> ticketrail.gosdk.wire.ScheduleInfo
-	27,  // 260: ticketrail.gosdk.wire.GetScheduleResponse.origin:type_name -> ticketrail.gosdk.wire.Origin
-	124, // 261: ticketrail.gosdk.wire.ScheduleInfo.settings:type_name -> ticketrail.gosdk.wire.ScheduleSettings
-	153, // 262: ticketrail.gosdk.wire.ScheduleInfo.created_at:type_name -> google.protobuf.Timestamp
-	21,  // 263: ticketrail.gosdk.wire.ScheduleInfo.pause:type_name -> ticketrail.gosdk.wire.Pause
-	153, // 264: ticketrail.gosdk.wire.ScheduleInfo.next_runs:type_name -> google.protobuf.Timestamp
-	130, // 265: ticketrail.gosdk.wire.ScheduleInfo.runs:type_name -> ticketrail.gosdk.wire.ScheduleRun
-	153, // 266: ticketrail.gosdk.wire.ScheduleRun.planned_at:type_name -> google.protobuf.Timestamp
-	13,  // 267: ticketrail.gosdk.wire.ScheduleRun.outcome:type_name -> ticketrail.gosdk.wire.RunOutcome
-	153, // 268: ticketrail.gosdk.wire.ScheduleRun.at:type_name -> google.protobuf.Timestamp
-	53,  // 269: ticketrail.gosdk.wire.ScheduleRun.saga:type_name -> ticketrail.gosdk.wire.SagaKey
-	129, // 270: ticketrail.gosdk.wire.ListSchedulesResponse.schedules:type_name -> ticketrail.gosdk.wire.ScheduleInfo
-	27,  // 271: ticketrail.gosdk.wire.ListSchedulesResponse.origin:type_name -> ticketrail.gosdk.wire.Origin
-	35,  // 272: ticketrail.gosdk.wire.PauseScheduleRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
-	21,  // 273: ticketrail.gosdk.wire.PauseScheduleRequest.pause:type_name -> ticketrail.gosdk.wire.Pause
-	60,  // 274: ticketrail.gosdk.wire.PauseScheduleResponse.position:type_name -> ticketrail.gosdk.wire.Position
-	35,  // 275: ticketrail.gosdk.wire.ResumeScheduleRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
-	60,  // 276: ticketrail.gosdk.wire.ResumeScheduleResponse.position:type_name -> ticketrail.gosdk.wire.Position
-	35,  // 277: ticketrail.gosdk.wire.TriggerScheduleRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
-	60,  // 278: ticketrail.gosdk.wire.TriggerScheduleResponse.position:type_name -> ticketrail.gosdk.wire.Position
-	153, // 279: ticketrail.gosdk.wire.TriggerScheduleResponse.planned_at:type_name -> google.protobuf.Timestamp
-	53,  // 280: ticketrail.gosdk.wire.TriggerScheduleResponse.saga:type_name -> ticketrail.gosdk.wire.SagaKey
-	35,  // 281: ticketrail.gosdk.wire.DeleteScheduleRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
-	60,  // 282: ticketrail.gosdk.wire.DeleteScheduleResponse.position:type_name -> ticketrail.gosdk.wire.Position
-	35,  // 283: ticketrail.gosdk.wire.PublishRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
-	47,  // 284: ticketrail.gosdk.wire.PublishRequest.events:type_name -> ticketrail.gosdk.wire.NewEvent
-	54,  // 285: ticketrail.gosdk.wire.PublishRequest.fences:type_name -> ticketrail.gosdk.wire.Fence
-	60,  // 286: ticketrail.gosdk.wire.PublishResponse.position:type_name -> ticketrail.gosdk.wire.Position
-	74,  // 287: ticketrail.gosdk.wire.PublishResponse.results:type_name -> ticketrail.gosdk.wire.PublishResult
-	288, // [288:288] is the sub-list for method output_type
-	288, // [288:288] is the sub-list for method input_type
-	288, // [288:288] is the sub-list for extension type_name
-	288, // [288:288] is the sub-list for extension extendee
-	0,   // [0:288] is the sub-list for field type_name
+	105, // 246: ticketrail.gosdk.wire.SagaPastAttempts.in_doubt:type_name -> ticketrail.gosdk.wire.Failure
+	117, // 247: ticketrail.gosdk.wire.SagaItems.open:type_name -> ticketrail.gosdk.wire.SagaStepStatus
+	153, // 248: ticketrail.gosdk.wire.SagaEvent.at:type_name -> google.protobuf.Timestamp
+	117, // 249: ticketrail.gosdk.wire.SagaItem.steps:type_name -> ticketrail.gosdk.wire.SagaStepStatus
+	35,  // 250: ticketrail.gosdk.wire.PutScheduleRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
+	124, // 251: ticketrail.gosdk.wire.PutScheduleRequest.settings:type_name -> ticketrail.gosdk.wire.ScheduleSettings
+	12,  // 252: ticketrail.gosdk.wire.ScheduleSettings.overlap:type_name -> ticketrail.gosdk.wire.Overlap
+	153, // 253: ticketrail.gosdk.wire.ScheduleSettings.start:type_name -> google.protobuf.Timestamp
+	153, // 254: ticketrail.gosdk.wire.ScheduleSettings.end:type_name -> google.protobuf.Timestamp
+	43,  // 255: ticketrail.gosdk.wire.ScheduleSettings.enqueue:type_name -> ticketrail.gosdk.wire.Enqueue
+	46,  // 256: ticketrail.gosdk.wire.ScheduleSettings.publish:type_name -> ticketrail.gosdk.wire.Publish
+	125, // 257: ticketrail.gosdk.wire.ScheduleSettings.saga:type_name -> ticketrail.gosdk.wire.ScheduledSaga
+	60,  // 258: ticketrail.gosdk.wire.PutScheduleResponse.position:type_name -> ticketrail.gosdk.wire.Position
+	153, // 259: ticketrail.gosdk.wire.PutScheduleResponse.next_runs:type_name -> google.protobuf.Timestamp
+	129, // 260: ticketrail.gosdk.wire.GetScheduleResponse.schedule:type_name -> ticketrail.gosdk.wire.ScheduleInfo
+	27,  // 261: ticketrail.gosdk.wire.GetScheduleResponse.origin:type_name -> ticketrail.gosdk.wire.Origin
+	124, // 262: ticketrail.gosdk.wire.ScheduleInfo.settings:type_name -> ticketrail.gosdk.wire.ScheduleSettings
+	153, // 263: ticketrail.gosdk.wire.ScheduleInfo.created_at:type_name -> google.protobuf.Timestamp
+	21,  // 264: ticketrail.gosdk.wire.ScheduleInfo.pause:type_name -> ticketrail.gosdk.wire.Pause
+	153, // 265: ticketrail.gosdk.wire.ScheduleInfo.next_runs:type_name -> google.protobuf.Timestamp
+	130, // 266: ticketrail.gosdk.wire.ScheduleInfo.runs:type_name -> ticketrail.gosdk.wire.ScheduleRun
+	153, // 267: ticketrail.gosdk.wire.ScheduleRun.planned_at:type_name -> google.protobuf.Timestamp
+	13,  // 268: ticketrail.gosdk.wire.ScheduleRun.outcome:type_name -> ticketrail.gosdk.wire.RunOutcome
+	153, // 269: ticketrail.gosdk.wire.ScheduleRun.at:type_name -> google.protobuf.Timestamp
+	53,  // 270: ticketrail.gosdk.wire.ScheduleRun.saga:type_name -> ticketrail.gosdk.wire.SagaKey
+	129, // 271: ticketrail.gosdk.wire.ListSchedulesResponse.schedules:type_name -> ticketrail.gosdk.wire.ScheduleInfo
+	27,  // 272: ticketrail.gosdk.wire.ListSchedulesResponse.origin:type_name -> ticketrail.gosdk.wire.Origin
+	35,  // 273: ticketrail.gosdk.wire.PauseScheduleRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
+	21,  // 274: ticketrail.gosdk.wire.PauseScheduleRequest.pause:type_name -> ticketrail.gosdk.wire.Pause
+	60,  // 275: ticketrail.gosdk.wire.PauseScheduleResponse.position:type_name -> ticketrail.gosdk.wire.Position
+	35,  // 276: ticketrail.gosdk.wire.ResumeScheduleRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
+	60,  // 277: ticketrail.gosdk.wire.ResumeScheduleResponse.position:type_name -> ticketrail.gosdk.wire.Position
+	35,  // 278: ticketrail.gosdk.wire.TriggerScheduleRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
+	60,  // 279: ticketrail.gosdk.wire.TriggerScheduleResponse.position:type_name -> ticketrail.gosdk.wire.Position
+	153, // 280: ticketrail.gosdk.wire.TriggerScheduleResponse.planned_at:type_name -> google.protobuf.Timestamp
+	53,  // 281: ticketrail.gosdk.wire.TriggerScheduleResponse.saga:type_name -> ticketrail.gosdk.wire.SagaKey
+	35,  // 282: ticketrail.gosdk.wire.DeleteScheduleRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
+	60,  // 283: ticketrail.gosdk.wire.DeleteScheduleResponse.position:type_name -> ticketrail.gosdk.wire.Position
+	35,  // 284: ticketrail.gosdk.wire.PublishRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
+	47,  // 285: ticketrail.gosdk.wire.PublishRequest.events:type_name -> ticketrail.gosdk.wire.NewEvent
+	54,  // 286: ticketrail.gosdk.wire.PublishRequest.fences:type_name -> ticketrail.gosdk.wire.Fence
+	60,  // 287: ticketrail.gosdk.wire.PublishResponse.position:type_name -> ticketrail.gosdk.wire.Position
+	74,  // 288: ticketrail.gosdk.wire.PublishResponse.results:type_name -> ticketrail.gosdk.wire.PublishResult
+	289, // [289:289] is the sub-list for method output_type
+	289, // [289:289] is the sub-list for method input_type
+	289, // [289:289] is the sub-list for extension type_name
+	289, // [289:289] is the sub-list for extension extendee
+	0,   // [0:289] is the sub-list for field type_name
 }
 
 func init() { file_ticketrail_gosdk_wire_proto_init() }

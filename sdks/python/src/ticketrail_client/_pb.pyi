@@ -1278,6 +1278,7 @@ class SagaPastAttempts(_Message):
     failures: int
     last_failure: Failure
     stack_trace: str
+    in_doubt: Failure
     def __init__(
         self,
         *,
@@ -1285,6 +1286,7 @@ class SagaPastAttempts(_Message):
         failures: int | None = ...,
         last_failure: Failure | None = ...,
         stack_trace: str | None = ...,
+        in_doubt: Failure | None = ...,
     ) -> None: ...
 
 class SagaItems(_Message):
