@@ -8,6 +8,7 @@ import (
 	"context"
 	"crypto/tls"
 	"crypto/x509"
+	"log/slog"
 	"net"
 	"os"
 	"strings"
@@ -29,10 +30,13 @@ const (
 // written while it is replaced.
 type renewable[T comparable] struct {
 	source func() (T, error)
+	// If set, it gets the first of the source's errors in a row.
+	warn func(error)
 
 	mu                sync.Mutex
 	value             T
 	readAt, changedAt time.Time
+	failing           bool
 }
 
 func newRenewable[T comparable](source func() (T, error)) (*renewable[T], error) {
@@ -45,9 +49,13 @@ func (r *renewable[T]) read(maxAge time.Duration) (value T, changedAt time.Time)
 	defer r.mu.Unlock()
 	if time.Since(r.readAt) >= maxAge {
 		r.readAt = time.Now()
-		if value, err := r.source(); err == nil && value != r.value {
+		value, err := r.source()
+		if err == nil && value != r.value {
 			r.value, r.changedAt = value, r.readAt
+		} else if err != nil && !r.failing && r.warn != nil {
+			r.warn(err)
 		}
+		r.failing = err != nil
 	}
 	return r.value, r.changedAt
 }
@@ -64,6 +72,13 @@ func (r *renewable[T]) changedSince(since time.Time) bool {
 	}
 	_, changedAt := r.read(0)
 	return !changedAt.Before(since)
+}
+
+// isFailing reports whether the source has failed when it was last asked.
+func (r *renewable[T]) isFailing() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.failing
 }
 
 // fileSource returns a function that reads a file. A pipe is read only once: it would block, or be empty, the second time.
@@ -94,7 +109,7 @@ func (s *clientSettings) readToken() (*renewable[string], error) {
 		token := cmp.Or(s.token, s.getenv("TICKETRAIL_TOKEN"))
 		source = func() (string, error) { return token, nil }
 	}
-	return newRenewable(func() (string, error) {
+	renewed, err := newRenewable(func() (string, error) {
 		token, err := source()
 		token = strings.TrimSpace(strings.TrimPrefix(token, byteOrderMark))
 		if err == nil && strings.ContainsFunc(token, func(r rune) bool { return r < ' ' || r > '~' }) {
@@ -102,6 +117,10 @@ func (s *clientSettings) readToken() (*renewable[string], error) {
 		}
 		return token, err
 	})
+	renewed.warn = func(err error) {
+		cmp.Or(s.logger, slog.Default()).Warn("the last credentials stay in use", "error", err)
+	}
+	return renewed, err
 }
 
 // readTLS returns nil if no setting asks for TLS. Its value is the same pointer for as long as the files are the same.

@@ -219,7 +219,7 @@ func (c *Client) attempt(ctx context.Context, r *request, wait time.Duration, de
 	}
 	// A long poll ends with PERMISSION_DENIED if its token is revoked.
 	if (failed.Reason == "UNAUTHENTICATED" || failed.Reason == "PERMISSION_DENIED") && routes.renew(a.node, r.sentAt) {
-		failed.final = false
+		failed.Kind, failed.final = ErrUnavailable, false
 	}
 	if failed.Kind == ErrRefused && failed.Reason == "" && r.isOfWorker() {
 		// The server gives a reason, so this is a proxy's answer. A worker must outlast it.

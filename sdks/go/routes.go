@@ -182,13 +182,13 @@ func (r *routes) begin(wait time.Duration, cancel context.CancelFunc) (*attempt,
 	return a, nil
 }
 
-// renew reports whether a request that was sent to n would have other credentials now.
+// renew reports whether a request that was sent to n would have other credentials now, or once the token's source works again.
 func (r *routes) renew(n *node, sentAt time.Time) bool {
 	if s := n.socket.Load(); s != nil && r.tls.changedSince(s.openedAt) {
 		s.Close()
 		return true
 	}
-	return r.token.changedSince(sentAt.Add(-newTokenGrace))
+	return r.token.changedSince(sentAt.Add(-newTokenGrace)) || r.token != nil && r.token.isFailing()
 }
 
 // A nodeHealth is what an attempt has found out about its node.

@@ -94,6 +94,7 @@ pub(crate) const ALL: &[Case] = &[
     case("job-state", health::job_state),
     case("quiet", health::quiet),
     case("token-renewed", credentials::token),
+    case("token-source-fails", credentials::failing_source),
     case("many-waits", networks::many_waits),
     case("ipv6", networks::ipv6),
     case("handler-timeout", verdicts::timeout),
@@ -109,7 +110,7 @@ pub(crate) const ALL: &[Case] = &[
 
 /// The cases that apply to `rail work` too: those about credentials and networks.
 pub(crate) const OF_RAIL_WORK: &[&str] =
-    &["proxy-answers", "silent-connection", "certificates-renewed", "token-renewed", "ipv6"];
+    &["proxy-answers", "silent-connection", "certificates-renewed", "token-renewed", "token-source-fails", "ipv6"];
 
 pub(crate) fn find(name: &str) -> anyhow::Result<&'static Case> {
     ALL.iter().find(|case| case.name == name).with_context(|| format!("expected a case of --list, but got `{name}`"))

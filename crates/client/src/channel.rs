@@ -48,8 +48,9 @@ impl Security {
         Ok(())
     }
 
-    pub(crate) fn has_new_token_since(&self, time: Instant) -> bool {
-        self.token.as_ref().is_some_and(|token| token.has_changed_since(time))
+    /// Whether the token has changed since `time`, or may change once its source works again.
+    pub(crate) fn may_have_new_token(&self, time: Instant) -> bool {
+        self.token.as_ref().is_some_and(|token| token.has_changed_since(time) || token.is_failing())
     }
 
     pub(crate) fn has_new_certificates_since(&self, time: Instant) -> bool {

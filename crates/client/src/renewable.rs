@@ -24,12 +24,19 @@ struct Reading<T> {
     read_at: Instant,
     /// When it replaced another value.
     changed_at: Option<Instant>,
+    /// Whether the source has failed when it was last asked.
+    is_failing: bool,
+}
+
+impl<T> Reading<T> {
+    fn first(value: T, read_at: Instant) -> Self {
+        Self { value, read_at, changed_at: None, is_failing: false }
+    }
 }
 
 impl<T: Clone + PartialEq> Renewable<T> {
     pub(crate) fn fixed(value: T) -> Self {
-        let reading = Reading { value, read_at: retry::now(), changed_at: None };
-        Self { source: None, last: Arc::new(Mutex::new(Some(reading))) }
+        Self { source: None, last: Arc::new(Mutex::new(Some(Reading::first(value, retry::now())))) }
     }
 
     pub(crate) fn from_source(source: impl Fn() -> io::Result<T> + Send + Sync + 'static) -> Self {
@@ -47,16 +54,23 @@ impl<T: Clone + PartialEq> Renewable<T> {
         self.read(Duration::ZERO).is_ok_and(|last| last.as_ref().is_some_and(|last| last.changed_at >= Some(time)))
     }
 
+    /// Whether the source has failed when it was last asked.
+    pub(crate) fn is_failing(&self) -> bool {
+        self.last.lock().unwrap_or_else(PoisonError::into_inner).as_ref().is_some_and(|last| last.is_failing)
+    }
+
     fn read(&self, max_age: Duration) -> io::Result<MutexGuard<'_, Option<Reading<T>>>> {
         let (mut guard, now) = (self.last.lock().unwrap_or_else(PoisonError::into_inner), retry::now());
         match (&self.source, &mut *guard) {
-            (Some(source), last @ None) => *last = Some(Reading { value: source()?, read_at: now, changed_at: None }),
+            (Some(source), last @ None) => *last = Some(Reading::first(source()?, now)),
             (Some(source), Some(last)) if now >= last.read_at + max_age => {
                 last.read_at = now;
-                match source() {
+                let read = source();
+                let was_failing = std::mem::replace(&mut last.is_failing, read.is_err());
+                match read {
                     Ok(value) if value != last.value => (last.value, last.changed_at) = (value, Some(now)),
-                    Ok(_) => {}
-                    Err(error) => tracing::debug!(%error, "a credential is not renewed, so the last one stays"),
+                    Err(error) if !was_failing => tracing::warn!(%error, "the last credentials stay in use"),
+                    Ok(_) | Err(_) => {}
                 }
             }
             (Some(_) | None, _) => {}
@@ -111,11 +125,11 @@ mod tests {
         assert_eq!(token.get().expect("read"), b"old");
         let used_at = retry::now();
         std::fs::write(&path, "").expect("emptied");
-        assert!(!token.has_changed_since(used_at));
+        assert!(!token.has_changed_since(used_at) && token.is_failing());
         assert_eq!(token.get().expect("kept"), b"old");
 
         std::fs::write(&path, "new").expect("written");
-        assert!(token.has_changed_since(used_at));
+        assert!(token.has_changed_since(used_at) && !token.is_failing());
         assert_eq!(token.get().expect("read"), b"new");
     }
 }

@@ -271,7 +271,7 @@ impl Routes {
             Ended::Refused(refusal) if matches!(refusal.reason, Reason::Unauthenticated | Reason::PermissionDenied) => {
                 let is_renewed = self.renew_certificates() >= Some(route.since);
                 let lately = route.since.checked_sub(NEW_TOKEN_GRACE).unwrap_or(route.since);
-                if self.security.has_new_token_since(lately) || is_renewed {
+                if self.security.may_have_new_token(lately) || is_renewed {
                     return Ended::NotSent(at(refusal.text));
                 }
                 Ended::Refused(refusal)

@@ -107,24 +107,29 @@ export function resolveSettings(options: ClientOptions): Settings {
   };
 }
 
-/** @internal Renews `token` and `tls`. Each stays as it is while its files are missing or half written. */
-export function readFilesAgain(settings: Settings): void {
+/**
+ * @internal Renews `token` and `tls`. Each stays as it is while its files are missing or half written. Returns why the token
+ * cannot be read.
+ */
+export function readFilesAgain(settings: Settings): string | undefined {
   const { files, tls } = settings;
   // A pipe would block, or be empty, the second time.
   const read = (path: string | undefined) =>
     path !== undefined && statSync(path).isFile() ? readText("a file", path) : undefined;
+  let tokenProblem: string | undefined;
   try {
     const token = read(files.token);
     if (token !== undefined) settings.token = checkToken(token);
-  } catch {
-    // The next read may succeed.
+  } catch (error) {
+    tokenProblem = textOf(error);
   }
   try {
     const [ca, cert, key] = [read(files.ca) ?? tls?.ca, read(files.cert) ?? tls?.cert, read(files.key) ?? tls?.key];
     if (tls && (ca !== tls.ca || cert !== tls.cert || key !== tls.key)) settings.tls = checkTls(ca, cert, key);
   } catch {
-    // As above.
+    // The next read may succeed.
   }
+  return tokenProblem;
 }
 
 /** @internal An address as `scheme://host:port`. */

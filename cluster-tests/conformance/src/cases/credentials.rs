@@ -40,6 +40,34 @@ pub(super) fn token(stage: &Stage<'_>) -> anyhow::Result<()> {
     Ok(())
 }
 
+/// As in an outage of an identity provider: the token ends while its source has no other.
+pub(super) fn failing_source(stage: &Stage<'_>) -> anyhow::Result<()> {
+    let (judge, file) = (&stage.judge, stage.file("token"));
+    let [old, new] = ["old", "new"].map(|age| format!("{}-{age}", judge.namespace));
+    judge.queues(&["orders", "other"])?;
+    fs::write(&file, &old)?;
+    stage.world.set_token(&judge.namespace, &old)?;
+    let variables = [("TICKETRAIL_TOKEN_FILE", file.clone())];
+    // Each node reads the access file for itself.
+    for node in &stage.world.nodes {
+        let alone = json!({"addresses": [format!("https://{node}")], "token": null, "ca_file": stage.world.ca_file()});
+        let probe = stage.driver_with_variables(&variables, alone)?;
+        until("a node that knows the token", || probe.ask(send("other", "before")))?;
+    }
+    let driver = stage.driver_with_variables(&variables, json!({"token": null, "timeout_ms": 1_500}))?;
+    driver.ask(json!({"do": "work", "queue": "orders"}))?;
+    judge.send("orders", body("before", []))?;
+    judge.acked_cleanly("orders", 1)?;
+
+    fs::write(&file, "")?;
+    stage.world.set_token(&judge.namespace, &new)?;
+    let [kind, _] = until("a send that fails", || driver.fails(send("other", "during")))?;
+    ensure!(kind != "refused", "expected the call to be retried until its deadline, but it was refused");
+    fs::write(&file, &new)?;
+    judge.send("orders", body("after", []))?;
+    judge.acked_cleanly("orders", 2).map(drop)
+}
+
 pub(super) fn certificates(stage: &Stage<'_>) -> anyhow::Result<()> {
     stage.judge.queues(&["orders"])?;
     let [ca, certificate, key] = ["ca.pem", "client.pem", "client.key"].map(|name| stage.file(name));

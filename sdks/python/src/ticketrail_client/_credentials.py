@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import logging
 import os
 import re
 import ssl
@@ -12,6 +13,8 @@ from time import monotonic
 from typing import Generic, TypeVar
 
 T = TypeVar("T")
+
+log = logging.getLogger("ticketrail_client")
 
 # How long a credential is used before its source is asked again.
 _MAX_AGE = 1.0
@@ -25,12 +28,20 @@ class Renewable(Generic[T]):
         self._value = source()
         self._read_at = monotonic()
         self._changed_at: float | None = None
+        self.is_failing = False
 
     def get(self, max_age: float = _MAX_AGE) -> T:
         if (now := monotonic()) >= self._read_at + max_age:
             self._read_at = now
-            with contextlib.suppress(Exception):
-                if (value := self._source()) != self._value:
+            try:
+                value = self._source()
+            except Exception as error:
+                if not self.is_failing:
+                    log.warning("the last credentials stay in use: %s: %s", type(error).__name__, error)
+                self.is_failing = True
+            else:
+                self.is_failing = False
+                if value != self._value:
                     self._value, self._changed_at = value, now
         return self._value
 

@@ -280,7 +280,8 @@ class Routes:
         if self._settings.tls is not None and self._settings.tls.changed_since(node.channel.opened_at):
             node.close()
             return True
-        return self._settings.token.changed_since(sent - _NEW_TOKEN_GRACE)
+        # A source that fails may give a new token later.
+        return self._settings.token.changed_since(sent - _NEW_TOKEN_GRACE) or self._settings.token.is_failing
 
     async def _exchange(
         self, node: _Node, request: Message, timeout: float, headers: Mapping[str, str]

@@ -20,7 +20,7 @@ function askForToken(): Promise<string> {
 }
 
 const rpc = new Rpc(settings, {
-  onOtherCluster: (text) => post({ type: "warning", text }),
+  onWarning: (text) => post({ type: "warning", text }),
   tokenSource: settings.hasTokenFunction ? askForToken : undefined,
   outlastsProxies: true,
 });

@@ -13,11 +13,14 @@ export type TokenSource = () => string | Promise<string>;
 export class Credentials {
   readonly #settings: Settings;
   readonly #source: TokenSource | undefined;
+  readonly #warn: (warning: string) => void;
+  #isFailing = false;
   #readAt = now();
   #changedAt = -Infinity;
   #asking: Promise<void> | undefined;
 
-  constructor(settings: Settings, source: TokenSource | undefined) {
+  constructor(settings: Settings, source: TokenSource | undefined, warn: (warning: string) => void) {
+    this.#warn = warn;
     this.#settings = settings;
     this.#source = source;
   }
@@ -34,12 +37,19 @@ export class Credentials {
     return now() - this.#changedAt < NEW_TOKEN_GRACE_MS;
   }
 
+  /** Whether the token's source has failed when it was last asked. */
+  get isFailing(): boolean {
+    return this.#isFailing;
+  }
+
   /** Asks all sources now. */
   async renew(): Promise<void> {
     this.#readAt = now();
     const { token } = this.#settings;
-    readFilesAgain(this.#settings);
-    await this.#ask().catch(() => undefined);
+    const unreadable = readFilesAgain(this.#settings);
+    const problem = await this.#ask().then(() => unreadable, textOf);
+    if (problem !== undefined && !this.#isFailing) this.#warn(`the last credentials stay in use: ${problem}`);
+    this.#isFailing = problem !== undefined;
     if (token !== undefined && token !== this.#settings.token) this.#changedAt = now();
   }
 

@@ -105,8 +105,8 @@ interface Lane {
 }
 
 export interface RpcOptions {
-  /** Gets a warning each time that a hinted address shows another cluster id. */
-  onOtherCluster: (warning: string) => void;
+  /** Gets a warning if a hinted address shows another cluster id, or the token's source begins to fail. */
+  onWarning: (warning: string) => void;
   tokenSource: TokenSource | undefined;
   codec?: Codec | undefined;
   /** Whether a refusal without a reason is retried. It comes from a proxy, and a worker must outlast that. */
@@ -128,7 +128,7 @@ export class Rpc {
     this.settings = settings;
     this.codec = options.codec;
     this.#options = options;
-    this.#credentials = new Credentials(settings, options.tokenSource);
+    this.#credentials = new Credentials(settings, options.tokenSource, options.onWarning);
     this.#main = this.#addLane(POLLS_ON_MAIN);
   }
 
@@ -137,7 +137,7 @@ export class Rpc {
   }
 
   #addLane(room: number): Lane {
-    const routes = new Routes(this.settings, this.#options.onOtherCluster);
+    const routes = new Routes(this.settings, this.#options.onWarning);
     const lane = { routes, probe: new LeaderProbe(this.settings, routes), room };
     this.#lanes.push(lane);
     return lane;
@@ -258,7 +258,7 @@ export class Rpc {
         await within(this.#credentials.renew(), ATTEMPT_MS, () => new NoAnswer("tokenFunction gave no token in time", false));
         if (this.settings.tls !== connection.tls) connection.close();
         const isNew = this.settings.token !== token || this.#credentials.isTokenNew;
-        if (isNew || this.settings.tls !== connection.tls) throw new NoAnswer(refusal.message, false);
+        if (isNew || this.#credentials.isFailing || this.settings.tls !== connection.tls) throw new NoAnswer(refusal.message, false);
       }
       if (refusal) {
         if (refusal.reason === "WRONG_CLUSTER") {

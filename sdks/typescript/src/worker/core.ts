@@ -32,7 +32,7 @@ export class Core {
   #thread: Thread | undefined;
 
   constructor(settings: Settings, { logger = console, tokenFunction, codec, hooks = [] }: ClientOptions) {
-    this.rpc = new Rpc(settings, { onOtherCluster: (warning) => this.#warnOnce(warning), tokenSource: tokenFunction, codec });
+    this.rpc = new Rpc(settings, { onWarning: (warning) => this.#warnOnce(warning), tokenSource: tokenFunction, codec });
     this.sharing = new Sharing(this.rpc);
     this.#tokenFunction = tokenFunction;
     this.#logger = logger;

@@ -175,9 +175,11 @@ final class Exchange<Q extends MessageLite, R> {
                 inDoubt |= attempt.wasSent() && !method.isSafe();
                 repeat |= inDoubt;
             } else {
-                refusal = said;
+                // Other credentials may yet come, so the call has not been refused.
+                boolean mayRenew = said.isAboutCredentials() && routes.renew(node, authorization);
+                refusal = mayRenew ? null : said;
                 last = said.text();
-                if (!said.passes() && !(said.isAboutCredentials() && routes.renew(node, authorization))) {
+                if (!said.passes() && !mayRenew) {
                     throw failure(main, said, inDoubt && said.leavesDoubt(), last, began);
                 }
                 // The server may have stored the refusal as the outcome of this id.

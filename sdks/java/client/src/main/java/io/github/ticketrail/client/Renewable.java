@@ -15,7 +15,7 @@ final class Renewable<T> {
     private volatile @Nullable T value;
     private volatile long readAt = System.nanoTime();
     private volatile long newUntil = readAt;
-    private boolean isFailing;
+    private volatile boolean isFailing;
 
     /** An error of this first reading is the caller's. */
     Renewable(Supplier<@Nullable T> source) {
@@ -30,6 +30,11 @@ final class Renewable<T> {
     /** Whether the value has replaced another so lately that a node may not know it yet. */
     boolean isNew() {
         return !Time.isOver(newUntil);
+    }
+
+    /** Whether the source has failed when it was last asked. */
+    boolean isFailing() {
+        return isFailing;
     }
 
     @Nullable T renewed() {

@@ -100,7 +100,7 @@ final class Routes {
             return true;
         }
         String bearer = token.renewed();
-        return bearer != null && (token.isNew() || !("Bearer " + bearer).equals(sent));
+        return bearer != null && (token.isNew() || token.isFailing() || !("Bearer " + bearer).equals(sent));
     }
 
     Metadata headers(Node node) {
