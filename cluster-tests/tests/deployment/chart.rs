@@ -123,7 +123,7 @@ fn the_chart_makes_good_manifests_from_other_values() -> anyhow::Result<()> {
     // What the values ask for may break rules of the plain manifests, and nothing else may.
     for (name, breaches) in [
         ("tls-and-access", vec![]),
-        ("platform", vec![]),
+        ("platform", vec!["runAsUser, fsGroup: expected a user", "Dockerfile: expected USER"]),
         ("outbox", vec!["NetworkPolicy ticketrail, /spec/ingress"]),
         ("archive", vec!["NetworkPolicy ticketrail, /spec/ingress"]),
         ("standby", vec!["replicas: expected an odd number from 3 on", "TICKETRAIL_PEERS: expected"]),

@@ -57,7 +57,7 @@ fn objects_and_servers_get_their_additions() -> anyhow::Result<()> {
     for (_, object) in &deployment.objects {
         ensure!(object["metadata"]["labels"]["cost-centre"] == "orders", "{object:#}");
     }
-    ensure!(deployment.environment(0).contains_key("HTTPS_PROXY"));
+    ensure!(deployment.environment(0).iter().any(|(name, _)| name == "HTTPS_PROXY"));
     let pod = at(&deployment, "StatefulSet", "ticketrail", "/spec/template/spec")?;
     for list in [&pod["volumes"], &pod["containers"][0]["volumeMounts"]] {
         let has = |name: &str| list.as_array().into_iter().flatten().any(|entry| entry["name"] == name);

@@ -104,9 +104,10 @@ fn a_person_signs_in_retries_24_sagas_and_is_named_in_the_audit_log() -> anyhow:
     click(&mut browser, "Sign in with company");
     shows(&mut browser, "503 Service Unavailable");
     // A fixed token needs no provider.
-    let mut curl = Command::new("curl");
-    let page =
-        curl.args(["--silent", "--noproxy", "*", "--user", &format!("x:{FIXED}"), &format!("{url}/audit")]).output()?;
+    let (mut curl, with_token) = (Command::new("curl"), format!("{url}/sign-in-with-token?next=/audit"));
+    let page = curl
+        .args(["--silent", "--noproxy", "*", "--user", &format!("x:{FIXED}"), "--location", &with_token])
+        .output()?;
     ensure!(String::from_utf8(page.stdout)?.contains("the courier is back"));
     Ok(())
 }
@@ -125,7 +126,9 @@ fn an_open_page_outlives_its_token_and_a_stranger_gets_no_session() -> anyhow::R
         browser
     };
     let mut stranger = sign_in("bob");
-    shows(&mut stranger, "has none of them");
+    for text in ["has none of them", "knows you as bob@shop.example", "groups", "sign out of the provider"] {
+        shows(&mut stranger, text);
+    }
     stranger.open(&format!("{url}/sign-in/callback?code=stolen&state=forged"));
     shows(&mut stranger, "it has no cookie of one");
     drop(stranger);
@@ -137,8 +140,12 @@ fn an_open_page_outlives_its_token_and_a_stranger_gets_no_session() -> anyhow::R
     poll(DEADLINE, || Ok(scene.rail(&as_old, "queue ls").is_err().then_some(())))?;
     scene.rail(FIXED, "msg send came-later espresso")?;
     shows(&mut browser, "came-later");
-    assert_eq!(browser.value("window.isFirstLoad"), true);
     scene.control("down", &json!({}))?;
+    shows(&mut browser, "No connection");
+    scene.control("up", &json!({}))?;
+    shows(&mut browser, "Live.");
+    assert_eq!(browser.value("window.isFirstLoad"), true);
+    scene.control("dismiss", &json!("ann"))?;
     shows(&mut browser, "You are not signed in");
     Ok(())
 }

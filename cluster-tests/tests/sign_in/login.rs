@@ -36,7 +36,8 @@ fn a_person_signs_in_once_and_commands_renew_the_token_by_turns() -> anyhow::Res
     is_refused(rail("queue ls"), "sign in with `rail login`");
     is_refused(log_in(&scene, "bob").map(|card| card.to_string()), "has none of them");
     let card = log_in(&scene, "ann")?;
-    ensure!(card["name"] == "ann@shop.example" && card["renewable"] == true, "{card}");
+    ensure!(card["name"] == "company:ann@shop.example" && card["renewable"] == true, "{card}");
+    ensure!(card["issuer"] == scene.issuer, "{card}");
     let file = card["file"].as_str().context("expected a file")?;
     let first = fs::read_to_string(file)?;
 

@@ -1,5 +1,6 @@
 // An OpenID provider on loopback: the certified oidc-provider, with plain pages that load nothing from elsewhere.
-// Its first line of output is its URL. Below /test/, a test mints tokens, rotates the keys, and takes the provider down.
+// Its first line of output is its URL. Below /test/, a test mints tokens, rotates the keys, dismisses a person, and takes the provider
+// down and up.
 import { constants, createHmac, generateKeyPairSync, randomUUID, sign } from "node:crypto";
 import { createServer } from "node:http";
 import { createRequire } from "node:module";
@@ -33,11 +34,10 @@ function newProvider() {
     claims: { email: ["email", "email_verified"], groups: ["groups"] },
     conformIdTokenClaims: false,
     cookies: { keys: ["only-for-tests"] },
-    findAccount: (_, sub) => ({
+    findAccount: (_, sub) => GROUPS[sub] && ({
       accountId: sub,
       claims: () => ({ sub, email: `${sub}@shop.example`, email_verified: true, groups: [...GROUPS[sub], ...MORE_GROUPS] }),
     }),
-    issueRefreshToken: () => true,
     // A refresh token that is used twice ends its session.
     rotateRefreshToken: true,
     pkce: { required: () => true },
@@ -91,12 +91,16 @@ const controls = {
     keys = newKeys();
     current = newProvider();
   },
+  "/test/dismiss": (body) => void delete GROUPS[JSON.parse(body)],
   "/test/down": () => void (isDown = true),
+  "/test/up": () => void (isDown = false),
 };
 
 const server = createServer(async (request, response) => {
   if (request.url in controls) return response.end(controls[request.url](await text(request)));
   if (isDown) return response.writeHead(503).end();
+  // As Kubernetes does.
+  if (request.url === "/jwks" && !request.headers.accept.includes("application/jwk-set+json")) return response.writeHead(406).end();
   if (request.url.startsWith("/interaction/")) return interact(request, response);
   current.serve(request, response);
 });

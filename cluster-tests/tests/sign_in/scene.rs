@@ -21,9 +21,9 @@ open_metrics = true
 [issuers.company]
 url = "URL"
 audiences = ["ticketrail"]
-name_claim = "email"
-scopes = ["email", "groups"]
-console = { client_id = "ticketrail-console", client_secret_file = "SECRET" }
+name_claim = ["email", "client_id"]
+scopes = ["email", "groups", "offline_access"]
+console = { client_id = "ticketrail-console", client_secret_file = "SECRET", prompt = "consent" }
 cli = { client_id = "ticketrail-cli" }
 
 [identities.chief]
@@ -98,7 +98,7 @@ impl Scene {
         Ok(fs::rename(self.path("next"), self.path(name))?)
     }
 
-    /// Tells the provider to `mint`, `rotate` or go `down`.
+    /// Tells the provider to `mint`, `rotate`, `dismiss`, or go `down` or `up`.
     pub(crate) fn control(&self, what: &str, body: &Value) -> anyhow::Result<String> {
         let mut curl = Command::new("curl");
         curl.args(["--silent", "--show-error", "--fail", "--noproxy", "*", "--json", &body.to_string()]);

@@ -24,6 +24,8 @@ fn claims_give_permissions_and_the_audit_log_names_the_person() -> anyhow::Resul
     scene.rail(&ann, "queue pause orders --reason INC-42")?;
     ensure!(scene.rail(FIXED, "audit ls")?.contains("company:ann@shop.example"));
     is_refused(scene.rail(&ann, "queue create other"), "\"company:ann@shop.example\" may not");
+    let program = scene.mint(&json!({ "alg": "RS256" }), &json!({ "email": null, "client_id": "checkout" }))?;
+    is_refused(scene.rail(&program, "queue create other"), "\"company:checkout\" may not");
     let viewer = scene.mint(&json!({ "alg": "RS256" }), &json!({ "groups": "staff" }))?;
     ensure!(scene.rail(&viewer, "queue ls")?.contains("orders"));
     is_refused(scene.rail(&viewer, "queue resume orders"), "may operate");
@@ -55,7 +57,7 @@ fn each_wrong_token_is_refused_with_its_cause_and_no_part_of_it_is_logged() -> a
         (with(json!({ "iss": "https://planted.example" }))?, "has another issuer"),
         (with(json!({ "aud": "planted" }))?, "has another audience"),
         (with(json!({ "aud": null }))?, "a usable claim \"aud\""),
-        (with(json!({ "email": null }))?, "a usable claim \"email\""),
+        (with(json!({ "email": null }))?, "name in the claim email or client_id"),
         (with(json!({ "email_verified": false }))?, "has not verified"),
         (with(json!({ "groups": ["planted"] }))?, "has none of them"),
         (signed(json!({ "alg": "none" }))?, "is unsigned"),

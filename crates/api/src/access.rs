@@ -190,12 +190,15 @@ impl Access {
     /// The refusal of a stranger. Its details tell `rail login` where to sign in.
     fn refusal(&self, text: String) -> Refusal {
         let (mut refusal, rules) = (Refusal::unauthenticated(text), self.rules.borrow());
-        if let Some((issuer, cli)) = rules.issuers.values().find_map(|issuer| Some((issuer, issuer.cli.as_ref()?))) {
+        let mut issuers = rules.issuers.iter();
+        if let Some((name, issuer, cli)) = issuers.find_map(|(name, issuer)| Some((name, issuer, issuer.cli.as_ref()?)))
+        {
             let details = [
+                ("issuer_name", name.clone()),
                 ("issuer", issuer.url.clone()),
                 ("client_id", cli.client_id.clone()),
                 ("scopes", issuer.scopes.join(" ")),
-                ("name_claim", issuer.name_claim.clone()),
+                ("name_claims", issuer.name_claims.join(" ")),
             ];
             refusal.metadata.extend(details.map(|(key, value)| (key.to_owned(), value)));
         }

@@ -59,6 +59,8 @@ fn chart(samples: &[Sample], span: Span, title: &str, top: fn(f64) -> String, li
             }
             @if samples.is_empty() {
                 p.none { "The chart starts with the next sample, in a few seconds." }
+            } @else if samples.len() == 1 && span == Span::Day {
+                p.none { "The chart starts once this node has watched the queue for five minutes." }
             } @else {
                 div.plot {
                     span.top { (top) }
@@ -129,6 +131,7 @@ mod tests {
         for text in ["per minute, at most 30", "wait, at most 4m 10s in the last 24 hours", "M300.0 119.0L600.0 2.0"] {
             assert!(page.contains(text), "{text}: {page}");
         }
+        assert!(charts(&[busy], Span::Day).into_string().contains("for five minutes"));
         assert!(charts(&[], Span::Day).into_string().contains("starts with the next sample"));
     }
 }

@@ -126,7 +126,14 @@ impl Logins {
         let newest = renewed.as_ref().ok().and_then(Option::as_ref);
         let mut response = match self.answer(&newest.unwrap_or(&session).id_token, true, request).await {
             Ok(response) => response,
-            Err(why) => self.ask(&uri, Some(&renewed.as_ref().err().map_or(why, ToString::to_string))),
+            Err(why) => match &renewed {
+                // The session is not over, so an open page must keep trying.
+                Err(outage @ ticketrail_oidc::Error::Unavailable(_)) => {
+                    (StatusCode::SERVICE_UNAVAILABLE, self.ask(&uri, Some(&outage.to_string()))).into_response()
+                }
+                Err(refusal) => self.ask(&uri, Some(&refusal.to_string())),
+                Ok(_) => self.ask(&uri, Some(&why)),
+            },
         };
         if let Some(newest) = newest {
             cookies.store(newest, &mut response);

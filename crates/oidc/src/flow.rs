@@ -90,6 +90,7 @@ pub struct Flow {
     http: Http,
     metadata: Metadata,
     client: Client,
+    prompt: Option<String>,
 }
 
 impl Flow {
@@ -102,7 +103,7 @@ impl Flow {
         let metadata = Metadata::fetch(&http, url, None).await?;
         let tokens = TokenUrl::from_url(endpoint(url, &metadata.token_endpoint, "token_endpoint")?);
         let client = oauth2::Client::new(ClientId::new(client_id.to_owned())).set_token_uri(tokens);
-        Ok(Self { url: url.to_owned(), http, metadata, client })
+        Ok(Self { url: url.to_owned(), http, metadata, client, prompt: None })
     }
 
     /// The same as the console.
@@ -111,6 +112,7 @@ impl Flow {
     /// As for [`Flow::public`], or if the secret cannot be read.
     pub async fn of_console(issuer: &Issuer, console: &ConsoleClient) -> Result<Self, Error> {
         let mut flow = Self::public(&issuer.url, issuer.ca_file.as_deref(), &console.client_id).await?;
+        flow.prompt.clone_from(&console.prompt);
         if let Some(path) = &console.client_secret_file {
             let methods = flow.metadata.token_endpoint_auth_methods_supported.as_ref();
             let has_basic = methods.is_none_or(|methods| methods.iter().any(|method| method == "client_secret_basic"));
@@ -130,6 +132,7 @@ impl Flow {
             self.client.clone().set_auth_uri(AuthUrl::from_url(page)).set_redirect_uri(redirect_url(redirect)?);
         let (challenge, verifier) = PkceCodeChallenge::new_random_sha256();
         let request = client.authorize_url(CsrfToken::new_random).add_scopes(with_openid(scopes));
+        let request = self.prompt.iter().fold(request, |request, prompt| request.add_extra_param("prompt", prompt));
         let (url, state) = request.set_pkce_challenge(challenge).url();
         Ok(Authorization { url: url.into(), state: state.into_secret(), verifier: verifier.into_secret() })
     }
@@ -202,7 +205,12 @@ impl Flow {
         let unreadable =
             |got: &str| Error::Unavailable(format!("expected an OAuth answer from {}, but {got}", self.url));
         match error {
-            RequestTokenError::ServerResponse(refusal) => Error::Refused(format!("{} refused: {refusal}", self.url)),
+            RequestTokenError::ServerResponse(refusal) => {
+                let is_about_client = refusal.to_string().starts_with("invalid_client");
+                let advice =
+                    if is_about_client { "; check client_id and client_secret_file in the access file" } else { "" };
+                Error::Refused(format!("{} refused: {refusal}{advice}", self.url))
+            }
             RequestTokenError::Request(error) => error,
             // The parser's text may quote a token.
             RequestTokenError::Parse(..) => unreadable("got something else"),

@@ -80,7 +80,8 @@ impl Http {
 
     /// Reads a JSON document.
     pub(crate) async fn get<T: DeserializeOwned>(&self, at: &str, token: Option<&str>) -> Result<T, Error> {
-        let request = self.0.get(url(at)?).header("accept", "application/json");
+        // Kubernetes gives its keys only to those who accept the second type.
+        let request = self.0.get(url(at)?).header("accept", "application/json, application/jwk-set+json");
         let answer = read(at, token.into_iter().fold(request, RequestBuilder::bearer_auth)).await?;
         let wrong = |got: String| Error::Unavailable(format!("expected a JSON document at {at}, but {got}"));
         if !answer.status().is_success() {
@@ -104,7 +105,10 @@ impl Http {
 
 async fn read(at: &str, request: RequestBuilder) -> Result<HttpResponse, Error> {
     let failed = |error: reqwest::Error| {
-        Error::Unavailable(format!("expected an answer from {at}, but: {}", causes(&error.without_url())))
+        // TLS has its own meaning of "issuer".
+        let untrusted = "its CA is not trusted; name it in `ca_file`, or for `rail login` with --issuer-ca";
+        let cause = causes(&error.without_url()).replace("UnknownIssuer", untrusted);
+        Error::Unavailable(format!("expected an answer from {at}, but: {cause}"))
     };
     let mut response = request.send().await.map_err(failed)?;
     let mut answer = HttpResponse::new(Vec::new());

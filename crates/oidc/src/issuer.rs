@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use jsonwebtoken::Algorithm;
-use serde::Deserialize;
+use serde::{Deserialize, Deserializer};
 
 use crate::{http, signature};
 
@@ -17,9 +17,9 @@ pub struct Issuer {
     /// A token must be for one of these, or for one of the two clients.
     #[serde(default)]
     pub audiences: Vec<String>,
-    /// The claim that names the caller.
-    #[serde(default = "subject")]
-    pub name_claim: String,
+    /// The claims that name the caller. The first one that a token has counts.
+    #[serde(rename = "name_claim", default = "subject", deserialize_with = "one_or_more")]
+    pub name_claims: Vec<String>,
     /// The algorithms that it may sign with.
     #[serde(default = "all_algorithms")]
     pub algorithms: Vec<String>,
@@ -47,6 +47,9 @@ pub struct ConsoleClient {
     pub client_id: String,
     /// A file with its secret. `None`: it is a public client.
     pub client_secret_file: Option<PathBuf>,
+    /// The parameter `prompt` of a sign-in. The standard gives `offline_access` only with `consent`, which other providers take as
+    /// a demand for an administrator's approval.
+    pub prompt: Option<String>,
 }
 
 /// The registration of `rail`. A program on a person's machine can keep no secret.
@@ -58,8 +61,21 @@ pub struct CliClient {
     pub client_id: String,
 }
 
-fn subject() -> String {
-    "sub".to_owned()
+fn subject() -> Vec<String> {
+    vec!["sub".to_owned()]
+}
+
+fn one_or_more<'de, D: Deserializer<'de>>(value: D) -> Result<Vec<String>, D::Error> {
+    #[derive(Deserialize)]
+    #[serde(untagged, expecting = "expected the name of a claim, or a list of such names")]
+    enum Names {
+        One(String),
+        More(Vec<String>),
+    }
+    Ok(match Names::deserialize(value)? {
+        Names::One(name) => vec![name],
+        Names::More(names) => names,
+    })
 }
 
 fn all_algorithms() -> Vec<String> {
@@ -87,6 +103,9 @@ impl Issuer {
                         service would be accepted"
                     .to_owned(),
             );
+        }
+        if self.name_claims.is_empty() {
+            return Err("name_claim: expected the name of a claim, but the list is empty".to_owned());
         }
         let all = all_algorithms();
         if self.algorithms.is_empty() || self.algorithms.iter().any(|name| !all.contains(name)) {
@@ -125,6 +144,7 @@ mod tests {
             (json!({ "url": "http://login.shop.example", "audiences": ["a"] }), "url: "),
             (json!({ "url": "login.shop.example", "audiences": ["a"] }), "url: "),
             (json!({ "url": url, "audiences": ["a"], "keys_url": "http://10.0.0.1/keys" }), "keys_url: "),
+            (json!({ "url": url, "audiences": ["a"], "name_claim": [] }), "name_claim: "),
             (json!({ "url": url, "audiences": ["a"], "algorithms": ["HS256"] }), "algorithms: "),
             (json!({ "url": url, "audiences": ["a"], "algorithms": ["none"] }), "algorithms: "),
         ] {

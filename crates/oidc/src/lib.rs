@@ -19,7 +19,7 @@ mod token;
 pub use self::flow::{Authorization, DeviceCode, Flow, Tokens};
 pub use self::issuer::{CliClient, ConsoleClient, Issuer};
 pub use self::keyring::Keyring;
-pub use self::token::{Claims, Expiry, Invalid, Verified, claimed, is_jwt};
+pub use self::token::{Claims, Expiry, Invalid, Verified, claim_names, claimed, is_jwt};
 
 /// Why a request to a provider has failed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

@@ -93,6 +93,12 @@ pub enum Invalid {
     /// A claim is missing, or has the wrong form.
     #[error("expected a token with a usable claim {0:?}, but this one has none")]
     Claim(String),
+    /// It has none of the claims that name a caller.
+    #[error(
+        "expected the caller's name in the claim {0}, but this token has none; check `name_claim` and `scopes` in the access file, and \
+         that the provider puts the claim into its tokens"
+    )]
+    Nameless(String),
     /// Anybody could have given that address.
     #[error("expected a verified email address as the caller's name, but the provider has not verified this one")]
     UnverifiedEmail,
@@ -106,6 +112,11 @@ pub fn is_jwt(token: &[u8]) -> bool {
 /// What a token says in one claim, if that is a text. Nothing is verified.
 pub fn claimed(token: &str, claim: &str) -> Option<String> {
     Some(part::<Claims>(token, 1).ok()?.get(claim)?.as_str()?.to_owned())
+}
+
+/// The names of the claims in a token. Nothing is verified.
+pub fn claim_names(token: &str) -> Vec<String> {
+    part::<Claims>(token, 1).map(|claims| claims.into_iter().map(|(name, _)| name).collect()).unwrap_or_default()
 }
 
 fn part<T: DeserializeOwned>(token: &str, index: usize) -> Result<T, Invalid> {
@@ -144,15 +155,16 @@ impl<'t> Unverified<'t> {
             return Err(Invalid::Expired);
         }
         // Cognito writes it as a text.
-        if claims.get("email_verified").is_some_and(|verified| verified != true && verified != "true") {
-            if issuer.name_claim == "email" {
+        let is_unverified = claims.get("email_verified").is_some_and(|verified| verified != true && verified != "true");
+        let has_lost_email = is_unverified && claims.remove("email").is_some();
+        let is_name = |text: &&str| (1..=NAME_BYTES).contains(&text.len()) && !text.contains(char::is_control);
+        let caller = match issuer.name_claims.iter().find_map(|claim| claims.get(claim)?.as_str().filter(is_name)) {
+            Some(caller) => caller.to_owned(),
+            None if has_lost_email && issuer.name_claims.iter().any(|claim| claim == "email") => {
                 return Err(Invalid::UnverifiedEmail);
             }
-            claims.remove("email");
-        }
-        let is_name = |text: &&str| (1..=NAME_BYTES).contains(&text.len()) && !text.contains(char::is_control);
-        let caller = claims.get(&issuer.name_claim).and_then(Value::as_str).filter(is_name);
-        let caller = caller.ok_or_else(|| Invalid::Claim(issuer.name_claim.clone()))?.to_owned();
+            None => return Err(Invalid::Nameless(issuer.name_claims.join(" or "))),
+        };
         Ok(Verified { issuer: name.to_owned(), name: caller, claims, expiry })
     }
 

@@ -262,7 +262,7 @@ fn judge(error: &Error) -> (Exit, Option<String>) {
             "list the queues with `rail queue ls`, or create it with `rail queue create`".to_owned()
         }
         Reason::Unauthenticated if refusal.metadata.contains_key("issuer") => {
-            format!("sign in with `{}`, or give a token with --token-file FILE", command("login", &[], ""))
+            format!("sign in with `rail login{}`, or give a token with --token-file FILE", connection())
         }
         Reason::Unauthenticated => "give the token with --token-file FILE, or in TICKETRAIL_TOKEN".to_owned(),
         Reason::PermissionDenied => "ask an administrator to grant the permission in the servers' access file".to_owned(),

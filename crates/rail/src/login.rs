@@ -10,7 +10,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 use ticketrail_input::{limits, read_file};
-use ticketrail_oidc::{Expiry, Flow, Tokens};
+use ticketrail_oidc::{Error, Expiry, Flow, Tokens};
 
 use crate::output;
 
@@ -55,18 +55,20 @@ pub(crate) fn forget(addresses: &[String]) -> io::Result<usize> {
 /// The source of the token for these servers, if one sign-in is for all of them.
 pub(crate) fn token_source(addresses: &[String]) -> Option<impl Fn() -> io::Result<String> + Send + Sync + use<>> {
     let (path, _) = saved().find(|(_, login)| addresses.iter().all(|address| login.is_for(address)))?;
-    let has_warned = AtomicBool::new(false);
+    let (has_begun, has_warned) = (AtomicBool::new(false), AtomicBool::new(false));
     Some(move || {
-        let login = load(&path)?;
+        let (login, has_begun) = (load(&path)?, has_begun.swap(true, Ordering::Relaxed));
         if !login.is_due() {
             return Ok(login.tokens.id_token);
         }
-        // If the old token has expired, the server says so.
         renew(&path).or_else(|error| {
             if !has_warned.swap(true, Ordering::Relaxed) {
                 output::say(format!("warning: the sign-in cannot be renewed: {error}"));
             }
-            Ok(login.tokens.id_token)
+            // After an error, a client that has a token keeps trying. Otherwise the server says whether the old one has expired.
+            let is_outage =
+                matches!(error.get_ref().and_then(|cause| cause.downcast_ref()), Some(Error::Unavailable(_)));
+            if is_outage && has_begun { Err(error) } else { Ok(login.tokens.id_token) }
         })
     })
 }

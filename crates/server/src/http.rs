@@ -290,10 +290,12 @@ async fn openapi(State(seen): State<Seen>) -> Response {
 
 /// All other paths are calls.
 async fn call(State(seen): State<Seen>, request: Request) -> Response {
-    if let Err(why) = ticketrail_console::check_call(&seen.hosting, request.headers()) {
+    let method = seen.json.method(request.uri().path());
+    let is_lost_page = method.is_none() && request.method() == Method::GET;
+    if !is_lost_page && let Err(why) = ticketrail_console::check_call(&seen.hosting, request.headers()) {
         return Failure::new(Code::PermissionDenied, why).into_response();
     }
-    match seen.json.method(request.uri().path()) {
+    match method {
         Some(method) => seen.json.call(&method, request).await,
         None => seen.json.no_method(request.uri().path()).unwrap_or_else(|| unknown(request.method(), request.uri())),
     }
@@ -308,7 +310,11 @@ fn unknown(method: &Method, uri: &Uri) -> Response {
     if method == Method::POST {
         return Failure::new(Code::Unimplemented, text).with_status(StatusCode::NOT_FOUND).into_response();
     }
-    (StatusCode::NOT_FOUND, text + "\n").into_response()
+    (
+        StatusCode::NOT_FOUND,
+        text + "\nThe console, if it is on, is below the path of the setting console_url, or else at /.\n",
+    )
+        .into_response()
 }
 
 #[cfg(test)]

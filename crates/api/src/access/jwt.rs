@@ -128,6 +128,9 @@ impl Jwt {
             matches!(self.verdict.lock().outcome, Err(Cause::Invalid(Invalid::UnknownKey(_) | Invalid::NoKeys(_))));
         if lacks_key {
             keyring.await_key(&self.token).await;
+            // A fetch that has failed changes no key, but it changes the cause.
+            let mut verdict = self.verdict.lock();
+            *verdict = Verdict::of(&self.token, &verdict.rules, keyring);
         }
     }
 }

@@ -9,7 +9,7 @@ use axum::response::{Html, IntoResponse as _, Redirect, Response};
 use axum::routing::{get, post};
 use maud::{Markup, html};
 use serde::Deserialize;
-use ticketrail_oidc::Error;
+use ticketrail_oidc::{Error, Flow, Issuer, claim_names, claimed};
 
 use super::session::{Cookies, Pending, Session};
 use super::{Logins, ask_for_token, token_in};
@@ -75,12 +75,14 @@ fn answer(logins: &Logins, status: StatusCode, title: &str, content: &Markup) ->
     (status, Html(finished(page::bare(logins.shared.hosting.prefix(), title, content)))).into_response()
 }
 
+fn refusal(why: &str) -> Markup {
+    html! { div.notice.warn role="alert" { strong { "You are not signed in" } p { (clip(why, 1_000)) } } }
+}
+
 /// The page that a stranger gets. `why` says what was wrong with the last login.
 pub(super) fn offer(logins: &Logins, next: &str, why: Option<&str>) -> Response {
     let content = html! {
-        @if let Some(why) = why {
-            div.notice.warn role="alert" { strong { "You are not signed in" } p { (clip(why, 1_000)) } }
-        }
+        @if let Some(why) = why { (refusal(why)) }
         (choices(logins, next))
     };
     answer(logins, StatusCode::UNAUTHORIZED, "Sign in", &content)
@@ -118,18 +120,43 @@ async fn callback(State(logins): State<Arc<Logins>>, Query(asked): Query<Asked>,
         return offer(&logins, "/", Some(why));
     };
     let mut response = match redeem(&logins, &asked, &pending, &redirect_uri(&logins, &headers)).await {
-        Ok(session) => {
-            let mut response = back_to(&logins, &pending.next);
-            cookies.store(&session, &mut response);
-            response
-        }
+        Ok((session, issuer, flow)) => match logins.accounts.name(&session.id_token).await {
+            Ok(_) => {
+                let mut response = back_to(&logins, &pending.next);
+                cookies.store(&session, &mut response);
+                response
+            }
+            Err(why) => turn_away(&logins, &session.id_token, (&issuer, &flow), &pending.next, &why),
+        },
         Err(error) => offer(&logins, &pending.next, Some(&error.to_string())),
     };
     cookies.remove_pending(&asked.state, &mut response);
     response
 }
 
-async fn redeem(logins: &Logins, asked: &Asked, pending: &Pending, redirect_uri: &str) -> Result<Session, Error> {
+/// The page for a person whom the provider knows, but the cluster refuses. It has what an administrator will ask for.
+fn turn_away(logins: &Logins, token: &str, (issuer, flow): (&Issuer, &Flow), next: &str, why: &str) -> Response {
+    let name = issuer.name_claims.iter().map(String::as_str).chain(["sub"]).find_map(|claim| claimed(token, claim));
+    let content = html! {
+        (refusal(why))
+        p {
+            "The provider knows you as " strong { (clip(&name.unwrap_or_default(), 255)) } ". Your ID token has the claims "
+            (clip(&claim_names(token).join(", "), 1_000)) "."
+            @if let Some(url) = flow.sign_out_url() {
+                " To use another account, " a href=(url) { "sign out of the provider" } "."
+            }
+        }
+        (choices(logins, next))
+    };
+    answer(logins, StatusCode::UNAUTHORIZED, "Sign in", &content)
+}
+
+async fn redeem(
+    logins: &Logins,
+    asked: &Asked,
+    pending: &Pending,
+    redirect_uri: &str,
+) -> Result<(Session, Issuer, Flow), Error> {
     if !asked.error.is_empty() {
         return Err(Error::Refused(format!("the provider refused: {} {}", asked.error, asked.error_description)));
     }
@@ -139,8 +166,7 @@ async fn redeem(logins: &Logins, asked: &Asked, pending: &Pending, redirect_uri:
         return Err(Error::Refused(format!("expected an answer of {}, but another provider has answered", issuer.url)));
     }
     let session = Session::new(&pending.issuer, flow.redeem(redirect_uri, &asked.code, &pending.verifier).await?);
-    logins.accounts.name(&session.id_token).await.map_err(Error::Refused)?;
-    Ok(session)
+    Ok((session, issuer, flow))
 }
 
 /// Asks for a fixed token, which also works while the provider is down.

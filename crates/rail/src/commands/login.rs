@@ -53,9 +53,7 @@ impl Card for SignedIn {
 fn failure(error: ticketrail_oidc::Error) -> Failure {
     use ticketrail_oidc::Error::{Config, Refused, Unavailable};
     match error {
-        Unavailable(text) => {
-            Failure::new(Exit::Unavailable, text, "if the provider has a private CA, give it with --issuer-ca")
-        }
+        Unavailable(text) => Failure::plain(Exit::Unavailable, text),
         Refused(text) => Failure::plain(Exit::Denied, text),
         other @ (Config(_) | _) => Failure::plain(Exit::Usage, other.to_string()),
     }
@@ -83,8 +81,9 @@ async fn provider(connection: &Connection) -> Result<BTreeMap<String, String>, F
 
 pub(crate) async fn run(LoginArgs { issuer_ca, connection }: LoginArgs, format: Format) -> Result<Exit, Failure> {
     let mut provider = provider(&connection).await?;
-    let [issuer, client_id, scopes, name_claim] =
-        ["issuer", "client_id", "scopes", "name_claim"].map(|key| provider.remove(key).unwrap_or_default());
+    let [issuer, issuer_name, client_id, scopes, name_claims] =
+        ["issuer", "issuer_name", "client_id", "scopes", "name_claims"]
+            .map(|key| provider.remove(key).unwrap_or_default());
     let issuer_ca = issuer_ca.map(std::path::absolute).transpose()?;
     let flow = Flow::public(&issuer, issuer_ca.as_deref(), &client_id).await.map_err(failure)?;
     let scopes: Vec<String> = scopes.split_whitespace().map(str::to_owned).collect();
@@ -94,8 +93,8 @@ pub(crate) async fn run(LoginArgs { issuer_ca, connection }: LoginArgs, format: 
     if let Err(error) = connection.client_with(Some(&tokens.id_token))?.admin().status().await {
         return Err(Failure { next: None, ..error.into() });
     }
-    let (name, renewable) =
-        (claimed(&tokens.id_token, &name_claim).unwrap_or_default(), tokens.refresh_token.is_some());
+    let name = name_claims.split(' ').find_map(|claim| claimed(&tokens.id_token, claim)).unwrap_or_default();
+    let (name, renewable) = (format!("{issuer_name}:{name}"), tokens.refresh_token.is_some());
     let login = Login { addresses: connection.addresses.clone(), issuer: issuer.clone(), client_id, issuer_ca, tokens };
     let file = login
         .save()

@@ -64,18 +64,19 @@ fn past(look: &Look, step: &StepDetails) -> Markup {
 pub(super) fn notes(look: &Look, saga: &SagaDetails, plan: &[Plan]) -> Markup {
     let when = |step: &StepDetails| plan_of(plan, &step.name).map_or("", |plan| plan.when.as_str());
     let noted: Vec<_> = saga.steps.iter().filter(|step| !when(step).is_empty() || !step.past.is_empty()).collect();
+    let has_conditions = noted.iter().any(|step| !when(step).is_empty());
     let head = html! {
         th scope="col" { "Step" }
-        th scope="col" { "State" }
-        th scope="col" { "Condition" }
+        th.w scope="col" { "State" }
+        @if has_conditions { th scope="col" { "Condition" } }
         th scope="col" { "Failed attempts" }
     };
     let rows = html! {
         @for step in &noted {
             tr data-key=(step.name) {
                 th scope="row" { (step.name) }
-                td { (state(step)) }
-                td { @if !when(step).is_empty() { code { (when(step)) } } }
+                td.w { (state(step)) }
+                @if has_conditions { td { @if !when(step).is_empty() { code { (when(step)) } } } }
                 td { (past(look, step)) }
             }
         }

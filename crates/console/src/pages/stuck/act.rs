@@ -203,9 +203,9 @@ impl Batch {
                 strong { "Done for " (number(done as u64)) " of " (count(steps.len() as u64, "step")) "." }
                 @if untried > 0 { " Not tried, after the failures below: " (number(untried)) "." }
             }
-            @for (step, problem) in &failed {
-                p { a href=(step.url) { (clip(&step.id, 60)) } ", " (step.step) }
-                (problem.shown(look))
+            @for alike in failed.chunk_by(|(_, one), (_, next)| one.shown(look).0 == next.shown(look).0) {
+                p { @for (step, _) in alike { a href=(step.url) { (clip(&step.id, 60)) } ", " (step.step) br; } }
+                (alike[0].1.shown(look))
             }
             a.button href=(look.url("/sagas/stuck", [])) { "See what is still stuck" }
         };
