@@ -22,7 +22,8 @@ pub(crate) struct Operator {
 
 impl Operator {
     pub(crate) fn new() -> anyhow::Result<Self> {
-        let page = fs::read_to_string(node::path("").join(Path::new(page::FILE).file_name().unwrap_or_default()))?;
+        let copy = |file| fs::read_to_string(node::path("").join(Path::new(file).file_name().unwrap_or_default()));
+        let page = page::FILES.into_iter().map(copy).collect::<Result<_, _>>()?;
         Ok(Self { page, runtime: tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()? })
     }
 

@@ -43,7 +43,8 @@ fn prepare(run: &Run) -> anyhow::Result<()> {
     fs::create_dir_all(run.dir.join("log"))?;
     let mut copy = std::process::Command::new("cp");
     copy.args(["--recursive", "--dereference"]).current_dir(&run.checkout);
-    let copied = copy.args(["cluster-tests/kubernetes/node", "deploy/helm", page::FILE]).arg(&run.dir).status()?;
+    let copied =
+        copy.args(["cluster-tests/kubernetes/node", "deploy/helm"]).args(page::FILES).arg(&run.dir).status()?;
     ensure!(copied.success(), "expected to copy from {}, but cp ended with {copied}", run.checkout.display());
     Ok(())
 }

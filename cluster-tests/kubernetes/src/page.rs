@@ -1,15 +1,15 @@
-//! The code blocks of the how-to that are run. Each has a comment before it that names it: `<!-- run: install -->`.
+//! The code blocks of the how-tos that are run. Each has a comment before it that names it: `<!-- run: install -->`.
 
 use anyhow::Context as _;
 
-/// The page, in the checkout.
-pub(crate) const FILE: &str = "docs/how-to/deploy-on-kubernetes.md";
+/// The pages, in the checkout.
+pub(crate) const FILES: [&str; 2] = ["docs/how-to/deploy-on-kubernetes.md", "docs/how-to/sign-in.md"];
 
 /// The text of the block `name`.
 pub(crate) fn block<'page>(page: &'page str, name: &str) -> anyhow::Result<&'page str> {
     let found = page.split_once(&format!("<!-- run: {name} -->\n```"));
     let block = found.and_then(|(_, rest)| Some(rest.split_once('\n')?.1.split_once("```")?.0));
-    block.with_context(|| format!("expected a code block after `<!-- run: {name} -->` in {FILE}, but there is none"))
+    block.with_context(|| format!("expected a code block after `<!-- run: {name} -->` in {FILES:?}, but there is none"))
 }
 
 #[cfg(test)]
@@ -18,10 +18,14 @@ mod tests {
 
     use super::*;
 
-    const PAGE: &str = include_str!("../../../docs/how-to/deploy-on-kubernetes.md");
-    const CODE: [&str; 5] = [
+    const PAGE: &str = concat!(
+        include_str!("../../../docs/how-to/deploy-on-kubernetes.md"),
+        include_str!("../../../docs/how-to/sign-in.md")
+    );
+    const CODE: [&str; 6] = [
         include_str!("operator.rs"),
         include_str!("steps/data.rs"),
+        include_str!("steps/platform.rs"),
         include_str!("steps/pods.rs"),
         include_str!("steps/region.rs"),
         include_str!("steps/release.rs"),

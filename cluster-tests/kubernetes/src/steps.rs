@@ -1,6 +1,7 @@
 //! What happens to the release. Each step begins and ends with three ready pods, so any of them can be left out.
 
 mod data;
+mod platform;
 mod pods;
 mod region;
 mod release;
@@ -27,7 +28,7 @@ pub(crate) struct Step {
 pub(crate) static INSTALL: Step =
     Step { name: "install", is_seamless: true, dns_seconds: LONG_CACHE, run: release::install };
 
-static STEPS: [Step; 11] = [
+static STEPS: [Step; 13] = [
     Step { name: "leader", is_seamless: true, dns_seconds: SHORT_CACHE, run: pods::delete_leader },
     Step { name: "drain", is_seamless: true, dns_seconds: LONG_CACHE, run: pods::drain },
     Step { name: "restart", is_seamless: true, dns_seconds: SHORT_CACHE, run: pods::restart },
@@ -39,6 +40,8 @@ static STEPS: [Step; 11] = [
     Step { name: "restore", is_seamless: false, dns_seconds: SHORT_CACHE, run: data::restore },
     Step { name: "region", is_seamless: false, dns_seconds: SHORT_CACHE, run: region::lose },
     Step { name: "tls", is_seamless: false, dns_seconds: SHORT_CACHE, run: release::turn_on_tls },
+    Step { name: "accounts", is_seamless: false, dns_seconds: SHORT_CACHE, run: platform::use_service_accounts },
+    Step { name: "any-user", is_seamless: false, dns_seconds: SHORT_CACHE, run: platform::run_as_assigned_user },
 ];
 
 /// The steps with these names, in that order; all, if there is no name.
@@ -65,7 +68,7 @@ mod tests {
         };
         assert_eq!(names(&["volume", "leader"]), Ok(vec!["volume", "leader"]));
         assert_eq!(names(&[]).map(|all| all.len()), Ok(STEPS.len()));
-        assert!(names(&["drains"]).is_err_and(|error| error.ends_with("region, tls, but got `drains`")));
+        assert!(names(&["drains"]).is_err_and(|error| error.ends_with("accounts, any-user, but got `drains`")));
         for Step { name, is_seamless, .. } in &STEPS {
             let line = format!("\n  {name} {} ", if *is_seamless { '*' } else { ' ' });
             assert!(include_str!("usage.txt").contains(&line), "{name}");

@@ -10,15 +10,17 @@ use crate::load;
 use crate::operator::{ADDRESS, Operator};
 use crate::shell::sh;
 
-const VERSION: &str = env!("CARGO_PKG_VERSION");
+pub(super) const VERSION: &str = env!("CARGO_PKG_VERSION");
 /// The image's name in the how-to. There is no registry, so the node gets the image under that name.
-const IMAGE: &str = "registry.example.com/ticketrail";
+pub(super) const IMAGE: &str = "registry.example.com/ticketrail";
 /// The values of the how-to that turn on TLS and access control.
 const SECURE: &str = "tls:\n  secret: ticketrail-tls\naccess:\n  secret: ticketrail-access\n";
 /// Added to the how-to's values, so that five pods fit on two cores.
 const SMALL: &str = "replicas: 3\nresources:\n  requests:\n    cpu: 250m\n";
 /// The flags of `rail` for a cluster with TLS and access control.
-const CREDENTIALS: &str = "--tls-ca ca.crt --token-file admin.token";
+pub(super) const CREDENTIALS: &str = "--tls-ca ca.crt --token-file admin.token";
+/// The queue of the messages that `rail` sends.
+pub(super) const QUEUE: &str = "by-hand";
 /// The Service chooses a pod at random for each.
 const FIRST_SENDS: usize = 6;
 
@@ -39,15 +41,15 @@ pub(super) fn install(operator: &Operator) -> anyhow::Result<Figures> {
     let mut ledger = Ledger::default();
     let service = format!("--address {ADDRESS} {CREDENTIALS}");
     for number in 0..FIRST_SENDS {
-        send(&mut ledger, &format!("first-{number}"), &service);
+        send(&mut ledger, QUEUE, &format!("first-{number}"), &service);
     }
     // The resolver repeats a lost query after 5 s, which is all the time that `rail` has.
     sh("iptables --append INPUT --protocol udp --source 10.77.0.1 --destination-port 53 \
         --match statistic --mode nth --every 1000000 --packet 0 --jump DROP")?;
-    send(&mut ledger, "after-a-lost-dns-query", &service);
+    send(&mut ledger, QUEUE, "after-a-lost-dns-query", &service);
     let rules = sh("iptables-save --counters --table filter | grep statistic")?;
     ensure!(rules.starts_with("[1:"), "expected one lost query, but got {rules}");
-    let figures = receive(ledger)?;
+    let figures = receive(ledger, &service)?;
 
     let notes = sh("helm status ticketrail --namespace ticketrail")?;
     let command = notes.lines().find(|line| line.contains("rail cluster members"));
@@ -78,38 +80,41 @@ pub(super) fn upgrade(operator: &Operator) -> anyhow::Result<Figures> {
 }
 
 pub(super) fn turn_on_tls(operator: &Operator) -> anyhow::Result<Figures> {
-    let mut ledger = Ledger::default();
-    send(&mut ledger, "before-uninstall", &format!("--address {ADDRESS} {CREDENTIALS}"));
+    let (mut ledger, service) = (Ledger::default(), format!("--address {ADDRESS} {CREDENTIALS}"));
+    send(&mut ledger, QUEUE, "before-uninstall", &service);
     operator.change_values(SECURE, "")?;
     let refused = operator.follow("upgrade").err().context("expected the chart to refuse values without TLS")?;
     ensure!(refused.to_string().contains("`insecure: true`"), "expected the fix in the error, but: {refused}");
     operator.follow("uninstall")?;
     operator.add_values("insecure: true\n")?;
     operator.follow("install")?;
-    send(&mut ledger, "in-plaintext", &format!("--address {}", ADDRESS.replace("https", "http")));
+    send(&mut ledger, QUEUE, "in-plaintext", &format!("--address {}", ADDRESS.replace("https", "http")));
 
     operator.change_values("insecure: true\n", SECURE)?;
     let notes = operator.replacing_all_pods(|| operator.follow("upgrade"))?;
     let warns = notes.contains("turns TLS on") && notes.contains("turns access control on");
     ensure!(warns, "expected two warnings, but got:\n{notes}");
     is_closed()?;
-    let figures = receive(ledger)?;
+    let figures = receive(ledger, &service)?;
     ensure!(figures.failed.is_empty(), "expected no error, but got {:?}", figures.failed);
     Ok(figures)
 }
 
-fn send(ledger: &mut Ledger, body: &str, flags: &str) {
+pub(super) fn send(ledger: &mut Ledger, queue: &str, body: &str, flags: &str) {
     let begun = Instant::now();
-    let sent = sh(&format!("rail msg send by-hand {body} --output jsonl {flags}"));
+    let sent = sh(&format!("rail msg send {queue} {body} --output jsonl {flags}"));
     let id = sent.and_then(|line| field(&line, "id")).map_err(|error| error.to_string());
     ledger.sent(body.to_owned(), begun.elapsed(), id);
 }
 
-/// Takes all that [`send`] has sent.
-fn receive(mut ledger: Ledger) -> anyhow::Result<Figures> {
-    let received =
-        sh(&format!("rail msg receive by-hand --max 100 --auto-ack --output jsonl --address {ADDRESS} {CREDENTIALS}"))?;
-    for line in received.lines() {
+/// Takes all that [`send`] has sent to [`QUEUE`].
+pub(super) fn receive(ledger: Ledger, flags: &str) -> anyhow::Result<Figures> {
+    audit(ledger, &format!("rail msg receive {QUEUE} --max 100 --auto-ack --output jsonl {flags}"))
+}
+
+/// Compares what was sent with what `receive` prints.
+pub(super) fn audit(mut ledger: Ledger, receive: &str) -> anyhow::Result<Figures> {
+    for line in sh(receive)?.lines() {
         ledger.delivered(field(line, "body")?, field(line, "id")?);
     }
     Ok(ledger.audit())
