@@ -15,14 +15,14 @@ COPY . .
 RUN --mount=type=cache,target=/usr/local/cargo/registry,sharing=locked \
     --mount=type=cache,target=/src/target,sharing=locked \
     RUSTUP_TOOLCHAIN="$RUST_VERSION" cargo build --release --locked --package ticketrail \
-    && install -D --mode=0755 target/release/rail /out/rail
+    && install -D --mode=0755 target/release/rail /out/rail \
+    && RUSTUP_TOOLCHAIN="$RUST_VERSION" cargo xtask dist --notices /out/notices
 
 FROM debian:bookworm-slim AS rootfs
-COPY LICENSE /src/
 COPY deploy/rootfs.sh /src/deploy/
-COPY --from=builder /out/rail /out/rail
+COPY --from=builder /out /out
 RUN apt-get update \
-    && bash /src/deploy/rootfs.sh /out/rail /out/rootfs.tar \
+    && bash /src/deploy/rootfs.sh /out/rail /out/notices /out/rootfs.tar \
     && rm -rf /var/lib/apt/lists/* \
     && mkdir /rootfs \
     && tar --extract --numeric-owner --file /out/rootfs.tar --directory /rootfs

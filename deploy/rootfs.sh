@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
-# Writes the file system of the image as a tar archive: rootfs.sh RAIL ARCHIVE
+# Writes the file system of the image as a tar archive: rootfs.sh RAIL NOTICES ARCHIVE
+# NOTICES is a folder that `cargo xtask dist --notices` has filled.
 #
 # The Dockerfile and `cargo xtask dist` both run it, so that their images have the same files. It needs Debian or a derivative
 # with current package lists, but not root.
@@ -11,8 +12,8 @@ fail() {
     exit 1
 }
 
-(($# == 2)) || fail "expected the arguments RAIL and ARCHIVE, but got $#"
-rail=$1 archive=$2
+(($# == 3)) || fail "expected the arguments RAIL, NOTICES and ARCHIVE, but got $#"
+rail=$1 notices=$2 archive=$3
 [[ -f $rail && -x $rail ]] || fail "expected a program at $rail, but there is none"
 command -v apt-get >/dev/null || fail "expected Debian or a derivative, but there is no apt-get; use deploy/Dockerfile"
 
@@ -25,7 +26,7 @@ for folder in bin lib lib64; do
     ln -s "usr/$folder" "$root/$folder"
 done
 install -D --mode=0755 "$rail" "$root/usr/local/bin/rail"
-install -D --mode=0644 "$(dirname "$0")/../LICENSE" "$root/usr/share/doc/ticketrail/LICENSE"
+install -D --mode=0644 --target-directory "$root/usr/share/doc/ticketrail" "$notices"/*
 
 # These are downloaded, not copied: a machine's own certificates may include authorities that only its owner trusts.
 (cd "$work" && apt-get download -qq -o APT::Sandbox::User="$(id --user --name)" busybox ca-certificates) ||

@@ -6,7 +6,7 @@ use crate::report::Report;
 use crate::sdks::{Sdk, Sdks};
 use crate::suite;
 use crate::workspace::Workspace;
-use crate::{arrows, baselines, dist, lint, sim, site, tidy};
+use crate::{arrows, baselines, deny, dist, lint, sim, site, tidy};
 
 /// Runs every step, even if an earlier one has failed, and prints the summary line.
 pub(crate) fn run(workspace: &Workspace) -> Result<ExitCode, String> {
@@ -20,6 +20,8 @@ pub(crate) fn run(workspace: &Workspace) -> Result<ExitCode, String> {
     baselines::check_sdks(workspace, &sdks, &mut report);
     report.step("simulation without RocksDB", || sim::is_lean(workspace));
     report.step("packages of the SDK", || dist::sdk::check(workspace));
+    report.step("licences", || deny::check(workspace));
+    report.step("notices", || dist::notices::check(workspace));
     // It must be possible to install the command line without a C++ compiler, and to build the simulation without RocksDB.
     let lean = ["--no-default-features", "--package"];
     report.command("rail without server", workspace.cargo("check").args(lean).arg("ticketrail"));

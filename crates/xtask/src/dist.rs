@@ -1,6 +1,7 @@
 //! `cargo xtask dist`: makes what a release publishes, and tries each part outside the checkout.
 //!
 //! - [`program`], [`image`], [`chart`], [`sdk`]: one part each; [`dockerfile`]: the configuration of the image;
+//! - [`notices`], [`sbom`]: what the artifacts contain; [`registries`]: what registries demand of them;
 //! - [`languages`]: tries the SDKs in `sdks/`;
 //! - [`node`]: a node to try a program with.
 
@@ -9,13 +10,17 @@ mod dockerfile;
 pub(crate) mod image;
 mod languages;
 pub(crate) mod node;
+pub(crate) mod notices;
 mod program;
+pub(crate) mod registries;
+pub(crate) mod sbom;
 pub(crate) mod sdk;
 
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
 
+use self::notices::Notices;
 use crate::files::{self, Scratch, failed, output};
 use crate::libtest::Tally;
 use crate::report::Report;
@@ -26,30 +31,32 @@ use crate::workspace::{Profile, Workspace};
 pub(crate) const USAGE: &str = "\
 Makes these in `dist` in the target folder, and publishes nothing: an archive with an optimised `rail` and its
 completions, the container image, the Helm package, the packages of the five SDKs, a wheel and an npm package with
-`rail`, and SHA256SUMS. Then it tries each outside the checkout, and ends with `N passed, N failed`. The trials from a
-git URL take the last commit. It needs Debian or a derivative, but no Docker; for the toolchains, see
-`cargo xtask help sdks`.
+`rail`, an SBOM of each, and SHA256SUMS. Then it tries each outside the checkout, and ends with `N passed, N failed`.
+The trials from a git URL take the last commit. It needs Debian or a derivative, but no Docker; for the toolchains,
+see `cargo xtask help sdks`.
 To run the image it needs root or user namespaces; without them that step is skipped, and with CI=true it fails.
 
   --rail PROGRAM  packs this program instead of building one, which compiles RocksDB once more
+  --notices DIR   only writes the licence, the notices and the SBOM of `rail` into DIR
 ";
 
-const VERSION: &str = env!("CARGO_PKG_VERSION");
+pub(crate) const VERSION: &str = env!("CARGO_PKG_VERSION");
 
-const SUMS: &str = "SHA256SUMS";
+pub(crate) const SUMS: &str = "SHA256SUMS";
 
 /// Runs every step that does not need one that has failed, and prints the summary line.
 pub(crate) fn run(workspace: &Workspace, args: &[String]) -> Result<ExitCode, String> {
     let rail = match args.iter().map(String::as_str).collect::<Vec<_>>()[..] {
         [] => workspace.build_rail(Profile::Release)?,
         ["--rail", program] => fs::canonicalize(program).map_err(failed("find", Path::new(program)))?,
+        ["--notices", folder] => return Notices::write(workspace, Path::new(folder)).map(|_| ExitCode::SUCCESS),
         ["-h" | "--help"] => {
             print!("{USAGE}");
             return Ok(ExitCode::SUCCESS);
         }
         _ => {
             eprintln!(
-                "expected `--rail PROGRAM` or no argument, but got `{}`; see `cargo xtask help dist`",
+                "expected `--rail PROGRAM`, `--notices DIR` or no argument, but got `{}`; see `cargo xtask help dist`",
                 args.join(" ")
             );
             return Ok(ExitCode::from(crate::EXIT_USAGE));
@@ -63,18 +70,23 @@ pub(crate) fn run(workspace: &Workspace, args: &[String]) -> Result<ExitCode, St
     let (outside, mut report) = (Scratch::new("dist")?, Report::default());
     let folder = |name: &str| outside.0.join(name);
 
-    let archive = report.step("make the archive", || program::build(workspace, &rail, &dist));
+    let notices = Notices::write(workspace, &folder("notices"))?;
+    let archive = report.step("make the archive", || program::build(workspace, &rail, &notices, &dist));
     let image = report.step("make the image", || {
-        let archive = dist.join(format!("ticketrail-{VERSION}-image-{}.tar", image::architecture()?));
-        image::build(workspace, &rail, &archive).map(|()| archive)
+        let archive = dist.join(image::file_name(image::architecture()?));
+        image::build(workspace, &rail, &notices, &archive, &sbom::beside(&dist, &archive)).map(|()| archive)
     });
     let chart = report.step("make the Helm package", || chart::build(workspace, &dist));
     let crates = report.step("make the crates", || sdk::build(workspace, &dist));
     let mut sdks = Sdks::prepare(workspace, &Sdk::ALL, &mut report);
-    sdks.package(&rail, &dist, &mut report);
+    sdks.package(&rail, &notices.folder, &dist, &mut report);
+    report.step("make the SBOMs", || registries::write_sboms(workspace, &notices, &dist));
     report.step("make the checksums", || write_sums(&dist));
 
     trial(&mut report, "checksums", || output(Command::new("sha256sum").args(["--check", SUMS]).current_dir(&dist)));
+    trial(&mut report, "SBOMs", || registries::check_sboms(workspace, &dist));
+    trial(&mut report, "notices", || registries::check_notices(&dist));
+    trial(&mut report, "PyPI's rules", || registries::check_for_pypi(workspace, &dist));
     trial(&mut report, "SDK: dependencies and files", || sdk::check(workspace));
     let unpack = |archive: PathBuf| program::Unpacked::of(&archive, &folder("archive"));
     let unpacked = archive.and_then(|archive| report.step("archive: unpack", || unpack(archive)));
@@ -126,17 +138,8 @@ fn try_image(report: &mut Report, archive: &Path, folder: &Path) {
 }
 
 /// Lists all files in `dist` and in its folders.
-fn write_sums(dist: &Path) -> Result<(), String> {
-    let (mut names, mut folders) = (Vec::new(), vec![PathBuf::new()]);
-    while let Some(folder) = folders.pop() {
-        let place = dist.join(&folder);
-        for entry in fs::read_dir(&place).map_err(failed("read", &place))? {
-            let name = folder.join(entry.map_err(failed("read", &place))?.file_name());
-            if dist.join(&name).is_dir() { folders.push(name) } else { names.push(name) }
-        }
-    }
-    names.sort();
-    files::write(&dist.join(SUMS), &output(Command::new("sha256sum").args(names).current_dir(dist))?)
+pub(crate) fn write_sums(dist: &Path) -> Result<(), String> {
+    files::write(&dist.join(SUMS), &output(Command::new("sha256sum").args(files::below(dist)?).current_dir(dist))?)
 }
 
 #[cfg(test)]

@@ -1,6 +1,7 @@
 //! Files, folders and programs, with errors that name them.
 
 use std::fs;
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
@@ -13,6 +14,13 @@ impl Scratch {
         let folder = std::env::temp_dir().join(format!("ticketrail-{name}-{}", std::process::id()));
         fs::create_dir(&folder).map_err(failed("create", &folder))?;
         Ok(Scratch(folder))
+    }
+
+    /// The same for secrets: other users cannot enter it.
+    pub(crate) fn private(name: &str) -> Result<Scratch, String> {
+        let scratch = Scratch::new(name)?;
+        fs::set_permissions(&scratch.0, fs::Permissions::from_mode(0o700)).map_err(failed("protect", &scratch.0))?;
+        Ok(scratch)
     }
 }
 
@@ -47,6 +55,20 @@ pub(crate) fn copy(from: &Path, to: &Path) -> Result<(), String> {
 
 pub(crate) fn create_parent(path: &Path) -> Result<(), String> {
     path.parent().map_or(Ok(()), |folder| fs::create_dir_all(folder).map_err(failed("create", folder)))
+}
+
+/// All files in `folder` and in its folders, sorted, with paths relative to it.
+pub(crate) fn below(folder: &Path) -> Result<Vec<PathBuf>, String> {
+    let (mut names, mut folders) = (Vec::new(), vec![PathBuf::new()]);
+    while let Some(inner) = folders.pop() {
+        let place = folder.join(&inner);
+        for entry in fs::read_dir(&place).map_err(failed("read", &place))? {
+            let name = inner.join(entry.map_err(failed("read", &place))?.file_name());
+            if folder.join(&name).is_dir() { folders.push(name) } else { names.push(name) }
+        }
+    }
+    names.sort();
+    Ok(names)
 }
 
 /// What `command` prints on stdout. The error has its stderr, too.

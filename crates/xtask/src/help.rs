@@ -17,6 +17,8 @@ pub(crate) enum Command {
     Site,
     Screenshot,
     Dist,
+    Publish,
+    Deny,
     Bench,
     CheckHistory,
     Sim,
@@ -43,6 +45,8 @@ impl Command {
         Command::Site,
         Command::Screenshot,
         Command::Dist,
+        Command::Publish,
+        Command::Deny,
         Command::Bench,
         Command::CheckHistory,
         Command::Sim,
@@ -74,6 +78,8 @@ impl Command {
             Command::Site => "site",
             Command::Screenshot => "screenshot",
             Command::Dist => "dist",
+            Command::Publish => "publish",
+            Command::Deny => "deny",
             Command::Bench => "bench",
             Command::Sim => "sim",
             Command::Planted => "planted",
@@ -94,6 +100,8 @@ impl Command {
             | Command::Sdks
             | Command::Screenshot
             | Command::Dist
+            | Command::Publish
+            | Command::Deny
             | Command::Bench
             | Command::CheckHistory
             | Command::Sim
@@ -129,6 +137,8 @@ impl Command {
             // It checks the machine itself, if its task needs a server.
             Command::Sdks => None,
             Command::Arrows
+            | Command::Publish
+            | Command::Deny
             | Command::Lint
             | Command::Tidy
             | Command::Site
@@ -144,6 +154,8 @@ impl Command {
             Command::Bench => "bench [peers | keys | archive | sdks | ARGS]",
             Command::Screenshot => "screenshot [--rail PROGRAM]",
             Command::Dist => "dist [--rail PROGRAM]",
+            Command::Publish => "publish check | publish PART DIR",
+            Command::Deny => "deny [--advisories]",
             Command::Soak => "soak [CAMPAIGN]...",
             Command::Sdks => "sdks [TASK] [LANG]...",
             Command::CheckHistory => "check-history DIR",
@@ -178,6 +190,8 @@ impl Command {
             Command::Site => "the pages in docs/ as a site, with a search",
             Command::Screenshot => "takes the README's picture of the console",
             Command::Dist => "makes and tries what a release publishes: archive, image, chart, SDKs",
+            Command::Publish => "uploads a tagged release to a registry",
+            Command::Deny => "the licences and sources of Rust dependencies",
             Command::Bench => "builds an optimised `rail` and measures with it",
             Command::CheckHistory => "judges what clients of a test run asked and were told",
             Command::Sim => "nodes and clients in a simulation, with faults from a seed",
@@ -213,9 +227,10 @@ impl Command {
                  An SDK in sdks/ gets its linters and its unit tests only if it differs from `main`, or proto/ does.\n"
             }
             Command::Ci => {
-                "cargo fmt --check, arrows, tidy, lint, site, baselines, clippy on everything, a build of the command line alone\n\
-                 and of the storage without RocksDB, the SDK's packages, docs, then `test`. Warnings are errors. A step that fails\n\
-                 counts as one failure and the others still run. Prints the time of each, then `N passed, N failed`.\n"
+                "cargo fmt --check, arrows, tidy, lint, deny, site, baselines, clippy on everything, a build of the command line\n\
+                 alone and of the storage without RocksDB, the SDK's packages, the notices, docs, then `test`. Warnings are errors.\n\
+                 A step that fails counts as one failure and the others still run. Prints the time of each, then\n\
+                 `N passed, N failed`.\n"
             }
             Command::Arrows => {
                 "Compares `cargo metadata` with the table in crates/xtask/src/arrows/table.rs, and the code with the rules\n\
@@ -271,10 +286,12 @@ impl Command {
             Command::Sdks => crate::sdks::USAGE,
             Command::Screenshot => crate::screenshot::USAGE,
             Command::Dist => crate::dist::USAGE,
+            Command::Publish => crate::publish::USAGE,
+            Command::Deny => crate::deny::USAGE,
             Command::Lint => {
                 "Runs the usual linter of its language on each source file, and the usual type checker on those that are no\n\
-                 tests: ruff and mypy, ESLint and tsc, ShellCheck. Installs them if there is such a file. Files from before\n\
-                 this check are listed in crates/xtask/src/lint/exempt.txt. A language without a linter is a failure.\n\
+                 tests: ruff and mypy, ESLint and tsc, ShellCheck, actionlint. Installs them if there is such a file. Files\n\
+                 from before this check are listed in crates/xtask/src/lint/exempt.txt. A language without a linter is a failure.\n\
                  Each SDK in sdks/ checks the files in its own language, as `cargo xtask sdks lint` does.\n"
             }
         }

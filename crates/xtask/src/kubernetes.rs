@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::process::{Command, ExitCode};
 
 use crate::dist::image;
+use crate::dist::notices::Notices;
 use crate::libtest::Tally;
 use crate::packages;
 use crate::report::Report;
@@ -45,7 +46,8 @@ pub(crate) fn prepare(workspace: &Workspace, args: &[String]) -> Result<Prepared
     let folder = workspace.target().join("kubernetes");
     fs::create_dir_all(&folder).map_err(|error| format!("expected to make {}, but {error}", folder.display()))?;
     let (programs, archive) = (packages::kubernetes(workspace)?, folder.join("image.tar"));
-    image::build(workspace, &rail, &archive)?;
+    let notices = Notices::write(workspace, &folder.join("notices"))?;
+    image::build(workspace, &rail, &notices, &archive, &folder.join("image.cdx.json"))?;
     let mut command = Command::new(program);
     command.arg("run").arg(workspace.root()).arg(folder.join("run")).args(programs).args([archive, rail]).args(steps);
     Ok(Prepared(Some(command)))

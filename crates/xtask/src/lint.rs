@@ -34,6 +34,8 @@ enum Language {
     /// TypeScript, too.
     JavaScript,
     Shell,
+    /// A workflow of GitHub Actions.
+    Workflow,
     /// One whose tools are not set up for the place of the file.
     Other,
 }
@@ -47,6 +49,7 @@ impl Language {
             (Some("py" | "pyi"), _) => Some(Language::Python),
             (Some("js" | "mjs" | "cjs" | "jsx" | "ts" | "mts" | "cts" | "tsx"), _) => Some(Language::JavaScript),
             (Some("sh" | "bash"), _) => Some(Language::Shell),
+            (Some("yml" | "yaml"), _) if path.starts_with(".github/workflows/") => Some(Language::Workflow),
             (Some("go" | "java" | "kt" | "rb" | "cs" | "c" | "cc" | "cpp" | "ex"), _) => Some(Language::Other),
             (_, Some(line)) if line.contains("python") => Some(Language::Python),
             (_, Some(line)) if line.split_whitespace().any(|word| word.ends_with("sh")) => Some(Language::Shell),
@@ -78,6 +81,7 @@ impl Language {
                 (eslint, Some(tsc))
             }
             Language::Shell => (Command::new("shellcheck"), None),
+            Language::Workflow => (Command::new(packages::program(workspace, "actionlint")?), None),
             Language::Other => {
                 let files = files.all.join(", ");
                 return Err(format!(
@@ -192,6 +196,8 @@ mod tests {
             ("deploy/release", "#!/usr/bin/env bash\n"),
             ("crates/core/src/lib.rs", "#![deny(unsafe_code)]\n"),
             ("README.md", "# Ticketrail\n"),
+            (".github/workflows/gate.yml", ""),
+            ("deploy/compose.yaml", ""),
         ];
         let tree = Tree::of(files.map(|(path, text)| (path.to_owned(), text.to_owned())));
         let only = |path| Files { all: vec![path], source: vec![path] };
@@ -201,6 +207,7 @@ mod tests {
             (Language::JavaScript, only(files[3].0)),
             (Language::Other, only(files[4].0)),
             (Language::Shell, only(files[5].0)),
+            (Language::Workflow, only(files[8].0)),
         ];
         assert_eq!(to_check(&tree), BTreeMap::from(expected));
     }

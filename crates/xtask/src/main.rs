@@ -8,7 +8,7 @@
 //!   [`peers`] (`bench peers`);
 //! - [`sdks`]: the SDKs in other languages, and the conformance suite;
 //! - [`baselines`]: whether all that was released is still there;
-//! - [`dist`]: what a release publishes;
+//! - [`dist`]: what a release publishes; [`publish`]: uploads it; [`deny`]: the rules for others' crates;
 //! - [`site`]: the pages in `docs/` as a site; [`screenshot`]: the README's picture of the console;
 //! - [`packages`]: packages from PyPI, npm and crates.io that tests need;
 //! - [`arrows`]: the rules for dependencies; [`tidy`]: the rules for the text of all files;
@@ -25,6 +25,7 @@ mod check;
 mod check_history;
 mod ci;
 mod demo;
+mod deny;
 mod dist;
 mod files;
 mod help;
@@ -35,6 +36,7 @@ mod lint;
 mod packages;
 mod peers;
 mod planted;
+mod publish;
 mod report;
 mod rust_text;
 mod screenshot;
@@ -124,6 +126,8 @@ fn run(command: Command, args: &[String]) -> Result<ExitCode, String> {
         Command::Tidy => tidy::run(&workspace),
         Command::Baselines => baselines::run(&workspace, args),
         Command::Dist => dist::run(&workspace, args),
+        Command::Publish => publish::run(&workspace, args),
+        Command::Deny => deny::run(&workspace, args),
         Command::Site => site::run(&workspace),
         Command::Screenshot => screenshot::run(&workspace, args),
         Command::Bench => bench::run(&workspace, args),

@@ -76,13 +76,18 @@ pub(crate) fn mdbook(workspace: &Workspace) -> Result<PathBuf, String> {
     program(workspace, "mdbook")
 }
 
-/// The path of a program of `deploy/programs.txt`, which is installed next to the build if it is not on PATH.
+/// The folder with `twine`, and a Python that validates SBOMs.
+pub(crate) fn release_tools(workspace: &Workspace) -> Result<PathBuf, String> {
+    python::RELEASE_TOOLS.ensure(workspace)
+}
+
+/// The path of a program of `deploy/programs.txt` or `packages/tools.txt`, which is installed next to the build if it is not on PATH.
 pub(crate) fn program(workspace: &Workspace, name: &str) -> Result<PathBuf, String> {
     if let Some(program) = find_program(name) {
         return Ok(program);
     }
     let python = python::DEPLOY_TOOLS.ensure(workspace)?;
-    Ok(conda::ensure(workspace, &python)?.join(name))
+    conda::alone(workspace, name, &python)
 }
 
 /// The variable that tells a test where the programs of `deploy/programs.txt` are. Those that are not on PATH are installed.

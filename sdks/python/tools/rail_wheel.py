@@ -1,5 +1,9 @@
-"""Packs the program `rail` as the wheel ticketrail-rail. Usage: rail_wheel.py PROGRAM VERSION LICENSE OUT_DIR"""
+"""Packs the program `rail` as the wheel ticketrail-rail. Usage: rail_wheel.py PROGRAM VERSION LICENSE OUT_DIR
 
+The wheel also gets the notices and the SBOM in the folder $TICKETRAIL_NOTICES, if that is set.
+"""
+
+import os
 import platform
 import re
 import shutil
@@ -14,7 +18,12 @@ Name: ticketrail-rail
 Version: {version}
 Summary: The Ticketrail server and its command line, the program rail
 License-Expression: Apache-2.0
-License-File: LICENSE
+{licenses}
+Project-URL: Source, https://github.com/ticketrail/ticketrail
+Description-Content-Type: text/markdown
+
+This package installs `rail`, the server and command line of Ticketrail, so that an application's tests can start a node.
+The Python SDK is `ticketrail-client`.
 """
 WHEEL = "Wheel-Version: 1.0\nGenerator: ticketrail\nRoot-Is-Purelib: false\nTag: py3-none-{tag}\n"
 
@@ -31,12 +40,16 @@ def main(program: Path, version: str, license: Path, out: Path) -> None:
     with tempfile.TemporaryDirectory() as folder:
         tree = Path(folder, "tree")
         info, scripts = tree / f"ticketrail_rail-{version}.dist-info", tree / f"ticketrail_rail-{version}.data" / "scripts"
-        (info / "licenses").mkdir(parents=True)
+        notices = os.environ.get("TICKETRAIL_NOTICES")
+        for file in Path(notices).iterdir() if notices else [license]:
+            place = info / ("sboms" if file.name.endswith(".cdx.json") else "licenses")
+            place.mkdir(parents=True, exist_ok=True)
+            shutil.copyfile(file, place / file.name)
+        licenses = "\n".join(f"License-File: {file.name}" for file in sorted((info / "licenses").iterdir()))
         scripts.mkdir(parents=True)
         shutil.copyfile(program, scripts / "rail")
         (scripts / "rail").chmod(0o755)
-        shutil.copyfile(license, info / "licenses" / "LICENSE")
-        (info / "METADATA").write_text(METADATA.format(version=version))
+        (info / "METADATA").write_text(METADATA.format(version=version, licenses=licenses))
         (info / "WHEEL").write_text(WHEEL.format(tag=f"linux_{platform.machine()}"))
         run(sys.executable, "-m", "wheel", "pack", tree, "--dest-dir", folder)
         (wheel,) = Path(folder).glob("*.whl")

@@ -1,8 +1,9 @@
 // Packs the program `rail` as an npm package for this platform: node scripts/rail-package.js PROGRAM VERSION LICENSE OUT
+// The package also gets the files in the folder $TICKETRAIL_NOTICES, if that is set.
 
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
-import { chmodSync, copyFileSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { chmodSync, copyFileSync, cpSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import process from "node:process";
@@ -43,6 +44,7 @@ try {
   copyFileSync(program, join(folder, "bin/rail"));
   chmodSync(join(folder, "bin/rail"), 0o755);
   copyFileSync(license, join(folder, "LICENSE"));
+  if (process.env.TICKETRAIL_NOTICES) cpSync(process.env.TICKETRAIL_NOTICES, folder, { recursive: true });
   writeFileSync(join(folder, "package.json"), `${JSON.stringify(manifest, null, 2)}\n`);
   execFileSync("npm", ["pack", "--pack-destination", out], { cwd: folder, stdio: "inherit" });
 } finally {

@@ -7,13 +7,21 @@ use std::process::Command;
 use serde_json::{Value, json};
 
 use super::node::Node;
+use super::notices::{self, Notices};
+use super::sbom::{self, Component, Sbom};
 use super::{VERSION, dockerfile};
 use crate::files::{self, Scratch, expect, failed, output, sha256};
 use crate::workspace::Workspace;
 
 /// Writes an OCI image archive with the program `rail`, named `docker.io/library/ticketrail:VERSION`, for
-/// `ctr images import` and `docker load`.
-pub(crate) fn build(workspace: &Workspace, rail: &Path, archive: &Path) -> Result<(), String> {
+/// `ctr images import` and `docker load`. Its SBOM goes to `sbom`.
+pub(crate) fn build(
+    workspace: &Workspace,
+    rail: &Path,
+    notices: &Notices,
+    archive: &Path,
+    sbom: &Path,
+) -> Result<(), String> {
     let deploy = workspace.root().join("deploy");
     let config = dockerfile::config(&files::read(&deploy.join("Dockerfile"))?)?;
     let architecture = architecture()?;
@@ -21,7 +29,8 @@ pub(crate) fn build(workspace: &Workspace, rail: &Path, archive: &Path) -> Resul
     let layout = &scratch.0;
 
     let rootfs = layout.join("rootfs.tar");
-    output(Command::new(deploy.join("rootfs.sh")).arg(rail).arg(&rootfs))?;
+    output(Command::new(deploy.join("rootfs.sh")).arg(rail).arg(&notices.folder).arg(&rootfs))?;
+    describe(&rootfs, notices)?.write(sbom)?;
     let diff_id = format!("sha256:{}", sha256(&rootfs)?);
     output(Command::new("gzip").arg("--no-name").arg(&rootfs))?;
     let layer = add_blob(layout, &layout.join("rootfs.tar.gz"), "application/vnd.oci.image.layer.v1.tar+gzip")?;
@@ -49,6 +58,23 @@ pub(crate) fn build(workspace: &Workspace, rail: &Path, archive: &Path) -> Resul
         files::write(&layout.join(name), &content.to_string())?;
     }
     files::pack(layout, &["oci-layout", "index.json", "manifest.json", "blobs"], archive)
+}
+
+/// The name of the archive in `dist`.
+pub(crate) fn file_name(architecture: &str) -> String {
+    format!("ticketrail-{VERSION}-image-{architecture}.tar")
+}
+
+/// The image has `rail` with all that is linked into it, and files of the distribution's packages.
+fn describe(rootfs: &Path, notices: &Notices) -> Result<Sbom, String> {
+    let read = |files: &str| output(Command::new("tar").arg("-xOf").arg(rootfs).arg(files));
+    let system = read("etc/os-release")?;
+    let distribution = system.lines().find_map(|line| line.strip_prefix("ID=")).unwrap_or("debian");
+    let mut parts = sbom::debian_packages(&read("var/lib/dpkg/status.d")?, distribution);
+    parts.push(notices.sbom.subject.clone());
+    let mut image = Sbom::flat("container", Component::ours("docker", "ticketrail"), parts);
+    image.components.extend(notices.sbom.components.iter().cloned());
+    Ok(image)
 }
 
 /// This machine's architecture, as images name it.
@@ -138,6 +164,8 @@ impl Unpacked {
         let script = "echo kept >/tmp/a && tar -cf /tmp/a.tar -C /tmp a && tar -xOf /tmp/a.tar && \
                       grep -m 1 BEGIN /etc/ssl/certs/ca-certificates.crt";
         expect("what sh printed", &output(inside("sh").args(["-c", script]))?, "kept\n-----BEGIN CERTIFICATE-----")?;
+
+        output(inside("ls").args(notices::FILES.map(|file| format!("/usr/share/doc/ticketrail/{file}"))))?;
 
         // A runtime provides this file.
         files::write(&self.root.join("etc/hosts"), "127.0.0.1 localhost\n")?;

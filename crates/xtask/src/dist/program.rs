@@ -5,6 +5,7 @@ use std::process::Command;
 
 use super::VERSION;
 use super::node::Node;
+use super::notices::{self, Notices};
 use crate::files::{self, Scratch, expect, output};
 use crate::workspace::Workspace;
 
@@ -17,11 +18,12 @@ fn name() -> String {
 }
 
 /// Writes the archive into `dist`, and returns its path.
-pub(super) fn build(workspace: &Workspace, rail: &Path, dist: &Path) -> Result<PathBuf, String> {
+pub(super) fn build(workspace: &Workspace, rail: &Path, notices: &Notices, dist: &Path) -> Result<PathBuf, String> {
     let scratch = Scratch::new("archive")?;
     let folder = scratch.0.join(name());
     files::copy(rail, &folder.join("rail"))?;
-    for file in ["LICENSE", "README.md", "CHANGELOG.md"] {
+    notices::FILES.iter().try_for_each(|file| files::copy(&notices.folder.join(file), &folder.join(file)))?;
+    for file in ["README.md", "CHANGELOG.md"] {
         files::copy(&workspace.root().join(file), &folder.join(file))?;
     }
     for (shell, file) in COMPLETIONS {

@@ -12,7 +12,7 @@ use crate::workspace::{Workspace, built};
 const CLIENT: &str = "ticketrail-client";
 
 /// Each stands after those that it needs.
-const CRATES: [&str; 3] = ["ticketrail-proto", "ticketrail-conninfo", CLIENT];
+pub(crate) const CRATES: [&str; 3] = ["ticketrail-proto", "ticketrail-conninfo", CLIENT];
 
 /// What the SDK must not force on its users: packages, and features of packages.
 const UNWANTED: [(&str, Option<&str>); 5] = [
@@ -81,7 +81,7 @@ fn package(workspace: &Workspace, args: &[&str]) -> Result<[PathBuf; 3], String>
     Ok(CRATES.map(|name| workspace.target().join("package").join(file_name(name))))
 }
 
-fn file_name(name: &str) -> String {
+pub(super) fn file_name(name: &str) -> String {
     format!("{name}-{VERSION}.crate")
 }
 

@@ -9,6 +9,7 @@ use std::thread::sleep;
 use std::time::Duration;
 
 use super::{MARK, empty, is_installed, run_quietly};
+use crate::files;
 use crate::setup::find_program;
 use crate::workspace::Workspace;
 
@@ -17,6 +18,9 @@ pub(super) const VARIABLE: &str = "TICKETRAIL_TEST_PROGRAMS";
 
 /// The list of programs, one on each line: `PROGRAM PACKAGE==VERSION`.
 const LIST: &str = "deploy/programs.txt";
+
+/// The same for programs that no test needs.
+const TOOLS: &str = include_str!("tools.txt");
 
 /// Installs packages: the first argument is the folder, the others are packages.
 const INSTALL: &str = "
@@ -43,6 +47,19 @@ pub(super) fn ensure(workspace: &Workspace, python: &Path) -> Result<PathBuf, St
         )
     })?;
     Ok(folder.join("bin"))
+}
+
+/// Returns the path of one program, and installs nothing else: not every package exists for every architecture.
+pub(super) fn alone(workspace: &Workspace, name: &str, python: &Path) -> Result<PathBuf, String> {
+    let list = files::read(&workspace.root().join(LIST))? + TOOLS;
+    let (_, package) = programs(&list)
+        .find(|(program, _)| *program == name)
+        .ok_or_else(|| format!("expected {name} in {LIST}, but it is not"))?;
+    let folder = workspace.target().join("programs").join(name);
+    provide(&[package], &folder, python).map_err(|problem| {
+        format!("expected to install {package}, but {problem}\n  If conda-forge can't be reached from here, put {name} on PATH.")
+    })?;
+    Ok(folder.join("bin").join(name))
 }
 
 fn prepare(list: &Path, folder: &Path, python: &Path) -> Result<(), String> {
@@ -107,7 +124,7 @@ mod tests {
 
     #[test]
     fn every_program_has_a_package_of_one_version() {
-        let list: Vec<_> = programs(include_str!("../../../../deploy/programs.txt")).collect();
+        let list: Vec<_> = programs(include_str!("../../../../deploy/programs.txt")).chain(programs(TOOLS)).collect();
         assert!(list.iter().any(|(program, _)| *program == "helm"), "{list:?}");
         for (program, package) in list {
             let version = package.split_once("==").map(|(_, version)| version);

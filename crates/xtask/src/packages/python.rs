@@ -43,6 +43,10 @@ pub(super) const KUBEMQ: Packages = Packages {
 pub(super) const LINTERS: Packages =
     Packages { variable: "", list: "crates/xtask/src/lint/requirements.txt", folder: "python-linters", sources: &[] };
 
+/// What checks and uploads a release. No test uses it.
+pub(super) const RELEASE_TOOLS: Packages =
+    Packages { variable: "", list: "crates/xtask/src/dist/requirements.txt", folder: "release-tools", sources: &[] };
+
 impl Packages {
     /// Returns the folder of the programs, and installs them if needed.
     pub(super) fn ensure(&self, workspace: &Workspace) -> Result<PathBuf, String> {

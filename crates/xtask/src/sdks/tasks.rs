@@ -135,11 +135,11 @@ impl<'a> Sdks<'a> {
         });
     }
 
-    /// Writes the packages into `dist`, as a step of `report`. One of them has the program `rail`.
-    pub(crate) fn package(&mut self, rail: &Path, dist: &Path, report: &mut Report) {
+    /// Writes the packages into `dist`, as a step of `report`. Some have the program `rail`, and the files in `notices`.
+    pub(crate) fn package(&mut self, rail: &Path, notices: &Path, dist: &Path, report: &mut Report) {
         self.usable = self.each("make the packages", report, |sdk| {
             let mut command = self.task(sdk, "package");
-            command.arg(dist).env(RAIL_BIN, rail);
+            command.arg(dist).env(RAIL_BIN, rail).env("TICKETRAIL_NOTICES", notices);
             outcome(sdk, command)
         });
     }
