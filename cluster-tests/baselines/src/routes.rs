@@ -11,6 +11,8 @@ use crate::{regex, rust_files, settings};
 
 /// The folders whose code has routes.
 const SOURCES: [&str; 2] = ["crates/server/src", "crates/console/src"];
+/// Its routes exist only with an access file. `cluster-tests/tests/sign_in` uses each of them.
+const SIGN_IN: &str = "login/sign_in.rs";
 
 /// Starts a server with all its routes, and makes sure that a missing route can be told from them.
 pub(crate) fn server(rail: &Rail) -> anyhow::Result<Server<'_>> {
@@ -35,7 +37,7 @@ fn answers(server: &Server<'_>, route: &str) -> anyhow::Result<bool> {
 pub(crate) fn observe(tree: &Path, server: &Server<'_>) -> anyhow::Result<Facts> {
     let (page, mut routes) = (regex(r#"\.route\("(/[^"{]*)""#), Vec::<String>::new());
     for folder in SOURCES.iter().map(|folder| tree.join(folder)).filter(|folder| folder.exists()) {
-        for (_, code) in rust_files(&folder)? {
+        for (_, code) in rust_files(&folder)?.into_iter().filter(|(file, _)| !file.ends_with(SIGN_IN)) {
             routes.extend(page.captures_iter(&code).map(|route| format!("GET {}", &route[1])));
         }
     }

@@ -30,6 +30,7 @@ mod program;
 mod questions;
 mod queues;
 mod retention;
+mod sellers;
 mod story;
 
 fn main() -> anyhow::Result<()> {

@@ -55,12 +55,12 @@ impl Signal {
     }
 }
 
-fn key(definition: &str, id: &str) -> Value {
+pub(crate) fn key(definition: &str, id: &str) -> Value {
     json!({"namespace": NAMESPACE, "definition": definition, "id": id})
 }
 
 /// Stores a definition whose events come from the queue `NAME.events`.
-fn define(story: &mut Story, name: &str, steps: Value) -> anyhow::Result<()> {
+pub(crate) fn define(story: &mut Story, name: &str, steps: Value) -> anyhow::Result<()> {
     let events = json!({"queue": format!("{name}.events"), "start": "Placed", "cancel": "Withdrawn"});
     let definition = json!({"name": name, "deadline": DAYS, "events": events, "steps": steps});
     story.must("PutSagaDefinition", json!({"namespace": NAMESPACE, "definition": definition})).map(drop)
@@ -70,7 +70,7 @@ fn paid() -> Value {
     json!({"name": "paid", "signal": true, "doneOn": "Paid", "failOn": "Declined"})
 }
 
-fn enqueue(story: &mut Story, queue: &str, messages: Value) -> anyhow::Result<()> {
+pub(crate) fn enqueue(story: &mut Story, queue: &str, messages: Value) -> anyhow::Result<()> {
     story.must("Enqueue", json!({"namespace": NAMESPACE, "queue": queue, "messages": messages})).map(drop)
 }
 
@@ -83,7 +83,7 @@ fn event(story: &mut Story, definition: &str, id: &str, kind: &str, body: &str) 
 }
 
 /// Receives a message, if there is one, and settles it with `verdict`.
-fn work(story: &mut Story, queue: &str, mut verdict: Value) -> anyhow::Result<()> {
+pub(crate) fn work(story: &mut Story, queue: &str, mut verdict: Value) -> anyhow::Result<()> {
     let receive = json!({"namespace": NAMESPACE, "queue": queue, "lease": HOURS, "wait": "0s"});
     let received = story.change("Receive", receive)?;
     let Some(delivery) = items(&received["deliveries"]).next() else { return Ok(()) };
@@ -91,7 +91,7 @@ fn work(story: &mut Story, queue: &str, mut verdict: Value) -> anyhow::Result<()
     story.change("Settle", json!({"settlements": [verdict]})).map(drop)
 }
 
-fn until_stuck(story: &mut Story, saga: &Value) -> anyhow::Result<()> {
+pub(crate) fn until_stuck(story: &mut Story, saga: &Value) -> anyhow::Result<()> {
     let is_stuck = |step: &Value| step["state"] == "SAGA_STEP_STATE_STUCK";
     let stuck = poll(DEADLINE, || {
         let shown = story.call("GetSaga", json!({"saga": saga}))?;
@@ -193,7 +193,12 @@ fn fail_stuck_work(story: &mut Story) -> anyhow::Result<()> {
     for (definition, undo) in [("post", false), ("seat", true)] {
         let saga = key(definition, "p-1");
         until_stuck(story, &saga)?;
-        let complete = json!({"saga": saga, "step": "work", "undo": undo, "failure": failure});
+        let mut complete = json!({"saga": saga, "step": "work", "undo": undo, "failure": failure});
+        // Since 0.3.0, a plain failure is refused.
+        if story.has_keys {
+            story.change("CompleteStep", complete.clone())?;
+            complete["giveUp"] = json!(true);
+        }
         story.must("CompleteStep", complete.clone())?;
         story.change("CompleteStep", complete)?;
     }

@@ -8,7 +8,7 @@ use ticketrail_poll::{DEADLINE, poll};
 use crate::beyond_queues::{SAGAS, saga};
 use crate::queues::{DEDUP_IDS, HOURS, QUEUES};
 use crate::story::{Story, items};
-use crate::{orders, retention};
+use crate::{orders, retention, sellers};
 
 struct Asked {
     caller: Caller,
@@ -54,6 +54,9 @@ pub(crate) fn ask(mut caller: Caller, story: &Story) -> anyhow::Result<Vec<Value
     }
     if story.has_orders {
         read_orders(&mut asked)?;
+    }
+    if story.has_keys {
+        asked.ask("ListKeys", json!({"namespace": orders::NAMESPACE, "queue": sellers::QUEUE}))?;
     }
     repeat(&mut asked, story)?;
     let extensions = story.deliveries.iter().map(|one| json!({"leaseToken": one["leaseToken"], "lease": HOURS}));

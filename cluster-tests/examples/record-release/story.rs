@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use ticketrail_cluster_tests::release::Caller;
 use ticketrail_poll::pass;
 
-use crate::{beyond_queues, orders, queues, retention};
+use crate::{beyond_queues, orders, queues, retention, sellers};
 
 /// Requests that are drawn.
 const REQUESTS: usize = 900;
@@ -30,6 +30,8 @@ pub(crate) struct Story {
     pub(crate) is_first_release: bool,
     /// Whether the release has what came with 0.2.0.
     pub(crate) has_orders: bool,
+    /// Whether the release has what came with 0.3.0.
+    pub(crate) has_keys: bool,
     /// The open sessions, each with the number of its last request.
     pub(crate) sessions: Vec<(Value, u64)>,
     /// The requests that had an id and an effect, so that a repeat changes nothing: method and request.
@@ -67,11 +69,13 @@ impl Story {
     pub(crate) fn new(mut caller: Caller, seed: u64) -> anyhow::Result<Self> {
         let is_first_release = caller.call("ListTopics", &json!({}))?["error"]["code"] == UNIMPLEMENTED;
         let has_orders = caller.call("ReadEvents", &json!({}))?["error"]["code"] != UNIMPLEMENTED;
+        let has_keys = caller.call("ListKeys", &json!({}))?["error"]["code"] != UNIMPLEMENTED;
         Ok(Self {
             caller,
             dice: fastrand::Rng::with_seed(seed),
             is_first_release,
             has_orders,
+            has_keys,
             sessions: Vec::new(),
             with_effect: Vec::new(),
             messages: Vec::new(),
@@ -94,6 +98,9 @@ impl Story {
             orders::set_up(self)?;
             retention::set_up(self)?;
         }
+        if self.has_keys {
+            sellers::set_up(self)?;
+        }
         for _ in 0..REQUESTS {
             match self.dice.u8(..20) {
                 0 => self.repeat()?,
@@ -107,6 +114,9 @@ impl Story {
                     _ => {}
                 }
             }
+            if self.has_keys && self.one_in(3) {
+                sellers::request(self)?;
+            }
             pass(PAUSE);
         }
         queues::finish(self)?;
@@ -116,6 +126,9 @@ impl Story {
         if self.has_orders {
             orders::finish(self)?;
             retention::finish(self)?;
+        }
+        if self.has_keys {
+            sellers::finish(self)?;
         }
         pass(QUIET_AFTER);
         let renewed = self.call("OpenSession", json!({"renew": self.sessions[0].0}))?;
