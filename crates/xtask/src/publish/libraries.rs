@@ -14,7 +14,7 @@ use crate::workspace::{Workspace, succeeds};
 fn upload(command: &mut Command, repeated: &[&str]) -> Result<(), String> {
     match output(command) {
         Err(problem) if repeated.iter().any(|words| problem.contains(words)) => {
-            println!("published before: {command:?}");
+            println!("published before: {}", command.get_args().last().unwrap_or_default().display());
             Ok(())
         }
         ended => ended.map(drop),
