@@ -258,7 +258,8 @@ export class Rpc {
         await within(this.#credentials.renew(), ATTEMPT_MS, () => new NoAnswer("tokenFunction gave no token in time", false));
         if (this.settings.tls !== connection.tls) connection.close();
         const isNew = this.settings.token !== token || this.#credentials.isTokenNew;
-        if (isNew || this.#credentials.isFailing || this.settings.tls !== connection.tls) throw new NoAnswer(refusal.message, false);
+        if (isNew || this.#credentials.isFailing || this.settings.tls !== connection.tls)
+          throw new NoAnswer(refusal.message, false);
       }
       if (refusal) {
         if (refusal.reason === "WRONG_CLUSTER") {
