@@ -143,6 +143,11 @@ pub(crate) fn run() -> Result<Exit, Failure> {
     });
     let cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
     ticketrail_client::command_line::repeat_connection(&crate::connect::typed_flags(&matches));
+    dispatch(cli)
+}
+
+/// Runs the command. Without optimisation, this frame and clap's each take hundreds of KiB, so they must not be on the stack together.
+fn dispatch(cli: Cli) -> Result<Exit, Failure> {
     let format = cli.global.output;
     let done = match cli.verb {
         #[cfg(feature = "server")]
