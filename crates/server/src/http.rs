@@ -297,12 +297,15 @@ async fn call(State(seen): State<Seen>, request: Request) -> Response {
     }
     match method {
         Some(method) => seen.json.call(&method, request).await,
-        None => seen.json.no_method(request.uri().path()).unwrap_or_else(|| unknown(request.method(), request.uri())),
+        None => seen
+            .json
+            .no_method(request.uri().path())
+            .unwrap_or_else(|| unknown(request.method(), request.uri(), &seen.hosting)),
     }
 }
 
 /// A program that posts gets an error that it can read, and a person gets text.
-fn unknown(method: &Method, uri: &Uri) -> Response {
+fn unknown(method: &Method, uri: &Uri, hosting: &Hosting) -> Response {
     let text = format!(
         "expected /livez, /readyz, /metrics, /openapi.json, or a call such as /ticketrail.v1.QueueService/Enqueue, but got {}",
         uri.path()
@@ -310,11 +313,8 @@ fn unknown(method: &Method, uri: &Uri) -> Response {
     if method == Method::POST {
         return Failure::new(Code::Unimplemented, text).with_status(StatusCode::NOT_FOUND).into_response();
     }
-    (
-        StatusCode::NOT_FOUND,
-        text + "\nThe console, if it is on, is below the path of the setting console_url, or else at /.\n",
-    )
-        .into_response()
+    let hint = hosting.url.as_ref().map(|url| format!("The console, if it is on, is at {}/\n", url.prefix()));
+    (StatusCode::NOT_FOUND, format!("{text}\n{}", hint.unwrap_or_default())).into_response()
 }
 
 #[cfg(test)]
@@ -336,7 +336,8 @@ mod tests {
         let mut incoming = Incoming::new(listener, port);
         let mut client = TcpStream::connect(address).await.expect("a connection");
         let connection = incoming.next().await.expect("never ends").expect("no error");
-        let pages = Pages::Plain(Router::new().fallback(async |uri: Uri| unknown(&Method::GET, &uri)));
+        let pages =
+            Pages::Plain(Router::new().fallback(async |uri: Uri| unknown(&Method::GET, &uri, &Hosting::default())));
         let serving = tokio::spawn(serve(pages, connection, Box::pin(std::future::pending())));
         let begun = tokio::time::Instant::now();
         for byte in b"GET /livez HTTP/1.1\r\nX: 0123456789".chunks(1) {
