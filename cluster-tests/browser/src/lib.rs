@@ -28,7 +28,7 @@ const STOP: &str = "(() => {
     return { name: name.slice(0, 80), problem };
 })()";
 
-/// A browser with one page. Dropping it ends it.
+/// A browser with one current tab. Dropping it ends it.
 pub struct Browser {
     child: Child,
     to: ChildStdin,
@@ -49,13 +49,26 @@ impl Browser {
         let to = child.stdin.take().expect("a pipe");
         let from = BufReader::new(child.stdout.take().expect("a pipe"));
         let mut browser = Self { child, to, from, session: None, calls: 0, complaints: Vec::new(), _dir: dir };
-        let page = browser.call("Target.createTarget", json!({ "url": "about:blank" }));
-        let session = browser.call("Target.attachToTarget", json!({ "targetId": page["targetId"], "flatten": true }));
-        browser.session = session["sessionId"].as_str().map(str::to_owned);
-        for domain in ["Page.enable", "Runtime.enable", "Log.enable"] {
-            browser.call(domain, json!({}));
-        }
+        browser.open_tab();
         browser
+    }
+
+    fn open_tab(&mut self) {
+        let page = self.call("Target.createTarget", json!({ "url": "about:blank" }));
+        let session = self.call("Target.attachToTarget", json!({ "targetId": page["targetId"], "flatten": true }));
+        self.session = session["sessionId"].as_str().map(str::to_owned);
+        for domain in ["Page.enable", "Runtime.enable", "Log.enable"] {
+            self.call(domain, json!({}));
+        }
+    }
+
+    /// Does something in a new tab, and returns to this one.
+    pub fn in_another_tab(&mut self, work: impl FnOnce(&mut Self)) {
+        let first = self.session.take();
+        self.open_tab();
+        work(self);
+        self.session = first;
+        self.call("Page.bringToFront", json!({}));
     }
 
     fn call(&mut self, method: &str, params: Value) -> Value {

@@ -98,9 +98,14 @@ fn a_person_signs_in_retries_24_sagas_and_is_named_in_the_audit_log() -> anyhow:
     scene.control("down", &json!({}))?;
     click(&mut browser, "Audit log");
     shows(&mut browser, "the courier is back");
-    click(&mut browser, "Sign out");
-    shows(&mut browser, "Signed out");
-    browser.open(&format!("{url}/audit"));
+    // This page has no stream, so only the other tab can tell it of the sign-out.
+    browser.open(&format!("{url}/sagas/stuck"));
+    shows(&mut browser, "NO_ADDRESS");
+    browser.in_another_tab(|tab| {
+        tab.open(&format!("{url}/queues"));
+        click(tab, "Sign out");
+        shows(tab, "Signed out");
+    });
     click(&mut browser, "Sign in with company");
     shows(&mut browser, "503 Service Unavailable");
     // A fixed token needs no provider.
@@ -141,10 +146,16 @@ fn an_open_page_outlives_its_token_and_a_stranger_gets_no_session() -> anyhow::R
     scene.rail(FIXED, "msg send came-later espresso")?;
     shows(&mut browser, "came-later");
     scene.control("down", &json!({}))?;
-    shows(&mut browser, "No connection");
+    shows(&mut browser, "No connection to the identity provider");
     scene.control("up", &json!({}))?;
     shows(&mut browser, "Live.");
     assert_eq!(browser.value("window.isFirstLoad"), true);
+    scene.control("down", &json!({}))?;
+    shows(&mut browser, "No connection");
+    browser.open(&format!("{url}/queues"));
+    shows(&mut browser, "cannot renew your sign-in now");
+    scene.control("up", &json!({}))?;
+    shows(&mut browser, "Live.");
     scene.control("dismiss", &json!("ann"))?;
     shows(&mut browser, "You are not signed in");
     Ok(())

@@ -1,4 +1,4 @@
-//! The style, the script and the icon, which are part of the program.
+//! The style, the scripts and the icon, which are part of the program.
 
 use axum::Router;
 use axum::http::header;
@@ -6,6 +6,7 @@ use axum::routing::get;
 
 const STYLE: &str = include_str!("assets/console.css");
 const SCRIPT: &str = include_str!("assets/console.js");
+const SIGN_OUT: &str = include_str!("assets/sign-out.js");
 const PICTURE: &str = include_str!("assets/icon.svg");
 
 /// The address of the icon.
@@ -19,6 +20,11 @@ pub(crate) fn style() -> String {
 /// The address of the script, likewise.
 pub(crate) fn script() -> String {
     format!("/assets/console.js?v={:x}", mark(SCRIPT))
+}
+
+/// The address of the script that signs all tabs out, likewise.
+pub(crate) fn sign_out_script() -> String {
+    format!("/assets/sign-out.js?v={:x}", mark(SIGN_OUT))
 }
 
 /// A number that tells two versions of a text apart (FNV-1a).
@@ -39,5 +45,6 @@ pub(crate) fn routes<S: Clone + Send + Sync + 'static>() -> Router<S> {
     Router::new()
         .route("/assets/console.css", file("text/css; charset=utf-8", STYLE))
         .route("/assets/console.js", file("text/javascript; charset=utf-8", SCRIPT))
+        .route("/assets/sign-out.js", file("text/javascript; charset=utf-8", SIGN_OUT))
         .route(ICON, file("image/svg+xml", PICTURE))
 }

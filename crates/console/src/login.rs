@@ -127,9 +127,8 @@ impl Logins {
         let mut response = match self.answer(&newest.unwrap_or(&session).id_token, true, request).await {
             Ok(response) => response,
             Err(why) => match &renewed {
-                // The session is not over, so an open page must keep trying.
                 Err(outage @ ticketrail_oidc::Error::Unavailable(_)) => {
-                    (StatusCode::SERVICE_UNAVAILABLE, self.ask(&uri, Some(&outage.to_string()))).into_response()
+                    sign_in::await_provider(self, page_of(&uri), outage)
                 }
                 Err(refusal) => self.ask(&uri, Some(&refusal.to_string())),
                 Ok(_) => self.ask(&uri, Some(&why)),
@@ -143,9 +142,12 @@ impl Logins {
 
     /// Asks for a login, after which the person returns to `uri`.
     fn ask(&self, uri: &Uri, why: Option<&str>) -> Response {
-        let next = uri.path_and_query().map_or("/", |path| path.as_str());
-        if self.providers().is_empty() { ask_for_token() } else { sign_in::offer(self, next, why) }
+        if self.providers().is_empty() { ask_for_token() } else { sign_in::offer(self, page_of(uri), why) }
     }
+}
+
+fn page_of(uri: &Uri) -> &str {
+    uri.path_and_query().map_or("/", |path| path.as_str())
 }
 
 /// Lets the console of the caller answer. The pages behind this have no token, and are never asked.

@@ -66,7 +66,7 @@ impl Tab {
     ];
 }
 
-fn head(prefix: &str, title: &str, has_script: bool) -> Markup {
+fn head(prefix: &str, title: &str, scripts: impl IntoIterator<Item = String>) -> Markup {
     html! {
         head {
             meta charset="utf-8";
@@ -75,7 +75,7 @@ fn head(prefix: &str, title: &str, has_script: bool) -> Markup {
             title { (title) " · Ticketrail" }
             link rel="icon" type="image/svg+xml" href={ (prefix) (assets::ICON) };
             link rel="stylesheet" href={ (prefix) (assets::style()) };
-            @if has_script { script src={ (prefix) (assets::script()) } defer {} }
+            @for path in scripts { script src={ (prefix) (path) } defer {} }
         }
     }
 }
@@ -85,7 +85,7 @@ pub(crate) fn bare(prefix: &str, title: &str, content: &Markup) -> Markup {
     html! {
         (DOCTYPE)
         html lang="en" {
-            (head(prefix, title, false))
+            (head(prefix, title, [assets::sign_out_script()]))
             body.bare {
                 header.top { span.brand { (LOGO) span { "Ticketrail" } } }
                 main { h1 { (title) } (content) }
@@ -97,10 +97,11 @@ pub(crate) fn bare(prefix: &str, title: &str, content: &Markup) -> Markup {
 /// The whole document. `notice` says what has just been done.
 pub(crate) fn document(look: &Look, reading: &Reading, page: &Page, notice: Option<&str>, asked: &str) -> Markup {
     let is_live = !page.live.0.is_empty() || !page.trouble.0.is_empty();
+    let scripts = [assets::script()].into_iter().chain(look.person().map(|_| assets::sign_out_script()));
     html! {
         (DOCTYPE)
         html lang="en" {
-            (head(look.prefix(), &page.title, true))
+            (head(look.prefix(), &page.title, scripts))
             body {
                 a.skip href="#main" { "Skip to content" }
                 header.top {

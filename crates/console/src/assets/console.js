@@ -9,6 +9,8 @@ const SILENCE_MS = 8_000;
 const RECONNECT_MS = 5_000;
 let events = null;
 let watchdog = null;
+let lostAt = null;
+let isProviderDown = false;
 
 function disconnect() {
   clearTimeout(watchdog);
@@ -22,6 +24,8 @@ function expectEvent(withinMs) {
 }
 
 function heard() {
+  lostAt = null;
+  isProviderDown = false;
   offline.hidden = true;
   document.body.classList.remove("offline");
   state.textContent = "Live. The numbers are at most a few seconds old.";
@@ -30,10 +34,11 @@ function heard() {
 
 // The node is dead, silent or refusing. Nothing on the page may look current.
 function lost() {
-  if (offline.hidden) {
-    offline.textContent = `No connection to the console since ${new Date().toLocaleTimeString()}. These numbers are old. Retrying…`;
-    offline.hidden = false;
-  }
+  lostAt ??= new Date().toLocaleTimeString();
+  const text = `No connection to the ${isProviderDown ? "identity provider" : "console"} since ${lostAt}. These numbers are old. Retrying…`;
+  // A screen reader announces each change.
+  if (offline.textContent !== text) offline.textContent = text;
+  offline.hidden = false;
   document.body.classList.add("offline");
   state.textContent = "Not live.";
   disconnect();
@@ -43,6 +48,7 @@ function lost() {
 // A stream does not say why it was refused. If the session has ended, the page itself asks for a sign-in.
 async function refused() {
   const answer = await fetch(location.href, { method: "HEAD" }).catch(() => null);
+  isProviderDown = answer?.headers.get("ticketrail-outage") === "provider";
   if (answer?.status === 401 && !answer.headers.has("www-authenticate")) location.reload();
 }
 

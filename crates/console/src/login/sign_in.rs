@@ -88,6 +88,21 @@ pub(super) fn offer(logins: &Logins, next: &str, why: Option<&str>) -> Response 
     answer(logins, StatusCode::UNAUTHORIZED, "Sign in", &content)
 }
 
+/// The page for a session whose token has expired while its provider is down. The session is not over, so the page keeps trying.
+pub(super) fn await_provider(logins: &Logins, next: &str, outage: &Error) -> Response {
+    let content = html! {
+        div.notice.warn role="alert" {
+            strong { "The identity provider cannot renew your sign-in now" }
+            p { (clip(&outage.to_string(), 1_000)) }
+            p { "This page tries again by itself. A fixed token needs no provider." }
+        }
+        (choices(logins, next))
+    };
+    // The script of an open page reads the second header.
+    let headers = [("refresh", "10"), ("ticketrail-outage", "provider")];
+    (headers, answer(logins, StatusCode::SERVICE_UNAVAILABLE, "Sign in", &content)).into_response()
+}
+
 fn redirect_uri(logins: &Logins, headers: &HeaderMap) -> String {
     let hosting = &logins.shared.hosting;
     format!("{}{}{CALLBACK}", hosting.origin(headers), hosting.prefix())
@@ -187,7 +202,7 @@ async fn sign_out(State(logins): State<Arc<Logins>>, headers: HeaderMap) -> Resp
         None => None,
     };
     let content = html! {
-        p {
+        p #signed-out {
             "This browser has forgotten your token. "
             @if let Some(url) = at_provider { "On a shared computer, also " a href=(url) { "sign out of the provider" } "." }
         }
