@@ -90,6 +90,14 @@ impl Past {
         Self { points: VecDeque::with_capacity(POINTS), day: VecDeque::with_capacity(DAY_SAMPLES), summed_until: first }
     }
 
+    /// The past of a queue that did not exist yet at that time.
+    fn empty_at(at: Instant) -> Self {
+        let empty = Point { at, arrived: 0, finished: 0, failed: 0, depth: 0.0, wait: 0.0 };
+        let mut past = Self::new(empty);
+        past.points.push_back(empty);
+        past
+    }
+
     fn add(&mut self, point: Point, origin: Instant) {
         if self.points.len() == POINTS {
             self.points.pop_front();
@@ -139,12 +147,15 @@ impl History {
     pub(crate) fn add(&mut self, rows: &mut [QueueRow], at: Instant) {
         let is_due = self.kept.is_none_or(|(_, last)| at.saturating_duration_since(last) >= STEP);
         let origin = self.kept.map_or(at, |(origin, _)| origin);
+        // Unless the history was full, a queue that it lacks was created after the last reading.
+        let absent_at = self.kept.filter(|_| self.queues.len() < QUEUES).map(|(_, last)| last);
         for (place, row) in rows.iter_mut().enumerate() {
             let (depth, wait) = (row.depth() as f32, row.oldest.unwrap_or_default().as_secs_f32());
             let point = Point { at, arrived: row.arrived, finished: row.finished, failed: row.failed, depth, wait };
             row.rates = self.queues.get(&row.id).and_then(|past| past.rates(&point));
             if is_due && place < QUEUES {
-                self.queues.entry(row.id).or_insert_with(|| Past::new(point)).add(point, origin);
+                let new = || absent_at.map_or_else(|| Past::new(point), Past::empty_at);
+                self.queues.entry(row.id).or_insert_with(new).add(point, origin);
             }
         }
         if is_due {
@@ -180,6 +191,21 @@ mod tests {
         assert_eq!(rows[0].rates, Some(Rates { arrive: 4.0, finish: 1.0 }));
         assert_eq!(rows[1].rates, Some(Rates::default()));
         assert_eq!(history.queues[&1].points.len(), 1, "the second reading came too early to be kept");
+    }
+
+    #[test]
+    fn the_first_messages_of_a_new_queue_are_charted_but_not_the_totals_of_an_old_one() {
+        let (mut history, begun) = (History::default(), clock::tick());
+        history.add(&mut [row(1, 900, 0)], begun);
+        history.add(&mut [row(1, 900, 0), row(2, 50, 0)], begun + STEP);
+        for span in [Span::TenMinutes, Span::Day] {
+            let rates = |queue| history.samples(queue, span).iter().map(|sample| sample.arrive).collect::<Vec<_>>();
+            assert_eq!((rates(1), rates(2)), (vec![0.0], vec![5.0]));
+        }
+        let mut rows: Vec<_> = (1..=2_001).map(|id| row(id, 900, 0)).collect();
+        history.add(&mut rows, begun + STEP * 2);
+        history.add(&mut rows[1..], begun + STEP * 3);
+        assert_eq!(history.samples(2_001, Span::Day), [], "it has only moved up into the history");
     }
 
     #[test]
