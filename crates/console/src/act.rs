@@ -141,7 +141,7 @@ impl Verb {
             Verb::CompleteStep => "The step is done.",
             Verb::FailStep => "The step is marked as failed.",
             Verb::GiveUpStep => "The step is given up.",
-            Verb::CancelSaga | Verb::UndoSaga => "The saga is cancelled, and its steps are undone.",
+            Verb::CancelSaga | Verb::UndoSaga => "The saga is cancelled, and its steps are being undone.",
             Verb::ContinueSaga => "The saga continues, with a full new deadline.",
             Verb::TriggerSchedule => "A run has started.",
             Verb::PauseSchedule => "The schedule is paused.",

@@ -68,6 +68,9 @@ pub(crate) fn plan_of<'p>(plan: &'p [Plan], step: &str) -> Option<&'p Plan> {
     plan.iter().chain(plan.iter().flat_map(|outer| &outer.inner)).find(|known| known.name == name)
 }
 
+/// The state of a step in backoff.
+const WILL_RETRY: &str = "will retry";
+
 /// What the picture shows of a step.
 pub(crate) struct Drawn<'a> {
     pub(crate) step: &'a StepStatus,
@@ -103,7 +106,7 @@ impl Drawn<'_> {
             () if state == StepState::Stuck && self.is_undo => "undo stuck",
             () if is_live && self.is(|step| step.held_by.is_some()) => "held back",
             () if is_live && self.is(|step| step.no_worker) => "no worker",
-            () if is_live && self.step.lease.is_none() && self.step.next_attempt_at.is_some() => "will retry",
+            () if is_live && self.step.lease.is_none() && self.step.next_attempt_at.is_some() => WILL_RETRY,
             () => words(state),
         }
     }
@@ -233,14 +236,17 @@ fn boxed(one: &Placed<'_>, (x, y): (usize, usize), Size { width, height }: Size,
     let (drawn, plan, step) = (one.drawn, one.plan, one.drawn.step);
     let is_open = matches!(step.state, StepState::Live | StepState::Undoing | StepState::Stuck);
     let time = step.since.map(|at| short(now.duration_since(at).unwrap_or_default()));
+    let (state, sign) = (drawn.words(), drawn.sign());
     let more = match (drawn.details.and_then(|step| step.items.as_ref()), time) {
         (Some(items), _) if items.undone > 0 => format!("{}/{} undone", items.undone, items.count),
         (Some(items), _) => format!("{}/{} items", items.done, items.count),
+        (None, _) if state == WILL_RETRY => {
+            format!("in {}", short(step.next_attempt_at.and_then(|at| at.duration_since(now).ok()).unwrap_or_default()))
+        }
         (None, Some(time)) if is_open => format!("for {time}"),
         (None, Some(time)) => format!("{time} ago"),
         (None, None) => String::new(),
     };
-    let (state, sign) = (drawn.words(), drawn.sign());
     let text = format!("{state}{}{more}", if drawn.is(|step| step.items.is_some()) { ", " } else { " " });
     let inside = html! {
         rect x=(x) y=(y) width=(width) height=(height) rx="8" {}

@@ -212,7 +212,7 @@ fn told(event: &SagaEvent) -> (&'static str, &'static str, &'static str) {
         "step_started" => ("", " started", ""),
         "step_done" => ("", " is done", "good"),
         "step_failed" => ("", " failed", "bad"),
-        "step_unknown" => ("", " ended without an answer: it may have had an effect", "warn"),
+        "step_unknown" => ("", " ended in doubt: one of its attempts may have had an effect", "warn"),
         "step_early" => ("", " was answered before it was reached", ""),
         "step_skipped" => ("", " was skipped", ""),
         "undo_started" => ("The undo of ", " started", "warn"),

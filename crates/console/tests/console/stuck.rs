@@ -82,6 +82,23 @@ async fn a_group_action_changes_just_the_steps_of_its_preview() {
     {
         assert_eq!(orders.get(id).await.expect("shown").phase, phase, "{id}");
     }
+    says(&site.get("/saga?definition=order&id=o-4").await.1, &["STOLEN", "BANK_500"]);
+}
+
+#[tokio::test]
+async fn a_group_can_be_cancelled_before_its_pivot() {
+    let site = Site::open().await;
+    define(&site, [Step::queue("insure", "charges").undo("refunds").optional(), Step::signal("accept")]).await;
+    for id in ["o-1", "o-2"] {
+        strand(&site, id, "DECLINED").await;
+        next(&site, "refunds").await.reject("CLOSED", "").await.expect("rejected");
+    }
+    says(&site.get("/sagas/stuck").await.1, &["2 steps of order, at the undo of", "/sagas/stuck/cancel-saga"]);
+    let url = "/sagas/stuck/cancel-saga?definition=order&step=insure&undo=1&code=CLOSED";
+    says(&site.post(url, &previewed(&site, url).await, ORIGIN).await.1, &["Done for 2 of 2 steps"]);
+    for id in ["o-1", "o-2"] {
+        assert_eq!(site.client.saga("order").get(id).await.expect("shown").phase, Phase::Compensating, "{id}");
+    }
 }
 
 #[tokio::test]
@@ -95,5 +112,8 @@ async fn a_step_in_backoff_waits_for_its_next_attempt() {
         Some(Duration::from_secs(600)),
     );
     site.client.settle([later]).await.expect("settled");
-    says(&site.get("/saga?definition=order&id=o-1").await.1, &["Waits for the next attempt to do", "pay: will retry"]);
+    says(
+        &site.get("/saga?definition=order&id=o-1").await.1,
+        &["Waits for the next attempt to do", "pay: will retry", "will retry in "],
+    );
 }

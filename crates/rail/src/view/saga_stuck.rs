@@ -31,6 +31,15 @@ pub(crate) struct StuckLine {
     pub(crate) give_up: String,
     /// Whether it is stuck with the code `RESTORED`.
     pub(crate) restored: bool,
+    /// Whether one of its attempts may have had an effect.
+    #[serde(skip)]
+    in_doubt: bool,
+}
+
+/// Whether the last end of a step has left its outcome unknown.
+fn has_ended_in_doubt(saga: &SagaDetails, step: &StepDetails) -> bool {
+    let mut events = saga.events.iter().filter(|event| event.step == step.name).map(|event| event.event_type.as_str());
+    events.rfind(|event| matches!(*event, "step_unknown" | "step_failed" | "step_done")) == Some("step_unknown")
 }
 
 impl StuckLine {
@@ -38,13 +47,14 @@ impl StuckLine {
     pub(crate) fn each(saga: &SagaDetails, around: &Around) -> Vec<Self> {
         let line = |step: &StepDetails| {
             let Help { retry: mend, done, give_up } = Help::of(saga, step, around);
+            let undo = around.is_undo(saga, step);
             Self {
                 definition: saga.key.definition.clone(),
                 id: saga.key.id.clone(),
                 shadow: saga.shadow,
                 status: saga.status.clone(),
                 step: step.name.clone(),
-                undo: around.is_undo(saga, step),
+                undo,
                 since: step.since.map(timestamp),
                 owner: saga.owner.clone(),
                 why: why_stuck(saga, step),
@@ -52,9 +62,18 @@ impl StuckLine {
                 done: done.unwrap_or_default(),
                 give_up,
                 restored: step.restored,
+                in_doubt: !undo && has_ended_in_doubt(saga, step),
             }
         };
         all_steps(saga).filter(|step| step.state == StepState::Stuck).map(line).collect()
+    }
+
+    /// What to know before the step is given up. Its last failure may be a plain rejection all the same.
+    pub(crate) fn warning(&self) -> Option<String> {
+        let Self { definition, id, step, .. } = self;
+        self.in_doubt.then(|| {
+            format!("warning: {step} of {definition} {id} may have had an effect; check before you give it up")
+        })
     }
 }
 
@@ -97,5 +116,21 @@ mod tests {
         assert_eq!(lines[0].done, "rail saga complete order o-7001 pay --undo --reason WHY");
         assert_eq!(lines[0].give_up, "rail saga complete order o-7001 pay --undo --give-up --reason WHY");
         assert_eq!(lines.len(), 1);
+    }
+
+    #[test]
+    fn only_a_step_that_has_ended_in_doubt_has_a_warning() {
+        let warning = |phase, end: &str| {
+            let mut info = saga(phase, vec![step("pay", StepState::Stuck)]);
+            for event_type in [end.to_owned(), "stuck".to_owned()] {
+                let (step, code) = ("pay".into(), "DECLINED".into());
+                info.info.events.push(SagaEvent { at: at(9), event_type, step, code, text: String::new() });
+            }
+            StuckLine::each(&info, &Around::default())[0].warning()
+        };
+        let in_doubt = warning(Phase::Running, "step_unknown").expect("a warning");
+        assert!(in_doubt.contains("pay of order o-7001 may have had an effect"), "{in_doubt}");
+        assert_eq!(warning(Phase::Running, "step_failed"), None);
+        assert_eq!(warning(Phase::Compensating, "step_unknown"), None, "its undo is stuck");
     }
 }

@@ -16,7 +16,7 @@ pub(super) fn missing(look: &Look, queue: &QueueDetails) -> Markup {
             ": " (count(queue.stats.ready, "message")) " ready. "
             @match known.last_seen_at {
                 Some(at) => { "The last worker was seen " (ago(at, look.now)) "." }
-                None => { "None has asked " (since(known.known_since, look.now)) "." }
+                None => { "None has asked " (since(known.known_since.max(queue.created_at), look.now)) "." }
             }
             @for definition in &known.waiting_sagas {
                 " Sagas of "
@@ -41,7 +41,7 @@ pub(super) fn section(look: &Look, queue: &QueueDetails) -> Markup {
                 (None, None) => p.none { "Unknown: the leader did not answer, or runs an older version." },
                 (None, Some(known)) => {
                     @if known.workers.is_empty() {
-                        p.none { "None has asked " (since(known.known_since, look.now)) "." }
+                        p.none { "None has asked " (since(known.known_since.max(queue.created_at), look.now)) "." }
                     } @else { (table(look, known)) }
                 }
             }

@@ -28,12 +28,16 @@ fn attempt(step: &StepDetails) -> Option<&FailureRecord> {
 pub(crate) fn of_open(look: &Look, saga: &SagaInfo, step: &StepDetails) -> Option<Markup> {
     is_in_doubt(saga, step).then(|| {
         html! {
-            strong { (step.name) " may have had an effect" } ", such as charging a card. "
-            @if let Some(attempt) = attempt(step) {
-                "An attempt " (ago(attempt.failed_at, look.now)) " left its outcome in doubt: "
-                (why(if attempt.code.is_empty() { attempt.class.as_str() } else { &attempt.code }, &attempt.text)) " "
-            }
-            "Check with the system that it calls."
+            strong { (step.name) " may have had an effect" } ", such as charging a card. Check with the system that it calls. "
+            @if let Some(attempt) = attempt(step) { (of_attempt(look, attempt)) }
         }
     })
+}
+
+/// Names an attempt that ended without a rejection.
+pub(super) fn of_attempt(look: &Look, attempt: &FailureRecord) -> Markup {
+    html! {
+        "An attempt " (ago(attempt.failed_at, look.now)) " ended without a clear outcome: "
+        (why(if attempt.code.is_empty() { attempt.class.as_str() } else { &attempt.code }, &attempt.text))
+    }
 }

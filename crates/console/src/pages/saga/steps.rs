@@ -1,10 +1,10 @@
 //! What the picture of a saga has no room for: conditions, failed attempts, and the items of its steps.
 
 use maud::{Markup, html};
-use ticketrail_client::Error;
 use ticketrail_client::saga::{ItemPage, ItemProgress, SagaDetails, SagaInfo, StepDetails, StepState};
+use ticketrail_client::{Error, FailureClass};
 
-use super::waits;
+use super::{doubt, waits};
 use crate::graph::{Drawn, Plan, plan_of};
 use crate::link;
 use crate::look::Look;
@@ -56,6 +56,8 @@ fn past(look: &Look, step: &StepDetails) -> Markup {
     html! {
         @for past in &step.past {
             div { @if past.undo { "Undo: " } (waits::failures(look, past.failures, past.last_failure.as_ref())) }
+            @let is_rejected = past.last_failure.as_ref().is_some_and(|last| last.class == FailureClass::Permanent);
+            @if let Some(attempt) = past.in_doubt.as_ref().filter(|_| is_rejected) { div { (doubt::of_attempt(look, attempt)) } }
         }
     }
 }

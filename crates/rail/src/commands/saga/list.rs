@@ -265,6 +265,7 @@ fn suggest(client: &Client, lines: &[StuckLine]) {
             "  {}  # the saga goes on without it, and later steps run; a pivot's saga is undone",
             first.give_up
         ));
+        steps.iter().filter_map(|line| line.warning()).for_each(output::say);
     }
     if !lists.is_empty() {
         output::say("a step whose list cannot be read can only be given up; the saga then goes on without its items:");
