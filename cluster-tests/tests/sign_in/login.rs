@@ -51,6 +51,12 @@ fn a_person_signs_in_once_and_commands_renew_the_token_by_turns() -> anyhow::Res
     ensure!(fs::read_to_string(file)? != first, "expected renewed tokens");
     ensure!(fs::metadata(file)?.permissions().mode() & 0o077 == 0, "expected a private file");
 
+    is_refused(scene.rail(&scene.token(-1)?, "queue ls"), "leave out TICKETRAIL_TOKEN and");
+    scene.replace("token", "opaque")?;
+    for cause in ["must be a JWT", "leave out --token-file and"] {
+        is_refused(rail(&format!("queue ls --token-file {}", scene.path("token").display())), cause);
+    }
+
     // The token goes only to the addresses of the sign-in, as they were written.
     let elsewhere = scene.address().replace("http://", "");
     is_refused(rail(&format!("queue ls --address {elsewhere}")), "there is none");

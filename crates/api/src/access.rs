@@ -259,7 +259,8 @@ impl Authenticated {
     fn why_unknown(&self) -> String {
         let unknown = || "expected a token that the server knows, but this one is unknown or was revoked".to_owned();
         match &self.proof {
-            Proof::Token(_) => unknown(),
+            Proof::Token(_) if self.rules().issuers.is_empty() => unknown(),
+            Proof::Token(_) => unknown() + "; a token of an identity provider must be a JWT",
             Proof::Jwt(jwt) => {
                 let cause = jwt.identity(&self.rules(), &self.access.jwts.keyring).err();
                 cause.inspect(|cause| self.access.jwts.log(cause)).map_or_else(unknown, |cause| cause.to_string())

@@ -87,7 +87,7 @@ fn usual_scopes() -> Vec<String> {
 }
 
 impl Issuer {
-    /// Checks the values.
+    /// Checks the values, and that the console's secret can be read. Nothing else reads it before the first sign-in.
     ///
     /// # Errors
     /// The key that is wrong, and why.
@@ -110,6 +110,9 @@ impl Issuer {
         let all = all_algorithms();
         if self.algorithms.is_empty() || self.algorithms.iter().any(|name| !all.contains(name)) {
             return Err(format!("algorithms: expected some of {}, but got {:?}", all.join(", "), self.algorithms));
+        }
+        if let Some(path) = self.console.as_ref().and_then(|client| client.client_secret_file.as_ref()) {
+            http::secret(path, "client_secret_file").map_err(|error| format!("console: {error}"))?;
         }
         Ok(())
     }

@@ -261,9 +261,7 @@ fn judge(error: &Error) -> (Exit, Option<String>) {
         Reason::QueueNotFound => {
             "list the queues with `rail queue ls`, or create it with `rail queue create`".to_owned()
         }
-        Reason::Unauthenticated if refusal.metadata.contains_key("issuer") => {
-            format!("sign in with `rail login{}`, or give a token with --token-file FILE", connection())
-        }
+        Reason::Unauthenticated if refusal.metadata.contains_key("issuer") => sign_in(),
         Reason::Unauthenticated => "give the token with --token-file FILE, or in TICKETRAIL_TOKEN".to_owned(),
         Reason::PermissionDenied => "ask an administrator to grant the permission in the servers' access file".to_owned(),
         Reason::ScheduleNotFound => "list them with `rail schedule ls`".to_owned(),
@@ -395,6 +393,10 @@ fn unavailable(reason: Option<&Reason>, last: &str) -> &'static str {
         }
         Some(Reason::Upgrading) => "upgrade all nodes, then run `rail cluster finalize-upgrade`",
         Some(_) => "try again; check the cluster with `rail cluster status`",
+        // The SDK retries a refused token while its source fails.
+        None if last.contains("expected a token that") => {
+            "the cluster is up, but the token cannot be renewed: check the identity provider, or the token's file"
+        }
         // These texts come from rustls and h2.
         None if last.contains("certificate") => {
             "pass the CA of the server's certificate with --tls-ca FILE, and use a host name that is in the certificate"
@@ -410,6 +412,16 @@ fn unavailable(reason: Option<&Reason>, last: &str) -> &'static str {
             "check that the nodes of the cluster run and can be reached, or correct --address"
         }
         None => "start the server there, or name another with --address; for local development, `rail dev` starts one",
+    }
+}
+
+/// What to do if a cluster with single sign-on does not know the caller. A given token is used in place of a sign-in.
+fn sign_in() -> String {
+    let is_set = |name: &&str| std::env::var_os(name).is_some_and(|value| !value.is_empty());
+    let flag = Some("--token-file").filter(|flag| connection().contains(flag));
+    match flag.or_else(|| ["TICKETRAIL_TOKEN_FILE", "TICKETRAIL_TOKEN"].into_iter().find(is_set)) {
+        Some(source) => format!("give a valid token, or leave out {source} and sign in with `rail login`"),
+        None => format!("sign in with `rail login{}`, or give a token with --token-file FILE", connection()),
     }
 }
 

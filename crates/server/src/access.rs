@@ -11,7 +11,7 @@ use futures::future::BoxFuture;
 use ticketrail_api::{Access, Rules};
 use ticketrail_console::Accounts;
 use ticketrail_input::document::Node;
-use ticketrail_input::text;
+use ticketrail_input::{Mistake, text};
 use ticketrail_oidc::Issuer;
 use tokio::task::AbortHandle;
 
@@ -72,7 +72,20 @@ impl Accounts for AccessFile {
 
 /// No error quotes a text in the place of a hash or a list: it may be a token.
 fn parse(file: &[u8]) -> anyhow::Result<Rules> {
-    Ok(Node::from_toml(&text::decode(file)?)?.read()?)
+    let root = Node::from_toml(&text::decode(file)?)?;
+    Ok(root.read().map_err(|mistake| at_its_key(&root, mistake))?)
+}
+
+/// The checks that span the whole file know no lines, but begin their texts with the keys that lead to the mistake.
+fn at_its_key(root: &Node, mut mistake: Mistake) -> Mistake {
+    if mistake.line == root.line {
+        let mut node = root;
+        for key in mistake.what.split(':').next().unwrap_or_default().split('.') {
+            let Some(entry) = node.entry(key) else { break };
+            (node, mistake.line) = (&entry.node, entry.line);
+        }
+    }
+    mistake
 }
 
 #[cfg(test)]
@@ -91,5 +104,20 @@ mod tests {
         let error = parse(b"[identities.shop]\ntokens = \"my-secret\"\n").expect_err("no list").to_string();
         assert_eq!(error, "line 2: identities.shop.tokens: expected a list, but got a text");
         assert!(parse(b"").is_err_and(|error| error.to_string().contains("nobody could do anything")));
+    }
+
+    #[test]
+    fn a_mistake_about_an_issuer_names_its_line_and_its_key() {
+        let file = "[issuers.company]\nurl = 'https://login.shop.example'\nconsole = { client_id = 'console' }\n\
+                    [identities.staff]\nclaims = [{ issuer = 'company', sub = '*' }]\n";
+        assert!(parse(file.as_bytes()).is_ok());
+        for (right, wrong, start) in [
+            ("https://", "", "line 2: issuers.company.url: "),
+            ("'console'", "'console', client_secret_file = 'missing'", "line 3: issuers.company.console: read missing"),
+            ("'company'", "'compny'", "line 5: identities.staff.claims: "),
+        ] {
+            let error = parse(file.replace(right, wrong).as_bytes()).expect_err(wrong).to_string();
+            assert!(error.starts_with(start), "{error}");
+        }
     }
 }
