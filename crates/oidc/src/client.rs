@@ -19,9 +19,13 @@ pub struct OtherClient {
 }
 
 impl OtherClient {
-    /// Whether `claims` name exactly this client.
+    /// Whether the `claims` of a rule name this client, by its id or by its beginning, as in `ci-*`. A `*` alone names no client.
     pub fn is_named_in(&self, claims: &Claims) -> bool {
-        CLIENT_CLAIMS.iter().any(|claim| claims.get(*claim) == Some(&self.id))
+        let begins = |name: &Value| {
+            let start = name.as_str().and_then(|name| name.strip_suffix('*')).filter(|start| !start.is_empty());
+            start.zip(self.id.as_str()).is_some_and(|(start, id)| id.starts_with(start))
+        };
+        CLIENT_CLAIMS.iter().filter_map(|claim| claims.get(*claim)).any(|name| *name == self.id || begins(name))
     }
 
     /// Why the token is refused, if no identity names its client.
@@ -55,6 +59,7 @@ fn names_client(claims: &Claims, claim: &str) -> bool {
         "azp" => true,
         // These names are not registered, so they count only in the access tokens of Okta and Entra ID.
         "cid" | "appid" => has_any(claims, &["scp", "appidacr"]),
+        // That leaves `client_id`.
         _ if has_any(claims, &["nonce", "at_hash", "c_hash"]) => false,
         // An ID token need not have any of those three.
         _ => {
@@ -227,12 +232,15 @@ mod tests {
     }
 
     #[test]
-    fn only_its_whole_id_names_a_client() {
+    fn its_id_or_the_beginning_of_it_names_a_client() {
         let client = OtherClient { id: json!("portal"), refusal: Invalid::Malformed };
         for (claims, is_named) in [
             (json!({ "azp": "portal", "groups": "on-call" }), true),
             (json!({ "client_id": "portal" }), true),
-            (json!({ "azp": "port*" }), false),
+            (json!({ "azp": "port*" }), true),
+            (json!({ "azp": "port" }), false),
+            (json!({ "azp": "cr*" }), false),
+            (json!({ "azp": "*" }), false),
             (json!({ "azp": "crm" }), false),
             (json!({ "groups": "portal" }), false),
         ] {
