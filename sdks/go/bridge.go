@@ -7,7 +7,10 @@ import (
 	"github.com/ticketrail/ticketrail/sdks/go/internal/bridge"
 )
 
-func init() { bridge.Judge = judge }
+func init() {
+	bridge.Judge = judge
+	bridge.ForTests = ClientOption(func(s *clientSettings) { s.forTests = true })
+}
 
 func judge(ctx context.Context, body, anyTask any, handler func(func(any) error) (any, error)) (bridge.Judgement, error) {
 	task, reported := anyTask.(*Task), &progress{}

@@ -32,6 +32,7 @@ type Client struct {
 	format       atomic.Uint32 // of the cluster's log entries, as far as it is known; it never falls
 	hooks        *hooks
 	maxBodyBytes int
+	forTests     bool // its server can skip time
 	sends        *sharing[*wire.EnqueueResult]
 	publishes    *sharing[*wire.PublishResult]
 	starts       *sharing[*wire.SagaPartResult]
@@ -52,6 +53,7 @@ type clientSettings struct {
 	getenv                                                 func(string) string
 	hooks                                                  hooks
 	maxBodyBytes                                           int
+	forTests                                               bool
 }
 
 // WithAddresses names the nodes, each as HOST:PORT, http://HOST:PORT or https://HOST:PORT. The default is the list in
@@ -164,7 +166,7 @@ func NewClient(options ...ClientOption) (*Client, error) {
 	namespace := cmp.Or(s.namespace, s.getenv("TICKETRAIL_NAMESPACE"), "default")
 	c := &Client{
 		namespace: namespace, timeout: s.timeout, logger: s.logger, bodies: bodies{s.codec}, hooks: &s.hooks,
-		maxBodyBytes: s.maxBodyBytes,
+		maxBodyBytes: s.maxBodyBytes, forTests: s.forTests,
 	}
 	open := func() (*routes, error) { return newRoutes(hosts, config, token, followHints, c.log) }
 	if c.routes, err = open(); err != nil {

@@ -111,3 +111,31 @@ func TestADeadLetterIsNoResult(t *testing.T) {
 		t.Errorf("expected %+v, but got %v", want, err)
 	}
 }
+
+func TestTimeSkipsForAnUndoInDoubt(t *testing.T) {
+	ctx, server, client := start(t, "sagas: { order: { deadline: 15m, steps: [{ name: pay, queue: charge, undo: refund }] } }")
+	// In real time, neither this timeout nor the one slot's rests after its holds would end within the test.
+	p := ticketrail.NewParticipant(client, ticketrail.NewMemoryInbox(), ticketrail.WithTimeout(30*time.Minute), ticketrail.WithConcurrency(1))
+	ticketrail.Step(p, "charge", func(context.Context, any, *ticketrail.Call) (any, error) {
+		return nil, errors.New("the gateway does not answer")
+	})
+	inDoubt := make(chan bool, 1)
+	ticketrail.Undo(p, "refund", func(_ context.Context, _ any, call *ticketrail.Call) (any, error) {
+		if call.Task.ReceiveCount < 100 {
+			return nil, ticketrail.Unavailable(errors.New("the gateway is down"))
+		}
+		inDoubt <- call.InDoubt
+		return nil, nil
+	})
+	background(t, p.Run)
+	_, err := client.StartSaga(ctx, ticketrail.Start{Definition: "order", ID: "o-1"})
+	check(t, err)
+	advanceUntil(ctx, t, server, 3*time.Hour, func() bool {
+		saga, err := client.GetSagaStatus(ctx, "order", "o-1")
+		check(t, err)
+		return saga.Phase == ticketrail.Compensated
+	})
+	if !next(ctx, t, inDoubt) {
+		t.Error("expected an undo in doubt, but it was certain")
+	}
+}

@@ -1,6 +1,7 @@
 package ticketrail
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -22,8 +23,20 @@ const maxResultBytes = 1 << 20
 type contract struct {
 	participant *Participant
 	job         *job
-	key         string
-	call        *Call // belongs to the handler
+	// What the inbox has said so far.
+	key, undoKey string
+	epoch        int64
+	inDoubt      bool
+	ownOutput    []byte
+}
+
+// newCall returns the call for one run of a handler.
+func (c *contract) newCall() *Call {
+	step := c.job.task.Saga
+	if step.ForwardKey, step.IdempotencyKey = c.key, c.key; step.Undo {
+		step.IdempotencyKey = c.undoKey
+	}
+	return &Call{SagaStep: *step, Task: c.job.task, Epoch: c.epoch, InDoubt: c.inDoubt, OwnOutput: bytes.Clone(c.ownOutput)}
 }
 
 // change changes the step's record, and returns the new one.
@@ -35,11 +48,10 @@ func (c *contract) change(inbox Inbox, apply func(*record, time.Time)) (changed 
 	return changed, err
 }
 
-func (c *contract) step(ctx context.Context, inbox Inbox, handler boundHandler) (outcome, error) {
+func (c *contract) step(ctx context.Context, inbox Inbox, until deadline, handler boundHandler) (outcome, error) {
 	// The timeout counts from before the record, since an undo takes it for over when that time has passed.
-	timeout := c.participant.settings.timeout
-	deadline := time.Now().Add(timeout)
-	begun, err := c.change(inbox, func(r *record, now time.Time) { r.begin(c.job.task.ReceiveCount, now) })
+	timeout, ends := c.participant.settings.timeout, until()
+	begun, err := c.changeOwn(inbox, func(r *record, now time.Time) { r.begin(c.job.task.ReceiveCount, now) })
 	switch {
 	case err != nil:
 		return outcome{}, err
@@ -47,10 +59,10 @@ func (c *contract) step(ctx context.Context, inbox Inbox, handler boundHandler) 
 		return decodeResult(begun.result)
 	case begun.state != stateBegun:
 		return outcome{}, Permanent("STEP_UNDONE",
-			fmt.Errorf("expected a step to carry out, but %s is undone, or is being undone", c.call.Step))
+			fmt.Errorf("expected a step to carry out, but %s is undone, or is being undone", c.job.saga.GetStep()))
 	}
-	c.call.Epoch = begun.epoch
-	done, err := within(ctx, c.job, deadline, timedOut(timeout), handler)
+	c.epoch = begun.epoch
+	done, err := within(ctx, c.job, ends, timedOut(timeout), handler)
 	if err != nil {
 		// A handler that was told to stop cannot know what its interrupted calls have done. A transaction is rolled back anyway.
 		_, inTransaction := inbox.(*transaction)
@@ -78,41 +90,52 @@ func (c *contract) step(ctx context.Context, inbox Inbox, handler boundHandler) 
 	return decodeResult(ended.result)
 }
 
-// beginUndo bars all further calls of the step, and reports whether there is something to undo. An error may say that this
-// cannot be known yet.
-func (c *contract) beginUndo(ctx context.Context) (needed bool, _ error) {
-	inbox, timeout := c.participant.inbox, c.participant.settings.timeout
-	undoing, err := c.change(inbox, func(r *record, now time.Time) { r.beginUndo(c.job.task.ReceiveCount, now) })
-	if err != nil || undoing.state == stateUndone {
-		return false, err
+// beginUndo bars all further calls of the step, and reports whether there is something to undo. If not, it returns the outcome
+// for the ack. An error may say that this cannot be known yet.
+func (c *contract) beginUndo(ctx context.Context) (needed bool, _ outcome, _ error) {
+	inbox, timeout, saga := c.participant.inbox, c.participant.settings.timeout, c.job.saga
+	undoing, err := c.changeOwn(inbox, func(r *record, now time.Time) {
+		if r.state == stateNew && saga.GetStartedAt() != nil && now.Sub(saga.StartedAt.AsTime()) > longestKept {
+			// Its record may have been pruned.
+			r.state = stateBegun
+		}
+		r.beginUndo(c.job.task.ReceiveCount, now.Add(saga.GetSkipped().AsDuration()))
+	})
+	if err != nil {
+		return false, outcome{}, err
 	}
-	c.call.Epoch = undoing.epoch
+	if undoing.state == stateUndone {
+		stored, err := c.firstResult(inbox, outcome{})
+		return false, stored, err
+	}
+	c.epoch = undoing.epoch
 	if undoing.result != nil {
 		done, err := decodeResult(undoing.result)
-		c.call.OwnOutput = done.output
-		return err == nil, err
+		c.ownOutput = done.output
+		return err == nil, outcome{}, err
 	}
-	c.call.InDoubt = true
+	c.inDoubt = true
 	// No call has begun for as long as calls have been barred, and each call ends within the timeout.
 	left := timeout - max(undoing.changedAt.Sub(undoing.since), 0)
 	ask := c.participant.asks[c.job.task.Queue]
 	if ask != nil {
 		found, err := within(ctx, c.job, time.Now().Add(timeout), timedOut(timeout), func(ctx context.Context) (bool, error) {
-			return ask(ctx, c.call)
+			return ask(ctx, c.newCall())
 		})
 		if err != nil || found {
-			c.call.InDoubt = false
-			return err == nil, err
+			c.inDoubt = false
+			return err == nil, outcome{}, err
 		}
 	}
 	if left > 0 {
 		err := fmt.Errorf("expected the call to have ended, but it may still take effect for %v", left.Round(time.Millisecond))
-		return false, Retry("CALL_OPEN", err).After(max(left, 100*time.Millisecond))
+		return false, outcome{}, Retry("CALL_OPEN", err).After(max(left, 100*time.Millisecond))
 	}
 	if ask != nil {
-		return false, inbox.change(c.key, (*record).endUndo)
+		stored, err := c.endUndo(inbox, outcome{})
+		return false, stored, err
 	}
-	return true, nil
+	return true, outcome{}, nil
 }
 
 func (c *contract) isUndoing(inbox Inbox) (bool, error) {
@@ -124,13 +147,37 @@ func (c *contract) isUndoing(inbox Inbox) (bool, error) {
 	return err == nil && locked.state == stateUndoing, err
 }
 
-func (c *contract) undo(ctx context.Context, inbox Inbox, handler boundHandler) (outcome, error) {
-	timeout := c.participant.settings.timeout
-	done, err := within(ctx, c.job, time.Now().Add(timeout), timedOut(timeout), handler)
+func (c *contract) undo(ctx context.Context, inbox Inbox, until deadline, handler boundHandler) (outcome, error) {
+	done, err := within(ctx, c.job, until(), timedOut(c.participant.settings.timeout), handler)
 	if err != nil {
 		return outcome{}, err
 	}
-	return done, inbox.change(c.key, (*record).endUndo)
+	return c.endUndo(inbox, done)
+}
+
+// endUndo records the outcome of an undo, and then that there is nothing more to undo. It returns the outcome for the ack.
+func (c *contract) endUndo(inbox Inbox, done outcome) (outcome, error) {
+	stored, err := c.firstResult(inbox, done)
+	if err != nil {
+		return outcome{}, err
+	}
+	return stored, inbox.change(c.key, (*record).endUndo)
+}
+
+// firstResult stores the outcome of an undo under its own key, unless an earlier attempt has. It returns the one that is stored.
+func (c *contract) firstResult(inbox Inbox, done outcome) (outcome, error) {
+	result, err := encodeResult(done)
+	if err != nil {
+		return outcome{}, afterWork("COMMIT", err, true)
+	}
+	err = inbox.change(c.undoKey, func(r *record, now time.Time) {
+		r.succeed(result, now)
+		result = r.result
+	})
+	if err != nil {
+		return outcome{}, err
+	}
+	return decodeResult(result)
 }
 
 // encodeResult returns an outcome as the inbox keeps it, so that a repeat tells the saga the same as the first call: a commit

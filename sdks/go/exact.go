@@ -9,7 +9,6 @@ import (
 	"errors"
 	"fmt"
 	"reflect"
-	"regexp"
 	"strconv"
 	"strings"
 	"unicode/utf8"
@@ -79,12 +78,14 @@ func encodesItself(t reflect.Type) bool {
 	return t.Implements(reflect.TypeFor[json.Marshaler]()) || t.Implements(reflect.TypeFor[encoding.TextMarshaler]())
 }
 
-var longNumber = regexp.MustCompile(`[:,\[]\s*-?[0-9.]{16}|^\s*-?[0-9.]{16}`)
-
-// unmarshalExactly is like [json.Unmarshal], but an `any` gets a [json.Number] where a float64 would lose digits.
+// unmarshalExactly is like [json.Unmarshal], but an `any` gets a [json.Number] for an integer that a float64 would change, and for
+// a number beyond its range.
 func unmarshalExactly(body []byte, target any) error {
-	if !hasLongDigitRun(body) || !longNumber.Match(body) || !json.Valid(body) {
-		return json.Unmarshal(body, target)
+	if !mayHaveLongInteger(body) || !json.Valid(body) {
+		err := json.Unmarshal(body, target)
+		if wrong := (*json.UnmarshalTypeError)(nil); !errors.As(err, &wrong) || wrong.Type != reflect.TypeFor[float64]() {
+			return err
+		}
 	}
 	decoder := json.NewDecoder(bytes.NewReader(body))
 	decoder.UseNumber()
@@ -95,13 +96,13 @@ func unmarshalExactly(body []byte, target any) error {
 	return nil
 }
 
-// hasLongDigitRun spares most bodies the regular expression.
-func hasLongDigitRun(body []byte) bool {
+// mayHaveLongInteger looks for 16 digits that begin neither a string nor the decimals of a fraction.
+func mayHaveLongInteger(body []byte) bool {
 	run := 0
-	for _, b := range body {
-		if run++; b != '.' && (b < '0' || b > '9') {
+	for i, b := range body {
+		if run++; b < '0' || b > '9' {
 			run = 0
-		} else if run == 16 {
+		} else if run == 16 && (i < run || body[i-run] != '.' && body[i-run] != '"') {
 			return true
 		}
 	}
@@ -110,6 +111,10 @@ func hasLongDigitRun(body []byte) bool {
 
 // restoreFloats replaces each [json.Number] in an `any` by a float64, if that holds it.
 func restoreFloats(v reflect.Value) {
+	if v.CanAddr() && v.Addr().Type().Implements(reflect.TypeFor[json.Unmarshaler]()) {
+		// It has chosen its own numbers.
+		return
+	}
 	switch v.Kind() {
 	case reflect.Interface:
 		if !v.CanSet() {
@@ -141,12 +146,9 @@ func restoreFloats(v reflect.Value) {
 	}
 }
 
-// holds reports whether a float64 stands for a number: for an integer exactly, and for any other if that has at most the 17
-// digits with which a float64 is printed.
+// holds reports whether a float64 stands for a number. It does for any fraction. An integer must be exact, and must be written
+// back with the same digits.
 func holds(float float64, number string) bool {
-	if !strings.ContainsAny(number, ".eE") {
-		return strconv.FormatFloat(float, 'f', 0, 64) == number
-	}
-	mantissa, _, _ := strings.Cut(strings.ToLower(number), "e")
-	return len(strings.Trim(strings.Replace(mantissa, ".", "", 1), "-0")) <= 17
+	return strings.ContainsAny(number, ".eE") ||
+		strconv.FormatFloat(float, 'f', 0, 64) == number && strconv.FormatFloat(float, 'f', -1, 64) == number
 }

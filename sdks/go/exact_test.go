@@ -28,13 +28,27 @@ func TestAValueThatJSONWouldChangeIsRefused(t *testing.T) {
 	same(t, "an ordinary value", err, nil)
 }
 
-func TestOnlyANumberThatAFloatCannotHoldIsNoFloat(t *testing.T) {
+func TestOnlyAnIntegerThatAFloatWouldChangeIsNoFloat(t *testing.T) {
 	var order struct{ Lines map[string]any }
 	body := `{"Lines": {"id": 9007199254740993, "amounts": [1.000000000000000001, 0.10000000000000001, 2]}}`
 	same(t, "the error", bodies{}.decode([]byte(body), "", &order), nil)
 	same(t, "the numbers", order.Lines, map[string]any{
-		"id": json.Number("9007199254740993"), "amounts": []any{json.Number("1.000000000000000001"), 0.1, 2.0},
+		"id": json.Number("9007199254740993"), "amounts": []any{1.0, 0.1, 2.0},
 	})
+}
+
+// ownNumbers keeps every number as it is written.
+type ownNumbers struct{ Value any }
+
+func (o *ownNumbers) UnmarshalJSON(number []byte) error {
+	o.Value = json.Number(number)
+	return nil
+}
+
+func TestATypeThatDecodesItselfKeepsItsNumbers(t *testing.T) {
+	var order struct{ Price ownNumbers }
+	same(t, "the error", bodies{}.decode([]byte(`{"Price": 19.90, "id": 9007199254740993}`), "", &order), nil)
+	same(t, "the price", order.Price.Value, json.Number("19.90"))
 }
 
 type shouting struct{}

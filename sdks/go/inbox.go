@@ -12,6 +12,9 @@ type Inbox interface {
 	change(key string, apply func(r *record, now time.Time)) error
 }
 
+// How long PostgreSQL keeps the records of a saga: a month longer than its longest deadline.
+const longestKept = 400 * 24 * time.Hour
+
 // The states of a record, as the table has them.
 const (
 	stateNew     = "new"

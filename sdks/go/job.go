@@ -26,6 +26,8 @@ type job struct {
 	hasDependency           bool
 	queue                   string
 	firstEnqueuedAt         time.Time
+	outboxRow               string // its UUID
+	saga                    *wire.SagaDelivery
 	progress                *progress
 
 	ctx    context.Context
@@ -40,7 +42,9 @@ type job struct {
 }
 
 func (w *worker) newJob(delivery *wire.Delivery, leasedAt time.Time) *job {
+	outboxRow := takeRow(delivery.Message)
 	j := &job{
+		outboxRow: outboxRow, saga: delivery.Saga,
 		worker: w, id: delivery.Message.GetId(), task: newTask(delivery), body: delivery.Message.GetBody(),
 		sagaID: delivery.Saga.GetSaga().GetId(), traceParent: delivery.Message.GetHeaders()[traceParent],
 		token: delivery.LeaseToken, limited: delivery.Limited, hasDependency: delivery.Limited && !delivery.OwnLimitsOnly,
@@ -76,12 +80,17 @@ func (j *job) run() {
 		case j.ctx.Err() != nil:
 			j.decide(release(), nil)
 		default:
-			if j.fail(err) == kindUnavailable && !j.hasDependency {
+			if j.fail(err) == kindUnavailable && j.restsAfterHold() {
 				sleep(w.running, restTime)
 			}
 		}
 	}()
 	done, err = w.client.hooks.aroundHandler(j.ctx, j.task, func(ctx context.Context) (outcome, error) { return w.handle(ctx, j) })
+}
+
+// restsAfterHold is false if a breaker slows the worker down, and with a server for tests, whose clock could not skip the rest.
+func (j *job) restsAfterHold() bool {
+	return !j.hasDependency && !j.worker.client.forTests && j.saga.GetSkipped().AsDuration() == 0
 }
 
 var errExited = errors.New("the handler's goroutine exited")
@@ -101,7 +110,7 @@ func (j *job) fail(err error) failureKind {
 }
 
 func (j *job) logFailure(f failure) {
-	level, attributes := slog.LevelDebug, []any{"queue", j.task.Queue, "id", j.id, "code", f.code, "error", f.text}
+	level, attributes := slog.LevelDebug, []any{"queue", j.queue, "id", j.id, "code", f.code, "error", f.text}
 	attributes = append(attributes, j.logFields()...)
 	if panicked, ok := f.cause.(*panicError); ok {
 		level, attributes = slog.LevelError, append(attributes, "stack", string(panicked.stack))
@@ -181,7 +190,7 @@ func timedOut(timeout time.Duration) *TaskError {
 }
 
 // timed runs a plain handler under the worker's timeout, if there is one.
-func (j *job) timed(ctx context.Context, handle boundHandler) (outcome, error) {
+func (j *job) timed(ctx context.Context, until deadline, handle boundHandler) (outcome, error) {
 	timeout := j.worker.timeout
 	if timeout == 0 {
 		return handle(ctx)
@@ -191,7 +200,7 @@ func (j *job) timed(ctx context.Context, handle boundHandler) (outcome, error) {
 	if j.hasDependency {
 		overdue = Unavailable(overdue)
 	}
-	return within(ctx, j, time.Now().Add(timeout), overdue, handle)
+	return within(ctx, j, until(), overdue, handle)
 }
 
 // within runs a handler under a deadline. At the deadline, overdue becomes the job's verdict, although the handler may go on.

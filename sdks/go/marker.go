@@ -1,21 +1,21 @@
 package ticketrail
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"database/sql"
 	"fmt"
+	"strings"
 	"time"
+
+	"github.com/ticketrail/ticketrail/sdks/go/internal/wire"
 )
 
 const (
 	defaultMarkerRetention = 30 * 24 * time.Hour
-	pruneEvery             = time.Hour
-	// The most markers that one transaction deletes.
-	pruneBatch = 10_000
-
-	pruneSQL = `DELETE FROM ticketrail_inbox WHERE key IN (SELECT key FROM ticketrail_inbox
-		WHERE key LIKE '|%' AND changed_at < now() - make_interval(secs => $1) LIMIT $2 FOR UPDATE SKIP LOCKED)`
+	// The relay names the outbox's row in this header: its UUID, a space, and its queue or topic.
+	rowHeader = "ticketrail-row"
 )
 
 // WithMarkerRetention sets how long [WorkTx] keeps processed markers: longer than a message can wait, also as a dead letter.
@@ -33,6 +33,14 @@ func WorkTx[T, O any](
 	ctx context.Context, client *Client, inbox *PostgresInbox, queue string,
 	handler func(context.Context, T, *Task, *sql.Tx) (O, error), options ...WorkerOption,
 ) error {
+	return WorkPgx(ctx, client, inbox, queue, handler, options...)
+}
+
+// WorkPgx is [WorkTx] for the inbox of [NewPgxInbox]. X is pgx.Tx.
+func WorkPgx[T, O, X any](
+	ctx context.Context, client *Client, inbox *PostgresInbox, queue string,
+	handler func(context.Context, T, *Task, X) (O, error), options ...WorkerOption,
+) error {
 	keep, settings := defaultMarkerRetention, workerSettings{marks: true}
 	if err := settings.apply(options); err != nil {
 		return err
@@ -40,79 +48,83 @@ func WorkTx[T, O any](
 	if inbox == nil {
 		return invalid("expected an inbox, but got nil")
 	}
+	if _, err := checkHandler[X](inbox, queue); err != nil {
+		return err
+	}
 	settings.timeout = cmp.Or(settings.timeout, time.Minute)
 	if settings.markerRetention != nil {
 		keep = *settings.markerRetention
 	}
-	pruning, stop := context.WithCancel(ctx)
-	stopped := make(chan struct{})
-	go func() { defer close(stopped); inbox.keepPruning(pruning, client, keep) }()
-	defer func() { stop(); <-stopped }()
+	defer inbox.startPruning(ctx, client, markerRows, keep)()
 
-	return runWorker(ctx, client, []string{queue}, settings, func(ctx context.Context, j *job) (done outcome, err error) {
-		err = inbox.transact(context.WithoutCancel(ctx), settings.timeout, func(t *transaction) (err error) {
-			done, err = j.once(ctx, t, func(ctx context.Context) (outcome, error) {
-				return invoke(ctx, client, j.body, j.task, func(body T) (output O, err error) {
+	return runWorker(ctx, client, []string{queue}, settings, func(ctx context.Context, j *job) (outcome, error) {
+		return inbox.runJob(ctx, j, func(t *transaction, until deadline) (outcome, error) {
+			return j.once(ctx, t, until, func(ctx context.Context) (outcome, error) {
+				// A handler that takes bytes may change them, and may run again.
+				return invoke(ctx, client, bytes.Clone(j.body), j.task, func(body T) (output O, err error) {
 					err = t.guarded(ctx, j.task, func(ctx context.Context) (err error) {
-						output, err = handler(ctx, body, j.task, t.tx)
+						output, err = handler(ctx, body, j.task, t.session.tx().(X))
 						return err
 					})
 					return output, err
 				})
 			})
-			return err
 		})
-		return done, err
 	})
 }
 
-// once locks the marker of the job's message, and runs the handler unless that says done.
-func (j *job) once(ctx context.Context, t *transaction, handle boundHandler) (outcome, error) {
-	// No namespace is empty, so this is no step's key. Another cluster gives out the same ids, but at other times.
-	key := fmt.Sprintf("|%s|%s|%s|%d", j.worker.client.namespace, j.queue, j.id, j.firstEnqueuedAt.UnixMilli())
-	var marker record
-	err := t.change(key, func(r *record, now time.Time) {
-		r.begin(j.task.ReceiveCount, now)
-		marker = *r
-	})
-	if err != nil {
-		return outcome{}, err
+// takeRow removes the header that names a row of the outbox, so that no handler passes it on. It returns the row's UUID, or ""
+// if the row has not sent the message itself, as with a copy in another queue or a replay.
+func takeRow(m *wire.Message) string {
+	uuid, destination, _ := strings.Cut(m.GetHeaders()[rowHeader], " ")
+	delete(m.GetHeaders(), rowHeader)
+	if event := m.GetEvent(); event == nil && destination == m.GetQueue() || event != nil && destination == event.Topic && !event.Replayed {
+		return uuid
 	}
-	if marker.state == stateDone {
-		return decodeResult(marker.result)
+	return ""
+}
+
+// markerKeys returns the keys of the job's markers. No namespace is empty, so they are no step's keys.
+func (j *job) markerKeys() []string {
+	prefix := fmt.Sprintf("|%s|%s|", j.worker.client.namespace, j.queue)
+	// Another cluster gives out the same ids, but at other times.
+	keys := []string{fmt.Sprintf("%s%s|%d", prefix, j.id, j.firstEnqueuedAt.UnixMilli())}
+	if j.outboxRow != "" {
+		// A row that is resent arrives as a new message.
+		keys = append(keys, prefix+j.outboxRow)
 	}
-	done, err := j.timed(ctx, handle)
-	if err != nil {
-		return outcome{}, err
+	return keys
+}
+
+// once locks the markers of the job's message, and runs the handler unless one says done.
+func (j *job) once(ctx context.Context, t *transaction, until deadline, handle boundHandler) (outcome, error) {
+	var result []byte
+	var open []string
+	for _, key := range j.markerKeys() {
+		err := t.change(key, func(r *record, now time.Time) {
+			if r.begin(j.task.ReceiveCount, now); r.state != stateDone {
+				open = append(open, key)
+			} else if result == nil {
+				result = append([]byte{}, r.result...)
+			}
+		})
+		if err != nil {
+			return outcome{}, err
+		}
 	}
-	result, err := encodeResult(done)
-	if err != nil {
-		return outcome{}, afterWork("COMMIT", err, j.sagaID != "")
+	if result == nil {
+		done, err := j.timed(ctx, until, handle)
+		if err != nil {
+			return outcome{}, err
+		}
+		if result, err = encodeResult(done); err != nil {
+			return outcome{}, afterWork("COMMIT", err, j.sagaID != "")
+		}
 	}
-	if err := t.change(key, func(r *record, now time.Time) { r.succeed(result, now) }); err != nil {
-		return outcome{}, err
+	for _, key := range open {
+		if err := t.change(key, func(r *record, now time.Time) { r.succeed(result, now) }); err != nil {
+			return outcome{}, err
+		}
 	}
 	return decodeResult(result)
-}
-
-// keepPruning deletes old markers until ctx ends.
-func (p *PostgresInbox) keepPruning(ctx context.Context, client *Client, keep time.Duration) {
-	for ctx.Err() == nil {
-		var pruned int64
-		err := p.transact(ctx, inboxIdle, func(t *transaction) error {
-			return t.within(pruneEvery, func() error {
-				result, err := t.tx.ExecContext(t.ctx, pruneSQL, keep.Seconds(), pruneBatch)
-				if err == nil {
-					pruned, err = result.RowsAffected()
-				}
-				return err
-			})
-		})
-		if err != nil && ctx.Err() == nil {
-			client.log().Warn("ticketrail: old processed markers are not deleted yet", "error", err)
-		}
-		if err != nil || pruned < pruneBatch {
-			sleep(ctx, pruneEvery)
-		}
-	}
 }

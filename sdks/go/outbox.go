@@ -12,39 +12,32 @@ import (
 const (
 	insertRowSQL = `INSERT INTO ticketrail_outbox (queue, aggregate, type, body_bytes, created_at)
 		VALUES ($1, $2, $3, $4, clock_timestamp())`
-	// This fails outside a transaction, and takes only the lock that the INSERT takes.
-	requireTransactionSQL = `LOCK TABLE ticketrail_outbox IN ROW EXCLUSIVE MODE`
+	// This fails outside a transaction, and needs no privilege.
+	requireTransactionSQL = `SAVEPOINT ticketrail_outbox; RELEASE ticketrail_outbox`
+	// The same as one statement, for a wrapper that prepares each. It takes only the lock that the INSERT takes.
+	requirePreparedSQL = `LOCK TABLE ticketrail_outbox IN ROW EXCLUSIVE MODE`
 )
 
 //go:embed outbox.sql
 var outboxSQL string
 
-// OutboxSchema returns the SQL that creates the table of the [Outbox], for your own migrations. It must run only once.
+// OutboxSchema returns the SQL that creates or upgrades the table of the [Outbox], for your own migrations. It is one statement,
+// which may run any number of times.
 func OutboxSchema() string { return outboxSQL }
 
-// CreateTables creates the tables of the [Outbox] and of the [PostgresInbox], unless they exist. Several programs may call it
+// CreateTables creates the tables of the [PostgresInbox] and of the [Outbox], or what they lack. Several programs may call it
 // at once.
 func CreateTables(ctx context.Context, db *sql.DB) error {
-	return NewPostgresInbox(db).transact(ctx, inboxIdle, func(t *transaction) error {
-		// The inbox comes first. Creating it refreshes the session's cache of the catalog, which waiting for a lock does not.
-		err := t.exec(inboxIdle, `SELECT pg_advisory_xact_lock(hashtext('ticketrail_outbox'));
-			SELECT pg_advisory_xact_lock(hashtext('ticketrail_inbox'));`+schemaSQL)
-		if err != nil {
-			return err
-		}
-		var missing bool
-		err = t.within(inboxSilence, func() error {
-			return t.tx.QueryRowContext(t.ctx, "SELECT to_regclass('ticketrail_outbox') IS NULL").Scan(&missing)
-		})
-		if err != nil || !missing {
-			return err
-		}
-		return t.exec(inboxIdle, outboxSQL)
-	})
+	// A transaction for each, since a running handler may hold a lock on one table and wait for the other.
+	inbox := NewPostgresInbox(db)
+	if err := inbox.CreateTable(ctx); err != nil {
+		return err
+	}
+	return inbox.install(ctx, outboxSQL)
 }
 
 // A Tx is an open transaction of PostgreSQL: a [*sql.Tx], what [Pgx] returns, or a wrapper such as a *sqlx.Tx or GORM's
-// tx.Statement.ConnPool. For a wrapper, the outbox first asks the database whether a transaction is open. So a [*sql.DB] is refused.
+// tx.Statement.ConnPool. The outbox first asks the database whether a transaction is open. So a [*sql.DB] is refused.
 type Tx interface {
 	// ExecContext runs a statement in the transaction. The outbox does not read the result.
 	ExecContext(ctx context.Context, query string, args ...any) (sql.Result, error)
@@ -130,13 +123,14 @@ func (o *Outbox) write(ctx context.Context, operation Operation, prefix, destina
 }
 
 func (o *Outbox) insert(ctx context.Context, columns ...any) (err error) {
+	// No driver sees a COMMIT or a ROLLBACK that was sent as SQL. After one, the row would commit by itself.
 	switch o.tx.(type) {
 	case nil:
 		return invalid("expected a transaction for the outbox, but got nil")
 	case *sql.Tx, pgxTx:
-		// These refuse a statement once they have ended.
-	default:
 		_, err = o.tx.ExecContext(ctx, requireTransactionSQL)
+	default:
+		_, err = o.tx.ExecContext(ctx, requirePreparedSQL)
 	}
 	if err == nil {
 		_, err = o.tx.ExecContext(ctx, insertRowSQL, columns...)

@@ -1,6 +1,7 @@
 package ticketrail
 
 import (
+	"bytes"
 	"context"
 	"database/sql"
 	"errors"
@@ -23,6 +24,7 @@ type Participant struct {
 	queues   []string
 	handlers map[place]func(context.Context, *contract) (outcome, error)
 	asks     map[string]func(context.Context, *Call) (bool, error)
+	usesTx   bool  // a handler runs in the inbox's transaction
 	err      error // of the settings
 }
 
@@ -64,17 +66,17 @@ func NewParticipant(client *Client, inbox Inbox, options ...WorkerOption) *Parti
 // Step makes handler carry out the steps that come from a queue. Its body is the saga's input.
 func Step[T, O any](p *Participant, queue string, handler func(context.Context, T, *Call) (O, error)) {
 	p.add(place{queue, false}, func(ctx context.Context, c *contract) (outcome, error) {
-		return c.step(ctx, p.inbox, bind(c, handler))
+		return c.step(ctx, p.inbox, newDeadline(p.settings.timeout), bind(c, c.job.body, handler))
 	})
 }
 
 // Undo makes handler undo the steps that come from a queue. It must succeed if there is nothing left to undo.
 func Undo[T, O any](p *Participant, queue string, handler func(context.Context, T, *Call) (O, error)) {
 	p.add(place{queue, true}, func(ctx context.Context, c *contract) (outcome, error) {
-		if needed, err := c.beginUndo(ctx); !needed {
-			return outcome{}, err
+		if needed, stored, err := c.beginUndo(ctx); !needed {
+			return stored, err
 		}
-		return c.undo(ctx, p.inbox, bind(c, handler))
+		return c.undo(ctx, p.inbox, newDeadline(p.settings.timeout), bind(c, c.job.body, handler))
 	})
 }
 
@@ -83,33 +85,43 @@ func Undo[T, O any](p *Participant, queue string, handler func(context.Context, 
 //
 // The participant commits if the handler succeeds, and rolls back if it fails or exceeds its timeout. Do neither yourself.
 func StepTx[T, O any](p *Participant, queue string, handler func(context.Context, T, *Call, *sql.Tx) (O, error)) {
-	inbox := p.postgres(queue)
-	p.add(place{queue, false}, func(ctx context.Context, c *contract) (done outcome, err error) {
-		err = inbox.transact(context.WithoutCancel(ctx), p.settings.timeout, func(t *transaction) (err error) {
-			done, err = c.step(ctx, t, bindTx(c, t, handler))
-			return err
-		})
-		return done, err
-	})
+	StepPgx(p, queue, handler)
 }
 
 // UndoTx is like [Undo], with a transaction as in [StepTx].
 func UndoTx[T, O any](p *Participant, queue string, handler func(context.Context, T, *Call, *sql.Tx) (O, error)) {
-	inbox := p.postgres(queue)
-	p.add(place{queue, true}, func(ctx context.Context, c *contract) (done outcome, err error) {
-		// Calls must stay barred if the handler fails. So this has a transaction of its own.
-		if needed, err := c.beginUndo(ctx); !needed {
-			return outcome{}, err
-		}
-		err = inbox.transact(context.WithoutCancel(ctx), p.settings.timeout, func(t *transaction) error {
-			// Two workers may have come this far. This locks the record.
-			needed, err := c.isUndoing(t)
-			if needed {
-				done, err = c.undo(ctx, t, bindTx(c, t, handler))
-			}
-			return err
+	UndoPgx(p, queue, handler)
+}
+
+// StepPgx is [StepTx] for the inbox of [NewPgxInbox]. X is pgx.Tx.
+func StepPgx[T, O, X any](p *Participant, queue string, handler func(context.Context, T, *Call, X) (O, error)) {
+	inbox, err := checkHandler[X](p.inbox, queue)
+	p.usesTx, p.err = true, errors.Join(p.err, err)
+	p.add(place{queue, false}, func(ctx context.Context, c *contract) (outcome, error) {
+		return inbox.runJob(ctx, c.job, func(t *transaction, until deadline) (outcome, error) {
+			return c.step(ctx, t, until, bindTx(c, t, handler))
 		})
-		return done, err
+	})
+}
+
+// UndoPgx is [UndoTx] for the inbox of [NewPgxInbox]. X is pgx.Tx.
+func UndoPgx[T, O, X any](p *Participant, queue string, handler func(context.Context, T, *Call, X) (O, error)) {
+	inbox, err := checkHandler[X](p.inbox, queue)
+	p.usesTx, p.err = true, errors.Join(p.err, err)
+	p.add(place{queue, true}, func(ctx context.Context, c *contract) (outcome, error) {
+		// Calls must stay barred if the handler fails. So this has a transaction of its own.
+		if needed, stored, err := c.beginUndo(ctx); !needed {
+			return stored, err
+		}
+		return inbox.runJob(ctx, c.job, func(t *transaction, until deadline) (outcome, error) {
+			// Two workers may have come this far. This locks the record.
+			if needed, err := c.isUndoing(t); err != nil {
+				return outcome{}, err
+			} else if !needed {
+				return c.firstResult(t, outcome{})
+			}
+			return c.undo(ctx, t, until, bindTx(c, t, handler))
+		})
 	})
 }
 
@@ -120,7 +132,8 @@ func (p *Participant) Ask(queue string, handler func(context.Context, *Call) (bo
 	p.asks[queue] = handler
 }
 
-// Run works until ctx ends, and then stops gracefully, as [Work] does. It receives from up to 16 queues.
+// Run works until ctx ends, and then stops gracefully, as [Work] does. It receives from up to 16 queues. From a
+// [PostgresInbox] it deletes the records that are over 400 days old: when it starts, and then every hour.
 func (p *Participant) Run(ctx context.Context) error {
 	if len(p.queues) == 0 {
 		p.refuse("expected a participant with a step or an undo, but it has none")
@@ -130,8 +143,14 @@ func (p *Participant) Run(ctx context.Context) error {
 			p.refuse("expected the queue of an undo in Ask, but got %q", queue)
 		}
 	}
+	if p.settings.isolation != sql.LevelDefault && !p.usesTx {
+		p.refuse("expected WithIsolation only for handlers in the inbox's transaction, but this participant has none; use StepTx")
+	}
 	if p.err != nil {
 		return p.err
+	}
+	if inbox, _ := p.inbox.(*PostgresInbox); inbox != nil {
+		defer inbox.startPruning(ctx, p.client, sagaRows, longestKept)()
 	}
 	return runWorker(ctx, p.client, p.queues, p.settings, p.handle)
 }
@@ -147,7 +166,7 @@ func (p *Participant) handle(ctx context.Context, j *job) (outcome, error) {
 		return outcome{}, Permanent("NO_HANDLER",
 			fmt.Errorf("expected a handler for %s on %s, but this worker has none", what, queue))
 	}
-	return handler(ctx, &contract{participant: p, job: j, key: step.ForwardKey, call: &Call{SagaStep: *step, Task: j.task}})
+	return handler(ctx, &contract{participant: p, job: j})
 }
 
 func (p *Participant) add(from place, handler func(context.Context, *contract) (outcome, error)) {
@@ -160,14 +179,6 @@ func (p *Participant) add(from place, handler func(context.Context, *contract) (
 	}
 }
 
-func (p *Participant) postgres(queue string) *PostgresInbox {
-	inbox, ok := p.inbox.(*PostgresInbox)
-	if !ok {
-		p.refuse("expected a PostgresInbox for the transactions of %q, but got %T", queue, p.inbox)
-	}
-	return inbox
-}
-
 // refuse notes a wrong setting, for Run to return.
 func (p *Participant) refuse(format string, args ...any) {
 	p.err = errors.Join(p.err, invalid(format, args...))
@@ -176,17 +187,18 @@ func (p *Participant) refuse(format string, args ...any) {
 // A boundHandler is a handler with all its arguments but the context.
 type boundHandler = func(context.Context) (outcome, error)
 
-func bind[T, O any](c *contract, handler func(context.Context, T, *Call) (O, error)) boundHandler {
+func bind[T, O any](c *contract, body []byte, handler func(context.Context, T, *Call) (O, error)) boundHandler {
 	return func(ctx context.Context) (outcome, error) {
-		handle := func(body T) (O, error) { return handler(ctx, body, c.call) }
-		return invoke(ctx, c.participant.client, c.job.body, c.job.task, handle)
+		handle := func(body T) (O, error) { return handler(ctx, body, c.newCall()) }
+		return invoke(ctx, c.participant.client, body, c.job.task, handle)
 	}
 }
 
-func bindTx[T, O any](c *contract, t *transaction, handler func(context.Context, T, *Call, *sql.Tx) (O, error)) boundHandler {
-	return bind(c, func(ctx context.Context, body T, call *Call) (output O, err error) {
+func bindTx[T, O, X any](c *contract, t *transaction, handler func(context.Context, T, *Call, X) (O, error)) boundHandler {
+	// A handler that takes bytes may change them, and may run again.
+	return bind(c, bytes.Clone(c.job.body), func(ctx context.Context, body T, call *Call) (output O, err error) {
 		err = t.guarded(ctx, call.Task, func(ctx context.Context) (err error) {
-			output, err = handler(ctx, body, call, t.tx)
+			output, err = handler(ctx, body, call, t.session.tx().(X))
 			return err
 		})
 		return output, err

@@ -1,313 +1,182 @@
 package ticketrail
 
 import (
-	"cmp"
 	"context"
 	"database/sql"
-	"database/sql/driver"
 	_ "embed"
-	"errors"
 	"fmt"
-	"math"
+	"math/rand/v2"
+	"reflect"
 	"slices"
-	"strings"
-	"sync/atomic"
 	"time"
 )
 
 const (
-	// How long the inbox may stand still between two statements of its own.
-	inboxIdle = time.Minute
-	// How long the database may take for a statement that waits for no lock.
-	inboxSilence = 15 * time.Second
+	// How long it may take to create the tables. The index of a large inbox takes its time.
+	installTime = time.Hour
 
-	lockSQL = `INSERT INTO ticketrail_inbox AS inbox (key, state) VALUES ($1, 'new')
-		ON CONFLICT (key) DO UPDATE SET epoch = inbox.epoch
-		RETURNING state, repeated, epoch, result, undoing_since, changed_at, clock_timestamp()`
-	writeSQL = `UPDATE ticketrail_inbox SET state = $2, repeated = $3, epoch = $4, result = $5, undoing_since = $6,
-		changed_at = $7 WHERE key = $1`
-	forgetSQL = `DELETE FROM ticketrail_inbox WHERE key NOT LIKE '|%' AND changed_at < now() - make_interval(secs => $1) AND
-		(state IN ('failed', 'done', 'undone') OR changed_at < now() - interval '400 days')`
-	// A record that PostgreSQL forgets in a crash would have a step carried out twice, or not undone.
-	settingsSQL = `SET LOCAL idle_in_transaction_session_timeout = %d;
-		SELECT set_config('synchronous_commit', 'on', true) WHERE current_setting('synchronous_commit') = 'off'`
-	// This makes a handler's own COMMIT fail and roll back: PostgreSQL runs the query of such a cursor when it commits, and
-	// this one fails. The cursor ends with its transaction, so closing it also shows that the transaction is still the same.
-	openGuardSQL = `DECLARE ticketrail_guard NO SCROLL CURSOR WITH HOLD FOR
-		SELECT current_setting('a handler must not commit the transaction of the Ticketrail inbox')`
-	closeGuardSQL = `CLOSE ticketrail_guard`
+	pruneEvery = time.Hour
+	// The most rows that one transaction deletes.
+	pruneBatch = 10_000
+	// The two kinds of rows, as the index ticketrail_inbox_age names them.
+	markerRows = `starts_with(key, '|')`
+	sagaRows   = `NOT starts_with(key, '|')`
+
+	pruneSQL = `WITH deleted AS (DELETE FROM ticketrail_inbox WHERE key = ANY (ARRAY(SELECT key FROM ticketrail_inbox
+		WHERE %s AND changed_at < now() - make_interval(secs => $1) LIMIT %d FOR UPDATE SKIP LOCKED)) RETURNING 1)
+		SELECT count(*) FROM deleted`
+	forgetSQL = `WITH deleted AS (DELETE FROM ticketrail_inbox WHERE ` + sagaRows + ` AND
+		changed_at < now() - make_interval(secs => $1) AND
+		(state IN ('failed', 'done', 'undone') OR changed_at < now() - interval '400 days') RETURNING key)
+		SELECT count(*) FROM deleted WHERE split_part(key, '|', 4) !~ '^(saga|undo)'`
+
+	// The SQLSTATE after which a handler's transaction runs again.
+	serializationFailure = "40001"
+	// How often it runs at most, and the longest pause between two runs.
+	maxRuns       = 20
+	maxRerunDelay = 250 * time.Millisecond
 )
-
-// The beginnings of the SQLSTATEs that no message is to blame for. All SDKs have this table.
-var outageStates = []string{"080", "25006", "53", "57P", "58", "XX"}
-
-func isOutage(state string) bool {
-	return slices.ContainsFunc(outageStates, func(outage string) bool { return strings.HasPrefix(state, outage) })
-}
 
 //go:embed postgres.sql
 var schemaSQL string
 
-// PostgresSchema returns the SQL that creates the table of a [PostgresInbox], for your own migrations.
+// PostgresSchema returns the SQL that creates or upgrades the table of a [PostgresInbox], for your own migrations. It is one
+// statement, which may run any number of times.
 func PostgresSchema() string { return schemaSQL }
 
 // A PostgresInbox is an [Inbox] in the table ticketrail_inbox. Any number of workers can share it, in any language.
 //
-// It sets nothing outside its own transactions. These are READ COMMITTED, and are on disk when they end, whatever the
-// database's defaults say.
+// It sets nothing outside its own transactions. These are on disk when they end, whatever the database's defaults say. Those of
+// handlers have the level of [WithIsolation].
 type PostgresInbox struct {
-	db *sql.DB
+	pool pool
 }
 
 // NewPostgresInbox returns an inbox in a PostgreSQL database, opened with a driver such as pgx's. Allow the pool as many
 // connections as there are handlers.
-func NewPostgresInbox(db *sql.DB) *PostgresInbox { return &PostgresInbox{db: db} }
+func NewPostgresInbox(db *sql.DB) *PostgresInbox { return &PostgresInbox{pool: sqlPool{db}} }
 
-// CreateTable creates the table, unless it exists. Several workers may call it at once.
-func (p *PostgresInbox) CreateTable(ctx context.Context) error {
-	return p.transact(ctx, inboxIdle, func(t *transaction) error {
-		// Two sessions that create the same table at once get an error.
-		return t.exec(inboxIdle, "SELECT pg_advisory_xact_lock(hashtext('ticketrail_inbox'));"+schemaSQL)
-	})
+// PostgreSQL's isolation levels, from the weakest.
+var isolationLevels = []sql.IsolationLevel{
+	sql.LevelReadUncommitted, sql.LevelReadCommitted, sql.LevelRepeatableRead, sql.LevelSerializable,
 }
 
-// Forget deletes the records that changed last longer than keep ago, and returns their number. Call it once a day or so.
-// Make keep longer than the longest saga, such as 30 days. Records of calls that did not end are kept for at least 400 days.
-// It leaves the markers of [WorkTx] to their workers.
+func checkIsolation(level sql.IsolationLevel) error {
+	if level != sql.LevelDefault && !slices.Contains(isolationLevels, level) {
+		return invalid("expected one of the isolation levels %v, but got %v", isolationLevels, level)
+	}
+	return nil
+}
+
+// WithIsolation sets the isolation level for the handlers that run in the inbox's transaction. The default is that of the
+// connection, default_transaction_isolation.
+//
+// After a serialization failure, the transaction and its handler run again, up to 20 times within the timeout. Only then does
+// it count as a failure of the message.
+func WithIsolation(level sql.IsolationLevel) WorkerOption {
+	return func(s *workerSettings) { s.isolation = level }
+}
+
+// CreateTable creates the table and its index, unless they exist. Several workers may call it at once.
+func (p *PostgresInbox) CreateTable(ctx context.Context) error { return p.install(ctx, schemaSQL) }
+
+func (p *PostgresInbox) install(ctx context.Context, schema string) error {
+	return p.own(ctx, func(t *transaction) error { return t.exec(installTime, schema) })
+}
+
+// Forget deletes the steps that changed last longer than keep ago, and returns their number. A [Participant] does that by itself
+// after 400 days. For a smaller table, call this once a day or so, and make keep longer than the longest saga plus the age of
+// the oldest backup that you would restore. Records of calls that did not end are kept for at least 400 days. It leaves the
+// markers of [WorkTx] to their workers.
 func (p *PostgresInbox) Forget(ctx context.Context, keep time.Duration) (forgotten int64, err error) {
 	if keep < 0 {
 		return 0, invalid("expected a time of 0 or more to keep records for, but got %v", keep)
 	}
-	err = p.transact(ctx, inboxIdle, func(t *transaction) error {
-		result, err := t.tx.ExecContext(t.ctx, forgetSQL, keep.Seconds())
-		if err == nil {
-			forgotten, err = result.RowsAffected()
-		}
-		return t.failed(err)
+	return p.deleteOld(ctx, forgetSQL, keep)
+}
+
+func (p *PostgresInbox) deleteOld(ctx context.Context, query string, keep time.Duration) (deleted int64, err error) {
+	err = p.own(ctx, func(t *transaction) error {
+		return t.failed(t.session.queryRow(t.ctx, query, keep.Seconds()).Scan(&deleted))
 	})
-	return forgotten, err
+	return deleted, err
+}
+
+// startPruning deletes those rows that are older than keep, now and then every hour, until ctx ends or stop is called.
+func (p *PostgresInbox) startPruning(ctx context.Context, client *Client, rows string, keep time.Duration) (stop func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	stopped := make(chan struct{})
+	go func() {
+		defer close(stopped)
+		for ctx.Err() == nil {
+			began := time.Now()
+			batch, endBatch := context.WithTimeout(ctx, pruneEvery)
+			pruned, err := p.deleteOld(batch, fmt.Sprintf(pruneSQL, rows, pruneBatch), keep)
+			endBatch()
+			if err != nil && ctx.Err() == nil {
+				client.log().Warn("ticketrail: old rows of the inbox are not deleted yet", "error", err)
+			}
+			if err != nil || pruned < pruneBatch {
+				sleep(ctx, pruneEvery)
+			} else {
+				// The handlers of a small pool get the connection for at least half of the time.
+				sleep(ctx, time.Since(began))
+			}
+		}
+	}()
+	return func() { cancel(); <-stopped }
 }
 
 func (p *PostgresInbox) change(key string, apply func(*record, time.Time)) error {
-	return p.transact(context.Background(), inboxIdle, func(t *transaction) error { return t.change(key, apply) })
+	return p.own(context.Background(), func(t *transaction) error { return t.change(key, apply) })
 }
 
-// transact commits if work succeeds, and otherwise rolls back. PostgreSQL ends the transaction if no statement comes for
-// longer than idle: a worker that stands still, or whose machine is gone, must not lock a record for ever.
-func (p *PostgresInbox) transact(ctx context.Context, idle time.Duration, work func(*transaction) error) error {
-	t := &transaction{lockWait: idle + inboxSilence}
-	t.ctx, t.abort = context.WithCancelCause(ctx)
-	defer t.abort(nil)
-	var conn *sql.Conn
-	err := t.within(inboxSilence, func() (err error) {
-		// Unlike the pool's BeginTx, that of a connection does not pass over one that the server has closed.
-		for range 1 + p.db.Stats().Idle {
-			if conn, err = p.db.Conn(t.ctx); err != nil {
-				return err
-			}
-			if t.tx, err = conn.BeginTx(t.ctx, &sql.TxOptions{Isolation: sql.LevelReadCommitted}); err == nil {
-				return nil
-			}
-			discard(conn)
+// own runs a transaction without a handler.
+func (p *PostgresInbox) own(ctx context.Context, work func(*transaction) error) error {
+	return transact(ctx, p.pool, sql.LevelReadCommitted, inboxIdle, work)
+}
+
+// checkHandler refuses a handler whose parameter of the type X cannot take the inbox's transactions.
+func checkHandler[X any](inbox Inbox, queue string) (*PostgresInbox, error) {
+	postgres, _ := inbox.(*PostgresInbox)
+	if postgres == nil {
+		return nil, invalid("expected a PostgresInbox for the transactions of %q, but got %T", queue, inbox)
+	}
+	if has, takes := postgres.pool.txType(), reflect.TypeFor[X](); has != takes && (takes.Kind() != reflect.Interface || !has.Implements(takes)) {
+		return nil, invalid("expected a handler of %q that takes the inbox's %v, but it takes a %v", queue, has, takes)
+	}
+	return postgres, nil
+}
+
+// A deadline is when a handler's timeout ends. The first call starts it, so all runs of a transaction share it.
+type deadline func() time.Time
+
+func newDeadline(timeout time.Duration) deadline {
+	var at time.Time
+	return func() time.Time {
+		if at.IsZero() {
+			at = time.Now().Add(timeout)
 		}
-		return err
-	})
-	if err != nil {
-		return err
-	}
-	defer func() {
-		// It may lead to a former primary, which is read-only now.
-		if t.metOutage {
-			discard(conn)
-		}
-		conn.Close()
-	}()
-	// After a commit this does nothing. If it fails, the connection is closed, and PostgreSQL rolls back.
-	defer t.within(time.Second, t.tx.Rollback)
-	if err := t.exec(inboxSilence, fmt.Sprintf(settingsSQL, min(max(idle.Milliseconds(), 1), math.MaxInt32))); err != nil {
-		return err
-	}
-	if err := work(t); err != nil {
-		return err
-	}
-	var refusal error
-	err = t.within(inboxSilence, func() error {
-		err := t.tx.Commit()
-		// A deferred constraint is checked only now, and it is the handler that has broken it.
-		if state := sqlState(err); state != "" && !isOutage(state) {
-			refusal, err = err, nil
-		}
-		return err
-	})
-	return cmp.Or(err, refusal)
-}
-
-// discard closes a connection instead of returning it to its pool.
-func discard(conn *sql.Conn) { _ = conn.Raw(func(any) error { return driver.ErrBadConn }) }
-
-// A transaction is an inbox whose changes commit together with those of a handler.
-type transaction struct {
-	tx        *sql.Tx
-	ctx       context.Context
-	abort     context.CancelCauseFunc // rolls back
-	lockWait  time.Duration
-	metOutage bool
-}
-
-// inTransaction is the key that marks the context of a handler in the inbox's transaction.
-type inTransaction struct{}
-
-var warnedOfDirectCall atomic.Bool
-
-// warnInTransaction warns of the first direct call that a handler makes in the inbox's transaction.
-func (c *Client) warnInTransaction(ctx context.Context, method string) {
-	if ctx.Value(inTransaction{}) != nil && !warnedOfDirectCall.Swap(true) {
-		c.log().WarnContext(ctx, "ticketrail: a direct call inside a transaction takes effect even if the transaction rolls back; "+
-			"use client.Outbox(tx), or return a Commit", "method", method)
+		return at
 	}
 }
 
-// guarded runs a handler, whose context has a deadline, and makes sure that it leaves the transaction open.
-func (t *transaction) guarded(ctx context.Context, task *Task, handle func(context.Context) error) error {
-	// With it, the handler would skip work that was rolled back.
-	task.Progress = nil
-	// A handler that ignores its deadline must not keep the record locked.
-	deadline, _ := ctx.Deadline()
-	defer time.AfterFunc(time.Until(deadline), func() { t.abort(context.DeadlineExceeded) }).Stop()
-	if err := t.exec(inboxSilence, openGuardSQL); err != nil {
-		return err
-	}
-	err := handle(context.WithValue(ctx, inTransaction{}, true))
-	if err != nil && (verdictIn(err) != nil || t.ctx.Err() != nil) {
-		return err
-	} else if isOutage(sqlState(err)) {
-		return t.failed(err)
-	}
-	closed := t.exec(inboxSilence, closeGuardSQL)
-	if errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) {
-		// A driver closes the connection when the context of a statement ends. That is the handler's doing, and no outage.
-		return err
-	}
-	if t.metOutage && sqlState(closed) == "" && t.wasOnlyBusy() {
-		if err != nil && !errors.Is(err, driver.ErrBadConn) {
+// runJob runs the transaction of a job's handler, and again after a serialization failure.
+func (p *PostgresInbox) runJob(ctx context.Context, j *job, work func(*transaction, deadline) (outcome, error)) (outcome, error) {
+	until, task := newDeadline(j.worker.timeout), j.task.clone()
+	for runs := 1; ; runs++ {
+		var done outcome
+		err := transact(context.WithoutCancel(ctx), p.pool, j.worker.isolation, j.worker.timeout, func(t *transaction) (err error) {
+			done, err = work(t, until)
 			return err
+		})
+		if !hasSQLState(err, serializationFailure) {
+			return done, err
 		}
-		return Retry("ROLLED_BACK", errors.New("expected a handler that closes its sql.Rows, but it left some open, and its "+
-			"changes are rolled back; call Close on them before the next statement, and before you return"))
-	}
-	if t.metOutage && sqlState(err) == "" {
-		// The handler's error, if it has one, comes from the lost connection.
-		return closed
-	}
-	return cmp.Or(err, closed)
-}
-
-// wasOnlyBusy rolls back, and reports whether the connection still works. A driver gives the same error for a connection with
-// unread rows as for a lost one, but a rollback closes the rows first.
-func (t *transaction) wasOnlyBusy() bool { return t.within(inboxSilence, t.tx.Rollback) == nil }
-
-// within waits for the database, but not for ever: a firewall can forget a connection.
-func (t *transaction) within(limit time.Duration, call func() error) error {
-	defer time.AfterFunc(limit, func() { t.abort(fmt.Errorf("PostgreSQL was silent for %v", limit)) }).Stop()
-	return t.failed(call())
-}
-
-func (t *transaction) exec(limit time.Duration, query string, args ...any) error {
-	return t.within(limit, func() error {
-		_, err := t.tx.ExecContext(t.ctx, query, args...)
-		return err
-	})
-}
-
-// failed counts no failure for an error of the inbox, unless the handler has caused it.
-func (t *transaction) failed(err error) error {
-	switch {
-	case err == nil:
-		return nil
-	case t.ctx.Err() != nil:
-		err = context.Cause(t.ctx)
-	case sqlState(err) == "25P02":
-		return Retry("ROLLED_BACK", errors.New("expected a handler that returns the error of its failed statement, but it "+
-			"went on, and its changes are rolled back; put a statement that may fail between SAVEPOINT and ROLLBACK TO"))
-	case errors.Is(err, sql.ErrTxDone), sqlState(err) == "34000":
-		return Retry("ROLLED_BACK", errors.New("expected a handler that leaves its transaction open, but it has ended it"))
-	case sqlState(err) == "42P05", sqlState(err) == "26000":
-		err = fmt.Errorf("%w; behind a pooler, give pgx default_query_exec_mode=exec", err)
-	}
-	t.metOutage = true
-	return Unavailable(fmt.Errorf("expected the inbox's database to answer, but %w", err))
-}
-
-func (t *transaction) change(key string, apply func(*record, time.Time)) error {
-	key, err := t.storable(key)
-	if err != nil {
-		return err
-	}
-	var r record
-	var since sql.NullTime
-	var now time.Time
-	err = t.within(t.lockWait, func() error {
-		row := t.tx.QueryRowContext(t.ctx, lockSQL, key)
-		return row.Scan(&r.state, &r.repeated, &r.epoch, &r.result, &since, &r.changedAt, &now)
-	})
-	if err != nil {
-		return err
-	}
-	switch r.state {
-	case stateNew, stateBegun, stateFailed, stateDone, stateUndoing, stateUndone:
-	default:
-		return t.failed(fmt.Errorf("it has a record with the unknown state %q", r.state))
-	}
-	r.since = since.Time
-	apply(&r, now)
-	// Some drivers write a nil slice as an empty one.
-	result := sql.Null[[]byte]{V: r.result, Valid: r.result != nil}
-	since = sql.NullTime{Time: r.since, Valid: r.state == stateUndoing}
-	return t.exec(inboxSilence, writeSQL, key, r.state, r.repeated, r.epoch, result, since, r.changedAt)
-}
-
-// storable returns the key as it is stored: with escapes, if the database's encoding lacks one of its characters.
-func (t *transaction) storable(key string) (string, error) {
-	if !strings.ContainsFunc(key, func(r rune) bool { return r == 0 || r > 0x7f }) {
-		return key, nil
-	}
-	if err := t.exec(inboxSilence, "SAVEPOINT ticketrail_key"); err != nil {
-		return "", err
-	}
-	// A driver may leave the connection in the database's encoding. The round trip returns the key in whichever it has.
-	var stored string
-	err := t.within(inboxSilence, func() error {
-		return t.tx.QueryRowContext(t.ctx, "SELECT convert_from($1, 'UTF8')", []byte(key)).Scan(&stored)
-	})
-	if state := sqlState(err); state == "22P05" || state == "22021" {
-		// This error is an answer, not an outage.
-		stored, t.metOutage = escapeKey(key), false
-	} else if err != nil {
-		return "", err
-	}
-	return stored, t.exec(inboxSilence, "ROLLBACK TO ticketrail_key; RELEASE ticketrail_key")
-}
-
-// escapeKey writes a key in ASCII, as all SDKs do. No namespace has a backslash, so the result is no other step's key.
-func escapeKey(key string) string {
-	escaped := []byte{'\\'}
-	for _, r := range key {
-		if i := strings.IndexRune("\t\r\n'\"\\", r); i >= 0 {
-			escaped = append(escaped, '\\', `trn'"\`[i])
-		} else if r < ' ' || r > '~' {
-			escaped = fmt.Appendf(escaped, `\u{%x}`, r)
-		} else {
-			escaped = append(escaped, byte(r))
+		sleep(ctx, rand.N(min(maxRerunDelay, 5*time.Millisecond<<runs)))
+		if runs == maxRuns || ctx.Err() != nil || !time.Now().Before(until()) {
+			return outcome{}, Retry(serializationFailure, err)
 		}
+		*j.task = *task.clone()
 	}
-	return string(escaped)
-}
-
-// sqlState returns PostgreSQL's code for an error of pgx or lib/pq, and otherwise "".
-func sqlState(err error) string {
-	var coded interface{ SQLState() string }
-	if errors.As(err, &coded) {
-		return coded.SQLState()
-	}
-	return ""
 }

@@ -1,7 +1,9 @@
 package ticketrail
 
 import (
+	"bytes"
 	"fmt"
+	"maps"
 	"strconv"
 	"strings"
 	"time"
@@ -63,7 +65,7 @@ type SagaStep struct {
 	// Undo reports that the step is to be undone.
 	Undo bool
 	// IdempotencyKey is the same in each attempt, and differs between a step and its undo. Pass it to the other side, so
-	// that it recognises repeats.
+	// that it recognises repeats. A [Participant] gives a later saga with the same id other keys.
 	IdempotencyKey string
 	// ForwardKey is the idempotency key of the step, in its undo too.
 	ForwardKey string
@@ -90,20 +92,41 @@ func newTask(delivery *wire.Delivery) *Task {
 		task.Event = &EventHeader{Topic: e.Topic, ID: e.EventId, Version: e.Version, Sequence: e.Sequence, Replayed: e.Replayed}
 	}
 	if s := delivery.Saga; s != nil {
-		// Both directions must agree on the forward key, so neither key is taken from the message.
-		key := func(direction string) string {
-			return fmt.Sprintf("%s|%s|%s|%s|%s", s.Saga.GetNamespace(), s.Saga.GetDefinition(), s.Step, direction, s.Saga.GetId())
-		}
 		task.Saga = &SagaStep{
 			Definition: s.Saga.GetDefinition(), SagaID: s.Saga.GetId(), Step: s.Step, Undo: s.Undo,
-			IdempotencyKey: key("do"), ForwardKey: key("do"), Outputs: make(map[string]Payload, len(s.Outputs)),
+			IdempotencyKey: sagaKey(s, "do"), ForwardKey: sagaKey(s, "do"), Outputs: make(map[string]Payload, len(s.Outputs)),
 		}
 		if s.Undo {
-			task.Saga.IdempotencyKey = key("undo")
+			task.Saga.IdempotencyKey = sagaKey(s, "undo")
 		}
 		for step, output := range s.Outputs {
 			task.Saga.Outputs[step] = output
 		}
 	}
 	return task
+}
+
+// sagaKey returns the key of one of a step's rows in the inbox. Both directions must agree on the forward key, so no key is taken
+// from the message.
+func sagaKey(s *wire.SagaDelivery, kind string) string {
+	return fmt.Sprintf("%s|%s|%s|%s|%s", s.GetSaga().GetNamespace(), s.GetSaga().GetDefinition(), s.GetStep(), kind, s.GetSaga().GetId())
+}
+
+// clone returns a copy that no change of a handler reaches.
+func (t *Task) clone() *Task {
+	copied := *t
+	copied.Headers, copied.Tags = maps.Clone(t.Headers), maps.Clone(t.Tags)
+	if t.Event != nil {
+		event := *t.Event
+		copied.Event = &event
+	}
+	if t.Saga != nil {
+		step := *t.Saga
+		step.Outputs = maps.Clone(step.Outputs)
+		for name, output := range step.Outputs {
+			step.Outputs[name] = bytes.Clone(output)
+		}
+		copied.Saga = &step
+	}
+	return &copied
 }

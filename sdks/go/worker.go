@@ -2,6 +2,7 @@ package ticketrail
 
 import (
 	"context"
+	"database/sql"
 	"errors"
 	"fmt"
 	"os"
@@ -41,6 +42,7 @@ type workerSettings struct {
 	listener              func(WorkerState)
 	marks                 bool // the worker writes processed markers
 	markerRetention       *time.Duration
+	isolation             sql.IsolationLevel
 }
 
 // WithConcurrency sets how many handlers run at a time, from 1 to 5,000. The default is 8.
@@ -85,7 +87,7 @@ func (s *workerSettings) apply(options []WorkerOption) error {
 	case s.markerRetention != nil && *s.markerRetention <= 0:
 		return invalid("expected a time above 0 to keep markers for, but got %v", *s.markerRetention)
 	}
-	return nil
+	return checkIsolation(s.isolation)
 }
 
 // Work calls handler for each message of a queue, each time in a goroutine of its own, until ctx ends.
@@ -108,8 +110,11 @@ func Work[T, O any](
 	if err := settings.apply(options); err != nil {
 		return err
 	}
+	if settings.isolation != sql.LevelDefault {
+		return invalid("expected WithIsolation only for handlers in the inbox's transaction, but Work has none; use WorkTx")
+	}
 	return runWorker(ctx, client, []string{queue}, settings, func(ctx context.Context, j *job) (outcome, error) {
-		return j.timed(ctx, func(ctx context.Context) (outcome, error) {
+		return j.timed(ctx, newDeadline(settings.timeout), func(ctx context.Context) (outcome, error) {
 			return invoke(ctx, client, j.body, j.task, func(body T) (O, error) { return handler(ctx, body, j.task) })
 		})
 	})

@@ -48,6 +48,11 @@ func (d *driver) outbox(ctx context.Context, c command) error {
 			return err
 		}
 	}
+	if c.End == "raw_rollback" {
+		if _, err := tx.ExecContext(ctx, "ROLLBACK"); err != nil {
+			return err
+		}
+	}
 	for _, call := range c.Calls {
 		if err := write(d.client.Outbox(tx), call); err != nil {
 			return err
@@ -56,7 +61,7 @@ func (d *driver) outbox(ctx context.Context, c command) error {
 	switch c.End {
 	case "commit":
 		return tx.Commit()
-	case "rollback":
+	case "rollback", "raw_rollback":
 		return tx.Rollback()
 	}
 	return nil

@@ -98,7 +98,11 @@ func TestThePostgresInbox(t *testing.T) {
 	if forgotten, err := inbox.Forget(ctx, 30*24*time.Hour); forgotten != 2 || err != nil {
 		t.Errorf("expected to forget 2 records, but got %d and %v", forgotten, err)
 	}
-	expect("SELECT string_agg(state, ' ' ORDER BY state) FROM ticketrail_inbox", "begun done done")
+	expect("SELECT string_agg(state, ' ' ORDER BY state) FROM ticketrail_inbox WHERE key !~ '\\|saga\\|'", "begun done done")
+	if forgotten, err := inbox.Forget(ctx, 0); forgotten != 2 || err != nil {
+		t.Errorf("expected to count 2 steps, and not their owner rows, but got %d and %v", forgotten, err)
+	}
+	expect("SELECT string_agg(key, ' ') FROM ticketrail_inbox", "b")
 	stop()
 	check(t, <-ended)
 }

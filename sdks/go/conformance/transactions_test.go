@@ -106,6 +106,10 @@ func TestTheOutboxTakesTheTransactionsOfDataLayers(t *testing.T) {
 			tx := a.sqlx.MustBegin()
 			return tx, tx.Commit, tx.Rollback
 		},
+		"prepared": func() (ticketrail.Tx, func() error, func() error) {
+			tx := a.orm.Session(&gorm.Session{PrepareStmt: true}).Begin()
+			return tx.Statement.ConnPool, func() error { return tx.Commit().Error }, func() error { return tx.Rollback().Error }
+		},
 		"gorm": func() (ticketrail.Tx, func() error, func() error) {
 			tx := a.orm.Begin()
 			return tx.Statement.ConnPool, func() error { return tx.Commit().Error }, func() error { return tx.Rollback().Error }
@@ -124,9 +128,9 @@ func TestTheOutboxTakesTheTransactionsOfDataLayers(t *testing.T) {
 		refused(what, tx)
 	}
 	a.await(t, `SELECT string_agg(concat(aggregate, ' ', published_at IS NOT NULL), ', ' ORDER BY aggregate) FROM ticketrail_outbox`,
-		"gorm t, pgx t, sql t, sqlx t")
-	if counts, err := a.client.QueueCounts(ctx, "mail"); counts != (ticketrail.Counts{Ready: 4}) || err != nil {
-		t.Errorf("expected 4 messages, but got %+v and %v", counts, err)
+		"gorm t, pgx t, prepared t, sql t, sqlx t")
+	if counts, err := a.client.QueueCounts(ctx, "mail"); counts != (ticketrail.Counts{Ready: 5}) || err != nil {
+		t.Errorf("expected 5 messages, but got %+v and %v", counts, err)
 	}
 }
 

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	ticketrail "github.com/ticketrail/ticketrail/sdks/go"
+	"github.com/ticketrail/ticketrail/sdks/go/internal/bridge"
 )
 
 // A Server is a `rail` process with one node, an empty directory and a free port.
@@ -94,10 +95,13 @@ func start(t testing.TB, relay []string) *Server {
 	}
 }
 
-// Client returns a client of the server, which ignores the environment and is closed when the test ends.
+// Client returns a client of the server, which ignores the environment and is closed when the test ends. Its workers do not
+// rest after [ticketrail.Unavailable], so that [Server.Advance] need not wait for them.
 func (s *Server) Client(options ...ticketrail.ClientOption) *ticketrail.Client {
 	s.t.Helper()
-	own := []ticketrail.ClientOption{ticketrail.WithoutEnvironment(), ticketrail.WithAddresses(s.Address)}
+	own := []ticketrail.ClientOption{
+		ticketrail.WithoutEnvironment(), ticketrail.WithAddresses(s.Address), bridge.ForTests.(ticketrail.ClientOption),
+	}
 	client, err := ticketrail.NewClient(append(own, options...)...)
 	if err != nil {
 		s.t.Fatal(err)

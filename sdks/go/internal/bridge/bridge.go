@@ -13,6 +13,9 @@ var Judge func(
 	ctx context.Context, body, task any, handler func(decode func(target any) error) (any, error),
 ) (Judgement, error)
 
+// ForTests is the ticketrail.ClientOption for the client of a server whose clock can skip time.
+var ForTests any
+
 // A Judgement is what a worker would tell the server.
 type Judgement struct {
 	Verdict  *wire.Settlement

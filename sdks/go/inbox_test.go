@@ -1,0 +1,60 @@
+package ticketrail
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/ticketrail/ticketrail/sdks/go/internal/wire"
+)
+
+// contractOf returns the contract for a step of the saga o-1 that has started at this time.
+func contractOf(inbox Inbox, started time.Time) *contract {
+	key := &wire.SagaKey{Namespace: "shop", Definition: "order", Id: "o-1"}
+	saga := &wire.SagaDelivery{Saga: key, Step: "pay", StartedAt: timestamppb.New(started)}
+	return &contract{participant: NewParticipant(nil, inbox), job: &job{saga: saga, task: newTask(&wire.Delivery{Saga: saga})}}
+}
+
+func TestEachSagaWithAnIDHasItsOwnKeys(t *testing.T) {
+	inbox := NewMemoryInbox()
+	keyOf := func(started, repeatsSince int64) string {
+		c := contractOf(inbox, time.UnixMilli(started))
+		if repeatsSince != 0 {
+			c.job.saga.RepeatsSince = timestamppb.New(time.UnixMilli(repeatsSince))
+		}
+		_, err := c.changeOwn(inbox, func(r *record, now time.Time) { r.begin(1, now) })
+		same(t, "the error", err, nil)
+		return c.newCall().IdempotencyKey
+	}
+	same(t, "the first saga", keyOf(100, 0), "shop|order|pay|do|o-1")
+	same(t, "the second", keyOf(200, 0), "shop|order|pay|do@200|o-1")
+	same(t, "a late worker of the first", keyOf(100, 0), "shop|order|pay|do|o-1")
+	same(t, "the resent twin of the second", keyOf(300, 200), "shop|order|pay|do@200|o-1")
+	same(t, "a resent saga without a twin", keyOf(900, 201), "shop|order|pay|do@900|o-1")
+
+	now := time.Now()
+	inbox = &MemoryInbox{records: map[string]record{"shop|order|pay|do|o-1": {state: stateDone, changedAt: now.Add(-2 * time.Hour)}}}
+	same(t, "after a saga without an owner", keyOf(now.UnixMilli(), 0), fmt.Sprintf("shop|order|pay|do@%d|o-1", now.UnixMilli()))
+}
+
+func TestAnUndoWhoseRecordMayHaveBeenPrunedIsInDoubt(t *testing.T) {
+	_, _, err := contractOf(NewMemoryInbox(), time.Now().Add(-longestKept-time.Hour)).beginUndo(t.Context())
+	same(t, "an old saga", describe(err).code, "CALL_OPEN")
+	needed, _, err := contractOf(NewMemoryInbox(), time.Now().Add(-longestKept+time.Hour)).beginUndo(t.Context())
+	same(t, "a younger one", []any{needed, err}, []any{false, nil})
+}
+
+func TestOnlyWhatARowHasSentItselfNamesThatRow(t *testing.T) {
+	for message, want := range map[*wire.Message]string{
+		{Queue: "orders"}: "u-1",
+		{Queue: "other"}:  "",
+		{Queue: "other", Event: &wire.EventHeader{Topic: "orders"}}:                  "u-1",
+		{Queue: "orders", Event: &wire.EventHeader{Topic: "orders", Replayed: true}}: "",
+	} {
+		message.Headers = map[string]string{rowHeader: "u-1 orders"}
+		same(t, fmt.Sprint("the row of ", message), takeRow(message), want)
+		same(t, "the headers that are left", len(message.Headers), 0)
+	}
+}
