@@ -393,6 +393,8 @@ class Driver:
             await result(db.execute("BEGIN"))
             if c["end"] == "closed":
                 await result(db.commit())
+            if c["end"] == "raw_rollback":
+                await result(db.execute("ROLLBACK"))
             for call in c["calls"]:
                 with span_of(call):
                     await result(write(self.client.outbox(db), call))

@@ -6,7 +6,7 @@ from datetime import datetime, timedelta, timezone
 import pytest
 
 from support import stats, until
-from ticketrail_client import Client, Task
+from ticketrail_client import Call, Client, DependencyUnavailableError, MemoryInbox, Task
 from ticketrail_client.testing import Server
 
 
@@ -23,6 +23,28 @@ def test_twenty_retries_with_the_default_backoff(rail_server: Server) -> None:
         until(lambda: attempts)
         rail_server.advance(timedelta(hours=3), patience=30)
     assert (attempts, stats(rail_server, "orders.dlq")["ready"]) == (list(range(1, 21)), 1)
+
+
+def test_holds_and_the_wait_for_a_call_in_doubt_are_skipped(rail_server: Server) -> None:
+    rail_server.apply(
+        "saga: order\ndeadline: 15m\nsteps: [{ name: pay, queue: charge, undo: refund }, { name: b, signal: true }]"
+    )
+    client, undos = rail_server.client(), []
+    steps = client.participant(MemoryInbox(), concurrency=1)
+
+    @steps.step("charge")
+    def charge(input: object) -> None:
+        raise DependencyUnavailableError("503")
+
+    @steps.undo("refund")
+    def refund(input: object, call: Call) -> None:
+        undos.append(call.in_doubt)
+
+    with steps:
+        client.saga("order").start("1", {})
+        until(lambda: stats(rail_server, "charge")["held"])
+        rail_server.advance(timedelta(hours=1), patience=30)
+        assert (undos, client.saga("order").get("1").phase) == ([True], "compensated")
 
 
 def test_tomorrows_schedule_on_an_event_loop(rail_server: Server) -> None:

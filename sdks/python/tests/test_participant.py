@@ -3,6 +3,7 @@ import contextlib
 import logging
 import subprocess
 import sys
+from datetime import datetime, timedelta, timezone
 from functools import partial
 
 import psycopg
@@ -93,7 +94,8 @@ def test_a_transaction_commits_with_its_record_or_not_at_all(server, inbox, conn
 
     asyncio.run(main())
     assert query(conninfo, "SELECT key FROM effects ORDER BY key") == [("attempt 3",), ("undo",)]
-    assert query(conninfo, "SELECT key, state FROM ticketrail_inbox") == [(f"default|{name}|a|do|1", "undone")]
+    rows = [(f"default|{name}|a|{kind}|1", state) for kind, state in (("do", "undone"), ("saga", "done"), ("undo", "done"))]
+    assert query(conninfo, "SELECT key, state FROM ticketrail_inbox ORDER BY key") == rows
     assert stats(server, name)["failed"] == 2
 
 
@@ -224,8 +226,17 @@ def test_a_key_is_escaped_if_the_database_cannot_store_it(postgres, name):
 def test_only_ended_calls_are_forgotten(inbox, conninfo):
     change(inbox, "begun", partial(_inbox.begin, 1))
     change(inbox, "done", partial(_inbox.succeed, b"x"))
+    for kind in ("saga", "undo@7"):
+        change(inbox, f"shop|order|pay|{kind}|1", partial(_inbox.succeed, b"x"))
     assert (inbox.forget(3_600), inbox.forget(0)) == (0, 1)
     assert query(conninfo, "SELECT key FROM ticketrail_inbox") == [("begun",)]
+
+
+def test_an_undo_whose_record_may_have_been_pruned_is_in_doubt() -> None:
+    now = datetime.now(timezone.utc)
+    for days, state in ((399, "undone"), (401, "undoing")):
+        record = _inbox.begin_undo(1, _inbox.or_pruned(now - timedelta(days), None, now), now)
+        assert (record.state, record.result) == (state, None)
 
 
 def test_a_connection_that_died_while_idle_is_replaced(inbox, postgres, name):

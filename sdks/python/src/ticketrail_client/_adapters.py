@@ -12,14 +12,19 @@ import sys
 from collections.abc import Awaitable, Callable, Iterator
 from functools import partial
 from typing import Any, Protocol
+from uuid import UUID
 
+from . import _causes, _dual_write
 from ._rows import OutboxRow
 
-_INSERT = (
-    "INSERT INTO ticketrail_outbox (queue, aggregate, type, body_bytes, created_at) VALUES ({}, {}, {}, {}, clock_timestamp())"
-)
-_POSITIONAL = _INSERT.format(*["%s"] * 4)
-_NAMED = _INSERT.format(*(f":{column}" for column in OutboxRow._fields))
+_INSERT = "INSERT INTO ticketrail_outbox ({}, created_at) VALUES ({}, clock_timestamp())"
+_COLUMNS = ", ".join(OutboxRow._fields)
+_POSITIONAL = _INSERT.format(_COLUMNS, "%s, %s, %s, %s")
+_WITH_EVENT_ID = _INSERT.format(f"{_COLUMNS}, event_id", "%s, %s, %s, %s, %s")
+_NAMED = _INSERT.format(_COLUMNS, ", ".join(f":{column}" for column in OutboxRow._fields))
+# psycopg2 and asyncpg do not see a COMMIT or a ROLLBACK that was sent as SQL, and would commit the row at once. These fail then.
+_PROBE = ("SAVEPOINT ticketrail_outbox", "RELEASE ticketrail_outbox")
+_NO_TRANSACTION = "25P01"
 _UNDEFINED_TABLE = "42P01"
 
 
@@ -65,16 +70,39 @@ def suggesting_migrate() -> Iterator[None]:
     try:
         yield
     except Exception as error:
-        if _UNDEFINED_TABLE in (getattr(error.__cause__, "sqlstate", None), getattr(error.__cause__, "pgcode", None)):
+        if _causes.sqlstate(error.__cause__) == _UNDEFINED_TABLE:
             advice = 'run `manage.py migrate`, with "ticketrail_client.django" in INSTALLED_APPS'
             error.args = (f"{str(error).splitlines()[0]}; {advice}",)
         raise
 
 
-def _django(connection: Any, row: OutboxRow) -> None:
-    _require_open(connection.in_atomic_block or not connection.get_autocommit(), "transaction.atomic()")
+@contextlib.contextmanager
+def _probing() -> Iterator[None]:
+    try:
+        yield
+    except Exception as error:
+        if _causes.sqlstate(error.__cause__) == _NO_TRANSACTION:
+            raise RuntimeError(
+                "expected an open transaction for the outbox, but a COMMIT or ROLLBACK in SQL has ended it"
+            ) from error
+        raise
+
+
+def insert_with_django(connection: Any, row: OutboxRow, event_id: UUID | None = None) -> None:
+    _require_open(is_open_in_django(connection), f"transaction.atomic(using={connection.alias!r})")
     with suggesting_migrate(), connection.cursor() as cursor:
-        cursor.execute(_POSITIONAL, row)
+        connection.validate_no_broken_transaction()
+        # On the driver's cursor, so that a test's `assertNumQueries` counts only the row.
+        with _probing(), connection.wrap_database_errors:
+            cursor.cursor.execute("; ".join(_PROBE))
+        cursor.execute(*((_POSITIONAL, row) if event_id is None else (_WITH_EVENT_ID, (*row, event_id))))
+
+
+def is_open_in_django(connection: Any) -> bool:
+    if connection.in_atomic_block:
+        # `commit_on_exit` is false if autocommit was off before the outermost block.
+        return _dual_write.is_in_atomic(connection) or not connection.commit_on_exit
+    return not connection.get_autocommit()
 
 
 def require_no_autocommit(connection: Any) -> None:
@@ -88,6 +116,9 @@ def _sqlalchemy(given: Any, row: OutboxRow) -> None:
 
     connection = given.connection() if _is(given, "sqlalchemy.orm", "Session") else given
     require_no_autocommit(connection)
+    with _probing():
+        for statement in _PROBE:
+            connection.exec_driver_sql(statement)
     connection.execute(sys.modules["sqlalchemy"].text(_NAMED), row._asdict())
     expect_commit(given, row)
 
@@ -102,7 +133,7 @@ def blocking(given: Any) -> Callable[[OutboxRow], object]:
     if _is(given, "django.db.backends.base.base", "BaseDatabaseWrapper") or _is(
         given, "django.utils.connection", "ConnectionProxy"
     ):
-        return partial(_django, given)
+        return partial(insert_with_django, given)
     if _is(given, "sqlalchemy.orm", "scoped_session"):
         return partial(_sqlalchemy, given())
     if _is(given, "sqlalchemy.orm", "Session") or _is(given, "sqlalchemy", "Connection"):

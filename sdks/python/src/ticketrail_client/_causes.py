@@ -69,6 +69,15 @@ def code_of(error: BaseException) -> str:
     return type(next((cause for cause in reversed(_chain(error)) if isinstance(cause, OSError)), error)).__name__
 
 
+def with_sqlstate(error: BaseException, state: str) -> BaseException | None:
+    """The driver's error with this SQLSTATE, under any wrapper."""
+    return next((cause for cause in _chain(error) if sqlstate(cause) == state), None)
+
+
+def sqlstate(error: BaseException | None) -> str:
+    return str(getattr(error, "sqlstate", None) or getattr(error, "pgcode", None) or "")
+
+
 def text_of(error: BaseException) -> str:
     texts = [_text(error)]
     for cause in _chain(error)[1:]:

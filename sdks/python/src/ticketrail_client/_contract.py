@@ -8,22 +8,21 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
+from datetime import datetime, timedelta
 from functools import partial
 from time import monotonic
 from typing import TypeVar
 
 from google.protobuf.message import DecodeError
 
-from . import _inbox, _pb
+from . import _inbox, _owner, _pb, _time
 from ._core import log
 from ._errors import PermanentError, RetryError, TaskError
 from ._handler import OUTPUT_BYTES, Function, Result, after_work
-from ._inbox import Change, Record
+from ._inbox import Record, Store
 from ._task import Call
 
 T = TypeVar("T")
-# Changes the record of one step.
-Store = Callable[[Change], Awaitable[Record]]
 
 NOTHING: Result = (b"", None)
 _RESULT_BYTES = 1 << 20
@@ -32,7 +31,7 @@ _RESULT_BYTES = 1 << 20
 async def step(store: Store, timeout: float, call: Call, handler: Callable[[], Awaitable[Result]]) -> Result:
     # The timeout counts from before the record: an undo takes it for over when this time has passed since.
     until = monotonic() + timeout
-    record = await store(partial(_inbox.begin, call.task.receive_count))
+    record = await _owner.change_own(store, call, partial(_inbox.begin, call.task.receive_count))
     if record.state == "done":
         return decode(record.result)
     if record.state != "begun":
@@ -42,27 +41,33 @@ async def step(store: Store, timeout: float, call: Call, handler: Callable[[], A
         result = await limited(call, until, handler)
     except PermanentError:
         try:
-            await store(partial(_inbox.fail, record.epoch))
+            await store(call.forward_key, partial(_inbox.fail, record.epoch))
         except TaskError as error:
             # Without this record, an undo takes the call for one that did not end. That is safe.
             log.info("the failure of %s is not recorded: %s", call.forward_key, error)
         raise
-    record = await store(partial(_inbox.succeed, encode(result)))
+    record = await store(call.forward_key, partial(_inbox.succeed, encode(result)))
     if record.state != "done":
         log.error("%s took effect while it was undone: is the participant's timeout too short?", call.forward_key)
         raise RetryError("STEP_UNDONE", "expected to end before the undo, but the step is undone")
     return decode(record.result)
 
 
-async def begin_undo(store: Store, timeout: float, call: Call, ask: Function | None) -> bool:
-    """Bars all further calls of the step, and returns whether there is something to undo."""
-    record = await store(partial(_inbox.begin_undo, call.task.receive_count))
+def _begin_undo(call: Call, record: Record | None, now: datetime) -> Record:
+    saga = call._job.delivery.saga
+    record = _inbox.or_pruned(_time.from_timestamp(saga.started_at) if saga.HasField("started_at") else None, record, now)
+    return _inbox.begin_undo(call.task.receive_count, record, now + timedelta(seconds=_time.from_wire(saga.skipped)))
+
+
+async def begin_undo(store: Store, timeout: float, call: Call, ask: Function | None) -> Result | None:
+    """Bars all further calls of the step. Returns the result for the ack if there is nothing to undo."""
+    record = await _owner.change_own(store, call, partial(_begin_undo, call))
     if record.undoing_since is None:
-        return False
+        return await _first_result(store, call, NOTHING)
     call.epoch = record.epoch
     if record.result is not None:
         call._own_output = decode(record.result)[0]
-        return True
+        return None
     call.in_doubt = True
     # No call has begun for as long as calls have been refused, and each call ends within the timeout.
     left = timeout - max(0, (record.changed_at - record.undoing_since).total_seconds())
@@ -73,19 +78,27 @@ async def begin_undo(store: Store, timeout: float, call: Call, ask: Function | N
             raise TypeError(f"expected True or False from {ask.name}, but got {effect!r}")
         if effect:
             call.in_doubt = False
-            return True
+            return None
     if left > 0:
         text = f"expected the call to have ended, but it may still take effect for {left:.1f} s"
         raise RetryError("CALL_OPEN", text, delay=max(left, 0.1))
-    if ask is not None:
-        await store(_inbox.end_undo)
-    return ask is None
+    return None if ask is None else await end_undo(store, call, NOTHING)
 
 
 async def undo(store: Store, timeout: float, call: Call, handler: Callable[[], Awaitable[Result]]) -> Result:
-    result = await limited(call, monotonic() + timeout, handler)
-    await store(_inbox.end_undo)
-    return result
+    return await end_undo(store, call, await limited(call, monotonic() + timeout, handler))
+
+
+async def end_undo(store: Store, call: Call, result: Result) -> Result:
+    """The result comes first: once the step is undone, no attempt runs the handler again."""
+    first = await _first_result(store, call, result)
+    await store(call.forward_key, _inbox.end_undo)
+    return first
+
+
+async def _first_result(store: Store, call: Call, result: Result) -> Result:
+    """Stores the result of an undo under its own key, unless an earlier attempt has. Returns the one that is stored."""
+    return decode((await store(call.idempotency_key, partial(_inbox.succeed, encode(result)))).result)
 
 
 async def limited(call: Call, until: float, handler: Callable[[], Awaitable[T]]) -> T:

@@ -8,6 +8,7 @@ import logging
 import os
 import sys
 from collections.abc import Iterator
+from typing import Any
 
 log = logging.getLogger("ticketrail_client")
 
@@ -25,6 +26,11 @@ def inbox_transaction() -> Iterator[None]:
         _in_inbox.reset(token)
 
 
+def is_in_atomic(connection: Any) -> bool:
+    """The blocks of Django's TestCase do not count, as for `atomic(durable=True)`: production lacks them."""
+    return any(not block._from_testcase for block in connection.atomic_blocks)
+
+
 def _in_django_atomic() -> bool:
     connections = getattr(sys.modules.get("django.db"), "connections", None)
     if connections is None:
@@ -32,9 +38,7 @@ def _in_django_atomic() -> bool:
     # Django may be imported without being set up.
     with contextlib.suppress(Exception):
         if sys.modules["django.conf"].settings.configured:
-            blocks = (block for each in connections.all(initialized_only=True) for block in each.atomic_blocks)
-            # `atomic(durable=True)` overlooks the blocks of a TestCase in the same way.
-            return any(not block._from_testcase for block in blocks)
+            return any(map(is_in_atomic, connections.all(initialized_only=True)))
     return False
 
 

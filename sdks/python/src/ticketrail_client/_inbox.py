@@ -7,10 +7,13 @@ from __future__ import annotations
 
 import abc
 import threading
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, replace
-from datetime import datetime, timezone
+from datetime import datetime, timedelta, timezone
 from typing import Literal
+
+# How long PostgreSQL keeps the records of a saga: a month longer than the longest deadline.
+LONGEST_KEPT = timedelta(days=400)
 
 
 @dataclass(frozen=True)
@@ -26,6 +29,8 @@ class Record:
 
 
 Change = Callable[[Record | None, datetime], Record]
+# Changes the record under a key.
+Store = Callable[[str, Change], Awaitable[Record]]
 
 
 def _next_epoch(record: Record | None, receive_count: int) -> int:
@@ -51,6 +56,13 @@ def fail(epoch: int, record: Record | None, now: datetime) -> Record:
     """The call with this epoch had no effect. An earlier one may have had one all the same."""
     if record is None or (record.state == "begun" and not record.repeated and record.epoch == epoch):
         return Record("failed", epoch, now)
+    return record
+
+
+def or_pruned(started_at: datetime | None, record: Record | None, now: datetime) -> Record | None:
+    """The record that an undo goes by. That of a saga which started long ago may have been pruned, so none is no proof there."""
+    if record is None and started_at is not None and now - started_at > LONGEST_KEPT:
+        return Record("begun", 0, now, repeated=True)
     return record
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import copy
 from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import TypeVar
@@ -14,6 +15,7 @@ from ._inbox import Inbox
 from ._run import Plan
 from ._settings import WorkerOptions
 from ._sql_inbox import SqlInbox
+from ._sql_transaction import Transaction
 from ._task import Call, Job
 from ._worker import AsyncWorker, BaseWorker, Worker
 
@@ -91,35 +93,39 @@ class BaseParticipant(BaseWorker):
             place = (job.delivery.message.queue, job.delivery.saga.undo)
             return self._routes.get(place, misplaced) if job.delivery.HasField("saga") else misplaced
 
-        return Plan(queues, route, is_participant=True)
+        is_async = all(each.is_async for each in self._routes.values())
+        prune = partial(self._inbox._prune_sagas, is_async) if isinstance(self._inbox, SqlInbox) else None
+        return Plan(queues, route, is_participant=True, prune=prune, prunes_async=is_async)
 
     async def _plain(self, handler: Handler, ask: Function | None, job: Job) -> Result:
         call = Call(job)
-        store = partial(self._inbox._change, call.forward_key, is_async=handler.is_async)
+        store = partial(self._inbox._change, is_async=handler.is_async)
         handle = partial(handler.handle, job, call)
         if not call.undo:
             return await _contract.step(store, self._timeout, call, handle)
-        if not await _contract.begin_undo(store, self._timeout, call, ask):
-            return _contract.NOTHING
-        return await _contract.undo(store, self._timeout, call, handle)
+        ended = await _contract.begin_undo(store, self._timeout, call, ask)
+        return ended or await _contract.undo(store, self._timeout, call, handle)
 
     async def _in_transaction(self, inbox: SqlInbox, handler: Handler, ask: Function | None, job: Job) -> Result:
         # What earlier attempts did was rolled back.
         job.delivery.ClearField("progress")
-        call = Call(job)
+        begun = Call(job)
         # That calls are refused must last, even if the undo's handler fails. So it is a transaction of its own.
-        apart = partial(self._inbox._change, call.forward_key, is_async=handler.is_async)
-        if call.undo and not await _contract.begin_undo(apart, self._timeout, call, ask):
-            return _contract.NOTHING
-        async with inbox._begin(self._timeout, handler.is_async) as db:
-            store = partial(db.change, call.forward_key)
+        apart = partial(inbox._change, is_async=handler.is_async)
+        if begun.undo and (ended := await _contract.begin_undo(apart, self._timeout, begun, ask)):
+            return ended
+
+        async def work(db: Transaction) -> Result:
+            call = copy.copy(begun)
             handle = partial(db.guarded, partial(handler.handle, job, call, db.db))
             if not call.undo:
-                return await _contract.step(store, self._timeout, call, handle)
+                return await _contract.step(db.change, self._timeout, call, handle)
             # Two workers may have come this far.
-            if (await store(_inbox.lock)).state != "undoing":
-                return _contract.NOTHING
-            return await _contract.undo(store, self._timeout, call, handle)
+            if (await db.change(call.forward_key, _inbox.lock)).state != "undoing":
+                return await _contract.end_undo(db.change, call, _contract.NOTHING)
+            return await _contract.undo(db.change, self._timeout, call, handle)
+
+        return await inbox._transact(self._timeout, handler.is_async, work)
 
 
 class Participant(BaseParticipant, Worker):

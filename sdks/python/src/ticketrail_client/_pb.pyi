@@ -462,6 +462,9 @@ class SagaDelivery(_Message):
     undo: bool
     idempotency_key: str
     outputs: MutableMapping[str, bytes]
+    started_at: Timestamp
+    repeats_since: Timestamp
+    skipped: Duration
     def __init__(
         self,
         *,
@@ -470,6 +473,9 @@ class SagaDelivery(_Message):
         undo: bool | None = ...,
         idempotency_key: str | None = ...,
         outputs: Mapping[str, bytes] | None = ...,
+        started_at: Timestamp | None = ...,
+        repeats_since: Timestamp | None = ...,
+        skipped: Duration | None = ...,
     ) -> None: ...
 
 class SagaKey(_Message):

@@ -43,6 +43,11 @@ _BEGIN_TIMEOUT = 5
 _HUNG_AFTER_TIMEOUTS = 5
 _HUNG_AFTER_MIN = 5
 _PRUNE_EVERY = 3_600
+# Between two batches, so that handlers get the connection of a small pool.
+_PRUNE_PAUSE = 0.1
+
+# Has an entry for each test server of this process that is skipping time.
+skipping_time: list[object] = []
 
 WorkerState = Literal["starting", "working", "disconnected", "stalled", "draining", "stopped"]
 """`starting`: it has not run yet. `disconnected`: its receives fail, and it keeps trying. `stalled`: its loop is blocked, or all
@@ -58,8 +63,8 @@ class Plan:
     route: Callable[[Job], Route]
     # A participant sets the deadlines of its handlers itself, and they always end with TIMEOUT.
     is_participant: bool = False
-    # Deletes old processed markers. It suspends, and runs on the caller's loop, if `prunes_async`.
-    prune: Callable[[], Coroutine[Any, Any, None]] | None = None
+    # Deletes old rows of the inbox, and returns whether there are more. It runs on the caller's loop if `prunes_async`.
+    prune: Callable[[], Coroutine[Any, Any, bool]] | None = None
     prunes_async: bool = False
 
 
@@ -95,7 +100,7 @@ class Run:
         # The jobs that wait for the caller's loop, and since when.
         self._not_begun: collections.deque[tuple[float, Job]] = collections.deque()
         self._error: BaseException | None = None
-        self._pruning: asyncio.Future[None] | None = None
+        self._pruning: asyncio.Future[bool] | None = None
         # In an empty context, or the worker's own calls would belong to the caller's trace.
         self.ended: concurrent.futures.Future[Worked] = contextvars.Context().run(_io.submit, self._run())
 
@@ -210,15 +215,18 @@ class Run:
                 pruning = _io.drive_on_thread(self._prune(self._plan.prune), "ticketrail-pruner")
             self._pruning = asyncio.wrap_future(pruning)
             await asyncio.wait([self._pruning])
-            await asyncio.sleep(_PRUNE_EVERY)
+            has_more = not self._pruning.cancelled() and self._pruning.result()
+            await asyncio.sleep(_PRUNE_PAUSE if has_more else _PRUNE_EVERY)
 
-    async def _prune(self, prune: Callable[[], Coroutine[Any, Any, None]]) -> None:
+    async def _prune(self, prune: Callable[[], Coroutine[Any, Any, bool]]) -> bool:
         try:
-            await prune()
+            return await prune()
         except Exception as error:
-            log.warning("old processed markers are not deleted yet: %s", error)
-        if not self._plan.prunes_async:
-            _isolation.close_django_connections(thread_ends=True)
+            log.warning("old rows of the inbox are not deleted yet: %s", error)
+            return False
+        finally:
+            if not self._plan.prunes_async:
+                _isolation.close_django_connections(thread_ends=True)
 
     def _has_room(self) -> bool:
         return not self._loop_is_blocked and self._free > 0 and self._leases.unanswered < 2 * self._settings.concurrency
@@ -410,10 +418,17 @@ class Run:
                 settlement = release()
             self._leases.settle(job, settlement, commit)
             if settlement.HasField("unavailable") and not _has_dependency(job):
-                self._loop.call_later(_REST, self._release_slot, job)
+                self._rest(job, monotonic() + _REST)
                 self._changed()
             else:
                 self._release_slot(job)
+
+    def _rest(self, job: Job, until: float) -> None:
+        """A test that skips time skips this too."""
+        if monotonic() >= until or skipping_time or _time.from_wire(job.delivery.saga.skipped):
+            self._release_slot(job)
+        else:
+            self._loop.call_later(_TICK, self._rest, job, until)
 
     def _settled(self, job: Job) -> None:
         if job.delivery.limited:

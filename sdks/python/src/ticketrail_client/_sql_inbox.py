@@ -3,28 +3,39 @@
 from __future__ import annotations
 
 import abc
-from collections.abc import Callable, Sequence
+import asyncio
+import random
+import time
+from collections.abc import Awaitable, Callable, Sequence
 from contextlib import AbstractAsyncContextManager
 from datetime import timedelta
 from typing import Any
 
-from . import _io, _time
+from . import _causes, _io, _time
 from ._bodies import Codec
-from ._errors import TaskError
-from ._handler import Handler
-from ._inbox import Change, Inbox, Record
+from ._errors import RetryError, TaskError
+from ._handler import Handler, Result
+from ._inbox import LONGEST_KEPT, Change, Inbox, Record
 from ._sql_transaction import Transaction
 
 KEEP_MARKERS = timedelta(days=30)
 # How long the inbox may stand still between two statements of its own.
 _IDLE = 60
-# The most markers that one transaction deletes.
+# How often a handler's transaction runs before a serialization failure counts, and the longest pause between two runs.
+_RUNS = 20
+_RERUN_DELAY_MS = 250
+_SERIALIZATION_FAILURE = "40001"
+# The most rows that one transaction prunes.
 _PRUNED = 10_000
-_COUNTED = "WITH deleted AS ({} RETURNING 1) SELECT count(*) FROM deleted".format
-_FORGET = _COUNTED("""DELETE FROM ticketrail_inbox WHERE changed_at < now() - make_interval(secs => %s) AND left(key, 1) <> '|'
-    AND (state IN ('failed', 'done', 'undone') OR changed_at < now() - interval '400 days')""")
-_PRUNE = _COUNTED(f"""DELETE FROM ticketrail_inbox WHERE key IN (SELECT key FROM ticketrail_inbox
-    WHERE left(key, 1) = '|' AND changed_at < now() - make_interval(secs => %s) LIMIT {_PRUNED} FOR UPDATE SKIP LOCKED)""")
+# The two kinds of rows, as the index `ticketrail_inbox_age` names them.
+_MARKERS = "starts_with(key, '|')"
+_SAGAS = f"NOT {_MARKERS}"
+_IS_OLD = "changed_at < now() - make_interval(secs => %s)"
+_FORGET = f"""WITH deleted AS (DELETE FROM ticketrail_inbox WHERE {_SAGAS} AND {_IS_OLD}
+    AND (state IN ('failed', 'done', 'undone') OR changed_at < now() - interval '{LONGEST_KEPT.days} days') RETURNING key)
+    SELECT count(*) FROM deleted WHERE split_part(key, '|', 4) !~ '^(saga|undo)'"""
+_PRUNE = f"""WITH deleted AS (DELETE FROM ticketrail_inbox WHERE key = ANY (ARRAY(SELECT key FROM ticketrail_inbox
+    WHERE {{}} AND {_IS_OLD} LIMIT {_PRUNED} FOR UPDATE SKIP LOCKED)) RETURNING 1) SELECT count(*) = {_PRUNED} FROM deleted"""
 
 
 def _age(name: str, given: float | timedelta) -> float:
@@ -39,13 +50,17 @@ class SqlInbox(Inbox):
         self._keep_markers = _age("keep_markers", keep_markers)
 
     @abc.abstractmethod
-    def _begin(self, idle: float, is_async: bool) -> AbstractAsyncContextManager[Transaction]:
-        """A transaction that commits at the end, unless there is an error. Unless `is_async`, it blocks and never suspends."""
+    def _begin(self, idle: float, is_async: bool, *, for_handler: bool = False) -> AbstractAsyncContextManager[Transaction]:
+        """A transaction that commits at the end, unless there is an error. Unless `is_async`, it blocks and never suspends.
+
+        A handler's has the isolation level that the program has chosen. The inbox's own are READ COMMITTED.
+        """
 
     def forget(self, keep: float | timedelta) -> int:
         """Deletes the records of steps that changed last longer than `keep` ago, and returns their number. It blocks.
 
-        Make `keep` longer than the longest saga, such as 30 days. Calls that did not end are kept for at least 400 days.
+        A participant does that by itself after 400 days. Make `keep` longer than the longest saga plus the age of the oldest
+        backup that you would restore. Calls that did not end are kept for at least 400 days.
         """
         return int(_io.drive(self._administer(_FORGET, [_age("keep", keep)], is_async=False))[0])
 
@@ -53,9 +68,12 @@ class SqlInbox(Inbox):
         """As `forget`, for an inbox that serves `async def` handlers."""
         return int((await self._administer(_FORGET, [_age("keep", keep)], is_async=True))[0])
 
-    async def _prune(self, is_async: bool) -> None:
-        while (await self._administer(_PRUNE, [self._keep_markers], is_async))[0] == _PRUNED:
-            pass
+    async def _prune_markers(self, is_async: bool) -> bool:
+        """Deletes a batch of old rows, and returns whether there may be more."""
+        return bool((await self._administer(_PRUNE.format(_MARKERS), [self._keep_markers], is_async))[0])
+
+    async def _prune_sagas(self, is_async: bool) -> bool:
+        return bool((await self._administer(_PRUNE.format(_SAGAS), [LONGEST_KEPT.total_seconds()], is_async))[0])
 
     async def _administer(self, sql: str, values: Sequence[object] | None, is_async: bool) -> Any:
         self._require_support(is_async)
@@ -68,6 +86,26 @@ class SqlInbox(Inbox):
     async def _change(self, key: str, change: Change, is_async: bool) -> Record:
         async with self._begin(_IDLE, is_async) as db:
             return await db.change(key, change)
+
+    async def _transact(self, timeout: float, is_async: bool, work: Callable[[Transaction], Awaitable[Result]]) -> Result:
+        """Runs `work` in a handler's transaction, and both again after a serialization failure."""
+        until, runs = time.monotonic() + timeout, 0
+        while True:
+            runs += 1
+            try:
+                async with self._begin(timeout, is_async, for_handler=True) as db:
+                    return await work(db)
+            except Exception as error:
+                if (conflict := _causes.with_sqlstate(error, _SERIALIZATION_FAILURE)) is None:
+                    raise
+                if runs == _RUNS or time.monotonic() >= until:
+                    raise RetryError(_SERIALIZATION_FAILURE, str(conflict)) from error
+            # Not the shared generator, which a program may have seeded alike in all its processes.
+            pause = random.SystemRandom().uniform(0, min(_RERUN_DELAY_MS, 5 << runs)) / 1_000
+            if is_async:
+                await asyncio.sleep(pause)
+            else:
+                time.sleep(pause)
 
 
 def transactional(inbox: object, what: str) -> SqlInbox:

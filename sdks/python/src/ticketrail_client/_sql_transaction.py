@@ -13,13 +13,14 @@ from functools import partial
 from time import monotonic
 from typing import Any
 
-from . import _dual_write, _io
+from . import _causes, _dual_write, _io
 from ._errors import DependencyUnavailableError, RetryError, TaskError
 from ._handler import Result
 from ._inbox import Change, Record
 
 # How long the database may take for a statement that waits for no lock.
 SILENCE = 15
+READ_COMMITTED = "SET TRANSACTION ISOLATION LEVEL READ COMMITTED"
 # A record that PostgreSQL forgets in a crash would have a step carried out twice, or not undone.
 _SETTINGS = """SELECT set_config('idle_in_transaction_session_timeout', '{idle}', true),
     CASE current_setting('synchronous_commit') WHEN 'off' THEN set_config('synchronous_commit', 'on', true) END"""
@@ -39,8 +40,10 @@ _WRITE = f"""UPDATE ticketrail_inbox
 _OPEN_GUARD = """DECLARE ticketrail_guard NO SCROLL CURSOR WITH HOLD FOR
     SELECT current_setting('a handler must not commit the transaction of the Ticketrail inbox')"""
 _CLOSE_GUARD = "CLOSE ticketrail_guard"
-# The beginnings of the SQLSTATEs that no message is to blame for. All SDKs have this table.
-_OUTAGES = ("080", "25006", "53", "57P", "58", "XX")
+# The beginnings of the SQLSTATEs that no message is to blame for. All SDKs have this table. It lacks 53200 and 53400, since one
+# statement can use up the locks, the memory or the temporary files, and would do so at each attempt.
+_OUTAGES = ("080", "25006", "530", "531", "533", "57P", "58", "XX")
+_READ_ONLY = "25006"
 IN_FAILED_TRANSACTION = "25P02"
 _NO_SUCH_CURSOR = "34000"
 _UNTRANSLATABLE = ("22P05", "22021")
@@ -86,6 +89,7 @@ class Transaction(abc.ABC):
     raw: Any = None
     met_outage = False
     _closed_by_handler = False
+    _has_written = False
 
     def __init__(self, idle: float) -> None:
         """PostgreSQL ends the transaction after `idle`: a worker that stands still must not lock a record for ever."""
@@ -119,14 +123,14 @@ class Transaction(abc.ABC):
 
     def sqlstate(self, error: BaseException | None) -> str:
         """That of the error, or of the driver's error that it wraps; empty if there is none."""
-        for each in (error, error and error.__cause__):
-            if state := getattr(each, "sqlstate", None) or getattr(each, "pgcode", None):
-                return str(state)
-        return ""
+        return _causes.sqlstate(error) or _causes.sqlstate(error and error.__cause__)
 
     def _note_outage(self, error: BaseException) -> bool:
         """Returns whether the error, or the database's error that it wraps, is an outage."""
         cause = error if isinstance(error, self.errors) else error.__cause__
+        # A transaction that has written is not on a former primary: the handler has made it read-only.
+        if self._has_written and self.sqlstate(cause) == _READ_ONLY:
+            return False
         if isinstance(cause, self.errors) and (self.is_broken() or self.sqlstate(cause).startswith(_OUTAGES)):
             self.met_outage = True
             return True
@@ -143,6 +147,8 @@ class Transaction(abc.ABC):
             )
         if state == _NO_SUCH_CURSOR:
             return RetryError("ROLLED_BACK", "expected a handler that leaves its transaction open, but it has ended it")
+        if state == _READ_ONLY and self._has_written:
+            return RetryError(state, "expected a transaction that can write the inbox, but the handler has made it read-only")
         return None
 
     async def guarded(self, handler: Callable[[], Awaitable[Result]]) -> Result:
@@ -250,6 +256,7 @@ class Transaction(abc.ABC):
     async def change(self, key: str, change: Change) -> Record:
         key = await self._storable(key)
         state, repeated, epoch, result, since, changed_at, now = await self.run(_LOCK, [key], limit=self._lock_wait)
+        self._has_written = True
         if state not in ("new", "begun", "failed", "done", "undoing", "undone"):
             raise DependencyUnavailableError(f"expected a known state in the inbox, but a record has {state!r}")
         # psycopg2 gives a memoryview.

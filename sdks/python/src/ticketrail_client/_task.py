@@ -18,6 +18,18 @@ from ._hooks import Hooks
 
 T = TypeVar("T")
 _PROGRESS_BYTES = 1 << 10
+# The relay names a row of the outbox in it: the row's UUID, a space, and its queue or topic.
+_ROW_HEADER = "ticketrail-row"
+
+
+def _take_row(message: _pb.Message) -> str | None:
+    """Removes the header, so that no handler passes it on. Returns the UUID if the row has sent this very message."""
+    if _ROW_HEADER not in message.headers:
+        return None
+    uuid, _, destination = message.headers.pop(_ROW_HEADER).partition(" ")
+    if message.HasField("event"):
+        return uuid if destination == message.event.topic and not message.event.replayed else None
+    return uuid if destination == message.queue else None
 
 
 class Job:
@@ -48,6 +60,7 @@ class Job:
     def __init__(self, delivery: _pb.Delivery) -> None:
         self.delivery = delivery
         self.token = delivery.lease_token
+        self.outbox_row = _take_row(delivery.message)
         self._unclaimed = threading.Lock()
         # A lock is much cheaper than an Event, and few handlers ever wait.
         self._unstopped = threading.Lock()
@@ -244,13 +257,15 @@ class Call:
         self.step = work.step
         self.undo = work.undo
         # Both directions must agree on the forward key, so neither is taken from the message.
-        prefix = f"{key.namespace}|{key.definition}|{work.step}"
-        self.forward_key = f"{prefix}|do|{key.id}"
-        self.idempotency_key = f"{prefix}|undo|{key.id}" if work.undo else self.forward_key
+        self.forward_key = self._key("do")
+        self.idempotency_key = self._key("undo" if work.undo else "do")
         self.in_doubt = False
         self.epoch = job.delivery.receive_count
         self._job = job
         self._own_output: bytes | None = None
+
+    def _key(self, kind: str) -> str:
+        return f"{self.saga.namespace}|{self.saga.definition}|{self.step}|{kind}|{self.saga.id}"
 
     def __repr__(self) -> str:
         return f"Call(idempotency_key={self.idempotency_key!r}, epoch={self.epoch})"

@@ -28,6 +28,10 @@ def from_wire(value: _pb.Duration) -> float:
     return value.seconds + value.nanos / 1e9
 
 
+def millis(value: datetime) -> int:
+    return (value - _EPOCH) // timedelta(milliseconds=1)
+
+
 def to_timestamp(name: str, value: datetime | None) -> _pb.Timestamp | None:
     if value is None:
         return None

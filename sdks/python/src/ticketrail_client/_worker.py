@@ -40,7 +40,7 @@ def plain(
     marking._require_support(handler.is_async)
     timeout = WorkerSettings(options).timeout or _markers.TIMEOUT
     route = Route(partial(_markers.once, marking, timeout, handler), handler.is_async)
-    plan = Plan([queue], lambda _: route, prune=partial(marking._prune, handler.is_async), prunes_async=handler.is_async)
+    plan = Plan([queue], lambda _: route, prune=partial(marking._prune_markers, handler.is_async), prunes_async=handler.is_async)
     return {**options, "timeout": timeout}, lambda: plan
 
 

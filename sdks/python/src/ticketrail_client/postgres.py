@@ -15,7 +15,7 @@ from typing import Any
 from . import _io, schema
 from ._errors import TaskError
 from ._sql_inbox import KEEP_MARKERS, SqlInbox
-from ._sql_transaction import SILENCE, Transaction, outage, resolved
+from ._sql_transaction import READ_COMMITTED, SILENCE, Transaction, outage, resolved
 
 try:
     import psycopg
@@ -27,16 +27,18 @@ except ImportError as missing:
 __all__ = ["SCHEMA", "PostgresInbox", "install"]
 
 SCHEMA = schema.INBOX
-"""The SQL that creates the table, for your own migrations."""
+"""The SQL that creates or upgrades the table, for your own migrations."""
 
 # A process id, and the loop of async connections.
 _PoolKey = tuple[int, asyncio.AbstractEventLoop | None]
 
 
 def install(conninfo: str = "") -> None:
-    """Creates the outbox and the inbox, unless they exist. `conninfo` is as for `psql`. It raises psycopg's errors."""
-    with psycopg.connect(conninfo) as connection:
-        connection.execute(schema.INSTALL)
+    """Creates, upgrades or repairs the outbox and the inbox. `conninfo` is as for `psql`. It raises psycopg's errors."""
+    # A transaction for each, since a running handler may hold a lock on one table and wait for the other.
+    with psycopg.connect(conninfo, autocommit=True) as connection:
+        connection.execute(schema.INBOX)
+        connection.execute(schema.OUTBOX)
 
 
 class PostgresInbox(SqlInbox):
@@ -44,7 +46,7 @@ class PostgresInbox(SqlInbox):
 
     `conninfo` is as for `psql`, or a function that returns it for each new connection. The inbox connects at first use, and
     opens up to `connections` for `def` handlers, and as many for `async def` ones. It works through a pooler in transaction mode.
-    Processed markers are kept for `keep_markers`.
+    A handler's transaction has the connection's default isolation level. Processed markers are kept for `keep_markers`.
     """
 
     def __init__(
@@ -66,22 +68,19 @@ class PostgresInbox(SqlInbox):
         weakref.finalize(self, _close_pools, self._pools)
 
     def create_table(self) -> None:
-        """Creates the table, unless it exists. It blocks, and raises psycopg's errors."""
-        # Two sessions that create the same table at once get an error. So they take turns.
-        _io.drive(
-            self._administer(f"SELECT pg_advisory_xact_lock(hashtext('ticketrail_inbox'));\n{SCHEMA}", None, is_async=False)
-        )
+        """Creates or upgrades the table. It blocks, and raises psycopg's errors."""
+        _io.drive(self._administer(SCHEMA, None, is_async=False))
 
     def close(self) -> None:
         """Closes the idle connections. A later use opens new ones."""
         _close_pools(self._pools)
 
     @contextlib.asynccontextmanager
-    async def _begin(self, idle: float, is_async: bool) -> AsyncIterator[_Transaction]:
+    async def _begin(self, idle: float, is_async: bool, *, for_handler: bool = False) -> AsyncIterator[_Transaction]:
         pool = self._pool(is_async)
         await pool.acquire()
         try:
-            db = await self._open(pool, idle, is_async)
+            db = await self._open(pool, idle, is_async, for_handler)
             try:
                 yield db
                 await db.commit(partial(db.execute, "COMMIT", None))
@@ -105,12 +104,12 @@ class PostgresInbox(SqlInbox):
                     old.close()
         return self._pools.get(key) or self._pools.setdefault(key, _Pool(self._connections, is_async))
 
-    async def _open(self, pool: _Pool, idle: float, is_async: bool) -> _Transaction:
+    async def _open(self, pool: _Pool, idle: float, is_async: bool, for_handler: bool) -> _Transaction:
         while True:
             used = pool.take()
             db = _Transaction(used or await self._connect(is_async), idle)
             try:
-                await db.run(f"SET TRANSACTION ISOLATION LEVEL READ COMMITTED; {db.settings}")
+                await db.run(db.settings if for_handler else f"{READ_COMMITTED}; {db.settings}")
                 return db
             except BaseException as error:
                 db.raw.pgconn.finish()

@@ -5,20 +5,18 @@ from importlib import resources
 __all__ = ["INBOX", "INSTALL", "OUTBOX"]
 
 OUTBOX = resources.files(__package__).joinpath("outbox.sql").read_text(encoding="utf-8")
-"""The statements that create the outbox. They fail if it exists."""
+"""The statement that creates, upgrades or repairs the outbox."""
 
 INBOX = resources.files(__package__).joinpath("postgres.sql").read_text(encoding="utf-8")
-"""The statement that creates the inbox, unless it exists."""
+"""The statement that creates, upgrades or repairs the inbox."""
 
-# The locks make two programs that install at the same time take turns.
-INSTALL = f"""DO $install$ BEGIN
-PERFORM pg_advisory_xact_lock(hashtext('ticketrail_outbox'));
-PERFORM pg_advisory_xact_lock(hashtext('ticketrail_inbox'));
-IF to_regclass('ticketrail_outbox') IS NULL THEN
-EXECUTE $outbox$
-{OUTBOX}$outbox$;
-END IF;
+INSTALL = f"""DO $both$ BEGIN
 EXECUTE $inbox$
 {INBOX}$inbox$;
-END $install$"""
-"""A single statement that creates whichever of the two is missing. Any driver or migration tool can run it."""
+EXECUTE $outbox$
+{OUTBOX}$outbox$;
+END $both$"""
+"""Both as a single statement, which any driver or migration tool can run.
+
+While workers run, upgrade with `INBOX` and then `OUTBOX`, each in a transaction of its own: this one can deadlock with a handler.
+"""

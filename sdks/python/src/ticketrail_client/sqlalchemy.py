@@ -8,6 +8,7 @@ import itertools
 import re
 from collections.abc import AsyncIterator, Sequence
 from datetime import timedelta
+from functools import partial
 from typing import Any
 
 from sqlalchemy import exc, text
@@ -51,11 +52,13 @@ class SQLAlchemyInbox(SqlInbox):
             raise TypeError(f"expected an inbox with {needed} for {given} code, but it has the other kind")
 
     @contextlib.asynccontextmanager
-    async def _begin(self, idle: float, is_async: bool) -> AsyncIterator[Transaction]:
+    async def _begin(self, idle: float, is_async: bool, *, for_handler: bool = False) -> AsyncIterator[Transaction]:
         # Only now, because `configure` may bind it late.
         engine = self._sessions.kw.get("bind")
         if not hasattr(engine, "connect") or self._sessions.kw.get("binds"):
             raise TypeError("expected a sessionmaker that is bound to exactly one engine, but it is not")
+        if engine.get_execution_options().get("postgresql_readonly"):
+            raise TypeError("expected an engine that can write the inbox, but it has `postgresql_readonly`")
         try:
             connection = await resolved(engine.connect())
         except Exception as error:
@@ -63,6 +66,9 @@ class SQLAlchemyInbox(SqlInbox):
         session = self._sessions(bind=connection, join_transaction_mode="create_savepoint")
         db = _Transaction(connection, session, idle, is_async)
         try:
+            if not for_handler:
+                # Not as SQL: a listener for `begin` may run a query first.
+                await db.attempt(partial(connection.execution_options, isolation_level="READ COMMITTED"))
             await db.attempt(db.begin)
             yield db
             await db.commit(connection.commit)

@@ -18,7 +18,7 @@ from importlib import metadata
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Literal, TypedDict
 
-from . import _bodies, _io, _pb, _time
+from . import _bodies, _io, _pb, _run, _time
 from ._aio import AsyncClient
 from ._client import Client
 from ._core import telemetry
@@ -240,9 +240,12 @@ class Server:
 
         It waits for up to `patience` for a handler that makes no progress. Start the test's workers first.
         """
-        printed = self.rail(
-            "clock", "advance", _milliseconds("by", by), "--patience", _milliseconds("patience", patience), "-o", "json"
-        )
+        arguments = [_milliseconds("by", by), "--patience", _milliseconds("patience", patience)]
+        _run.skipping_time.append(self)
+        try:
+            printed = self.rail("clock", "advance", *arguments, "-o", "json")
+        finally:
+            _run.skipping_time.remove(self)
         now: datetime = _bodies.decode_output(json.dumps(json.loads(printed)["now"]).encode(), datetime)
         return now
 

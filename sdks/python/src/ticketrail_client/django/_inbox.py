@@ -13,7 +13,8 @@ from django.db import Error, connections, transaction
 from .._adapters import suggesting_migrate
 from .._core import log
 from .._sql_inbox import KEEP_MARKERS, SqlInbox
-from .._sql_transaction import IN_FAILED_TRANSACTION, Transaction
+from .._sql_transaction import IN_FAILED_TRANSACTION, READ_COMMITTED, Transaction
+from ._databases import noting_other_writes
 from ._project import database
 
 
@@ -35,14 +36,15 @@ class DjangoInbox(SqlInbox):
             raise TypeError("expected blocking code for a DjangoInbox, but got `async def`; Django has no transactions for that")
 
     @contextlib.asynccontextmanager
-    async def _begin(self, idle: float, is_async: bool) -> AsyncIterator[Transaction]:
+    async def _begin(self, idle: float, is_async: bool, *, for_handler: bool = False) -> AsyncIterator[Transaction]:
         connection = connections[database(self._using)]
         db, block = _Transaction(connection, idle), transaction.atomic(using=connection.alias)
         try:
             await db.attempt(partial(db.enter, block))
             try:
-                await db.run(db.settings)
-                yield db
+                await db.run(db.settings if for_handler else f"{READ_COMMITTED}; {db.settings}")
+                with noting_other_writes(connection):
+                    yield db
             except BaseException as error:
                 await db.roll_back(partial(block.__exit__, type(error), error, None))
                 raise

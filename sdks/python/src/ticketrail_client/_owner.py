@@ -1,0 +1,71 @@
+"""Which saga a record belongs to.
+
+Once a saga's retention is over, its id can start another one, while the inbox still has the records of the first. So each step
+has an owner record, which tells those sagas apart by their start. The first keeps the plain keys, and each later one has its own.
+"""
+
+from __future__ import annotations
+
+from datetime import datetime
+from functools import partial
+from typing import NamedTuple
+
+from . import _time
+from ._inbox import Change, Record, Store
+from ._task import Call
+
+# How far the inbox's clock may be behind the cluster's. It matters only for records without an owner.
+_SKEW_MS = 3_600_000
+
+
+class _Owner(NamedTuple):
+    """All times are milliseconds since the Unix epoch."""
+
+    # The start of the saga that has the plain keys; 0: one that an SDK before 0.4.0 has served.
+    first: int
+    # The start of the newest saga with this id.
+    latest: int
+    # When this record was created, on the inbox's clock.
+    created: int
+
+    def origin(self, started: int, repeats_since: int | None) -> int:
+        """The start that a saga's records go by: its own, or that of the saga which it repeats."""
+        return self.latest if repeats_since is not None and self.latest >= repeats_since else started
+
+
+def _decode(record: Record | None) -> _Owner | None:
+    numbers = (record.result or b"").split() if record else []
+    return _Owner(*map(int, numbers[:3])) if len(numbers) >= 3 and all(map(bytes.isdigit, numbers[:3])) else None
+
+
+def _enter(started: int, repeats_since: int | None, is_taken: bool, record: Record | None, now: datetime) -> Record:
+    owner = _decode(record) or _Owner(started, started, _time.millis(now))
+    latest = max(owner.latest, owner.origin(started, repeats_since))
+    return Record("done", 1, now, result=b"%d %d %d" % (0 if is_taken else owner.first, latest, owner.created))
+
+
+def _unless_older(earliest: int, change: Change, record: Record | None, now: datetime) -> Record:
+    return record if record and _time.millis(record.changed_at) < earliest else change(record, now)
+
+
+async def change_own(store: Store, call: Call, change: Change) -> Record:
+    """Gives `call` the keys of its saga, and changes the record of its step."""
+    saga = call._job.delivery.saga
+    if not saga.HasField("started_at"):
+        return await store(call.forward_key, change)
+    started = _time.millis(_time.from_timestamp(saga.started_at))
+    repeats_since = _time.millis(_time.from_timestamp(saga.repeats_since)) if saga.HasField("repeats_since") else None
+    is_taken = False
+    while True:
+        owner = _decode(await store(call._key("saga"), partial(_enter, started, repeats_since, is_taken)))
+        assert owner is not None
+        if (origin := owner.origin(started, repeats_since)) != owner.first:
+            call.forward_key = call._key(f"do@{origin}")
+            call.idempotency_key = saga.idempotency_key = call._key(f"undo@{origin}") if call.undo else call.forward_key
+            return await store(call.forward_key, change)
+        # A record that is older than its owner record, and than the saga itself, is that of an earlier saga.
+        earliest = min(owner.created, (started if repeats_since is None else repeats_since) - _SKEW_MS)
+        record = await store(call.forward_key, partial(_unless_older, earliest, change))
+        if _time.millis(record.changed_at) >= earliest:
+            return record
+        is_taken = True
